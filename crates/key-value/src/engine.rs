@@ -33,17 +33,24 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::callers::Decider;
-use crate::codec::{decode, encode};
-use crate::command::{Command, Reply, Value};
+use crate::fill;
 use crate::fill::FillQueues;
-use crate::message::KeyRange;
+use crate::layout::flush;
+use crate::layout::local_status::{Progress, Role};
+use crate::layout::monitor;
 use crate::node::Node;
 use crate::previous::PreviousProtocol;
+use crate::read;
+use crate::replication::workers;
 use crate::results::{FillError, GetOrLock};
-use crate::standing::{Progress, Role};
+use crate::scan;
+use crate::server;
 use crate::table::Access;
-use crate::{fill, flush, forward, monitor, read, scan, server, workers};
+use crate::wire::codec::{decode, encode};
+use crate::wire::command::{Command, Reply, Value};
+use crate::wire::message::KeyRange;
+use crate::write::callers::Decider;
+use crate::write::forward;
 
 /// Commands of one call with many keys that are in flight at a time.
 const CONCURRENT_KEYS: usize = 64;

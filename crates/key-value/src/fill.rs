@@ -19,12 +19,12 @@ use parking_lot::Mutex;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::command::{Command, Reply, Value};
-use crate::forward::{self, Failure};
 use crate::node::Node;
 use crate::read::Found;
 use crate::results::{FillError, FillLock};
-use crate::router::Route;
+use crate::wire::command::{Command, Reply, Value};
+use crate::write::forward::{self, Failure};
+use crate::write::router::Route;
 
 /// How often a lock is extended before it would expire.
 const EXTENSIONS: u32 = 3;

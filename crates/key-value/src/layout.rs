@@ -3,7 +3,19 @@
 use groupcache_ring::Version;
 use serde::{Deserialize, Serialize};
 
-use crate::codec;
+use crate::wire::codec;
+
+pub(crate) mod agreement;
+pub(crate) mod cluster_status;
+pub(crate) mod fence;
+pub(crate) mod flush;
+pub(crate) mod local_status;
+pub(crate) mod monitor;
+pub(crate) mod participant;
+pub(crate) mod placement;
+pub(crate) mod plan;
+pub(crate) mod recovery;
+pub(crate) mod round;
 
 /// Identifies a group's state in one process. It is random, and changes whenever that state is lost.
 pub(crate) type Instance = u64;
@@ -27,7 +39,7 @@ pub(crate) struct Layout {
     /// The coordinator's membership.
     #[serde(with = "codec")]
     pub(crate) view: Version,
-    /// The [`crate::message::Status::roster`] of all nodes; `None` while their static member lists differ.
+    /// The [`crate::wire::message::Status::roster`] of all nodes; `None` while their static member lists differ.
     pub(crate) roster: Option<u64>,
     /// The nodes that may serve, in order of their names.
     pub(crate) participants: Vec<Participant>,

@@ -15,42 +15,21 @@
 //!   entries. A `flush` is a round, too.
 //! * **Between nodes**: `message`, encoded by `codec`, is handled by `server`. [`previous`]: the upgrade.
 
-mod agreement;
-mod callers;
-mod codec;
-mod command;
 mod engine;
-mod fence;
 mod fill;
 mod fill_locks;
-mod flush;
-mod forward;
-mod gates;
-mod inbox;
 mod layout;
-mod lineage;
-mod loans;
-mod log;
-mod message;
-mod monitor;
 mod node;
-mod participant;
-mod placement;
-mod plan;
 pub mod previous;
-mod primary;
 mod read;
 mod replica;
+mod replication;
 pub mod results;
-mod round;
-mod router;
 mod scan;
 mod server;
-mod standing;
-mod stream;
-mod survey;
 mod table;
-mod workers;
+mod wire;
+mod write;
 
 pub use engine::Engine;
-pub use standing::Role;
+pub use layout::local_status::Role;

@@ -18,15 +18,15 @@ use tokio::sync::futures::Notified;
 use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
-use crate::callers::{CANCELLATION_DELAY, Callers};
-use crate::codec::{decode, encode};
 use crate::layout::Epoch;
-use crate::message::{Request, Response};
+use crate::layout::local_status::LocalStatus;
 use crate::previous::{PreviousProtocol, PreviousState};
 use crate::replica::Replica;
-use crate::router::Router;
-use crate::standing::Standing;
 use crate::table::Table;
+use crate::wire::codec::{decode, encode};
+use crate::wire::message::{Request, Response};
+use crate::write::callers::{CANCELLATION_DELAY, Callers};
+use crate::write::router::Router;
 
 /// The longest wait before a condition is checked again. Most changes end it earlier.
 pub(crate) const RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -38,7 +38,7 @@ pub(crate) struct Node {
     /// Nothing that locks the leases may be called under this lock, because an expiring lease takes it.
     pub(crate) replica: Mutex<Replica>,
     /// Locked inside `replica`, if both are.
-    pub(crate) standing: Mutex<Standing>,
+    pub(crate) standing: Mutex<LocalStatus>,
     pub(crate) router: Router,
     pub(crate) callers: Callers,
     pub(crate) peers: Arc<dyn Peers>,
@@ -91,7 +91,7 @@ impl Node {
             address,
             replica: Mutex::new(Replica::new(table.clone(), previous.clone())),
             table,
-            standing: Mutex::new(Standing::new(now)),
+            standing: Mutex::new(LocalStatus::new(now)),
             router: Router::default(),
             callers: Callers::new(),
             peers,

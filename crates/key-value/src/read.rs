@@ -11,14 +11,14 @@ use groupcache_store::metadata::Item;
 use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::{Instant, timeout_at};
 
-use crate::command::{Command, Reply, Value};
-use crate::forward::{self, Failure, Retries};
 use crate::layout::Epoch;
-use crate::message::{Borrowed, Request, Response};
 use crate::node::Node;
 use crate::replica::Replica;
-use crate::router::{Hop, Route};
 use crate::table::{Contents, LookupTime};
+use crate::wire::command::{Command, Reply, Value};
+use crate::wire::message::{Borrowed, Request, Response};
+use crate::write::forward::{self, Failure, Retries};
+use crate::write::router::{Hop, Route};
 
 /// Larger values are fetched, because only fetches count against the memory budget for responses.
 const MAX_INLINE_BYTES: usize = 4 << 10;

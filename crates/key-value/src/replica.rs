@@ -10,15 +10,15 @@ use groupcache_ring::hash::xxh64;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
-use crate::agreement::Agreement;
 use crate::fill_locks::FillLocks;
-use crate::gates::Gates;
-use crate::inbox::Inboxes;
+use crate::layout::agreement::Agreement;
+use crate::layout::placement::Placement;
 use crate::layout::{Epoch, Layout};
-use crate::log::{Change, Log};
-use crate::placement::Placement;
 use crate::previous::PreviousProtocol;
+use crate::replication::inbox::Inboxes;
+use crate::replication::log::{Change, Log};
 use crate::table::{Access, Table};
+use crate::write::key_queues::KeyQueues;
 
 pub(crate) struct Replica {
     table: Arc<Table>,
@@ -27,7 +27,7 @@ pub(crate) struct Replica {
     /// That of the active layout.
     pub(crate) log: Option<Log>,
     pub(crate) inboxes: Inboxes,
-    pub(crate) gates: Gates,
+    pub(crate) gates: KeyQueues,
     pub(crate) fill_locks: FillLocks,
     /// Keys that other primaries must replicate again (O6).
     pub(crate) doubts: BTreeSet<Key>,
@@ -44,7 +44,7 @@ impl Replica {
             agreement: Agreement::new(),
             log: None,
             inboxes: Inboxes::default(),
-            gates: Gates::default(),
+            gates: KeyQueues::default(),
             fill_locks: FillLocks::default(),
             doubts: BTreeSet::new(),
             has_transferred: false,

@@ -11,11 +11,11 @@ use groupcache_ring::hash::xxh64;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
-use crate::forward::Retries;
 use crate::layout::Epoch;
-use crate::message::{KeyPage, KeyRange, Request, Response};
+use crate::layout::cluster_status::ClusterStatus;
 use crate::node::Node;
-use crate::survey::Survey;
+use crate::wire::message::{KeyPage, KeyRange, Request, Response};
+use crate::write::forward::Retries;
 
 /// How long listing a page may take. It visits all entries, and may have to wait for a failover.
 const LIST_TIMEOUT: Duration = Duration::from_secs(10);
@@ -38,7 +38,7 @@ pub(crate) async fn count(node: &Node) -> u64 {
     else {
         return contents.caches.main.entries();
     };
-    let survey = Survey::poll(node, view.clone()).await;
+    let survey = ClusterStatus::poll(node, view.clone()).await;
     let counts: Vec<u64> =
         placement.layout.holders().filter_map(|name| Some(survey.answers.get(name)?.entries)).collect();
     let copies = if contents.settings.is_replicated() { counts.len() } else { contents.settings.copies };

@@ -2,10 +2,12 @@
 
 use tokio::time::Instant;
 
-use crate::message::{Batch, Forward, Forwarded, Request, Response};
+use crate::layout::participant;
 use crate::node::Node;
-use crate::primary::{self, Job};
-use crate::{participant, read, scan};
+use crate::read;
+use crate::scan;
+use crate::wire::message::{Batch, Forward, Forwarded, Request, Response};
+use crate::write::primary::{self, Job};
 
 pub(crate) async fn answer(node: &Node, asker: &str, request: Request, deadline: Instant) -> Response {
     let yes_if = |is_true| if is_true { Response::Yes } else { Response::No };

@@ -27,7 +27,7 @@ use groupcache_store::value::Key;
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use crate::placement::Placement;
+use crate::layout::placement::Placement;
 
 pub(crate) struct Table {
     contents: ArcSwap<Contents>,

@@ -29,7 +29,7 @@ pub(crate) enum Progress {
     Stuck(&'static str),
 }
 
-pub(crate) struct Standing {
+pub(crate) struct LocalStatus {
     pub(crate) role: Role,
     /// When the role last included listening.
     listened_at: Option<Instant>,
@@ -47,9 +47,9 @@ pub(crate) struct Standing {
     pub(crate) changes: u64,
 }
 
-impl Standing {
+impl LocalStatus {
     pub(crate) fn new(now: Instant) -> Self {
-        Standing {
+        LocalStatus {
             role: Role::default(),
             listened_at: None,
             has_lease: false,

@@ -10,12 +10,12 @@ use groupcache_store::value::Key;
 use tokio::sync::futures::Notified;
 use tokio::time::{Instant, timeout_at};
 
-use crate::callers::Decider;
-use crate::command::{CallId, Command, Hazard, Reply};
-use crate::message::{Forward, Forwarded, Request, Response};
 use crate::node::{Node, SendError};
-use crate::primary::{self, Job};
-use crate::router::{Hop, Route};
+use crate::wire::command::{CallId, Command, Hazard, Reply};
+use crate::wire::message::{Forward, Forwarded, Request, Response};
+use crate::write::callers::Decider;
+use crate::write::primary::{self, Job};
+use crate::write::router::{Hop, Route};
 
 /// Why a command has no reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

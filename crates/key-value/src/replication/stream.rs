@@ -10,8 +10,8 @@ use groupcache_store::value::Key;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::command::{CallId, Value};
-use crate::message::Record;
+use crate::wire::command::{CallId, Value};
+use crate::wire::message::Record;
 
 /// With this many bytes queued, writes that need the stream wait before they are evaluated.
 const MAX_BYTES: usize = 4 << 20;

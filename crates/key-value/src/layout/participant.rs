@@ -7,13 +7,13 @@ use groupcache_cluster::view::View;
 use groupcache_ring::hash::xxh64;
 use tokio::time::timeout;
 
-use crate::agreement::Installed;
+use crate::layout::agreement::Installed;
 use crate::layout::{Epoch, Layout};
-use crate::log::Log;
-use crate::message::{Preparation, Status};
 use crate::node::Node;
 use crate::previous::PreviousState;
-use crate::workers::wait_for_streams;
+use crate::replication::log::Log;
+use crate::replication::workers::wait_for_streams;
+use crate::wire::message::{Preparation, Status};
 
 /// A round ends after this many timeouts, so that a failed coordinator does not stop writes for longer.
 const ROUND_TIMEOUTS: u32 = 2;

@@ -13,13 +13,13 @@ use groupcache_store::value::Key;
 use tokio::task::yield_now;
 use tokio::time::{Instant, sleep};
 
-use crate::command::Command;
-use crate::forward;
 use crate::layout::Epoch;
-use crate::log::Log;
-use crate::message::{Batch, Request, Response};
+use crate::layout::placement::Placement;
 use crate::node::{Node, RETRY_INTERVAL};
-use crate::placement::Placement;
+use crate::replication::log::Log;
+use crate::wire::command::Command;
+use crate::wire::message::{Batch, Request, Response};
+use crate::write::forward;
 
 /// How many timeouts a batch may take. Each failure doubles that, so that a large value gets through a slow link.
 const MIN_BATCH_TIMEOUTS: u32 = 1;

@@ -7,8 +7,8 @@ use arc_swap::ArcSwap;
 use groupcache_cluster::view::View;
 use groupcache_ring::Member;
 
+use crate::layout::placement::Placement;
 use crate::layout::{Epoch, Participant};
-use crate::placement::Placement;
 
 #[derive(Default)]
 pub(crate) struct Router(ArcSwap<Routes>);

@@ -10,16 +10,16 @@ use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::{Instant, timeout_at};
 
-use crate::command::{CallId, Command, Reply, Value};
 use crate::fill_locks::{FillLocks, Grant};
-use crate::gates::Ticket;
 use crate::layout::{Epoch, Instance};
-use crate::log::{Change, Commit};
-use crate::message::{Request, Response};
 use crate::node::Node;
 use crate::replica::Replica;
-use crate::stream::{Draft, Ttl};
+use crate::replication::log::{Change, Commit};
+use crate::replication::stream::{Draft, Ttl};
 use crate::table::Contents;
+use crate::wire::command::{CallId, Command, Reply, Value};
+use crate::wire::message::{Request, Response};
+use crate::write::key_queues::Ticket;
 
 /// A command at its primary.
 pub(crate) struct Job<'a> {

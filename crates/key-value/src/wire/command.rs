@@ -10,8 +10,8 @@ use groupcache_store::value::{Entry, Outcome};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
-use crate::codec::{self, AddErrorFields, EffectFields, OperationFields};
 use crate::layout::Instance;
+use crate::wire::codec::{self, AddErrorFields, EffectFields, OperationFields};
 
 /// Identifies one attempt at a command. Each instance numbers its attempts in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]

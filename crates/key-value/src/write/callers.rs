@@ -10,8 +10,8 @@ use groupcache_store::metadata::Item;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 
-use crate::command::CallId;
 use crate::layout::{Instance, Layout};
+use crate::wire::command::CallId;
 
 /// After this many microseconds without a [`Callers::tick`], the process may have been suspended.
 const SUSPENSION_MICROS: u64 = 200_000;

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use groupcache_cluster::simulation::{Rule, is_off};
 use groupcache_ring::State;
 
+use crate::layout::cluster_status::ClusterStatus;
+use crate::layout::recovery::{Base, held_by};
 use crate::layout::{Epoch, Instance, Layout, Participant, Slot};
-use crate::lineage::{Base, held_by};
-use crate::message::Status;
 use crate::previous::PreviousState;
-use crate::survey::Survey;
+use crate::wire::message::Status;
 
 /// What a round does beyond following the membership.
 #[derive(Clone, Copy, Debug, Default)]
@@ -23,7 +23,7 @@ pub(crate) struct Intent {
 }
 
 /// The node that runs rounds: one that serves and reaches the most others. So a broken link is judged by a third node.
-pub(crate) fn coordinator(survey: &Survey) -> Option<&str> {
+pub(crate) fn coordinator(survey: &ClusterStatus) -> Option<&str> {
     let rank = |(name, status): &(&String, &Status)| {
         let layout = status.active.filter(|_| status.is_confirmed);
         let is_holder =
@@ -34,7 +34,7 @@ pub(crate) fn coordinator(survey: &Survey) -> Option<&str> {
 }
 
 /// The pairs of nodes that answer this one, but of which the first cannot reach the second.
-pub(crate) fn conflicts(survey: &Survey) -> Vec<(&str, &str)> {
+pub(crate) fn conflicts(survey: &ClusterStatus) -> Vec<(&str, &str)> {
     let reports =
         survey.answers.iter().flat_map(|(name, it)| it.unreachable.iter().map(move |other| (name, other)));
     let is_serving = |name: &str| survey.answers.get(name).is_some_and(|status| !status.is_released);
@@ -43,7 +43,7 @@ pub(crate) fn conflicts(survey: &Survey) -> Vec<(&str, &str)> {
 }
 
 /// L6: one end of each broken link, preferably one that has no entries.
-fn outcasts<'a>(survey: &'a Survey, base: &Layout, intent: Intent) -> BTreeSet<&'a str> {
+fn outcasts<'a>(survey: &'a ClusterStatus, base: &Layout, intent: Intent) -> BTreeSet<&'a str> {
     let conflicts = conflicts(survey);
     let mut outcasts = BTreeSet::new();
     let takes_part = |name: &str| base.includes(survey.answers[name].instance);
@@ -61,7 +61,7 @@ fn outcasts<'a>(survey: &'a Survey, base: &Layout, intent: Intent) -> BTreeSet<&
     outcasts
 }
 
-pub(crate) fn next(survey: &Survey, base: Base<'_>, epoch: Epoch, intent: Intent) -> Layout {
+pub(crate) fn next(survey: &ClusterStatus, base: Base<'_>, epoch: Epoch, intent: Intent) -> Layout {
     let own = survey.own();
     let empty = Layout::default();
     let before = if let Base::Layout(layout) = base { layout } else { &empty };
@@ -123,7 +123,7 @@ pub(crate) fn next(survey: &Survey, base: Base<'_>, epoch: Epoch, intent: Intent
 }
 
 /// True if the node has all entries that the layout gives it.
-fn is_intact(survey: &Survey, layout: &Layout, name: &str, status: &Status) -> bool {
+fn is_intact(survey: &ClusterStatus, layout: &Layout, name: &str, status: &Status) -> bool {
     held_by(survey, status).is_some_and(|held| held.epoch == layout.epoch)
         && layout.uses(name)
         && layout.includes(status.instance)
@@ -132,7 +132,7 @@ fn is_intact(survey: &Survey, layout: &Layout, name: &str, status: &Status) -> b
 }
 
 /// True if `next` differs from its base, or a participant needs a round before it serves.
-pub(crate) fn is_needed(survey: &Survey, base: Base<'_>, next: &Layout) -> bool {
+pub(crate) fn is_needed(survey: &ClusterStatus, base: Base<'_>, next: &Layout) -> bool {
     let Base::Layout(base) = base else { return !next.current.is_empty() };
     let is_waiting = |status: &Status| {
         let is_confirmed = status.is_confirmed && status.active.is_some_and(|it| it.epoch == base.epoch);
@@ -144,11 +144,11 @@ pub(crate) fn is_needed(survey: &Survey, base: Base<'_>, next: &Layout) -> bool 
         || survey.answers.values().any(|status| !status.is_released && is_waiting(status))
 }
 
-fn address<'a>(survey: &'a Survey, name: &str) -> &'a str {
+fn address<'a>(survey: &'a ClusterStatus, name: &str) -> &'a str {
     survey.view.member(name).or_else(|| survey.members.get(name)).map_or("", |member| &member.address)
 }
 
-fn slot(survey: &Survey, name: &str) -> Slot {
+fn slot(survey: &ClusterStatus, name: &str) -> Slot {
     let machine = &survey.answers[name].machine;
     let address = address(survey, name);
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
@@ -160,7 +160,7 @@ fn slot(survey: &Survey, name: &str) -> Slot {
     }
 }
 
-fn participant(survey: &Survey, name: &str) -> Participant {
+fn participant(survey: &ClusterStatus, name: &str) -> Participant {
     let Status { instance, listens, .. } = survey.answers[name];
     Participant { name: name.to_owned(), instance, address: address(survey, name).to_owned(), listens }
 }

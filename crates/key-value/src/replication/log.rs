@@ -14,11 +14,11 @@ use groupcache_store::value::Key;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
-use crate::command::CallId;
-use crate::loans::Loans;
-use crate::placement::{Nodes, Placement};
-use crate::stream::{Draft, Queued, Stream, Ttl};
+use crate::layout::placement::{Nodes, Placement};
+use crate::replication::hot_copies::HotCopyDirectory;
+use crate::replication::stream::{Draft, Queued, Stream, Ttl};
 use crate::table::Table;
+use crate::wire::command::CallId;
 
 /// The directory of hot copies may take this fraction of the group's memory.
 const DIRECTORY_SHARE: u64 = 32;
@@ -50,7 +50,7 @@ pub(crate) struct Log {
     pending: HashMap<Key, VecDeque<PendingWrite>, RandomState>,
     /// One for each participant.
     pub(crate) streams: Vec<Stream>,
-    loans: Loans,
+    loans: HotCopyDirectory,
     next_number: u64,
 }
 
@@ -61,7 +61,7 @@ impl Log {
             pending: HashMap::with_hasher(random_state()),
             streams: placement.layout.participants.iter().map(|_| Stream::default()).collect(),
             placement,
-            loans: Loans::default(),
+            loans: HotCopyDirectory::default(),
             next_number: 1,
         }
     }

@@ -7,11 +7,11 @@ use groupcache_cluster::simulation::random_state;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::lineage::{self, Base};
-use crate::monitor::{MIN_INTERVAL, take_survey};
+use crate::layout::monitor::{MIN_INTERVAL, take_survey};
+use crate::layout::plan::Intent;
+use crate::layout::recovery::{self, Base};
+use crate::layout::round::{self, RoundError};
 use crate::node::Node;
-use crate::plan::Intent;
-use crate::round::{self, RoundError};
 
 pub(crate) async fn run(node: &Arc<Node>, deadline: Instant) -> Result<(), RemoveError> {
     let failed = |reason: &str| {
@@ -37,10 +37,10 @@ async fn flush_until_done(node: Arc<Node>, result: oneshot::Sender<Result<(), Ro
             break Err(RoundError::Aborted);
         }
         let Some(survey) = take_survey(&node).await else { break Err(RoundError::Aborted) };
-        let base = lineage::base(&survey);
+        let base = recovery::base(&survey);
         if matches!(base, Base::Layout(_))
             && !survey.has_old_release
-            && lineage::obstacle(&survey, base).is_none()
+            && recovery::obstacle(&survey, base).is_none()
         {
             let intent = Intent { flushes: true, ..Intent::default() };
             match round::run(&node, &survey, intent, || !result.is_closed()).await {

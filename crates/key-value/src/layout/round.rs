@@ -9,14 +9,14 @@ use std::sync::Arc;
 use futures::future::join_all;
 use groupcache_ring::Member;
 
-use crate::fence::Fence;
+use crate::layout::cluster_status::ClusterStatus;
+use crate::layout::fence::Fence;
+use crate::layout::participant;
+use crate::layout::plan::{self, Intent};
+use crate::layout::recovery::{self, Base};
 use crate::layout::{Epoch, Layout};
-use crate::lineage::{self, Base};
-use crate::message::{Preparation, Request, Response};
 use crate::node::{Node, SendError};
-use crate::participant;
-use crate::plan::{self, Intent};
-use crate::survey::Survey;
+use crate::wire::message::{Preparation, Request, Response};
 
 /// Why a round has not completed.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -30,7 +30,7 @@ pub(crate) enum RoundError {
 /// Runs a round that the survey allows. `is_wanted` is asked last before anything changes.
 pub(crate) async fn run(
     node: &Arc<Node>,
-    survey: &Survey,
+    survey: &ClusterStatus,
     intent: Intent,
     is_wanted: impl Fn() -> bool,
 ) -> Result<(), RoundError> {
@@ -74,12 +74,12 @@ pub(crate) async fn run(
 /// Prepares the nodes, and plans with their answers. Returns `None` unless all answer, and the round is still needed.
 async fn prepare(
     node: &Node,
-    survey: &Survey,
+    survey: &ClusterStatus,
     others: &[&Member],
     epoch: Epoch,
     intent: Intent,
-) -> Option<(Survey, Layout)> {
-    let expected = lineage::base(survey);
+) -> Option<(ClusterStatus, Layout)> {
+    let expected = recovery::base(survey);
     let draft = plan::next(survey, expected, epoch, Intent { assumes_drained: true, ..intent });
     let preparation = match expected {
         Base::Previous => Preparation::Switch,
@@ -100,10 +100,10 @@ async fn prepare(
         }
         prepared.add(node, member.name.clone(), answer);
     }
-    let base = lineage::base(&prepared);
+    let base = recovery::base(&prepared);
     let layout = plan::next(&prepared, base, epoch, Intent { assumes_drained: false, ..intent });
     let may_run =
-        discriminant(&base) == discriminant(&expected) && lineage::obstacle(&prepared, base).is_none();
+        discriminant(&base) == discriminant(&expected) && recovery::obstacle(&prepared, base).is_none();
     (may_run && plan::is_needed(&prepared, base, &layout)).then_some((prepared, layout))
 }
 
@@ -113,7 +113,7 @@ async fn tell(node: &Node, members: &[&Member], request: &Request) -> bool {
     answers.into_iter().all(|answer| answer == Ok(Response::Yes))
 }
 
-fn report(node: &Node, survey: &Survey, layout: &Layout, intent: Intent) {
+fn report(node: &Node, survey: &ClusterStatus, layout: &Layout, intent: Intent) {
     let group = &*node.address;
     let epoch = layout.epoch.number;
     let has_entries = survey.answers.values().any(|status| status.entries > 0);

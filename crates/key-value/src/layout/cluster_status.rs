@@ -10,16 +10,16 @@ use groupcache_cluster::view::View;
 use groupcache_ring::{Member, State};
 use tokio::time::Instant;
 
+use crate::layout::participant;
 use crate::layout::{Epoch, Layout};
-use crate::message::{Request, Response, Status};
 use crate::node::{Node, SendError};
-use crate::participant;
+use crate::wire::message::{Request, Response, Status};
 
 /// The timeout for a member that is known to be gone, and whose silence costs no entries.
 const SHORT_TIMEOUT: Duration = Duration::from_millis(100);
 
 #[derive(Clone)]
-pub(crate) struct Survey {
+pub(crate) struct ClusterStatus {
     pub(crate) view: Arc<View>,
     /// All other nodes that were asked.
     pub(crate) members: BTreeMap<String, Member>,
@@ -41,15 +41,15 @@ pub(crate) struct Survey {
     pub(crate) bound: Duration,
 }
 
-impl Survey {
+impl ClusterStatus {
     /// Asks the members of every membership in effect.
-    pub(crate) async fn poll(node: &Node, view: Arc<View>) -> Survey {
+    pub(crate) async fn poll(node: &Node, view: Arc<View>) -> ClusterStatus {
         let routes = node.router.routes();
         let known = routes.placement.as_ref().map(|placement| &placement.layout);
         let unlisted = routes.members.iter().filter(|_| known.is_some_and(|layout| layout.roster.is_none()));
         let members = unlisted.chain(view.in_effect().members.values().map(|member| &**member));
         let members = members.filter(|member| member.name != view.me());
-        let mut survey = Survey {
+        let mut survey = ClusterStatus {
             members: members.map(|member| (member.name.clone(), member.clone())).collect(),
             view: view.clone(),
             answers: BTreeMap::new(),

@@ -5,9 +5,9 @@ use std::sync::Arc;
 use groupcache_cluster::simulation::{Rule, is_off, random_state};
 use tokio::time::Instant;
 
+use crate::layout::placement::Placement;
 use crate::layout::{Epoch, Instance};
-use crate::message::Held;
-use crate::placement::Placement;
+use crate::wire::message::Held;
 
 pub(crate) struct Agreement {
     pub(crate) instance: Instance,

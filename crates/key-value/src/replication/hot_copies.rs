@@ -4,19 +4,19 @@ use std::collections::BTreeMap;
 
 use groupcache_store::value::Key;
 
-use crate::placement::Nodes;
+use crate::layout::placement::Nodes;
 
 /// What a record costs apart from its key.
 const RECORD_BYTES: u64 = 128;
 
 /// The borrowers of each key, by its hash. A key whose hash is taken is not lent.
 #[derive(Debug, Default)]
-pub(crate) struct Loans {
+pub(crate) struct HotCopyDirectory {
     keys: BTreeMap<u64, (Key, Nodes)>,
     bytes: u64,
 }
 
-impl Loans {
+impl HotCopyDirectory {
     pub(crate) fn lend(&mut self, hash: u64, key: &Key, node: usize) -> bool {
         let (lent, borrowers) = self.keys.entry(hash).or_insert_with(|| {
             self.bytes += bytes(key);

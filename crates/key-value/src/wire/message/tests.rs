@@ -5,7 +5,7 @@ use groupcache_ring::hash::xxh64;
 use groupcache_store::metadata::Metadata;
 
 use super::*;
-use crate::codec::{decode, encode};
+use crate::wire::codec::{decode, encode};
 
 fn requests() -> Vec<Request> {
     let key = Key::new("key", 3).unwrap();

@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use tokio::sync::Notify;
 
-use crate::command::Hazard;
+use crate::wire::command::Hazard;
 
 /// The number of arrival times. Keys that share one only cause needless confirmations.
 const STRIPES: usize = 4096;
@@ -14,14 +14,14 @@ const STRIPES: usize = 4096;
 pub(crate) type Ticket = Arc<Notify>;
 
 #[derive(Default)]
-pub(crate) struct Gates {
+pub(crate) struct KeyQueues {
     /// The commands that have arrived and are not evaluated yet, by the hash of their key.
     queues: BTreeMap<u64, VecDeque<Ticket>>,
     /// When the last write arrived, and the last one other than an addition. Allocated on first use.
     arrivals: Vec<(u64, u64)>,
 }
 
-impl Gates {
+impl KeyQueues {
     /// Records the arrival of a command. Returns true if a write that it could harm has arrived since it was `sent`.
     pub(crate) fn arrive(&mut self, hash: u64, hazard: Hazard, sent: u64, now: u64) -> bool {
         if hazard == Hazard::None {

@@ -11,9 +11,9 @@ use groupcache_ring::Member;
 use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::message::{Request, Response};
+use crate::layout::cluster_status::{ClusterStatus, poll_timeout};
 use crate::node::{Node, RETRY_INTERVAL};
-use crate::survey::{Survey, poll_timeout};
+use crate::wire::message::{Request, Response};
 
 /// The transport rounds the remaining time of a lease up, so that an expired one has this much left.
 const ROUNDING: Duration = Duration::from_millis(1);
@@ -30,7 +30,7 @@ pub(crate) struct Fence {
 
 impl Fence {
     /// Waits until the leases have expired. Returns `None` if a member answers after all, or too few voters do.
-    pub(crate) async fn raise(node: &Arc<Node>, survey: &Survey) -> Option<Fence> {
+    pub(crate) async fn raise(node: &Arc<Node>, survey: &ClusterStatus) -> Option<Fence> {
         let silent = survey.to_fence();
         let nodes = silent.iter().map(|member| member.name.clone()).collect();
         let request = BarRequest { id: RemoveId(random_state().hash_one(0u8)), nodes, lift: false };
@@ -74,7 +74,7 @@ impl Fence {
     }
 
     /// Fences the members, and returns how long it takes until they lack a majority in every membership in effect.
-    async fn remaining(&self, survey: &Survey) -> Option<Duration> {
+    async fn remaining(&self, survey: &ClusterStatus) -> Option<Duration> {
         let answers =
             join_all(self.voters.iter().map(|voter| send(&self.node, voter, self.request.clone()))).await;
         let mut longest = Duration::ZERO;

@@ -6,17 +6,17 @@ use std::time::Duration;
 
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::agreement::Installed;
+use crate::layout::agreement::Installed;
+use crate::layout::cluster_status::ClusterStatus;
+use crate::layout::local_status::Progress;
+use crate::layout::placement::Placement;
+use crate::layout::plan::{self, Intent};
+use crate::layout::recovery::{self, Base};
+use crate::layout::round;
 use crate::layout::{Epoch, Instance, Layout};
-use crate::lineage::{self, Base};
-use crate::message::Request;
 use crate::node::Node;
-use crate::placement::Placement;
-use crate::plan::{self, Intent};
 use crate::previous::PreviousState;
-use crate::round;
-use crate::standing::Progress;
-use crate::survey::Survey;
+use crate::wire::message::Request;
 
 /// The interval of the checks that need no other node, and of surveys while the layout must change.
 const TICK: Duration = Duration::from_millis(100);
@@ -117,18 +117,18 @@ impl Monitor {
         let Some(survey) = take_survey(&node).await else { return false };
         let coordinator = plan::coordinator(&survey);
         self.is_coordinator = coordinator == Some(survey.view.me());
-        let base = lineage::base(&survey);
+        let base = recovery::base(&survey);
         let intent = self.intent(&survey, base);
         let next = plan::next(&survey, base, Epoch::default(), intent);
         let is_needed = plan::is_needed(&survey, base, &next);
         let obstacle = match coordinator {
             _ if survey.has_old_release => Some("all nodes to be upgraded"),
             None => Some("a read lease"),
-            Some(_) => lineage::obstacle(&survey, base).or_else(|| self.wait_before_emptying(&survey, base)),
+            Some(_) => recovery::obstacle(&survey, base).or_else(|| self.wait_before_emptying(&survey, base)),
         };
         // All leases are suspended for a moment when the membership changes.
         let is_passing =
-            obstacle == Some(lineage::NEWER_MEMBERSHIP) || (coordinator.is_none() && survey.own().has_lease);
+            obstacle == Some(recovery::NEWER_MEMBERSHIP) || (coordinator.is_none() && survey.own().has_lease);
         let progress = match obstacle {
             Some(what) if !is_passing && (is_needed || base == Base::Nothing) => Progress::Stuck(what),
             _ if is_needed || !next.target.is_empty() => Progress::Changing,
@@ -152,7 +152,7 @@ impl Monitor {
     }
 
     /// L6: one broken link is resolved at a time, so that no key loses all its replicas at once.
-    fn intent(&mut self, survey: &Survey, base: Base<'_>) -> Intent {
+    fn intent(&mut self, survey: &ClusterStatus, base: Base<'_>) -> Intent {
         let now = Instant::now();
         let before = std::mem::take(&mut self.conflicts);
         let mut intent = Intent { assumes_drained: true, ..Intent::default() };
@@ -170,7 +170,7 @@ impl Monitor {
         intent
     }
 
-    fn wait_before_emptying(&mut self, survey: &Survey, base: Base<'_>) -> Option<&'static str> {
+    fn wait_before_emptying(&mut self, survey: &ClusterStatus, base: Base<'_>) -> Option<&'static str> {
         let now = Instant::now();
         let is_incomplete = base == Base::Nothing && !survey.to_fence().is_empty();
         self.empty_since = self.empty_since.or(Some(now)).filter(|_| is_incomplete);
@@ -181,8 +181,8 @@ impl Monitor {
 }
 
 /// Takes a survey, and learns from it which nodes to avoid, which layout to route by, and which protocol to use.
-pub(crate) async fn take_survey(node: &Node) -> Option<Survey> {
-    let mut survey = Survey::poll(node, node.router.view()?).await;
+pub(crate) async fn take_survey(node: &Node) -> Option<ClusterStatus> {
+    let mut survey = ClusterStatus::poll(node, node.router.view()?).await;
     if survey.is_unfenceable() {
         node.replica.lock().agreement.note_unfenceable(node.now(), survey.bound_after(survey.began));
     }
@@ -196,7 +196,7 @@ pub(crate) async fn take_survey(node: &Node) -> Option<Survey> {
     }
     let own = survey.own();
     if let Some(epoch) =
-        own.pending.map(|pending| pending.epoch).filter(|epoch| lineage::is_void(&survey, *epoch))
+        own.pending.map(|pending| pending.epoch).filter(|epoch| recovery::is_void(&survey, *epoch))
     {
         // The next switch may have to wait long, and the previous protocol is paused meanwhile.
         let is_switch = |it: &Installed| it.epoch() == epoch && it.placement.layout.inherits;
@@ -207,9 +207,9 @@ pub(crate) async fn take_survey(node: &Node) -> Option<Survey> {
         });
     }
     let has_layout = own.active.is_some() || own.pending.is_some();
-    match lineage::base(&survey) {
+    match recovery::base(&survey) {
         Base::Layout(layout) if !survey.has_old_release => {
-            if lineage::is_active_somewhere(&survey, layout.epoch) {
+            if recovery::is_active_somewhere(&survey, layout.epoch) {
                 follow(node, layout);
             }
         }

@@ -7,10 +7,10 @@ use groupcache_ring::hash::xxh64;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
-use crate::command::CallId;
 use crate::layout::{Epoch, Instance, Layout};
-use crate::message::{Batch, Record};
 use crate::table::Table;
+use crate::wire::command::CallId;
+use crate::wire::message::{Batch, Record};
 
 /// How many epochs the inbox of a failed primary is kept, for callers that ask what became of their writes.
 const KEPT_EPOCHS: u64 = 16;

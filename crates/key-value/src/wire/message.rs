@@ -8,10 +8,10 @@ use groupcache_ring::Version;
 use groupcache_store::value::Key;
 use serde::{Deserialize, Serialize};
 
-use crate::codec::{self, UpdateFields};
-use crate::command::{CallId, Command, Reply, Value};
 use crate::layout::{Epoch, Instance, Layout};
 use crate::previous::PreviousState;
+use crate::wire::codec::{self, UpdateFields};
+use crate::wire::command::{CallId, Command, Reply, Value};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Request {

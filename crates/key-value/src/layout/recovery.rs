@@ -6,10 +6,10 @@ use std::time::Duration;
 use groupcache_cluster::simulation::{Rule, is_off};
 use groupcache_ring::{PreviousMembership, State};
 
+use crate::layout::cluster_status::{ClusterStatus, keepers};
 use crate::layout::{Epoch, Layout, Participant};
-use crate::message::{Held, Status};
 use crate::previous::PreviousState;
-use crate::survey::{Survey, keepers};
+use crate::wire::message::{Held, Status};
 
 /// The obstacle that passes by itself, because nodes fetch a newer membership from their peers.
 pub(crate) const NEWER_MEMBERSHIP: &str = "a newer membership";
@@ -24,7 +24,7 @@ pub(crate) enum Base<'a> {
     Nothing,
 }
 
-pub(crate) fn base(survey: &Survey) -> Base<'_> {
+pub(crate) fn base(survey: &ClusterStatus) -> Base<'_> {
     let held: BTreeSet<Epoch> =
         survey.answers.values().filter_map(|status| Some(held_by(survey, status)?.epoch)).collect();
     let mut layouts = held.iter().rev().filter_map(|epoch| survey.layouts.get(epoch));
@@ -38,22 +38,22 @@ pub(crate) fn base(survey: &Survey) -> Base<'_> {
 }
 
 /// The layout that a node's entries belong to: the pending one, unless that cannot have been activated anywhere.
-pub(crate) fn held_by(survey: &Survey, status: &Status) -> Option<Held> {
+pub(crate) fn held_by(survey: &ClusterStatus, status: &Status) -> Option<Held> {
     status.pending.filter(|pending| !is_abandoned(survey, pending.epoch, |_| true)).or(status.active)
 }
 
-pub(crate) fn is_active_somewhere(survey: &Survey, epoch: Epoch) -> bool {
+pub(crate) fn is_active_somewhere(survey: &ClusterStatus, epoch: Epoch) -> bool {
     survey.answers.values().any(|status| status.active.is_some_and(|active| active.epoch == epoch))
 }
 
 /// True if a participant has left the layout's round without installing it. Unlike in [`held_by`], that is final even
 /// if the answers are from different times.
-pub(crate) fn is_void(survey: &Survey, epoch: Epoch) -> bool {
+pub(crate) fn is_void(survey: &ClusterStatus, epoch: Epoch) -> bool {
     is_abandoned(survey, epoch, |status| status.promised >= epoch && !status.is_in_round)
 }
 
 /// A layout is activated only after all its participants have installed it.
-fn is_abandoned(survey: &Survey, epoch: Epoch, counts: impl Fn(&Status) -> bool) -> bool {
+fn is_abandoned(survey: &ClusterStatus, epoch: Epoch, counts: impl Fn(&Status) -> bool) -> bool {
     let lacks = |status: &Status| match (status.active, status.pending) {
         (_, Some(pending)) if pending.epoch == epoch => false,
         (Some(held), _) | (None, Some(held)) => held.epoch < epoch,
@@ -73,7 +73,7 @@ fn is_abandoned(survey: &Survey, epoch: Epoch, counts: impl Fn(&Status) -> bool)
 
 /// L3: no round can have taken place without the nodes that hold this layout, either because one of them has had an
 /// unbroken lease, or because half of the members would know of it.
-fn is_latest(survey: &Survey, layout: &Layout) -> bool {
+fn is_latest(survey: &ClusterStatus, layout: &Layout) -> bool {
     let held = |status: &Status| held_by(survey, status);
     let holders = survey.answers.values().filter_map(held).filter(|held| held.epoch == layout.epoch);
     let gap = holders.filter_map(|held| held.gap).min();
@@ -95,7 +95,7 @@ fn is_latest(survey: &Survey, layout: &Layout) -> bool {
 }
 
 /// What this node must wait for before it may run a round; `None` if it may.
-pub(crate) fn obstacle(survey: &Survey, base: Base<'_>) -> Option<&'static str> {
+pub(crate) fn obstacle(survey: &ClusterStatus, base: Base<'_>) -> Option<&'static str> {
     let own = survey.own();
     let has_answered = |name: &str| !survey.silent.contains(name);
     let has_majority = |membership: &PreviousMembership| {

@@ -1,0 +1,5 @@
+//! The messages between nodes, and their encoding.
+
+pub(crate) mod codec;
+pub(crate) mod command;
+pub(crate) mod message;
