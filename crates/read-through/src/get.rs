@@ -74,9 +74,9 @@ impl Gets {
         origin: Origin,
         deadline: Instant,
     ) -> (FlightResult, Count) {
-        let started = pending.as_ref().map(|waiter| waiter.checkpoint).unwrap_or_default();
+        let started = pending.waiter().map(|waiter| waiter.checkpoint).unwrap_or_default();
         loop {
-            let late_join = pending.as_ref().ok().and_then(|waiter| waiter.late_join(started));
+            let late_join = pending.waiter().and_then(|waiter| waiter.late_join(started));
             let (result, end) = wait(&self.cache, pending, deadline).await;
             match late_join.filter(|join| is_outdated(&self.cache, join, &result)) {
                 Some(join) => pending = self.join_flight(join.key, origin, deadline),
@@ -106,7 +106,10 @@ impl Gets {
         let requests = key_requests(&self.cache, keys);
         let state = self.cache.state.load_full();
         let Some(view) = &state.view else {
-            return requests.iter().map(|_| Err(Err(GetError::NotReady.into()))).collect();
+            return requests
+                .iter()
+                .map(|_| PendingGet::Rejected(Box::new(Err(GetError::NotReady.into()))))
+                .collect();
         };
         let serves = state.may_serve_to(origin, self.cache.leases.clock().now());
         if !serves {
@@ -122,11 +125,20 @@ impl Gets {
             } else {
                 self.fetches.join_or_start_fetch(request, serves)
             };
-            let (waiter, miss) =
-                joined.map_err(|error| answer_rejected(&self.cache, request, origin, error))?;
+            let (waiter, miss) = match joined {
+                Ok(joined) => joined,
+                Err(error) => {
+                    return PendingGet::Rejected(Box::new(answer_rejected(
+                        &self.cache,
+                        request,
+                        origin,
+                        error,
+                    )));
+                }
+            };
             waiter.extend_deadline(deadline);
             if mine { &mut loads } else { &mut fetches }.extend(miss);
-            Ok(waiter)
+            PendingGet::Waiting(waiter)
         };
         let pending = requests.iter().map(start_flight).collect();
         self.loads.spawn_loads(loads);

@@ -51,8 +51,21 @@ impl Miss {
 /// A Get that waits for a flight; and the miss, if the Get has started the flight.
 pub(crate) type JoinedFlight = (Waiter<FlightResult>, Option<Miss>);
 
-/// A Get that waits for a flight; or its result, if no flight could be started for it.
-pub(crate) type PendingGet = Result<Waiter<FlightResult>, FlightResult>;
+/// A Get that has missed the cache.
+pub(crate) enum PendingGet {
+    Waiting(Waiter<FlightResult>),
+    /// No flight could be started. The result is an error, or a stale entry in its place.
+    Rejected(Box<FlightResult>),
+}
+
+impl PendingGet {
+    pub(crate) fn waiter(&self) -> Option<&Waiter<FlightResult>> {
+        match self {
+            PendingGet::Waiting(waiter) => Some(waiter),
+            PendingGet::Rejected(_) => None,
+        }
+    }
+}
 
 /// The flights of these misses.
 pub(crate) fn flights(misses: &[Miss]) -> impl ExactSizeIterator<Item = &FlightLeader<FlightResult>> {
@@ -111,10 +124,10 @@ pub(crate) async fn wait(
     deadline: Instant,
 ) -> (FlightResult, Count) {
     let waiter = match pending {
-        Ok(waiter) => waiter,
-        Err(result) => {
+        PendingGet::Waiting(waiter) => waiter,
+        PendingGet::Rejected(result) => {
             let end = count_for_result(&result);
-            return (result, end);
+            return (*result, end);
         }
     };
     let joined = waiter.joined;
