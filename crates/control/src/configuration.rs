@@ -1,7 +1,6 @@
 //! Converts the settings of a spec to the node configuration, and back.
 //!
-//! The configuration carries the groups and loaders twice: as in the spec, and in the frozen format of the first
-//! release (`legacy`).
+//! The configuration carries the groups and loaders as JSON, as in the spec. `legacy` reads the first release's format.
 
 use groupcache_proto::cluster;
 use groupcache_ring::{Library, SharedRing};
@@ -54,8 +53,8 @@ pub fn configuration(settings: &Settings) -> Result<cluster::Configuration, Vec<
 #[must_use]
 pub fn to_wire(settings: &Settings) -> cluster::Configuration {
     cluster::Configuration {
-        groups: settings.groups.iter().filter_map(|group| legacy::group(group, settings)).collect(),
-        loaders: settings.loaders.iter().map(legacy::loader).collect(),
+        groups: Vec::new(),
+        loaders: Vec::new(),
         staleness_bound_ms: settings.invalidation.staleness_bound_seconds.millis(),
         purge_timeout_ms: u64::from(settings.invalidation.purge_timeout_milliseconds.unsigned_abs()),
         // Set by the ledger, which knows which previous bounds are still in effect.

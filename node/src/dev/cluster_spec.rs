@@ -223,7 +223,7 @@ spec:
     fn a_cluster_may_be_among_other_objects_or_a_spec_alone() {
         let shop = parse(&format!("kind: Service\n---{VALID_FILE}")).unwrap();
         assert_eq!((shop.name.as_str(), shop.replicas, shop.memory_limit), ("shop", 2, Some(256 << 20)));
-        assert_eq!(shop.configuration.groups[0].ttl_ms, 60_000);
+        assert_eq!(settings(&shop.configuration).unwrap().groups[0].ttl_seconds.unwrap().millis(), 60_000);
         assert_eq!(shop.without_effect, ["drainSeconds"]);
         let spec = VALID_FILE.split_once("spec:\n").unwrap().1;
         assert_eq!(parse(spec).unwrap().configuration, shop.configuration);
@@ -259,9 +259,7 @@ spec:
     fn the_address_of_a_loader_can_be_replaced() {
         let addresses = |name: &str| LoaderAddresses::from([(name.to_owned(), "127.0.0.1:9000".to_owned())]);
         let moved = read(VALID_FILE, &addresses("people"), None).unwrap();
-        assert!(
-            format!("{:?}", moved.configuration.loaders[0]).contains("http://127.0.0.1:9000/users/{key}")
-        );
+        assert!(moved.configuration.settings.contains("http://127.0.0.1:9000/users/{key}"));
         let error = read(VALID_FILE, &addresses("nobody"), None).unwrap_err().to_string();
         assert!(error.contains("--loader names nobody"), "{error}");
     }

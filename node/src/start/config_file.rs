@@ -110,6 +110,9 @@ fn without_open_access(configuration: Configuration) -> Configuration {
 
 #[cfg(test)]
 mod tests {
+    use groupcache_control::configuration::settings;
+    use groupcache_settings::group::OnQuorumLoss;
+
     use super::*;
 
     #[test]
@@ -121,7 +124,6 @@ loaders: []
 ";
         let own = parse(spec).unwrap();
         assert!(own.configuration.settings.contains(r#""copies":2"#), "{}", own.configuration.settings);
-        assert!(own.configuration.groups.is_empty(), "nodes of the first release must not get the group");
         for (from, to, expected) in [
             ("copies: 2", "copies: 3", "copies"),
             ("copies: 2", "loaderName: people", "must have no loaderName"),
@@ -148,11 +150,13 @@ loaders: [{ name: people, http: { url: 'http://people/{key}' } }]
         );
         for (text, limit) in [(short, None), (spec, Some(256 << 20)), (&object, Some(256 << 20))] {
             let own = parse(text).unwrap();
-            let group = &own.configuration.groups[0];
-            assert_eq!((group.ttl_ms, group.max_bytes, group.loader.as_str()), (60_000, 64 << 20, "people"));
+            let group = settings(&own.configuration).unwrap().groups.remove(0);
+            assert_eq!(group.ttl_seconds.unwrap().millis(), 60_000);
+            assert_eq!(group.max_bytes.whole(), Some(64 << 20));
+            assert_eq!(group.loader_name.as_deref(), Some("people"));
             // As in an application that embeds the cache.
             let embedded = groupcache_group::group::Settings::new("users", 64 << 20);
-            assert_eq!(group.hot_percent, embedded.hot_percent, "{text}");
+            assert_eq!(group.hot_cache_percent.unsigned_abs(), embedded.hot_percent, "{text}");
             assert_eq!((own.memory_limit, own.configuration.access), (limit, None), "{text}");
         }
         let error = parse(&spec.replace("ttlSeconds", "ttl")).unwrap_err().to_string();
@@ -177,8 +181,8 @@ loaders: [{ name: people, http: { url: 'http://people/{key}' } }]
         ] {
             let file = folder.path().join("groups.yaml");
             std::fs::write(&file, bytes).unwrap();
-            let groups = read(&file).unwrap().configuration.groups;
-            assert_eq!(groups[0].on_quorum_loss(), groupcache_proto::cluster::QuorumLoss::ServeStale);
+            let groups = settings(&read(&file).unwrap().configuration).unwrap().groups;
+            assert_eq!(groups[0].on_quorum_loss, OnQuorumLoss::ServeStale);
         }
     }
 

@@ -1,13 +1,13 @@
-//! The first release's format for groups and loaders, which its nodes, ledgers and snapshot files use.
+//! Reads the first release's format for groups and loaders, which stored ledgers and snapshot files may have.
 //!
-//! The format is frozen: later settings are not added to it.
+//! Also has the placeholders in the JSON form, with which a node of release 0.1 still accepts a membership.
 
 use std::time::Duration;
 
 use groupcache_proto::cluster::{self, AbandonedLoads, GroupMode, QuorumLoss, loader::Kind};
 use groupcache_settings::Settings;
 use groupcache_settings::database::Database;
-use groupcache_settings::group::{self, Group, Mode, OnQuorumLoss};
+use groupcache_settings::group::Group;
 use groupcache_settings::invalidation::Invalidation;
 use groupcache_settings::loader::{HttpLoader, Loader};
 use groupcache_settings::seconds::Seconds;
@@ -63,72 +63,6 @@ pub(super) fn with_address(database: &Database) -> Database {
 pub(super) fn restore_address(database: &mut Database) {
     database.address.take_if(|address| address == UNKNOWN_ADDRESS);
     database.secret_name.take_if(|name| name == UNKNOWN_LOGIN);
-}
-
-/// Converts a group for nodes of the first release.
-///
-/// Returns `None` unless it is a read-through group in Owned mode: such a node would reject the whole membership
-/// otherwise. Without the group, it responds that the group is unknown.
-pub(super) fn group(group: &Group, settings: &Settings) -> Option<cluster::Group> {
-    if group.mode != Mode::Owned || group.is_key_value() {
-        return None;
-    }
-    let millis = |time: Option<Seconds>| time.unwrap_or_default().millis();
-    Some(cluster::Group {
-        name: group.name.clone(),
-        aliases: group.aliases.clone(),
-        loader: settings.loader_of(group).map(|loader| loader.name.clone()).unwrap_or_default(),
-        max_bytes: group.max_bytes.whole().unwrap_or_default(),
-        hot_percent: group.hot_cache_percent.unsigned_abs(),
-        ttl_ms: millis(group.ttl_seconds),
-        negative_ttl_ms: millis(group.negative_ttl_seconds),
-        max_key_bytes: group.max_key_bytes.unsigned_abs(),
-        max_value_bytes: u32::try_from(group.max_value_bytes.whole().unwrap_or_default()).unwrap_or(u32::MAX),
-        mode: GroupMode::Owned.into(),
-        on_quorum_loss: match group.on_quorum_loss {
-            OnQuorumLoss::PassThrough => QuorumLoss::PassThrough.into(),
-            OnQuorumLoss::ServeStale => QuorumLoss::ServeStale.into(),
-        },
-        stale_while_revalidate_ms: millis(group.stale_while_revalidate_seconds),
-        stale_if_error_ms: millis(group.stale_if_error_seconds),
-        early_refresh_percent: group.early_refresh_percent.unsigned_abs(),
-        source_lag_ms: millis(group.source_lag_seconds),
-        abandoned_loads: match group.abandoned_loads {
-            group::AbandonedLoads::Finish => AbandonedLoads::Finish.into(),
-            group::AbandonedLoads::Cancel => AbandonedLoads::Cancel.into(),
-        },
-    })
-}
-
-/// A loader, for nodes of the first release.
-pub(super) fn loader(loader: &Loader) -> cluster::Loader {
-    let loader = &with_known_kind(loader);
-    let grpc = loader.grpc.as_ref().map(|grpc| {
-        let authority = grpc.authority.clone().unwrap_or_default();
-        Kind::Grpc(cluster::GrpcLoader { target: grpc.target.clone(), authority })
-    });
-    let http = loader.http.as_ref().map(|http| Kind::Http(cluster::HttpLoader { url: http.url.clone() }));
-    cluster::Loader {
-        name: loader.name.clone(),
-        kind: grpc.or(http),
-        timeout_ms: u64::from(loader.timeout_milliseconds.unsigned_abs()),
-        max_in_flight: loader.concurrency.max_in_flight_per_node.unsigned_abs(),
-        max_queued: loader.concurrency.max_queued.unsigned_abs(),
-        queue_timeout_ms: loader
-            .concurrency
-            .queue_timeout_milliseconds
-            .map_or(0, |ms| u64::from(ms.unsigned_abs())),
-        max_attempts: loader.retry.max_attempts.unsigned_abs(),
-        circuit_breaker: Some(cluster::CircuitBreaker {
-            failure_percent: loader.circuit_breaker.failure_percent.unsigned_abs(),
-            window_seconds: loader.circuit_breaker.window_seconds.unsigned_abs(),
-            open_seconds: loader.circuit_breaker.open_seconds.unsigned_abs(),
-        }),
-        tls: loader.tls.as_ref().map(|tls| cluster::LoaderTls {
-            ca_bundle: tls.ca_bundle.clone(),
-            server_name: tls.server_name.clone(),
-        }),
-    }
 }
 
 /// Converts the groups and loaders of a configuration from the first release back into settings.

@@ -48,36 +48,84 @@ groups:
 access: { secretName: '', tokens: [{ name: a, groups: [users], verbs: [Get, Remove] }, { name: b, verbs: [Set] }] }
 ";
 
+/// [`FULL`] as the first release stored it.
+fn of_the_first_release() -> cluster::Configuration {
+    let users = cluster::Group {
+        name: "users".into(),
+        aliases: vec!["people".into()],
+        loader: "people".into(),
+        max_bytes: 64 << 20,
+        hot_percent: 0,
+        ttl_ms: 60_000,
+        negative_ttl_ms: 5_000,
+        max_key_bytes: 100,
+        max_value_bytes: 1000,
+        mode: cluster::GroupMode::Owned.into(),
+        on_quorum_loss: cluster::QuorumLoss::ServeStale.into(),
+        stale_while_revalidate_ms: 10_000,
+        stale_if_error_ms: 3_600_000,
+        early_refresh_percent: 20,
+        source_lag_ms: 2_000,
+        abandoned_loads: cluster::AbandonedLoads::Cancel.into(),
+    };
+    let people = cluster::Loader {
+        name: "people".into(),
+        kind: Some(cluster::loader::Kind::Http(cluster::HttpLoader { url: "https://people/{key}".into() })),
+        timeout_ms: 700,
+        max_in_flight: 1,
+        max_queued: 2,
+        queue_timeout_ms: 3,
+        max_attempts: 3,
+        circuit_breaker: Some(cluster::CircuitBreaker {
+            failure_percent: 4,
+            window_seconds: 5,
+            open_seconds: 6,
+        }),
+        tls: Some(cluster::LoaderTls { ca_bundle: None, server_name: Some("users".into()) }),
+    };
+    let grpc = cluster::GrpcLoader { target: "proxy:1".into(), authority: "orders.example:443".into() };
+    let orders = cluster::Loader {
+        name: "orders".into(),
+        kind: Some(cluster::loader::Kind::Grpc(grpc)),
+        ..cluster::Loader::default()
+    };
+    cluster::Configuration {
+        groups: vec![users],
+        loaders: vec![people, orders],
+        settings: String::new(),
+        ..configuration(&parse(FULL)).unwrap()
+    }
+}
+
 #[test]
 fn both_forms_convert_back_to_the_same_settings() {
     let spec = parse(FULL);
     let wire = configuration(&spec).unwrap();
     let expected = Settings { resources: None, ..spec };
     assert_eq!(settings(&wire), Ok(expected.clone()));
-    let of_the_first_release = cluster::Configuration { settings: String::new(), ..wire };
-    assert_eq!(settings(&of_the_first_release), Ok(expected));
+    assert_eq!(settings(&of_the_first_release()), Ok(expected));
 }
 
 #[test]
 fn a_configuration_of_the_first_release_is_equal_to_a_current_one() {
-    let wire = configuration(&parse(VALID)).unwrap();
-    let of_the_first_release = cluster::Configuration { settings: String::new(), ..wire.clone() };
-    assert!(is_equivalent(&of_the_first_release, &wire));
-    assert!(is_equivalent(&wire, &configuration(&parse(&VALID.replace("64Mi", "65536Ki"))).unwrap()));
-    let other = configuration(&parse(&VALID.replace("60", "61"))).unwrap();
-    assert!(!is_equivalent(&of_the_first_release, &other) && !is_equivalent(&wire, &other));
+    let wire = configuration(&parse(FULL)).unwrap();
+    assert!(is_equivalent(&of_the_first_release(), &wire));
+    assert!(is_equivalent(&wire, &configuration(&parse(&FULL.replace("67108864", "65536Ki"))).unwrap()));
+    let other = configuration(&parse(&FULL.replace("ttlSeconds: 60", "ttlSeconds: 61"))).unwrap();
+    assert!(!is_equivalent(&of_the_first_release(), &other) && !is_equivalent(&wire, &other));
+}
+
+/// Otherwise leaders of the two releases would keep replacing each other's configuration.
+#[test]
+fn a_configuration_with_both_forms_as_in_release_0_2_is_equal_to_a_current_one() {
+    let wire = configuration(&parse(FULL)).unwrap();
+    let with_both = cluster::Configuration { settings: wire.settings.clone(), ..of_the_first_release() };
+    assert!(is_equivalent(&with_both, &wire));
 }
 
 #[test]
-fn nodes_of_the_first_release_get_groups_and_loaders_in_its_form() {
+fn timeouts_and_access_are_written_even_if_they_are_the_defaults() {
     let wire = configuration(&parse(VALID)).unwrap();
-    let group = &wire.groups[0];
-    let loader = &wire.loaders[0];
-    assert_eq!((group.loader.as_str(), group.ttl_ms, group.max_bytes), ("people", 60_000, 64 << 20));
-    assert_eq!((group.max_key_bytes, group.max_value_bytes, group.hot_percent), (1024, 1 << 20, 11));
-    assert_eq!((loader.timeout_ms, loader.max_in_flight, loader.max_attempts), (1000, 64, 1));
-    let breaker = cluster::CircuitBreaker { failure_percent: 50, window_seconds: 10, open_seconds: 5 };
-    assert_eq!((loader.circuit_breaker, loader.tls.as_ref()), (Some(breaker), None));
     assert_eq!((wire.staleness_bound_ms, wire.purge_timeout_ms), (5_000, 1_000));
     assert_eq!(wire.access, Some(cluster::Access { open: true, tokens: vec![] }));
 }
@@ -130,7 +178,7 @@ fn groups_need_a_memory_limit_that_fits_their_budgets() {
         faults[0].contains("memory.cachePercent (70) of resources.limits.memory is 46976204"),
         "{faults:?}"
     );
-    assert!(configuration(&parse("replicas: 1")).unwrap().groups.is_empty());
+    assert!(settings(&configuration(&parse("replicas: 1")).unwrap()).unwrap().groups.is_empty());
 }
 
 #[test]
@@ -190,12 +238,10 @@ fn go_peers_are_in_the_configuration_only_if_the_spec_has_them() {
     assert!(!without.settings.contains("goPeers") && !is_equivalent(&wire, &without));
 }
 
-/// A node of the first release rejects a membership with an unknown mode.
 #[test]
-fn nodes_of_the_first_release_do_not_get_replicated_groups() {
+fn a_replicated_group_gets_no_loader() {
     let spec = VALID.replace("groups: [", "groups: [{ name: sessions, mode: Replicated, maxBytes: 1Mi }, ");
     let wire = configuration(&parse(&spec)).unwrap();
-    assert_eq!(wire.groups.len(), 1);
     let groups = settings(&wire).unwrap().groups;
     assert!(groups[0].is_key_value() && !groups[1].is_key_value(), "{groups:?}");
 }
@@ -245,15 +291,10 @@ fn nodes_of_earlier_releases_get_a_known_kind_in_place_of_a_query() {
     // What such a node reads: its types have no field sql.
     let mut written: Value = serde_json::from_str(&wire.settings).unwrap();
     written["loaders"][0].as_object_mut().unwrap().remove("sql");
-    let of_all_releases = cluster::Configuration { settings: String::new(), ..wire.clone() };
-    for read in [
-        settings(&cluster::Configuration { settings: written.to_string(), ..wire }).unwrap(),
-        settings(&of_all_releases).unwrap(),
-    ] {
-        assert_eq!(read.faults(), Vec::<String>::new());
-        let url = &read.loaders[0].http.as_ref().unwrap().url;
-        assert!(url.contains("later-release.invalid"), "{url}");
-    }
+    let read = settings(&cluster::Configuration { settings: written.to_string(), ..wire }).unwrap();
+    assert_eq!(read.faults(), Vec::<String>::new());
+    let url = &read.loaders[0].http.as_ref().unwrap().url;
+    assert!(url.contains("later-release.invalid"), "{url}");
 }
 
 /// Catches: a node of an older release that rejects the whole membership because of an unknown list.
@@ -266,7 +307,8 @@ fn change_feeds_reach_nodes_beside_what_earlier_releases_read() {
     let with = configuration(&spec).unwrap();
     let without = configuration(&parse(VALID)).unwrap();
     assert_eq!(settings(&with).unwrap().change_feeds, spec.change_feeds);
-    assert_eq!((with.groups, with.loaders), (without.groups, without.loaders));
+    assert_eq!(settings(&with).unwrap().groups, settings(&without).unwrap().groups);
+    assert_eq!(settings(&with).unwrap().loaders, settings(&without).unwrap().loaders);
     assert!(!without.settings.contains("changeFeeds"), "releases that do not know it write the same text");
 }
 
@@ -292,7 +334,6 @@ fn a_url_that_older_releases_reject_is_hidden_from_them() {
         let placeholder = format!("{scheme}://loader-of-a-later-release.invalid/{{key}}");
         let older: Settings = serde_json::from_str(&wire.settings).unwrap();
         assert_eq!(older.loaders[0].http.as_ref().unwrap().url, placeholder);
-        assert!(format!("{:?}", wire.loaders).contains(&placeholder));
     }
     assert!(!configuration(&parse(VALID)).unwrap().settings.contains(LOADER_URLS));
 }
