@@ -37,6 +37,7 @@ mod links;
 mod many;
 mod requests;
 mod stream_calls;
+mod stream_error;
 mod target;
 
 /// Ping interval, and the timeout after which an unanswered ping closes the connection. Without pings, a connection to

@@ -23,6 +23,9 @@ use groupcache_node::calls::Calls;
 use groupcache_node::calls::incoming::Incoming;
 use groupcache_node::data::endpoints;
 use groupcache_ports::dialing::Dialer;
+use groupcache_ports::listener::{self, Limits, PortShutdown};
+use groupcache_ports::outgoing::Outgoing;
+use groupcache_ports::secured;
 use groupcache_proto::cache::cache_service_client::CacheServiceClient;
 use groupcache_proto::cache::{GetManyRequest, GetResponse, key_result};
 use groupcache_proto::family;
@@ -72,7 +75,7 @@ impl NodeAfterSleep {
         let control = || Arc::new(StubControl) as Arc<dyn Control>;
         let calls = Calls::new(Arc::clone(&groups), Incoming::new(1 << 20), Access::open());
         let data = serve(endpoints::data(&calls, control(), &Arc::default()).unwrap().0.router).await;
-        let cluster = serve(cluster::endpoints::of(Arc::clone(&groups), control()).router).await;
+        let cluster = serve_cluster_port(Arc::clone(&groups), control()).await;
         NodeAfterSleep { groups, data, member: Member::active("a", cluster.to_string()) }
     }
 }
@@ -81,6 +84,27 @@ async fn serve(router: axum::Router) -> SocketAddr {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let address = listener.local_addr().unwrap();
     tokio::spawn(async move { axum::serve(listener, router).await });
+    address
+}
+
+async fn serve_cluster_port(groups: Arc<Groups>, control: Arc<dyn Control>) -> SocketAddr {
+    let socket = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = socket.local_addr().unwrap();
+    let limits = Limits {
+        port: "cluster",
+        max_connections: 16,
+        max_streams: 16,
+        max_age: None,
+        spread: Duration::ZERO,
+    };
+    tokio::spawn(listener::serve(
+        secured::acceptor(socket, None),
+        cluster::endpoints::of(groups, control),
+        limits,
+        PortShutdown::default(),
+        Outgoing::new(1 << 20),
+        Default::default(),
+    ));
     address
 }
 

@@ -1,37 +1,32 @@
 //! Calls between nodes share a few streams, and do not wait behind slow calls or large values.
 
-use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use axum::extract::Request;
-use axum::middleware::{self, Next};
 use bytes::Bytes;
 use futures::future::{BoxFuture, join_all};
 use groupcache_group::clock::Clock;
 use groupcache_group::group::Served;
 use groupcache_group::peer::{
-    Call, FetchManyRequest, FetchOutcome, FetchRequest, HeartbeatRequest, PeekRequest, PeerError, Peers,
-    PurgeRequest, PurgeTarget, RemoveId, Reply, StoreRequest,
+    Call, FetchManyRequest, FetchOutcome, FetchRequest, HeartbeatRequest, KeyValueAnswer, KeyValueRequest,
+    PeekRequest, PeerError, Peers, PurgeRequest, PurgeTarget, RemoveId, Reply, StoreRequest,
 };
 use groupcache_group::value::{Entry, Key, Outcome};
-use groupcache_member::cluster;
 use groupcache_member::cluster::control::Control;
 use groupcache_member::metrics::PeerMetrics;
 use groupcache_member::peers::{IdleTimeout, TonicPeers};
-use groupcache_node::node::Node;
 use groupcache_ports::dialing::Dialer;
+use groupcache_ports::frames::HELLO;
 use groupcache_proto::cluster::{ApplyRequest, ApplyResponse, SignedSnapshot};
 use groupcache_ring::{Member, Version};
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
+use crate::fixtures::free_port;
 use crate::proxy::Proxy;
 use crate::support::{Cluster, Source, config, start, users, value};
-
-const EXCHANGE: &str = "/groupcache.cluster.v1.ClusterService/Exchange";
 
 /// The size of a value that is too large for the stream of small calls.
 const LARGE: usize = 512 << 10;
@@ -113,37 +108,6 @@ pub(crate) async fn start_behind_proxy(source: &Source) -> (Cluster, Proxy, Arc<
     (cluster, proxy, peers(long_idle_timeout()), a)
 }
 
-/// A second cluster port of a node that only speaks HTTP, as in the previous release. It counts its streams.
-struct HttpClusterPort {
-    address: SocketAddr,
-    streams: Arc<AtomicUsize>,
-}
-
-impl HttpClusterPort {
-    async fn start(node: &Node) -> Self {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        let port = HttpClusterPort { address: listener.local_addr().unwrap(), streams: Arc::default() };
-        let streams = Arc::clone(&port.streams);
-        let count = middleware::from_fn(move |request: Request, next: Next| {
-            let streams = Arc::clone(&streams);
-            async move {
-                if request.uri().path() == EXCHANGE {
-                    streams.fetch_add(1, Ordering::Relaxed);
-                }
-                next.run(request).await
-            }
-        });
-        let router =
-            cluster::endpoints::of(Arc::clone(node.groups()), Arc::new(StubControl)).router.layer(count);
-        tokio::spawn(async move { axum::serve(listener, router).await });
-        port
-    }
-
-    fn streams(&self) -> usize {
-        self.streams.load(Ordering::Relaxed)
-    }
-}
-
 /// A stub for a node without a membership.
 pub(crate) struct StubControl;
 
@@ -220,19 +184,31 @@ async fn the_connection_for_fetches_is_opened_before_the_first_one() {
     assert_eq!(proxy.connections(), 2);
 }
 
-/// Fails if a node that only speaks HTTP counts as unreachable.
+/// Fails if a write that a peer may have received counts as unsent, so that it would be applied twice.
 #[tokio::test]
-async fn a_node_of_the_previous_release_is_called_over_http() {
-    let source = Source::start().await;
-    let (cluster, _) = start_node(&source).await;
-    let port = HttpClusterPort::start(&cluster.nodes[0]).await;
-    let peers = peers(long_idle_timeout());
-    let a = Member::active("a", port.address.to_string());
-    for _ in 0..2 {
-        assert_eq!(fetched_value(peers.ask(&a, fetch_request("k")).await), "k");
-        peers.ask(&a, purge_request("k")).await.unwrap();
-        assert_eq!(port.streams(), 2);
-    }
+async fn a_key_value_message_counts_as_unsent_only_if_its_stream_never_opened() {
+    let send = async |address: String| {
+        let request = call(KeyValueRequest { body: "write".into(), is_urgent: false });
+        let peers = peers(long_idle_timeout());
+        peers.ask(&Member::active("a", address), request).await.map(|reply| reply.answer)
+    };
+    assert_eq!(send(free_port().to_string()).await, Ok(KeyValueAnswer::NotRunning));
+    assert_eq!(send(hangs_up_after(&[0; HELLO.len()]).await).await, Ok(KeyValueAnswer::NotConnected));
+    let received = send(hangs_up_after(HELLO).await).await;
+    assert!(matches!(received, Err(PeerError::Unreachable(_))), "{received:?}");
+}
+
+/// The address of a server that answers the hello with `reply`, and closes the connection at the first call.
+async fn hangs_up_after(reply: &'static [u8]) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    tokio::spawn(async move {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        stream.read_exact(&mut [0; HELLO.len()]).await.unwrap();
+        stream.write_all(reply).await.unwrap();
+        let _ = stream.read_u8().await;
+    });
+    address
 }
 
 /// Fails if keepalives are not sent, or are ignored.

@@ -4,16 +4,15 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use groupcache_group::peer::PeerError;
-use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
 use groupcache_proto::cluster::exchange_request::Call;
 use groupcache_proto::cluster::exchange_response::Answer;
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
-use tonic::transport::Channel;
 use tonic::{Code, Status};
 
 use crate::peers::breaker::Breaker;
 use crate::peers::lane::{Connector, Lane};
+use crate::peers::stream_error::StreamError;
 use crate::peers::{IdleTimeout, MAX_CONCURRENT_CALLS, acquire};
 use crate::wire::peer_error;
 use groupcache_ports::dialing::Dialer;
@@ -49,14 +48,8 @@ pub(super) struct Exchange {
 }
 
 impl Exchange {
-    pub(super) fn new(
-        client: &ClusterServiceClient<Channel>,
-        address: &str,
-        dialer: &Dialer,
-        breaker: &Arc<Breaker>,
-    ) -> Self {
-        let connector =
-            Connector { address: address.to_owned(), dialer: dialer.clone(), client: client.clone() };
+    pub(super) fn new(address: &str, dialer: &Dialer, breaker: &Arc<Breaker>) -> Self {
+        let connector = Connector { address: address.to_owned(), dialer: dialer.clone() };
         let lane = || Lane::new(connector.clone(), Arc::clone(breaker));
         let small = lane();
         // Connect eagerly: a thousand calls may arrive together, and a peer that is slow to respond counts as
@@ -82,7 +75,7 @@ impl Exchange {
             }
             _ => Priority::Normal,
         };
-        self.ask_with(priority, call, deadline).await
+        Ok(self.ask_with(priority, call, deadline).await?)
     }
 
     /// The same over a chosen stream.
@@ -91,7 +84,7 @@ impl Exchange {
         priority: Priority,
         call: Call,
         deadline: Instant,
-    ) -> impl Future<Output = Result<Answer, PeerError>> {
+    ) -> impl Future<Output = Result<Answer, StreamError>> {
         let lane = match priority {
             Priority::Normal => &self.small,
             Priority::Urgent => &self.urgent,
@@ -122,7 +115,7 @@ impl Exchange {
             // The connection may have to be opened first, so allow the longer timeout.
             Some(spare) => (&self.spare[spare], idle_timeout.next),
         };
-        lane.call(id, call, Some(IdleTimeout { first, ..idle_timeout }), deadline).await
+        Ok(lane.call(id, call, Some(IdleTimeout { first, ..idle_timeout }), deadline).await?)
     }
 }
 

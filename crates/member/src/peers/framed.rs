@@ -8,7 +8,6 @@ use std::task::Poll;
 use std::time::Duration;
 
 use futures::StreamExt;
-use groupcache_group::peer::PeerError;
 use groupcache_proto::cluster as wire;
 use groupcache_proto::cluster::exchange_request::Call;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf};
@@ -20,6 +19,7 @@ use crate::peers::PING_INTERVAL;
 use crate::peers::breaker::Breaker;
 use crate::peers::call_writer::CallWriter;
 use crate::peers::stream_calls::StreamCalls;
+use crate::peers::stream_error::StreamError;
 use groupcache_ports::dialing::{CONNECT_TIMEOUT, Dialer};
 use groupcache_ports::frames::{Frames, HELLO};
 use groupcache_ports::io::BoxedIo;
@@ -27,8 +27,8 @@ use groupcache_ports::io::BoxedIo;
 /// How long a peer may take to echo the hello; the same as for a ping.
 const HELLO_TIMEOUT: Duration = PING_INTERVAL;
 
-/// Connects. `None` if the node does not support streams without HTTP.
-pub(super) async fn connect(dialer: &Dialer, address: &str) -> io::Result<Option<BoxedIo>> {
+/// Opens a stream.
+pub(super) async fn connect(dialer: &Dialer, address: &str) -> io::Result<BoxedIo> {
     let mut io = timeout(CONNECT_TIMEOUT, dialer.dial(address)).await??;
     let hello = async {
         io.write_all(HELLO).await?;
@@ -37,9 +37,14 @@ pub(super) async fn connect(dialer: &Dialer, address: &str) -> io::Result<Option
         io.read_exact(&mut reply).await?;
         Ok::<_, io::Error>(reply)
     };
-    // If the node hangs up instead, the next attempt over HTTP shows the reason.
-    let reply = timeout(HELLO_TIMEOUT, hello).await?;
-    Ok(reply.is_ok_and(|reply| reply == *HELLO).then_some(io))
+    let reply = timeout(HELLO_TIMEOUT, hello).await??;
+    if reply != *HELLO {
+        return Err(io::Error::new(
+            io::ErrorKind::InvalidData,
+            "this is not the cluster port of a compatible node, or only one of the nodes uses TLS",
+        ));
+    }
+    Ok(io)
 }
 
 /// Runs a stream until it ends, and returns the reason.
@@ -48,13 +53,13 @@ pub(super) async fn run(
     queue: mpsc::Receiver<wire::ExchangeRequest>,
     calls: &StreamCalls,
     breaker: &Breaker,
-) -> PeerError {
+) -> StreamError {
     let (from, to) = tokio::io::split(io);
     let reader = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
     let writer = calls.set_writer(CallWriter::new(to, queue, reader));
     let why = read(FramedRead::new(from, Frames::default()), writer, calls, breaker).await;
     writer.close();
-    PeerError::Unreachable(why.into())
+    StreamError::Broken(why.into())
 }
 
 async fn read(

@@ -9,8 +9,8 @@ use tokio::time::timeout_at;
 use tonic::Code;
 
 use crate::peers::exchange::{Priority, unexpected_answer};
-use crate::peers::lane::{NOT_CONNECTED, NOT_LISTENING};
 use crate::peers::links::MAX_BULK_BYTES;
+use crate::peers::stream_error::StreamError;
 use crate::peers::target::Target;
 use crate::peers::{MARGIN, acquire, call_result};
 use crate::wire::{LARGE_BYTES, StreamMessage};
@@ -40,13 +40,9 @@ pub(super) async fn send(to: &Target<'_>, request: &KeyValueRequest) -> Result<R
             without_body(KeyValueAnswer::Unsupported)
         }
         Ok(other) => Err(unexpected_answer(other)),
-        Err(PeerError::Unreachable(why)) if &*why == NOT_LISTENING => {
-            without_body(KeyValueAnswer::NotRunning)
-        }
-        Err(PeerError::Unreachable(why)) if why.starts_with(NOT_CONNECTED) => {
-            without_body(KeyValueAnswer::NotConnected)
-        }
-        Err(error) => Err(error),
+        Err(StreamError::ConnectionRefused) => without_body(KeyValueAnswer::NotRunning),
+        Err(StreamError::NotConnected(_)) => without_body(KeyValueAnswer::NotConnected),
+        Err(error @ (StreamError::Broken(_) | StreamError::DeadlineExceeded)) => Err(error.into()),
     }
 }
 
@@ -56,8 +52,8 @@ async fn reserve_bytes<'a>(to: &'a Target<'_>, bytes: usize) -> Result<Semaphore
     timeout_at(to.deadline, permit).await.ok().and_then(Result::ok).ok_or(PeerError::DeadlineExceeded)
 }
 
-/// An earlier release rejects the message before it checks whom it is for, and a member of such a release empties the
-/// group. So a stranger at the member's address must not count as one.
+/// Release 0.1 rejects the message before it checks whom it is for, and a member of that release blocks all rounds. So
+/// another node at the member's address must not count as one.
 async fn check_name(to: &Target<'_>) -> Result<(), PeerError> {
     let mut client = to.link.client.clone();
     let name = call_result(timeout_at(to.deadline, client.describe(wire::DescribeRequest {})).await)?

@@ -110,7 +110,7 @@ impl Link {
         let breaker = Arc::new(Breaker::new(me.rotate_left(32) ^ boot, metrics.clone()));
         Link {
             boot,
-            exchange: Exchange::new(&client, address, dialer, &breaker),
+            exchange: Exchange::new(address, dialer, &breaker),
             client,
             has_answered_many: AtomicBool::new(false),
             bulk: connect(address, dialer),

@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 use std::sync::{Arc, OnceLock};
 
-use groupcache_group::peer::PeerError;
 use groupcache_proto::cluster::exchange_request::Call;
 use groupcache_proto::cluster::exchange_response::Answer;
 use groupcache_proto::cluster::{self as wire, fetch_response};
@@ -12,6 +11,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
 use crate::peers::call_writer::CallWriter;
+use crate::peers::stream_error::StreamError;
 
 /// Maximum queued calls and cancellations, which is above the limit on concurrent calls. Time spent waiting on a full
 /// queue counts toward the idle timeout.
@@ -22,7 +22,7 @@ const QUEUE_LENGTH: usize = 1024;
 pub(super) struct StreamCalls {
     /// Only held briefly, never across an await.
     state: Mutex<CallsState>,
-    /// Set on a framed stream, where callers write their own calls.
+    /// Set once the stream is open. Callers then write their own calls.
     writer: OnceLock<CallWriter>,
 }
 
@@ -37,7 +37,7 @@ struct CallsState {
 
 #[derive(Debug)]
 struct PendingCall {
-    answer: oneshot::Sender<Result<Answer, PeerError>>,
+    answer: oneshot::Sender<Result<Answer, StreamError>>,
     /// The last keepalive for this call.
     last_keepalive: Option<Instant>,
 }
@@ -47,7 +47,7 @@ pub(super) struct RegisteredCall {
     pub(super) guard: CallGuard,
     /// The queue to put it in.
     pub(super) queue: mpsc::Sender<wire::ExchangeRequest>,
-    pub(super) answer: oneshot::Receiver<Result<Answer, PeerError>>,
+    pub(super) answer: oneshot::Receiver<Result<Answer, StreamError>>,
 }
 
 impl StreamCalls {
@@ -138,7 +138,7 @@ impl StreamCalls {
     }
 
     /// Ends all pending calls with this error.
-    pub(super) fn fail_all(&self, why: &PeerError) {
+    pub(super) fn fail_all(&self, why: &StreamError) {
         let mut state = self.state.lock();
         state.queue = None;
         let pending = std::mem::take(&mut state.pending);
