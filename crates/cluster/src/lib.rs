@@ -2,8 +2,10 @@
 //!
 //! Internal: applications use the re-exports in `groupcache-group`.
 //!
-//! * [`view`]: a membership as seen from one node. [`leases`]: read leases and fencing. [`clock`]: their clock.
-//! * [`peer`]: the peer protocol. [`replica`]: its messages for key-value groups. [`named`]: how it identifies a group.
+//! * [`view`]: a membership as seen from one node. [`leases`]: read leases. [`fencing`]: revoking them.
+//!   [`clock`]: their clock.
+//! * [`peer`]: the peer protocol. [`named`]: how it identifies a group.
+//! * [`replica`]: fill locks, and the key-value messages of release 0.1.
 //! * [`settings`], [`answer`], [`failure`], [`budget`], [`loader`], [`operation`], [`stats`], [`explanation`],
 //!   [`selector`]: the types in the interface of a group.
 //! * [`hot`]: which keys get a hot copy. [`expiry`]: TTLs. [`purges`]: purge notifications for client-side caches.
@@ -19,6 +21,7 @@ mod deprecated;
 pub mod expiry;
 pub mod explanation;
 pub mod failure;
+pub mod fencing;
 pub mod hit;
 pub mod hot;
 pub mod key_list;

@@ -10,20 +10,18 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::failure::NodeFailure;
-use groupcache_cluster::peer::{BarRequest, PeerError, Reply};
+use groupcache_cluster::fencing::{FenceClient, FenceReply, reachable_voters};
+use groupcache_cluster::peer::PeerError;
 use groupcache_cluster::rules;
 use groupcache_ring::{Member, Version};
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::remove::scope::{AttemptError, Scope};
 
 /// The delay before an unreachable voter is tried again.
 const PAUSE: Duration = Duration::from_millis(50);
 
-/// The timeout for unfencing. A failure is harmless, because a fence soon expires by itself.
-const UNFENCE_TIMEOUT: Duration = Duration::from_secs(1);
-
-type PendingFence = BoxFuture<'static, (String, Result<Reply<Duration>, PeerError>)>;
+type PendingFence = BoxFuture<'static, (String, FenceReply)>;
 
 /// The fences that one Remove has set.
 #[derive(Default)]
@@ -53,9 +51,10 @@ impl Fences {
         let mut contacted = BTreeSet::new();
         let mut pending: FuturesUnordered<PendingFence> = FuturesUnordered::new();
         loop {
-            for voter in voters_to_ask(scope, unreachable, &contacted) {
-                contacted.insert(voter.name.clone());
-                pending.push(self.send_fence(scope, voter, unreachable, deadline));
+            for voter in reachable_voters(&scope.in_effect, unreachable) {
+                if !unreachable.is_empty() && contacted.insert(voter.name.clone()) {
+                    pending.push(self.send_fence(scope, voter, unreachable, deadline));
+                }
             }
             if scope.newer_membership().is_none()
                 && scope.are_blocked(unreachable, |voter| fencing_voters.contains(voter))
@@ -85,29 +84,24 @@ impl Fences {
     fn send_fence(
         &mut self,
         scope: &Scope,
-        voter: Member,
+        voter: Arc<Member>,
         unreachable: &BTreeSet<String>,
         deadline: Instant,
     ) -> PendingFence {
         self.fencing_voters.insert(voter.name.clone());
         self.fenced_nodes.extend(unreachable.iter().cloned());
         let nodes: Arc<[String]> = unreachable.iter().cloned().collect();
-        let version = scope.view.version();
-        if voter.name == scope.me() {
-            let answer = scope.cache.leases.fence(scope.id, &nodes, false);
-            return Box::pin(std::future::ready((voter.name, Ok(Reply { version, answer }))));
-        }
-        let cache = scope.cache.clone();
-        let call = cache.call_to_peer(version, deadline, BarRequest { id: scope.id, nodes, lift: false });
+        let client = client(scope);
+        let mut attempt = client.fence(&voter, &nodes, deadline);
         Box::pin(async move {
             loop {
-                let fence = cache.peers.ask(&voter, call.clone());
-                let ack = timeout_at(deadline, fence).await.unwrap_or(Err(PeerError::DeadlineExceeded));
+                let ack = attempt.await;
                 let late = Instant::now() + PAUSE >= deadline;
                 match ack {
                     Err(PeerError::Unreachable(_) | PeerError::Refused(_)) if !late => sleep(PAUSE).await,
-                    ack => return (voter.name, ack),
+                    ack => return (voter.name.clone(), ack),
                 }
+                attempt = client.fence(&voter, &nodes, deadline);
             }
         })
     }
@@ -137,25 +131,10 @@ impl Fences {
         for node in nodes {
             self.fenced_nodes.remove(node);
         }
-        let cache = scope.cache.clone();
-        let me = scope.me().to_owned();
-        let request = BarRequest { id: scope.id, nodes: nodes.into(), lift: true };
-        let call = cache.call_to_peer(scope.view.version(), Instant::now() + UNFENCE_TIMEOUT, request);
-        let voters: Vec<Arc<Member>> = self
-            .fencing_voters
-            .iter()
-            .filter_map(|name| scope.in_effect.members.get(name))
-            .cloned()
-            .collect();
-        for voter in voters {
-            if voter.name == me {
-                cache.leases.fence(scope.id, nodes, true);
-                continue;
-            }
-            let cache = cache.clone();
-            let call = call.clone();
-            // If this fails, the fence expires by itself.
-            tokio::spawn(async move { cache.peers.ask(&voter, call).await.ok() });
+        let client = client(scope);
+        let nodes = Arc::from(nodes);
+        for voter in self.fencing_voters.iter().filter_map(|name| scope.in_effect.members.get(name)) {
+            client.unfence(voter, &nodes);
         }
     }
 
@@ -190,15 +169,13 @@ pub(super) async fn wait_for_leases(
     Ok(())
 }
 
-/// The reachable voters that have not been asked to fence the nodes yet.
-fn voters_to_ask(scope: &Scope, unreachable: &BTreeSet<String>, contacted: &BTreeSet<String>) -> Vec<Member> {
-    let names: BTreeSet<&String> =
-        scope.in_effect.previous_memberships.iter().flat_map(|previous| &previous.grantors).collect();
-    if unreachable.is_empty() {
-        return Vec::new();
+fn client(scope: &Scope) -> FenceClient {
+    FenceClient {
+        id: scope.id,
+        view: scope.view.clone(),
+        peers: scope.cache.peers.clone(),
+        leases: scope.cache.leases.clone(),
     }
-    let names = names.into_iter().filter(|name| !unreachable.contains(*name) && !contacted.contains(*name));
-    names.filter_map(|name| scope.in_effect.members.get(name)).map(|member| Member::clone(member)).collect()
 }
 
 fn fencing_failures(
