@@ -1,4 +1,4 @@
-//! Asks voters to stop renewing the leases of unreachable nodes, for a Remove (R2) or a round of a key-value group (L1).
+//! Asks voters to stop renewing the leases of unreachable nodes, for a Remove (R2) or a key-value round (L1).
 
 use std::collections::BTreeSet;
 use std::sync::Arc;

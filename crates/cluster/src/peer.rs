@@ -15,7 +15,6 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 use crate::named::GroupName;
-use crate::replica::{Change, Part, Reading, ReplicaAnswer, ReplicaQuestion, Step};
 
 mod requests;
 
@@ -68,7 +67,7 @@ requests! {
     /// Several keys, from their owner. The answer has the outcomes of the first keys, in their order, at least one; if
     /// it was full, the sender asks again for the rest.
     FetchMany(FetchManyRequest) -> Vec<FetchOutcome>, "fetch_many";
-    /// Drops keys and opens their windows, or applies a write in a key-value group.
+    /// Drops keys and opens their windows.
     Purge(PurgeRequest) -> PurgeAck, "purge";
     /// Stores a value that a client Set at the key's owner. False if a later Remove or Set has won.
     Store(StoreRequest) -> bool, "store";
@@ -86,8 +85,6 @@ requests! {
     Bar(BarRequest) -> Duration, "bar";
     /// A message of a key-value group.
     KeyValue(KeyValueRequest) -> KeyValueAnswer, "key_value";
-    /// A request about a key-value group that uses the previous release's protocol.
-    Replica(ReplicaQuestion) -> ReplicaAnswer, "ask";
 }
 
 impl Request {
@@ -101,10 +98,7 @@ impl Request {
     /// The entries in the request. Their times are by the sender's clock.
     pub fn entries_mut(&mut self) -> Vec<&mut Entry> {
         match self {
-            Request::Store(StoreRequest { entry, .. })
-            | Request::Purge(PurgeRequest {
-                change: Some(Change { step: Step::Store(entry), .. }), ..
-            }) => {
+            Request::Store(StoreRequest { entry, .. }) => {
                 vec![&mut entry.entry]
             }
             _ => Vec::new(),
@@ -120,13 +114,6 @@ impl Answer {
             Answer::FetchMany(outcomes) => outcomes.iter_mut().filter_map(FetchOutcome::entry_mut).collect(),
             Answer::Peek(entry) => entry.iter_mut().map(|item| &mut item.entry).collect(),
             Answer::PeekMany(entries) => entries.iter_mut().flatten().map(|item| &mut item.entry).collect(),
-            Answer::Replica(ReplicaAnswer::Entry(entry)) => vec![entry],
-            Answer::Replica(ReplicaAnswer::Reading(Reading { entry, .. })) => {
-                entry.iter_mut().map(|item| &mut item.entry).collect()
-            }
-            Answer::Replica(ReplicaAnswer::Part(Part { entries, .. })) => {
-                entries.iter_mut().map(|(_, item)| &mut item.entry).collect()
-            }
             _ => Vec::new(),
         }
     }

@@ -1,7 +1,7 @@
-//! Replication messages for key-value groups.
+//! The types of fill locks, and the key-value messages of release 0.1.
 //!
-//! The values of a key-value group exist nowhere else, so a node must not miss a write, and writes must converge: each
-//! has a version, and the highest version wins on every node (W1). `docs/design/invalidation.md` lists all rules.
+//! Nodes send none of these messages, and read only the version of a [`Change`]. The types remain because applications
+//! can name them.
 //!
 //! Internal: shared between this project's crates, with no stable API.
 
@@ -21,9 +21,9 @@ pub struct Change {
     pub as_of: u64,
     /// What to do with the keys that the purge names.
     pub step: Step,
-    /// For an atomic write, what it was computed from (W8).
+    /// For an atomic write, what it was computed from.
     pub basis: Option<Basis>,
-    /// True if another node has applied the write, so that atomic writes that are only announced do not block it (W9).
+    /// True if another node has applied the write, so that atomic writes that are only announced do not block it.
     pub prevails: bool,
 }
 
@@ -42,7 +42,7 @@ pub struct Basis {
     pub change: u64,
     /// Writes with versions between this one and the atomic write are not reflected in the result, except for `change`.
     pub since: u64,
-    /// True if the key was read as missing in an Owned group. A node that has a value then rejects the write (S5).
+    /// True if the key was read as missing in an Owned group. A node that has a value then rejects the write.
     pub is_missing: bool,
     /// True if the new value inherits the expiry of the value that was read. A node that has that value keeps its own
     /// expiry time: times are rounded in transit, so a frequently updated counter would expire early.
@@ -52,11 +52,11 @@ pub struct Basis {
 /// A step of a write.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub enum Step {
-    /// Only announces the write: the node learns its version, and responds with the highest version that it knows (W2).
+    /// Only announces the write: the node learns its version, and responds with the highest version that it knows.
     Announce,
     /// Stores the entry in place of the current one.
     Store(Item),
-    /// In an Owned group: the key's replicas have stored the entry. Removes older entries (S1).
+    /// In an Owned group: the key's replicas have stored the entry. Removes older entries.
     Stored,
     /// Removes the current entries.
     Remove,
@@ -139,7 +139,7 @@ pub struct Reading {
     pub entry: Option<Item>,
     /// The basis for an atomic write that is computed from this read.
     pub basis: Basis,
-    /// True if no other node needs to be asked for a missing value (S2).
+    /// True if no other node needs to be asked for a missing value.
     pub is_certain: bool,
 }
 

@@ -1,6 +1,6 @@
 //! The rules of the invalidation protocol, each as a function that is called where the rule applies.
 //!
-//! `docs/design/invalidation.md` states the rules, which comments refer to by letter and number (K, T, G, R, W and S).
+//! `docs/design/invalidation.md` states the rules, which comments refer to by letter and number (K, T, G and R).
 //! The simulation disables them here one at a time, to verify that its checkers notice.
 
 use tokio::time::Instant;
@@ -158,70 +158,10 @@ pub fn needs_second_round() -> bool {
     !is_off(Rule::SecondRound)
 }
 
-/// W1: is a write superseded? `is_earlier`: a later write to its key is known.
-#[inline]
-pub fn is_superseded(is_earlier: bool) -> bool {
-    is_earlier && !is_off(Rule::LaterStays)
-}
-
-/// W2: does a write need a new version, because a member knows a higher one?
-#[inline]
-pub fn must_renumber(knows_higher: bool) -> bool {
-    knows_higher && !is_off(Rule::Renumber)
-}
-
-/// W3: does a node complete the writes of other coordinators?
-#[inline]
-pub fn finishes_for_others() -> bool {
-    !is_off(Rule::FinishForOthers)
-}
-
-/// W4: may a node serve Gets locally?
-#[inline]
-pub fn may_answer_locally(is_whole: bool) -> bool {
-    is_whole || is_off(Rule::WholeFirst)
-}
-
-/// W5: must a node that regains its lease resync?
-#[inline]
-pub fn must_resync(was_fenced: bool) -> bool {
-    was_fenced && !is_off(Rule::CopyMissed)
-}
-
-/// W6: must a caller wait for another caller's fill lock?
+/// Must a caller wait for another caller's fill lock?
 #[inline]
 pub fn must_wait_for_lock(is_taken: bool) -> bool {
     is_taken && !is_off(Rule::OneTurn)
-}
-
-/// S1: how many nodes store a value.
-#[inline]
-pub fn copies_to_store(copies: usize) -> usize {
-    if is_off(Rule::AllCopies) { 1 } else { copies }
-}
-
-/// S2: may a replica report a key as missing?
-#[inline]
-pub fn may_answer_missing(has_share: bool) -> bool {
-    has_share || is_off(Rule::ShareFirst)
-}
-
-/// S3: does a replica fetch a value that it lacks?
-#[inline]
-pub fn fetches_skipped() -> bool {
-    !is_off(Rule::FetchSkipped)
-}
-
-/// S4: may a node drop unowned entries?
-#[inline]
-pub fn may_drop_unowned(all_have_shares: bool) -> bool {
-    all_have_shares || is_off(Rule::KeepSurplus)
-}
-
-/// S6: does a node drop the entries whose writes it has missed?
-#[inline]
-pub fn drops_missed() -> bool {
-    !is_off(Rule::DropChanged)
 }
 
 /// Request coalescing, not an invalidation rule: does a Get join a running load of its key?

@@ -64,28 +64,8 @@ pub enum Rule {
     WaitOut,
     /// R3: there is a second round.
     SecondRound,
-    /// W1: the write with the higher version wins.
-    LaterStays,
-    /// W2: a write gets a higher version than any member knows.
-    Renumber,
-    /// W3: if a coordinator fails, the nodes that applied its write complete it.
-    FinishForOthers,
-    /// W4: only a node that is in sync serves Gets locally.
-    WholeFirst,
-    /// W5: a node that may have missed writes resyncs.
-    CopyMissed,
-    /// W6: one caller at a time holds a key's fill lock.
+    /// One caller at a time holds a key's fill lock.
     OneTurn,
-    /// S1: a value is stored on as many nodes as the group has replicas.
-    AllCopies,
-    /// S2: only a replica whose partition is complete reports a key as missing.
-    ShareFirst,
-    /// S3: a replica that a Set skipped fetches the value.
-    FetchSkipped,
-    /// S4: a previous replica drops an entry only when the current replicas have their partitions.
-    KeepSurplus,
-    /// S6: a node that has missed writes drops the entries for their keys.
-    DropChanged,
     /// Loads and fetches have separate tables of flights.
     TwoTables,
     /// A Get of a key that is being loaded joins that load.

@@ -10,7 +10,6 @@ use groupcache_cluster::peer::{
     KeyValueRequest, KeysRequest, PeekManyRequest, PeekRequest, PeerError, Process, Reply, Request,
     StoreRequest,
 };
-use groupcache_cluster::replica::{ReplicaAnswer, ReplicaQuestion};
 use groupcache_store::metadata::Item;
 use groupcache_store::value::{Key, Outcome};
 use tokio::time::{Instant, timeout_at};
@@ -86,10 +85,6 @@ impl Groups {
             Request::KeyValue(request) => {
                 Answer::KeyValue(Box::pin(answer_key_value(self, asker, &name, request, deadline)).await?)
             }
-            Request::Replica(question) => Answer::Replica(match group {
-                Some(group) => Box::pin(group.kind.answer_question(asker, question, deadline)).await,
-                None => ReplicaAnswer::NotWhole,
-            }),
         };
         Ok(Reply { version: self.version(), answer })
     }
@@ -99,7 +94,6 @@ impl Groups {
     pub fn should_catch_up(&self, call: &Call) -> bool {
         let depends_on_view = match call.request {
             Request::Heartbeat(_) | Request::Keys(_) => true,
-            Request::Replica(ReplicaQuestion::Part { share: Some(_), .. }) => true,
             Request::Fetch(_) | Request::FetchMany(_) => self.get(&call.group).is_none(),
             _ => false,
         };
@@ -121,8 +115,8 @@ async fn answer_key_value(
     request: KeyValueRequest,
     deadline: Instant,
 ) -> Result<KeyValueAnswer, PeerError> {
-    match groups.get(&**name).as_ref().and_then(|group| group.kind.key_value()) {
-        Some(group) => group.engine.answer(asker, name, &request.body, deadline).await,
+    match groups.get(&**name).as_ref().and_then(|group| group.kind.engine()) {
+        Some(engine) => engine.answer(asker, name, &request.body, deadline).await,
         None => Ok(KeyValueAnswer::UnknownGroup),
     }
 }

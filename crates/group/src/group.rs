@@ -17,6 +17,7 @@ use groupcache_cluster::replica::Filling;
 use groupcache_cluster::selector::{RemoveMatchingError, Selector};
 use groupcache_cluster::stats::{Sizes, Stats};
 use groupcache_cluster::view::View;
+use groupcache_key_value::Engine;
 use groupcache_read_through::{ReadThrough, TooManyChanges};
 use groupcache_store::metadata::Metadata;
 use groupcache_store::value::{Entry, IntoKey, Key};
@@ -279,7 +280,7 @@ impl Group {
             Kind::ReadThrough(group) => {
                 Box::pin(group.set_with_metadata(key, value, metadata, ttl, source_version, deadline)).await
             }
-            Kind::KeyValue(group) => group.set(key, value, metadata, ttl, deadline).await,
+            Kind::KeyValue(group) => group.engine.set(&key, value, metadata, ttl, deadline).await,
         }
     }
 
@@ -299,7 +300,7 @@ impl Group {
     ) -> Result<(), RemoveError> {
         match &self.kind {
             Kind::ReadThrough(group) => group.remove(keys, source_version, deadline).await,
-            Kind::KeyValue(group) => group.remove(keys, false, deadline).await.map(drop),
+            Kind::KeyValue(group) => group.remove(&keys, deadline).await.map(drop),
         }
     }
 
@@ -335,7 +336,7 @@ impl Group {
         };
         keys.sort_unstable();
         keys.dedup();
-        group.remove(keys, true, deadline).await
+        group.remove(&keys, deadline).await
     }
 
     /// Invalidates all keys of the group on every node; see [`Group::remove`].
@@ -359,7 +360,7 @@ impl Group {
         metadata: Option<Metadata>,
         deadline: Instant,
     ) -> Result<Result<Effect, AddError>, UpdateError> {
-        self.for_updates()?.apply(key, operation, metadata, deadline).await
+        Ok(self.for_updates()?.apply(&key, operation, metadata, deadline).await?)
     }
 
     /// Reads a key and replaces it. No other change of the key comes in between. `decide` gets the present entry, and
@@ -376,7 +377,7 @@ impl Group {
         decide: impl FnMut(Option<&Entry>) -> (Update, T),
         deadline: Instant,
     ) -> Result<T, UpdateError> {
-        self.for_updates()?.update(key, None, decide, deadline).await
+        Ok(self.for_updates()?.update(&key, None, decide, deadline).await?)
     }
 
     /// Like [`Group::update`], and a value that it stores gets this metadata.
@@ -390,31 +391,31 @@ impl Group {
         decide: impl FnMut(Option<&Entry>) -> (Update, T),
         deadline: Instant,
     ) -> Result<T, UpdateError> {
-        self.for_updates()?.update(key, Some(metadata), decide, deadline).await
+        Ok(self.for_updates()?.update(&key, Some(metadata), decide, deadline).await?)
     }
 
-    fn for_updates(&self) -> Result<&Arc<KeyValue>, UpdateError> {
-        self.kind.key_value().ok_or_else(|| UpdateError::HasLoader(self.settings().name.clone()))
+    fn for_updates(&self) -> Result<&Engine, UpdateError> {
+        self.kind.engine().ok_or_else(|| UpdateError::HasLoader(self.settings().name.clone()))
     }
 
-    /// Answers a key, or gives this caller the turn to fill it in. All other callers in the cluster wait meanwhile. In
-    /// a group with a loader no caller gets a turn.
+    /// Gets a key or, if it is missing, acquires its fill lock. All other callers in the cluster wait meanwhile. In a
+    /// group with a loader, no caller gets a lock.
     ///
     /// # Errors
     /// See [`GetError`].
     pub async fn get_or_lock(self: &Arc<Self>, key: Key, deadline: Instant) -> Result<GetOrLock, GetError> {
         match &self.kind {
             Kind::ReadThrough(_) => self.get(key, Origin::Client, deadline).await.map(GetOrLock::Answer),
-            Kind::KeyValue(group) => group.get_or_lock(key, deadline).await,
+            Kind::KeyValue(group) => group.engine.get_or_lock(&key, deadline).await,
         }
     }
 
-    /// Answers a key. If it is missing, and no other caller in the cluster has the turn, fills it in with `load`.
+    /// Gets a key or, if it is missing, computes it with `load` while holding its fill lock.
     ///
     /// In a group with a loader, `load` is not called.
     ///
     /// # Errors
-    /// See [`GetError`]. An error of `load` goes to this caller alone, and the next one gets the turn.
+    /// See [`GetError`]. An error of `load` goes to this caller alone, and the next one gets the lock.
     pub async fn get_or_fill<R>(
         self: &Arc<Self>,
         key: Key,
@@ -426,20 +427,20 @@ impl Group {
     {
         match &self.kind {
             Kind::ReadThrough(_) => self.get(key, Origin::Client, deadline).await,
-            Kind::KeyValue(group) => group.get_or_fill(key, load, deadline).await,
+            Kind::KeyValue(group) => group.engine.get_or_fill(&key, load, deadline).await,
         }
     }
 
-    /// Fills a key in with the value for a turn, or gives the turn up if the value is `None`. A Set or Remove that was
-    /// called after the turn was given wins.
+    /// Stores the value for a fill lock, or releases the lock if the value is `None`. A Set or Remove that was called
+    /// after the lock was granted takes precedence.
     ///
     /// # Errors
     /// See [`FillError`].
     pub async fn fill(self: &Arc<Self>, filling: Filling, deadline: Instant) -> Result<(), FillError> {
-        self.kind.key_value().ok_or(FillError::Foreign)?.fill(filling, deadline).await
+        self.kind.engine().ok_or(FillError::Foreign)?.fill(filling, deadline).await
     }
 
-    /// Lets a turn begin anew, because its caller still computes the value. The value is also accepted if this fails.
+    /// Extends a fill lock whose holder is still computing the value. The value is also accepted if this fails.
     ///
     /// # Errors
     /// See [`FillError`].
@@ -449,13 +450,13 @@ impl Group {
         token: Bytes,
         deadline: Instant,
     ) -> Result<(), FillError> {
-        self.kind.key_value().ok_or(FillError::Foreign)?.extend_fill_lock(key, token, deadline).await
+        self.kind.engine().ok_or(FillError::Foreign)?.extend_fill_lock(&key, &token, deadline).await
     }
 
     /// How many of these keys have a value; `None` in a read-through group, where nodes do not know all keys. A key
     /// whose replicas have not responded by `deadline` is not counted. These reads do not count as Gets.
     pub async fn count_present(&self, keys: Vec<Key>, deadline: Instant) -> Option<usize> {
-        Some(self.kind.key_value()?.count_present(keys, deadline).await)
+        Some(self.kind.engine()?.count_present(&keys, deadline).await)
     }
 
     /// The number of entries: in an Owned group without a loader those of the cluster, of which moving ones may count
@@ -463,7 +464,7 @@ impl Group {
     pub async fn count_entries(&self) -> u64 {
         match &self.kind {
             Kind::ReadThrough(group) => group.sizes().main_entries,
-            Kind::KeyValue(group) => group.count_entries().await,
+            Kind::KeyValue(group) => group.engine.count_entries().await,
         }
     }
 
@@ -479,7 +480,7 @@ impl Group {
         prefixes: Vec<Bytes>,
         is_wanted: impl Fn(&[u8]) -> bool + Send + 'static,
     ) -> Option<Vec<(u64, Key)>> {
-        self.kind.key_value()?.keys(from, limit, prefixes, is_wanted).await
+        self.kind.engine()?.keys(from, limit, prefixes, is_wanted).await
     }
 
     /// Purges keys on this node only, including results that are still in flight.
@@ -587,7 +588,10 @@ impl Group {
     ///
     /// If this node is Joining or not a member in the new view, it drops all its copies (G2).
     pub fn adopt(self: &Arc<Self>, view: Arc<View>) {
-        either!(&self.kind, group => group.adopt(view));
+        match &self.kind {
+            Kind::ReadThrough(group) => group.adopt(view),
+            Kind::KeyValue(group) => group.engine.adopt(&view),
+        }
     }
 
     /// Replaces the settings and the loader, effective from the next Get and load. The group's name and mode do not
@@ -599,7 +603,7 @@ impl Group {
     pub fn configure(&self, settings: Settings, loader: Arc<dyn Loader>) {
         match &self.kind {
             Kind::ReadThrough(group) => group.configure(settings, loader),
-            Kind::KeyValue(group) => group.configure(settings),
+            Kind::KeyValue(group) => group.engine.configure(settings),
         }
     }
 
@@ -613,7 +617,7 @@ impl Group {
     /// read-through group.
     #[must_use]
     pub fn waiting_for(&self) -> Option<String> {
-        self.kind.key_value()?.waiting_for()
+        self.kind.engine()?.waiting_for().map(str::to_owned)
     }
 
     /// True during a handoff to this node, which takes at most a minute. A key-value group copies all its entries,
@@ -626,8 +630,8 @@ impl Group {
     /// Waits until the other members have taken over the entries of this draining one. Returns at once in a
     /// read-through group.
     pub async fn wait_until_handed_over(&self) {
-        if let Some(group) = self.kind.key_value() {
-            group.wait_until_handed_over().await;
+        if let Some(engine) = self.kind.engine() {
+            engine.wait_until_handed_over().await;
         }
     }
 

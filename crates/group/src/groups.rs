@@ -15,6 +15,7 @@ use groupcache_cluster::peer::{HeartbeatOutcome, HeartbeatReply, Peers, Process,
 use groupcache_cluster::purges::{Purge, PurgeNotifier};
 use groupcache_cluster::simulation::watch;
 use groupcache_cluster::view::View;
+use groupcache_key_value::{Engine, LeaseEnd};
 use groupcache_ring::Version;
 use parking_lot::Mutex;
 use tokio::sync::broadcast::Receiver;
@@ -207,7 +208,7 @@ impl Groups {
         }
         let version = view.version();
         // The lease is updated first, so that no group serves under the new view with a lease from the previous one.
-        self.leases.adopt(&view, || expire(&previous, false));
+        self.leases.adopt(&view, || expire(&previous, LeaseEnd::Known));
         for group in previous.all.values() {
             group.adopt(view.clone());
         }
@@ -220,12 +221,12 @@ impl Groups {
     /// Records a lease renewal from a heartbeat reply; see [`Leases::add_lease`].
     pub fn granted(&self, by: &str, term: u64, sent: Instant, length: Duration) {
         let regain = || self.table.load().all.values().for_each(|group| group.kind.regain());
-        self.leases.add_lease(by, term, sent, length, || expire(&self.table.load(), false), regain);
+        self.leases.add_lease(by, term, sent, length, || expire(&self.table.load(), LeaseEnd::Known), regain);
     }
 
     /// Drops all copies if this node's clock was paused; see [`Leases::check_clock`].
     pub(crate) fn check_clock(&self, voter: &str, uptime: Duration, sent: Instant) {
-        self.leases.check_clock(voter, uptime, sent, || expire(&self.table.load(), true));
+        self.leases.check_clock(voter, uptime, sent, || expire(&self.table.load(), LeaseEnd::Unknown));
     }
 
     /// If this node is a voter, renews its own lease under the same rules as for other nodes.
@@ -241,12 +242,12 @@ impl Groups {
 
     /// Gives up the lease for good, and drops all copies (G7).
     pub fn release_lease(&self) {
-        self.leases.release(|| expire(&self.table.load(), false));
+        self.leases.release(|| expire(&self.table.load(), LeaseEnd::Known));
     }
 
     /// Drops all copies if the lease has expired (K5).
     pub fn expire_if_due(&self) {
-        self.leases.expire_if_due(|| expire(&self.table.load(), false));
+        self.leases.expire_if_due(|| expire(&self.table.load(), LeaseEnd::Known));
     }
 
     /// As a voter: answers a heartbeat. This node has already adopted the sender's version if it could (G3).
@@ -267,13 +268,16 @@ impl Groups {
             return PurgeAck { refused: true, ..PurgeAck::default() };
         }
         let mut ack = PurgeAck::default();
-        match (&group, &request.change) {
-            (Some(group), Some(change)) => ack = group.kind.receive_change(&request.what, change),
-            (Some(group), None) => {
-                let PurgeRequest { what, window, source_version, store_follows, .. } = request;
-                ack.generation = group.purge(what, *window, *source_version, *store_follows);
+        if let Some(change) = &request.change {
+            // A write in the protocol of release 0.1. While this node serves nothing that the write could outdate, it
+            // acknowledges without storing it, so that the old nodes keep working. Otherwise the write fails.
+            let serves = |group: &Arc<Group>| group.kind.engine().is_none_or(Engine::knows_layout);
+            if !group.as_ref().is_some_and(serves) {
+                ack.highest = change.number;
             }
-            (None, change) => ack.highest = change.as_ref().map_or(0, |change| change.number),
+        } else if let Some(group) = &group {
+            let PurgeRequest { what, window, source_version, store_follows, .. } = request;
+            ack.generation = group.purge(what, *window, *source_version, *store_follows);
         }
         let fenced = if request.round > 1 { self.leases.confirm_fences(request.id) } else { Vec::new() };
         PurgeAck { barred: fenced, checks_basis: true, knows_tags: true, ..ack }
@@ -293,8 +297,8 @@ impl Groups {
 }
 
 /// Drops the copies of all groups because the lease has expired; see `Kind::on_lease_expiry`.
-fn expire(table: &GroupTable, distrust: bool) {
+fn expire(table: &GroupTable, end: LeaseEnd) {
     for group in table.all.values() {
-        group.kind.on_lease_expiry(distrust);
+        group.kind.on_lease_expiry(end);
     }
 }

@@ -3,14 +3,12 @@
 use std::sync::Arc;
 
 use groupcache_cluster::loader::Loader;
-use groupcache_cluster::peer::{PurgeAck, PurgeTarget};
 use groupcache_cluster::purges::PurgeNotifier;
-use groupcache_cluster::replica::{Change, ReplicaAnswer, ReplicaQuestion};
 use groupcache_cluster::settings::Settings;
+use groupcache_key_value::{Engine, LeaseEnd};
 use groupcache_read_through::{ReadThrough, TooManyChanges};
 use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
-use tokio::time::Instant;
 
 use crate::key_value::{KeyValue, local};
 
@@ -39,6 +37,10 @@ impl Kind {
         }
     }
 
+    pub(crate) fn engine(&self) -> Option<&Engine> {
+        self.key_value().map(|group| &group.engine)
+    }
+
     /// True if a group with these settings and this loader would be of the same kind.
     pub(crate) fn is_same(&self, settings: &Settings, loader: &dyn Loader) -> bool {
         let present = either!(self, group => group.settings());
@@ -51,11 +53,11 @@ impl Kind {
         either!(self, group => group.set_notifier(notifier));
     }
 
-    /// Stops serving because the lease has expired (K5). `distrust`: this node cannot tell when its lease ended.
-    pub(crate) fn on_lease_expiry(&self, distrust: bool) {
+    /// Stops serving because the lease has expired (K5).
+    pub(crate) fn on_lease_expiry(&self, end: LeaseEnd) {
         match self {
             Kind::ReadThrough(group) => group.on_lease_expiry(),
-            Kind::KeyValue(group) => group.on_lease_expiry(distrust),
+            Kind::KeyValue(group) => group.engine.on_lease_expiry(end),
         }
     }
 
@@ -88,25 +90,5 @@ impl Kind {
             Kind::ReadThrough(group) => group.store_item(key, item, generation),
             Kind::KeyValue(group) => local::store_item(group, key, item, generation),
         }
-    }
-
-    /// Applies a peer's write in the previous protocol. A read-through group rejects it.
-    pub(crate) fn receive_change(&self, what: &PurgeTarget, change: &Change) -> PurgeAck {
-        self.key_value()
-            .and_then(|group| group.previous_for_peer())
-            .map_or_else(PurgeAck::default, |group| group.receive_change(what, change))
-    }
-
-    /// Handles a peer's request in the previous protocol.
-    pub(crate) async fn answer_question(
-        &self,
-        asker: &str,
-        question: ReplicaQuestion,
-        deadline: Instant,
-    ) -> ReplicaAnswer {
-        let Some(group) = self.key_value().and_then(|group| group.previous_for_peer()) else {
-            return ReplicaAnswer::NotWhole;
-        };
-        group.answer_question(asker, question, deadline).await
     }
 }

@@ -49,7 +49,7 @@
 //! API, and neither do the methods of `Group` that take or return their types.
 //!
 //! * [`groups`]: all groups of a node. [`named`]: how peer requests identify a group.
-//! * [`peer`]: the peer protocol. [`replica`]: its messages for key-value groups.
+//! * [`peer`]: the peer protocol. [`replica`]: fill locks, and the key-value messages of release 0.1.
 //! * [`view`]: a membership as seen from one node. [`leases`]: read leases and fencing. [`clock`]: their clock.
 //! * [`purges`]: purge notifications for client-side caches. [`roles`]: what key-value groups know of their process.
 //! * [`trace`]: OpenTelemetry spans. [`simulation`]: test hooks.
@@ -60,7 +60,7 @@
 //! `groupcache-read-through`, and one without is the `Engine` of `groupcache-key-value`. What both kinds share is in
 //! `groupcache-cluster`. The private modules are:
 //!
-//! * `key_value`: a group without a loader. `legacy`: its protocol in earlier releases, for upgrades.
+//! * `key_value`: a group without a loader.
 //! * `kind`: the two implementations behind one type. `dispatch`: handles peer requests.
 //!
 //! The library does no I/O, and knows nothing of Kubernetes, environment variables or wire formats.
@@ -72,7 +72,6 @@ pub mod groups;
 mod key_value;
 mod kind;
 pub mod leases;
-mod legacy;
 pub mod roles;
 
 pub use deprecated::*;

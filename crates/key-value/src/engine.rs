@@ -34,18 +34,19 @@ use tokio::time::{Instant, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::fill;
-use crate::fill::FillQueues;
+use crate::fill::{FillQueues, LockOutcome};
+use crate::layout::agreement::LeaseEnd;
 use crate::layout::flush;
 use crate::layout::local_status::{Progress, Role};
 use crate::layout::monitor;
+use crate::layout::obstacle::Obstacle;
 use crate::node::Node;
-use crate::previous::PreviousProtocol;
 use crate::read;
 use crate::replication::workers;
 use crate::results::{FillError, GetOrLock};
 use crate::scan;
 use crate::server;
-use crate::table::Access;
+use crate::table::{Access, Found};
 use crate::wire::codec::{decode, encode};
 use crate::wire::command::{Command, Reply, Value};
 use crate::wire::message::KeyRange;
@@ -70,11 +71,12 @@ impl Engine {
     #[must_use]
     pub fn new(
         settings: Settings,
-        cluster: (Arc<dyn Peers>, Arc<Leases>),
-        previous: Arc<dyn PreviousProtocol>,
-        statistics: (Arc<Counters>, Arc<Activity>),
+        peers: Arc<dyn Peers>,
+        leases: Arc<Leases>,
+        counters: Arc<Counters>,
+        activity: Arc<Activity>,
     ) -> Self {
-        let node = Arc::new(Node::new(settings, cluster, previous, statistics));
+        let node = Arc::new(Node::new(settings, peers, leases, counters, activity));
         Engine { node, fill_queues: FillQueues::default(), tasks: Mutex::default() }
     }
 
@@ -85,28 +87,33 @@ impl Engine {
 
     /// Tells the other nodes about this process.
     pub fn set_role(&self, role: Role) {
-        self.node.standing.lock().set_role(role, self.node.now());
-        self.node.note_change();
+        self.node.local.set_role(role, self.node.now());
     }
 
-    /// Adopts a view that is not older than the current one. A node that may keep nothing under it drops its entries.
+    /// Adopts a view, unless it is older than the current one. A node that may keep nothing under it drops its entries.
     pub fn adopt(&self, view: &Arc<View>) {
         let node = &self.node;
+        // Held throughout, so that concurrent calls cannot adopt their views in reverse order.
         let mut tasks = self.tasks.lock();
-        node.router.change(|routes| routes.view = Some(view.clone()));
-        node.change(|replica, now| match (view.may_keep(), replica.agreement.member_since) {
-            (true, None) => replica.agreement.member_since = Some(now),
-            (false, Some(_)) => replica.forget(None),
-            _ => {}
-        });
+        if self.view().is_some_and(|present| view.version() < present.version()) {
+            return;
+        }
+        node.router.set_view(view);
+        if view.may_keep() {
+            node.replica.join();
+        } else {
+            node.replica.leave();
+        }
         if node.leases.is_standalone() {
             if node.table.contents().placement.is_none() {
-                monitor::start_alone(node);
+                node.replica.start_alone(view.me());
             }
             return;
         }
-        node.note_change();
-        if let (true, Ok(runtime)) = (tasks.is_empty(), Handle::try_current()) {
+        node.local.note_change();
+        if tasks.is_empty()
+            && let Ok(runtime) = Handle::try_current()
+        {
             let spawned =
                 [runtime.spawn(monitor::run(node.clone())), runtime.spawn(workers::run(node.clone()))];
             tasks.extend(spawned.map(AbortOnDropHandle::new));
@@ -115,40 +122,32 @@ impl Engine {
 
     /// Replaces the settings, except for the name, the mode and the number of copies.
     pub fn configure(&self, settings: Settings) {
-        let _replica = self.node.replica.lock();
-        self.node.table.configure(settings, self.node.now());
+        self.node.replica.configure(settings);
     }
 
     /// Stops the group and frees its memory, even if a stuck call keeps the engine alive.
     pub fn retire(&self) {
         self.tasks.lock().clear();
-        self.node.change(|replica, _| replica.forget(None));
+        self.node.replica.reset();
         self.configure(Settings { max_bytes: 0, ..Settings::clone(&self.settings()) });
     }
 
-    /// Stops serving because the lease has expired. `distrust`: this node cannot tell when it ended.
-    pub fn on_lease_expiry(&self, distrust: bool) {
-        let may_serve_stale = !self.node.leases.is_released();
-        self.node.change(|replica, _| replica.note_expiry(distrust, may_serve_stale));
-        self.node.note_change();
+    /// Stops serving because the lease has expired.
+    pub fn on_lease_expiry(&self, end: LeaseEnd) {
+        self.node.replica.note_expiry(end);
+        self.node.local.note_change();
     }
 
     /// Stops serving stale values just before a new lease takes effect.
     pub fn regain(&self) {
-        let _replica = self.node.replica.lock();
-        if self.serves_stale() {
-            self.node.table.set_access(Access::Closed);
-        }
-        self.node.survey_wanted.notify_one();
+        self.node.replica.stop_serving_stale();
+        self.node.local.request_poll();
     }
 
-    /// Records that a peer uses the previous protocol. Returns true if this node has no layout, and may do the same.
+    /// True if this node serves the group under a layout, or is about to.
     #[must_use]
-    pub fn yields_to_previous_protocol(&self) -> bool {
-        self.node.survey_wanted.notify_one();
-        // Under the lock, so that a layout which is being activated is seen.
-        let replica = self.node.replica.lock();
-        replica.log.is_none() && self.node.router.routes().placement.is_none()
+    pub fn knows_layout(&self) -> bool {
+        self.node.replica.knows_layout()
     }
 
     /// Handles a message of another node.
@@ -313,7 +312,9 @@ impl Engine {
     /// See [`RemoveError`].
     pub async fn flush(&self, deadline: Instant) -> Result<(), RemoveError> {
         if self.node.leases.is_standalone() {
-            monitor::start_alone(&self.node);
+            if let Some(view) = self.view() {
+                self.node.replica.start_alone(view.me());
+            }
             return Ok(());
         }
         flush::run(&self.node, deadline).await
@@ -351,23 +352,28 @@ impl Engine {
         scan::keys(&self.node, KeyRange { from, limit, prefixes }, is_wanted).await
     }
 
-    /// Answers a key that has missed the fast path, or gives this caller its fill lock.
+    /// Gets a key, or gives this caller its fill lock.
     ///
     /// # Errors
     /// See [`GetError`].
     pub async fn get_or_lock(&self, key: &Key, deadline: Instant) -> Result<GetOrLock, GetError> {
+        if let Some(answer) = self.cached(key.as_bytes(), Origin::Client) {
+            return Ok(GetOrLock::Answer(answer));
+        }
         self.node.activity.note(Event::Wait, key.as_bytes(), self.node.now());
         let get = read::begin(&self.node, key, Origin::Client);
+        let answer = |get, result| Ok(GetOrLock::Answer(read::end(&self.node, get, result)?.into()));
         match self.fill_queues.acquire(&self.node, key, deadline).await {
-            Ok(held) => {
+            Ok(LockOutcome::Acquired(held)) => {
                 get.end_with(Count::Loaded);
                 Ok(GetOrLock::Turn(held.detach()))
             }
-            Err(found) => Ok(GetOrLock::Answer(read::end(&self.node, get, found)?.into())),
+            Ok(LockOutcome::Answered(found)) => answer(get, Ok(found)),
+            Err(failure) => answer(get, Err(failure)),
         }
     }
 
-    /// Answers a key that has missed the fast path, or fills it with `load` while this caller holds its fill lock.
+    /// Gets a key, or fills it with `load` while this caller holds its fill lock.
     ///
     /// # Errors
     /// See [`GetError`].
@@ -380,11 +386,16 @@ impl Engine {
     where
         R: Future<Output = Result<Loaded, LoadError>>,
     {
+        if let Some(answer) = self.cached(key.as_bytes(), Origin::Client) {
+            return Ok(answer);
+        }
         self.node.activity.note(Event::Wait, key.as_bytes(), self.node.now());
         let get = read::begin(&self.node, key, Origin::Client);
+        let answer = |get, result| read::end(&self.node, get, result).map(Answer::from);
         let held = match self.fill_queues.acquire(&self.node, key, deadline).await {
-            Ok(held) => held,
-            Err(found) => return Ok(read::end(&self.node, get, found)?.into()),
+            Ok(LockOutcome::Acquired(held)) => held,
+            Ok(LockOutcome::Answered(found)) => return answer(get, Ok(found)),
+            Err(failure) => return answer(get, Err(failure)),
         };
         let began = self.node.now();
         let loaded = tokio::select! {
@@ -398,7 +409,7 @@ impl Engine {
                 get.end_with(Count::Failed);
                 return Err(error.into());
             }
-            Err(_) => return Ok(read::end(&self.node, get, Err(forward::Failure::TimedOut))?.into()),
+            Err(_) => return answer(get, Err(forward::Failure::TimedOut)),
         };
         let filling = Filling { key: key.clone(), token: held.token(), outcome: Some(outcome.clone()), ttl };
         match self.fill(filling, deadline).await {
@@ -409,7 +420,7 @@ impl Engine {
         }
         let entry = Entry { outcome, loaded: began, expires: None, source_version: None };
         let item = (entry.outcome != Outcome::NotFound).then(|| entry.into());
-        Ok(read::end(&self.node, get, Ok((item, Source::Loader)))?.into())
+        answer(get, Ok(Found { item, source: Source::Loader }))
     }
 
     /// Ends a fill lock with its outcome, or releases it.
@@ -442,14 +453,14 @@ impl Engine {
         Some(item)
     }
 
-    /// Replaces or drops an entry on this node only, outside the protocol. Without a key, drops all.
-    pub fn write_here(&self, key: Option<&Key>, item: Option<Item>) {
-        let _replica = self.node.replica.lock();
-        match key {
-            Some(key) => self.node.table.write(key, item, self.node.now()),
-            None => self.node.table.clear(),
-        }
-        self.node.table.announce(key);
+    /// Replaces or drops an entry on this node only, outside the protocol.
+    pub fn write_here(&self, key: &Key, item: Option<Item>) {
+        self.node.replica.write_here(key, item);
+    }
+
+    /// Drops all entries on this node only, outside the protocol.
+    pub fn clear_here(&self) {
+        self.node.replica.clear_here();
     }
 
     /// What this node knows about a key.
@@ -482,22 +493,23 @@ impl Engine {
     #[must_use]
     pub fn waiting_for(&self) -> Option<&'static str> {
         let Some(view) = self.view() else { return Some("a membership") };
-        let replica = self.node.replica.lock();
-        let standing = self.node.standing.lock();
-        let layout = replica.log.as_ref().map(|log| &log.placement.layout);
-        let Some(layout) = layout.filter(|_| replica.agreement.is_confirmed()) else {
-            return Some(match standing.progress {
-                _ if !self.node.leases.serves_now() => "a read lease",
-                Progress::Stuck(what) => what,
+        let node = &self.node;
+        let Some(placement) = node.replica.confirmed_placement() else {
+            return Some(match node.local.progress() {
+                _ if node.local.sees_old_protocol() => Obstacle::OldProtocol.waiting_for(),
+                _ if !node.leases.serves_now() => Obstacle::NoLease.waiting_for(),
+                Progress::Stuck(obstacle) => obstacle.waiting_for(),
                 Progress::Changing | Progress::Settled => "the other nodes",
             });
         };
-        let is_wanted = view.my_state() == Some(State::Active) && !standing.role.is_leaving;
-        match layout.holders().any(|name| name == view.me()) || !is_wanted || self.node.leases.is_standalone()
-        {
-            true => None,
-            false if layout.uses(view.me()) => Some("its share of the entries from the other nodes"),
-            false => Some("connections to and from all other nodes"),
+        let is_holder = placement.layout.holders().any(|name| name == view.me());
+        let should_be_holder = view.my_state() == Some(State::Active) && !node.local.role().is_leaving;
+        if is_holder || !should_be_holder || node.leases.is_standalone() {
+            None
+        } else if placement.layout.uses(view.me()) {
+            Some("its share of the entries from the other nodes")
+        } else {
+            Some("connections to and from all other nodes")
         }
     }
 
@@ -505,37 +517,47 @@ impl Engine {
     #[must_use]
     pub fn is_taking_over(&self) -> bool {
         let is_changing =
-            !self.node.leases.is_standalone() && self.node.standing.lock().progress == Progress::Changing;
+            !self.node.leases.is_standalone() && self.node.local.progress() == Progress::Changing;
         let contents = self.node.table.contents();
-        let is_migrating = contents.placement.as_ref().is_some_and(|it| !it.layout.target.is_empty());
+        let is_migrating =
+            contents.placement.as_ref().is_some_and(|placement| !placement.layout.target.is_empty());
         is_changing || is_migrating || contents.needs_sweep() || self.waiting_for().is_some()
     }
 
     /// Waits until this draining or leaving node has handed its entries over, or no node can take them.
     pub async fn wait_until_handed_over(&self) {
-        let patience = self.node.leases.bound() * HANDOVER_BOUNDS;
-        let mut stuck_since = None;
-        let is_over = || {
-            let placement = self.node.table.contents().placement.clone();
-            let is_holder = placement.zip(self.view()).is_some_and(|(it, view)| it.layout.uses(view.me()));
-            let standing = self.node.standing.lock();
-            let now = Instant::now();
-            stuck_since =
-                stuck_since.or(Some(now)).filter(|_| matches!(standing.progress, Progress::Stuck(_)));
-            let gives_up = stuck_since.is_some_and(|since| !standing.has_heirs || since + patience <= now);
-            (!is_holder || standing.progress == Progress::Settled || gives_up).then_some(())
-        };
-        if !self.node.leases.is_standalone() {
-            self.node.wait_for(is_over).await;
+        let node = &self.node;
+        if node.leases.is_standalone() {
+            return;
         }
+        let max_time_stuck = node.leases.bound() * HANDOVER_BOUNDS;
+        let mut stuck_since = None;
+        let is_over = || match node.local.progress() {
+            _ if !self.has_share() => true,
+            Progress::Settled => true,
+            Progress::Changing => {
+                stuck_since = None;
+                false
+            }
+            Progress::Stuck(_) => {
+                let since = stuck_since.get_or_insert_with(Instant::now);
+                !node.local.last_poll().has_handoff_targets || since.elapsed() >= max_time_stuck
+            }
+        };
+        node.wait_until(is_over).await;
+    }
+
+    /// True if the active layout gives this node entries.
+    fn has_share(&self) -> bool {
+        let Some(view) = self.view() else { return false };
+        self.node.replica.placement().is_some_and(|placement| placement.layout.uses(view.me()))
     }
 
     /// Waits briefly until the primaries tell this node of their writes, after its role has asked for that.
     pub async fn wait_until_listening(&self) {
-        let listens =
-            || self.node.table.contents().placement.as_ref().is_none_or(|it| it.is_listener()).then_some(());
-        if timeout(monitor::LISTEN_TIMEOUT, self.node.wait_for(listens)).await.is_err() {
-            self.node.replica.lock().has_missed_notices = true;
+        let listens = || self.node.replica.placement().is_none_or(|placement| placement.is_listener());
+        if timeout(monitor::LISTEN_TIMEOUT, self.node.wait_until(listens)).await.is_err() {
+            self.node.replica.note_missed_notices();
         }
     }
 
@@ -572,8 +594,7 @@ impl Engine {
     /// The number of entries that were evicted to free memory.
     #[must_use]
     pub fn evictions(&self) -> u64 {
-        let _replica = self.node.replica.lock();
-        self.node.table.evictions()
+        self.node.replica.evictions()
     }
 }
 

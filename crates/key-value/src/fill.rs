@@ -20,8 +20,8 @@ use tokio::runtime::Handle;
 use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::node::Node;
-use crate::read::Found;
 use crate::results::{FillError, FillLock};
+use crate::table::Found;
 use crate::wire::command::{Command, Reply, Value};
 use crate::write::forward::{self, Failure};
 use crate::write::router::Route;
@@ -29,28 +29,48 @@ use crate::write::router::Route;
 /// How often a lock is extended before it would expire.
 const EXTENSIONS: u32 = 3;
 
-/// The last answer about a key, and the number of the request that brought it.
-type LastAnswer = Arc<tokio::sync::Mutex<Option<(u64, Found)>>>;
+/// What a caller gets that asks for a fill lock.
+pub(crate) enum LockOutcome {
+    Acquired(HeldLock),
+    /// The key has a value, or the holder of the lock has found that the source has none.
+    Answered(Found),
+}
+
+/// The callers on this node that wait for one key.
+#[derive(Default)]
+struct FillQueue {
+    callers: usize,
+    /// Locked by the caller that asks the primary.
+    last_answer: Arc<tokio::sync::Mutex<Option<SharedAnswer>>>,
+}
+
+struct SharedAnswer {
+    /// The number of the request that brought it.
+    request: u64,
+    found: Found,
+}
 
 /// The callers on this node that wait for a missing key. One at a time asks the primary, and the others share its
 /// answer.
 #[derive(Default)]
 pub(crate) struct FillQueues {
-    keys: Mutex<BTreeMap<Key, (usize, LastAnswer)>>,
+    keys: Mutex<BTreeMap<Key, FillQueue>>,
     requests: AtomicU64,
 }
 
-struct QueuePlace<'a>(&'a FillQueues, &'a Key);
+/// Leaves the queue of a key when it is dropped.
+struct FillWaiter<'a> {
+    queues: &'a FillQueues,
+    key: &'a Key,
+}
 
-impl Drop for QueuePlace<'_> {
+impl Drop for FillWaiter<'_> {
     fn drop(&mut self) {
-        let mut keys = self.0.keys.lock();
-        let callers = keys.get_mut(self.1).map(|(callers, _)| {
-            *callers -= 1;
-            *callers
-        });
-        if callers == Some(0) {
-            keys.remove(self.1);
+        let mut keys = self.queues.keys.lock();
+        let Some(queue) = keys.get_mut(self.key) else { return };
+        queue.callers -= 1;
+        if queue.callers == 0 {
+            keys.remove(self.key);
         }
     }
 }
@@ -62,41 +82,43 @@ impl FillQueues {
         node: &Arc<Node>,
         key: &Key,
         deadline: Instant,
-    ) -> Result<HeldLock, Result<Found, Failure>> {
+    ) -> Result<LockOutcome, Failure> {
         let arrived = self.requests.load(Ordering::Acquire);
         let last = {
             let mut keys = self.keys.lock();
-            let (callers, last) = keys.entry(key.clone()).or_default();
-            *callers += 1;
-            last.clone()
+            let queue = keys.entry(key.clone()).or_default();
+            queue.callers += 1;
+            queue.last_answer.clone()
         };
-        let _place = QueuePlace(self, key);
-        let mut last = timeout_at(deadline, last.lock()).await.map_err(|_| Err(Failure::TimedOut))?;
-        // An answer to an earlier request may be older than this call.
-        if let Some((_, found)) = last.as_ref().filter(|(request, _)| *request >= arrived) {
-            return Err(Ok(found.clone()));
+        let _waiter = FillWaiter { queues: self, key };
+        let mut last = timeout_at(deadline, last.lock()).await.map_err(|_| Failure::TimedOut)?;
+        // A request that was sent before this call began may have missed a write that had succeeded by then.
+        if let Some(answer) = last.as_ref().filter(|answer| answer.request >= arrived) {
+            return Ok(LockOutcome::Answered(answer.found.clone()));
         }
         let id = random_state().hash_one(0u8);
+        // Created before the request, so that a lock which is granted to a canceled call is released.
         let mut held =
-            HeldLock { node: node.clone(), key: key.clone(), id: Some(id), lapses: Duration::ZERO };
+            HeldLock { node: node.clone(), key: key.clone(), id: Some(id), duration: Duration::ZERO };
         while Instant::now() < deadline {
             let request = self.requests.fetch_add(1, Ordering::AcqRel);
-            match forward::run(node, key, &Command::Lock(id), None, deadline).await.map_err(Err)? {
-                Reply::Locked(lapses) => {
-                    held.lapses = lapses;
-                    return Ok(held);
+            match forward::run(node, key, &Command::Lock(id), None, deadline).await? {
+                Reply::Locked(duration) => {
+                    held.duration = duration;
+                    return Ok(LockOutcome::Acquired(held));
                 }
                 Reply::Found(value) => {
                     held.id = None;
                     let is_local = matches!(node.router.route(xxh64(key.as_bytes())), Route::Local(_));
                     let source = if is_local { Source::Main } else { Source::Peer };
-                    let found = (value.map(|value| value.into_item(node.now())), source);
-                    return Err(Ok(last.insert((request, found)).1.clone()));
+                    let found = Found { item: value.map(|value| value.into_item(node.now())), source };
+                    *last = Some(SharedAnswer { request, found: found.clone() });
+                    return Ok(LockOutcome::Answered(found));
                 }
                 _ => {}
             }
         }
-        Err(Err(Failure::TimedOut))
+        Err(Failure::TimedOut)
     }
 }
 
@@ -106,7 +128,7 @@ pub(crate) struct HeldLock {
     node: Arc<Node>,
     key: Key,
     id: Option<u64>,
-    lapses: Duration,
+    duration: Duration,
 }
 
 impl HeldLock {
@@ -116,7 +138,7 @@ impl HeldLock {
 
     /// Leaves the lock to whoever has its token.
     pub(crate) fn detach(mut self) -> FillLock {
-        let lock = FillLock { token: self.token(), lapses: self.lapses };
+        let lock = FillLock { token: self.token(), lapses: self.duration };
         self.id = None;
         lock
     }
@@ -124,16 +146,18 @@ impl HeldLock {
     /// Extends the lock until this future is dropped.
     pub(crate) async fn keep(&self) -> Infallible {
         loop {
-            sleep(self.lapses / EXTENSIONS).await;
+            sleep(self.duration / EXTENSIONS).await;
             // The value is still accepted if this fails.
-            let _ = extend(&self.node, &self.key, &self.token(), after(Instant::now(), self.lapses)).await;
+            let _ = extend(&self.node, &self.key, &self.token(), after(Instant::now(), self.duration)).await;
         }
     }
 }
 
 impl Drop for HeldLock {
     fn drop(&mut self) {
-        if let (Some(id), Ok(runtime)) = (self.id, Handle::try_current()) {
+        if let Some(id) = self.id
+            && let Ok(runtime) = Handle::try_current()
+        {
             let node = self.node.clone();
             let key = self.key.clone();
             let deadline = after(Instant::now(), node.timeout());
@@ -146,16 +170,19 @@ impl Drop for HeldLock {
 pub(crate) async fn fill(node: &Node, filling: Filling, deadline: Instant) -> Result<(), FillError> {
     let Filling { key, token, outcome, ttl } = filling;
     let id = id_of(node, &key, &token)?;
-    let (command, size) = match outcome {
-        Some(Outcome::Value(bytes)) => match node.table.contents().check_size(&key, bytes.len()) {
-            Ok(()) => (Command::Fill(id, Some(Value::new(bytes, Metadata::NONE, ttl))), Ok(())),
-            too_large => (Command::Unlock(id), too_large),
-        },
-        Some(Outcome::NotFound) => (Command::Fill(id, None), Ok(())),
-        None => (Command::Unlock(id), Ok(())),
+    let command = match outcome {
+        Some(Outcome::Value(bytes)) => {
+            let size = node.table.contents().check_size(&key, bytes.len());
+            if let Err(too_large) = size {
+                send(node, &key, Command::Unlock(id), deadline).await?;
+                return Err(FillError::Set(too_large.into()));
+            }
+            Command::Fill(id, Some(Value::new(bytes, Metadata::NONE, ttl)))
+        }
+        Some(Outcome::NotFound) => Command::Fill(id, None),
+        None => Command::Unlock(id),
     };
-    send(node, &key, command, deadline).await?;
-    Ok(size?)
+    send(node, &key, command, deadline).await
 }
 
 pub(crate) async fn extend(node: &Node, key: &Key, token: &[u8], deadline: Instant) -> Result<(), FillError> {

@@ -1,4 +1,10 @@
 //! A layout: which processes hold the entries of a group. Nodes agree on one layout after another.
+//!
+//! The `monitor` has the steps. A `poll` gives it the `cluster_status`. From that, `recovery` finds the latest layout
+//! or an `obstacle`, and `plan` the next one; `grace_periods` delays what would cost entries. A `round` puts it into
+//! effect, after a `fence` if a node is silent. A `flush` is a round, too.
+//!
+//! Each node answers as a `participant`, from its `agreement` and `local_status`. `placement` finds a key's replicas.
 
 use groupcache_ring::Version;
 use serde::{Deserialize, Serialize};
@@ -7,15 +13,20 @@ use crate::wire::codec;
 
 pub(crate) mod agreement;
 pub(crate) mod cluster_status;
-pub(crate) mod fence;
+mod fence;
+#[cfg(test)]
+pub(crate) mod fixtures;
 pub(crate) mod flush;
+mod grace_periods;
 pub(crate) mod local_status;
 pub(crate) mod monitor;
+pub(crate) mod obstacle;
 pub(crate) mod participant;
 pub(crate) mod placement;
-pub(crate) mod plan;
-pub(crate) mod recovery;
-pub(crate) mod round;
+mod plan;
+pub(crate) mod poll;
+mod recovery;
+mod round;
 
 /// Identifies a group's state in one process. It is random, and changes whenever that state is lost.
 pub(crate) type Instance = u64;
@@ -27,6 +38,10 @@ pub(crate) struct Epoch {
     pub(crate) coordinator: Instance,
 }
 
+/// The layout that a step belongs to is not the active one.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) struct LayoutChanged;
+
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Layout {
     pub(crate) epoch: Epoch,
@@ -34,12 +49,12 @@ pub(crate) struct Layout {
     pub(crate) parent: Option<Epoch>,
     /// The epoch in which the group was last emptied.
     pub(crate) generation: Epoch,
-    /// True if the entries come from the previous protocol.
+    /// True if the entries come from the write protocol of release 0.1. Only coordinators of 0.2 set it.
     pub(crate) inherits: bool,
     /// The coordinator's membership.
     #[serde(with = "codec")]
     pub(crate) view: Version,
-    /// The [`crate::wire::message::Status::roster`] of all nodes; `None` while their static member lists differ.
+    /// The hash of the member list of all nodes; `None` while their static member lists differ.
     pub(crate) roster: Option<u64>,
     /// The nodes that may serve, in order of their names.
     pub(crate) participants: Vec<Participant>,
@@ -104,6 +119,7 @@ impl Layout {
     /// True if the writes that this instance has not committed are abandoned.
     pub(crate) fn has_lost(&self, instance: Instance) -> bool {
         let participant = self.participants.iter().find(|participant| participant.instance == instance);
-        participant.is_none_or(|it| self.current.iter().any(|slot| slot.has_failed && slot.name == it.name))
+        let Some(participant) = participant else { return true };
+        self.current.iter().any(|slot| slot.has_failed && slot.name == participant.name)
     }
 }

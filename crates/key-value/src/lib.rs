@@ -1,26 +1,25 @@
 //! Key-value groups: each key has a primary, which orders its writes and replicates them to its backups.
 //!
-//! Internal: applications use `Group` in `groupcache-group`. `docs/design/writes.md` explains the protocol, and states
-//! the rules (O1, L3 and so on) that comments refer to.
+//! Internal: applications use `Group` in `groupcache-group`. `docs/design/writes.md` explains the protocol, states the
+//! rules (O1, L3 and so on) that comments refer to, and names the function for each step of a write and a failover.
 //!
-//! [`Engine`] is the interface. Behind it, `node` holds what all tasks share, and `replica` the state under its lock.
-//!
-//! * **A write** (`command`) is sent to its primary by `forward` and `router`; `callers` tracks who still waits.
-//!   `primary` admits it through `gates`, and appends it to the `log`, which commits it to the `table` once the backups
-//!   have acknowledged its `stream`. They receive it in their `inbox`.
-//! * **A read**: `read`. Hot copies: `loans`. Fill locks: `fill` and `fill_locks`. Listing keys: `scan`.
-//! * **Where keys are** is a `layout`, from which `placement` computes the replicas. The `monitor` takes a `survey`,
-//!   derives the next layout with `lineage` and `plan`, and puts it into effect in a `round`, after a `fence` if a node
-//!   is silent. `participant` answers it from the node's `agreement` and `standing`. `workers` then replicate and move
-//!   entries. A `flush` is a round, too.
-//! * **Between nodes**: `message`, encoded by `codec`, is handled by `server`. [`previous`]: the upgrade.
+//! | Module | Job |
+//! |---|---|
+//! | `engine`, `server` | The entry points: [`Engine`] for this node's callers, `server` for other nodes |
+//! | `write` | Takes a command to its key's primary, and evaluates it there |
+//! | `replication` | Sends writes to the backups, commits them, and moves entries |
+//! | `layout` | Decides which nodes hold which keys: polling, recovery, planning and rounds |
+//! | `read`, `scan`, `fill` | Gets, lists of keys, and fill locks |
+//! | `replica` | The state that changes under the group's lock. No other module takes that lock |
+//! | `table` | The entries, which readers use without a lock |
+//! | `node` | What the tasks of a group share |
+//! | `wire` | Messages and their encoding |
 
 mod engine;
 mod fill;
 mod fill_locks;
 mod layout;
 mod node;
-pub mod previous;
 mod read;
 mod replica;
 mod replication;
@@ -32,4 +31,5 @@ mod wire;
 mod write;
 
 pub use engine::Engine;
+pub use layout::agreement::LeaseEnd;
 pub use layout::local_status::Role;

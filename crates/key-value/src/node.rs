@@ -5,23 +5,23 @@ use std::time::Duration;
 
 use groupcache_cluster::activity::Activity;
 use groupcache_cluster::expiry::after;
+use groupcache_cluster::failure::{NodeFailure, RemoveError};
 use groupcache_cluster::hot::RecentKeys;
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::peer::{Call, KeyValueAnswer, KeyValueRequest, PeerError, Peers};
 use groupcache_cluster::settings::Settings;
-use groupcache_cluster::simulation::watch;
 use groupcache_cluster::stats::Counters;
 use groupcache_ring::Member;
-use parking_lot::Mutex;
+use tokio::sync::Semaphore;
 use tokio::sync::futures::Notified;
-use tokio::sync::{Notify, Semaphore};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::layout::Epoch;
 use crate::layout::local_status::LocalStatus;
-use crate::previous::{PreviousProtocol, PreviousState};
+use crate::layout::obstacle::Obstacle;
 use crate::replica::Replica;
+use crate::replica::active_layout::ActiveLayout;
 use crate::table::Table;
 use crate::wire::codec::{decode, encode};
 use crate::wire::message::{Request, Response};
@@ -35,30 +35,18 @@ pub(crate) struct Node {
     /// The group's name in messages. It omits the aliases, which nodes change at different times.
     pub(crate) address: GroupName,
     pub(crate) table: Arc<Table>,
-    /// Nothing that locks the leases may be called under this lock, because an expiring lease takes it.
-    pub(crate) replica: Mutex<Replica>,
-    /// Locked inside `replica`, if both are.
-    pub(crate) standing: Mutex<LocalStatus>,
-    pub(crate) router: Router,
-    pub(crate) callers: Callers,
+    pub(crate) replica: Replica,
+    pub(crate) local: Arc<LocalStatus>,
+    pub(crate) router: Arc<Router>,
+    pub(crate) callers: Arc<Callers>,
     pub(crate) peers: Arc<dyn Peers>,
     pub(crate) leases: Arc<Leases>,
-    pub(crate) previous: Arc<dyn PreviousProtocol>,
     pub(crate) activity: Arc<Activity>,
     pub(crate) recent_keys: RecentKeys,
-    /// Held during a survey and its round.
+    /// Held during a poll and its round.
     pub(crate) coordinating: tokio::sync::Mutex<()>,
     /// Held while keys are listed, which visits all entries.
     pub(crate) listing: Semaphore,
-    /// Notified when commands that had to wait may be able to continue.
-    pub(crate) changed: Notify,
-    /// Notified when a stream has advanced.
-    pub(crate) acknowledged: Notify,
-    /// Asks the monitor for a survey.
-    pub(crate) survey_wanted: Notify,
-    /// The epoch of the active layout.
-    pub(crate) active: watch::Sender<Option<Epoch>>,
-    started: Instant,
 }
 
 /// Why a request has no response.
@@ -73,39 +61,39 @@ pub(crate) enum SendError {
     /// Another process or an incompatible node has answered.
     Refused,
     UnknownGroup,
-    /// The node's release lacks this protocol.
+    /// The node runs release 0.1, which lacks this protocol.
     Unsupported,
 }
 
 impl Node {
     pub(crate) fn new(
         settings: Settings,
-        (peers, leases): (Arc<dyn Peers>, Arc<Leases>),
-        previous: Arc<dyn PreviousProtocol>,
-        (counters, activity): (Arc<Counters>, Arc<Activity>),
+        peers: Arc<dyn Peers>,
+        leases: Arc<Leases>,
+        counters: Arc<Counters>,
+        activity: Arc<Activity>,
     ) -> Self {
         let now = leases.clock().now();
         let address = Settings { aliases: Vec::new(), ..settings.clone() }.named(false);
         let table = Arc::new(Table::new(settings, leases.clone(), counters));
+        let local = Arc::new(LocalStatus::new(now));
+        let router = Arc::new(Router::default());
+        let callers = Arc::new(Callers::new(now));
+        let replica =
+            Replica::new(table.clone(), leases.clone(), router.clone(), callers.clone(), local.clone());
         Node {
             address,
-            replica: Mutex::new(Replica::new(table.clone(), previous.clone())),
             table,
-            standing: Mutex::new(LocalStatus::new(now)),
-            router: Router::default(),
-            callers: Callers::new(),
+            replica,
+            local,
+            router,
+            callers,
             peers,
             leases,
-            previous,
             activity,
             recent_keys: RecentKeys::new(now),
             coordinating: tokio::sync::Mutex::default(),
             listing: Semaphore::new(1),
-            changed: Notify::new(),
-            acknowledged: Notify::new(),
-            survey_wanted: Notify::new(),
-            active: watch::Sender::new(None),
-            started: now,
         }
     }
 
@@ -114,9 +102,14 @@ impl Node {
         self.leases.clock().now()
     }
 
-    /// A time on the group's clock, which counts microseconds from 1.
-    pub(crate) fn micros(&self, at: Instant) -> u64 {
-        u64::try_from(at.saturating_duration_since(self.started).as_micros()).unwrap_or(0) + 1
+    /// True if this node holds a lease, or its lease is only suspended for a change of the membership.
+    pub(crate) fn has_lease(&self) -> bool {
+        self.leases.serves_now() || self.leases.are_awaited()
+    }
+
+    /// The replica, for steps that belong to the layout of this epoch.
+    pub(crate) fn in_layout(&self, epoch: Epoch) -> ActiveLayout<'_> {
+        ActiveLayout::new(&self.replica, epoch)
     }
 
     /// How long another node may take to answer.
@@ -157,64 +150,36 @@ impl Node {
         timeout_at(deadline, self.send(to, request, deadline)).await.unwrap_or(Err(SendError::TimedOut))
     }
 
-    /// Changes the agreement or the layout, and tells all who depend on them.
-    pub(crate) fn change<T>(&self, change: impl FnOnce(&mut Replica, Instant) -> T) -> T {
-        let mut replica = self.replica.lock();
-        let result = change(&mut replica, self.now());
-        let placement = replica.log.as_ref().map(|log| log.placement.clone());
-        let epoch = placement.as_ref().map(|placement| placement.layout.epoch);
-        if self.active.send_if_modified(|active| std::mem::replace(active, epoch) != epoch) {
-            self.router.change(|routes| routes.placement.clone_from(&placement));
-            placement.iter().for_each(|placement| self.callers.keep_clocks_of(&placement.layout));
-            self.note_change();
-        }
-        if !replica.agreement.is_in_round() && replica.agreement.pending.is_none() {
-            self.previous.resume();
-        }
-        drop(replica);
-        self.changed.notify_waiters();
-        result
-    }
-
-    /// Locks the replica for a message of this epoch. Only nodes that have activated a layout use its epoch, so this
-    /// one need not wait for the coordinator's message.
-    pub(crate) fn lock_in(&self, epoch: Epoch) -> parking_lot::MutexGuard<'_, Replica> {
-        let replica = self.replica.lock();
-        if replica.agreement.pending.as_ref().is_none_or(|pending| pending.epoch() != epoch) {
-            return replica;
-        }
-        drop(replica);
-        self.change(|replica, now| replica.activate(epoch, now));
-        self.replica.lock()
-    }
-
-    /// Records that the layout may have to change.
-    pub(crate) fn note_change(&self) {
-        self.standing.lock().note_change();
-        self.survey_wanted.notify_one();
-    }
-
     /// Holds commands for a node back until it answers a poll.
     pub(crate) fn suspect(&self, name: &str) {
-        if !self.router.routes().unreachable.contains(name) {
-            self.router.change(|routes| routes.unreachable.extend([name.to_owned()]));
-            self.survey_wanted.notify_one();
+        if !self.router.is_unreachable(name) {
+            self.router.mark_unreachable(name);
+            self.local.request_poll();
         }
     }
 
-    /// False if a caller is better served by another node than by waiting: this one is cut off from the majority, or
-    /// from a node that the others have kept.
+    /// False if a caller is better served by another node than by waiting for this one.
     pub(crate) fn is_worth_waiting(&self) -> bool {
-        let has_lease = self.leases.serves_now() || self.leases.are_awaited();
-        let replica = self.replica.lock();
-        let is_outside = replica.log.as_ref().is_some_and(|log| log.placement.me.is_none());
-        let is_outcast = is_outside && !self.standing.lock().role.is_leaving && {
-            let routes = self.router.routes();
-            routes.members.iter().any(|member| routes.unreachable.contains(&member.name))
-        };
-        let has_lease = has_lease || replica.agreement.is_confirmed();
-        drop(replica);
-        has_lease && !is_outcast && self.previous.state() == PreviousState::Stopped
+        let reaches_majority = self.has_lease() || self.replica.is_confirmed();
+        reaches_majority && !self.is_excluded() && !self.local.sees_old_protocol()
+    }
+
+    /// True if the layout leaves this node out, because it cannot reach one that the others have kept (L6).
+    fn is_excluded(&self) -> bool {
+        let is_outside = self.replica.placement().is_some_and(|placement| placement.me.is_none());
+        if !is_outside || self.local.role().is_leaving {
+            return false;
+        }
+        let routes = self.router.routes();
+        routes.members.iter().any(|member| routes.unreachable.contains(&member.name))
+    }
+
+    /// The error of a write that is not [worth waiting](Node::is_worth_waiting) for.
+    pub(crate) fn not_ready_error(&self) -> RemoveError {
+        let last_poll = self.local.last_poll();
+        let Some(member) = last_poll.on_old_protocol.first() else { return RemoveError::NotReady };
+        let reason = format!("nothing was changed; waiting for {}", Obstacle::OldProtocol.waiting_for());
+        RemoveError::Partial(vec![NodeFailure { node: member.clone(), reason }])
     }
 
     /// Waits for `changed`, for a lease under a new membership, or for a short time.
@@ -226,12 +191,12 @@ impl Node {
         }
     }
 
-    /// Waits until `check` has a result.
-    pub(crate) async fn wait_for<T>(&self, mut check: impl FnMut() -> Option<T>) -> T {
+    /// Waits until a condition on the layout, the routes or the lease holds.
+    pub(crate) async fn wait_until(&self, mut holds: impl FnMut() -> bool) {
         loop {
-            let changed = self.changed.notified();
-            if let Some(result) = check() {
-                return result;
+            let changed = self.replica.changed();
+            if holds() {
+                return;
             }
             self.pause(changed).await;
         }
@@ -239,8 +204,8 @@ impl Node {
 
     /// After a suspension, gives connections time to report that their callers have given up. Their futures are then
     /// dropped, so that their writes cannot replace the retries on other nodes (O4).
-    pub(crate) async fn notice_cancellations(&self) {
-        if self.callers.was_suspended(self.micros(self.now())) {
+    pub(crate) async fn wait_for_cancellations(&self) {
+        if self.callers.was_suspended(self.now()) {
             Box::pin(sleep(CANCELLATION_DELAY)).await;
         }
     }

@@ -4,7 +4,6 @@ use groupcache_cluster::activity::recent::Event;
 use groupcache_cluster::answer::{GetError, Origin, Served, Source};
 use groupcache_cluster::hit::FromHit;
 use groupcache_cluster::peer::{Call, FetchOutcome, FetchRequest, PeerError};
-use groupcache_cluster::simulation::{Rule, is_off};
 use groupcache_cluster::stats::{Count, GetInProgress};
 use groupcache_ring::hash::xxh64;
 use groupcache_store::metadata::Item;
@@ -13,8 +12,8 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::layout::Epoch;
 use crate::node::Node;
-use crate::replica::Replica;
-use crate::table::{Contents, LookupTime};
+use crate::replica::active_layout::Lending;
+use crate::table::{Contents, Found, LookupTime};
 use crate::wire::command::{Command, Reply, Value};
 use crate::wire::message::{Borrowed, Request, Response};
 use crate::write::forward::{self, Failure, Retries};
@@ -23,8 +22,12 @@ use crate::write::router::{Hop, Route};
 /// Larger values are fetched, because only fetches count against the memory budget for responses.
 const MAX_INLINE_BYTES: usize = 4 << 10;
 
-/// A value or its absence, and where it was found.
-pub(crate) type Found = (Option<Item>, Source);
+/// The result of one attempt to read a key from its primary.
+enum Fetched {
+    Value(Item),
+    Missing,
+    Failed,
+}
 
 /// The fast path. On `None` nothing is counted.
 #[inline(always)]
@@ -71,14 +74,14 @@ pub(crate) fn end(
     result: Result<Found, Failure>,
 ) -> Result<Served, GetError> {
     get.end_with(match &result {
-        Ok((_, Source::Main)) => Count::LateMainHits,
-        Ok((_, Source::Hot)) => Count::LateHotHits,
-        Ok((_, Source::Loader)) => Count::Loaded,
+        Ok(Found { source: Source::Main, .. }) => Count::LateMainHits,
+        Ok(Found { source: Source::Hot, .. }) => Count::LateHotHits,
+        Ok(Found { source: Source::Loader, .. }) => Count::Loaded,
         Ok(_) => Count::Fetches,
         Err(Failure::NotReady) => Count::NotReady,
         Err(_) => Count::DeadlineExceeded,
     });
-    let (item, source) = result.map_err(|failure| match failure {
+    let Found { item, source } = result.map_err(|failure| match failure {
         Failure::NotReady => GetError::NotReady,
         Failure::TimedOut | Failure::Unknown => GetError::DeadlineExceeded,
     })?;
@@ -99,14 +102,15 @@ pub(crate) async fn get(node: &Node, key: &Key, origin: Origin, deadline: Instan
     let mut retries = Retries::new(node, deadline);
     node.recent_keys.note(hash, node.now());
     loop {
-        let changed = node.changed.notified();
-        if let Some(found) = local(node, &node.replica.lock(), key, origin) {
+        let changed = node.replica.changed();
+        if let Some(found) = node.replica.read(key, origin) {
             return Ok(found);
         }
         match node.router.route(hash) {
             // The key's first value is being replicated, or the layout is changing.
             Route::Local(_) => return Box::pin(forwarded(node, key, Source::Main, deadline)).await,
-            _ if origin == Origin::Peer && node.replica.lock().agreement.pending.is_none() => {
+            // The peer may have activated a pending layout already, in which this node is the primary.
+            _ if origin == Origin::Peer && !node.replica.has_pending_layout() => {
                 return Err(Failure::NotReady);
             }
             Route::Remote(hop) if origin == Origin::Client => {
@@ -114,14 +118,16 @@ pub(crate) async fn get(node: &Node, key: &Key, origin: Origin, deadline: Instan
                 if hop.placement.layout.roster.is_none() {
                     return Box::pin(forwarded(node, key, Source::Peer, deadline)).await;
                 }
-                let item = match hop.placement.me.is_some() && is_hot(node, hash) {
-                    true => Box::pin(borrow(node, &hop, key, deadline)).await,
-                    false => fetch(node, &hop, key, deadline).await,
+                let fetched = if hop.placement.me.is_some() && is_hot(node, hash) {
+                    Box::pin(borrow(node, &hop, key, deadline)).await
+                } else {
+                    fetch(node, &hop, key, deadline).await
                 };
-                if let Some(item) = item {
-                    return Ok((item, Source::Peer));
+                match fetched {
+                    Fetched::Value(item) => return Ok(Found { item: Some(item), source: Source::Peer }),
+                    Fetched::Missing => return Ok(Found { item: None, source: Source::Peer }),
+                    Fetched::Failed => node.table.counters.add(Count::FetchFailures),
                 }
-                node.table.counters.add(Count::FetchFailures);
             }
             Route::Remote(_) | Route::None => {}
         }
@@ -133,82 +139,74 @@ fn is_hot(node: &Node, hash: u64) -> bool {
     node.table.contents().caches.hot.is_some() && node.recent_keys.is_hot(hash, node.now())
 }
 
-/// Answers from this node's entries, if it may.
-fn local(node: &Node, replica: &Replica, key: &Key, origin: Origin) -> Option<Found> {
-    let contents = node.table.contents();
-    let at = node.table.lookup_time(&contents, origin)?;
-    if let Some(((hit, metadata), source)) =
-        node.table.look_up::<Served>(&contents, key.as_bytes(), origin, at)
-    {
-        return Some((Some(Item { entry: hit.entry(), metadata }), source));
-    }
-    // The pending write may have been committed by a primary that has failed (O6).
-    let is_pending = replica.log.as_ref().is_none_or(|log| log.is_pending(key));
-    (contents.answers(key.as_bytes()) && !is_pending).then_some((None, Source::Main))
-}
-
+/// Reads a key with a command, which waits for the key's pending writes.
 async fn forwarded(node: &Node, key: &Key, source: Source, deadline: Instant) -> Result<Found, Failure> {
     match forward::run(node, key, &Command::Get, None, deadline).await? {
-        Reply::Found(value) => Ok((value.map(|value| value.into_item(node.now())), source)),
+        Reply::Found(value) => Ok(Found { item: value.map(|value| value.into_item(node.now())), source }),
         _ => Err(Failure::NotReady),
     }
 }
 
-async fn fetch(node: &Node, hop: &Hop, key: &Key, deadline: Instant) -> Option<Option<Item>> {
+async fn fetch(node: &Node, hop: &Hop, key: &Key, deadline: Instant) -> Fetched {
     let group = node.table.contents().named.clone();
-    let version = node.router.view()?.version();
+    let Some(version) = node.router.view().map(|view| view.version()) else { return Fetched::Failed };
     let call = Call { group, version, deadline, request: FetchRequest { key: key.clone() } };
-    match timeout_at(deadline, node.peers.ask(hop.member(), call)).await.ok()?.map(|reply| reply.answer) {
-        Ok(FetchOutcome::Found(answer)) => {
-            Some(Some(answer.into_item()).filter(|item| item.value().is_some()))
+    let Ok(reply) = timeout_at(deadline, node.peers.ask(hop.member(), call)).await else {
+        return Fetched::Failed;
+    };
+    match reply.map(|reply| reply.answer) {
+        Ok(FetchOutcome::Found(answer)) if answer.entry.value().is_some() => {
+            Fetched::Value(answer.into_item())
         }
+        Ok(FetchOutcome::Found(_)) => Fetched::Missing,
         Err(PeerError::Unreachable(_) | PeerError::Refused(_)) => {
-            node.survey_wanted.notify_one();
-            None
+            node.local.request_poll();
+            Fetched::Failed
         }
-        Ok(_) | Err(PeerError::DeadlineExceeded) => None,
+        Ok(_) | Err(PeerError::DeadlineExceeded) => Fetched::Failed,
     }
 }
 
-/// Reads a key, and keeps a hot copy if the primary lends it and no invalidation has overtaken the value (O3).
-async fn borrow(node: &Node, hop: &Hop, key: &Key, deadline: Instant) -> Option<Option<Item>> {
+/// Reads a key, and keeps a hot copy if the primary lends it (O3).
+async fn borrow(node: &Node, hop: &Hop, key: &Key, deadline: Instant) -> Fetched {
     let epoch = hop.placement.layout.epoch;
     let asked = node.now();
-    let invalidations = node.replica.lock().inboxes.invalidations(key);
+    let invalidations = node.in_layout(epoch).invalidations(key);
     let time = node.timeout().min(deadline.saturating_duration_since(Instant::now()));
     let response = node.ask(hop.member(), &Request::Borrow(epoch, key.clone()), time).await;
-    let (item, is_lent) = match response {
-        Ok(Response::Borrowed { value: Borrowed::Value(value), is_lent }) => {
-            (value.into_item(asked), is_lent)
-        }
-        Ok(Response::Borrowed { value: Borrowed::Missing, .. }) => return Some(None),
-        Ok(Response::Borrowed { is_lent, .. }) => match fetch(node, hop, key, deadline).await? {
-            Some(item) => (item, is_lent),
-            None => return Some(None),
-        },
-        _ => return fetch(node, hop, key, deadline).await,
+    let Ok(Response::Borrowed { value, is_lent }) = response else {
+        return fetch(node, hop, key, deadline).await;
     };
-    let mut replica = node.replica.lock();
-    let is_current = replica.inboxes.invalidations(key) == invalidations || is_off(Rule::OvertakenCopies);
-    if is_lent && is_current && replica.log_in(epoch).is_some() {
-        node.table.write_copy(key, Some(item.clone()), node.now());
+    let fetched = match value {
+        // The TTL counts from the request, so that the copy does not outlive the entry.
+        Borrowed::Value(value) => Fetched::Value(value.into_item(asked)),
+        Borrowed::Missing => Fetched::Missing,
+        Borrowed::TooLarge => fetch(node, hop, key, deadline).await,
+    };
+    if is_lent && let Fetched::Value(item) = &fetched {
+        node.in_layout(epoch).keep_copy(key, item.clone(), invalidations);
     }
-    Some(Some(item))
+    fetched
 }
 
 /// Answers [`Request::Borrow`].
-pub(crate) fn lend(node: &Node, borrower: &str, epoch: Epoch, key: &Key) -> Option<Response> {
-    let mut replica = node.lock_in(epoch);
-    let (item, _) = local(node, &replica, key, Origin::Peer)?;
-    let log = replica.log_in(epoch)?;
-    let now = node.now();
-    let borrower = log.placement.layout.index_of(borrower);
-    let is_lent = item.is_some() && borrower.is_some_and(|borrower| log.lend(key, borrower, now));
-    let value = match item {
-        Some(item) if item.value_bytes() >= MAX_INLINE_BYTES => Borrowed::Withheld,
-        Some(item) => Borrowed::Value(Value::of(&item, now)),
-        None => Borrowed::Missing,
+pub(crate) fn lend(node: &Node, borrower: &str, epoch: Epoch, key: &Key) -> Response {
+    let lending = node.in_layout(epoch).lend(key, borrower);
+    let is_lent = matches!(lending, Lending::Lent(_));
+    let value = match lending {
+        Lending::Lent(item) | Lending::NotLent(item) => {
+            if item.value_bytes() < MAX_INLINE_BYTES {
+                Borrowed::Value(Value::of(&item, node.now()))
+            } else {
+                Borrowed::TooLarge
+            }
+        }
+        Lending::Missing => Borrowed::Missing,
+        Lending::Rejected => return Response::No,
     };
-    node.table.counters.add_many(Count::PeerMainHits, u64::from(value != Borrowed::Withheld));
-    Some(Response::Borrowed { value, is_lent })
+    // A large value counts when it is fetched.
+    if value != Borrowed::TooLarge {
+        node.table.counters.add(Count::PeerMainHits);
+    }
+    Response::Borrowed { value, is_lent }
 }

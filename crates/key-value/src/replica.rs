@@ -1,175 +1,334 @@
-//! The state of a group on one node that changes under one lock, and how it passes from one layout to the next.
+//! The lock of a group on one node, and the steps that change its layout under that lock.
+//!
+//! One lock covers the layout, the log and all changes of entries, so that no write is evaluated or applied under a
+//! layout that has just been replaced. Each method here, in `admission` (commands at their primary) and in
+//! `active_layout` (replication) is one atomic step. The `state` is not visible elsewhere.
 
-use std::collections::BTreeSet;
 use std::sync::Arc;
+use std::time::Duration;
 
-use groupcache_cluster::settings::QuorumLoss;
-use groupcache_cluster::simulation::{Rule, is_off};
-use groupcache_cluster::stats::Count;
-use groupcache_ring::hash::xxh64;
+use groupcache_cluster::answer::Origin;
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::leases::Leases;
+use groupcache_cluster::settings::Settings;
+use groupcache_cluster::simulation::watch;
+use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
+use parking_lot::{Mutex, MutexGuard};
+use tokio::sync::Notify;
+use tokio::sync::futures::Notified;
 use tokio::time::Instant;
 
-use crate::fill_locks::FillLocks;
-use crate::layout::agreement::Agreement;
+use crate::layout::agreement::LeaseEnd;
+use crate::layout::local_status::LocalStatus;
 use crate::layout::placement::Placement;
-use crate::layout::{Epoch, Layout};
-use crate::previous::PreviousProtocol;
-use crate::replication::inbox::Inboxes;
-use crate::replication::log::{Change, Log};
-use crate::table::{Access, Table};
-use crate::write::key_queues::KeyQueues;
+use crate::layout::{Epoch, Instance, Layout};
+use crate::replica::state::ReplicaState;
+use crate::replication::log::Log;
+use crate::table::{Access, Found, Table};
+use crate::wire::command::CallId;
+use crate::wire::message::Status;
+use crate::write::callers::Callers;
+use crate::write::router::Router;
+
+pub(crate) mod active_layout;
+pub(crate) mod admission;
+mod state;
 
 pub(crate) struct Replica {
+    /// An expiring lease takes this lock while it holds that of the leases. So nothing that locks the leases, such as
+    /// `covered_until`, may be called under it.
+    state: Mutex<ReplicaState>,
     table: Arc<Table>,
-    previous: Arc<dyn PreviousProtocol>,
-    pub(crate) agreement: Agreement,
-    /// That of the active layout.
-    pub(crate) log: Option<Log>,
-    pub(crate) inboxes: Inboxes,
-    pub(crate) gates: KeyQueues,
-    pub(crate) fill_locks: FillLocks,
-    /// Keys that other primaries must replicate again (O6).
-    pub(crate) doubts: BTreeSet<Key>,
-    pub(crate) has_transferred: bool,
-    /// True if clients track keys although this node is no listener yet.
-    pub(crate) has_missed_notices: bool,
+    leases: Arc<Leases>,
+    router: Arc<Router>,
+    callers: Arc<Callers>,
+    local: Arc<LocalStatus>,
+    /// The epoch of the active layout.
+    active: watch::Sender<Option<Epoch>>,
+    /// Notified when commands that had to wait may be able to continue.
+    changed: Notify,
+    /// Notified when a stream has advanced.
+    acknowledged: Notify,
 }
 
 impl Replica {
-    pub(crate) fn new(table: Arc<Table>, previous: Arc<dyn PreviousProtocol>) -> Self {
+    pub(crate) fn new(
+        table: Arc<Table>,
+        leases: Arc<Leases>,
+        router: Arc<Router>,
+        callers: Arc<Callers>,
+        local: Arc<LocalStatus>,
+    ) -> Self {
         Replica {
+            state: Mutex::new(ReplicaState::new(table.clone())),
             table,
-            previous,
-            agreement: Agreement::new(),
-            log: None,
-            inboxes: Inboxes::default(),
-            gates: KeyQueues::default(),
-            fill_locks: FillLocks::default(),
-            doubts: BTreeSet::new(),
-            has_transferred: false,
-            has_missed_notices: false,
+            leases,
+            router,
+            callers,
+            local,
+            active: watch::Sender::new(None),
+            changed: Notify::new(),
+            acknowledged: Notify::new(),
         }
     }
 
-    /// The log, if the active layout has this epoch.
-    pub(crate) fn log_in(&mut self, epoch: Epoch) -> Option<&mut Log> {
-        self.log.as_mut().filter(|log| log.placement.layout.epoch == epoch)
+    /// Completes when a command that had to wait may be able to continue. Call it before the attempt, or a change
+    /// between the attempt and the wait goes unnoticed.
+    pub(crate) fn changed(&self) -> Notified<'_> {
+        self.changed.notified()
     }
 
-    /// Installs the layout of the open round, and stops serving.
-    pub(crate) fn install(&mut self, layout: Layout, now: Instant) -> bool {
-        let placement = Placement::new(layout, self.agreement.instance, &self.table.contents().settings);
-        if self.agreement.lease_in(placement.layout.epoch).is_none() {
-            return false;
+    /// Completes the futures of [`Replica::changed`].
+    pub(crate) fn wake_waiters(&self) {
+        self.changed.notify_waiters();
+    }
+
+    /// Watches the epoch of the active layout.
+    pub(crate) fn subscribe(&self) -> watch::Receiver<Option<Epoch>> {
+        self.active.subscribe()
+    }
+
+    /// The active layout.
+    pub(crate) fn placement(&self) -> Option<Arc<Placement>> {
+        self.state.lock().placement()
+    }
+
+    /// The active layout, unless this node's lease has expired since its round.
+    pub(crate) fn confirmed_placement(&self) -> Option<Arc<Placement>> {
+        let state = self.state.lock();
+        state.placement().filter(|_| state.agreement.is_confirmed())
+    }
+
+    pub(crate) fn is_confirmed(&self) -> bool {
+        self.state.lock().agreement.is_confirmed()
+    }
+
+    pub(crate) fn may_read(&self) -> bool {
+        self.state.lock().agreement.may_read()
+    }
+
+    pub(crate) fn has_pending_layout(&self) -> bool {
+        self.state.lock().agreement.pending_epoch().is_some()
+    }
+
+    /// True if this node routes by a layout, or is about to.
+    pub(crate) fn knows_layout(&self) -> bool {
+        // The router is read under the lock, so that a layout which is being activated is seen.
+        let state = self.state.lock();
+        state.agreement.pending_epoch().is_some() || self.router.routes().placement.is_some()
+    }
+
+    /// The part of this node's status that describes its layouts and its lease. The asker has the layout `known`.
+    pub(crate) fn status(&self, known: Option<Epoch>) -> Status {
+        let covered_until = self.leases.covered_until();
+        let mut state = self.state.lock();
+        let now = self.now();
+        state.agreement.note_lease(covered_until);
+        Status {
+            has_transferred: state.has_transferred,
+            is_drained: state.log.as_ref().is_none_or(Log::is_drained),
+            entries: self.table.contents().caches.main.entries(),
+            ..state.agreement.status(known, self.leases.serves(now), now)
         }
-        self.table.set_access(Access::Closed);
-        let parent = placement.layout.parent;
-        if let Some(pending) = parent.and_then(|parent| self.agreement.activate(parent)) {
-            self.advance(&pending, now);
-        }
-        if self.agreement.active.as_ref().is_some_and(|active| Some(active.epoch()) != parent) {
-            self.drop_entries();
-        }
-        self.agreement.install(Arc::new(placement));
-        true
+    }
+
+    /// Joins a round for at most `time`, and stops accepting writes. Returns false if this node may not join it.
+    pub(crate) fn prepare(&self, epoch: Epoch, time: Duration) -> bool {
+        let mut state = self.state.lock();
+        let now = self.now();
+        state.agreement.expire_round(now);
+        state.agreement.prepare(epoch, self.leases.serves(now), after(now, time))
+    }
+
+    /// True if this round is open, and this node has held a lease since it began.
+    pub(crate) fn has_lease_in(&self, epoch: Epoch) -> bool {
+        self.state.lock().agreement.has_lease_in(epoch)
+    }
+
+    /// Stores the layout of the open round as pending, and stops serving. Returns false if that round is not open.
+    pub(crate) fn install(&self, layout: Layout) -> bool {
+        let covered_until = self.leases.covered_until();
+        self.change(|state, now| {
+            let is_installed = state.install(layout, now);
+            state.agreement.note_lease(covered_until);
+            is_installed
+        })
     }
 
     /// Starts serving under the pending layout, if it has this epoch.
-    pub(crate) fn activate(&mut self, epoch: Epoch, now: Instant) -> bool {
-        let Some(next) = self.agreement.activate(epoch) else { return false };
-        self.advance(&next, now);
-        if self.agreement.may_read() {
-            self.table.set_access(Access::Open);
-        }
-        true
+    pub(crate) fn activate(&self, epoch: Epoch) {
+        self.change(|state, now| state.activate(epoch, now));
     }
 
-    fn advance(&mut self, next: &Arc<Placement>, now: Instant) {
-        let before = self.log.as_ref().map(|log| log.placement.clone());
-        let keeps_entries = before.as_ref().is_some_and(|it| it.layout.generation == next.layout.generation);
-        let mut has_lost_holder = false;
-        if let Some(Placement { layout: before, .. }) = before.as_deref() {
-            self.doubts.extend(self.inboxes.advance(before, &next.layout));
-            // A migration completes only when all writes have committed.
-            if before.target != next.layout.current {
-                let mut holders = before.participants.iter().filter(|it| before.uses(&it.name));
-                has_lost_holder = holders.any(|holder| next.layout.has_lost(holder.instance));
-            }
-        }
-        if before.is_none() || next.layout.has_lost(self.agreement.instance) {
-            self.inboxes.note_gap(next.layout.epoch);
-        }
-        if !keeps_entries {
-            self.table.counters.add_many(Count::Flushes, u64::from(before.is_some()));
-            self.table.clear();
-            self.fill_locks.note_flush();
-            self.doubts.clear();
-        }
-        if let Some(inheritance) = self.previous.stop().filter(|_| next.layout.inherits) {
-            self.table.inherit(inheritance.caches, inheritance.highest_version);
-            self.doubts.extend(inheritance.doubts);
-        }
-        self.table.advance(next);
-        self.fill_locks.retain(|key| next.is_primary(xxh64(key.as_bytes())));
-        self.has_transferred = false;
-        match &mut self.log {
-            Some(log) => log.advance(next.clone(), keeps_entries, now),
-            None => self.log = Some(Log::new(self.table.clone(), next.clone())),
-        }
-        self.resolve_own_doubts(now);
-        let has_missed = next.is_listener() && std::mem::take(&mut self.has_missed_notices);
-        // A failed primary takes its last notices with it.
-        if !keeps_entries || has_lost_holder || has_missed {
-            self.table.announce(None);
+    /// Leaves a round. A layout that it has installed stays pending.
+    pub(crate) fn abort(&self, epoch: Epoch) {
+        self.change(|state, _| state.agreement.abort(epoch));
+    }
+
+    /// Leaves a round whose coordinator has gone silent.
+    pub(crate) fn expire_round(&self) {
+        let has_expired = self.state.lock().agreement.expire_round(self.now());
+        if has_expired {
+            self.wake_waiters();
+            self.local.note_change();
         }
     }
 
-    /// O6: a new primary shows a value that it may be alone in having only after it has replicated it.
-    fn resolve_own_doubts(&mut self, now: Instant) {
-        let Some(log) = &mut self.log else { return };
-        self.doubts.retain(|key| {
-            let hash = xxh64(key.as_bytes());
-            if !log.placement.is_replica(hash) || is_off(Rule::RewriteDoubts) {
-                return false;
-            }
-            let is_primary = log.placement.is_primary(hash);
-            // A pending write replaces the value everywhere anyway.
-            if is_primary && !log.is_pending(key) {
-                let latest = log.latest(key, now);
-                self.table.write(key, None, now);
-                log.append(key, Change::Write(latest), None, now);
-            }
-            !is_primary
+    /// Routes by a layout that other nodes have activated, while this node has no confirmed one of its own.
+    pub(crate) fn follow(&self, layout: &Layout) {
+        // Held while the routes change, so that they do not replace those of a newer layout that is being activated.
+        let state = self.lock_in(layout.epoch);
+        let agreement = &state.agreement;
+        if self.router.epoch() == Some(layout.epoch)
+            || agreement.is_confirmed()
+            || agreement.pending_epoch().is_some()
+        {
+            return;
+        }
+        let placement = Placement::new(layout.clone(), agreement.instance(), &self.table.contents().settings);
+        self.router.set_placement(Some(&Arc::new(placement)));
+    }
+
+    /// Gives a standalone process an empty layout. It has no other nodes to agree with.
+    pub(crate) fn start_alone(&self, name: &str) {
+        self.change(|state, now| {
+            let epoch = state.agreement.next_epoch();
+            state.agreement.prepare(epoch, true, now);
+            let parent = state.agreement.active_epoch();
+            state.install(Layout { parent, ..Layout::alone(name, epoch) }, now);
+            state.activate(epoch, now);
         });
     }
 
-    /// Stops serving because the lease has expired. The entries are kept until a round shows whether they are current.
-    pub(crate) fn note_expiry(&mut self, distrust: bool, may_serve_stale: bool) {
-        let contents = self.table.contents();
-        let serves_stale = may_serve_stale
-            && contents.settings.on_quorum_loss == QuorumLoss::ServeStale
-            && contents.access != Access::Closed;
-        self.agreement.note_expiry(distrust);
-        if !self.agreement.may_read() {
-            self.table.set_access(if serves_stale { Access::Stale } else { Access::Closed });
-        }
-        self.table.announce(None);
+    /// Records that this node is a member that may keep entries.
+    pub(crate) fn join(&self) {
+        self.change(|state, now| state.agreement.note_member(now));
+    }
+
+    /// Drops everything if this node has been such a member, because rounds no longer wait for it.
+    pub(crate) fn leave(&self) {
+        self.change(|state, _| {
+            if state.agreement.is_member() {
+                state.reset();
+            }
+        });
     }
 
     /// Continues as a new instance, which has nothing.
-    pub(crate) fn forget(&mut self, member_since: Option<Instant>) {
-        self.drop_entries();
-        self.agreement = Agreement::new();
-        self.agreement.member_since = member_since;
+    pub(crate) fn reset(&self) {
+        self.change(|state, _| state.reset());
     }
 
-    fn drop_entries(&mut self) {
-        let has_entries = self.table.contents().caches.both().any(|cache| cache.entries() > 0);
-        self.table.counters.add_many(Count::Lapses, u64::from(has_entries));
-        self.table.reset();
-        (self.agreement.active, self.log) = (None, None);
-        (self.inboxes, self.fill_locks) = Default::default();
-        self.doubts.clear();
+    /// Records when the lease ends unless it is renewed.
+    pub(crate) fn note_lease(&self) {
+        let covered_until = self.leases.covered_until();
+        self.state.lock().agreement.note_lease(covered_until);
+    }
+
+    /// Records that no round can exclude this node until then, with or without a lease (L3).
+    pub(crate) fn note_unfenceable(&self, until: Instant) {
+        self.state.lock().agreement.note_unfenceable(self.now(), until);
+    }
+
+    /// Stops serving because the lease has expired (L2).
+    pub(crate) fn note_expiry(&self, end: LeaseEnd) {
+        let may_serve_stale = !self.leases.is_released();
+        self.change(|state, _| state.note_expiry(end, may_serve_stale));
+    }
+
+    pub(crate) fn stop_serving_stale(&self) {
+        let _state = self.state.lock();
+        if self.table.contents().access == Access::Stale {
+            self.table.set_access(Access::Closed);
+        }
+    }
+
+    /// Records that clients track keys although this node is no listener yet.
+    pub(crate) fn note_missed_notices(&self) {
+        self.state.lock().has_missed_notices = true;
+    }
+
+    /// Answers a read from this node's entries, if it may.
+    pub(crate) fn read(&self, key: &Key, origin: Origin) -> Option<Found> {
+        self.state.lock().read(key, origin)
+    }
+
+    /// O7: true if this node has not received a call from its primary, and never will. The asker has the layout
+    /// `known`.
+    pub(crate) fn has_missed(&self, call: CallId, primary: Instance, sent_in: Epoch, known: Epoch) -> bool {
+        self.lock_in(known).inboxes.has_missed(call, primary, sent_in)
+    }
+
+    /// O6: the keys of which this backup may have another value than their new primary.
+    pub(crate) fn in_doubt_keys(&self) -> Vec<Key> {
+        self.state.lock().in_doubt.iter().cloned().collect()
+    }
+
+    /// Records that the primary has replicated one of those keys again.
+    pub(crate) fn note_rewritten(&self, key: &Key) {
+        self.state.lock().in_doubt.remove(key);
+    }
+
+    /// Replaces or drops an entry outside the protocol.
+    pub(crate) fn write_here(&self, key: &Key, item: Option<Item>) {
+        let _state = self.state.lock();
+        self.table.write(key, item, self.now());
+        self.table.announce(Some(key));
+    }
+
+    /// Drops all entries outside the protocol.
+    pub(crate) fn clear_here(&self) {
+        let _state = self.state.lock();
+        self.table.clear();
+        self.table.announce(None);
+    }
+
+    pub(crate) fn configure(&self, settings: Settings) {
+        // A write to the old caches would be lost while their entries are copied.
+        let _state = self.state.lock();
+        self.table.configure(settings, self.now());
+    }
+
+    pub(crate) fn evictions(&self) -> u64 {
+        // The evictions of caches that are being replaced would count twice.
+        let _state = self.state.lock();
+        self.table.evictions()
+    }
+
+    fn now(&self) -> Instant {
+        self.leases.clock().now()
+    }
+
+    /// Changes the agreement or the layout, and tells all who depend on them.
+    fn change<T>(&self, change: impl FnOnce(&mut ReplicaState, Instant) -> T) -> T {
+        let mut state = self.state.lock();
+        let result = change(&mut state, self.now());
+        let placement = state.placement();
+        let epoch = placement.as_ref().map(|placement| placement.layout.epoch);
+        // Published under the lock, so that two changes cannot reach the router in reverse order.
+        let is_new = self.active.send_if_modified(|active| std::mem::replace(active, epoch) != epoch);
+        if is_new {
+            self.router.set_placement(placement.as_ref());
+            if let Some(placement) = &placement {
+                self.callers.keep_clocks_of(&placement.layout);
+            }
+            self.local.note_change();
+        }
+        drop(state);
+        self.wake_waiters();
+        result
+    }
+
+    /// Takes the lock for a message of this epoch. Such a message can overtake the coordinator's `Activate`. Only nodes
+    /// that have activated a layout use its epoch, so this one may activate it, too.
+    fn lock_in(&self, epoch: Epoch) -> MutexGuard<'_, ReplicaState> {
+        let state = self.state.lock();
+        if state.agreement.pending_epoch() != Some(epoch) {
+            return state;
+        }
+        drop(state);
+        self.activate(epoch);
+        self.state.lock()
     }
 }

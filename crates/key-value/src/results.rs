@@ -11,11 +11,11 @@ use thiserror::Error;
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum FillError {
     /// The token does not belong to this key.
-    #[error("this is no fill token of this key: use the token that the Get of this key returned")]
+    #[error("this is not a fill token of this key: use the token that the Get of this key returned")]
     Foreign,
     /// The token belongs to this key, but it or a later one was used, or another caller holds the fill lock now.
     #[error(
-        "the fill token is not valid any more: the key was filled in, or the node has restarted; get the key again"
+        "the fill token is no longer valid: the key was filled, or the node has restarted; get the key again"
     )]
     Lapsed,
     /// The value could not be stored.

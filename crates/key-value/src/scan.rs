@@ -12,7 +12,7 @@ use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::layout::Epoch;
-use crate::layout::cluster_status::ClusterStatus;
+use crate::layout::poll;
 use crate::node::Node;
 use crate::wire::message::{KeyPage, KeyRange, Request, Response};
 use crate::write::forward::Retries;
@@ -34,13 +34,13 @@ pub(crate) type Listed = Vec<(u64, Key)>;
 pub(crate) async fn count(node: &Node) -> u64 {
     let contents = node.table.contents().clone();
     let routes = node.router.routes();
-    let (Some(view), Some(placement)) = (&routes.view, routes.placement.as_ref().filter(|it| !it.reads_all))
+    let (Some(view), Some(placement)) =
+        (&routes.view, routes.placement.as_ref().filter(|placement| !placement.reads_all))
     else {
         return contents.caches.main.entries();
     };
-    let survey = ClusterStatus::poll(node, view.clone()).await;
-    let counts: Vec<u64> =
-        placement.layout.holders().filter_map(|name| Some(survey.answers.get(name)?.entries)).collect();
+    let cluster = poll::collect(node, view.clone()).await;
+    let counts: Vec<u64> = placement.layout.holders().filter_map(|name| cluster.entries_at(name)).collect();
     let copies = if contents.settings.is_replicated() { counts.len() } else { contents.settings.copies };
     counts.iter().sum::<u64>().div_ceil(copies.min(counts.len()).max(1) as u64)
 }
@@ -71,7 +71,8 @@ pub(crate) async fn keys(
         if listed.len() == limit || end == u64::MAX || end < from {
             return Some(listed);
         }
-        (from, page_size) = (end + 1, page_size.saturating_mul(4));
+        from = end + 1;
+        page_size = page_size.saturating_mul(4);
     }
 }
 
@@ -79,7 +80,7 @@ pub(crate) async fn keys(
 async fn pages(node: &Node, range: &KeyRange) -> Option<Vec<KeyPage>> {
     let mut retries = Retries::new(node, Instant::now() + LIST_TIMEOUT);
     loop {
-        let changed = node.changed.notified();
+        let changed = node.replica.changed();
         let routes = node.router.routes();
         if let Some(placement) = &routes.placement {
             let layout = &placement.layout;

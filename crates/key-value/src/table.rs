@@ -73,6 +73,25 @@ pub(crate) struct LookupTime {
     second: u32,
 }
 
+/// A value or its absence, and where it was found.
+#[derive(Clone)]
+pub(crate) struct Found {
+    pub(crate) item: Option<Item>,
+    pub(crate) source: Source,
+}
+
+/// A value is too large for the group or its cache.
+pub(crate) struct TooLarge {
+    pub(crate) bytes: usize,
+    pub(crate) limit: usize,
+}
+
+impl From<TooLarge> for SetError {
+    fn from(TooLarge { bytes, limit }: TooLarge) -> Self {
+        SetError::TooLarge { bytes, limit }
+    }
+}
+
 impl Contents {
     /// L5: an entry is valid only if this node has been a replica of its key in every layout since it was stored.
     #[inline]
@@ -99,11 +118,10 @@ impl Contents {
             .is_some_and(|placement| placement.reads_all || placement.is_primary(xxh64(key)))
     }
 
-    /// Fails if the value is too large for the group or its cache.
-    pub(crate) fn check_size(&self, key: &Key, bytes: usize) -> Result<(), SetError> {
+    pub(crate) fn check_size(&self, key: &Key, bytes: usize) -> Result<(), TooLarge> {
         let capacity = self.caches.main.max_value_bytes_for(key.as_bytes().len());
         let limit = self.settings.max_value_bytes.min(capacity);
-        if bytes > limit { Err(SetError::TooLarge { bytes, limit }) } else { Ok(()) }
+        if bytes > limit { Err(TooLarge { bytes, limit }) } else { Ok(()) }
     }
 }
 
@@ -190,7 +208,11 @@ impl Table {
         if !item.is_some_and(|item| self.insert(main, key, item, now)) {
             main.remove(key.as_bytes());
         }
-        hot.iter().filter(|hot| hot.entries() > 0).for_each(|hot| hot.remove(key.as_bytes()));
+        if let Some(hot) = hot
+            && hot.entries() > 0
+        {
+            hot.remove(key.as_bytes());
+        }
     }
 
     /// Stores or drops a hot copy.
@@ -205,10 +227,12 @@ impl Table {
     fn insert(&self, cache: &Cache, key: &Key, mut item: Item, now: Instant) -> bool {
         item.source_version = Some(self.next_stamp.fetch_add(1, Ordering::Relaxed));
         let prepared = cache.prepare(key, &item, AgingPolicy::default(), self.leases.second(now), now);
-        if prepared.is_none() {
+        let Some(prepared) = prepared else {
             self.counters.add(Count::NoRoom);
-        }
-        prepared.map(|prepared| cache.replace(prepared, now)).is_some()
+            return false;
+        };
+        cache.replace(prepared, now);
+        true
     }
 
     pub(crate) fn set_access(&self, access: Access) {
@@ -222,8 +246,9 @@ impl Table {
         let opened = self.next_stamp.load(Ordering::Relaxed);
         self.change(|contents| {
             let before = contents.placement.replace(next.clone());
-            let stays = before
-                .is_some_and(|it| it.layout.target.is_empty() && it.layout.current == next.layout.current);
+            let stays = before.is_some_and(|before| {
+                before.layout.target.is_empty() && before.layout.current == next.layout.current
+            });
             if !stays && contents.caches.main.entries() > 0 && !is_off(Rule::SweepFormerReplicas) {
                 contents.unswept.push((opened, next.clone()));
             }
@@ -237,20 +262,21 @@ impl Table {
 
     /// Drops all entries.
     pub(crate) fn clear(&self) {
-        self.inherit(Arc::new(self.contents().settings.new_caches(true)), 0);
+        let caches = Arc::new(self.contents().settings.new_caches(true));
+        self.former_evictions.store(self.evictions(), Ordering::Relaxed);
+        self.change(|contents| {
+            contents.caches = caches;
+            contents.unswept.clear();
+        });
     }
 
     /// Drops all entries, and the layout.
     pub(crate) fn reset(&self) {
-        self.change(|contents| (contents.placement, contents.access) = (None, Access::Closed));
+        self.change(|contents| {
+            contents.placement = None;
+            contents.access = Access::Closed;
+        });
         self.clear();
-    }
-
-    /// Replaces all entries with others, whose versions are at most `highest_version`.
-    pub(crate) fn inherit(&self, caches: Arc<Caches>, highest_version: u64) {
-        self.next_stamp.fetch_max(highest_version.saturating_add(1), Ordering::Relaxed);
-        self.former_evictions.store(self.evictions(), Ordering::Relaxed);
-        self.change(|contents| (contents.caches, contents.unswept) = (caches, Vec::new()));
     }
 
     /// Replaces the settings, except for the name, the mode and the number of copies. With a new budget, the entries
@@ -264,7 +290,8 @@ impl Table {
             if budget(&settings) != budget(&contents.settings) || !is_large_enough {
                 contents.caches = Arc::new(settings.new_caches(true).with_entries_of(&contents.caches, now));
             }
-            (contents.named, contents.settings) = (settings.named(false), Arc::new(settings));
+            contents.named = settings.named(false);
+            contents.settings = Arc::new(settings);
         });
     }
 

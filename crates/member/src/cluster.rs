@@ -357,8 +357,10 @@ impl ClusterService for ClusterServer {
         Ok(streaming_response(Box::pin(answers.map(Ok)), permits))
     }
 
-    async fn ask(&self, request: Request<wire::AskRequest>) -> Result<Response<wire::AskResponse>, Status> {
-        self.respond(request).await.map(Response::new)
+    async fn ask(&self, _: Request<wire::AskRequest>) -> Result<Response<wire::AskResponse>, Status> {
+        Err(Status::failed_precondition(
+            "this node does not support the write protocol of release 0.1: upgrade to 0.2 first",
+        ))
     }
 
     async fn fetch_many(

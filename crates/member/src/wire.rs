@@ -2,7 +2,6 @@
 //!
 //! * `fetches`, `invalidation`, `handoff` and `key_value`: requests with a dedicated message.
 //! * `metadata`: what the source says about an entry or a load, as a part of those messages.
-//! * `ask`: the requests of the write protocol of earlier releases.
 
 use std::time::Duration;
 
@@ -22,7 +21,6 @@ use tonic::{Code, Response, Status};
 
 use crate::wire::metadata::{metadata_from_wire, metadata_to_wire};
 
-mod ask;
 pub mod fetches;
 mod handoff;
 mod invalidation;
@@ -61,7 +59,7 @@ macro_rules! called {
 
 called! {
     FetchRequest FetchManyRequest PurgeRequest StoreRequest BeatRequest BarRequest
-    PeekRequest PeekManyRequest KeysOfRequest AskRequest KeyValueRequest
+    PeekRequest PeekManyRequest KeysOfRequest KeyValueRequest
 }
 
 /// The response to the request in a message.
@@ -116,7 +114,6 @@ methods! {
     beat(wire::BeatRequest);
     bar(wire::BarRequest);
     peek_many(wire::PeekManyRequest);
-    ask(wire::AskRequest);
 }
 
 /// A message that is sent over the streams between nodes.

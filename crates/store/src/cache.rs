@@ -158,15 +158,6 @@ impl Cache {
         self.store.read(found.key_bytes(), postpone);
     }
 
-    /// Keeps only the entries whose source version passes `stays`.
-    fn retain(&self, stays: impl Fn(Option<u64>) -> bool) {
-        self.store.for_each(&mut |entry| {
-            if !stays(entry.source_version()) {
-                self.remove(entry.key_bytes());
-            }
-        });
-    }
-
     /// Visits every entry. Entries that are inserted or removed meanwhile may be visited or not.
     pub fn for_each(&self, visit: &mut dyn FnMut(StoredEntry)) {
         self.store.for_each(visit);
@@ -369,17 +360,6 @@ impl Caches {
     /// See [`Cache::remove_older`].
     pub fn remove_older(&self, key: &[u8], by: &Entry) {
         self.both().for_each(|cache| cache.remove_older(key, by));
-    }
-
-    /// Drops the key's entries whose versions are below `version`.
-    pub fn remove_before(&self, key: &[u8], version: u64) {
-        let is_older = |entry: &StoredEntry| entry.source_version() < Some(version);
-        self.both().filter(|cache| cache.store.matches(key, is_older)).for_each(|cache| cache.remove(key));
-    }
-
-    /// Drops all entries whose versions are not above `version`.
-    pub fn remove_up_to(&self, version: u64) {
-        self.both().for_each(|cache| cache.retain(|of_entry| of_entry > Some(version)));
     }
 
     /// Hides the entries that the invalidation at this time matches, until [`Cache::sweep`] frees them. Calls of this

@@ -186,7 +186,7 @@ async fn a_fill_needs_the_token_of_its_key() {
     let request = FillRequest { group: "users".into(), key: "k".into(), ..FillRequest::default() };
     let status = client.fill(request).await.unwrap_err();
     assert_eq!(status.code(), Code::InvalidArgument);
-    assert!(status.message().contains("this is no fill token of this key"), "{status:?}");
+    assert!(status.message().contains("this is not a fill token of this key"), "{status:?}");
 }
 
 #[tokio::test]

@@ -10,4 +10,3 @@ mod nodes;
 mod replication;
 mod rounds;
 pub mod rules;
-mod upgrade;

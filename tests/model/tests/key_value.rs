@@ -55,12 +55,6 @@ const NEEDED: &[(Rule, &str, Violation)] = &[
     (Rule::L4Pending, "two-copies", Diverged),
     (Rule::L5Invalid, "two-copies", Diverged),
     (Rule::L5Stamp, "two-copies", LostWrite),
-    (Rule::UpgradePause, "upgrade", OldValue),
-    (Rule::UpgradeReady, "upgrade", OldValue),
-    (Rule::UpgradeIntact, "upgrade", Diverged),
-    (Rule::UpgradeDiscard, "upgrade", LostWrite),
-    (Rule::UpgradeDoubts, "upgrade", Diverged),
-    (Rule::UpgradeRollback, "upgrade", OldValue),
 ];
 
 #[test]

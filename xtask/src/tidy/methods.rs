@@ -10,9 +10,6 @@ use crate::tidy::violation::Violation;
 /// A type with more methods has more than one job.
 const MAX_METHODS: usize = 60;
 
-/// The paths to which the rule does not apply: the write protocol of earlier releases, which is frozen.
-const EXEMPT: &[&str] = &["crates/group/src/legacy"];
-
 /// Types that still have methods in several modules, by the directory of their crate. Do not add any.
 const EXCEPTIONS: &[(&str, &[&str])] = &[
     ("client/", &["Builder", "Client"]),
@@ -41,8 +38,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
     let mut types = BTreeMap::<(String, String), (Vec<&str>, Vec<Block<'_>>)>::new();
     for (file, syntax) in tree.rust() {
         let Some(location) = file.location() else { continue };
-        let is_exempt = EXEMPT.iter().any(|path| file.path.starts_with(path));
-        if is_exempt || location.is_test() || !file.path.contains("/src/") {
+        if location.is_test() || !file.path.contains("/src/") {
             continue;
         }
         for item in &syntax.items {

@@ -70,7 +70,7 @@ pub struct PurgeRequest {
     pub round: u32,
     /// True if the purge belongs to a Set, so that a [`StoreRequest`] may follow.
     pub store_follows: bool,
-    /// In a key-value group, the write to apply instead of the purge.
+    /// Set if this is no purge, but a key-value write in the protocol of release 0.1.
     pub change: Option<Change>,
 }
 
@@ -97,7 +97,7 @@ pub struct PurgeAck {
     pub knows_tags: bool,
     /// For a value in an Owned key-value group: true if the peer counts as one of its replicas.
     pub holds: bool,
-    /// True if the peer applied the write as the latest one for its keys (W9).
+    /// True if the peer applied the write as the latest one for its keys.
     pub is_latest: bool,
 }
 

@@ -25,7 +25,7 @@ pub(crate) fn held_items(group: &KeyValue, keys: &[Key]) -> Option<Vec<Option<It
 /// Up to `limit` keys in the main cache that `owner` owns; `None` if this node may not serve them.
 pub(crate) async fn keys_owned_by(group: &KeyValue, owner: &str, limit: usize) -> Option<Vec<Key>> {
     let view = group.view().filter(|_| group.leases.serves_now())?;
-    let caches = group.caches();
+    let caches = group.engine.caches();
     let owner = owner.to_owned();
     let list = move || most_recently_used(&caches.main, &view, &owner, limit);
     if USES_BLOCKING_THREADS { tokio::task::spawn_blocking(list).await.ok() } else { Some(list()) }
@@ -37,12 +37,12 @@ pub(crate) fn purge(group: &KeyValue, what: &PurgeTarget) -> u64 {
     *purges += 1;
     match what {
         PurgeTarget::Keys(keys) => {
-            keys.iter().for_each(|key| group.engine.write_here(Some(key), None));
+            keys.iter().for_each(|key| group.engine.write_here(key, None));
             group.counters.add_many(Count::PurgedKeys, keys.len() as u64);
         }
         PurgeTarget::Matching(_) => {}
         PurgeTarget::Group => {
-            group.engine.write_here(None, None);
+            group.engine.clear_here();
             group.counters.add(Count::Flushes);
         }
     }
@@ -60,7 +60,7 @@ pub(crate) fn store_item(
     if *purges != purge {
         return Err(TooManyChanges);
     }
-    group.engine.write_here(Some(key), Some(item.clone()));
+    group.engine.write_here(key, Some(item.clone()));
     Ok(true)
 }
 
@@ -74,7 +74,7 @@ pub(crate) fn set_here(group: &KeyValue, key: &Key, value: Bytes, ttl: Option<Du
     if stores {
         let expires = expiry_time(now, [settings.ttl, ttl, None], 0);
         let entry = Entry { outcome: Outcome::Value(value), loaded: now, expires, source_version: None };
-        group.engine.write_here(Some(key), Some(entry.into()));
+        group.engine.write_here(key, Some(entry.into()));
     }
     stores
 }

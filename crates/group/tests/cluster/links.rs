@@ -40,8 +40,7 @@ impl NetworkPeers {
             return Some(Err(PeerError::Unreachable(format!("{peer} has not started").into())));
         };
         if matches!(call.request, Request::KeyValue(_)) {
-            let is_old =
-                [&*self.me, peer].iter().any(|name| self.network.previous_release.lock().contains(*name));
+            let is_old = [&*self.me, peer].iter().any(|name| self.network.release_0_1.lock().contains(*name));
             let answer = Answer::KeyValue(KeyValueAnswer::Unsupported);
             return is_old.then(|| Ok(Reply { version: theirs.version(), answer }));
         }
@@ -117,7 +116,6 @@ fn kinds(request: &Request) -> (Message, Option<Message>) {
         Request::Heartbeat(_) => (Message::Heartbeat, None),
         Request::Bar(_) => (Message::Fence, None),
         Request::KeyValue(_) => (Message::KeyValue, Some(Message::KeyValueReply)),
-        _ => (Message::ReplicaRequest, None),
     }
 }
 

@@ -27,7 +27,6 @@ mod outages;
 mod partitioned;
 mod peeks;
 mod peeks_many;
-mod previous_protocol;
 mod random;
 mod refresh;
 mod refusals;

@@ -42,12 +42,10 @@ pub(crate) enum Message {
     PeekManyReply,
     KeyValue,
     KeyValueReply,
-    /// Also any request without a kind of its own.
-    ReplicaRequest,
 }
 
 /// All kinds but the replies.
-const REQUESTS: [Message; 11] = [
+const REQUESTS: [Message; 10] = [
     Message::Fetch,
     Message::FetchMany,
     Message::Purge,
@@ -58,7 +56,6 @@ const REQUESTS: [Message; 11] = [
     Message::Keys,
     Message::PeekMany,
     Message::KeyValue,
-    Message::ReplicaRequest,
 ];
 
 /// The number of messages of one kind that have reached a node, and what happens to them there.
@@ -77,7 +74,7 @@ pub(crate) struct Network {
     /// Isolated nodes whose hosts refuse connections.
     pub(crate) crashed: Mutex<BTreeSet<String>>,
     /// Nodes that neither send nor understand the messages of key-value groups.
-    pub(crate) previous_release: Mutex<BTreeSet<String>>,
+    pub(crate) release_0_1: Mutex<BTreeSet<String>>,
     /// Whether every message is delayed for a random time.
     pub(crate) random_delays: AtomicBool,
     /// The longest additional delay for each kind of message, in milliseconds.
@@ -99,7 +96,7 @@ impl Default for Network {
             isolated: Mutex::default(),
             broken_links: Mutex::default(),
             crashed: Mutex::default(),
-            previous_release: Mutex::default(),
+            release_0_1: Mutex::default(),
             random_delays: AtomicBool::new(false),
             max_fetch_results: AtomicUsize::new(usize::MAX),
             without_tags: Mutex::default(),

@@ -34,20 +34,6 @@ impl Cluster {
         cluster
     }
 
-    /// The same with nodes that have only the write protocol of earlier releases.
-    pub(crate) async fn of_previous_release(count: usize, settings: Settings) -> Cluster {
-        let cluster = Cluster::just_started(count, &settings);
-        cluster
-            .network
-            .previous_release
-            .lock()
-            .extend(cluster.members.iter().map(|member| member.name.clone()));
-        cluster.wait_for_partitions().await;
-        // Nodes only record recent writes from this point on.
-        sleep(WINDOW * 5).await;
-        cluster
-    }
-
     /// Waits until no entries move any more.
     pub(crate) async fn wait_for_partitions(&self) {
         self.wait_until_serving().await;

@@ -1,73 +1,95 @@
-//! The switch from the write protocol of earlier releases, and back.
+//! Beside a member of release 0.1, a key-value group refuses to start, and drops nothing.
 
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
-use groupcache_group::leases::DEFAULT_BOUND;
+use groupcache_group::group::GetError;
+use groupcache_group::peer::{Answer, Call, PurgeAck, PurgeRequest, PurgeTarget, RemoveId, Request};
+use groupcache_group::replica::{Change, Step};
 use tokio::time::sleep;
 
-use crate::network::{Cluster, Message, key};
+use crate::network::{Cluster, WINDOW, default_deadline, key};
 use crate::partitioned::{keys, owned};
 use crate::replicated::replicated;
 
-impl Cluster {
-    /// True if a write reaches only its replicas, without purges.
-    async fn has_switched(&self) -> bool {
-        let purges =
-            || self.members.iter().map(|it| self.network.count(Message::Purge, &it.name)).sum::<usize>();
-        let before = purges();
-        assert!(self.put(0, &key("probe"), "value").await);
-        purges() == before
+const ADVICE: &str = "upgrade to 0.2 first";
+
+/// Longer than any wait before a group starts empty. The clock is paused.
+const GRACE_PERIODS: Duration = Duration::from_secs(30);
+
+/// The answer of `n0` to a Remove of `key-0` in the old protocol, with version 7.
+async fn old_write(cluster: &Cluster) -> PurgeAck {
+    let request = Request::Purge(PurgeRequest {
+        what: PurgeTarget::Keys([key("key-0")].into()),
+        window: WINDOW,
+        source_version: None,
+        id: RemoveId(1),
+        round: 2,
+        store_follows: false,
+        change: Some(Change::new(7, Step::Remove)),
+    });
+    let node = &cluster.nodes[0];
+    let call = Call {
+        group: cluster.group(0).named(),
+        version: node.version(),
+        deadline: default_deadline(),
+        request,
+    };
+    match node.answer("n2", call, usize::MAX).await.unwrap().answer {
+        Answer::Purge(ack) => ack,
+        other => panic!("{other:?}"),
+    }
+}
+
+async fn assert_refuses(cluster: &Cluster) {
+    for at in 0..2 {
+        let reason = cluster.group(at).waiting_for().expect("the node is not ready");
+        assert!(reason.contains(ADVICE), "{reason}");
+        assert_eq!(cluster.get(at, &key("k")).await, Err(GetError::NotReady));
+        for result in [cluster.remove(at, &key("k")).await, cluster.group(at).flush(default_deadline()).await]
+        {
+            let error = result.unwrap_err().to_string();
+            assert!(error.contains("n2") && error.contains(ADVICE), "{error}");
+        }
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn the_switch_keeps_every_entry_and_fails_no_call() {
+async fn a_majority_of_new_nodes_does_not_start_empty_even_while_the_old_one_is_silent() {
     for settings in [owned(1), owned(2), replicated()] {
-        let cluster = Cluster::of_previous_release(4, settings).await;
-        let keys = keys(100);
-        cluster.put_all(&keys, "value").await;
-        cluster.remove(0, &keys[0]).await.unwrap();
-        cluster.network.random_delays.store(true, Ordering::Relaxed);
-        let is_done = AtomicBool::new(false);
-        let upgrade = async {
-            for at in 0..4 {
-                assert!(!cluster.has_switched().await);
-                cluster.network.previous_release.lock().remove(&format!("n{at}"));
-                sleep(Duration::from_secs(3)).await;
-            }
-            is_done.store(true, Ordering::Relaxed);
-        };
-        let count = async |at: usize| {
-            let key = key(&format!("counter-{at}"));
-            let mut count = 0;
-            while !is_done.load(Ordering::Relaxed) {
-                count += 1;
-                assert_eq!(cluster.increment(at, &key).await, Ok(count));
-                assert_eq!(cluster.value((at + 1) % 4, &key).await, Some(count.to_string().into()));
-                sleep(Duration::from_millis(20)).await;
-            }
-        };
-        futures::join!(upgrade, futures::future::join_all((0..4).map(count)));
-        assert!(cluster.has_switched().await);
-        cluster.assert_values(&[0, 1, 2, 3], &keys[..1], None).await;
-        cluster.assert_values(&[0, 1, 2, 3], &keys[1..], Some("value")).await;
+        let cluster = Cluster::just_started(3, &settings);
+        cluster.network.release_0_1.lock().insert("n2".to_owned());
+        sleep(GRACE_PERIODS).await;
+        assert_refuses(&cluster).await;
+        let ack = old_write(&cluster).await;
+        assert!(
+            ack.highest == 7 && !ack.holds,
+            "the old node keeps working, and counts no copy here: {ack:?}"
+        );
+
+        cluster.network.isolate("n2");
+        sleep(GRACE_PERIODS).await;
+        assert_refuses(&cluster).await;
+
+        cluster.network.release_0_1.lock().clear();
+        cluster.network.rejoin("n2");
+        cluster.wait_for_partitions().await;
+        assert!(cluster.put(0, &key("k"), "value").await);
     }
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_rollback_empties_the_group_and_keeps_it_working() {
+async fn an_old_node_that_joins_neither_empties_the_group_nor_writes_to_it() {
     for settings in [owned(2), replicated()] {
         let mut cluster = Cluster::key_value_cluster(3, settings.clone()).await;
         let keys = keys(30);
-        cluster.put_all(&keys, "old").await;
-        cluster.network.previous_release.lock().insert("n2".to_owned());
+        cluster.put_all(&keys, "value").await;
+        cluster.network.release_0_1.lock().insert("n2".to_owned());
         cluster.replace_process(2, 1, &settings);
-        sleep(DEFAULT_BOUND * 2).await;
+        sleep(GRACE_PERIODS).await;
+        assert_eq!(old_write(&cluster).await.highest, 0, "the write is rejected");
+
+        cluster.network.release_0_1.lock().clear();
         cluster.wait_for_partitions().await;
-        assert!(!cluster.has_switched().await);
-        cluster.assert_values(&[0, 1, 2], &keys, None).await;
-        cluster.put_all(&keys, "new").await;
-        cluster.assert_values(&[0, 1, 2], &keys, Some("new")).await;
+        cluster.assert_values(&[0, 1, 2], &keys, Some("value")).await;
     }
 }

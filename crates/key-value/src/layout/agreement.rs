@@ -7,18 +7,28 @@ use tokio::time::Instant;
 
 use crate::layout::placement::Placement;
 use crate::layout::{Epoch, Instance};
-use crate::wire::message::Held;
+use crate::wire::message::{Held, Status};
+
+/// What a node knows about the end of its expired lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum LeaseEnd {
+    /// The lease was valid for as long as this node's clock says.
+    Known,
+    /// This node's clock was paused, so the lease may have ended long ago.
+    Unknown,
+}
 
 pub(crate) struct Agreement {
-    pub(crate) instance: Instance,
+    instance: Instance,
     /// Since when this instance has been a member that may keep entries.
-    pub(crate) member_since: Option<Instant>,
-    pub(crate) promised: Epoch,
+    member_since: Option<Instant>,
+    /// This node joins no round up to this epoch.
+    promised: Epoch,
     /// The round of the promised epoch, until it ends or times out.
     round: Option<OpenRound>,
-    pub(crate) active: Option<Installed>,
+    active: Option<Installed>,
     /// Other nodes may have activated this layout, so this one serves nothing until it knows.
-    pub(crate) pending: Option<Installed>,
+    pending: Option<Installed>,
 }
 
 struct OpenRound {
@@ -27,8 +37,8 @@ struct OpenRound {
     has_lease: bool,
 }
 
-pub(crate) struct Installed {
-    pub(crate) placement: Arc<Placement>,
+struct Installed {
+    placement: Arc<Placement>,
     /// True if this node has held a lease without interruption since the layout's round began.
     has_lease: bool,
     /// No round can have excluded this node before this time.
@@ -36,11 +46,11 @@ pub(crate) struct Installed {
 }
 
 impl Installed {
-    pub(crate) fn epoch(&self) -> Epoch {
+    fn epoch(&self) -> Epoch {
         self.placement.layout.epoch
     }
 
-    pub(crate) fn held(&self, now: Instant) -> Held {
+    fn held(&self, now: Instant) -> Held {
         Held {
             epoch: self.epoch(),
             gap: self.certain_until.map(|until| now.saturating_duration_since(until)),
@@ -61,6 +71,31 @@ impl Agreement {
         }
     }
 
+    pub(crate) fn instance(&self) -> Instance {
+        self.instance
+    }
+
+    pub(crate) fn active_epoch(&self) -> Option<Epoch> {
+        self.active.as_ref().map(Installed::epoch)
+    }
+
+    pub(crate) fn pending_epoch(&self) -> Option<Epoch> {
+        self.pending.as_ref().map(Installed::epoch)
+    }
+
+    /// The epoch for a round without other nodes.
+    pub(crate) fn next_epoch(&self) -> Epoch {
+        Epoch { number: self.promised.number + 1, coordinator: self.instance }
+    }
+
+    pub(crate) fn is_member(&self) -> bool {
+        self.member_since.is_some()
+    }
+
+    pub(crate) fn note_member(&mut self, now: Instant) {
+        self.member_since.get_or_insert(now);
+    }
+
     /// True if the active layout is the latest, provided that this node holds a lease.
     pub(crate) fn may_read(&self) -> bool {
         self.pending.is_none() && self.is_confirmed()
@@ -75,13 +110,37 @@ impl Agreement {
         self.active.as_ref().is_some_and(|active| active.has_lease)
     }
 
-    pub(crate) fn is_in_round(&self) -> bool {
-        self.round.is_some()
+    /// True if this node is in the round of this epoch.
+    pub(crate) fn is_open(&self, epoch: Epoch) -> bool {
+        self.round.is_some() && self.promised == epoch
     }
 
-    /// Whether this node has held a lease since the open round began; `None` without one of this epoch.
-    pub(crate) fn lease_in(&self, epoch: Epoch) -> Option<bool> {
-        self.round.as_ref().filter(|_| self.promised == epoch).map(|round| round.has_lease)
+    /// True if this node is in that round, and has held a lease since it began.
+    pub(crate) fn has_lease_in(&self, epoch: Epoch) -> bool {
+        self.promised == epoch && self.round.as_ref().is_some_and(|round| round.has_lease)
+    }
+
+    /// The part of this node's status that describes the agreement. The asker has the layout `known`.
+    pub(crate) fn status(&self, known: Option<Epoch>, serves: bool, now: Instant) -> Status {
+        let installed = self.active.iter().chain(&self.pending);
+        let unknown = installed.filter(|installed| Some(installed.epoch()) != known);
+        let has_lease = match &self.round {
+            Some(round) => round.has_lease,
+            None => serves || self.is_confirmed(),
+        };
+        Status {
+            instance: self.instance,
+            member_for: self.member_since.map(|since| now.saturating_duration_since(since)),
+            promised: self.promised,
+            is_in_round: self.round.is_some(),
+            active: self.active.as_ref().map(|active| active.held(now)),
+            is_confirmed: self.is_confirmed(),
+            pending: self.pending.as_ref().map(|pending| pending.held(now)),
+            layouts: unknown.map(|installed| installed.placement.layout.clone()).collect(),
+            has_lease,
+            serves,
+            ..Status::default()
+        }
     }
 
     /// Joins a round, unless it is outdated or that of another coordinator is still open.
@@ -92,13 +151,14 @@ impl Agreement {
         }
         // A lease that is only suspended for a change of the membership has not expired.
         let has_lease = has_lease || self.is_confirmed();
-        (self.promised, self.round) = (epoch, Some(OpenRound { until, has_lease }));
+        self.promised = epoch;
+        self.round = Some(OpenRound { until, has_lease });
         true
     }
 
     /// Makes the layout of the open round the pending one.
     pub(crate) fn install(&mut self, placement: Arc<Placement>) {
-        let has_lease = self.lease_in(placement.layout.epoch) == Some(true);
+        let has_lease = self.has_lease_in(placement.layout.epoch);
         self.pending = Some(Installed { placement, has_lease, certain_until: None });
     }
 
@@ -109,8 +169,15 @@ impl Agreement {
         Some(self.active.insert(installed).placement.clone())
     }
 
+    pub(crate) fn discard_active(&mut self) {
+        self.active = None;
+    }
+
+    /// Leaves a round. Its layout stays pending, because the next coordinator may find it installed everywhere.
     pub(crate) fn abort(&mut self, epoch: Epoch) {
-        self.round.take_if(|_| self.promised == epoch);
+        if self.promised == epoch {
+            self.round = None;
+        }
     }
 
     /// Ends a round whose coordinator has gone silent. Returns true if there was one.
@@ -120,26 +187,39 @@ impl Agreement {
 
     /// Records when the lease ends unless it is renewed.
     pub(crate) fn note_lease(&mut self, until: Option<Instant>) {
-        for installed in self.active.iter_mut().chain(&mut self.pending).filter(|it| it.has_lease) {
+        for installed in self.installed().filter(|installed| installed.has_lease) {
             installed.certain_until = installed.certain_until.max(until);
         }
     }
 
     /// L3: records that no round can exclude this node from `since` until `until`, with or without a lease.
     pub(crate) fn note_unfenceable(&mut self, since: Instant, until: Instant) {
-        for installed in
-            self.active.iter_mut().chain(&mut self.pending).filter(|it| it.certain_until > Some(since))
-        {
+        // After a gap, the voters may have excluded this node before they stopped.
+        for installed in self.installed().filter(|installed| installed.certain_until > Some(since)) {
             installed.certain_until = installed.certain_until.max(Some(until));
         }
     }
 
-    /// L2: after its lease has expired, a node serves nothing until another round. `distrust`: it cannot tell when.
-    pub(crate) fn note_expiry(&mut self, distrust: bool) {
-        self.round.iter_mut().for_each(|round| round.has_lease = false);
-        for installed in self.active.iter_mut().chain(&mut self.pending) {
-            installed.has_lease &= is_off(Rule::ConfirmAfterExpiry);
-            installed.certain_until.take_if(|_| distrust);
+    /// L2: the others may have excluded this node while it had no lease, and a new lease does not tell it so. It
+    /// therefore serves nothing until another round.
+    pub(crate) fn note_expiry(&mut self, end: LeaseEnd) {
+        if let Some(round) = &mut self.round {
+            round.has_lease = false;
+        }
+        for installed in self.installed() {
+            if !is_off(Rule::ConfirmAfterExpiry) {
+                installed.has_lease = false;
+            }
+            if end == LeaseEnd::Unknown {
+                installed.certain_until = None;
+            }
         }
     }
+
+    fn installed(&mut self) -> impl Iterator<Item = &mut Installed> {
+        self.active.iter_mut().chain(&mut self.pending)
+    }
 }
+
+#[cfg(test)]
+mod tests;

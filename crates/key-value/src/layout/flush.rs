@@ -7,8 +7,9 @@ use groupcache_cluster::simulation::random_state;
 use tokio::sync::oneshot;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::layout::monitor::{MIN_INTERVAL, take_survey};
+use crate::layout::monitor::MIN_INTERVAL;
 use crate::layout::plan::Intent;
+use crate::layout::poll;
 use crate::layout::recovery::{self, Base};
 use crate::layout::round::{self, RoundError};
 use crate::node::Node;
@@ -18,13 +19,13 @@ pub(crate) async fn run(node: &Arc<Node>, deadline: Instant) -> Result<(), Remov
         let node = node.router.view().map(|view| view.me().to_owned()).unwrap_or_default();
         RemoveError::Partial(vec![NodeFailure { node, reason: reason.to_owned() }])
     };
-    node.notice_cancellations().await;
+    node.wait_for_cancellations().await;
     // In a task, because a round that is dropped would hold up writes until it times out.
     let (result, done) = oneshot::channel();
     tokio::spawn(flush_until_done(node.clone(), result));
     match timeout_at(deadline, done).await {
         Ok(Ok(Ok(()))) => Ok(()),
-        Ok(Ok(Err(RoundError::Aborted))) => Err(RemoveError::NotReady),
+        Ok(Ok(Err(RoundError::Aborted))) => Err(node.not_ready_error()),
         Ok(_) => Err(failed("outcome unknown: the group may have been flushed")),
         Err(_) => Err(failed("timed out waiting for all nodes: the group may have been flushed")),
     }
@@ -36,14 +37,11 @@ async fn flush_until_done(node: Arc<Node>, result: oneshot::Sender<Result<(), Ro
         if result.is_closed() || !node.is_worth_waiting() {
             break Err(RoundError::Aborted);
         }
-        let Some(survey) = take_survey(&node).await else { break Err(RoundError::Aborted) };
-        let base = recovery::base(&survey);
-        if matches!(base, Base::Layout(_))
-            && !survey.has_old_release
-            && recovery::obstacle(&survey, base).is_none()
-        {
-            let intent = Intent { flushes: true, ..Intent::default() };
-            match round::run(&node, &survey, intent, || !result.is_closed()).await {
+        let Some(cluster) = poll::refresh(&node).await else { break Err(RoundError::Aborted) };
+        let base = recovery::base(&cluster);
+        if matches!(base, Base::Layout(_)) && recovery::obstacle(&cluster, base).is_none() {
+            // A caller that has given up may have written again, and a late Flush would drop those values.
+            match round::run(&node, &cluster, Intent::Flush, || !result.is_closed()).await {
                 Err(RoundError::Aborted) => {}
                 outcome => break outcome,
             }

@@ -4,7 +4,11 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 use std::time::Duration;
 
+use parking_lot::Mutex;
+use tokio::sync::Notify;
 use tokio::time::Instant;
+
+use crate::layout::obstacle::Obstacle;
 
 /// How long a node remains a listener after its last tracking client has gone. Each change takes a round.
 const LISTENER_LINGER: Duration = Duration::from_secs(60);
@@ -25,77 +29,154 @@ pub struct Role {
 pub(crate) enum Progress {
     Changing,
     Settled,
-    /// No round is possible now; the node waits for this.
-    Stuck(&'static str),
+    /// A round is needed, but not possible now.
+    Stuck(Obstacle),
+}
+
+/// What the last poll has shown about the other members.
+#[derive(Default)]
+pub(crate) struct PollSummary {
+    /// The members that did not answer.
+    pub(crate) silent: BTreeSet<String>,
+    /// The members that block all rounds, because they use the write protocol of release 0.1.
+    pub(crate) on_old_protocol: BTreeSet<String>,
+    /// True if other nodes have answered that are not leaving.
+    pub(crate) has_handoff_targets: bool,
 }
 
 pub(crate) struct LocalStatus {
-    pub(crate) role: Role,
+    /// No other lock is taken under this one.
+    state: Mutex<LocalState>,
+    poll_wanted: Notify,
+}
+
+struct LocalState {
+    role: Role,
     /// When the role last included listening.
     listened_at: Option<Instant>,
     has_lease: bool,
     lease_changed_at: Instant,
-    pub(crate) polled_at: Option<Instant>,
-    /// The members that did not answer the last survey.
-    pub(crate) silent: Vec<String>,
-    /// Those of them that have been heard from since.
-    pub(crate) returning: BTreeSet<String>,
-    /// True if other nodes have answered that are not leaving.
-    pub(crate) has_heirs: bool,
-    pub(crate) progress: Progress,
-    /// Counts the events that outdate a survey in progress.
-    pub(crate) changes: u64,
+    /// When another node last polled this one.
+    polled_at: Option<Instant>,
+    last_poll: Arc<PollSummary>,
+    /// The silent members that have been heard from since.
+    returning: BTreeSet<String>,
+    progress: Progress,
+    /// Counts the events that outdate a poll in progress.
+    changes: u64,
 }
 
 impl LocalStatus {
     pub(crate) fn new(now: Instant) -> Self {
-        LocalStatus {
+        let state = LocalState {
             role: Role::default(),
             listened_at: None,
             has_lease: false,
             lease_changed_at: now,
             polled_at: None,
-            silent: Vec::new(),
+            last_poll: Arc::default(),
             returning: BTreeSet::new(),
-            has_heirs: false,
             progress: Progress::Changing,
             changes: 0,
-        }
+        };
+        LocalStatus { state: Mutex::new(state), poll_wanted: Notify::new() }
     }
 
-    pub(crate) fn set_role(&mut self, role: Role, now: Instant) {
-        if self.role.listens {
-            self.listened_at = Some(now);
-        }
-        self.role = role;
+    pub(crate) fn role(&self) -> Role {
+        self.state.lock().role.clone()
     }
 
+    pub(crate) fn set_role(&self, role: Role, now: Instant) {
+        let mut state = self.state.lock();
+        if state.role.listens {
+            state.listened_at = Some(now);
+        }
+        state.role = role;
+        drop(state);
+        self.note_change();
+    }
+
+    /// True if this node should be a listener in the next layout.
     pub(crate) fn listens(&self, now: Instant) -> bool {
-        self.role.listens || self.listened_at.is_some_and(|at| now < at + LISTENER_LINGER)
-    }
-
-    pub(crate) fn note_survey(&mut self, silent: Vec<String>, has_heirs: bool) {
-        self.has_heirs = has_heirs;
-        self.returning.retain(|name| silent.contains(name));
-        self.silent = silent;
-    }
-
-    pub(crate) fn note_change(&mut self) {
-        (self.progress, self.changes) = (Progress::Changing, self.changes + 1);
-    }
-
-    /// Records the result of a survey, unless there have been more `changes` since it began.
-    pub(crate) fn note_progress(&mut self, progress: Progress, changes: u64) {
-        if self.changes == changes {
-            self.progress = progress;
-        }
+        let state = self.state.lock();
+        state.role.listens || state.listened_at.is_some_and(|at| now < at + LISTENER_LINGER)
     }
 
     /// Records whether the node has a lease, and returns for how long that has been so.
-    pub(crate) fn lease_age(&mut self, has_lease: bool, now: Instant) -> Duration {
-        if std::mem::replace(&mut self.has_lease, has_lease) != has_lease {
-            self.lease_changed_at = now;
+    pub(crate) fn note_lease(&self, has_lease: bool, now: Instant) -> Duration {
+        let mut state = self.state.lock();
+        if state.has_lease != has_lease {
+            state.has_lease = has_lease;
+            state.lease_changed_at = now;
         }
-        now.saturating_duration_since(self.lease_changed_at)
+        now.saturating_duration_since(state.lease_changed_at)
+    }
+
+    /// Asks the monitor to poll the other nodes.
+    pub(crate) fn request_poll(&self) {
+        self.poll_wanted.notify_one();
+    }
+
+    pub(crate) async fn poll_requested(&self) {
+        self.poll_wanted.notified().await;
+    }
+
+    pub(crate) fn last_poll(&self) -> Arc<PollSummary> {
+        self.state.lock().last_poll.clone()
+    }
+
+    pub(crate) fn note_poll(&self, summary: PollSummary) {
+        let mut state = self.state.lock();
+        state.returning.retain(|name| summary.silent.contains(name));
+        state.last_poll = Arc::new(summary);
+    }
+
+    /// True if the last poll has found members that use the write protocol of release 0.1.
+    pub(crate) fn sees_old_protocol(&self) -> bool {
+        !self.state.lock().last_poll.on_old_protocol.is_empty()
+    }
+
+    pub(crate) fn polled_at(&self) -> Option<Instant> {
+        self.state.lock().polled_at
+    }
+
+    pub(crate) fn note_polled_by(&self, asker: &str, now: Instant) {
+        let mut state = self.state.lock();
+        state.polled_at = Some(now);
+        if state.last_poll.silent.contains(asker) && state.returning.insert(asker.to_owned()) {
+            self.request_poll();
+        }
+    }
+
+    /// True if this member did not answer the last poll, but has been heard from since.
+    pub(crate) fn is_returning(&self, name: &str) -> bool {
+        self.state.lock().returning.contains(name)
+    }
+
+    /// Records that the layout may have to change.
+    pub(crate) fn note_change(&self) {
+        let mut state = self.state.lock();
+        state.progress = Progress::Changing;
+        state.changes += 1;
+        drop(state);
+        self.request_poll();
+    }
+
+    /// The number of calls of [`LocalStatus::note_change`].
+    pub(crate) fn changes(&self) -> u64 {
+        self.state.lock().changes
+    }
+
+    pub(crate) fn progress(&self) -> Progress {
+        self.state.lock().progress
+    }
+
+    /// Records the result of a poll, unless there have been more `changes` since it began. Otherwise a node that has
+    /// started to leave meanwhile would see "settled", and stop without handing its entries over.
+    pub(crate) fn note_progress(&self, progress: Progress, changes: u64) {
+        let mut state = self.state.lock();
+        if state.changes == changes {
+            state.progress = progress;
+        }
     }
 }

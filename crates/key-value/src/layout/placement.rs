@@ -34,6 +34,14 @@ struct Site {
     node: Option<usize>,
 }
 
+/// How well a site suits as a key's next replica. The fields are compared in order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct Rank {
+    has_own_zone: bool,
+    has_own_machine: bool,
+    score: u64,
+}
+
 impl Site {
     /// The same score as in the ring, so that clients which route by it reach the primary.
     #[inline]
@@ -124,9 +132,10 @@ impl Placement {
         };
         let mut chosen: SmallVec<[&Site; 2]> = SmallVec::new();
         for _ in 0..copies.min(sites.len()) {
-            let rank = |site: &&Site| {
-                let has_own_zone = chosen.iter().all(|other| other.zone != site.zone);
-                (has_own_zone, chosen.iter().all(|other| other.machine != site.machine), site.score(key))
+            let rank = |site: &&Site| Rank {
+                has_own_zone: chosen.iter().all(|other| other.zone != site.zone),
+                has_own_machine: chosen.iter().all(|other| other.machine != site.machine),
+                score: site.score(key),
             };
             let is_free = |site: &&Site| chosen.iter().all(|other| !std::ptr::eq(*other, *site));
             let next = sites.iter().filter(is_free).max_by_key(rank);

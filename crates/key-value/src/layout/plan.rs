@@ -1,4 +1,4 @@
-//! Derives the next layout from a survey, and which node should put it into effect.
+//! Derives the next layout from the cluster's status, and which node should put it into effect.
 
 use std::collections::BTreeSet;
 
@@ -8,159 +8,233 @@ use groupcache_ring::State;
 use crate::layout::cluster_status::ClusterStatus;
 use crate::layout::recovery::{Base, held_by};
 use crate::layout::{Epoch, Instance, Layout, Participant, Slot};
-use crate::previous::PreviousState;
-use crate::wire::message::Status;
+use crate::wire::message::{OldProtocol, Status};
 
-/// What a round does beyond following the membership.
-#[derive(Clone, Copy, Debug, Default)]
-pub(crate) struct Intent {
-    /// Empties the group.
-    pub(crate) flushes: bool,
-    /// Excludes one end of the broken link between these instances, even at the cost of its entries.
-    pub(crate) resolves: Option<(Instance, Instance)>,
-    /// Plans as if all writes had committed, which the round then waits for.
-    pub(crate) assumes_drained: bool,
+/// What a round is for. Each also follows the membership.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Intent {
+    FollowMembership,
+    Flush,
+    /// Excludes one end of this link, even at the cost of its entries (L6).
+    Resolve(BrokenLink),
+}
+
+/// How a plan treats writes that have not committed. A migration cannot complete while there are any (L4).
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum PendingWrites {
+    /// Before a round: it will hold new writes back, and wait for the pending ones.
+    WillDrain,
+    /// In the round, after that wait.
+    AsReported,
+}
+
+/// Two nodes that answer this one, but of which the first cannot reach the second.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub(super) struct BrokenLink {
+    pub(super) from: Instance,
+    pub(super) to: Instance,
 }
 
 /// The node that runs rounds: one that serves and reaches the most others. So a broken link is judged by a third node.
-pub(crate) fn coordinator(survey: &ClusterStatus) -> Option<&str> {
-    let rank = |(name, status): &(&String, &Status)| {
-        let layout = status.active.filter(|_| status.is_confirmed);
-        let is_holder =
-            layout.and_then(|held| survey.layouts.get(&held.epoch)).is_some_and(|it| it.uses(name));
+/// Nodes with entries come first, and ties go to the first by name.
+pub(super) fn coordinator(cluster: &ClusterStatus) -> Option<&str> {
+    let serving = cluster.answers.iter().filter(|(_, status)| status.serves);
+    let best = serving.min_by_key(|(name, status)| {
+        let confirmed = status.active.filter(|_| status.is_confirmed);
+        let layout = confirmed.and_then(|held| cluster.layouts.get(&held.epoch));
+        let is_holder = layout.is_some_and(|layout| layout.uses(name));
         (!is_holder, status.unreachable.len())
-    };
-    survey.answers.iter().filter(|(_, status)| status.serves).min_by_key(rank).map(|(name, _)| name.as_str())
+    });
+    best.map(|(name, _)| name.as_str())
 }
 
-/// The pairs of nodes that answer this one, but of which the first cannot reach the second.
-pub(crate) fn conflicts(survey: &ClusterStatus) -> Vec<(&str, &str)> {
-    let reports =
-        survey.answers.iter().flat_map(|(name, it)| it.unreachable.iter().map(move |other| (name, other)));
-    let is_serving = |name: &str| survey.answers.get(name).is_some_and(|status| !status.is_released);
-    let pairs = reports.map(|(name, other)| (name.as_str(), other.as_str()));
-    pairs.filter(|(name, other)| is_serving(name) && is_serving(other)).collect()
-}
-
-/// L6: one end of each broken link, preferably one that has no entries.
-fn outcasts<'a>(survey: &'a ClusterStatus, base: &Layout, intent: Intent) -> BTreeSet<&'a str> {
-    let conflicts = conflicts(survey);
-    let mut outcasts = BTreeSet::new();
-    let takes_part = |name: &str| base.includes(survey.answers[name].instance);
-    for (one, other) in &conflicts {
-        let rank = |name: &&str| {
-            let count = conflicts.iter().filter(|(one, other)| one == name || other == name).count();
-            (!takes_part(name), !base.uses(name), count, (*name).to_owned())
-        };
-        let is_resolved = outcasts.contains(one) || outcasts.contains(other);
-        let outcast = [*one, *other].into_iter().max_by_key(rank).filter(|_| !is_resolved);
-        let is_lasting =
-            intent.resolves == Some((survey.answers[*one].instance, survey.answers[*other].instance));
-        outcasts.extend(outcast.filter(|name| is_lasting || !takes_part(name)));
+pub(super) fn broken_links(cluster: &ClusterStatus) -> Vec<BrokenLink> {
+    let mut links = Vec::new();
+    for from in cluster.answers.values().filter(|status| !status.is_released) {
+        let unreachable = from.unreachable.iter().filter_map(|name| cluster.answers.get(name));
+        for to in unreachable.filter(|status| !status.is_released) {
+            links.push(BrokenLink { from: from.instance, to: to.instance });
+        }
     }
-    outcasts
+    links
 }
 
-pub(crate) fn next(survey: &ClusterStatus, base: Base<'_>, epoch: Epoch, intent: Intent) -> Layout {
-    let own = survey.own();
+pub(super) fn next(
+    cluster: &ClusterStatus,
+    base: Base<'_>,
+    epoch: Epoch,
+    intent: Intent,
+    writes: PendingWrites,
+) -> Layout {
     let empty = Layout::default();
     let before = if let Base::Layout(layout) = base { layout } else { &empty };
-    let outcasts = outcasts(survey, before, intent);
-    let available = |name: &str| {
-        let is_member = matches!(survey.state(name), Some(State::Active | State::Draining));
-        survey.answers.get(name).filter(|status| is_member && !status.is_released && !outcasts.contains(name))
-    };
-    let intact = |name: &str| available(name).filter(|status| is_intact(survey, before, name, status));
-    let is_wanted = |name: &str| {
-        let is_cut_off =
-            |status: &Status| !status.serves && status.lease_age.min(own.lease_age) > survey.bound;
-        let status = available(name).filter(|it| survey.state(name) == Some(State::Active) && !it.is_leaving);
-        status.is_some_and(|status| if intact(name).is_some() { !is_cut_off(status) } else { status.serves })
-    };
-    let desired: Vec<Slot> =
-        survey.answers.keys().filter(|name| is_wanted(name)).map(|it| slot(survey, it)).collect();
+    let candidates = Candidates { cluster, before, excluded: excluded(cluster, before, intent) };
     let mut layout = Layout {
         epoch,
         parent: matches!(base, Base::Layout(_)).then_some(before.epoch),
         generation: before.generation,
-        inherits: base == Base::Previous,
-        view: own.view,
-        roster: (!survey.has_mixed_lists()).then_some(own.roster),
+        inherits: false,
+        view: cluster.own().view,
+        roster: (!cluster.has_mixed_lists()).then_some(cluster.own().roster),
         participants: Vec::new(),
         current: before.current.clone(),
         target: Vec::new(),
     };
-    layout.current.iter_mut().for_each(|slot| slot.has_failed |= intact(&slot.name).is_none());
-    let is_done = |status: &Status| {
-        (status.has_transferred || is_off(Rule::TransferFirst))
-            && status.active.is_some_and(|active| active.epoch == before.epoch)
-            && (status.is_drained || intent.assumes_drained)
-    };
-    let has_migrated = before.target == desired
-        && desired.iter().all(|slot| intact(&slot.name).is_some())
-        && before.holders().all(|name| intact(name).is_some_and(is_done));
-    if layout.inherits {
-        // The previous protocol ignores failure domains.
-        let active = survey.answers.keys().filter(|name| survey.state(name) == Some(State::Active));
-        (layout.generation, layout.current) =
-            (epoch, active.map(|it| Slot { name: it.clone(), ..Slot::default() }).collect());
-    } else if layout.holders().next().is_none() {
-        (layout.generation, layout.current) = (epoch, desired);
-    } else if intent.flushes {
+    // This is the failover: the placement skips a failed slot, so its keys' backups become their primaries.
+    for slot in &mut layout.current {
+        slot.has_failed |= candidates.intact(&slot.name).is_none();
+    }
+
+    let wanted = cluster.answers.keys().filter(|name| candidates.should_hold_entries(name));
+    let desired: Vec<Slot> = wanted.map(|name| slot(cluster, name)).collect();
+    if layout.holders().next().is_none() {
+        // No entries are left, so there is nothing to migrate.
         layout.generation = epoch;
-        layout.current = if desired.is_empty() { layout.current } else { desired };
-    } else if has_migrated && !desired.is_empty() {
+        layout.current = desired;
+    } else if intent == Intent::Flush {
+        layout.generation = epoch;
+        if !desired.is_empty() {
+            layout.current = desired;
+        }
+    } else if candidates.has_migrated_to(&desired, writes) {
         layout.current = desired;
     } else if layout.current != desired {
         layout.target = desired;
     }
-    let takes_part = |name: &&String| {
-        layout.uses(name) || available(name).is_some_and(|it| it.has_lease && (!it.is_leaving || it.listens))
-    };
-    layout.participants =
-        survey.answers.keys().filter(takes_part).map(|name| participant(survey, name)).collect();
+
+    let participants =
+        cluster.answers.keys().filter(|name| layout.uses(name) || candidates.serves_clients(name));
+    layout.participants = participants.map(|name| participant(cluster, name)).collect();
     layout
 }
 
-/// True if the node has all entries that the layout gives it.
-fn is_intact(survey: &ClusterStatus, layout: &Layout, name: &str, status: &Status) -> bool {
-    held_by(survey, status).is_some_and(|held| held.epoch == layout.epoch)
-        && layout.uses(name)
-        && layout.includes(status.instance)
-        // One that has resumed the previous protocol may have missed writes since it installed the layout.
-        && status.previous != PreviousState::Running
-}
-
 /// True if `next` differs from its base, or a participant needs a round before it serves.
-pub(crate) fn is_needed(survey: &ClusterStatus, base: Base<'_>, next: &Layout) -> bool {
+pub(super) fn is_needed(cluster: &ClusterStatus, base: Base<'_>, next: &Layout) -> bool {
     let Base::Layout(base) = base else { return !next.current.is_empty() };
-    let is_waiting = |status: &Status| {
-        let is_confirmed = status.is_confirmed && status.active.is_some_and(|it| it.epoch == base.epoch);
+    let waits_for_round = |status: &Status| {
+        let is_confirmed = status.is_confirmed && status.has_activated(base.epoch);
         status.pending.is_some() || (status.serves && !is_confirmed)
     };
-    (&base.current, &base.target, &base.participants) != (&next.current, &next.target, &next.participants)
+    base.current != next.current
+        || base.target != next.target
+        || base.participants != next.participants
         || (base.generation != next.generation && !next.current.is_empty())
         || base.roster.is_some() != next.roster.is_some()
-        || survey.answers.values().any(|status| !status.is_released && is_waiting(status))
+        || cluster.answers.values().any(|status| !status.is_released && waits_for_round(status))
 }
 
-fn address<'a>(survey: &'a ClusterStatus, name: &str) -> &'a str {
-    survey.view.member(name).or_else(|| survey.members.get(name)).map_or("", |member| &member.address)
+/// Which roles the nodes can have in the layout after `before`.
+struct Candidates<'a> {
+    cluster: &'a ClusterStatus,
+    before: &'a Layout,
+    excluded: BTreeSet<Instance>,
 }
 
-fn slot(survey: &ClusterStatus, name: &str) -> Slot {
-    let machine = &survey.answers[name].machine;
-    let address = address(survey, name);
+impl Candidates<'_> {
+    /// The status of a node that can take part.
+    fn available(&self, name: &str) -> Option<&Status> {
+        let status = self.cluster.answers.get(name)?;
+        let is_member = matches!(self.cluster.state(name), Some(State::Active | State::Draining));
+        (is_member && !status.is_released && !self.excluded.contains(&status.instance)).then_some(status)
+    }
+
+    /// The status of an available node that has all entries which the layout gives it.
+    fn intact(&self, name: &str) -> Option<&Status> {
+        self.available(name).filter(|status| {
+            held_by(self.cluster, status).is_some_and(|held| held.epoch == self.before.epoch)
+                && self.before.uses(name)
+                && self.before.includes(status.instance)
+                // A node of 0.2 that has resumed the old protocol may have missed writes.
+                && status.old_protocol != OldProtocol::Running
+        })
+    }
+
+    fn should_hold_entries(&self, name: &str) -> bool {
+        let Some(status) = self.available(name) else { return false };
+        if self.cluster.state(name) != Some(State::Active) || status.is_leaving {
+            return false;
+        }
+        // Entries move away from a node without a lease only when it has had time to get one, as this node has.
+        let may_regain_lease = status.lease_age.min(self.cluster.own().lease_age) <= self.cluster.bound;
+        status.serves || (may_regain_lease && self.intact(name).is_some())
+    }
+
+    /// True if a node takes part even without entries, so that it gets hot copies and notices.
+    fn serves_clients(&self, name: &str) -> bool {
+        self.available(name).is_some_and(|status| status.has_lease && (!status.is_leaving || status.listens))
+    }
+
+    /// L4: true if these nodes are the target of a migration, and have all entries.
+    fn has_migrated_to(&self, desired: &[Slot], writes: PendingWrites) -> bool {
+        let is_done = |status: &Status| {
+            (status.has_transferred || is_off(Rule::TransferFirst))
+                && status.has_activated(self.before.epoch)
+                && (status.is_drained || writes == PendingWrites::WillDrain)
+        };
+        !desired.is_empty()
+            && self.before.target == desired
+            && desired.iter().all(|slot| self.intact(&slot.name).is_some())
+            && self.before.holders().all(|name| self.intact(name).is_some_and(is_done))
+    }
+}
+
+/// Of the two ends of a broken link, the greater is excluded. The fields are compared in order.
+#[derive(PartialEq, Eq, PartialOrd, Ord)]
+struct LinkEnd<'a> {
+    is_outside_layout: bool,
+    has_no_entries: bool,
+    broken_links: usize,
+    name: &'a str,
+    instance: Instance,
+}
+
+/// L6: one end of each broken link. A participant is excluded only if the round is meant to resolve its link.
+fn excluded(cluster: &ClusterStatus, before: &Layout, intent: Intent) -> BTreeSet<Instance> {
+    let links = broken_links(cluster);
+    let mut excluded = BTreeSet::new();
+    for link in &links {
+        if excluded.contains(&link.from) || excluded.contains(&link.to) {
+            continue;
+        }
+        let touches =
+            |link: &BrokenLink, status: &Status| link.from == status.instance || link.to == status.instance;
+        let ends = cluster.answers.iter().filter(|(_, status)| touches(link, status));
+        let ends = ends.map(|(name, status)| LinkEnd {
+            is_outside_layout: !before.includes(status.instance),
+            has_no_entries: !before.uses(name),
+            broken_links: links.iter().filter(|link| touches(link, status)).count(),
+            name,
+            instance: status.instance,
+        });
+        if let Some(end) = ends.max()
+            && (end.is_outside_layout || intent == Intent::Resolve(*link))
+        {
+            excluded.insert(end.instance);
+        }
+    }
+    excluded
+}
+
+fn address<'a>(cluster: &'a ClusterStatus, name: &str) -> &'a str {
+    cluster.view.member(name).or_else(|| cluster.members.get(name)).map_or("", |member| &member.address)
+}
+
+fn slot(cluster: &ClusterStatus, name: &str) -> Slot {
+    let machine = &cluster.answers[name].machine;
+    let address = address(cluster, name);
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     Slot {
         name: name.to_owned(),
-        zone: survey.view.member(name).map(|member| member.zone.clone()).unwrap_or_default(),
+        zone: cluster.view.member(name).map(|member| member.zone.clone()).unwrap_or_default(),
         machine: if machine.is_empty() { host } else { machine }.to_owned(),
         has_failed: false,
     }
 }
 
-fn participant(survey: &ClusterStatus, name: &str) -> Participant {
-    let Status { instance, listens, .. } = survey.answers[name];
-    Participant { name: name.to_owned(), instance, address: address(survey, name).to_owned(), listens }
+fn participant(cluster: &ClusterStatus, name: &str) -> Participant {
+    let Status { instance, listens, .. } = cluster.answers[name];
+    Participant { name: name.to_owned(), instance, address: address(cluster, name).to_owned(), listens }
 }
+
+#[cfg(test)]
+mod tests;

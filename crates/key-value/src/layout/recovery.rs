@@ -1,142 +1,151 @@
-//! Decides from a survey which layout is the latest, and whether a round may continue it (L1, L3).
+//! Decides which layout is the latest, and whether a round may continue it (L1, L3).
+//!
+//! Nothing is stored on disk, so the nodes that answer may have missed a layout whose participants have all restarted.
+//! Their entries would bring deleted values back. Unless that can be ruled out, the group starts empty.
 
 use std::collections::BTreeSet;
 use std::time::Duration;
 
 use groupcache_cluster::simulation::{Rule, is_off};
-use groupcache_ring::{PreviousMembership, State};
+use groupcache_ring::PreviousMembership;
 
-use crate::layout::cluster_status::{ClusterStatus, keepers};
-use crate::layout::{Epoch, Layout, Participant};
-use crate::previous::PreviousState;
+use crate::layout::cluster_status::{ClusterStatus, DRIFT_SHARE, lease_holders};
+use crate::layout::obstacle::Obstacle;
+use crate::layout::{Epoch, Layout};
 use crate::wire::message::{Held, Status};
-
-/// The obstacle that passes by itself, because nodes fetch a newer membership from their peers.
-pub(crate) const NEWER_MEMBERSHIP: &str = "a newer membership";
 
 /// What the next layout starts from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Base<'a> {
+pub(super) enum Base<'a> {
     Layout(&'a Layout),
-    /// The entries of the previous protocol.
-    Previous,
     /// An empty group: there has been no layout, or no node can show that its own is the latest.
-    Nothing,
+    Empty,
+    /// Entries of the write protocol of release 0.1. Any round would lose them, so none may run.
+    OldProtocol,
 }
 
-pub(crate) fn base(survey: &ClusterStatus) -> Base<'_> {
-    let held: BTreeSet<Epoch> =
-        survey.answers.values().filter_map(|status| Some(held_by(survey, status)?.epoch)).collect();
-    let mut layouts = held.iter().rev().filter_map(|epoch| survey.layouts.get(epoch));
-    match layouts.find(|layout| is_latest(survey, layout) || is_off(Rule::ProveLatest)) {
+pub(super) fn base(cluster: &ClusterStatus) -> Base<'_> {
+    if !cluster.unsupported.is_empty() {
+        return Base::OldProtocol;
+    }
+    let held = cluster.answers.values().filter_map(|status| held_by(cluster, status));
+    let epochs: BTreeSet<Epoch> = held.map(|held| held.epoch).collect();
+    let mut newest_first = epochs.iter().rev().filter_map(|epoch| cluster.layouts.get(epoch));
+    match newest_first.find(|layout| is_latest(cluster, layout) || is_off(Rule::ProveLatest)) {
         Some(layout) => Base::Layout(layout),
-        None if survey.answers.values().any(|status| status.previous != PreviousState::Stopped) => {
-            Base::Previous
-        }
-        None => Base::Nothing,
+        None if cluster.on_old_protocol().is_empty() => Base::Empty,
+        None => Base::OldProtocol,
     }
 }
 
-/// The layout that a node's entries belong to: the pending one, unless that cannot have been activated anywhere.
-pub(crate) fn held_by(survey: &ClusterStatus, status: &Status) -> Option<Held> {
-    status.pending.filter(|pending| !is_abandoned(survey, pending.epoch, |_| true)).or(status.active)
+/// The layout that a node's entries belong to. A coordinator may have activated the pending one just before it failed,
+/// so that one counts unless it cannot have been activated anywhere.
+pub(super) fn held_by(cluster: &ClusterStatus, status: &Status) -> Option<Held> {
+    status.pending.filter(|pending| !is_abandoned(cluster, pending.epoch)).or(status.active)
 }
 
-pub(crate) fn is_active_somewhere(survey: &ClusterStatus, epoch: Epoch) -> bool {
-    survey.answers.values().any(|status| status.active.is_some_and(|active| active.epoch == epoch))
+/// A layout is activated only after every node has installed it or lost its lease. So it never was if a participant
+/// lacks it, or a node whose lease is unbroken.
+fn is_abandoned(cluster: &ClusterStatus, epoch: Epoch) -> bool {
+    if cluster.is_active_somewhere(epoch) {
+        return false;
+    }
+    let layout = cluster.layouts.get(&epoch);
+    cluster.answers.values().filter(|status| lacks(status, epoch)).any(|status| {
+        // By instance, because a participant may have installed the layout and then restarted.
+        let is_participant = layout.is_some_and(|layout| layout.includes(status.instance));
+        let has_unbroken_lease = status.active.is_some_and(|active| active.gap == Some(Duration::ZERO));
+        is_participant || has_unbroken_lease
+    })
 }
 
-/// True if a participant has left the layout's round without installing it. Unlike in [`held_by`], that is final even
-/// if the answers are from different times.
-pub(crate) fn is_void(survey: &ClusterStatus, epoch: Epoch) -> bool {
-    is_abandoned(survey, epoch, |status| status.promised >= epoch && !status.is_in_round)
-}
-
-/// A layout is activated only after all its participants have installed it.
-fn is_abandoned(survey: &ClusterStatus, epoch: Epoch, counts: impl Fn(&Status) -> bool) -> bool {
-    let lacks = |status: &Status| match (status.active, status.pending) {
-        (_, Some(pending)) if pending.epoch == epoch => false,
-        (Some(held), _) | (None, Some(held)) => held.epoch < epoch,
-        (None, None) => true,
-    };
-    let mut participants = survey.layouts.get(&epoch).into_iter().flat_map(|layout| &layout.participants);
-    // A node that the layout leaves out has either installed it too, or lost its lease.
-    let serves_older =
-        |status: &Status| status.active.is_some_and(|it| it.gap == Some(Duration::ZERO) && it.epoch < epoch);
-    let has_refused = |it: &Participant| {
-        survey.answers.get(&it.name).is_some_and(|s| s.instance == it.instance && lacks(s) && counts(s))
-    };
-    !is_active_somewhere(survey, epoch)
-        && (participants.any(has_refused)
-            || survey.answers.values().any(|status| serves_older(status) && lacks(status) && counts(status)))
+/// True if a node has not installed this layout, and has not gone beyond it.
+fn lacks(status: &Status, epoch: Epoch) -> bool {
+    if status.pending.is_some_and(|pending| pending.epoch == epoch) {
+        return false;
+    }
+    status.active.or(status.pending).is_none_or(|held| held.epoch < epoch)
 }
 
 /// L3: no round can have taken place without the nodes that hold this layout, either because one of them has had an
-/// unbroken lease, or because half of the members would know of it.
-fn is_latest(survey: &ClusterStatus, layout: &Layout) -> bool {
-    let held = |status: &Status| held_by(survey, status);
-    let holders = survey.answers.values().filter_map(held).filter(|held| held.epoch == layout.epoch);
-    let gap = holders.filter_map(|held| held.gap).min();
-    // The answers are not simultaneous, and clock rates differ.
-    let long_enough = gap.map(|gap| gap.saturating_add(gap / 32).saturating_add(survey.spread));
-    let would_know = |name: &&str| {
-        survey.answers.get(*name).is_some_and(|status| {
-            // An abandoned layout may have replaced a later one than this.
-            let has_no_other =
-                held(status).map_or(status.pending.is_none(), |held| held.epoch == layout.epoch);
-            let is_participant = layout.includes(status.instance);
-            let has_seen_gap = long_enough.is_some() && status.member_for >= long_enough;
-            has_no_other && ((is_participant && held(status).is_some()) || has_seen_gap)
-        })
-    };
-    let members: Vec<&str> = keepers(survey.view.snapshot().members()).collect();
-    let witnesses = members.iter().copied().filter(would_know).count();
-    gap == Some(Duration::ZERO) || witnesses * 2 >= members.len().max(layout.participants.len())
+/// unbroken lease, or because half of the members would know of it: a round needs more than half.
+fn is_latest(cluster: &ClusterStatus, layout: &Layout) -> bool {
+    let held = cluster.answers.values().filter_map(|status| held_by(cluster, status));
+    let shortest_gap = held.filter(|held| held.epoch == layout.epoch).filter_map(|held| held.gap).min();
+    if shortest_gap == Some(Duration::ZERO) {
+        return true;
+    }
+    let members: Vec<&str> = lease_holders(cluster.view.snapshot().members()).collect();
+    let answers = members.iter().filter_map(|name| cluster.answers.get(*name));
+    let witnesses = answers.filter(|status| is_witness(cluster, status, layout, shortest_gap)).count();
+    witnesses * 2 >= members.len().max(layout.participants.len())
+}
+
+/// True if a node has taken part in no round during the `gap` in the leases of the layout's holders.
+fn is_witness(cluster: &ClusterStatus, status: &Status, layout: &Layout, gap: Option<Duration>) -> bool {
+    let was_member_throughout = gap.is_some_and(|gap| {
+        // The answers are not simultaneous, and clock rates differ.
+        let with_margin = gap.saturating_add(gap / DRIFT_SHARE).saturating_add(cluster.spread);
+        status.member_for.is_some_and(|time| time >= with_margin)
+    });
+    match held_by(cluster, status) {
+        Some(held) => {
+            held.epoch == layout.epoch && (layout.includes(status.instance) || was_member_throughout)
+        }
+        // Installing an abandoned layout may have made the node drop a later one than this.
+        None => status.pending.is_none() && was_member_throughout,
+    }
 }
 
 /// What this node must wait for before it may run a round; `None` if it may.
-pub(crate) fn obstacle(survey: &ClusterStatus, base: Base<'_>) -> Option<&'static str> {
-    let own = survey.own();
-    let has_answered = |name: &str| !survey.silent.contains(name);
-    let has_majority = |membership: &PreviousMembership| {
-        let members: Vec<&str> = keepers(&membership.members).collect();
-        let known =
-            members.iter().filter(|name| has_answered(name) || survey.released.contains(**name)).count();
-        let voters = membership.grantors.iter().filter(|name| has_answered(name)).count();
-        members.is_empty() || (known * 2 > members.len() && voters >= membership.majority())
-    };
-    let newest = survey.answers.values().map(|status| status.view).max().unwrap_or_default();
-    if !survey.view.unsettled().iter().all(has_majority) {
-        return Some("a majority of the nodes");
+pub(super) fn obstacle(cluster: &ClusterStatus, base: Base<'_>) -> Option<Obstacle> {
+    if base == Base::OldProtocol {
+        return Some(Obstacle::OldProtocol);
     }
-    if own.view != survey.view.version() || newest > own.view {
-        return Some(NEWER_MEMBERSHIP);
+    if !cluster.view.unsettled().iter().all(|membership| has_majority(cluster, membership)) {
+        return Some(Obstacle::NoMajority);
+    }
+    // A newer membership may have lease holders that the poll did not ask.
+    let own_view = cluster.own().view;
+    if own_view != cluster.view.version() || cluster.answers.values().any(|status| status.view > own_view) {
+        return Some(Obstacle::NewerMembership);
     }
     match base {
-        Base::Layout(layout) if layout.view > own.view => Some(NEWER_MEMBERSHIP),
-        Base::Layout(layout) => {
-            // Leases that the voters of another list grant cannot be revoked.
-            let is_other_list =
-                layout.roster.is_none_or(|roster| layout.view == own.view && roster != own.roster);
-            let is_unknown = |name: &str| name != survey.view.me() && !survey.members.contains_key(name);
-            let is_missing =
-                |name: &str| is_unknown(name) || !(has_answered(name) || survey.released.contains(name));
-            let is_blocked = (is_other_list || survey.has_mixed_lists())
-                && layout.participants.iter().any(|participant| is_missing(&participant.name));
-            is_blocked.then_some("all nodes, because their member lists differ")
+        Base::Layout(layout) if layout.view > own_view => Some(Obstacle::NewerMembership),
+        Base::Layout(layout) if lacks_unfenceable_participant(cluster, layout) => {
+            Some(Obstacle::MixedMemberLists)
         }
-        Base::Previous => {
-            let is_ready = |name: &str| {
-                let status = survey.answers.get(name).filter(|status| status.view == own.view);
-                let is_active = survey.state(name) == Some(State::Active);
-                status.is_some_and(|it| it.serves && (it.previous == PreviousState::Ready || !is_active))
-            };
-            let is_settled = survey.view.unsettled().len() == 1 && survey.silent.is_empty();
-            let may_switch = is_settled
-                && !survey.has_mixed_lists()
-                && keepers(survey.view.snapshot().members()).all(is_ready);
-            (!may_switch).then_some("all nodes to be upgraded and in sync")
-        }
-        Base::Nothing => None,
+        _ => None,
     }
 }
+
+/// L1: more than half of the members are accounted for, and a majority of the voters has answered.
+fn has_majority(cluster: &ClusterStatus, membership: &PreviousMembership) -> bool {
+    let members: Vec<&str> = lease_holders(&membership.members).collect();
+    let accounted_for = members.iter().filter(|name| is_accounted_for(cluster, name)).count();
+    let voters = membership.grantors.iter().filter(|name| !cluster.silent.contains(*name)).count();
+    members.is_empty() || (accounted_for * 2 > members.len() && voters >= membership.majority())
+}
+
+/// True if a member has answered, or has released its lease.
+fn is_accounted_for(cluster: &ClusterStatus, name: &str) -> bool {
+    !cluster.silent.contains(name) || cluster.released.contains(name)
+}
+
+/// Leases that the voters of another static list grant cannot be revoked, so a round then needs every participant.
+fn lacks_unfenceable_participant(cluster: &ClusterStatus, layout: &Layout) -> bool {
+    let own = cluster.own();
+    let is_from_other_list =
+        layout.roster.is_none_or(|roster| layout.view == own.view && roster != own.roster);
+    if !is_from_other_list && !cluster.has_mixed_lists() {
+        return false;
+    }
+    layout.participants.iter().any(|participant| {
+        let name = &participant.name;
+        let was_asked = name == cluster.view.me() || cluster.members.contains_key(name);
+        !was_asked || !is_accounted_for(cluster, name)
+    })
+}
+
+#[cfg(test)]
+mod tests;

@@ -17,6 +17,7 @@ pub(crate) struct HotCopyDirectory {
 }
 
 impl HotCopyDirectory {
+    /// Records a borrower. Returns false if another key has this hash.
     pub(crate) fn lend(&mut self, hash: u64, key: &Key, node: usize) -> bool {
         let (lent, borrowers) = self.keys.entry(hash).or_insert_with(|| {
             self.bytes += bytes(key);
@@ -32,7 +33,7 @@ impl HotCopyDirectory {
         self.keys.get(&hash).map_or(&[], |(_, borrowers)| borrowers)
     }
 
-    /// Ends the loans of a key. The caller must invalidate them.
+    /// Forgets the borrowers of a key. The caller must invalidate their copies.
     pub(crate) fn take(&mut self, hash: u64, key: &Key) -> Nodes {
         if self.keys.get(&hash).is_none_or(|(lent, _)| lent != key) {
             return Nodes::new();

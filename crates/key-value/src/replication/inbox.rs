@@ -31,11 +31,18 @@ struct Inbox {
     /// The position of the next record in the current layout.
     next: u64,
     /// The writes that other recipients may lack, with their numbers.
-    doubts: VecDeque<(u64, Key)>,
+    in_doubt: VecDeque<(u64, Key)>,
     /// The highest number of a call from each origin.
     calls: BTreeMap<Instance, u64>,
     /// The layout in which the sender last failed.
     failed_in: Option<Epoch>,
+}
+
+/// A committed write, for this node's tracking clients.
+pub(crate) struct Notice {
+    /// `None` if notices were lost, so that any key may have changed.
+    pub(crate) key: Option<Key>,
+    pub(crate) call: Option<CallId>,
 }
 
 impl Default for Inboxes {
@@ -46,15 +53,11 @@ impl Default for Inboxes {
 
 impl Inboxes {
     /// Applies the records that have not been applied yet, and returns the notices among them.
-    pub(crate) fn receive(
-        &mut self,
-        batch: Batch,
-        table: &Table,
-        now: Instant,
-    ) -> Vec<(Option<Key>, Option<CallId>)> {
+    pub(crate) fn receive(&mut self, batch: Batch, table: &Table, now: Instant) -> Vec<Notice> {
         let inbox = self.senders.entry(batch.sender).or_default();
         let mut notices = Vec::new();
-        while inbox.doubts.pop_front_if(|(number, _)| *number < batch.delivered).is_some() {}
+        while inbox.in_doubt.pop_front_if(|(number, _)| *number < batch.delivered).is_some() {}
+        // A batch that has timed out can arrive after its retry, and would then undo the writes that have followed.
         let repeated = usize::try_from(inbox.next.saturating_sub(batch.first)).unwrap_or(usize::MAX);
         for record in batch.records.into_iter().skip(repeated) {
             inbox.next += 1;
@@ -66,7 +69,7 @@ impl Inboxes {
                 Record::Write { key, value, call, shared } => {
                     table.write(&key, value.map(|value| value.into_item(now)), now);
                     table.counters.add(Count::PurgedKeys);
-                    inbox.doubts.extend(shared.map(|number| (number, key)));
+                    inbox.in_doubt.extend(shared.map(|number| (number, key)));
                     if let Some(CallId { origin, number }) = call {
                         let highest = inbox.calls.entry(origin).or_default();
                         *highest = number.max(*highest);
@@ -77,7 +80,7 @@ impl Inboxes {
                     table.counters.add(Count::TakenOver);
                 }
                 Record::Invalidate(key) => table.write_copy(&key, None, now),
-                Record::Notice(key, call) => notices.push((key, call)),
+                Record::Notice(key, call) => notices.push(Notice { key, call }),
             }
         }
         notices
@@ -102,13 +105,13 @@ impl Inboxes {
 
     /// Continues under the next layout. Returns the keys that failed primaries may have replicated only partly (O6).
     pub(crate) fn advance(&mut self, before: &Layout, next: &Layout) -> Vec<Key> {
-        let mut doubts = Vec::new();
+        let mut in_doubt = Vec::new();
         for instance in before.participants.iter().map(|participant| participant.instance) {
             let inbox = self.senders.entry(instance).or_default();
             inbox.next = 0;
             if next.has_lost(instance) {
                 inbox.failed_in = Some(next.epoch);
-                doubts.extend(inbox.doubts.drain(..).map(|(_, key)| key));
+                in_doubt.extend(inbox.in_doubt.drain(..).map(|(_, key)| key));
             }
         }
         self.senders.retain(|instance, inbox| {
@@ -116,7 +119,7 @@ impl Inboxes {
                 inbox.failed_in.is_some_and(|epoch| epoch.number + KEPT_EPOCHS > next.epoch.number);
             is_recent || !next.has_lost(*instance)
         });
-        doubts
+        in_doubt
     }
 }
 

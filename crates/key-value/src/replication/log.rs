@@ -33,8 +33,21 @@ pub(crate) enum Change {
     Write(Option<Draft>),
 }
 
-/// Resolves when a write has committed, and fails if it was abandoned.
-pub(crate) type Commit = oneshot::Receiver<()>;
+/// Whether a change has committed.
+#[derive(Debug)]
+pub(crate) enum Commit {
+    Done,
+    /// Resolves when it has, and fails if the change is abandoned.
+    Pending(oneshot::Receiver<()>),
+}
+
+/// The result of [`Log::transfer`].
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Transfer {
+    /// The entry is queued, or need not be sent.
+    Done,
+    StreamsBusy,
+}
 
 struct PendingWrite {
     number: u64,
@@ -46,11 +59,11 @@ struct PendingWrite {
 
 pub(crate) struct Log {
     table: Arc<Table>,
-    pub(crate) placement: Arc<Placement>,
+    placement: Arc<Placement>,
     pending: HashMap<Key, VecDeque<PendingWrite>, RandomState>,
     /// One for each participant.
-    pub(crate) streams: Vec<Stream>,
-    loans: HotCopyDirectory,
+    streams: Vec<Stream>,
+    hot_copies: HotCopyDirectory,
     next_number: u64,
 }
 
@@ -61,24 +74,31 @@ impl Log {
             pending: HashMap::with_hasher(random_state()),
             streams: placement.layout.participants.iter().map(|_| Stream::default()).collect(),
             placement,
-            loans: HotCopyDirectory::default(),
+            hot_copies: HotCopyDirectory::default(),
             next_number: 1,
         }
+    }
+
+    pub(crate) fn placement(&self) -> &Arc<Placement> {
+        &self.placement
+    }
+
+    pub(crate) fn stream(&self, node: usize) -> &Stream {
+        &self.streams[node]
     }
 
     /// The key's value after all pending writes.
     pub(crate) fn latest(&self, key: &Key, now: Instant) -> Option<Draft> {
         match self.last_write(key) {
-            Some(draft) => draft.filter(|it| it.ttl != Ttl::Running || !it.item.is_expired(now)).cloned(),
-            None => self.table.get(key.as_bytes(), now).map(|item| Draft { item, ttl: Ttl::Running }),
+            Some(Change::Write(draft)) => draft.as_ref().filter(|draft| !draft.is_expired(now)).cloned(),
+            _ => self.table.get(key.as_bytes(), now).map(|item| Draft { item, ttl: Ttl::Running }),
         }
     }
 
-    fn last_write(&self, key: &Key) -> Option<Option<&Draft>> {
-        self.pending.get(key)?.iter().rev().find_map(|write| match &write.change {
-            Change::Write(draft) => Some(draft.as_ref()),
-            Change::Keep | Change::Recall => None,
-        })
+    /// The key's last pending [`Change::Write`].
+    fn last_write(&self, key: &Key) -> Option<&Change> {
+        let mut changes = self.pending.get(key)?.iter().map(|write| &write.change);
+        changes.rfind(|change| matches!(change, Change::Write(_)))
     }
 
     pub(crate) fn is_pending(&self, key: &Key) -> bool {
@@ -91,34 +111,31 @@ impl Log {
 
     /// True if a write of the key would only fill a queue.
     pub(crate) fn is_blocked(&self, hash: u64) -> bool {
-        self.streams.iter().any(Stream::is_blocked) && {
-            let recipients = self.placement.recipients(hash);
-            recipients.iter().chain(self.loans.borrowers(hash)).any(|node| self.streams[*node].is_blocked())
+        if !self.streams.iter().any(Stream::is_blocked) {
+            return false;
         }
+        let recipients = self.placement.recipients(hash);
+        recipients.iter().chain(self.hot_copies.borrowers(hash)).any(|node| self.streams[*node].is_blocked())
     }
 
-    /// Orders a change after all earlier ones. Returns `None` if it has committed already.
-    pub(crate) fn append(
-        &mut self,
-        key: &Key,
-        change: Change,
-        call: Option<CallId>,
-        now: Instant,
-    ) -> Option<Commit> {
+    /// Orders a change after all earlier ones of its key.
+    pub(crate) fn append(&mut self, key: &Key, change: Change, call: Option<CallId>, now: Instant) -> Commit {
         let number = self.next_number;
         self.next_number += 1;
         let missing_acks = self.send(key, &change, call, number);
         if missing_acks == 0 && !self.is_pending(key) {
             self.commit(key, change, call, now);
-            return None;
+            return Commit::Done;
         }
-        if let (Change::Write(draft), true) = (&change, is_off(Rule::ShowCommitted)) {
+        if is_off(Rule::ShowCommitted)
+            && let Change::Write(draft) = &change
+        {
             self.table.write(key, draft.clone().map(|draft| draft.into_item(now)), now);
         }
         let (done, commit) = oneshot::channel();
         let write = PendingWrite { number, change, call, missing_acks, done };
         self.pending.entry(key.clone()).or_insert_with(|| VecDeque::with_capacity(1)).push_back(write);
-        Some(commit)
+        Commit::Pending(commit)
     }
 
     /// Queues the records of a change, and returns how many must be acknowledged.
@@ -136,7 +153,8 @@ impl Log {
                 self.streams[*node].push(write);
             }
         }
-        let mut borrowers = self.loans.take(hash, key);
+        let mut borrowers = self.hot_copies.take(hash, key);
+        // A recipient drops its hot copy when it applies the write.
         borrowers.retain(|node| !recipients.contains(node) && !is_off(Rule::RecallCopies));
         for node in &borrowers {
             self.streams[*node].push(Queued::Invalidate(key.clone(), number));
@@ -157,6 +175,12 @@ impl Log {
         }
     }
 
+    /// Records that a batch to a node has failed.
+    pub(crate) fn note_failure(&mut self, node: usize) {
+        self.streams[node].note_failure();
+    }
+
+    /// Commits the key's leading writes that all their recipients have acknowledged.
     fn commit_ready(&mut self, key: &Key, now: Instant) {
         while let Some(writes) = self.pending.get_mut(key)
             && let Some(write) = writes.pop_front_if(|write| write.missing_acks == 0)
@@ -173,6 +197,7 @@ impl Log {
         }
     }
 
+    /// O1: readers see a value only now. Before, a failover could have lost a value that they had seen.
     fn commit(&mut self, key: &Key, change: Change, call: Option<CallId>, now: Instant) {
         let Change::Write(draft) = change else { return };
         self.table.write(key, draft.map(|draft| draft.into_item(now)), now);
@@ -194,41 +219,43 @@ impl Log {
     /// Records that a node keeps a hot copy. Returns false if it must not.
     pub(crate) fn lend(&mut self, key: &Key, node: usize, now: Instant) -> bool {
         let hash = xxh64(key.as_bytes());
+        // O3: the pending write has sent its invalidations already, and would commit without one for this copy.
         if self.is_pending(key) {
             return false;
         }
         let max_bytes = self.table.contents().settings.max_bytes / DIRECTORY_SHARE;
-        if let Some((hash, victim)) = self.loans.victim(hash, max_bytes) {
+        if let Some((hash, victim)) = self.hot_copies.victim(hash, max_bytes) {
             if self.is_blocked(hash) {
                 return false;
             }
             self.append(&victim, Change::Recall, None, now);
         }
-        self.loans.lend(hash, key, node)
+        self.hot_copies.lend(hash, key, node)
     }
 
-    /// Sends an entry to the nodes that become its replicas. Returns false if their streams are busy.
-    pub(crate) fn transfer(&mut self, key: &Key, now: Instant) -> bool {
+    /// Sends an entry to the nodes that become its replicas.
+    pub(crate) fn transfer(&mut self, key: &Key, now: Instant) -> Transfer {
         let hash = xxh64(key.as_bytes());
         // A pending write is on its way to them, and this older value must not follow it.
         if !self.placement.is_primary(hash) || self.last_write(key).is_some() {
-            return true;
+            return Transfer::Done;
         }
         let newcomers = self.placement.newcomers(hash);
         if newcomers.iter().any(|node| self.streams[*node].is_busy()) {
-            return false;
+            return Transfer::StreamsBusy;
         }
         for node in newcomers {
             if let Some(item) = self.table.get(key.as_bytes(), now) {
                 self.streams[node].push(Queued::Copy(key.clone(), item));
             }
         }
-        true
+        Transfer::Done
     }
 
-    /// Continues under the next layout. If the group `keeps_entries`, pending writes are replicated again, so that they
-    /// outlast the failure of a backup. All loans end.
-    pub(crate) fn advance(&mut self, next: Arc<Placement>, keeps_entries: bool, now: Instant) {
+    /// Continues under the next layout. Unless that empties the group, the pending writes of keys that keep their
+    /// primary are replicated again, so that they outlast the failure of a backup. All hot copies end.
+    pub(crate) fn advance(&mut self, next: Arc<Placement>, now: Instant) {
+        let keeps_entries = self.placement.layout.generation == next.layout.generation;
         let next = Log { next_number: self.next_number, ..Log::new(self.table.clone(), next) };
         let before = std::mem::replace(self, next);
         for (participant, stream) in before.placement.layout.participants.iter().zip(before.streams) {
@@ -242,13 +269,16 @@ impl Log {
         let mut writes: Vec<(Key, PendingWrite)> = kept
             .flat_map(|(key, writes)| writes.into_iter().map(move |write| (key.clone(), write)))
             .collect();
+        // `delivered` relies on ascending numbers in each stream.
         writes.sort_unstable_by_key(|(_, write)| write.number);
         let keys: Vec<Key> = writes.iter().map(|(key, _)| key.clone()).collect();
         for (key, mut write) in writes {
             write.missing_acks = self.send(&key, &write.change, write.call, write.number);
             self.pending.entry(key).or_default().push_back(write);
         }
-        keys.iter().for_each(|key| self.commit_ready(key, now));
+        for key in &keys {
+            self.commit_ready(key, now);
+        }
     }
 }
 
@@ -264,3 +294,6 @@ fn start_inherited_ttls(writes: &mut VecDeque<PendingWrite>, now: Instant) {
         }
     }
 }
+
+#[cfg(test)]
+mod tests;

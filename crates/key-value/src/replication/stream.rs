@@ -41,6 +41,11 @@ pub(crate) enum Ttl {
 }
 
 impl Draft {
+    /// A TTL that has not started cannot have ended.
+    pub(crate) fn is_expired(&self, now: Instant) -> bool {
+        self.ttl == Ttl::Running && self.item.is_expired(now)
+    }
+
     /// The item as it would be if it were committed now.
     pub(crate) fn into_item(mut self, now: Instant) -> Item {
         if let Ttl::Own(ttl) | Ttl::Inherited(ttl) = self.ttl {
@@ -111,10 +116,15 @@ pub(crate) struct Stream {
     /// True if notices were dropped because the queue was full.
     has_dropped_notices: bool,
     /// Wakes the task that sends the stream.
-    pub(crate) wake: Arc<Notify>,
+    wake: Arc<Notify>,
 }
 
 impl Stream {
+    /// Notified when the empty stream gets a record.
+    pub(crate) fn signal(&self) -> Arc<Notify> {
+        self.wake.clone()
+    }
+
     pub(crate) fn push(&mut self, record: Queued) {
         if matches!(record, Queued::Notice(..)) && self.bytes >= MAX_BYTES {
             self.has_dropped_notices = true;
@@ -127,22 +137,23 @@ impl Stream {
         self.queue.push_back(record);
     }
 
-    /// The position of the first record that is not acknowledged, and as many records as fit into a batch.
-    pub(crate) fn batch(&self, now: Instant) -> (u64, Vec<Record>) {
+    /// As many of the records that are not acknowledged as fit into a batch.
+    pub(crate) fn batch(&self, now: Instant) -> Vec<Record> {
         let mut bytes = 0;
         let fits = |record: &&Queued| {
             let is_first = bytes == 0;
             bytes += record.bytes();
             is_first || bytes <= BATCH_BYTES
         };
-        (self.acknowledged, self.queue.iter().take_while(fits).map(|record| record.record(now)).collect())
+        self.queue.iter().take_while(fits).map(|record| record.record(now)).collect()
     }
 
     /// Removes the first record, which the receiver has acknowledged.
     pub(crate) fn pop(&mut self) -> Option<Queued> {
         let record = self.queue.pop_front()?;
-        (self.bytes, self.acknowledged, self.is_failing) =
-            (self.bytes - record.bytes(), self.acknowledged + 1, false);
+        self.bytes -= record.bytes();
+        self.acknowledged += 1;
+        self.is_failing = false;
         if self.bytes < MAX_BYTES && std::mem::take(&mut self.has_dropped_notices) {
             self.push(Queued::Notice(None, None));
         }

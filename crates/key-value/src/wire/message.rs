@@ -9,7 +9,7 @@ use groupcache_store::value::Key;
 use serde::{Deserialize, Serialize};
 
 use crate::layout::{Epoch, Instance, Layout};
-use crate::previous::PreviousState;
+
 use crate::wire::codec::{self, UpdateFields};
 use crate::wire::command::{CallId, Command, Reply, Value};
 
@@ -17,7 +17,7 @@ use crate::wire::command::{CallId, Command, Reply, Value};
 pub(crate) enum Request {
     /// Asks for the [`Status`]. The sender has the layout of this epoch already.
     Poll(Option<Epoch>),
-    /// Asks the coordinator to take a survey.
+    /// Asks the coordinator to poll the members.
     Wake,
     /// Starts a round: the receiver stops accepting writes, and answers with its [`Status`].
     Prepare(Epoch, Preparation),
@@ -71,7 +71,7 @@ pub(crate) enum Preparation {
     Nothing,
     /// The commit of its writes, because primaries are about to change.
     Drain,
-    /// The end of its calls in the previous protocol.
+    /// The end of its calls in the write protocol of release 0.1. Only coordinators of 0.2 send it.
     Switch,
 }
 
@@ -112,7 +112,24 @@ pub(crate) struct Status {
     pub(crate) unreachable: Vec<String>,
     pub(crate) machine: String,
     pub(crate) entries: u64,
-    pub(crate) previous: PreviousState,
+    pub(crate) old_protocol: OldProtocol,
+}
+
+impl Status {
+    /// True if the node's active layout has this epoch.
+    pub(crate) fn has_activated(&self, epoch: Epoch) -> bool {
+        self.active.is_some_and(|active| active.epoch == epoch)
+    }
+}
+
+/// Whether a node of release 0.2 uses the write protocol of 0.1. Later releases never do.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum OldProtocol {
+    #[default]
+    Stopped,
+    Running,
+    /// It is running, and the node is ready to switch.
+    Ready,
 }
 
 /// A layout that a node has.
@@ -178,7 +195,7 @@ pub(crate) enum Borrowed {
     Value(Value),
     Missing,
     /// The value is large, and must be fetched.
-    Withheld,
+    TooLarge,
 }
 
 /// Selects keys in the order of their hashes.

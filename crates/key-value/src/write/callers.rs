@@ -9,6 +9,7 @@ use groupcache_cluster::simulation::random_state;
 use groupcache_store::metadata::Item;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
+use tokio::time::Instant;
 
 use crate::layout::{Instance, Layout};
 use crate::wire::command::CallId;
@@ -31,17 +32,28 @@ pub(crate) type Decider = mpsc::Sender<(Option<Item>, oneshot::Sender<Update>)>;
 pub(crate) struct Callers {
     origin: Instance,
     state: Mutex<CallersState>,
-    /// The time, on the group's clock, in which callers that have given up are known to be gone.
-    awake: (AtomicU64, AtomicU64),
+    /// The start of the group's clock.
+    started: Instant,
+    /// Between these times on that clock, callers that have given up are known to be gone. Both are 0 before a tick.
+    awake_from: AtomicU64,
+    awake_until: AtomicU64,
 }
 
 #[derive(Default)]
 struct CallersState {
     last_number: u64,
+    /// By the number of the call. An update has a decider until it is asked.
     waiting: BTreeMap<u64, Option<Decider>>,
-    /// The last reading of each primary's clock, and that of this node's when it arrived.
-    clocks: BTreeMap<Instance, (u64, u64)>,
+    /// The last reading of each primary's clock.
+    clocks: BTreeMap<Instance, ClockReading>,
+    /// The writes of which either the answer or the notice has arrived.
     announced: BTreeSet<u64>,
+}
+
+struct ClockReading {
+    theirs: u64,
+    /// This node's time when the reading arrived.
+    received: u64,
 }
 
 /// A caller waits until this is dropped.
@@ -64,8 +76,19 @@ impl Drop for Waiting<'_> {
 }
 
 impl Callers {
-    pub(crate) fn new() -> Self {
-        Callers { origin: random_state().hash_one(0u8), state: Mutex::default(), awake: Default::default() }
+    pub(crate) fn new(now: Instant) -> Self {
+        Callers {
+            origin: random_state().hash_one(0u8),
+            state: Mutex::default(),
+            started: now,
+            awake_from: AtomicU64::new(0),
+            awake_until: AtomicU64::new(0),
+        }
+    }
+
+    /// A time on the group's clock, which counts microseconds from 1.
+    pub(crate) fn micros(&self, at: Instant) -> u64 {
+        u64::try_from(at.saturating_duration_since(self.started).as_micros()).unwrap_or(0) + 1
     }
 
     pub(crate) fn register(&self, decider: Option<&Decider>) -> Waiting<'_> {
@@ -82,38 +105,43 @@ impl Callers {
 
     /// The decision of an update's caller; `None` if it has given up.
     pub(crate) async fn decide(&self, id: CallId, present: Option<Item>) -> Option<Update> {
-        let decider =
-            self.state.lock().waiting.get_mut(&id.number).filter(|_| id.origin == self.origin)?.take()?;
+        if id.origin != self.origin {
+            return None;
+        }
+        // Taken under the lock, so that either this call or `cancel_undecided` gets it, never both.
+        let decider = self.state.lock().waiting.get_mut(&id.number)?.take()?;
         let (decision, decided) = oneshot::channel();
         decider.send((present, decision)).await.ok()?;
         decided.await.ok()
     }
 
     /// Records that the process is running.
-    pub(crate) fn tick(&self, now: u64) {
-        let (from, until) = &self.awake;
-        let was_awake_until = until.load(Ordering::Relaxed);
+    pub(crate) fn tick(&self, now: Instant) {
+        let now = self.micros(now);
+        let was_awake_until = self.awake_until.load(Ordering::Relaxed);
         if was_awake_until != 0 && was_awake_until <= now {
-            from.store(now + CANCELLATION_DELAY.as_micros() as u64, Ordering::Relaxed);
+            self.awake_from.store(now + CANCELLATION_DELAY.as_micros() as u64, Ordering::Relaxed);
         }
-        until.store(now + SUSPENSION_MICROS, Ordering::Release);
+        self.awake_until.store(now + SUSPENSION_MICROS, Ordering::Release);
     }
 
     /// True if callers may have given up, and retried on another node, while this process was suspended.
-    pub(crate) fn was_suspended(&self, now: u64) -> bool {
-        let until = self.awake.1.load(Ordering::Acquire);
-        until != 0 && !(self.awake.0.load(Ordering::Relaxed)..until).contains(&now)
+    pub(crate) fn was_suspended(&self, now: Instant) -> bool {
+        // In the reverse order of `tick`, so that a new end is never combined with an old start.
+        let until = self.awake_until.load(Ordering::Acquire);
+        let from = self.awake_from.load(Ordering::Relaxed);
+        until != 0 && !(from..until).contains(&self.micros(now))
     }
 
-    pub(crate) fn note_clock(&self, instance: Instance, theirs: u64, now: u64) {
-        self.state.lock().clocks.insert(instance, (theirs, now));
+    pub(crate) fn note_clock(&self, instance: Instance, theirs: u64, now: Instant) {
+        self.state.lock().clocks.insert(instance, ClockReading { theirs, received: self.micros(now) });
     }
 
     /// A time that the clock of another instance has certainly reached.
-    pub(crate) fn clock_of(&self, instance: Instance, now: u64) -> u64 {
-        self.state.lock().clocks.get(&instance).map_or(1, |(theirs, at)| {
-            let elapsed = now.saturating_sub(*at);
-            theirs.saturating_add(elapsed - elapsed.div_ceil(DRIFT_SHARE))
+    pub(crate) fn clock_of(&self, instance: Instance, now: Instant) -> u64 {
+        self.state.lock().clocks.get(&instance).map_or(1, |reading| {
+            let elapsed = self.micros(now).saturating_sub(reading.received);
+            reading.theirs.saturating_add(elapsed - elapsed.div_ceil(DRIFT_SHARE))
         })
     }
 
@@ -128,6 +156,13 @@ impl Callers {
         if announced.len() >= MAX_ANNOUNCED {
             announced.pop_first();
         }
-        id.origin != self.origin || (!announced.remove(&id.number) && announced.insert(id.number))
+        if id.origin != self.origin {
+            return true;
+        }
+        let is_first = announced.insert(id.number);
+        if !is_first {
+            announced.remove(&id.number);
+        }
+        is_first
     }
 }

@@ -14,22 +14,25 @@ use crate::node::{Node, SendError};
 use crate::wire::command::{CallId, Command, Hazard, Reply};
 use crate::wire::message::{Forward, Forwarded, Request, Response};
 use crate::write::callers::Decider;
-use crate::write::primary::{self, Job};
+use crate::write::evaluation::Job;
+use crate::write::primary;
 use crate::write::router::{Hop, Route};
 
 /// Why a command has no reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Failure {
+    /// This node cannot serve the group now, and nothing was changed.
     NotReady,
     /// The deadline has passed, and nothing was changed.
     TimedOut,
+    /// The write may have been applied.
     Unknown,
 }
 
 impl Failure {
     pub(crate) fn into_error(self, node: &Node, key: &Key) -> RemoveError {
         let reason = match self {
-            Failure::NotReady => return RemoveError::NotReady,
+            Failure::NotReady => return node.not_ready_error(),
             Failure::TimedOut => "timed out waiting for the key's replicas; nothing was changed",
             Failure::Unknown => "outcome unknown: the write may have been applied",
         };
@@ -57,12 +60,13 @@ impl<'a> Retries<'a> {
     /// Waits until the next attempt. `changed` must date from before the last one.
     pub(crate) async fn wait(&mut self, changed: Notified<'_>) -> Result<(), Failure> {
         // A node without a confirmed layout learns of a new one only by asking.
-        if !self.node.replica.lock().agreement.is_confirmed() {
-            self.node.survey_wanted.notify_one();
+        if !self.node.replica.is_confirmed() {
+            self.node.local.request_poll();
         }
-        if std::mem::replace(&mut self.has_retried, true) && !self.node.is_worth_waiting() {
+        if self.has_retried && !self.node.is_worth_waiting() {
             return Err(Failure::NotReady);
         }
+        self.has_retried = true;
         let _ = timeout_at(self.deadline, self.node.pause(changed)).await;
         if Instant::now() < self.deadline { Ok(()) } else { Err(Failure::TimedOut) }
     }
@@ -80,14 +84,14 @@ pub(crate) async fn run(
     let mut retries = Retries::new(node, deadline);
     loop {
         if command.hazard() != Hazard::None {
-            node.notice_cancellations().await;
+            node.wait_for_cancellations().await;
         }
-        let changed = node.changed.notified();
+        let changed = node.replica.changed();
         let reply = match node.router.route(hash) {
             Route::Local(epoch) => {
                 let waiting = decider.map(|decider| node.callers.register(Some(decider)));
-                let job = Job { epoch, key, command, id: waiting.as_ref().map(|it| it.id), from: None };
-                primary::execute(node, job, deadline).await.0
+                let id = waiting.as_ref().map(|waiting| waiting.id);
+                primary::execute(node, Job { epoch, key, command, id, forwarder: None }, deadline).await.reply
             }
             Route::Remote(hop) => Box::pin(send(node, hop, key, command, decider, deadline)).await,
             Route::None => Reply::NotApplied,
@@ -103,6 +107,7 @@ pub(crate) async fn run(
     }
 }
 
+/// Makes one attempt at another node.
 async fn send(
     node: &Node,
     hop: Hop,
@@ -115,7 +120,7 @@ async fn send(
     let primary = hop.participant().instance;
     let id = waiting.id;
     let epoch = hop.placement.layout.epoch;
-    let sent = node.callers.clock_of(primary, node.micros(node.now()));
+    let sent = node.callers.clock_of(primary, node.now());
     let request = Request::Forward(Forward { epoch, id, sent, key: key.clone(), command: command.clone() });
     let mut response = pin!(node.send(hop.member(), &request, deadline));
     let stalled = deadline.min(Instant::now() + node.timeout() * 3 / 4);
@@ -125,7 +130,7 @@ async fn send(
     };
     match response {
         Ok(Response::Forwarded(Forwarded { reply, clock, has_written })) => {
-            node.callers.note_clock(primary, clock, node.micros(node.now()));
+            node.callers.note_clock(primary, clock, node.now());
             if has_written && hop.placement.is_listener() && node.callers.is_first_report(id) {
                 node.table.announce(Some(key));
             }
@@ -138,10 +143,19 @@ async fn send(
             if waiting.cancel_undecided() || command.is_repeatable() {
                 return Reply::NotApplied;
             }
-            let may_resend = Box::pin(timeout_at(deadline, may_resend(node, &hop, key, command, id))).await;
-            if may_resend == Ok(true) { Reply::NotApplied } else { Reply::Unknown }
+            match Box::pin(timeout_at(deadline, resolve_lost_write(node, &hop, key, command, id))).await {
+                Ok(LostWrite::SafeToResend) => Reply::NotApplied,
+                Ok(LostWrite::MayBeApplied) | Err(_) => Reply::Unknown,
+            }
         }
-        Err(_) => {
+        // The command has not reached the primary.
+        Err(
+            SendError::NotConnected
+            | SendError::NotRunning
+            | SendError::Refused
+            | SendError::UnknownGroup
+            | SendError::Unsupported,
+        ) => {
             node.suspect(&hop.member().name);
             Reply::NotApplied
         }
@@ -156,9 +170,9 @@ async fn wait_while_primary(
     deadline: Instant,
 ) -> Result<Response, SendError> {
     if Instant::now() < deadline {
-        node.survey_wanted.notify_one();
+        node.local.request_poll();
     }
-    let is_hopeless = node.wait_for(|| (has_failed(node, hop) || !node.is_worth_waiting()).then_some(()));
+    let is_hopeless = node.wait_until(|| has_failed(node, hop) || !node.is_worth_waiting());
     tokio::select! {
         biased;
         response = response => response,
@@ -166,31 +180,46 @@ async fn wait_while_primary(
     }
 }
 
+/// True if a later layout has replaced this primary.
 fn has_failed(node: &Node, hop: &Hop) -> bool {
-    node.router.routes().placement.as_ref().is_some_and(|it| it.layout.has_lost(hop.participant().instance))
+    let routes = node.router.routes();
+    routes.placement.as_ref().is_some_and(|placement| placement.layout.has_lost(hop.participant().instance))
 }
 
-/// O7: a write whose answer is lost was never committed, and never will be, if its primary has failed and none of the
-/// recipients has received it.
-async fn may_resend(node: &Node, hop: &Hop, key: &Key, command: &Command, id: CallId) -> bool {
+/// What has become of a write whose answer is lost.
+enum LostWrite {
+    SafeToResend,
+    MayBeApplied,
+}
+
+/// O7: such a write was never committed, and never will be, if its primary has failed and none of the recipients has
+/// received it.
+async fn resolve_lost_write(node: &Node, hop: &Hop, key: &Key, command: &Command, id: CallId) -> LostWrite {
     let hash = xxh64(key.as_bytes());
-    let recipients = hop.recipients(hash);
+    // Without a backup nobody can tell. The entry is lost with its primary, so only a Remove is safe to repeat.
     let has_backup = hop.placement.replicas(hash).len() > 1;
-    let primary = hop.participant().instance;
-    let epoch = hop.placement.layout.epoch;
-    let fate = || {
-        let is_back = !node.router.routes().unreachable.contains(&hop.member().name);
-        has_failed(node, hop).then_some(true).or((is_back || !node.is_worth_waiting()).then_some(false))
-    };
-    // Without a backup the entry is lost anyway, so that only a Remove is safe to repeat.
-    if (!has_backup && *command != Command::Remove) || !node.wait_for(fate).await {
-        return false;
+    if !has_backup && *command != Command::Remove {
+        return LostWrite::MayBeApplied;
     }
-    let Some(known) = node.router.routes().placement.as_ref().map(|it| it.layout.epoch) else { return false };
-    let request = Request::Missed { id, primary, sent_in: epoch, known };
-    let answers = recipients.into_iter().map(async |(is_me, recipient)| match is_me {
-        true => node.replica.lock().inboxes.has_missed(id, primary, epoch),
-        false => node.ask(recipient, &request, node.timeout()).await == Ok(Response::Yes),
+
+    // Until a round has replaced the primary, the write may still reach a recipient that lacks it now.
+    let is_back = || !node.router.is_unreachable(&hop.member().name);
+    node.wait_until(|| has_failed(node, hop) || is_back() || !node.is_worth_waiting()).await;
+    if !has_failed(node, hop) {
+        return LostWrite::MayBeApplied;
+    }
+
+    let Some(known) = node.router.epoch() else { return LostWrite::MayBeApplied };
+    let primary = hop.participant().instance;
+    let sent_in = hop.placement.layout.epoch;
+    let request = Request::Missed { id, primary, sent_in, known };
+    let answers = hop.placement.recipients(hash).into_iter().map(async |recipient| {
+        if Some(recipient) == hop.placement.me {
+            node.replica.has_missed(id, primary, sent_in, known)
+        } else {
+            node.ask(hop.member_at(recipient), &request, node.timeout()).await == Ok(Response::Yes)
+        }
     });
-    join_all(answers).await.into_iter().all(|has_missed| has_missed)
+    let all_have_missed = join_all(answers).await.into_iter().all(|has_missed| has_missed);
+    if all_have_missed { LostWrite::SafeToResend } else { LostWrite::MayBeApplied }
 }

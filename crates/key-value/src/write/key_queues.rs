@@ -17,28 +17,43 @@ pub(crate) type Ticket = Arc<Notify>;
 pub(crate) struct KeyQueues {
     /// The commands that have arrived and are not evaluated yet, by the hash of their key.
     queues: BTreeMap<u64, VecDeque<Ticket>>,
-    /// When the last write arrived, and the last one other than an addition. Allocated on first use.
-    arrivals: Vec<(u64, u64)>,
+    /// By the hash of the key. Allocated on first use.
+    arrivals: Vec<LastArrivals>,
+}
+
+/// When the last writes arrived, on the group's clock.
+#[derive(Clone, Copy, Default)]
+struct LastArrivals {
+    any: u64,
+    /// Of the writes other than additions.
+    replacing: u64,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Arrival {
+    InOrder,
+    /// A write that the command could harm may have arrived since it was sent.
+    Overtaken,
 }
 
 impl KeyQueues {
-    /// Records the arrival of a command. Returns true if a write that it could harm has arrived since it was `sent`.
-    pub(crate) fn arrive(&mut self, hash: u64, hazard: Hazard, sent: u64, now: u64) -> bool {
+    /// Records the arrival of a command.
+    pub(crate) fn arrive(&mut self, hash: u64, hazard: Hazard, sent: u64, now: u64) -> Arrival {
         if hazard == Hazard::None {
-            return false;
+            return Arrival::InOrder;
         }
-        self.arrivals.resize(STRIPES, (0, 0));
-        let (any, replacing) = &mut self.arrivals[hash as usize % STRIPES];
-        let last = if hazard == Hazard::Adds { *replacing } else { *any };
-        *any = now;
+        self.arrivals.resize(STRIPES, LastArrivals::default());
+        let last = &mut self.arrivals[hash as usize % STRIPES];
+        let conflicting = if hazard == Hazard::Adds { last.replacing } else { last.any };
+        last.any = now;
         if hazard == Hazard::Replaces {
-            *replacing = now;
+            last.replacing = now;
         }
         // A time in the future means that this node's clock was paused.
-        last >= sent || sent > now
+        if conflicting >= sent || sent > now { Arrival::Overtaken } else { Arrival::InOrder }
     }
 
-    pub(crate) fn is_open(&self, hash: u64) -> bool {
+    pub(crate) fn is_empty(&self, hash: u64) -> bool {
         !self.queues.contains_key(&hash)
     }
 

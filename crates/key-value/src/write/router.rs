@@ -24,6 +24,12 @@ pub(crate) struct Routes {
     pub(crate) unreachable: BTreeSet<String>,
 }
 
+impl Routes {
+    pub(crate) fn participant(&self, name: &str) -> Option<&Member> {
+        self.members.iter().find(|member| member.name == name)
+    }
+}
+
 pub(crate) enum Route {
     Local(Epoch),
     Remote(Hop),
@@ -47,10 +53,9 @@ impl Hop {
         &self.placement.layout.participants[self.node]
     }
 
-    /// The nodes to which this one sends the writes of a key, and whether each is the local one.
-    pub(crate) fn recipients(&self, hash: u64) -> Vec<(bool, &Member)> {
-        let nodes = self.placement.recipients(hash).into_iter();
-        nodes.map(|node| (Some(node) == self.placement.me, &self.routes.members[node])).collect()
+    /// Another participant of the same layout.
+    pub(crate) fn member_at(&self, index: usize) -> &Member {
+        &self.routes.members[index]
     }
 }
 
@@ -75,13 +80,48 @@ impl Router {
         }
     }
 
-    pub(crate) fn change(&self, change: impl Fn(&mut Routes)) {
+    /// The epoch of the layout that this node routes by.
+    pub(crate) fn epoch(&self) -> Option<Epoch> {
+        self.0.load().placement.as_ref().map(|placement| placement.layout.epoch)
+    }
+
+    pub(crate) fn is_unreachable(&self, name: &str) -> bool {
+        self.0.load().unreachable.contains(name)
+    }
+
+    pub(crate) fn set_view(&self, view: &Arc<View>) {
+        self.change(|routes| routes.view = Some(view.clone()));
+    }
+
+    pub(crate) fn set_placement(&self, placement: Option<&Arc<Placement>>) {
+        self.change(|routes| routes.placement = placement.cloned());
+    }
+
+    pub(crate) fn set_unreachable(&self, names: &BTreeSet<String>) {
+        if self.0.load().unreachable != *names {
+            self.change(|routes| routes.unreachable.clone_from(names));
+        }
+    }
+
+    pub(crate) fn mark_unreachable(&self, name: &str) {
+        self.change(|routes| {
+            routes.unreachable.insert(name.to_owned());
+        });
+    }
+
+    pub(crate) fn mark_reachable(&self, name: &str) {
+        self.change(|routes| {
+            routes.unreachable.remove(name);
+        });
+    }
+
+    fn change(&self, change: impl Fn(&mut Routes)) {
         self.0.rcu(|routes| {
             let mut routes = Routes::clone(routes);
             change(&mut routes);
-            let member = |it: &Participant| {
-                let listed = routes.view.as_ref().and_then(|view| view.member(&it.name));
-                listed.cloned().unwrap_or_else(|| Member::active(&it.name, &it.address))
+            let member = |participant: &Participant| {
+                let listed = routes.view.as_ref().and_then(|view| view.member(&participant.name));
+                listed.cloned().unwrap_or_else(|| Member::active(&participant.name, &participant.address))
             };
             let participants = routes.placement.iter().flat_map(|placement| &placement.layout.participants);
             Routes { members: participants.map(member).collect(), ..routes }

@@ -1,10 +1,7 @@
-//! Sends calls other than single fetches, over a stream or as separate gRPC calls.
-
-use std::time::Duration;
+//! Sends calls over a stream or as separate gRPC calls.
 
 use bytes::Bytes;
 use groupcache_group::peer::{KeysRequest, PeerError, Reply, Request};
-use groupcache_group::replica::{Change, ReplicaQuestion, Step};
 use groupcache_proto::cluster as wire;
 use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
 use groupcache_proto::cluster::exchange_response::Answer;
@@ -14,13 +11,13 @@ use tonic::transport::Channel;
 use crate::peers::exchange::unexpected_answer;
 use crate::peers::many::fetch_many;
 use crate::peers::target::Target;
-use crate::peers::{MARGIN, acquire, call_result};
+use crate::peers::{MARGIN, acquire, call_result, fetch, key_value};
 use crate::wire::{LARGE_BYTES, MethodMessage, StreamMessage, peer_error};
 
 /// Maximum bytes of keys to read from one node. The rest of its response is ignored.
 const MAX_KEYS_BYTES: usize = 4 << 20;
 
-/// Sends any request except a single fetch. Separate gRPC calls are boxed: their futures are several times larger
+/// Sends any request. Separate gRPC calls are boxed: their futures are several times larger
 /// than those of stream calls, which would otherwise pay for allocating and moving them.
 pub(super) async fn send(to: &Target<'_>, request: Request) -> Result<Reply, PeerError> {
     let purge_permits = &to.link.purge_permits;
@@ -29,11 +26,7 @@ pub(super) async fn send(to: &Target<'_>, request: Request) -> Result<Reply, Pee
         Request::FetchMany(request) => Box::pin(fetch_many(to, &request)).await,
         Request::Purge(request) => {
             let _permit = acquire(purge_permits, to.deadline).await?;
-            let value_bytes = match &request.change {
-                Some(Change { step: Step::Store(entry), .. }) => entry.value_bytes(),
-                _ => 0,
-            };
-            over_stream::<wire::PurgeRequest>(to, &request, value_bytes).await
+            over_stream::<wire::PurgeRequest>(to, &request, 0).await
         }
         Request::Store(request) => {
             let _permit = acquire(purge_permits, to.deadline).await?;
@@ -45,7 +38,7 @@ pub(super) async fn send(to: &Target<'_>, request: Request) -> Result<Reply, Pee
         }
         Request::PeekMany(request) => {
             let _permit = acquire(call_permits, to.deadline).await?;
-            Box::pin(by_method::<wire::PeekManyRequest>(to, &to.link.client, MARGIN, &request)).await
+            Box::pin(by_method::<wire::PeekManyRequest>(to, &to.link.client, &request)).await
         }
         Request::Keys(request) => Box::pin(list_keys(to, request)).await,
         Request::Heartbeat(request) => {
@@ -53,10 +46,9 @@ pub(super) async fn send(to: &Target<'_>, request: Request) -> Result<Reply, Pee
             to.local.agreement.learn(to.peer, &reply);
             reply
         }
-        Request::Bar(request) => {
-            Box::pin(by_method::<wire::BarRequest>(to, &to.link.client, MARGIN, &request)).await
-        }
-        request => Box::pin(ask(to, &request)).await,
+        Request::Bar(request) => Box::pin(by_method::<wire::BarRequest>(to, &to.link.client, &request)).await,
+        Request::Fetch(request) => Box::pin(fetch::fetch(to, &request)).await,
+        Request::KeyValue(request) => Box::pin(key_value::send(to, &request)).await,
     }
 }
 
@@ -80,30 +72,6 @@ async fn list_keys(to: &Target<'_>, request: KeysRequest) -> Result<Reply, PeerE
     to.read_answer::<wire::KeysOfRequest>(read)
 }
 
-/// Sends a request that has no dedicated message.
-async fn ask(to: &Target<'_>, request: &Request) -> Result<Reply, PeerError> {
-    use ReplicaQuestion::{ChangesWithin, Fill, List, Part, Read, Turn};
-    // Another node can also grant the fill lock, so an unresponsive node is skipped for a while, as for fetches.
-    let is_fill_lock = matches!(request, Request::Replica(Turn(_)));
-    let breaker_permit = is_fill_lock.then(|| to.link.breaker.ask()).transpose()?;
-    let _permit = acquire(&to.link.call_permits, to.deadline).await?;
-    // While it waits for a fill lock to be released, a node of an older release responds only at its deadline.
-    let margin = if is_fill_lock { MARGIN * 10 } else { MARGIN };
-    // These can be large, so they use the bulk connection, where they do not delay small calls.
-    let is_large =
-        matches!(request, Request::Replica(Part { .. } | Fill(_) | Read(_) | List(_) | ChangesWithin(_)));
-    let client = if is_large { &to.link.bulk } else { &to.link.client };
-    let mut reply = by_method::<wire::AskRequest>(to, client, margin, request).await;
-    if let Some(breaker_permit) = breaker_permit {
-        // A live node responds before the deadline, whether or not the fill lock was released.
-        if matches!(reply, Err(PeerError::DeadlineExceeded)) {
-            reply = Err(PeerError::Unreachable("peer timed out".into()));
-        }
-        breaker_permit.ended(&reply);
-    }
-    reply
-}
-
 /// Sends a request over a stream, unless its value is large enough to delay other calls.
 async fn over_stream<M: StreamMessage + MethodMessage>(
     to: &Target<'_>,
@@ -119,17 +87,16 @@ async fn over_stream<M: StreamMessage + MethodMessage>(
             }
         }
     }
-    Box::pin(by_method::<M>(to, &to.link.bulk, MARGIN, request)).await
+    Box::pin(by_method::<M>(to, &to.link.bulk, request)).await
 }
 
 /// Sends a request as a separate gRPC call.
 async fn by_method<M: MethodMessage>(
     to: &Target<'_>,
     client: &ClusterServiceClient<Channel>,
-    margin: Duration,
     request: &M::Request,
 ) -> Result<Reply, PeerError> {
-    let message: M = to.message(margin, request);
+    let message: M = to.message(MARGIN, request);
     let answer = call_result(timeout_at(to.deadline, message.send(client.clone())).await)?;
     to.read_answer::<M>(answer.into_inner())
 }

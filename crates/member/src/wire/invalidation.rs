@@ -6,10 +6,10 @@ use groupcache_group::peer::{
     BarRequest, HeartbeatOutcome, HeartbeatReply, HeartbeatRequest, PurgeAck, PurgeRequest, PurgeTarget,
     RemoveId, Reply, StoreRequest,
 };
-use groupcache_group::replica::{Basis, Change, Step};
+use groupcache_group::replica::{Change, Step};
 use groupcache_group::selector::Selector;
 use groupcache_group::value::Key;
-use groupcache_proto::cluster::{self as wire, beat_response, change};
+use groupcache_proto::cluster::{self as wire, beat_response};
 use groupcache_proto::convert;
 use groupcache_ring::snapshot::MAX_MEMBERS;
 use tokio::time::Instant;
@@ -26,7 +26,7 @@ impl RequestMessage for wire::PurgeRequest {
     type Request = PurgeRequest;
     type Answer = wire::PurgeResponse;
 
-    fn new(Head { caller, group, .. }: Head, request: &PurgeRequest, now: Instant) -> Self {
+    fn new(Head { caller, group, .. }: Head, request: &PurgeRequest, _: Instant) -> Self {
         let (keys, selector) = match &request.what {
             PurgeTarget::Keys(keys) => (keys.iter().map(Key::to_bytes).collect(), None),
             PurgeTarget::Group => (Vec::new(), None),
@@ -44,11 +44,11 @@ impl RequestMessage for wire::PurgeRequest {
             purge_id: request.id.0,
             source_version: request.source_version,
             store_follows: Some(request.store_follows),
-            change: request.change.as_ref().map(|change| write_to_wire(change, now)),
+            change: None,
         }
     }
 
-    fn into_request(self, now: Instant) -> Result<(Head, PurgeRequest), Status> {
+    fn into_request(self, _: Instant) -> Result<(Head, PurgeRequest), Status> {
         let keys = self.keys.len();
         check_count(keys, MAX_KEYS, "keys")?;
         let request = PurgeRequest {
@@ -67,7 +67,8 @@ impl RequestMessage for wire::PurgeRequest {
             round: self.round,
             // Older releases omit this field, so assume that a single-key purge may belong to a Set.
             store_follows: self.store_follows.unwrap_or(keys == 1),
-            change: self.change.and_then(|change| write_from_wire(change, now)),
+            // Such a write is never applied, so only its version matters.
+            change: self.change.map(|change| Change::new(change.number, Step::Announce)),
         };
         Ok((Head { caller: self.caller, group: self.group, deadline_ms: None }, request))
     }
@@ -127,45 +128,6 @@ impl RequestMessage for wire::PurgeRequest {
         };
         Some(Reply { version: convert::version(version.as_ref()), answer })
     }
-}
-
-fn write_to_wire(change: &Change, now: Instant) -> wire::Change {
-    let step = match &change.step {
-        Step::Announce => change::Step::Announce(wire::Announcement {}),
-        Step::Store(entry) => change::Step::Store(item_to_wire(entry, now)),
-        Step::Stored => change::Step::Stored(wire::StoredElsewhere {}),
-        Step::Remove => change::Step::Remove(wire::Removal {}),
-    };
-    let basis = change.basis.map(basis_to_wire);
-    wire::Change {
-        number: change.number,
-        as_of: change.as_of,
-        step: Some(step),
-        basis,
-        prevails: Some(change.prevails),
-    }
-}
-
-/// `None` if this release does not know the kind of write.
-fn write_from_wire(change: wire::Change, now: Instant) -> Option<Change> {
-    let step = match change.step? {
-        change::Step::Announce(_) => Step::Announce,
-        change::Step::Store(entry) => Step::Store(item_from_wire(entry, now)),
-        change::Step::Stored(_) => Step::Stored,
-        change::Step::Remove(_) => Step::Remove,
-    };
-    let basis = change.basis.map(basis_from_wire);
-    // In older releases a stored value always wins.
-    let prevails = change.prevails.unwrap_or(step == Step::Stored);
-    Some(Change { number: change.number, as_of: change.as_of, step, basis, prevails })
-}
-
-pub(super) fn basis_to_wire(Basis { change, since, is_missing, keeps_expiry }: Basis) -> wire::Basis {
-    wire::Basis { change, since, missing: is_missing, keeps_expiry }
-}
-
-pub(super) fn basis_from_wire(wire::Basis { change, since, missing, keeps_expiry }: wire::Basis) -> Basis {
-    Basis { change, since, is_missing: missing, keeps_expiry }
 }
 
 impl RequestMessage for wire::StoreRequest {

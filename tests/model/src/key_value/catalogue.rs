@@ -7,7 +7,6 @@ use crate::key_value::nodes::Nodes;
 use crate::key_value::replication::{self, Replicas};
 use crate::key_value::rounds::{self, Cluster};
 use crate::key_value::rules::{Rule, Rules};
-use crate::key_value::upgrade::Upgrade;
 
 /// A model with the bounds of its search.
 pub struct Scenario {
@@ -23,7 +22,6 @@ enum Subject {
     Replication(replication::Bounds),
     HotCopies,
     LateWrites,
-    Upgrade,
 }
 
 impl Scenario {
@@ -36,7 +34,6 @@ impl Scenario {
             Subject::Replication(bounds) => search::<Replicas>(&(bounds, rules), limit),
             Subject::HotCopies => search::<Loan>(&rules, limit),
             Subject::LateWrites => search::<Callers>(&rules, limit),
-            Subject::Upgrade => search::<Upgrade>(&rules, limit),
         }
     }
 }
@@ -145,10 +142,5 @@ pub const ALL: &[Scenario] = &[
         name: "late-writes",
         text: "3 callers that may give up, and a change of the primary",
         subject: Subject::LateWrites,
-    },
-    Scenario {
-        name: "upgrade",
-        text: "The switch from the previous protocol with 2 writes and a failure, and a rollback",
-        subject: Subject::Upgrade,
     },
 ];

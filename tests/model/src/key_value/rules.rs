@@ -74,12 +74,6 @@ rules! {
     L4Pending: "An entry is not copied while a write is pending",
     L5Invalid: "An entry is invalid once its node has not been a replica",
     L5Stamp: "A sweep spares an entry that was replaced since it was visited",
-    UpgradePause: "The switch waits for the calls of the previous protocol, and holds new ones back",
-    UpgradeReady: "A node installs the first layout only if it is in sync",
-    UpgradeIntact: "A node that has missed a write since is no replica when that layout is continued",
-    UpgradeDiscard: "A node does not discard that layout while it is in another round",
-    UpgradeDoubts: "Incomplete writes of the previous protocol are replicated again",
-    UpgradeRollback: "A node drops its entries when it returns to the previous protocol",
 }
 
 /// The rules that are enabled.
