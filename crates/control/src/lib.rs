@@ -13,7 +13,7 @@
 //! * [`ledger`]: the next membership and configuration, and when a membership has settled.
 //! * [`configuration`]: converts the settings of a spec to the node configuration, and back.
 //! * [`secrets`]: the Secret values that nodes need for databases and loaders.
-//! * [`writer`]: leader election for clusters without an operator.
+//! * [`leader`]: leader election for clusters without an operator.
 //! * [`quiescence`]: whether the ring is quiescent, so that a rollout may continue.
 //! * [`scale_down`]: when a StatefulSet may be scaled down.
 //!
@@ -23,6 +23,7 @@ pub mod configuration;
 pub mod endpoint;
 #[cfg(test)]
 mod examples;
+pub mod leader;
 pub mod ledger;
 pub mod quiescence;
 pub mod report;
@@ -30,4 +31,3 @@ pub mod roster;
 pub mod scale_down;
 pub mod secrets;
 pub mod step;
-pub mod writer;

@@ -21,7 +21,7 @@ use tokio::sync::{Notify, mpsc};
 use tokio::time::Instant;
 
 use crate::cluster::control::Control;
-use crate::join::writer::Writer;
+use crate::join::leader::Leader;
 use crate::long_poll;
 use crate::membership::{Membership, Outcome, ThisProcess};
 use crate::peers::{PeerVersion, TonicPeers};
@@ -52,7 +52,7 @@ pub struct NodeControl {
     program: Arc<dyn Program>,
     groups: Arc<Groups>,
     /// Only with `--join`.
-    writer: Option<Arc<Writer>>,
+    leader: Option<Arc<Leader>>,
 }
 
 impl fmt::Debug for NodeControl {
@@ -88,14 +88,14 @@ impl NodeControl {
             certificates,
             program,
             groups,
-            writer: None,
+            leader: None,
         }
     }
 
-    /// Adds the writer for `--join`. `draining` is shared with it.
+    /// Adds the leader for `--join`. `draining` is shared with it.
     #[must_use]
-    pub fn with_writer(mut self, draining: Arc<AtomicBool>, writer: Arc<Writer>) -> Self {
-        (self.draining, self.writer) = (draining, Some(writer));
+    pub fn with_leader(mut self, draining: Arc<AtomicBool>, leader: Arc<Leader>) -> Self {
+        (self.draining, self.leader) = (draining, Some(leader));
         self
     }
 
@@ -115,21 +115,21 @@ impl NodeControl {
     /// With `--join`, maintains a readiness condition that is met once this node is an owner and the ring can tolerate
     /// the loss of another member.
     pub async fn update_ring_readiness(&self, condition: Condition) {
-        if let Some(writer) = &self.writer {
-            writer.update_readiness(condition).await;
+        if let Some(leader) = &self.leader {
+            leader.update_readiness(condition).await;
         }
     }
 
     /// With `--join`, the number of unresponsive processes, while the ring lacks a quorum to bootstrap or change.
     #[must_use]
     pub fn missing_processes(&self) -> usize {
-        self.writer.as_ref().map_or(0, |writer| writer.missing_processes())
+        self.leader.as_ref().map_or(0, |leader| leader.missing_processes())
     }
 
     /// With `--join`, waits until the ring has a quorum without this node, which is leaving.
     pub async fn wait_for_quorum_without_me(&self) {
-        if let Some(writer) = &self.writer {
-            writer.wait_for_quorum_without_me().await;
+        if let Some(leader) = &self.leader {
+            leader.wait_for_quorum_without_me().await;
         }
     }
 
@@ -263,7 +263,7 @@ impl Control for NodeControl {
     }
 
     fn follow(&self, request: FollowRequest) -> Option<FollowResponse> {
-        self.writer.as_ref().map(|writer| writer.handle_follow(request))
+        self.leader.as_ref().map(|leader| leader.handle_follow(request))
     }
 
     fn snapshot(&self) -> Option<SignedSnapshot> {

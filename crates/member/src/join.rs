@@ -25,14 +25,14 @@ use tokio::sync::watch;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep};
 
-use crate::join::writer::bootstrap::EarlierRing;
-use crate::join::writer::client::WriterClient;
-use crate::join::writer::{LocalStatus, Writer};
+use crate::join::leader::bootstrap::EarlierRing;
+use crate::join::leader::client::LeaderClient;
+use crate::join::leader::{Leader, LocalStatus};
 use crate::membership::Membership;
 use crate::membership::file::SnapshotFile;
 
 pub mod gossip;
-pub mod writer;
+pub mod leader;
 
 /// The cluster name in certificates. It is the same everywhere, because the shared key distinguishes clusters.
 pub(crate) const CLUSTER: &str = "shared-key";
@@ -142,14 +142,14 @@ impl PendingJoin {
         })
     }
 
-    /// Starts the gossip and the writer; they run as long as `tasks`.
+    /// Starts the gossip and the leader; they run as long as `tasks`.
     pub(crate) fn start(
         self,
         membership: Arc<Membership>,
-        client: Arc<dyn WriterClient>,
+        client: Arc<dyn LeaderClient>,
         local_status: Box<dyn Fn() -> LocalStatus + Send + Sync>,
         tasks: &mut JoinSet<()>,
-    ) -> (Gossip, Arc<Writer>) {
+    ) -> (Gossip, Arc<Leader>) {
         let (found, seeds) = watch::channel(Seeds::default());
         tasks.spawn(seeds::look_up(self.join.addresses, self.process.address, found));
         let random = StdRng::from_rng(&mut rand::rng());
@@ -166,7 +166,7 @@ impl PendingJoin {
             tasks.spawn(stored.store_changes(membership.subscribe()));
             Some(EarlierRing { snapshot: snapshot?, file })
         });
-        let writer = Writer::new(
+        let leader = Leader::new(
             self.process,
             membership,
             client,
@@ -175,10 +175,10 @@ impl PendingJoin {
             self.join.configuration,
             local_status,
         );
-        let writer = Arc::new(writer.with_earlier_ring(earlier));
-        let running_writer = Arc::clone(&writer);
-        tasks.spawn(async move { running_writer.run().await });
-        (gossip, writer)
+        let leader = Arc::new(leader.with_earlier_ring(earlier));
+        let running_leader = Arc::clone(&leader);
+        tasks.spawn(async move { running_leader.run().await });
+        (gossip, leader)
     }
 }
 

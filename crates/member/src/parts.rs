@@ -16,7 +16,7 @@ use crate::config::Config;
 use crate::control::NodeControl;
 use crate::join::PendingJoin;
 use crate::join::gossip::{Gossip, GossipStats};
-use crate::join::writer::LocalStatus;
+use crate::join::leader::LocalStatus;
 use crate::membership::{Install, Membership, ThisProcess};
 use crate::metrics::MemberMetrics;
 use crate::peers::{PeerVersion, TonicPeers};
@@ -185,9 +185,9 @@ fn start_gossip(
         taking_over: groups.are_taking_over(),
         draining: is_draining.load(Ordering::Relaxed),
     };
-    let (gossip, writer) =
+    let (gossip, leader) =
         pending_join.start(Arc::clone(membership), peers, Box::new(local_status), background);
-    (control.with_writer(draining, writer), Some(gossip))
+    (control.with_leader(draining, leader), Some(gossip))
 }
 
 #[cfg(test)]

@@ -15,7 +15,7 @@ const EXCEPTIONS: &[(&str, &[&str])] = &[
     ("client/", &["Builder", "Client"]),
     ("crates/embedded/", &["Group"]),
     ("crates/group/", &["Groups"]),
-    ("crates/member/", &["NodeControl", "Writer"]),
+    ("crates/member/", &["NodeControl", "Leader"]),
     ("crates/ports/", &["Outgoing", "UnsentResponses"]),
     ("crates/sources/", &["Feed"]),
     ("crates/tls/", &["Authority"]),

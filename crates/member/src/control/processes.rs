@@ -148,7 +148,7 @@ impl NodeControl {
             // A hostname may already resolve to a replacement. Kubernetes starts one only after its predecessor has
             // stopped.
             Some(_) => known.address.parse::<SocketAddr>().is_ok() || !member.pod_uid.is_empty(),
-            None if self.writer.is_some() => {
+            None if self.leader.is_some() => {
                 return Err(format!("the ring still lists a previous process of {node}"));
             }
             None => false,

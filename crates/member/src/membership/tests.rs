@@ -86,7 +86,7 @@ fn every_error_of_members_and_configuration_is_reported() {
 
 /// Catches: a node that follows a leader and still adopts memberships of an earlier one.
 #[test]
-fn a_node_that_follows_a_writer_adopts_nothing_of_an_earlier_epoch() {
+fn a_node_that_follows_a_leader_adopts_nothing_of_an_earlier_epoch() {
     let (membership, _) = membership();
     membership.offer(signed("u", Version::new(3, 1), &["a"]));
     membership.follow(5);

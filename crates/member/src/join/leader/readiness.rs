@@ -4,22 +4,22 @@
 
 use std::time::Duration;
 
-use groupcache_control::writer::{missing_electors, tolerates_losses};
+use groupcache_control::leader::{missing_electors, tolerates_losses};
 use groupcache_process::readiness::Condition;
 use groupcache_ring::{Member, Snapshot, State};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::join::gossip::process::Process;
-use crate::join::writer::bootstrap::{EarlierRing, at_seeds};
-use crate::join::writer::liveness::{has_ended, is_alive};
-use crate::join::writer::{IDLE_PAUSE, Writer};
+use crate::join::leader::bootstrap::{EarlierRing, at_seeds};
+use crate::join::leader::liveness::{has_ended, is_alive};
+use crate::join::leader::{IDLE_PAUSE, Leader};
 
 const CHECK_INTERVAL: Duration = Duration::from_millis(100);
 /// Joining a ring takes 12 s at most. After this time, the log says what this process waits for.
 const FIRST_WARNING: Duration = Duration::from_secs(20);
 const WARN_EVERY: Duration = Duration::from_secs(60);
 
-impl Writer {
+impl Leader {
     /// Meets the condition once this process is an owner and the ring can tolerate the loss of another member. It then
     /// stays met for as long as the process is in the ring, because callers need the remaining members of a degraded
     /// ring. The degradation is reported as a remark.

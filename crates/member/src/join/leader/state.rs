@@ -10,7 +10,7 @@ use groupcache_proto::convert;
 use groupcache_ring::{Member, Snapshot, Version};
 use tokio::time::Instant;
 
-use crate::join::writer::observation::Statuses;
+use crate::join::leader::observation::Statuses;
 
 /// A ring that is being bootstrapped.
 #[derive(Clone, Debug)]
@@ -21,7 +21,7 @@ pub(super) struct Bootstrap {
 
 /// The leader's state between rounds. A new leader starts without it, which restarts some timers.
 #[derive(Default)]
-pub(super) struct WriterState {
+pub(super) struct LeaderState {
     /// The epoch in which this process writes; 0: not chosen yet.
     pub(super) epoch: u64,
     /// The status of all processes in the last round, including this one.
@@ -41,7 +41,7 @@ pub(super) struct WriterState {
     pub(super) members_since: Option<(Version, Instant)>,
 }
 
-impl WriterState {
+impl LeaderState {
     /// The newest known membership of the ring of `in_force`.
     pub(super) fn newest_of<'a>(&'a self, in_force: &'a Snapshot) -> &'a Snapshot {
         let later = self.later.as_ref().filter(|later| {
@@ -68,10 +68,10 @@ impl WriterState {
         self.ledger.as_ref().map(Ledger::version).filter(|version| version.epoch == self.epoch)
     }
 
-    /// Whether the process follows `writer` in the current epoch. Promises of earlier epochs do not count.
-    pub(super) fn is_followed_by(&self, uid: &str, writer: &str) -> bool {
+    /// Whether the process follows `leader` in the current epoch. Promises of earlier epochs do not count.
+    pub(super) fn is_followed_by(&self, uid: &str, leader: &str) -> bool {
         let status = self.statuses.get(uid);
-        status.is_some_and(|status| status.follows && status.epoch == self.epoch && status.writer == writer)
+        status.is_some_and(|status| status.follows && status.epoch == self.epoch && status.writer == leader)
     }
 
     /// Whether the member has this version, or a later one.
@@ -89,16 +89,16 @@ mod tests {
 
     /// Catches: a leader that counts promises of an earlier epoch, although another process may write in this one.
     #[test]
-    fn only_promises_of_this_epoch_to_this_writer_count() {
-        let status = |epoch, writer: &str| FollowResponse {
+    fn only_promises_of_this_epoch_to_this_leader_count() {
+        let status = |epoch, leader: &str| FollowResponse {
             follows: true,
             epoch,
-            writer: writer.to_owned(),
+            writer: leader.to_owned(),
             ..FollowResponse::default()
         };
         let statuses = [("a", status(3, "me")), ("b", status(2, "me")), ("c", status(3, "another"))];
         let statuses = statuses.into_iter().map(|(uid, status)| (uid.to_owned(), status)).collect();
-        let state = WriterState { epoch: 3, statuses, ..WriterState::default() };
+        let state = LeaderState { epoch: 3, statuses, ..LeaderState::default() };
         let followed = ["a", "b", "c", "d"].map(|uid| state.is_followed_by(uid, "me"));
         assert_eq!(followed, [true, false, false, false]);
     }

@@ -1,4 +1,4 @@
-//! A simulated network for processes with real gossip, writers and memberships.
+//! A simulated network for processes with real gossip, leaders and memberships.
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::io;
@@ -25,9 +25,9 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{Instant, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
-use crate::join::writer::bootstrap::EarlierRing;
-use crate::join::writer::client::WriterClient;
-use crate::join::writer::{LocalStatus, Writer};
+use crate::join::leader::bootstrap::EarlierRing;
+use crate::join::leader::client::LeaderClient;
+use crate::join::leader::{Leader, LocalStatus};
 use crate::membership::{Membership, ThisProcess};
 use crate::metrics::SnapshotMetrics;
 
@@ -39,7 +39,7 @@ type Datagram = (Vec<u8>, SocketAddr);
 #[derive(Default)]
 struct SharedNetwork {
     inboxes: HashMap<SocketAddr, mpsc::UnboundedSender<Datagram>>,
-    writers: HashMap<SocketAddr, (String, Arc<Writer>)>,
+    leaders: HashMap<SocketAddr, (String, Arc<Leader>)>,
     /// These processes are partitioned from all others.
     cut_off: HashSet<SocketAddr>,
     /// This process answers no calls.
@@ -66,7 +66,7 @@ pub(super) struct Node {
     gossip: Option<Gossip>,
     pub(super) readiness: Readiness,
     draining: Arc<AtomicBool>,
-    _writer: AbortOnDropHandle<()>,
+    _leader: AbortOnDropHandle<()>,
 }
 
 pub(super) fn at(port: u16) -> SocketAddr {
@@ -118,7 +118,7 @@ impl Network {
         });
         let earlier = self.ring_files.get(&port).cloned();
         let earlier = earlier.map(|snapshot| EarlierRing { snapshot, file: "key.ring".into() });
-        let writer = Writer::new(
+        let leader = Leader::new(
             process.clone(),
             Arc::clone(&membership),
             Arc::new(client),
@@ -127,20 +127,20 @@ impl Network {
             None,
             local_status,
         );
-        let writer = Arc::new(writer.with_earlier_ring(earlier));
+        let leader = Arc::new(leader.with_earlier_ring(earlier));
         {
             let mut shared = self.shared.lock();
             shared.inboxes.insert(process.address, sender);
-            shared.writers.insert(process.address, (process.name.clone(), Arc::clone(&writer)));
+            shared.leaders.insert(process.address, (process.name.clone(), Arc::clone(&leader)));
         }
         let readiness = Readiness::new();
         let in_ring = readiness.condition("ring", "starting");
         let running = tokio::spawn(async move {
-            tokio::join!(writer.run(), writer.update_readiness(in_ring));
+            tokio::join!(leader.run(), leader.update_readiness(in_ring));
         });
         let gossip = Some(gossip);
-        let _writer = AbortOnDropHandle::new(running);
-        let node = Node { process, membership, gossip, readiness, draining, _writer };
+        let _leader = AbortOnDropHandle::new(running);
+        let node = Node { process, membership, gossip, readiness, draining, _leader };
         self.nodes.insert(port, node);
     }
 
@@ -150,15 +150,15 @@ impl Network {
         self.ring_files.extend(ring.map(|ring| (port, ring)));
         let mut shared = self.shared.lock();
         shared.inboxes.remove(&at(port));
-        shared.writers.remove(&at(port));
+        shared.leaders.remove(&at(port));
         self.nodes.remove(&port);
     }
 
     /// Stops a process gracefully.
     pub(super) async fn leave(&mut self, port: u16) {
         self.nodes[&port].draining.store(true, Ordering::Relaxed);
-        let writer = Arc::clone(&self.shared.lock().writers[&at(port)].1);
-        writer.wait_for_quorum_without_me().await;
+        let leader = Arc::clone(&self.shared.lock().leaders[&at(port)].1);
+        leader.wait_for_quorum_without_me().await;
         self.end_gossip(port).await;
         self.kill(port);
     }
@@ -177,8 +177,8 @@ impl Network {
 
     /// How many processes a ring waits for, by the metric of a process.
     pub(super) fn missing_processes(&self, port: u16) -> usize {
-        let writer = Arc::clone(&self.shared.lock().writers[&at(port)].1);
-        writer.missing_processes()
+        let leader = Arc::clone(&self.shared.lock().leaders[&at(port)].1);
+        leader.missing_processes()
     }
 
     /// Ends the gossip of a process that continues to run.
@@ -219,7 +219,7 @@ impl Network {
     /// Describes the state of each process, for error messages.
     fn describe(&self) -> String {
         let describe = |(port, node): (&u16, &Node)| {
-            let epoch = self.shared.lock().writers[&at(*port)].1.following.lock().epoch;
+            let epoch = self.shared.lock().leaders[&at(*port)].1.following.lock().epoch;
             let previous = |previous: &PreviousMembership| {
                 let members = previous.members.iter().map(|member| {
                     format!("{}{}{}", member.name, &member.state.as_str()[..1], &member.pod_uid[..3])
@@ -238,7 +238,7 @@ impl Network {
                 )
             });
             let left = if node.membership.ring().is_none() { "left " } else { "" };
-            let alive = self.shared.lock().writers[&at(*port)].1.alive.borrow().len();
+            let alive = self.shared.lock().leaders[&at(*port)].1.alive.borrow().len();
             format!("{port} {}: {alive} alive, epoch {epoch}, {left}{ring:?}", &node.process.uid()[..3])
         };
         self.nodes.iter().map(describe).collect::<Vec<_>>().join("\n")
@@ -276,14 +276,14 @@ impl SharedNetwork {
 
     /// Whether a majority of the voters of this process's ring still belong to it, and reach the process.
     fn serves(&self, address: SocketAddr) -> bool {
-        let ring = |writer: &Writer| Some(writer.membership.ring()?.view.snapshot().clone());
-        let Some(mine) = self.writers.get(&address).and_then(|(_, writer)| ring(writer)) else {
+        let ring = |leader: &Leader| Some(leader.membership.ring()?.view.snapshot().clone());
+        let Some(mine) = self.leaders.get(&address).and_then(|(_, leader)| ring(leader)) else {
             return false;
         };
-        let leases = self.writers.iter().filter(|(voter, (name, writer))| {
+        let leases = self.leaders.iter().filter(|(voter, (name, leader))| {
             mine.voters().contains(name)
                 && self.reaches(**voter, address)
-                && ring(writer).is_some_and(|ring| ring.cluster_uid() == mine.cluster_uid())
+                && ring(leader).is_some_and(|ring| ring.cluster_uid() == mine.cluster_uid())
         });
         leases.count() * 2 > mine.voters().len()
     }
@@ -316,15 +316,15 @@ struct SimulatedClient {
 }
 
 impl SimulatedClient {
-    async fn call(&self, process: &Process) -> Option<Arc<Writer>> {
+    async fn call(&self, process: &Process) -> Option<Arc<Leader>> {
         sleep(Duration::from_millis(1)).await;
         let reached = {
             let shared = self.shared.lock();
-            let writer = shared.writers.get(&process.address).filter(|(name, _)| *name == process.name);
-            writer
+            let leader = shared.leaders.get(&process.address).filter(|(name, _)| *name == process.name);
+            leader
                 .filter(|_| shared.reaches(self.me.address, process.address))
                 .filter(|_| shared.stalled != Some(process.address))
-                .map(|(_, writer)| Arc::clone(writer))
+                .map(|(_, leader)| Arc::clone(leader))
         };
         if reached.is_none() {
             sleep(Duration::from_millis(500)).await;
@@ -333,7 +333,7 @@ impl SimulatedClient {
     }
 }
 
-impl WriterClient for SimulatedClient {
+impl LeaderClient for SimulatedClient {
     fn follow<'a>(
         &'a self,
         process: &'a Process,
@@ -347,8 +347,8 @@ impl WriterClient for SimulatedClient {
 
     fn snapshot<'a>(&'a self, process: &'a Process) -> BoxFuture<'a, Option<SignedSnapshot>> {
         Box::pin(async move {
-            let writer = self.call(process).await?;
-            let in_force = writer.membership.in_force()?;
+            let leader = self.call(process).await?;
+            let in_force = leader.membership.in_force()?;
             convert::open(&in_force.signed).ok()?;
             Some(in_force.signed.clone())
         })

@@ -14,7 +14,7 @@ use crate::peers::TonicPeers;
 const CALL_TIMEOUT: Duration = Duration::from_millis(500);
 
 /// Calls other processes.
-pub trait WriterClient: Send + Sync + 'static {
+pub trait LeaderClient: Send + Sync + 'static {
     /// Asks a process to follow this leader; `None`: no response in time.
     fn follow<'a>(
         &'a self,
@@ -26,7 +26,7 @@ pub trait WriterClient: Send + Sync + 'static {
     fn snapshot<'a>(&'a self, process: &'a Process) -> BoxFuture<'a, Option<SignedSnapshot>>;
 }
 
-impl WriterClient for TonicPeers {
+impl LeaderClient for TonicPeers {
     fn follow<'a>(
         &'a self,
         process: &'a Process,

@@ -1,16 +1,16 @@
 //! Determines which members are alive, and whether a ring has permanently lost its quorum.
 
 use crate::join::gossip::process::Process;
-use groupcache_control::writer;
+use groupcache_control::leader;
 use groupcache_ring::{Member, Snapshot, State};
 use tokio::time::sleep;
 
-use crate::join::writer::{ACTIVE_PAUSE, Writer};
+use crate::join::leader::{ACTIVE_PAUSE, Leader};
 
-impl Writer {
+impl Leader {
     /// Leaves the ring if it has permanently lost its quorum.
     pub(super) fn leave_if_over(&self, ring: &Snapshot, alive: &[Process]) -> bool {
-        let is_over = writer::has_lost_majority(ring, |member| has_ended(member, alive));
+        let is_over = leader::has_lost_majority(ring, |member| has_ended(member, alive));
         if is_over {
             tracing::warn!(
                 "this ring has ended, because a majority of its voters have terminated; bootstrapping a new ring"
@@ -28,7 +28,7 @@ impl Writer {
             let me = self.me.uid();
             let stays = |member: &Member| member.pod_uid != me && is_alive(member, &alive);
             let is_owner = ring.view.my_state() == Some(State::Active);
-            let can_leave = !is_owner && writer::has_majority(ring.view.snapshot(), stays);
+            let can_leave = !is_owner && leader::has_majority(ring.view.snapshot(), stays);
             if can_leave || !ring.view.snapshot().members().iter().any(stays) {
                 return;
             }

@@ -1,4 +1,4 @@
-//! Leader election for clusters without an operator. The leader is called the writer, because it writes memberships.
+//! Leader election for clusters without an operator. The leader writes the memberships.
 //!
 //! The leader is the live Active member whose name sorts first. It writes only while a majority of the electors of
 //! every membership in effect follow it, and a follower adopts no membership from an earlier leader. If two members
@@ -10,7 +10,7 @@ use groupcache_ring::{Member, PreviousMembership, Snapshot, State};
 
 /// The leader according to this snapshot.
 #[must_use]
-pub fn writer(snapshot: &Snapshot, is_alive: impl Fn(&Member) -> bool) -> Option<&Member> {
+pub fn leader(snapshot: &Snapshot, is_alive: impl Fn(&Member) -> bool) -> Option<&Member> {
     let first = |state: State| {
         let members = snapshot.members().iter().filter(|member| member.state == state && is_alive(member));
         members.min_by(|one, other| one.name.cmp(&other.name))
@@ -109,18 +109,18 @@ mod tests {
     #[test]
     fn the_first_live_owner_writes() {
         let ring = ring("r", &[State::Joining, State::Active, State::Active, State::Draining], &["b"]);
-        let writer = |alive: &str| {
-            writer(&ring, |member| alive.contains(&member.name)).map(|member| member.name.clone())
+        let leader = |alive: &str| {
+            leader(&ring, |member| alive.contains(&member.name)).map(|member| member.name.clone())
         };
-        assert_eq!(writer("abcd").as_deref(), Some("b"));
-        assert_eq!(writer("acd").as_deref(), Some("c"));
-        assert_eq!(writer("ad").as_deref(), Some("a"));
-        assert_eq!(writer(""), None);
+        assert_eq!(leader("abcd").as_deref(), Some("b"));
+        assert_eq!(leader("acd").as_deref(), Some("c"));
+        assert_eq!(leader("ad").as_deref(), Some("a"));
+        assert_eq!(leader(""), None);
     }
 
     /// Catches: a minority that continues with a ring of its own.
     #[test]
-    fn two_writers_never_have_a_majority_each() {
+    fn two_leaders_never_have_a_majority_each() {
         let active = [State::Active; 5];
         let rings = [
             ring("r", &active, &["a", "b", "c", "d", "e"]),

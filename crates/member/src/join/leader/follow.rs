@@ -4,15 +4,15 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_control::configuration::is_equivalent;
-use groupcache_control::writer;
+use groupcache_control::leader;
 use groupcache_proto::cluster::{FollowRequest, FollowResponse, SignedSnapshot};
 use groupcache_proto::convert;
 use groupcache_ring::{Member, Snapshot, Version};
 use tokio::time::Instant;
 
-use crate::join::writer::Writer;
-use crate::join::writer::bootstrap;
-use crate::join::writer::liveness::is_alive;
+use crate::join::leader::Leader;
+use crate::join::leader::bootstrap;
+use crate::join::leader::liveness::is_alive;
 use crate::membership::{AdoptedSnapshot, Outcome};
 
 /// After this long without a lease, this node assumes that its ring has lost its quorum, and will join any other.
@@ -20,7 +20,7 @@ const CUT_OFF_AFTER: Duration = Duration::from_secs(10);
 
 /// The leader that this process follows.
 #[derive(Clone, Debug)]
-pub(super) struct FollowedWriter {
+pub(super) struct FollowedLeader {
     /// 0: none yet.
     pub(super) epoch: u64,
     uid: String,
@@ -32,9 +32,9 @@ pub(super) struct FollowedWriter {
     pub(super) last_sent: Option<(String, Version)>,
 }
 
-impl FollowedWriter {
+impl FollowedLeader {
     pub(super) fn none(now: Instant) -> Self {
-        FollowedWriter { epoch: 0, uid: String::new(), last_served: now, last_asked: now, last_sent: None }
+        FollowedLeader { epoch: 0, uid: String::new(), last_served: now, last_asked: now, last_sent: None }
     }
 
     pub(super) fn note_serving(&mut self, serves: bool, now: Instant) {
@@ -49,7 +49,7 @@ impl FollowedWriter {
     }
 }
 
-impl Writer {
+impl Leader {
     /// Follows the caller if this process agrees that it should be the leader. Returns the status of this process.
     pub fn handle_follow(&self, request: FollowRequest) -> FollowResponse {
         let name = request.caller.map(|caller| caller.node).unwrap_or_default();
@@ -86,7 +86,7 @@ impl Writer {
         let alive = self.alive.borrow().clone();
         let is_caller = |member: &Member| member.name == name && member.pod_uid == uid;
         let writes =
-            |ring: &Snapshot| writer::writer(ring, |member| is_alive(member, &alive)).is_some_and(is_caller);
+            |ring: &Snapshot| leader::leader(ring, |member| is_alive(member, &alive)).is_some_and(is_caller);
         match (self.membership.ring(), offered) {
             (None, None) => {
                 let bootstrapper = bootstrap::bootstrapper(&alive, &self.seeds.borrow());
@@ -103,7 +103,7 @@ impl Writer {
                     return writes(own_ring) || (ring.version() > own_ring.version() && writes(ring));
                 }
                 let is_cut_off = self.following.lock().last_served.elapsed() >= CUT_OFF_AFTER;
-                writes(ring) && (is_cut_off || writer::outranks(ring, own_ring))
+                writes(ring) && (is_cut_off || leader::outranks(ring, own_ring))
             }
         }
     }
@@ -168,8 +168,8 @@ mod tests {
 
     /// Catches: two processes that both write in one epoch, and so two memberships of one version.
     #[test]
-    fn a_process_follows_one_writer_per_epoch_and_none_of_an_earlier_one() {
-        let mut following = FollowedWriter::none(Instant::now());
+    fn a_process_follows_one_leader_per_epoch_and_none_of_an_earlier_one() {
+        let mut following = FollowedLeader::none(Instant::now());
         assert!(following.may_follow(3, "a") && !following.may_follow(0, "a"));
         (following.epoch, following.uid) = (3, "a".to_owned());
         assert!(following.may_follow(3, "a") && following.may_follow(4, "b"));

@@ -5,8 +5,8 @@ use std::time::Duration;
 use groupcache_ring::State;
 use tokio::time::sleep;
 
-use crate::join::writer::tests::SECOND;
-use crate::join::writer::tests::network::Network;
+use crate::join::leader::tests::SECOND;
+use crate::join::leader::tests::network::Network;
 
 /// A ring of three that is ready.
 async fn ring_of_three(seed: u64) -> Network {

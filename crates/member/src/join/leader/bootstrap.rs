@@ -6,23 +6,23 @@ use std::time::Duration;
 
 use crate::join::gossip::process::Process;
 use crate::join::gossip::seeds::Seeds;
+use groupcache_control::leader::has_lost_majority;
 use groupcache_control::ledger::ObservedVersions;
-use groupcache_control::writer::has_lost_majority;
 use groupcache_proto::cluster::FollowResponse;
 use groupcache_proto::convert;
 use groupcache_ring::{Snapshot, Version};
 use tokio::time::Instant;
 
-use crate::join::writer::liveness::has_ended;
-use crate::join::writer::observation::Statuses;
-use crate::join::writer::state::{Bootstrap, WriterState};
-use crate::join::writer::{ACTIVE_PAUSE, Writer};
+use crate::join::leader::liveness::has_ended;
+use crate::join::leader::observation::Statuses;
+use crate::join::leader::state::{Bootstrap, LeaderState};
+use crate::join::leader::{ACTIVE_PAUSE, Leader};
 
 /// Minimum wait before bootstrapping, to hear from an existing ring. Its members contact lost members every second.
 const MIN_WAIT: Duration = Duration::from_secs(3);
 /// The wait if some processes do not respond, or belong to a ring, whose leader should contact this process within a
 /// second.
-const MIN_WAIT_FOR_WRITER: Duration = Duration::from_secs(10);
+const MIN_WAIT_FOR_LEADER: Duration = Duration::from_secs(10);
 
 /// After this long without a request to follow, this process assumes that no seed is bootstrapping a ring.
 const BOOTSTRAPPER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -47,7 +47,7 @@ pub struct EarlierRing {
     pub file: PathBuf,
 }
 
-impl Writer {
+impl Leader {
     /// False while this node's ring from before its restart may still be running. A second ring would accept writes
     /// that are lost when the two meet.
     pub(super) fn may_bootstrap(&self, alive: &[Process]) -> bool {
@@ -94,7 +94,7 @@ impl Writer {
 
     /// Asks all processes to follow, and writes the first membership once a majority of the seeds follow and no ring
     /// with a leader has been seen. Returns the pause until the next round.
-    pub(super) async fn bootstrap_ring(&self, alive: &[Process], state: &mut WriterState) -> Duration {
+    pub(super) async fn bootstrap_ring(&self, alive: &[Process], state: &mut LeaderState) -> Duration {
         self.request_followers(None, alive, state).await;
         let seeds = self.bootstrap_seeds(alive);
         let me = self.me.uid();
@@ -114,7 +114,7 @@ impl Writer {
         // copies.
         let is_one_late = !alive.iter().all(|process| state.statuses.contains_key(&process.uid()));
         if bootstrap.since.elapsed()
-            < if is_ring_known || is_one_late { MIN_WAIT_FOR_WRITER } else { MIN_WAIT }
+            < if is_ring_known || is_one_late { MIN_WAIT_FOR_LEADER } else { MIN_WAIT }
         {
             return ACTIVE_PAUSE;
         }

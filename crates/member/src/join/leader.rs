@@ -1,7 +1,7 @@
-//! Membership without an operator: members discover each other by gossip and elect a leader, called the writer.
+//! Membership without an operator: members discover each other by gossip and elect a leader.
 //!
 //! As in the operator, `groupcache-control` decides on the next membership. Where the operator relies on its ledger for
-//! consistency, this leader needs a majority in every membership in effect (`crates/control/src/writer.rs`), which
+//! consistency, this leader needs a majority in every membership in effect (`crates/control/src/leader.rs`), which
 //! prevents split brain. See `docs/design/membership.md`.
 //!
 //! * This file: determines the role of this process.
@@ -19,7 +19,7 @@ use std::time::Duration;
 
 use crate::join::gossip::process::Process;
 use crate::join::gossip::seeds::Seeds;
-use groupcache_control::writer;
+use groupcache_control::leader;
 use groupcache_process::log_limiter::LogLimiter;
 use groupcache_proto::cluster::Configuration;
 use groupcache_tls::authority::Authority;
@@ -27,11 +27,11 @@ use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::join::writer::bootstrap::EarlierRing;
-use crate::join::writer::client::WriterClient;
-use crate::join::writer::follow::FollowedWriter;
-use crate::join::writer::liveness::is_alive;
-use crate::join::writer::state::WriterState;
+use crate::join::leader::bootstrap::EarlierRing;
+use crate::join::leader::client::LeaderClient;
+use crate::join::leader::follow::FollowedLeader;
+use crate::join::leader::liveness::is_alive;
+use crate::join::leader::state::LeaderState;
 use crate::membership::{AdoptedSnapshot, Membership, REPEAT_WARNING_AFTER};
 
 pub mod bootstrap;
@@ -61,10 +61,10 @@ pub struct LocalStatus {
 }
 
 /// This process's part in leader election and, while it is the leader, in writing memberships.
-pub struct Writer {
+pub struct Leader {
     me: Process,
     membership: Arc<Membership>,
-    client: Arc<dyn WriterClient>,
+    client: Arc<dyn LeaderClient>,
     /// The live processes, this one included.
     alive: watch::Receiver<Arc<[Process]>>,
     seeds: watch::Receiver<Seeds>,
@@ -73,44 +73,44 @@ pub struct Writer {
     /// The groups and loaders from this process's configuration file.
     own_configuration: Option<Configuration>,
     local_status: Box<dyn Fn() -> LocalStatus + Send + Sync>,
-    following: Mutex<FollowedWriter>,
+    following: Mutex<FollowedLeader>,
     /// The ring that this node belonged to before it restarted.
     earlier: Option<EarlierRing>,
     /// Most problems persist over many rounds.
     log_limiter: LogLimiter,
 }
 
-impl std::fmt::Debug for Writer {
+impl std::fmt::Debug for Leader {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Writer").field("me", &self.me).finish_non_exhaustive()
+        f.debug_struct("Leader").field("me", &self.me).finish_non_exhaustive()
     }
 }
 
 /// The role of this process in the ring.
 enum Role {
     /// It is the leader, and writes the next memberships.
-    Writer(Arc<AdoptedSnapshot>),
+    Leader(Arc<AdoptedSnapshot>),
     /// It bootstraps a ring by writing the first membership.
     Bootstrapper,
     /// It waits until a leader asks it to follow.
     Follower,
 }
 
-impl Writer {
-    /// Creates the participant; [`Writer::run`] starts it.
+impl Leader {
+    /// Creates the participant; [`Leader::run`] starts it.
     #[must_use]
     pub fn new(
         me: Process,
         membership: Arc<Membership>,
-        client: Arc<dyn WriterClient>,
+        client: Arc<dyn LeaderClient>,
         (alive, seeds): (watch::Receiver<Arc<[Process]>>, watch::Receiver<Seeds>),
         authority: Authority,
         own_configuration: Option<Configuration>,
         local_status: Box<dyn Fn() -> LocalStatus + Send + Sync>,
     ) -> Self {
-        let following = Mutex::new(FollowedWriter::none(Instant::now()));
+        let following = Mutex::new(FollowedLeader::none(Instant::now()));
         let log_limiter = LogLimiter::new(REPEAT_WARNING_AFTER);
-        Writer {
+        Leader {
             me,
             membership,
             client,
@@ -128,22 +128,22 @@ impl Writer {
     /// Adds the ring that this node belonged to before it restarted.
     #[must_use]
     pub fn with_earlier_ring(self, earlier: Option<EarlierRing>) -> Self {
-        Writer { earlier, ..self }
+        Leader { earlier, ..self }
     }
 
     /// Takes part in the ring, until it is cancelled.
     pub async fn run(&self) {
-        let mut state = WriterState::default();
+        let mut state = LeaderState::default();
         let mut alive = self.alive.clone();
         loop {
             let now = Instant::now();
             self.following.lock().note_serving((self.local_status)().serves, now);
             let live = alive.borrow_and_update().clone();
             let pause = match self.role(&live, &state) {
-                Role::Writer(ring) => self.run_round(&ring, &live, &mut state).await,
+                Role::Leader(ring) => self.run_round(&ring, &live, &mut state).await,
                 Role::Bootstrapper => self.bootstrap_ring(&live, &mut state).await,
                 Role::Follower => {
-                    state = WriterState { later: state.later, ..WriterState::default() };
+                    state = LeaderState { later: state.later, ..LeaderState::default() };
                     ACTIVE_PAUSE
                 }
             };
@@ -154,7 +154,7 @@ impl Writer {
         }
     }
 
-    fn role(&self, alive: &[Process], state: &WriterState) -> Role {
+    fn role(&self, alive: &[Process], state: &LeaderState) -> Role {
         let Some(ring) = self.membership.ring() else {
             let seeds = self.bootstrap_seeds(alive);
             let is_bootstrapper = bootstrap::bootstrapper(alive, &seeds)
@@ -170,10 +170,10 @@ impl Writer {
             return Role::Follower;
         }
         let version = ring.view.version();
-        match writer::writer(newest, |member| is_alive(member, alive)) {
-            Some(member) if member.pod_uid == self.me.uid() => Role::Writer(ring),
+        match leader::leader(newest, |member| is_alive(member, alive)) {
+            Some(member) if member.pod_uid == self.me.uid() => Role::Leader(ring),
             // This process has transferred leadership, but the new leader does not have that membership yet.
-            Some(member) if state.wrote(version) && !state.has(member, version) => Role::Writer(ring),
+            Some(member) if state.wrote(version) && !state.has(member, version) => Role::Leader(ring),
             _ => Role::Follower,
         }
     }

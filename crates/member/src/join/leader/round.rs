@@ -4,42 +4,42 @@ use std::time::Duration;
 
 use crate::join::gossip::process::Process;
 use futures::future::join_all;
+use groupcache_control::leader::{has_majority_of, leader, missing_electors};
 use groupcache_control::ledger::chain;
 use groupcache_control::ledger::recovery::recovered;
 use groupcache_control::ledger::settle::SettleInput;
 use groupcache_control::ledger::{Ledger, LedgerError, ObservedVersions, Seal};
 use groupcache_control::step::{Step, StepInput, step};
-use groupcache_control::writer::{has_majority_of, missing_electors, writer};
 use groupcache_proto::cluster::{FollowRequest, SignedSnapshot};
 use groupcache_proto::convert;
 use groupcache_ring::{Snapshot, Version};
 use tokio::time::Instant;
 
-use crate::join::writer::liveness::is_alive;
-use crate::join::writer::observation;
-use crate::join::writer::state::WriterState;
-use crate::join::writer::{ACTIVE_PAUSE, IDLE_PAUSE, Writer};
+use crate::join::leader::liveness::is_alive;
+use crate::join::leader::observation;
+use crate::join::leader::state::LeaderState;
+use crate::join::leader::{ACTIVE_PAUSE, IDLE_PAUSE, Leader};
 use crate::membership::{AdoptedSnapshot, Outcome};
 
 /// How long a quorum may be missing before a warning. A ring needs a few seconds to recover from a crash.
 const WARN_AFTER: Duration = Duration::from_secs(10);
 
-impl Writer {
+impl Leader {
     /// Asks all processes to follow, and writes the next membership if a majority does. Returns the pause until the
     /// next round.
     pub(super) async fn run_round(
         &self,
         ring: &AdoptedSnapshot,
         alive: &[Process],
-        state: &mut WriterState,
+        state: &mut LeaderState,
     ) -> Duration {
         state.bootstrap = None;
         self.request_followers(Some(&ring.signed), alive, state).await;
         let current = ring.view.snapshot();
         let Some(ledger) = self.newest_membership(ring, alive, state).await else { return ACTIVE_PAUSE };
         let me = self.me.uid();
-        let writer = writer(&ledger.snapshot, |member| is_alive(member, alive));
-        if ledger.version() > current.version() && writer.is_none_or(|writer| writer.pod_uid != me) {
+        let leader = leader(&ledger.snapshot, |member| is_alive(member, alive));
+        if ledger.version() > current.version() && leader.is_none_or(|leader| leader.pod_uid != me) {
             // As of that version, another process is the leader. Asking for a higher epoch again would only delay it.
             state.later = Some(ledger.snapshot);
             return ACTIVE_PAUSE;
@@ -70,7 +70,7 @@ impl Writer {
     }
 
     /// Logs which members are missing for a majority, if that has lasted for some time.
-    fn warn_if_blocked(&self, ring: &Snapshot, state: &mut WriterState) {
+    fn warn_if_blocked(&self, ring: &Snapshot, state: &mut LeaderState) {
         let since = *state.blocked_since.get_or_insert_with(Instant::now);
         if since.elapsed() < WARN_AFTER || !self.log_limiter.is_due(since) {
             return;
@@ -89,7 +89,7 @@ impl Writer {
         &self,
         newest: Option<&SignedSnapshot>,
         alive: &[Process],
-        state: &mut WriterState,
+        state: &mut LeaderState,
     ) {
         let uid = self.me.uid();
         let own_status = self.status(true, Vec::new());
@@ -134,7 +134,7 @@ impl Writer {
         &self,
         ring: &AdoptedSnapshot,
         alive: &[Process],
-        state: &WriterState,
+        state: &LeaderState,
     ) -> Option<Ledger> {
         let ring_uid = ring.view.snapshot().cluster_uid();
         let own_version = ring.view.version();
@@ -161,7 +161,7 @@ impl Writer {
         ledger: Option<Ledger>,
         known: ObservedVersions,
         alive: &[Process],
-        state: &mut WriterState,
+        state: &mut LeaderState,
     ) -> Duration {
         let now = Instant::now();
         let third_owner_early =
@@ -215,7 +215,7 @@ impl Writer {
         }
     }
 
-    fn publish(&self, next: Ledger, state: &mut WriterState) -> Duration {
+    fn publish(&self, next: Ledger, state: &mut LeaderState) -> Duration {
         if next.version().epoch != state.epoch {
             // In an epoch without followers, another process could write the same version.
             state.epoch = 0;

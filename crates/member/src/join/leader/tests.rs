@@ -1,4 +1,4 @@
-//! Rings with real gossip, writers and memberships, in virtual time.
+//! Rings with real gossip, leaders and memberships, in virtual time.
 
 mod network;
 mod second_loss;
@@ -11,7 +11,7 @@ use rand::seq::IndexedRandom;
 use rand::{RngExt, SeedableRng};
 use tokio::time::{Instant, sleep};
 
-use crate::join::writer::tests::network::{Network, at};
+use crate::join::leader::tests::network::{Network, at};
 
 const SECOND: Duration = Duration::from_secs(1);
 
@@ -133,7 +133,7 @@ async fn a_process_that_cannot_resolve_the_others_bootstraps_no_ring() {
 
 /// Catches: a leader without pauses after the end of the gossip. This test would then never end.
 #[tokio::test(start_paused = true)]
-async fn a_writer_pauses_between_rounds_after_the_end_of_the_gossip() {
+async fn a_leader_pauses_between_rounds_after_the_end_of_the_gossip() {
     let mut network = Network::new(9, &[0]);
     network.start(0);
     network.becomes_one_ring([0]).await;

@@ -14,7 +14,7 @@ use groupcache_ring::State;
 use prost::Message;
 use tokio::time::Instant;
 
-use crate::join::writer::liveness::{has_ended, is_address_taken, is_alive};
+use crate::join::leader::liveness::{has_ended, is_address_taken, is_alive};
 use crate::membership::check_name;
 
 /// How long an unresponsive member stays in the ring, so that a brief outage does not trigger rebalancing.
@@ -140,10 +140,10 @@ pub(super) fn configuration(is_first: bool, statuses: &Statuses) -> Option<Confi
 
 /// The lowest epoch in which all processes could follow this leader. It is above those of all memberships and other
 /// leaders, unless this leader already holds the `present` epoch (0 if it has none).
-pub(super) fn free_epoch(writer: &str, present: u64, statuses: &Statuses) -> u64 {
+pub(super) fn free_epoch(leader: &str, present: u64, statuses: &Statuses) -> u64 {
     let epochs = statuses.values().map(|status| {
         let known = status.epoch.max(convert::version(status.version.as_ref()).epoch);
-        let is_present = status.writer == writer && known == present;
+        let is_present = status.writer == leader && known == present;
         if is_present { present } else { known + 1 }
     });
     epochs.max().unwrap_or_default()
