@@ -235,7 +235,7 @@ fn the_shop_works_as_documented() {
 }
 
 /// Runs the commands of a page that starts an API on port 8000, and three nodes.
-fn run_page(name: &str, folder: &Path) -> anyhow::Result<()> {
+pub(crate) fn run_page(name: &str, folder: &Path) -> anyhow::Result<()> {
     let port = |count| ports::free(count).map(|free| free[0].port());
     let api = port(1)?;
     let data = port(3)?;

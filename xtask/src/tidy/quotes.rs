@@ -4,8 +4,14 @@ use crate::tidy::tree::Tree;
 use crate::tidy::violation::Violation;
 
 /// The pages, and the languages of their blocks, to which the rule applies.
-const PAGES: [&str; 5] =
-    ["README.md", "docs/clients.md", "docs/existing-api.md", "docs/from-go.md", "docs/your-own-loader.md"];
+const PAGES: [&str; 6] = [
+    "README.md",
+    "docs/clients.md",
+    "docs/existing-api.md",
+    "docs/from-go.md",
+    "docs/reference/loaders.md",
+    "docs/your-own-loader.md",
+];
 const LANGUAGES: [&str; 4] = ["go", "python", "yaml", "json"];
 
 pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
