@@ -12,7 +12,10 @@ use groupcache_member::parts::Parts;
 use groupcache_process::metrics::Metric;
 use groupcache_process::readiness::Readiness;
 use groupcache_sources::loaders::breaker::Circuit;
+use groupcache_sources::loaders::guard::Guard;
+use groupcache_sources::loaders::health::Health;
 use groupcache_sources::loaders::metrics::GROUP;
+use groupcache_sources::loaders::verdict::Cause;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 
@@ -39,7 +42,7 @@ impl fmt::Debug for Exporter {
 /// The metrics of the node itself, each with the function that reads it.
 const NODE_METRICS: &[(Metric, Reader)] = &[
     (Metric::read("groupcache_loads_in_flight", &[GROUP], "Loads in flight now"), |node| {
-        by_group(node.program.loaders.in_flight(), |loads| loads)
+        by_group(node.program.loaders.by_group(Guard::in_flight), |loads| loads)
     }),
     (
         Metric::read(
@@ -48,12 +51,28 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
             "The loader's circuit breaker: 0 closed, 1 half-open, 2 open",
         ),
         |node| {
-            by_group(node.program.loaders.circuits(), |circuit| match circuit {
+            by_group(node.program.loaders.by_group(Guard::circuit), |circuit| match circuit {
                 Circuit::Closed => 0,
                 Circuit::HalfOpen => 1,
                 Circuit::Open => 2,
             })
         },
+    ),
+    (
+        Metric::read(
+            "groupcache_loader_failing",
+            &[GROUP, ("cause", Cause::LABELS)],
+            "1 for the cause of the last failure while the loader is failing, else 0",
+        ),
+        failing_loaders,
+    ),
+    (
+        Metric::read(
+            "groupcache_loader_ejected_addresses",
+            &[GROUP],
+            "Addresses of the loader that are avoided because their loads have failed",
+        ),
+        |node| by_group(node.program.loaders.by_group(Guard::ejected_addresses), |addresses| addresses),
     ),
     (
         Metric::read(
@@ -157,6 +176,17 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
 
 fn by_group<T>(groups: Vec<(Arc<str>, T)>, number: impl Fn(T) -> u64) -> Vec<Series> {
     groups.into_iter().map(|(group, value)| (vec![group.to_string()], number(value))).collect()
+}
+
+fn failing_loaders(node: &Exporter) -> Vec<Series> {
+    let mut series = Vec::new();
+    for (group, health) in node.program.loaders.by_group(Guard::health) {
+        for &label in Cause::LABELS {
+            let is_cause = matches!(&health, Health::Fails(cause, _) if cause.label() == label);
+            series.push((vec![group.to_string(), label.to_owned()], is_cause.into()));
+        }
+    }
+    series
 }
 
 /// A time in seconds since 1970; no series if there is none.

@@ -1,17 +1,17 @@
 //! Clients for the user's loaders, implementing the group crate's `Loader` trait.
 //!
 //! * [`grpc`]: loaders that implement `groupcache.loader.v1`. `connections` manages the connections, `activity` detects
-//!   unresponsive ones, `call_loss` determines whether a failed call was processed, and `batch_limit` adapts the batch
-//!   size.
+//!   unresponsive ones, and `batch_limit` adapts the batch size.
 //! * [`http`]: loaders that respond to GET. `pool` manages the connections, and [`freshness`] derives the TTL from the
 //!   headers.
 //! * `sql`: PostgreSQL queries. [`databases`] holds their connection pools, and `database_server` connects.
 //! * `credentials`: how the node authenticates to a loader.
 //! * `resolver` resolves a loader's name and rejects forbidden addresses; `dialer` connects with TCP and TLS.
-//! * `source`: the trait that all three kinds implement. Each [`failure`] is classified for the circuit breaker.
-//! * [`guard`] wraps a loader for one group with a timeout, a `queue`, `retry` and a [`breaker`]. [`health`] is derived
-//!   from the results. `stopwatch` pauses the timeout while a load waits for this node's own resources.
-//! * [`budget`]: the memory budget for responses; `metered` applies it to gRPC.
+//! * `source`: the trait that all three kinds implement. Each [`failure`] has a [`verdict`].
+//! * [`guard`] wraps a loader for one group with a timeout, a `queue`, `retry`, a `pause`, a `balancer` and a
+//!   [`breaker`]. [`health`] is derived from the results. `batch_split` falls back to single loads, and `stopwatch`
+//!   pauses the timeout while a load waits for this node's own resources.
+//! * [`budget`]: the memory budget for responses, which `body` reads.
 
 use std::collections::HashMap;
 use std::sync::Arc;
@@ -25,7 +25,6 @@ use groupcache_proto::cluster::{LoaderReach, LoaderState};
 use groupcache_proto::inspect::LastRequest;
 use parking_lot::Mutex;
 
-use crate::loaders::breaker::Circuit;
 use crate::loaders::budget::MemoryBudget;
 use crate::loaders::credentials::Credentials;
 use crate::loaders::databases::Databases;
@@ -41,10 +40,12 @@ use crate::loaders::sql::SqlLoader;
 use crate::secrets::Secrets;
 
 mod activity;
+mod balancer;
 mod batch_limit;
+mod batch_split;
+mod body;
 pub mod breaker;
 pub mod budget;
-mod call_loss;
 mod connections;
 pub(crate) mod credentials;
 mod database_server;
@@ -56,16 +57,20 @@ pub mod grpc;
 pub mod guard;
 pub mod health;
 pub mod http;
-mod metered;
 pub mod metrics;
+mod pause;
 pub mod pool;
 mod queue;
 pub mod resolver;
 mod retry;
+mod short_reads;
 pub(crate) mod source;
 mod sql;
 mod stopwatch;
 pub mod tag_headers;
+#[cfg(test)]
+mod test_servers;
+pub mod verdict;
 
 /// The User-Agent header of requests to loaders.
 pub const AGENT: &str = concat!("groupcache-node/", env!("CARGO_PKG_VERSION"));
@@ -133,20 +138,9 @@ impl Loaders {
         self.databases.clone()
     }
 
-    /// The number of loads in flight, by group.
-    #[must_use]
-    pub fn in_flight(&self) -> Vec<(Arc<str>, u64)> {
-        self.by_group
-            .lock()
-            .iter()
-            .map(|(group, (_, guard))| (Arc::clone(group), guard.in_flight()))
-            .collect()
-    }
-
-    /// The state of the circuit breaker, by group.
-    #[must_use]
-    pub fn circuits(&self) -> Vec<(Arc<str>, Circuit)> {
-        self.by_group.lock().iter().map(|(group, (_, guard))| (Arc::clone(group), guard.circuit())).collect()
+    /// Reads something from the guard of each group.
+    pub fn by_group<T>(&self, read: impl Fn(&Guard) -> T) -> Vec<(Arc<str>, T)> {
+        self.by_group.lock().iter().map(|(group, (_, guard))| (Arc::clone(group), read(guard))).collect()
     }
 
     /// The timeout of a group's loader, excluding time in the queue.
@@ -180,11 +174,11 @@ impl Loaders {
         let credentials = Credentials::new(settings.credentials.clone(), self.secrets.clone());
         let source: Box<dyn Source> = match &settings.kind {
             LoaderKind::Grpc { target, authority } => {
-                let target = target.clone();
+                let resolver = Resolver::system(target);
                 let authority = authority.as_deref();
                 let dialer = Dialer::grpc(settings.tls.as_ref(), settings.timeout);
                 let calls = settings.max_in_flight;
-                Box::new(GrpcLoader::new(name, target, authority, dialer, calls, credentials, budget))
+                Box::new(GrpcLoader::new(name, resolver, authority, dialer, calls, credentials, budget))
             }
             LoaderKind::Http(template) => {
                 let resolver = Resolver::system(&template.target());
@@ -205,7 +199,7 @@ fn state(group: &str, loader: &str, health: Health) -> LoaderState {
     let (reach, failure) = match health {
         Health::NotAsked => (LoaderReach::NotAsked, String::new()),
         Health::Answers => (LoaderReach::Answers, String::new()),
-        Health::Fails(failure) => (LoaderReach::Fails, failure.to_string()),
+        Health::Fails(_, failure) => (LoaderReach::Fails, failure.to_string()),
     };
     LoaderState {
         group: group.to_owned(),

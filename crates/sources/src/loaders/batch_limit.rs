@@ -47,7 +47,7 @@ impl BatchLimit {
             BatchSupport { has_answered: false, limit: Some((1, Instant::now() + LIMIT_DURATION)) };
     }
 
-    /// The response for this number of keys was too large.
+    /// The response for this number of keys was too large, or took too long.
     pub(crate) fn note_too_large(&self, keys: usize) {
         self.note_support();
         let fewer = self.keys().min(keys / 2).max(1);

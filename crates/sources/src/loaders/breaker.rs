@@ -3,12 +3,18 @@
 //! While it is open, callers fail fast instead of timing out. The first successful load closes it. The first probe is
 //! sent soon, so that a brief outage has a brief effect; each failed probe doubles the delay, up to the configured
 //! maximum.
+//!
+//! A probe may fail because of its key. A popular bad key would then take every probe and keep the breaker open, so the
+//! key of the last failed probe is tried on a schedule of its own.
 
 use std::time::Duration;
 
+use groupcache_group::value::Key;
 use groupcache_member::configuration::BreakerSettings;
 use parking_lot::Mutex;
 use tokio::time::Instant;
+
+use crate::loaders::verdict::Verdict;
 
 /// The minimum number of loads in the window before the breaker can open. Two failures out of three may be chance.
 const MIN_LOADS: u32 = 20;
@@ -40,19 +46,6 @@ pub struct BreakerOpen {
     pub retry_after: Option<Duration>,
 }
 
-/// What the result of a load says about the source's health.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Verdict {
-    /// The source has answered.
-    Answered,
-    /// The source rejected the request, so it is available.
-    Rejected,
-    /// The source has failed or not answered.
-    Failed,
-    /// The result says nothing about the source.
-    Unknown,
-}
-
 /// The circuit breaker of one loader and group.
 #[derive(Debug)]
 pub struct Breaker {
@@ -68,6 +61,16 @@ struct BreakerState {
     open_time: Duration,
     /// Counts the changes of phase. The result of a load is ignored if the phase has changed since it was sent.
     phase_number: u64,
+    /// `None` while the breaker is closed.
+    failed_probe: Option<FailedProbe>,
+}
+
+/// The key of the last failed probe, and when it may be loaded again.
+#[derive(Debug)]
+struct FailedProbe {
+    key: Key,
+    delay: Duration,
+    until: Instant,
 }
 
 #[derive(Debug)]
@@ -81,6 +84,7 @@ enum Phase {
 #[derive(Debug)]
 pub struct Ticket<'a> {
     breaker: &'a Breaker,
+    key: &'a Key,
     phase_number: u64,
     verdict: Verdict,
 }
@@ -93,7 +97,12 @@ impl Breaker {
         Breaker {
             settings,
             name,
-            state: Mutex::new(BreakerState { phase, open_time: Duration::ZERO, phase_number: 0 }),
+            state: Mutex::new(BreakerState {
+                phase,
+                open_time: Duration::ZERO,
+                phase_number: 0,
+                failed_probe: None,
+            }),
         }
     }
 
@@ -111,47 +120,56 @@ impl Breaker {
     ///
     /// # Errors
     /// Fails if the load would be rejected.
-    pub fn check(&self) -> Result<(), BreakerOpen> {
-        self.state.lock().phase.check()
+    pub fn check(&self, key: &Key) -> Result<(), BreakerOpen> {
+        self.state.lock().check(key)
     }
 
-    /// Starts a load.
+    /// Starts a load of this key, or of a batch that begins with it.
     ///
     /// # Errors
     /// If it must not be sent.
-    pub fn start_load(&self) -> Result<Ticket<'_>, BreakerOpen> {
+    pub fn start_load<'a>(&'a self, key: &'a Key) -> Result<Ticket<'a>, BreakerOpen> {
         let mut state = self.state.lock();
-        state.phase.check()?;
-        if matches!(state.phase, Phase::Open { .. } | Phase::HalfOpen { .. }) {
+        state.check(key)?;
+        if let Some(probe) = state.failed_probe.as_mut().filter(|probe| probe.key == *key) {
+            probe.delay = probe.delay.saturating_mul(2).min(self.settings.open);
+            probe.until = Instant::now() + probe.delay;
+        } else if matches!(state.phase, Phase::Open { .. } | Phase::HalfOpen { .. }) {
             state.phase_number += 1;
             state.phase = Phase::HalfOpen { is_trying: true };
         }
-        Ok(Ticket { breaker: self, phase_number: state.phase_number, verdict: Verdict::Unknown })
+        Ok(Ticket { breaker: self, key, phase_number: state.phase_number, verdict: Verdict::Unknown })
     }
 
-    fn record(&self, phase_number: u64, verdict: Verdict) {
+    fn record(&self, key: &Key, phase_number: u64, verdict: Verdict) {
         let mut state = self.state.lock();
         if state.phase_number != phase_number {
             return;
         }
+        let is_repeated_probe = state.failed_probe.as_ref().is_some_and(|probe| probe.key == *key);
         let must_open = match (&mut state.phase, verdict) {
             (Phase::Closed(window), _) => {
                 window.add(verdict);
                 window.has_failed(self.settings.failure_percent)
             }
-            (Phase::HalfOpen { is_trying }, Verdict::Unknown) => {
-                *is_trying = false;
-                false
-            }
-            (Phase::HalfOpen { .. }, Verdict::Answered | Verdict::Rejected) => {
+            (_, Verdict::Answered | Verdict::KeyRefused) => {
                 state.phase_number += 1;
                 state.phase = Phase::Closed(Window::new(self.settings.window).into());
+                state.failed_probe = None;
                 drop(state);
                 tracing::info!(loader = self.name, "the loader has recovered: the circuit breaker is closed");
                 return;
             }
-            (Phase::HalfOpen { .. }, Verdict::Failed) => true,
-            (Phase::Open { .. }, _) => false,
+            (Phase::HalfOpen { is_trying }, _) if !is_repeated_probe => {
+                *is_trying = false;
+                if matches!(verdict, Verdict::KeyFailed | Verdict::SourceFailed(_)) {
+                    let delay = state.next_open_time().min(self.settings.open);
+                    state.failed_probe =
+                        Some(FailedProbe { key: key.compact(), delay, until: Instant::now() + delay });
+                }
+                matches!(verdict, Verdict::SourceFailed(_))
+            }
+            (Phase::HalfOpen { .. } | Phase::Open { .. }, _) => false,
         };
         if must_open {
             let was_closed = matches!(state.phase, Phase::Closed(_));
@@ -172,6 +190,17 @@ impl Breaker {
 }
 
 impl BreakerState {
+    fn check(&self, key: &Key) -> Result<(), BreakerOpen> {
+        let until = match (&self.failed_probe, &self.phase) {
+            (Some(probe), _) if probe.key == *key => probe.until,
+            (_, Phase::Open { until }) => *until,
+            (_, Phase::HalfOpen { is_trying: true }) => return Err(BreakerOpen { retry_after: None }),
+            (_, Phase::Closed(_) | Phase::HalfOpen { is_trying: false }) => return Ok(()),
+        };
+        let left = until.saturating_duration_since(Instant::now());
+        if left.is_zero() { Ok(()) } else { Err(BreakerOpen { retry_after: Some(left) }) }
+    }
+
     /// Returns the next open time. It resets to the minimum only if the breaker stayed closed for longer than it was
     /// last open, so that a flapping source is not flooded after each success.
     fn next_open_time(&self) -> Duration {
@@ -191,18 +220,7 @@ impl Ticket<'_> {
 
 impl Drop for Ticket<'_> {
     fn drop(&mut self) {
-        self.breaker.record(self.phase_number, self.verdict);
-    }
-}
-
-impl Phase {
-    fn check(&self) -> Result<(), BreakerOpen> {
-        let now = Instant::now();
-        match self {
-            Phase::Open { until } if *until > now => Err(BreakerOpen { retry_after: Some(*until - now) }),
-            Phase::HalfOpen { is_trying: true } => Err(BreakerOpen { retry_after: None }),
-            Phase::Closed(_) | Phase::Open { .. } | Phase::HalfOpen { .. } => Ok(()),
-        }
+        self.breaker.record(self.key, self.phase_number, self.verdict);
     }
 }
 
@@ -238,13 +256,16 @@ impl Window {
             *slot = Slot { number, ..Slot::default() };
         }
         match verdict {
-            Verdict::Answered | Verdict::Rejected => slot.answered = slot.answered.saturating_add(1),
-            Verdict::Failed => slot.failed = slot.failed.saturating_add(1),
-            Verdict::Unknown => {}
+            Verdict::Answered | Verdict::KeyRefused => slot.answered = slot.answered.saturating_add(1),
+            Verdict::SourceFailed(_) => slot.failed = slot.failed.saturating_add(1),
+            Verdict::KeyInvalid | Verdict::KeyFailed | Verdict::AddressFailed(_) | Verdict::Unknown => {}
         }
     }
 
     fn has_failed(&self, percent: u32) -> bool {
+        if self.slots.iter().all(|slot| slot.failed == 0) {
+            return false;
+        }
         let now = self.current_slot();
         let mut total = 0u64;
         let mut failed = 0u64;
@@ -261,7 +282,10 @@ mod tests {
     use tokio::time::sleep;
 
     use super::*;
+    use crate::loaders::guard::tests::new_key;
+    use crate::loaders::verdict::Cause;
 
+    const FAILED: Verdict = Verdict::SourceFailed(Cause::Unavailable);
     const OPEN: Duration = Duration::from_secs(5);
 
     fn breaker() -> Breaker {
@@ -275,7 +299,7 @@ mod tests {
 
     fn finish_loads(breaker: &Breaker, verdict: Verdict, times: usize) {
         for _ in 0..times {
-            breaker.start_load().expect("the load is allowed").finish(verdict);
+            breaker.start_load(&new_key()).expect("the load is allowed").finish(verdict);
         }
     }
 
@@ -287,7 +311,7 @@ mod tests {
     /// Waits until a load is allowed, and returns the duration.
     async fn wait_until_allowed(breaker: &Breaker) -> Duration {
         let start = Instant::now();
-        while let Err(BreakerOpen { retry_after }) = breaker.check() {
+        while let Err(BreakerOpen { retry_after }) = breaker.check(&new_key()) {
             sleep(retry_after.expect("no load is in flight")).await;
         }
         start.elapsed()
@@ -296,70 +320,74 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn it_opens_when_half_of_twenty_loads_have_failed() {
         let breaker = breaker();
-        finish_loads(&breaker, Verdict::Failed, 19);
+        finish_loads(&breaker, FAILED, 19);
         assert_eq!(breaker.circuit(), Circuit::Closed, "nineteen loads are too few");
         finish_loads(&breaker, Verdict::Unknown, 5);
         assert_eq!(breaker.circuit(), Circuit::Closed, "an unknown result is no failure");
-        finish_loads(&breaker, Verdict::Failed, 1);
+        finish_loads(&breaker, FAILED, 1);
         assert_eq!(breaker.circuit(), Circuit::Open);
-        let BreakerOpen { retry_after: after } = breaker.start_load().expect_err("it is open");
+        let BreakerOpen { retry_after: after } = breaker.start_load(&new_key()).expect_err("it is open");
         assert!(after.is_some_and(|after| is_about(after, INITIAL_OPEN_TIME)), "{after:?}");
-        assert_eq!(breaker.check().expect_err("it is open").retry_after, after);
+        assert_eq!(breaker.check(&new_key()).expect_err("it is open").retry_after, after);
     }
 
     #[tokio::test(start_paused = true)]
     async fn successes_keep_it_closed_and_old_failures_are_forgotten() {
         let breaker = breaker();
         finish_loads(&breaker, Verdict::Answered, 11);
-        finish_loads(&breaker, Verdict::Rejected, 10);
-        finish_loads(&breaker, Verdict::Failed, 20);
+        finish_loads(&breaker, Verdict::KeyRefused, 10);
+        finish_loads(&breaker, FAILED, 20);
         assert_eq!(breaker.circuit(), Circuit::Closed, "less than half");
         sleep(Duration::from_secs(11)).await;
-        finish_loads(&breaker, Verdict::Failed, 19);
+        finish_loads(&breaker, FAILED, 19);
         assert_eq!(breaker.circuit(), Circuit::Closed, "the earlier failures are outside the window");
-        finish_loads(&breaker, Verdict::Failed, 1);
+        finish_loads(&breaker, FAILED, 1);
         assert_eq!(breaker.circuit(), Circuit::Open);
     }
 
     #[tokio::test(start_paused = true)]
     async fn half_open_it_allows_one_load_whose_success_closes_it() {
         let breaker = breaker();
-        let old = breaker.start_load().expect("closed");
-        finish_loads(&breaker, Verdict::Failed, 20);
+        let keys = [new_key(), new_key()];
+        let old = breaker.start_load(&keys[0]).expect("closed");
+        finish_loads(&breaker, FAILED, 20);
         wait_until_allowed(&breaker).await;
         assert_eq!(breaker.circuit(), Circuit::HalfOpen);
-        let sent = breaker.start_load().expect("one is tried");
-        assert_eq!(breaker.start_load().expect_err("one at a time"), BreakerOpen { retry_after: None });
+        let sent = breaker.start_load(&keys[0]).expect("one is tried");
+        assert_eq!(
+            breaker.start_load(&new_key()).expect_err("one at a time"),
+            BreakerOpen { retry_after: None }
+        );
         // After a cancelled load, another one is allowed.
         drop(sent);
-        let sent = breaker.start_load().expect("the next one");
-        sent.finish(Verdict::Failed);
+        let sent = breaker.start_load(&keys[0]).expect("the next one");
+        sent.finish(FAILED);
         assert_eq!(breaker.circuit(), Circuit::Open);
         wait_until_allowed(&breaker).await;
-        let sent = breaker.start_load().expect("one is tried again");
+        let sent = breaker.start_load(&keys[1]).expect("one is tried again");
         old.finish(Verdict::Answered);
-        assert!(breaker.start_load().is_err(), "the result of an earlier load is ignored");
+        assert!(breaker.start_load(&new_key()).is_err(), "the result of an earlier load is ignored");
         sent.finish(Verdict::Answered);
         assert_eq!(breaker.circuit(), Circuit::Closed);
-        finish_loads(&breaker, Verdict::Failed, 19);
+        finish_loads(&breaker, FAILED, 19);
         assert_eq!(breaker.circuit(), Circuit::Closed, "the window is empty again");
     }
 
     #[tokio::test(start_paused = true)]
     async fn the_open_time_doubles_up_to_the_configured_one() {
         let breaker = breaker();
-        finish_loads(&breaker, Verdict::Failed, 20);
+        finish_loads(&breaker, FAILED, 20);
         for milliseconds in [250, 500, 1000, 2000, 4000, 5000, 5000, 5000] {
             let after = wait_until_allowed(&breaker).await;
             assert!(is_about(after, Duration::from_millis(milliseconds)), "{after:?}, not {milliseconds} ms");
-            finish_loads(&breaker, Verdict::Failed, 1);
+            finish_loads(&breaker, FAILED, 1);
         }
     }
 
     #[tokio::test(start_paused = true)]
     async fn a_configured_time_below_the_initial_one_applies() {
         let breaker = breaker_with(Duration::from_millis(100));
-        finish_loads(&breaker, Verdict::Failed, 20);
+        finish_loads(&breaker, FAILED, 20);
         let after = wait_until_allowed(&breaker).await;
         assert!(is_about(after, Duration::from_millis(100)), "{after:?}");
     }
@@ -367,18 +395,18 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn the_open_time_is_reset_only_after_a_longer_closed_time() {
         let breaker = breaker();
-        finish_loads(&breaker, Verdict::Failed, 20);
+        finish_loads(&breaker, FAILED, 20);
         for milliseconds in [250, 500, 1000] {
             let after = wait_until_allowed(&breaker).await;
             assert!(is_about(after, Duration::from_millis(milliseconds)), "{after:?}, not {milliseconds} ms");
             finish_loads(&breaker, Verdict::Answered, 1);
             sleep(Duration::from_millis(100)).await;
-            finish_loads(&breaker, Verdict::Failed, 20);
+            finish_loads(&breaker, FAILED, 20);
         }
         wait_until_allowed(&breaker).await;
         finish_loads(&breaker, Verdict::Answered, 1);
         sleep(Duration::from_millis(2000)).await;
-        finish_loads(&breaker, Verdict::Failed, 20);
+        finish_loads(&breaker, FAILED, 20);
         let after = wait_until_allowed(&breaker).await;
         assert!(is_about(after, INITIAL_OPEN_TIME), "it was closed for long enough, and still {after:?}");
     }

@@ -13,7 +13,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use parking_lot::Mutex;
-use tokio::sync::oneshot;
+use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 
 use crate::loaders::stopwatch::own_wait;
 
@@ -25,6 +25,9 @@ const MAX_SHARE_DIVISOR: u64 = 2;
 /// a larger one proportionally more. Each may hold a caller's connection, about 60 KB that no other budget covers.
 const QUEUE_BASE_BYTES: u64 = 8 << 20;
 const QUEUED_LOADS: u64 = 384;
+
+/// The large flow-control window of a gRPC call: a value of the default maximum size arrives in one round trip.
+pub(crate) const LARGE_WINDOW_BYTES: u32 = (1 << 20) + (64 << 10);
 
 /// The budget of a node. Cheap to clone; clones share it.
 #[derive(Clone, Debug)]
@@ -50,6 +53,9 @@ pub struct Reservation {
 #[derive(Debug)]
 struct Shared {
     total: u64,
+    /// Large windows may add up to `total` again. They are counted apart, because a call keeps its window while it
+    /// waits for a reservation.
+    large_windows: Semaphore,
     /// Locked only briefly. Reservations must not be dropped or sent to waiters under this lock.
     state: Mutex<BudgetState>,
 }
@@ -81,7 +87,9 @@ impl MemoryBudget {
     pub fn new(bytes: u64) -> Self {
         let total = bytes.max(1);
         let state = Mutex::new(BudgetState { free: total, waiting: VecDeque::new() });
-        MemoryBudget { shared: Arc::new(Shared { total, state }) }
+        let large_windows = u16::try_from(total / u64::from(LARGE_WINDOW_BYTES)).unwrap_or(u16::MAX);
+        let large_windows = Semaphore::new(large_windows.into());
+        MemoryBudget { shared: Arc::new(Shared { total, large_windows, state }) }
     }
 
     /// Adds a group, which holds nothing yet.
@@ -107,7 +115,7 @@ impl GroupBudget {
     /// Reserves `bytes`, waiting if necessary. A group's loads are served in FIFO order. The caller must not already
     /// hold a reservation. The wait does not count toward the loader's timeout.
     pub async fn reserve(&self, bytes: u64) -> Reservation {
-        let bytes = bytes.min((self.shared.total / MAX_SHARE_DIVISOR).max(1));
+        let bytes = self.shared.limited(bytes);
         let receiver = {
             let mut state = self.shared.state.lock();
             let is_first = !state.waiting.iter().any(|waiter| waiter.is_of(&self.account));
@@ -118,6 +126,26 @@ impl GroupBudget {
             state.waiting.push_back(Waiter { account: Arc::clone(&self.account), bytes, sender });
             receiver
         };
+        self.wait(receiver).await
+    }
+
+    /// Replaces a reservation with a larger one. The load goes first in the queue: what it has read is unaccounted
+    /// while it waits, so no other load of the group may start reading in its place.
+    pub(crate) async fn enlarge(&self, reserved: Reservation, bytes: u64) -> Reservation {
+        let (sender, receiver) = oneshot::channel();
+        let waiter = Waiter { account: Arc::clone(&self.account), bytes: self.shared.limited(bytes), sender };
+        self.shared.state.lock().waiting.push_front(waiter);
+        // Returned before the wait. Otherwise two loads could wait for each other.
+        drop(reserved);
+        self.wait(receiver).await
+    }
+
+    /// The permit for a call with a window of [`LARGE_WINDOW_BYTES`], if one is free.
+    pub(crate) fn try_large_window(&self) -> Option<SemaphorePermit<'_>> {
+        self.shared.large_windows.try_acquire().ok()
+    }
+
+    async fn wait(&self, receiver: oneshot::Receiver<Reservation>) -> Reservation {
         // Dropped after `receiver`, so that the waiters behind a canceled load are no longer blocked by it.
         let _serve = ServeOnDrop(&self.shared);
         let receiver = receiver;
@@ -135,8 +163,11 @@ impl Drop for Reservation {
         let mut state = self.shared.state.lock();
         state.free += self.bytes;
         self.account.held.fetch_sub(self.bytes, Ordering::Relaxed);
+        let has_waiters = !state.waiting.is_empty();
         drop(state);
-        self.shared.serve_waiters();
+        if has_waiters {
+            self.shared.serve_waiters();
+        }
     }
 }
 
@@ -150,6 +181,10 @@ impl Drop for ServeOnDrop<'_> {
 }
 
 impl Shared {
+    fn limited(&self, bytes: u64) -> u64 {
+        bytes.min((self.total / MAX_SHARE_DIVISOR).max(1))
+    }
+
     /// Sends reservations to all waiters that can now be served.
     fn serve_waiters(self: &Arc<Self>) {
         let granted = self.state.lock().take_ready_waiters();
@@ -270,6 +305,20 @@ mod tests {
         assert!((&mut again).now_or_never().is_none());
         drop(first);
         timeout(Duration::from_secs(1), again).await.expect("it is served");
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_load_that_outgrows_its_reservation_goes_first() {
+        let group = MemoryBudget::new(4 * MIB).group();
+        let mut held = fill(&group);
+        let mut waiting = Box::pin(group.reserve(MIB));
+        assert!((&mut waiting).now_or_never().is_none());
+        let mut growing = Box::pin(group.enlarge(held.remove(0), 2 * MIB));
+        assert!((&mut growing).now_or_never().is_none());
+        assert!((&mut waiting).now_or_never().is_none(), "the returned bytes are still in use");
+        held.clear();
+        assert!(growing.now_or_never().is_some());
+        assert!(waiting.now_or_never().is_some());
     }
 
     #[test]

@@ -1,22 +1,26 @@
-//! Connections to a gRPC loader: one per address, opened in the background and used round-robin.
+//! Connections to a gRPC loader: one per address, opened in the background.
 //!
 //! An address counts as connected only after it has sent data, because the kernel still accepts connections for a
 //! frozen process.
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use groupcache_process::causes::causes;
+use http_body::Frame;
+use http_body_util::Full;
+use http_body_util::combinators::MapFrame;
 use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
-use tonic::body::Body;
 
 use crate::loaders::activity::{Activity, MonitoredStream};
+use crate::loaders::balancer::{Connectivity, Route};
 use crate::loaders::credentials::{Identity, is_same};
 use crate::loaders::dialer::{CONNECT_TIMEOUT, Dialer};
 use crate::loaders::resolver::Resolver;
@@ -27,14 +31,15 @@ const PING_INTERVAL: Duration = Duration::from_secs(310);
 /// Delay before connecting again to an address that failed, while others are connected.
 const RETRY_DELAY: Duration = Duration::from_secs(2);
 
-/// Flow-control window of one call. A response that waits for memory may occupy this much outside the budget.
-const CALL_WINDOW_BYTES: u32 = 64 << 10;
-
 /// The largest window of a connection that HTTP/2 allows.
 const MAX_WINDOW_BYTES: u32 = (1 << 31) - 1;
 
 /// Size limit for the headers of a response. It is generous, because some loaders put long error messages there.
 const MAX_HEADER_BYTES: u32 = 128 << 10;
+
+/// A message that does not state its size. hyper would add a Content-Length, which gRPC clients do not send, and which
+/// breaks the calls of a loader that passes its metadata on.
+pub(crate) type RequestBody = MapFrame<Full<Bytes>, fn(Frame<Bytes>) -> Frame<Bytes>>;
 
 /// The connections to one loader.
 #[derive(Clone, Debug)]
@@ -48,7 +53,9 @@ struct Shared {
     dialer: Dialer,
     /// Maximum number of concurrent calls.
     calls: usize,
-    next: AtomicUsize,
+    /// Flow-control window of one call.
+    window_bytes: u32,
+    /// In the order of the resolver.
     endpoints: Mutex<Vec<Endpoint>>,
     /// Notified whenever an attempt to connect has ended.
     attempt_ended: watch::Sender<()>,
@@ -73,7 +80,7 @@ enum EndpointState {
 /// A connection that calls may share.
 #[derive(Clone, Debug)]
 pub(crate) struct Connection {
-    pub(crate) calls: SendRequest<Body>,
+    pub(crate) calls: SendRequest<RequestBody>,
     activity: Arc<Activity>,
     has_answered: Arc<AtomicBool>,
     /// The client certificate presented on this connection.
@@ -113,24 +120,25 @@ impl Connection {
 
 impl Connections {
     /// Connects to the addresses of `resolver` when needed. `calls` is the maximum number of concurrent calls.
-    pub(crate) fn new(resolver: Resolver, dialer: Dialer, calls: usize) -> Self {
-        let next = AtomicUsize::new(0);
+    pub(crate) fn new(resolver: Resolver, dialer: Dialer, calls: usize, window_bytes: u32) -> Self {
         let endpoints = Mutex::default();
         let (attempt_ended, _) = watch::channel(());
-        Connections { shared: Arc::new(Shared { resolver, dialer, calls, next, endpoints, attempt_ended }) }
+        Connections {
+            shared: Arc::new(Shared { resolver, dialer, calls, window_bytes, endpoints, attempt_ended }),
+        }
     }
 
-    /// Selects the next connection in rotation, or waits for the first one.
+    /// Returns the connection to the address that `route` chooses, or waits for one.
     ///
     /// # Errors
     /// The reason why there is none.
-    pub(crate) async fn pick(&self) -> Result<Connection, Arc<str>> {
+    pub(crate) async fn pick(&self, route: &Route<'_>) -> Result<Connection, Arc<str>> {
         let start = Instant::now();
         let mut attempt_ended = self.shared.attempt_ended.subscribe();
         loop {
             let addresses = self.shared.resolver.addresses().await.map_err(|error| error.to_string())?;
             let identity = self.shared.dialer.identity()?;
-            match self.shared.select(&addresses, identity.as_ref(), start) {
+            match self.shared.select(&addresses, identity.as_ref(), start, route) {
                 Selection::Use(connection) => return Ok(connection),
                 Selection::Failed(reason) => return Err(reason),
                 Selection::Wait => {
@@ -160,13 +168,17 @@ impl Shared {
         addresses: &[SocketAddr],
         identity: Option<&Arc<Identity>>,
         start: Instant,
+        route: &Route<'_>,
     ) -> Selection {
         let mut endpoints = self.endpoints.lock();
-        endpoints.retain(|endpoint| addresses.contains(&endpoint.address));
-        for address in addresses {
-            if !endpoints.iter().any(|endpoint| endpoint.address == *address) {
-                endpoints.push(Endpoint { address: *address, state: EndpointState::Disconnected });
-            }
+        if !endpoints.iter().map(|endpoint| &endpoint.address).eq(addresses) {
+            let mut former = std::mem::take(&mut *endpoints);
+            endpoints.extend(addresses.iter().map(|&address| {
+                match former.iter().position(|endpoint| endpoint.address == address) {
+                    Some(index) => former.swap_remove(index),
+                    None => Endpoint { address, state: EndpointState::Disconnected },
+                }
+            }));
         }
         for endpoint in &mut *endpoints {
             let is_usable =
@@ -195,22 +207,25 @@ impl Shared {
                 tokio::spawn(Arc::clone(self).connect(endpoint.address));
             }
         }
-        let index = self.next.fetch_add(1, Ordering::Relaxed).checked_rem(open).unwrap_or_default();
-        let mut connections = endpoints.iter().filter_map(|endpoint| match &endpoint.state {
-            EndpointState::Open(connection) => Some(connection),
-            _ => None,
+        let chosen = route.choose(addresses, |index| match endpoints[index].state {
+            EndpointState::Open(_) => Connectivity::Ready,
+            EndpointState::Disconnected | EndpointState::Connecting => Connectivity::Connecting,
+            EndpointState::Failed(..) => Connectivity::Down,
         });
-        if let Some(connection) = connections.nth(index) {
-            return Selection::Use(connection.clone());
+        match chosen.map(|index| &endpoints[index].state) {
+            Some(EndpointState::Open(connection)) => Selection::Use(connection.clone()),
+            Some(_) => {
+                route.release();
+                Selection::Wait
+            }
+            None => {
+                let reason = endpoints.iter().rev().find_map(|endpoint| match &endpoint.state {
+                    EndpointState::Failed(_, reason) => Some(Arc::clone(reason)),
+                    _ => None,
+                });
+                Selection::Failed(reason.unwrap_or_else(|| "the probed address is gone".into()))
+            }
         }
-        let failures = endpoints.iter().map(|endpoint| match &endpoint.state {
-            EndpointState::Failed(_, reason) => Some(Arc::clone(reason)),
-            _ => None,
-        });
-        failures
-            .collect::<Option<Vec<_>>>()
-            .and_then(|mut all| all.pop())
-            .map_or(Selection::Wait, Selection::Failed)
     }
 
     async fn connect(self: Arc<Self>, address: SocketAddr) {
@@ -238,7 +253,7 @@ impl Shared {
         let opening = http2
             .timer(TokioTimer::new())
             .keep_alive_interval(PING_INTERVAL)
-            .initial_stream_window_size(CALL_WINDOW_BYTES)
+            .initial_stream_window_size(self.window_bytes)
             .initial_connection_window_size(self.connection_window())
             .max_header_list_size(MAX_HEADER_BYTES)
             .handshake(stream);
@@ -266,7 +281,7 @@ impl Shared {
     /// do not block others.
     fn connection_window(&self) -> u32 {
         let calls = u32::try_from(self.calls).unwrap_or(u32::MAX).saturating_add(1);
-        CALL_WINDOW_BYTES.saturating_mul(calls).min(MAX_WINDOW_BYTES)
+        self.window_bytes.saturating_mul(calls).min(MAX_WINDOW_BYTES)
     }
 }
 

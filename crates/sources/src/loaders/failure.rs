@@ -1,10 +1,11 @@
-//! Load failures: a gRPC code, a message prefixed with the loader's name, and a classification for the circuit breaker.
+//! Load failures: a gRPC code, a message prefixed with the loader's name, and a verdict.
 
 use std::sync::Arc;
 
 use groupcache_group::loader::{LoadError, SourceError, SourceStatus};
+use tonic::Code;
 
-use crate::loaders::breaker::Verdict;
+use crate::loaders::verdict::{Cause, Verdict};
 
 /// gRPC code of an unspecified failure.
 pub const UNKNOWN: i32 = 2;
@@ -24,39 +25,39 @@ pub(crate) const FAILED_PRECONDITION: i32 = 9;
 pub(crate) const OUT_OF_RANGE: i32 = 11;
 /// gRPC code of an unknown method.
 pub(crate) const UNIMPLEMENTED: i32 = 12;
+/// gRPC code of a protocol violation.
+pub(crate) const INTERNAL: i32 = 13;
 /// gRPC code of a temporary failure.
 pub(crate) const UNAVAILABLE: i32 = 14;
-
-/// Other client error codes: NOT_FOUND, ALREADY_EXISTS, PERMISSION_DENIED, ABORTED, UNAUTHENTICATED.
-const OTHER_CLIENT_ERRORS: [i32; 5] = [5, 6, 7, 10, 16];
 
 /// The reason why a load has no result.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Failure {
     /// The error for the callers.
     pub error: LoadError,
-    /// What the failure means for the source.
+    /// What the failure means.
     pub verdict: Verdict,
-    /// What the source said.
+    /// What the source said. Whether that is about the key follows from the verdict.
     pub status: SourceStatus,
 }
 
 impl Failure {
-    /// Marks it as an answer about the key. That ends the key's old value, which a failure of the source does not.
-    pub(crate) fn about_key(mut self) -> Self {
-        self.status.is_about_key = true;
-        self
+    /// The gRPC code, unless this node has shed the load.
+    pub(crate) fn code(&self) -> Option<i32> {
+        match self.error {
+            LoadError::Failed { code, .. } => Some(code),
+            LoadError::Overloaded { .. } => None,
+        }
+    }
+
+    /// Makes it a failure of the source.
+    pub(crate) fn caused_by(self, cause: Cause) -> Self {
+        self.with_verdict(Verdict::SourceFailed(cause))
     }
 
     /// Replaces the verdict.
     pub(crate) fn with_verdict(self, verdict: Verdict) -> Self {
         Failure { verdict, ..self }
-    }
-
-    /// Adds what the source said.
-    #[must_use]
-    pub fn with_status(self, status: SourceStatus) -> Self {
-        Failure { status, ..self }
     }
 }
 
@@ -64,7 +65,7 @@ impl From<LoadError> for Failure {
     fn from(error: LoadError) -> Self {
         let verdict = match error {
             LoadError::Overloaded { .. } => Verdict::Unknown,
-            LoadError::Failed { code, .. } => verdict(code),
+            LoadError::Failed { code, .. } => Verdict::of_code(Code::from_i32(code)),
         };
         Failure { error, verdict, status: SourceStatus::default() }
     }
@@ -72,26 +73,26 @@ impl From<LoadError> for Failure {
 
 impl From<SourceError> for Failure {
     fn from(SourceError { error, status, .. }: SourceError) -> Self {
-        Failure::from(error).with_status(status)
+        let failure = Failure { status, ..Failure::from(error) };
+        if failure.status.is_about_key { failure.with_verdict(Verdict::KeyRefused) } else { failure }
     }
 }
 
 impl From<Failure> for SourceError {
-    fn from(Failure { error, status, .. }: Failure) -> Self {
+    fn from(Failure { error, verdict, mut status }: Failure) -> Self {
+        status.is_about_key = verdict.drops_cached_value();
         SourceError::new(error, status)
     }
 }
 
-/// Classifies a gRPC code. A client error shows that the source is available.
-pub(crate) fn verdict(code: i32) -> Verdict {
-    match code {
-        INVALID_ARGUMENT | FAILED_PRECONDITION | OUT_OF_RANGE | UNIMPLEMENTED => Verdict::Rejected,
-        code if OTHER_CLIENT_ERRORS.contains(&code) => Verdict::Rejected,
-        _ => Verdict::Failed,
-    }
-}
-
-/// Creates a failure of the loader `name`.
+/// Creates a failure of the loader `name`, with the verdict of its code.
 pub(crate) fn failure(name: &str, code: i32, reason: impl std::fmt::Display) -> Failure {
     LoadError::Failed { code, message: Arc::from(format!("loader {name}: {reason}")) }.into()
+}
+
+/// The loader does not accept the node's credentials. The code is not UNAUTHENTICATED, because callers would take that
+/// for a rejection of their own.
+pub(crate) fn rejected_credentials(name: &str, reason: impl std::fmt::Display) -> Failure {
+    failure(name, UNAVAILABLE, format!("it rejects the node's credentials: {reason}"))
+        .caused_by(Cause::Credentials)
 }

@@ -1,73 +1,69 @@
 //! The gRPC loader: a service that speaks `groupcache.loader.v1`.
+//!
+//! `unary` is the wire format of a call, and `status` classifies its errors. `call_loss` determines whether a failed
+//! call was processed, and `windows` chooses the flow-control window.
+
+mod call_loss;
+mod status;
+mod unary;
+mod windows;
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::BoxFuture;
 use groupcache_group::loader::{LoadManyRequest, LoadRequest, Loaded, SourceAnswer};
 use groupcache_group::metadata::Metadata;
 use groupcache_group::trace::{self, KeyValue};
 use groupcache_group::value::{Key, Outcome};
-use groupcache_member::configuration::MAX_VALUE_BYTES;
-use groupcache_process::causes::{causes, find_cause};
+use groupcache_process::causes::causes;
 use groupcache_proto::loader::{self as wire, load_response, load_result};
-use http::uri::PathAndQuery;
 use http::{HeaderMap, Uri};
 use prost::Message;
 use tokio::time::{Instant, timeout_at};
-use tonic::metadata::MetadataMap;
-use tonic::{Code, Request, Status};
-use tonic_prost::ProstCodec;
+use tonic::Code;
 
+use crate::loaders::balancer::Route;
 use crate::loaders::batch_limit::BatchLimit;
-use crate::loaders::breaker::Verdict;
 use crate::loaders::budget::GroupBudget;
-use crate::loaders::call_loss::{CallLoss, call_loss};
 use crate::loaders::connections::Connections;
-use crate::loaders::credentials::{Credentials, redact_secrets};
+use crate::loaders::credentials::Credentials;
 use crate::loaders::dialer::Dialer;
 use crate::loaders::failure::{
-    DEADLINE_EXCEEDED, Failure, NOT_FOUND, OUT_OF_RANGE, UNAVAILABLE, UNIMPLEMENTED, UNKNOWN, failure,
-    verdict,
+    DEADLINE_EXCEEDED, Failure, INTERNAL, NOT_FOUND, OUT_OF_RANGE, RESOURCE_EXHAUSTED, UNAVAILABLE,
+    UNIMPLEMENTED, UNKNOWN, failure,
 };
-use crate::loaders::metered::{MeteredConnection, TooLarge};
+use crate::loaders::grpc::call_loss::{CallLoss, call_loss};
+use crate::loaders::grpc::unary::{CallError, ResponseMessage};
+use crate::loaders::grpc::windows::Windows;
 use crate::loaders::resolver::Resolver;
 use crate::loaders::source::{KeyResults, Source};
 use crate::loaders::stopwatch::Stopwatch;
-
-/// Space in a message for everything but the values.
-const FRAMING_BYTES: usize = 64 << 10;
-
-/// Size limit of a response, to one key or to several: it fits the largest possible value.
-const MAX_RESPONSE_BYTES: usize = MAX_VALUE_BYTES as usize + FRAMING_BYTES;
+use crate::loaders::verdict::{Cause, Verdict};
 
 /// How many times an unprocessed call is resent. Servers recycle connections, so the next one may be closing too.
 const MAX_RESENDS: usize = 3;
-
-/// Maximum length of the text that is quoted from a failure.
-const MAX_QUOTE_CHARS: usize = 256;
-
-const LOAD: &str = "/groupcache.loader.v1.LoaderService/Load";
-const LOAD_MANY: &str = "/groupcache.loader.v1.LoaderService/LoadMany";
 
 /// Loads values with gRPC.
 #[derive(Debug)]
 pub struct GrpcLoader {
     name: String,
     target: String,
-    /// Scheme and authority of every call.
-    origin: Uri,
+    load_url: Uri,
+    load_many_url: Uri,
     credentials: Credentials,
-    connections: Connections,
+    windows: Windows,
     batch_limit: BatchLimit,
     budget: GroupBudget,
 }
 
 impl GrpcLoader {
-    /// Creates a loader for `target` with at most `calls` concurrent calls, whose responses are charged to `budget`.
+    /// Creates a loader for the addresses of `resolver`, with at most `calls` concurrent calls. Responses are charged
+    /// to `budget`.
     #[must_use]
     pub(crate) fn new(
         name: String,
-        target: String,
+        resolver: Resolver,
         authority: Option<&str>,
         dialer: Dialer,
         calls: usize,
@@ -75,196 +71,182 @@ impl GrpcLoader {
         budget: GroupBudget,
     ) -> Self {
         let scheme = if dialer.uses_tls() { "https" } else { "http" };
-        let origin = format!("{scheme}://{}", authority.unwrap_or(&target)).parse().unwrap_or_default();
+        let target = resolver.target().to_owned();
+        let service =
+            format!("{scheme}://{}/groupcache.loader.v1.LoaderService", authority.unwrap_or(&target));
         let dialer = dialer.with_certificate(credentials.certificate());
-        let connections = Connections::new(Resolver::system(&target), dialer, calls);
         GrpcLoader {
             name,
             target,
-            origin,
+            load_url: format!("{service}/Load").parse().unwrap_or_default(),
+            load_many_url: format!("{service}/LoadMany").parse().unwrap_or_default(),
             credentials,
-            connections,
+            windows: Windows::new(resolver, dialer, calls),
             batch_limit: BatchLimit::default(),
             budget,
         }
     }
 
-    async fn load_one(&self, request: LoadRequest) -> Result<SourceAnswer, Failure> {
-        let message = wire::LoadRequest { group: request.group.to_string(), key: request.key.to_bytes() };
-        let headers = self.headers()?;
-        match self.call((LOAD, &headers), message, request.deadline).await {
-            Ok(response) => loaded(&self.name, response),
-            Err((code, reason)) => self.key_result(code, reason),
-        }
+    async fn load_one(&self, request: LoadRequest, route: &Route<'_>) -> Result<SourceAnswer, Failure> {
+        let LoadRequest { group, key, deadline } = request;
+        let message = unary::encode(&wire::LoadRequest { group: group.to_string(), key: key.to_bytes() });
+        let call = Call { url: &self.load_url, headers: self.headers()?, message, deadline, route };
+        self.call(&call).await.map_or_else(key_result, |response| loaded(&self.name, response))
     }
 
-    async fn load_batch(&self, request: LoadManyRequest) -> Result<KeyResults, Failure> {
-        let requested = request.keys.len();
-        let keys = request.keys.iter().map(Key::to_bytes).collect();
-        let message = wire::LoadManyRequest { group: request.group.to_string(), keys };
-        let headers = self.headers()?;
-        let response = self.call((LOAD_MANY, &headers), message, request.deadline).await;
-        let response: wire::LoadManyResponse = match response {
-            Ok(response) => {
-                self.batch_limit.note_support();
-                response
-            }
-            Err((code, reason)) => {
-                match code {
-                    UNIMPLEMENTED => self.batch_limit.note_unsupported(),
-                    OUT_OF_RANGE => self.batch_limit.note_too_large(requested),
-                    _ => {}
-                }
-                // One key may have caused it, so it says nothing about the others, whose stale values stay usable.
-                let mut failure = self.failure(code, reason);
-                failure.status.is_about_key = false;
-                return Err(failure);
-            }
-        };
+    async fn load_batch(&self, request: LoadManyRequest, route: &Route<'_>) -> Result<KeyResults, Failure> {
+        let LoadManyRequest { group, keys, deadline } = request;
+        let requested = keys.len();
+        let keys = keys.iter().map(Key::to_bytes).collect();
+        let message = unary::encode(&wire::LoadManyRequest { group: group.to_string(), keys });
+        let call = Call { url: &self.load_many_url, headers: self.headers()?, message, deadline, route };
+        let response: wire::LoadManyResponse =
+            self.call(&call).await.map_err(|failure| self.batch_failure(failure, requested))?;
+        self.batch_limit.note_support();
         let received = response.results.len();
         if received != requested {
             let reason = format!(
                 "LoadMany answered {received} results for {requested} keys; it must answer one per key, in the same order"
             );
-            return Err(failure(&self.name, UNKNOWN, reason));
+            return Err(failure(&self.name, UNKNOWN, reason).caused_by(Cause::Protocol));
         }
-        Ok(response.results.into_iter().map(|result| self.convert_result(result, &headers)).collect())
+        Ok(response.results.into_iter().map(|result| self.convert_result(result, &call.headers)).collect())
+    }
+
+    /// Adapts the batch size after a call with this many keys has failed.
+    fn batch_failure(&self, failure: Failure, keys: usize) -> Failure {
+        match failure.code() {
+            Some(UNIMPLEMENTED) => self.batch_limit.note_unsupported(),
+            Some(OUT_OF_RANGE) => self.batch_limit.note_too_large(keys),
+            // gRPC has the same code for a message over the size limit and for an exceeded quota. Single calls tell.
+            Some(RESOURCE_EXHAUSTED) if failure.status.retry_after.is_none() => {
+                return failure.caused_by(Cause::Error);
+            }
+            _ => {}
+        }
+        failure
     }
 
     fn convert_result(&self, result: wire::LoadResult, sent: &HeaderMap) -> Result<SourceAnswer, Failure> {
         match result.result {
             Some(load_result::Result::Response(response)) => loaded(&self.name, response),
             Some(load_result::Result::Failure(error)) => {
-                self.key_result(Code::from_i32(error.code).into(), quoted(error.message, sent))
+                key_result(status::of_status(&self.name, Code::from_i32(error.code), error.message, sent))
             }
-            None => Err(failure(&self.name, UNKNOWN, "a result is neither a response nor a failure")),
-        }
-    }
-
-    /// The result for an error about a single key.
-    fn key_result(&self, code: i32, reason: String) -> Result<SourceAnswer, Failure> {
-        if code == NOT_FOUND { Ok(Loaded::not_found().into()) } else { Err(self.failure(code, reason)) }
-    }
-
-    fn failure(&self, code: i32, reason: String) -> Failure {
-        // NOT_FOUND of a whole batch, and OK, would look like results for each key, so callers get another code.
-        let for_callers =
-            if matches!(Code::from_i32(code), Code::Ok | Code::NotFound) { UNKNOWN } else { code };
-        let failure = failure(&self.name, for_callers, reason).with_verdict(verdict(code));
-        // UNIMPLEMENTED is about the service: a wrong target, or a proxy without a route.
-        if failure.verdict == Verdict::Rejected && code != UNIMPLEMENTED {
-            failure.about_key()
-        } else {
-            failure
+            None => Err(invalid_result(&self.name, "a result is neither a response nor a failure")),
         }
     }
 
     /// The user's headers of the next call, and those of its trace.
     fn headers(&self) -> Result<HeaderMap, Failure> {
-        self.credentials.headers().map_err(|reason| failure(&self.name, UNAVAILABLE, reason))
+        self.credentials
+            .headers()
+            .map_err(|reason| failure(&self.name, UNAVAILABLE, reason).caused_by(Cause::Credentials))
     }
 
-    /// Calls the loader, resending the call if it was definitely not processed. Errors are a gRPC code and a reason.
-    async fn call<Q, A>(&self, head: Head<'_>, message: Q, deadline: Instant) -> Result<A, (i32, String)>
-    where
-        Q: Message + Clone + Send + Sync + 'static,
-        A: Message + Default + Send + Sync + 'static,
-    {
+    /// Calls the loader, resending the call if it was definitely not processed.
+    async fn call<A: Message + Default>(&self, call: &Call<'_>) -> Result<A, Failure> {
         trace::note(|| {
             let (host, _) = self.target.rsplit_once(':').unwrap_or_default();
             [KeyValue::new("rpc.system", "grpc"), KeyValue::new("server.address", host.to_owned())]
         });
-        let mut result = self.call_once(head, message.clone(), deadline).await;
-        for _ in 0..MAX_RESENDS {
-            if !matches!(result, Err(CallError { is_unprocessed: true, .. })) {
-                break;
+        let (connections, _window) = self.windows.choose(&self.budget);
+        let mut resends = 0;
+        let message = loop {
+            match self.call_once(connections, call).await {
+                CallResult::Response(message) => break message,
+                CallResult::Unprocessed(_) if resends < MAX_RESENDS => resends += 1,
+                CallResult::Unprocessed(failure) | CallResult::Failed(failure) => return Err(failure),
             }
-            result = self.call_once(head, message.clone(), deadline).await;
-        }
-        result.map_err(|CallError { code, reason, .. }| (code, reason))
+        };
+        A::decode(message)
+            .map_err(|error| failure(&self.name, INTERNAL, error).with_verdict(Verdict::KeyFailed))
     }
 
-    async fn call_once<Q, A>(&self, head: Head<'_>, message: Q, deadline: Instant) -> Result<A, CallError>
-    where
-        Q: Message + Send + Sync + 'static,
-        A: Message + Default + Send + Sync + 'static,
-    {
+    async fn call_once(&self, connections: &Connections, call: &Call<'_>) -> CallResult {
+        let deadline = call.deadline;
         let time_left = deadline.saturating_duration_since(Instant::now()).as_millis();
-        let error = |code, reason| CallError { code, reason, is_unprocessed: false };
-        let unreachable = |reason: &str| error(UNAVAILABLE, format!("{}: {reason}", self.target));
-        let connection = match timeout_at(deadline, self.connections.pick()).await {
-            Ok(picked) => picked.map_err(|reason| unreachable(&reason))?,
-            Err(_) => return Err(unreachable(&format!("no connection within {time_left} ms"))),
+        let unavailable =
+            |reason: &str| failure(&self.name, UNAVAILABLE, format!("{}: {reason}", self.target));
+        let unreachable =
+            |reason: &str| CallResult::Failed(unavailable(reason).caused_by(Cause::Unreachable));
+        let timed_out = || {
+            CallResult::Failed(failure(
+                &self.name,
+                DEADLINE_EXCEEDED,
+                format!("no answer within {time_left} ms"),
+            ))
+        };
+        let mut connection = match timeout_at(deadline, connections.pick(call.route)).await {
+            Ok(Ok(connection)) => connection,
+            Ok(Err(reason)) => return unreachable(&reason),
+            Err(_) => return unreachable(&format!("no connection within {time_left} ms")),
         };
         let reads = connection.reads();
-        let metered =
-            MeteredConnection::new(connection.calls.clone(), self.budget.clone(), MAX_RESPONSE_BYTES);
-        let call = send(metered, &self.origin, head, message, deadline);
-        let result = Stopwatch::current().timeout_at(deadline, || true, call).await;
+        let exchange = async {
+            let timeout = deadline.saturating_duration_since(Instant::now());
+            let request =
+                unary::request(call.url.clone(), call.headers.clone(), call.message.clone(), timeout);
+            let message = ResponseMessage::open(connection.calls.send_request(request).await?).await?;
+            self.windows.note_response(message.wire_bytes());
+            message.read(&self.budget).await
+        };
+        let result = Stopwatch::current().timeout_at(deadline, || true, exchange).await;
         let is_unresponsive = connection.reads() == reads;
-        let status = match result {
-            Some(Ok(response)) => {
+        let error = match result {
+            Some(Ok(message)) => {
                 connection.note_response();
-                return Ok(response);
+                return CallResult::Response(message);
             }
-            Some(Err(status)) => status,
+            // Servers reset a call at its deadline, which may arrive before this node's timer fires.
+            Some(Err(CallError::Transport(_) | CallError::Truncated)) if Instant::now() >= deadline => {
+                return timed_out();
+            }
+            Some(Err(error)) => error,
             None => {
                 // Either the key is slow or the loader is frozen. A new connection will tell.
                 if is_unresponsive {
-                    self.connections.retire(&connection);
+                    connections.retire(&connection);
                 }
-                return Err(error(DEADLINE_EXCEEDED, format!("no answer within {time_left} ms")));
+                return timed_out();
             }
         };
-        let reason = match std::error::Error::source(&status) {
-            Some(source) => format!("{}: {}", self.target, causes(source)),
-            None => quoted(status.message().to_owned(), head.1),
-        };
-        let Some(loss) = call_loss(&status) else {
-            connection.note_response();
-            return Err(error(code_of(&status), reason));
-        };
-        self.connections.retire(&connection);
-        // If a previously working connection received nothing during the call, it was already broken and the loader
-        // never saw the call. A server that sends GOAWAY first completes the calls that it has accepted.
-        let is_unprocessed = loss == CallLoss::Unprocessed
-            || connection.has_goaway()
-            || (connection.has_answered() && is_unresponsive);
-        Err(CallError { is_unprocessed, ..error(UNAVAILABLE, reason) })
+        if let CallError::Transport(error) = &error
+            && let Some(loss) = call_loss(error)
+        {
+            connections.retire(&connection);
+            // If a previously working connection received nothing during the call, it was already broken and the loader
+            // never saw the call. A server that sends GOAWAY first completes the calls that it has accepted.
+            let is_unprocessed = loss == CallLoss::Unprocessed
+                || connection.has_goaway()
+                || (connection.has_answered() && is_unresponsive);
+            let failure = unavailable(&causes(error));
+            return if is_unprocessed {
+                CallResult::Unprocessed(failure)
+            } else {
+                CallResult::Failed(failure)
+            };
+        }
+        connection.note_response();
+        CallResult::Failed(status::of_call(&self.name, error, &call.headers))
     }
 }
 
-/// The path and the user's headers of a call.
-type Head<'a> = (&'static str, &'a HeaderMap);
-
-/// A failed call.
-struct CallError {
-    code: i32,
-    reason: String,
-    /// The loader has certainly not processed the call: sending it again causes no second load.
-    is_unprocessed: bool,
+/// A call, which may be sent more than once.
+struct Call<'a> {
+    url: &'a Uri,
+    /// The user's headers, and those of the trace.
+    headers: HeaderMap,
+    message: Bytes,
+    deadline: Instant,
+    route: &'a Route<'a>,
 }
 
-/// Sends a call and waits for its final status: it follows the message, and may still be an error.
-async fn send<Q, A>(
-    channel: MeteredConnection,
-    origin: &Uri,
-    (path, headers): Head<'_>,
-    message: Q,
-    deadline: Instant,
-) -> Result<A, Status>
-where
-    Q: Message + Send + Sync + 'static,
-    A: Message + Default + Send + Sync + 'static,
-{
-    let client = tonic::client::Grpc::with_origin(channel, origin.clone());
-    let mut client = client.max_decoding_message_size(MAX_RESPONSE_BYTES);
-    client.ready().await.map_err(|error| Status::from_error(error.into()))?;
-    let mut request = Request::new(message);
-    *request.metadata_mut() = MetadataMap::from_headers(headers.clone());
-    request.set_timeout(deadline.saturating_duration_since(Instant::now()));
-    let codec = ProstCodec::<Q, A>::default();
-    Ok(client.unary(request, PathAndQuery::from_static(path), codec).await?.into_inner())
+enum CallResult {
+    Response(Bytes),
+    /// The loader has certainly not processed the call: sending it again causes no second load.
+    Unprocessed(Failure),
+    Failed(Failure),
 }
 
 impl Source for GrpcLoader {
@@ -272,22 +254,39 @@ impl Source for GrpcLoader {
         &self.name
     }
 
-    fn load(&self, request: LoadRequest, _: Metadata) -> BoxFuture<'_, Result<SourceAnswer, Failure>> {
-        Box::pin(self.load_one(request))
+    fn load<'a>(
+        &'a self,
+        request: LoadRequest,
+        _: Metadata,
+        route: &'a Route<'a>,
+    ) -> BoxFuture<'a, Result<SourceAnswer, Failure>> {
+        Box::pin(self.load_one(request, route))
     }
 
     fn max_keys(&self) -> usize {
         self.batch_limit.keys()
     }
 
-    fn load_many(&self, request: LoadManyRequest) -> BoxFuture<'_, Result<KeyResults, Failure>> {
-        Box::pin(self.load_batch(request))
+    fn shrink_batches(&self, keys: usize) {
+        self.batch_limit.note_too_large(keys);
+    }
+
+    fn load_many<'a>(
+        &'a self,
+        request: LoadManyRequest,
+        route: &'a Route<'a>,
+    ) -> BoxFuture<'a, Result<KeyResults, Failure>> {
+        Box::pin(self.load_batch(request, route))
     }
 }
 
-/// Redacts and truncates a loader's message for callers.
-fn quoted(text: String, sent: &HeaderMap) -> String {
-    redact_secrets(text, sent).chars().take(MAX_QUOTE_CHARS).collect()
+/// The result for an error about a single key.
+fn key_result(failure: Failure) -> Result<SourceAnswer, Failure> {
+    if failure.code() == Some(NOT_FOUND) { Ok(Loaded::not_found().into()) } else { Err(failure) }
+}
+
+fn invalid_result(loader: &str, reason: impl std::fmt::Display) -> Failure {
+    failure(loader, UNKNOWN, reason).with_verdict(Verdict::KeyFailed)
 }
 
 /// Converts the response of the loader with that name.
@@ -298,11 +297,11 @@ pub fn loaded(loader: &str, response: wire::LoadResponse) -> Result<SourceAnswer
     let outcome = match response.outcome {
         Some(load_response::Outcome::Value(value)) => Outcome::Value(value),
         Some(load_response::Outcome::NotFound(_)) => Outcome::NotFound,
-        None => return Err(failure(loader, UNKNOWN, "it answered neither a value nor not_found")),
+        None => return Err(invalid_result(loader, "it answered neither a value nor not_found")),
     };
     let mut metadata = Metadata::default();
     if matches!(outcome, Outcome::Value(_)) && !response.content_type.is_empty() {
-        let invalid = |error| failure(loader, UNKNOWN, format!("its content_type is not valid: {error}"));
+        let invalid = |error| invalid_result(loader, format!("its content_type is not valid: {error}"));
         metadata.set_content_type(&response.content_type).map_err(invalid)?;
     }
     metadata.set_source_tags(&response.tags);
@@ -310,6 +309,5 @@ pub fn loaded(loader: &str, response: wire::LoadResponse) -> Result<SourceAnswer
     Ok(SourceAnswer::new(Loaded { outcome, ttl, version: response.version }, metadata))
 }
 
-fn code_of(status: &Status) -> i32 {
-    if find_cause::<TooLarge>(status).is_some() { OUT_OF_RANGE } else { status.code().into() }
-}
+#[cfg(test)]
+mod tests;

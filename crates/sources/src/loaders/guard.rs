@@ -7,14 +7,15 @@
 //! * [`Guard::load`](Loader::load) checks the breaker again, because it may have opened in the meantime, and propagates
 //!   the deadline minus a margin. The timeout starts now, and is paused while the load waits for this node's memory.
 //! * Transient failures are retried, within the timeout and the retry budget.
-//! * The breaker records the result. A batch counts as one load.
+//! * A failure is attributed to the key, the address or the source. The history, the balancer and the breaker record
+//!   the verdict. A batch counts as one load, unless it is split.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use futures::TryFutureExt;
 use futures::future::BoxFuture;
-use futures::{StreamExt, stream};
 use groupcache_group::loader::{
     Admission, LatestDeadline, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer,
     SourceError,
@@ -26,19 +27,21 @@ use groupcache_member::configuration::LoaderSettings;
 use groupcache_proto::inspect::LastRequest;
 use tokio::time::{Instant, sleep, timeout_at};
 
+use crate::loaders::balancer::{Alternatives, Balancer, Route};
 use crate::loaders::batch_limit::UNTRIED_KEYS;
-use crate::loaders::breaker::{Breaker, BreakerOpen, Circuit, Ticket, Verdict};
-use crate::loaders::failure::{
-    DEADLINE_EXCEEDED, Failure, OUT_OF_RANGE, UNAVAILABLE, UNIMPLEMENTED, failure,
-};
-use crate::loaders::health::{Health, LoadHistory};
+use crate::loaders::batch_split;
+use crate::loaders::breaker::{Breaker, BreakerOpen, Circuit, Ticket};
+use crate::loaders::failure::{DEADLINE_EXCEEDED, Failure, UNAVAILABLE, failure};
+use crate::loaders::health::{Health, KeyRecord, LoadHistory};
 use crate::loaders::metrics::{GroupLoadMetrics, LoadMetrics};
+use crate::loaders::pause::Pause;
 use crate::loaders::queue::{LoadQueue, Rejection};
-use crate::loaders::retry::{RetryBudget, backoff, is_retryable};
+use crate::loaders::retry::{RetryBudget, backoff};
 use crate::loaders::source::{
     KeyResults, PlainLoader, Source, load_many_without_metadata, load_without_metadata,
 };
 use crate::loaders::stopwatch::Stopwatch;
+use crate::loaders::verdict::{Cause, Verdict};
 
 /// With less time left, a load is not sent: the response could not arrive in time.
 const MIN_TIME: Duration = Duration::from_millis(1);
@@ -55,7 +58,7 @@ const MAX_OWN_WAIT: Duration = Duration::from_secs(30);
 
 /// A loader wrapper that enforces the concurrency limit and the timeout.
 pub struct Guard {
-    source: Box<dyn Source>,
+    source: Arc<dyn Source>,
     group: Arc<str>,
     queue: LoadQueue,
     timeout: Duration,
@@ -64,7 +67,9 @@ pub struct Guard {
     is_stalled: AtomicBool,
     max_attempts: u32,
     retry_budget: RetryBudget,
+    balancer: Arc<Balancer>,
     breaker: Breaker,
+    pause: Pause,
     history: LoadHistory,
     metrics: GroupLoadMetrics,
 }
@@ -96,14 +101,16 @@ impl Guard {
     ) -> Self {
         let name = format!("{} of group {group}", source.name());
         Guard {
-            source,
+            source: source.into(),
             group: Arc::clone(group),
             queue: LoadQueue::new(settings),
             timeout: settings.timeout,
             is_stalled: AtomicBool::new(false),
             max_attempts: settings.max_attempts,
             retry_budget: RetryBudget::new(),
+            balancer: Arc::new(Balancer::new(name.clone())),
             breaker: Breaker::new(settings.breaker, name),
+            pause: Pause::default(),
             history: LoadHistory::default(),
             metrics: metrics.of(group),
         }
@@ -121,6 +128,12 @@ impl Guard {
         self.breaker.circuit()
     }
 
+    /// The number of the loader's addresses that are ejected.
+    #[must_use]
+    pub fn ejected_addresses(&self) -> u64 {
+        self.balancer.ejected() as u64
+    }
+
     /// The health of the loader.
     #[must_use]
     pub fn health(&self) -> Health {
@@ -132,30 +145,106 @@ impl Guard {
         self.source.last_request(&self.group, key)
     }
 
-    /// Records the result of a load.
-    fn finish(&self, ticket: Ticket<'_>, failure: Option<&Failure>, start: Instant) {
-        let verdict = failure.map_or(Verdict::Answered, |failure| failure.verdict);
+    /// Records the result of a load that started at `start`, and updates the verdict of a failure.
+    fn finish(
+        &self,
+        ticket: Ticket<'_>,
+        route: &Route<'_>,
+        key: &Key,
+        result: &mut Result<SourceAnswer, Failure>,
+        start: Instant,
+    ) {
+        let now = Instant::now();
+        let (verdict, histogram) = match result {
+            Ok(answer) => {
+                self.history.record_success(key, now);
+                route.record_success();
+                self.probe(route, key);
+                let is_missing = matches!(answer.outcome, Some(Outcome::NotFound));
+                (Verdict::Answered, if is_missing { &self.metrics.not_found } else { &self.metrics.value })
+            }
+            Err(failure) => {
+                failure.verdict = self.record_failure(route, Some(key), failure);
+                (failure.verdict, &self.metrics.error)
+            }
+        };
         ticket.finish(verdict);
-        if matches!(verdict, Verdict::Answered | Verdict::Rejected) {
-            self.queue.record(start.elapsed());
+        let took = now - start;
+        if matches!(verdict, Verdict::Answered | Verdict::KeyRefused) {
+            self.queue.record(took);
         }
-        self.history.record(verdict, failure.map(|failure| &failure.error));
+        histogram.observe(took.as_secs_f64());
     }
 
-    /// Adds the duration of a load to the metrics.
-    fn observe_duration(&self, result: Option<&Result<SourceAnswer, Failure>>, start: Instant) {
-        let histogram = match result {
-            Some(Ok(SourceAnswer { outcome: Some(Outcome::NotFound), .. })) => &self.metrics.not_found,
-            Some(Ok(_)) => &self.metrics.value,
-            Some(Err(_)) | None => &self.metrics.error,
-        };
-        histogram.observe(start.elapsed().as_secs_f64());
+    /// Records the failure of a key or, without one, of a whole batch. Returns the verdict for the breaker.
+    fn record_failure(&self, route: &Route<'_>, key: Option<&Key>, failure: &Failure) -> Verdict {
+        let verdict = self.attribute(route, key, failure);
+        if let (Verdict::SourceFailed(_), Some(length)) = (verdict, failure.status.retry_after)
+            && !self.pause.begin(failure, length)
+        {
+            // The loads that were in flight must not open the circuit breaker as well, which would outlast the pause.
+            return Verdict::Unknown;
+        }
+        self.history.record_failure(key, failure);
+        // The last active address may be failing while an ejected one has recovered.
+        if let Some(key) = key
+            && failure.verdict.cause().is_some()
+            && self.history.record_of(key) != KeyRecord::Bad
+        {
+            self.probe(route, key);
+        }
+        verdict
+    }
+
+    /// Narrows a failure of the source to its key or its address if possible, and counts it against the address.
+    fn attribute(&self, route: &Route<'_>, key: Option<&Key>, failure: &Failure) -> Verdict {
+        let Verdict::SourceFailed(cause) = failure.verdict else { return failure.verdict };
+        let asks_for_pause = failure.status.retry_after.is_some();
+        if asks_for_pause && cause == Cause::Overloaded {
+            // A rate limit applies to the client, at every address.
+            return failure.verdict;
+        }
+        let may_be_the_key = cause != Cause::Unreachable && !asks_for_pause;
+        if may_be_the_key && key.is_some_and(|key| self.history.record_of(key) != KeyRecord::Clean) {
+            return Verdict::KeyFailed;
+        }
+        route.record_failure(failure);
+        match route.alternatives() {
+            Some(Alternatives::Available) => Verdict::AddressFailed(cause),
+            Some(Alternatives::LastAddress | Alternatives::AllEjected) | None => failure.verdict,
+        }
+    }
+
+    /// Repeats a load at an ejected address, if one is due. Only a real load shows that an address works, and in the
+    /// background it costs no caller a failure or a timeout.
+    fn probe(&self, finished: &Route<'_>, key: &Key) {
+        // While all addresses are ejected, they get the callers' loads.
+        if matches!(finished.alternatives(), None | Some(Alternatives::AllEjected)) || self.is_paused() {
+            return;
+        }
+        let Some(address) = self.balancer.take_due_probe() else { return };
+        let source = Arc::clone(&self.source);
+        let balancer = Arc::clone(&self.balancer);
+        let deadline = Instant::now() + self.timeout;
+        let request = LoadRequest { group: Arc::clone(&self.group), key: key.clone(), deadline };
+        tokio::spawn(async move {
+            let route = balancer.route_to(address);
+            match timeout_at(deadline, source.load(request, Metadata::NONE, &route)).await {
+                Ok(Ok(_)) => route.record_success(),
+                Ok(Err(failure)) => route.record_failure(&failure),
+                Err(_) => {}
+            }
+        });
+    }
+
+    fn is_paused(&self) -> bool {
+        self.pause.refusal(self.source.name()).is_some()
     }
 
     /// Checks the breaker, and waits in the queue.
-    async fn enqueue(&self, deadline: LatestDeadline<'_>) -> Result<Admission, LoadError> {
+    async fn enqueue(&self, key: &Key, deadline: LatestDeadline<'_>) -> Result<Admission, LoadError> {
         // Before queueing, so that no queue builds up for a source that is down.
-        self.breaker.check().map_err(|open| self.breaker_open(open))?;
+        self.breaker.check(key).map_err(|open| self.breaker_open(open))?;
         let start = Instant::now();
         let permit = self.queue.acquire(deadline).await;
         self.metrics.queue_wait.observe(start.elapsed().as_secs_f64());
@@ -192,18 +281,27 @@ impl Guard {
         failure(self.source.name(), UNAVAILABLE, reason).error
     }
 
-    /// Starts a load if the breaker is closed and there is time for it.
-    fn start(&self, limit: Instant) -> Result<Ticket<'_>, LoadError> {
-        if limit.saturating_duration_since(Instant::now()) < MIN_TIME {
-            return Err(failure(self.source.name(), DEADLINE_EXCEEDED, "no time was left to call it").error);
+    /// Starts a load if there is time for it, the source has not asked for a pause, and the breaker allows it.
+    fn start<'a>(&'a self, key: &'a Key, time_left: Duration) -> Result<Ticket<'a>, Failure> {
+        let name = self.source.name();
+        if time_left < MIN_TIME {
+            return Err(failure(name, DEADLINE_EXCEEDED, "no time was left to call it")
+                .with_verdict(Verdict::Unknown));
         }
-        self.breaker.start_load().map_err(|open| self.breaker_open(open))
+        if let Some(refusal) = self.pause.refusal(name) {
+            return Err(refusal);
+        }
+        self.breaker
+            .start_load(key)
+            .map_err(|open| Failure::from(self.breaker_open(open)).with_verdict(Verdict::Unknown))
     }
 
     /// Calls the loader until it succeeds, or a retry is pointless or not allowed. The timeout starts now; waits for
     /// this node can extend it up to `limit`.
     async fn call_with_retries<'a, T>(
         &'a self,
+        route: &Route<'_>,
+        key: Option<&Key>,
         limit: Instant,
         call: impl Fn(Instant) -> BoxFuture<'a, Result<T, Failure>>,
     ) -> Result<T, Failure> {
@@ -211,7 +309,7 @@ impl Guard {
         self.retry_budget.deposit();
         for attempts in 1.. {
             let failure = match self.call_once(attempts, (deadline, limit), &call).await {
-                Err(failure) if is_retryable(&failure.error) && failure.status.retry_after.is_none() => {
+                Err(failure) if failure.verdict.is_transient() && failure.status.retry_after.is_none() => {
                     failure
                 }
                 result => return result.map_err(|failure| with_attempts(attempts, failure)),
@@ -221,8 +319,13 @@ impl Guard {
             if attempts >= self.max_attempts || !is_in_time || !self.retry_budget.try_retry() {
                 return Err(with_attempts(attempts, failure));
             }
-            self.metrics.retries.inc();
+            self.attribute(route, key, &failure);
+            route.prepare_retry();
             sleep(delay).await;
+            if let Some(refusal) = self.pause.refusal(self.source.name()) {
+                return Err(refusal);
+            }
+            self.metrics.retries.inc();
         }
         Err(self.timeout_failure())
     }
@@ -245,15 +348,15 @@ impl Guard {
         let call = stopwatch.timeout_at(deadline, may_extend, stopwatch.measure(call(propagated)));
         let result = span.around(timeout_at(limit, call)).await;
         // The source may give up at the deadline that it was told, while this node keeps it waiting.
-        let is_own_fault = (propagated..propagated + stopwatch.waited()).contains(&Instant::now());
+        let is_own_fault = || (propagated..propagated + stopwatch.waited()).contains(&Instant::now());
         let shed = || Err(self.overloaded("this node had no memory or connection for it in time").into());
         let result = match result {
-            Ok(Some(Err(failure))) if failure.verdict == Verdict::Failed && is_own_fault => shed(),
+            Ok(Some(Err(failure))) if failure.verdict.cause().is_some() && is_own_fault() => shed(),
             Ok(result) => result.unwrap_or_else(|| Err(self.timeout_failure())),
             Err(_) => shed(),
         };
         let is_timeout =
-            matches!(result, Err(Failure { error: LoadError::Failed { code: DEADLINE_EXCEEDED, .. }, .. }));
+            result.as_ref().is_err_and(|failure| failure.verdict.cause() == Some(Cause::Timeout));
         self.is_stalled.store(is_timeout, Ordering::Relaxed);
         result.inspect_err(|failure| span.fail(&failure.error))
     }
@@ -263,43 +366,62 @@ impl Guard {
         failure(self.source.name(), DEADLINE_EXCEEDED, reason)
     }
 
-    async fn load_batch(&self, request: LoadManyRequest) -> Result<KeyResults, Failure> {
-        if self.source.max_keys() > 1 {
-            let call = |deadline| self.source.load_many(LoadManyRequest { deadline, ..request.clone() });
-            match self.call_with_retries(request.deadline, call).await {
-                // The loader does not support batches, or the response is too large. Load the keys individually.
-                Err(Failure {
-                    error: LoadError::Failed { code: UNIMPLEMENTED | OUT_OF_RANGE, .. }, ..
-                }) => {}
-                result => return result,
-            }
-        }
-        Ok(self.load_one_by_one(request).await)
+    async fn load_one(&self, request: LoadRequest, cached: Metadata) -> Result<SourceAnswer, Failure> {
+        let start = Instant::now();
+        let ticket = self.start(&request.key, request.deadline - start)?;
+        let route = self.balancer.route();
+        let call =
+            |deadline| self.source.load(LoadRequest { deadline, ..request.clone() }, cached.clone(), &route);
+        let mut result = self.call_with_retries(&route, Some(&request.key), request.deadline, call).await;
+        self.finish(ticket, &route, &request.key, &mut result, start);
+        result
     }
 
-    /// Loads the keys with individual calls. They run concurrently while permits are available, but only a few at a
-    /// time, so that one caller cannot flood the source. Each has its own timeout, unless the source is stalled.
-    async fn load_one_by_one(
-        &self,
-        LoadManyRequest { group, keys, deadline }: LoadManyRequest,
-    ) -> KeyResults {
-        let shared = deadline.min(Instant::now() + self.timeout);
-        let more = keys.len().min(UNTRIED_KEYS).saturating_sub(1);
-        let permits: Vec<_> = std::iter::from_fn(|| self.queue.try_acquire()).take(more).collect();
-        let loads = keys.into_iter().map(|key| {
-            let group = Arc::clone(&group);
-            let call = move |deadline| {
-                self.source.load(
-                    LoadRequest { group: Arc::clone(&group), key: key.clone(), deadline },
-                    Metadata::NONE,
-                )
-            };
-            self.call_with_retries(
-                if self.is_stalled.load(Ordering::Relaxed) { shared } else { deadline },
-                call,
-            )
-        });
-        stream::iter(loads).buffered(1 + permits.len()).collect().await
+    async fn load_batch(&self, request: LoadManyRequest) -> Result<KeyResults, Failure> {
+        let Some(first) = request.keys.first().filter(|_| self.source.max_keys() > 1) else {
+            return Ok(self.load_singly(&request).await);
+        };
+        let start = Instant::now();
+        let ticket = self.start(first, request.deadline - start)?;
+        let route = self.balancer.route();
+        let call = |deadline| self.source.load_many(LoadManyRequest { deadline, ..request.clone() }, &route);
+        match self.call_with_retries(&route, None, request.deadline, call).await {
+            Ok(mut results) => {
+                let best = request.keys.iter().zip(&mut results).min_by_key(|(_, result)| severity(result));
+                if let Some((key, result)) = best {
+                    self.finish(ticket, &route, key, result, start);
+                }
+                Ok(results)
+            }
+            Err(failure) if batch_split::may_help(&failure) => {
+                // The single loads show what is at fault, and are recorded in place of the batch.
+                drop(ticket);
+                route.release();
+                let results = self.load_singly(&request).await;
+                if batch_split::was_too_large(&failure, &results) {
+                    self.source.shrink_batches(results.len());
+                }
+                Ok(results)
+            }
+            Err(failure) => {
+                ticket.finish(self.record_failure(&route, None, &failure));
+                self.metrics.error.observe(start.elapsed().as_secs_f64());
+                Err(failure)
+            }
+        }
+    }
+
+    /// Loads the keys with individual calls, each with its own timeout. They run concurrently while permits are
+    /// available, but only a few at a time, so that one caller cannot flood the source.
+    async fn load_singly(&self, LoadManyRequest { group, keys, deadline }: &LoadManyRequest) -> KeyResults {
+        // A breaker that is not closed allows one load at a time.
+        let wanted = if self.circuit() == Circuit::Closed { keys.len().min(UNTRIED_KEYS) } else { 1 };
+        let permits: Vec<_> =
+            std::iter::from_fn(|| self.queue.try_acquire()).take(wanted.saturating_sub(1)).collect();
+        let load = |key| {
+            self.load_one(LoadRequest { group: Arc::clone(group), key, deadline: *deadline }, Metadata::NONE)
+        };
+        batch_split::load_singly(keys.clone(), 1 + permits.len(), load).await
     }
 }
 
@@ -309,15 +431,15 @@ impl Loader for Guard {
     }
 
     fn admit<'a>(&'a self, request: &'a LoadRequest) -> BoxFuture<'a, Result<Admission, LoadError>> {
-        Box::pin(async { self.enqueue(&|| request.deadline).await })
+        Box::pin(async { self.enqueue(&request.key, &|| request.deadline).await })
     }
 
     fn admit_by_deadline<'a>(
         &'a self,
-        _: &'a LoadRequest,
+        request: &'a LoadRequest,
         deadline: LatestDeadline<'a>,
     ) -> BoxFuture<'a, Result<Admission, LoadError>> {
-        Box::pin(self.enqueue(deadline))
+        Box::pin(self.enqueue(&request.key, deadline))
     }
 
     fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, LoadError>> {
@@ -329,16 +451,7 @@ impl Loader for Guard {
         request: LoadRequest,
         cached: Metadata,
     ) -> BoxFuture<'_, Result<SourceAnswer, SourceError>> {
-        Box::pin(async move {
-            let ticket = self.start(request.deadline)?;
-            let start = Instant::now();
-            let call =
-                |deadline| self.source.load(LoadRequest { deadline, ..request.clone() }, cached.clone());
-            let result = self.call_with_retries(request.deadline, call).await;
-            self.finish(ticket, result.as_ref().err(), start);
-            self.observe_duration(Some(&result), start);
-            result.map_err(SourceError::from)
-        })
+        Box::pin(self.load_one(request, cached).err_into())
     }
 
     fn max_keys(&self) -> usize {
@@ -357,24 +470,21 @@ impl Loader for Guard {
         request: LoadManyRequest,
     ) -> BoxFuture<'_, Result<Vec<Result<SourceAnswer, SourceError>>, SourceError>> {
         Box::pin(async move {
-            let ticket = self.start(request.deadline)?;
-            let start = Instant::now();
-            let batch = self.load_batch(request).await;
-            let results = batch.as_deref().unwrap_or_default();
-            self.finish(ticket, batch.as_ref().map_or_else(Some, |results| common_failure(results)), start);
-            self.observe_duration(results.iter().find(|result| result.is_ok()).or(results.first()), start);
-            let results = batch.map_err(SourceError::from)?;
+            let results = self.load_batch(request).await?;
             Ok(results.into_iter().map(|result| result.map_err(SourceError::from)).collect())
         })
     }
 }
 
-/// If every key failed, returns the failure that best describes the source. One rejected key shows that the source is
-/// available.
-fn common_failure(results: &[Result<SourceAnswer, Failure>]) -> Option<&Failure> {
-    let failures = results.iter().map(|result| result.as_ref().err()).collect::<Option<Vec<_>>>()?;
-    let with_verdict = |verdict| failures.iter().find(|failure| failure.verdict == verdict);
-    with_verdict(Verdict::Rejected).or(with_verdict(Verdict::Failed)).or(failures.first()).copied()
+/// Orders the results of a batch, whose best one stands for the call: one answer shows that the source is available.
+fn severity(result: &Result<SourceAnswer, Failure>) -> u8 {
+    match result.as_ref().map_or_else(|failure| failure.verdict, |_| Verdict::Answered) {
+        Verdict::Answered => 0,
+        Verdict::KeyRefused => 1,
+        Verdict::KeyFailed => 2,
+        Verdict::AddressFailed(_) | Verdict::SourceFailed(_) => 3,
+        Verdict::KeyInvalid | Verdict::Unknown => 4,
+    }
 }
 
 /// Adds the number of attempts to the message of a failure.

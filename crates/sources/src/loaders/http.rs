@@ -1,11 +1,9 @@
 //! The HTTP loader: sends GET to a URL with the key, and treats the response as a shared cache does (RFC 9111).
 //!
-//! `body` reads and decompresses a response, `metadata` selects the headers that are kept with a value, and `status`
-//! classifies the responses that have none. `pause` obeys Retry-After, and `request_log` serves `explain`.
+//! `metadata` selects the headers that are kept with a value, `status` classifies the responses that have none, and
+//! `request_log` serves `explain`.
 
-mod body;
 mod metadata;
-mod pause;
 mod request_log;
 mod status;
 
@@ -24,24 +22,24 @@ use groupcache_settings::credentials::MAX_HEADER_BYTES;
 use groupcache_settings::url::UrlTemplate;
 use groupcache_tls::expected::ServerRequirements;
 use http::header::{ACCEPT_ENCODING, CACHE_CONTROL, IF_MODIFIED_SINCE, IF_NONE_MATCH, LOCATION, USER_AGENT};
-use http::{HeaderMap, HeaderValue, Request, Response, StatusCode, Uri};
+use http::{HeaderMap, HeaderName, HeaderValue, Request, Response, StatusCode, Uri};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use tokio::time::Instant;
 
-use crate::loaders::breaker::Verdict;
+use crate::loaders::balancer::Route;
+use crate::loaders::body::{self, BodyError};
 use crate::loaders::budget::GroupBudget;
 use crate::loaders::credentials::{Credentials, redact_secrets};
 use crate::loaders::dialer::Dialer;
 use crate::loaders::failure::{Failure, INVALID_ARGUMENT, UNAVAILABLE, UNKNOWN, failure};
 use crate::loaders::freshness::{self, Freshness};
-use crate::loaders::http::body::BodyError;
-use crate::loaders::http::pause::Pause;
 use crate::loaders::http::request_log::RequestLog;
-use crate::loaders::pool::Pool;
+use crate::loaders::pool::{Pool, SendError};
 use crate::loaders::resolver::Resolver;
 use crate::loaders::source::Source;
-use crate::loaders::{AGENT, CacheLimits};
+use crate::loaders::verdict::{Cause, Verdict};
+use crate::loaders::{AGENT, CacheLimits, pause};
 
 /// Maximum length of the text that is quoted from an error response.
 const MAX_QUOTE_BYTES: usize = 256;
@@ -50,7 +48,7 @@ const MAX_QUOTE_BYTES: usize = 256;
 const MAX_ERROR_BYTES: usize = 2 * MAX_HEADER_BYTES;
 
 /// The request header with the remaining time in milliseconds. Clients send the same header to nodes.
-const TIMEOUT_HEADER: &str = "groupcache-timeout-ms";
+const TIMEOUT_HEADER: HeaderName = HeaderName::from_static("groupcache-timeout-ms");
 
 /// The Cache-Control of a conditional request. A cache between the node and the source must not answer it, because its
 /// copy may be older than a Remove. But Express never answers 304 if it finds `no-cache` in lowercase. Directives are
@@ -65,7 +63,6 @@ pub struct HttpLoader {
     cache_limits: CacheLimits,
     credentials: Credentials,
     budget: GroupBudget,
-    pause: Pause,
     requests: RequestLog,
     /// The connections, or the reason why there can be none.
     pub(crate) pool: Result<Arc<Pool>, String>,
@@ -96,37 +93,46 @@ impl HttpLoader {
         });
         let pool = pool.map_err(|errors| errors.iter().map(ToString::to_string).collect());
         let name = settings.name.clone();
-        let pause = Pause::default();
         let requests = RequestLog::new();
-        HttpLoader { name, template, cache_limits, credentials, budget, pause, requests, pool }
+        HttpLoader { name, template, cache_limits, credentials, budget, requests, pool }
     }
 
     /// Loads a key. `cached` belongs to the value that a 304 would confirm.
-    async fn request_value(&self, request: LoadRequest, cached: Metadata) -> Result<SourceAnswer, Failure> {
+    async fn request_value(
+        &self,
+        request: LoadRequest,
+        cached: Metadata,
+        route: &Route<'_>,
+    ) -> Result<SourceAnswer, Failure> {
         let fail = |code, reason: String| failure(&self.name, code, reason);
-        let pool = self.pool.as_ref().map_err(|reason| fail(UNKNOWN, reason.clone()))?;
-        let url = self.template.of(&request.group, request.key.as_bytes()).map_err(|error| {
-            fail(INVALID_ARGUMENT, error.to_string()).with_verdict(Verdict::Unknown).about_key()
-        })?;
-        if let Some((status, left)) = self.pause.remaining() {
-            let millis = left.as_millis().max(1);
-            let reason =
-                format!("it answered {status} with Retry-After, and is not called for another {millis} ms");
-            // Only the response that began the pause says something about the source.
-            let mut failure = status::failure(&self.name, status, reason).with_verdict(Verdict::Unknown);
-            failure.status.retry_after = Some(left);
-            return Err(failure);
-        }
-        let headers = self.credentials.headers().map_err(|reason| fail(UNAVAILABLE, reason))?;
-        self.requests.record(&request.key, None);
+        let pool = self
+            .pool
+            .as_ref()
+            .map_err(|reason| fail(UNKNOWN, reason.clone()).caused_by(Cause::Unreachable))?;
+        let url = self
+            .template
+            .of(&request.group, request.key.as_bytes())
+            .map_err(|error| fail(INVALID_ARGUMENT, error.to_string()).with_verdict(Verdict::KeyInvalid))?;
+        let headers = self
+            .credentials
+            .headers()
+            .map_err(|reason| fail(UNAVAILABLE, reason).caused_by(Cause::Credentials))?;
+        // The result of a probe is discarded, so it explains nothing about the key.
+        let record = |status| {
+            if !route.is_probe() {
+                self.requests.record(&request.key, status);
+            }
+        };
+        record(None);
         // Never the URL, which has the key.
         trace::note(|| {
             let host = url.host().unwrap_or_default().to_owned();
             [KeyValue::new("http.request.method", "GET"), KeyValue::new("server.address", host)]
         });
-        let result = pool.send(|| self::request(&url, headers.clone(), &cached, request.deadline)).await;
-        let (response, connection) = result.map_err(|reason| fail(UNAVAILABLE, reason))?;
-        self.requests.record(&request.key, Some(response.status()));
+        let result =
+            pool.send_by(route, || self::request(&url, headers.clone(), &cached, request.deadline)).await;
+        let (response, connection) = result.map_err(|error| self.send_failure(&error))?;
+        record(Some(response.status()));
         trace::note(|| [KeyValue::new("http.response.status_code", i64::from(response.status().as_u16()))]);
         let answer = self.read_response(response, &url, &headers, &cached).await;
         pool.keep(connection).await;
@@ -171,21 +177,30 @@ impl HttpLoader {
         }
     }
 
-    fn body_failure(&self, error: &BodyError) -> Failure {
-        let rejected = || failure(&self.name, UNKNOWN, error).with_verdict(Verdict::Rejected);
+    fn send_failure(&self, error: &SendError) -> Failure {
+        let unavailable = || failure(&self.name, UNAVAILABLE, error);
         match error {
-            BodyError::Closed(_) => failure(&self.name, UNAVAILABLE, error),
-            BodyError::TooLarge => rejected().about_key(),
-            BodyError::Encoding(_) | BodyError::Corrupt(_) => rejected(),
+            SendError::Unreachable(_) => unavailable().caused_by(Cause::Unreachable),
+            SendError::Closed(_) => unavailable(),
+            SendError::Malformed(_) => unavailable().caused_by(Cause::Protocol),
+            SendError::HeadTooLarge => failure(&self.name, UNKNOWN, error).with_verdict(Verdict::KeyFailed),
         }
     }
 
-    /// Describes a response that has no result, and begins a pause if it asks for one.
+    fn body_failure(&self, error: &BodyError<hyper::Error>) -> Failure {
+        match error {
+            BodyError::Closed(_) => failure(&self.name, UNAVAILABLE, error),
+            BodyError::TooLarge | BodyError::Encoding(_) | BodyError::Corrupt(_) => {
+                failure(&self.name, UNKNOWN, error).with_verdict(Verdict::KeyFailed)
+            }
+        }
+    }
+
+    /// Describes a response that has no result.
     async fn status_failure(&self, response: Response<Incoming>, url: &Uri, sent: &HeaderMap) -> Failure {
         let status = response.status();
         let headers = response.headers();
         let wait = pause::requested(status, headers);
-        let is_repeated = wait.is_some_and(|wait| !self.pause.begin(status, wait));
         let location = headers.get(LOCATION).and_then(|location| location.to_str().ok());
         let location = location.map(|location| self.redact(status::absolute(location, url), sent));
         let location = location.filter(|location| location.len() <= SourceStatus::MAX_LOCATION_BYTES);
@@ -196,11 +211,10 @@ impl HttpLoader {
             (_, quote) if quote.is_empty() => format!("it answered {status}"),
             (_, quote) => format!("it answered {status}: {quote}"),
         };
-        let mut failure = status::failure(&self.name, status, reason);
+        let mut failure = status::failure(&self.name, status, &reason);
         failure.status.location = location.map(Arc::from);
         failure.status.retry_after = wait;
-        // The loads that were in flight must not open the circuit breaker as well, which would outlast the pause.
-        if is_repeated { failure.with_verdict(Verdict::Unknown) } else { failure }
+        failure
     }
 
     /// Reads the beginning of an error response as one line, without secrets.
@@ -225,8 +239,13 @@ impl Source for HttpLoader {
         &self.name
     }
 
-    fn load(&self, request: LoadRequest, cached: Metadata) -> BoxFuture<'_, Result<SourceAnswer, Failure>> {
-        Box::pin(self.request_value(request, cached))
+    fn load<'a>(
+        &'a self,
+        request: LoadRequest,
+        cached: Metadata,
+        route: &'a Route<'a>,
+    ) -> BoxFuture<'a, Result<SourceAnswer, Failure>> {
+        Box::pin(self.request_value(request, cached, route))
     }
 
     fn last_request(&self, group: &str, key: &Key) -> Option<LastRequest> {
@@ -249,8 +268,8 @@ fn request(url: &Uri, headers: HeaderMap, cached: &Metadata, deadline: Instant) 
     }
     let cache_control = if cached.has_validators() { REVALIDATE } else { "no-cache" };
     headers.insert(CACHE_CONTROL, HeaderValue::from_static(cache_control));
-    headers.insert(ACCEPT_ENCODING, HeaderValue::from_static("gzip"));
-    headers.insert(USER_AGENT, HeaderValue::from_static(AGENT));
+    headers.insert(ACCEPT_ENCODING, const { HeaderValue::from_static("gzip") });
+    headers.insert(USER_AGENT, const { HeaderValue::from_static(AGENT) });
     headers.insert(TIMEOUT_HEADER, HeaderValue::from(u64::try_from(left).unwrap_or(u64::MAX)));
     request
 }

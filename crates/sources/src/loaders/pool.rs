@@ -3,7 +3,6 @@
 use std::collections::HashMap;
 use std::io;
 use std::net::SocketAddr;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
 
@@ -16,12 +15,16 @@ use http::{HeaderValue, Method, Request, Response, StatusCode, Uri};
 use http_body_util::Full;
 use hyper::body::Incoming;
 use hyper::client::conn::http1::{self, SendRequest};
+use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
+use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout};
 
+use crate::loaders::balancer::{Balancer, Connectivity, Route};
 use crate::loaders::credentials::{Identity, is_same};
 use crate::loaders::dialer::{CONNECT_TIMEOUT, Dialer};
 use crate::loaders::resolver::Resolver;
+use crate::loaders::short_reads::ShortReads;
 
 /// How long an idle connection is kept. Common servers close theirs after 2 s or more, so a load seldom uses a
 /// connection that is being closed.
@@ -39,9 +42,34 @@ const MAX_AVOIDANCE: Duration = Duration::from_secs(60);
 /// How long a connection may take to become ready after its response was read. Normally it is ready at once.
 const READY_TIMEOUT: Duration = Duration::from_millis(5);
 
-/// Read buffer of a connection, which also limits the size of response headers. A response that waits for memory may
-/// occupy this much outside the budget: with hyper's default of 400 KiB, a hundred of them would exceed it.
-const READ_BUFFER_BYTES: usize = 32 << 10;
+/// Size limit for the head of a response. A page that lists many products has tens of kilobytes of tags.
+const MAX_HEAD_BYTES: usize = 256 << 10;
+
+/// Why a request has no response.
+#[derive(Debug, Error)]
+pub(crate) enum SendError {
+    /// There is no connection, so the request was not sent.
+    #[error("{0}")]
+    Unreachable(String),
+    #[error("{}", causes(.0))]
+    Closed(hyper::Error),
+    #[error("{}", causes(.0))]
+    Malformed(hyper::Error),
+    #[error("its response has more than 100 headers, or more than {MAX_HEAD_BYTES} bytes of them")]
+    HeadTooLarge,
+}
+
+impl From<hyper::Error> for SendError {
+    fn from(error: hyper::Error) -> Self {
+        if error.is_parse_too_large() {
+            SendError::HeadTooLarge
+        } else if error.is_parse() {
+            SendError::Malformed(error)
+        } else {
+            SendError::Closed(error)
+        }
+    }
+}
 
 /// The connections to one loader.
 #[derive(Debug)]
@@ -50,7 +78,6 @@ pub struct Pool {
     /// The header Host of every request.
     host: HeaderValue,
     dialer: Dialer,
-    next: AtomicUsize,
     state: Mutex<PoolState>,
 }
 
@@ -97,35 +124,81 @@ impl Drop for Attempt<'_> {
 impl Pool {
     /// Creates a pool for the addresses of `resolver`. `host` is the header of all requests.
     pub fn new(resolver: Resolver, host: HeaderValue, dialer: Dialer) -> Arc<Self> {
-        Arc::new(Pool { resolver, host, dialer, next: AtomicUsize::new(0), state: Mutex::default() })
+        Arc::new(Pool { resolver, host, dialer, state: Mutex::default() })
     }
 
-    /// Takes an idle connection, if there is one to a current address of the loader, with the current certificate.
-    ///
-    /// # Errors
-    /// If the loader has no address, or the certificate is missing.
-    pub(crate) async fn take_idle(&self) -> Result<Option<Connection>, String> {
-        let addresses = self.resolver.addresses().await.map_err(|error| error.to_string())?;
-        let identity = self.dialer.identity()?;
+    /// Chooses the address for a request, and starts the probes that are due.
+    fn choose(
+        self: &Arc<Self>,
+        addresses: &[SocketAddr],
+        route: &Route<'_>,
+    ) -> Result<SocketAddr, SendError> {
         let mut state = self.state.lock();
-        state.idle.retain(|(connection, since)| {
-            since.elapsed() < IDLE_TIMEOUT
+        state.avoided.retain(|address, avoidance| {
+            let is_current = addresses.contains(address);
+            if is_current && addresses.len() > 1 && avoidance.until <= Instant::now() {
+                *avoidance = avoidance.doubled();
+                tokio::spawn(Arc::clone(self).probe(*address));
+            }
+            is_current
+        });
+        let last_used = state.idle.last().map(|(connection, _)| connection.address);
+        let chosen = route.choose(addresses, |index| match addresses[index] {
+            address if state.avoided.contains_key(&address) => Connectivity::Unresponsive,
+            address if last_used == Some(address) => Connectivity::Idle,
+            _ => Connectivity::Ready,
+        });
+        let chosen = chosen.ok_or_else(|| SendError::Unreachable("the probed address is gone".to_owned()))?;
+        Ok(addresses[chosen])
+    }
+
+    /// Takes an idle connection to this address, if there is one with the current certificate.
+    fn take_idle(&self, address: SocketAddr) -> Result<Option<Connection>, SendError> {
+        let identity = self.dialer.identity().map_err(SendError::Unreachable)?;
+        let mut state = self.state.lock();
+        while let Some(index) = state.idle.iter().rposition(|(connection, _)| connection.address == address) {
+            let (connection, since) = state.idle.remove(index);
+            if since.elapsed() < IDLE_TIMEOUT
                 && is_same(connection.identity.as_ref(), identity.as_ref())
                 && !connection.requests.is_closed()
-                && addresses.contains(&connection.address)
-        });
-        Ok(state.idle.pop().map(|(connection, _)| connection))
+            {
+                return Ok(Some(connection));
+            }
+        }
+        Ok(None)
     }
 
-    /// Opens a new connection.
-    ///
-    /// # Errors
-    /// The reason why there is none.
-    pub(crate) async fn open(self: &Arc<Self>) -> Result<Connection, String> {
-        let addresses = self.resolver.addresses().await.map_err(|error| error.to_string())?;
-        let mut others = self.ordered(&addresses).into_iter();
+    /// Opens a connection to the `chosen` address. If another one connects first, the route changes to it.
+    async fn open(
+        &self,
+        chosen: SocketAddr,
+        addresses: &[SocketAddr],
+        route: &Route<'_>,
+    ) -> Result<Connection, SendError> {
+        let mut others = if route.is_probe() { Vec::new() } else { addresses.to_vec() };
+        others.retain(|address| *address != chosen);
+        others.sort_by_cached_key(|address| {
+            let is_avoided = self.state.lock().avoided.contains_key(address);
+            (route.is_ejected(*address), is_avoided)
+        });
+        let connection = self.race(chosen, others).await.map_err(|reason| {
+            // Every address has failed, not only the chosen one.
+            route.release();
+            SendError::Unreachable(reason)
+        })?;
+        if connection.address != chosen {
+            route.choose(addresses, |index| {
+                if addresses[index] == connection.address { Connectivity::Ready } else { Connectivity::Down }
+            });
+        }
+        Ok(connection)
+    }
+
+    /// Connects to `first`, and to one of the `others` whenever an attempt fails or is slow.
+    async fn race(&self, first: SocketAddr, others: Vec<SocketAddr>) -> Result<Connection, String> {
+        let mut others = others.into_iter();
         let mut attempts = FuturesUnordered::new();
-        attempts.extend(others.next().map(|address| self.connect(address)));
+        attempts.push(self.connect(first));
         loop {
             let next = tokio::select! {
                 biased;
@@ -154,21 +227,34 @@ impl Pool {
         self: &Arc<Self>,
         request: impl Fn() -> Request<Full<Bytes>>,
     ) -> Result<(Response<Incoming>, Connection), String> {
-        if let Some(mut connection) = self.take_idle().await? {
+        self.send_by(&Balancer::default().route(), request).await.map_err(|error| error.to_string())
+    }
+
+    /// Like [`Pool::send`], to the address that `route` chooses.
+    pub(crate) async fn send_by(
+        self: &Arc<Self>,
+        route: &Route<'_>,
+        request: impl Fn() -> Request<Full<Bytes>>,
+    ) -> Result<(Response<Incoming>, Connection), SendError> {
+        let addresses = self.resolver.addresses().await;
+        let addresses = addresses.map_err(|error| SendError::Unreachable(error.to_string()))?;
+        let mut address = self.choose(&addresses, route)?;
+        if let Some(mut connection) = self.take_idle(address)? {
             match self.send_on(&mut connection, request()).await {
-                Err(error) if error.is_parse() => return Err(causes(&error)),
+                Err(error) if error.is_parse() => return Err(error.into()),
                 Ok(response) if response.status() != StatusCode::REQUEST_TIMEOUT => {
                     return Ok((response, connection));
                 }
                 // The server may have closed the idle connection just before the request, with status 408 or without
                 // one. As usual for a GET (RFC 9110, 9.2.2), send it again on a new connection. Further retries are up
                 // to the caller.
-                _ => {}
+                _ => address = self.choose(&addresses, route)?,
             }
         }
-        let mut connection = self.open().await?;
+        // Boxed, so that a load on an idle connection does not reserve space for a handshake.
+        let mut connection = Box::pin(self.open(address, &addresses, route)).await?;
         let response = self.send_on(&mut connection, request()).await;
-        Ok((response.map_err(|error| causes(&error))?, connection))
+        Ok((response?, connection))
     }
 
     /// Sends a request on this connection, and returns the response, whose body is still to be read.
@@ -186,14 +272,16 @@ impl Pool {
         // Avoid a host that does not acknowledge packets, and drop the idle connections to it.
         attempt.has_ended = !response.as_ref().is_err_and(is_tcp_timeout);
         if response.is_ok() {
-            self.state.lock().avoided.remove(&connection.address);
+            self.state.lock().avoided.retain(|address, _| *address != connection.address);
         }
         response
     }
 
     /// Keeps a connection for the next request, if its response was read completely.
     pub async fn keep(self: &Arc<Self>, mut connection: Connection) {
-        if !matches!(timeout(READY_TIMEOUT, connection.requests.ready()).await, Ok(Ok(()))) {
+        if !connection.requests.is_ready()
+            && !matches!(timeout(READY_TIMEOUT, connection.requests.ready()).await, Ok(Ok(())))
+        {
             return;
         }
         let mut state = self.state.lock();
@@ -208,8 +296,8 @@ impl Pool {
         // An address is also avoided if another one connects first.
         let mut attempt = Attempt { pool: self, address, has_ended: false };
         let connected = async {
-            let stream = self.dialer.dial(address).await?;
-            let handshake = http1::Builder::new().max_buf_size(READ_BUFFER_BYTES).handshake(stream);
+            let stream = TokioIo::new(ShortReads(TokioIo::new(self.dialer.dial(address).await?)));
+            let handshake = http1::Builder::new().max_buf_size(MAX_HEAD_BYTES).handshake(stream);
             handshake.await.map_err(|error| causes(&error))
         };
         let (requests, connection) = connected.await.map_err(|reason| {
@@ -223,24 +311,6 @@ impl Pool {
             }
         });
         Ok(Connection { requests, address, identity })
-    }
-
-    /// Orders the addresses round-robin, with the avoided ones last.
-    fn ordered(self: &Arc<Self>, addresses: &[SocketAddr]) -> Vec<SocketAddr> {
-        let first = self.next.fetch_add(1, Ordering::Relaxed) % addresses.len().max(1);
-        let (before, from) = addresses.split_at(first);
-        let mut state = self.state.lock();
-        state.avoided.retain(|address, _| addresses.contains(address));
-        for (address, avoidance) in &mut state.avoided {
-            if addresses.len() > 1 && avoidance.until <= Instant::now() {
-                *avoidance = avoidance.doubled();
-                tokio::spawn(Arc::clone(self).probe(*address));
-            }
-        }
-        let rotated = from.iter().chain(before).copied();
-        let (avoided, others): (Vec<_>, Vec<_>) =
-            rotated.partition(|address| state.avoided.contains_key(address));
-        [others, avoided].concat()
     }
 
     /// Probes an avoided address, so that no load has to be risked on it.

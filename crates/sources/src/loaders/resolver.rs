@@ -86,6 +86,11 @@ impl Resolver {
         }
     }
 
+    /// The host and the port.
+    pub(crate) fn target(&self) -> &str {
+        &self.shared.target
+    }
+
     /// The known addresses, at least one.
     ///
     /// # Errors

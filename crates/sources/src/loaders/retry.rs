@@ -1,15 +1,12 @@
-//! The retry policy for loads: retryable errors, exponential backoff and the retry budget.
+//! The retry policy for loads: exponential backoff and the retry budget.
 //!
 //! Retries add at most 20% to the loads of a failing source. That rides out brief failures without overloading a source
 //! that is down.
 
 use std::time::Duration;
 
-use groupcache_group::loader::LoadError;
 use parking_lot::Mutex;
 use tokio::time::Instant;
-
-use crate::loaders::failure::{DEADLINE_EXCEEDED, UNAVAILABLE};
 
 /// The delay before the first retry; it doubles with each one.
 const MIN_BACKOFF: Duration = Duration::from_millis(25);
@@ -28,12 +25,6 @@ const MAX_SAVED_RETRIES: u32 = 10;
 
 /// With few loads, one retry per interval is free.
 const FREE_RETRY_INTERVAL: Duration = Duration::from_secs(10);
-
-/// True if a retry may succeed: the source was unreachable or temporarily unavailable. A response about the key itself
-/// would be the same again.
-pub(crate) fn is_retryable(error: &LoadError) -> bool {
-    matches!(error, LoadError::Failed { code: UNAVAILABLE | DEADLINE_EXCEEDED, .. })
-}
 
 /// Returns the exponential backoff after this many attempts, with jitter so that loads do not retry in lockstep.
 pub(crate) fn backoff(attempts: u32) -> Duration {

@@ -1,4 +1,4 @@
-//! The trait for loaders inside a guard. Unlike the group's `Loader`, it classifies failures for the circuit breaker.
+//! The trait for loaders inside a guard. Unlike the group's `Loader`, it gives each failure a verdict.
 
 use futures::future::BoxFuture;
 use groupcache_group::loader::{
@@ -8,6 +8,7 @@ use groupcache_group::metadata::Metadata;
 use groupcache_group::value::Key;
 use groupcache_proto::inspect::LastRequest;
 
+use crate::loaders::balancer::Route;
 use crate::loaders::failure::{Failure, UNIMPLEMENTED, failure};
 
 /// One result per requested key, in order.
@@ -18,16 +19,29 @@ pub(crate) trait Source: Send + Sync + 'static {
     /// The loader's name, for errors and metrics.
     fn name(&self) -> &str;
 
-    /// Loads one key. See [`Loader::load_with_metadata`] for `cached`.
-    fn load(&self, request: LoadRequest, cached: Metadata) -> BoxFuture<'_, Result<SourceAnswer, Failure>>;
+    /// Loads one key. See [`Loader::load_with_metadata`] for `cached`. A source that balances its loads gets the
+    /// address from `route`.
+    fn load<'a>(
+        &'a self,
+        request: LoadRequest,
+        cached: Metadata,
+        route: &'a Route<'a>,
+    ) -> BoxFuture<'a, Result<SourceAnswer, Failure>>;
 
     /// Maximum number of keys in one call of [`Source::load_many`]; 1: the source has no such call.
     fn max_keys(&self) -> usize {
         1
     }
 
+    /// Records that a batch of this many keys was too large or too slow.
+    fn shrink_batches(&self, _keys: usize) {}
+
     /// Loads several keys.
-    fn load_many(&self, _: LoadManyRequest) -> BoxFuture<'_, Result<KeyResults, Failure>> {
+    fn load_many<'a>(
+        &'a self,
+        _: LoadManyRequest,
+        _: &'a Route<'a>,
+    ) -> BoxFuture<'a, Result<KeyResults, Failure>> {
         let failure = failure(self.name(), UNIMPLEMENTED, "it loads only one key per call");
         Box::pin(std::future::ready(Err(failure)))
     }
@@ -46,7 +60,12 @@ impl Source for PlainLoader {
         self.0.name()
     }
 
-    fn load(&self, request: LoadRequest, cached: Metadata) -> BoxFuture<'_, Result<SourceAnswer, Failure>> {
+    fn load<'a>(
+        &'a self,
+        request: LoadRequest,
+        cached: Metadata,
+        _: &'a Route<'a>,
+    ) -> BoxFuture<'a, Result<SourceAnswer, Failure>> {
         Box::pin(async move { Ok(self.0.load_with_metadata(request, cached).await?) })
     }
 
@@ -54,7 +73,11 @@ impl Source for PlainLoader {
         self.0.max_keys()
     }
 
-    fn load_many(&self, request: LoadManyRequest) -> BoxFuture<'_, Result<KeyResults, Failure>> {
+    fn load_many<'a>(
+        &'a self,
+        request: LoadManyRequest,
+        _: &'a Route<'a>,
+    ) -> BoxFuture<'a, Result<KeyResults, Failure>> {
         Box::pin(async move {
             let answers = self.0.load_many_with_metadata(request).await?;
             Ok(answers.into_iter().map(|answer| answer.map_err(Failure::from)).collect())

@@ -10,14 +10,15 @@ use groupcache_postgres::error::Error;
 use groupcache_postgres::query::Query;
 use groupcache_postgres::row_result::RowResult;
 
+use crate::loaders::balancer::Route;
 use crate::loaders::batch_limit::BatchLimit;
-use crate::loaders::breaker::Verdict;
 use crate::loaders::budget::GroupBudget;
 use crate::loaders::failure::{
     FAILED_PRECONDITION, Failure, INVALID_ARGUMENT, OUT_OF_RANGE, UNAVAILABLE, UNKNOWN, failure,
 };
 use crate::loaders::source::{KeyResults, Source};
 use crate::loaders::stopwatch::own_wait;
+use crate::loaders::verdict::{Cause, Verdict};
 
 /// The size limit of a query result. Memory is reserved before the size is known, so this is a size that few results
 /// exceed. A larger value is read with a second query.
@@ -93,9 +94,7 @@ impl SqlLoader {
             RowResult::Rejected(reason) => {
                 let reason = format!("the database does not accept this key: {reason}");
                 // One caller's bad key says nothing against the loader, whose query is checked separately.
-                return Err(failure(&self.name, INVALID_ARGUMENT, reason)
-                    .about_key()
-                    .with_verdict(Verdict::Answered));
+                return Err(failure(&self.name, INVALID_ARGUMENT, reason).with_verdict(Verdict::KeyInvalid));
             }
         };
         Ok(SourceAnswer::new(Loaded { outcome, ttl: None, version: None }, metadata))
@@ -108,10 +107,12 @@ impl SqlLoader {
             }
             // The code is a client error, but the query fails for every key, so the source counts as failing.
             Error::Query(_) => failure(&self.name, FAILED_PRECONDITION, format!("its query fails: {error}"))
-                .with_verdict(Verdict::Failed),
+                .caused_by(Cause::Error),
             // The guard then loads the keys one by one.
-            Error::TooLarge(ANSWER_BYTES) => failure(&self.name, OUT_OF_RANGE, error),
-            Error::TooLarge(_) => failure(&self.name, UNKNOWN, error).with_verdict(Verdict::Rejected),
+            Error::TooLarge(ANSWER_BYTES) => {
+                failure(&self.name, OUT_OF_RANGE, error).with_verdict(Verdict::KeyFailed)
+            }
+            Error::TooLarge(_) => failure(&self.name, UNKNOWN, error).with_verdict(Verdict::KeyFailed),
         }
     }
 }
@@ -121,7 +122,12 @@ impl Source for SqlLoader {
         &self.name
     }
 
-    fn load(&self, request: LoadRequest, _: Metadata) -> BoxFuture<'_, Result<SourceAnswer, Failure>> {
+    fn load<'a>(
+        &'a self,
+        request: LoadRequest,
+        _: Metadata,
+        _: &'a Route<'a>,
+    ) -> BoxFuture<'a, Result<SourceAnswer, Failure>> {
         Box::pin(async move { self.load_one(&request.key).await })
     }
 
@@ -129,7 +135,15 @@ impl Source for SqlLoader {
         self.batch_limit.keys()
     }
 
-    fn load_many(&self, request: LoadManyRequest) -> BoxFuture<'_, Result<KeyResults, Failure>> {
+    fn shrink_batches(&self, keys: usize) {
+        self.batch_limit.note_too_large(keys);
+    }
+
+    fn load_many<'a>(
+        &'a self,
+        request: LoadManyRequest,
+        _: &'a Route<'a>,
+    ) -> BoxFuture<'a, Result<KeyResults, Failure>> {
         Box::pin(async move { self.load_batch(&request.keys).await })
     }
 }

@@ -1,12 +1,14 @@
 //! Tests a gRPC loader whose addresses are dead, unresponsive, new or removed.
 
 use std::io;
+use std::sync::atomic::AtomicUsize;
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::time::timeout;
 
 use super::*;
+use crate::loaders::balancer::Balancer;
 
 /// An empty SETTINGS frame, the first one that an HTTP/2 server sends.
 const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
@@ -46,7 +48,7 @@ fn connections_to(addresses: &[SocketAddr]) -> (Connections, Arc<Mutex<Vec<Socke
         let addresses = shared.lock().clone();
         Box::pin(async move { io::Result::Ok(addresses) })
     });
-    (Connections::new(resolver, Dialer::grpc(None, Duration::from_secs(1)), 64), addresses)
+    (Connections::new(resolver, Dialer::grpc(None, Duration::from_secs(1)), 64, 64 << 10), addresses)
 }
 
 #[tokio::test]
@@ -55,9 +57,10 @@ async fn loads_use_open_connections_without_waiting_for_others() {
     let (_frozen, unresponsive) = listener().await;
     let (one, opened) = live_server().await;
     let (other, opened_there) = live_server().await;
+    let balancer = Balancer::default();
     let (connections, _) = connections_to(&[unresponsive, dead_address().await, one, other]);
     let start = Instant::now();
-    let first = connections.pick().await.unwrap();
+    let first = connections.pick(&balancer.route()).await.unwrap();
     while connections
         .shared
         .endpoints
@@ -69,7 +72,10 @@ async fn loads_use_open_connections_without_waiting_for_others() {
     {
         tokio::task::yield_now().await;
     }
-    let picked = [connections.pick().await.unwrap(), connections.pick().await.unwrap()];
+    let picked = [
+        connections.pick(&balancer.route()).await.unwrap(),
+        connections.pick(&balancer.route()).await.unwrap(),
+    ];
     assert!(start.elapsed() < CONNECT_TIMEOUT, "it waited for the silent address");
     assert!(
         !Arc::ptr_eq(&picked[0].activity, &picked[1].activity),
@@ -81,9 +87,10 @@ async fn loads_use_open_connections_without_waiting_for_others() {
 
 #[tokio::test]
 async fn without_a_connection_a_load_fails_and_the_next_one_tries_again() {
+    let balancer = Balancer::default();
     let (connections, addresses) = connections_to(&[dead_address().await]);
     for _ in 0..2 {
-        let error = connections.pick().await.unwrap_err();
+        let error = connections.pick(&balancer.route()).await.unwrap_err();
         assert!(error.contains("Connection refused"), "{error}");
     }
     let (_frozen, unresponsive) = listener().await;
@@ -94,7 +101,7 @@ async fn without_a_connection_a_load_fails_and_the_next_one_tries_again() {
         }
     };
     timeout(Duration::from_secs(30), follows).await.expect("the former address is still used");
-    let error = connections.pick().await.unwrap_err();
+    let error = connections.pick(&balancer.route()).await.unwrap_err();
     assert!(error.contains("sends nothing within 1000 ms"), "{error}");
 }
 
@@ -102,18 +109,19 @@ async fn without_a_connection_a_load_fails_and_the_next_one_tries_again() {
 async fn a_removed_address_gets_no_more_loads() {
     let (old, _) = live_server().await;
     let (new, opened) = live_server().await;
+    let balancer = Balancer::default();
     let (connections, addresses) = connections_to(&[old]);
-    let first = connections.pick().await.unwrap();
+    let first = connections.pick(&balancer.route()).await.unwrap();
     *addresses.lock() = vec![new];
     connections.shared.resolver.suspect_change();
     let follows = async {
         while opened.load(Ordering::Relaxed) == 0 {
-            connections.pick().await.unwrap();
+            connections.pick(&balancer.route()).await.unwrap();
             sleep(Duration::from_millis(10)).await;
         }
     };
     timeout(Duration::from_secs(30), follows).await.expect("loads still go to the old address");
-    let next = connections.pick().await.unwrap();
+    let next = connections.pick(&balancer.route()).await.unwrap();
     assert!(!Arc::ptr_eq(&next.activity, &first.activity));
     assert!(!first.calls.is_closed(), "calls in flight continue on the old connection");
 }

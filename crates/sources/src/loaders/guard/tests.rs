@@ -12,7 +12,7 @@ use parking_lot::Mutex;
 use prometheus_client::registry::Registry;
 
 use super::*;
-use crate::loaders::failure::{INVALID_ARGUMENT, UNKNOWN};
+use crate::loaders::failure::{INVALID_ARGUMENT, OUT_OF_RANGE, UNIMPLEMENTED, UNKNOWN};
 
 /// The settings of a loader with these limits.
 pub(crate) fn settings(max_in_flight: usize, max_queued: usize, max_attempts: u32) -> LoaderSettings {
@@ -48,10 +48,16 @@ pub(crate) fn request(key: &str) -> LoadRequest {
     LoadRequest { group: "g".into(), key, deadline: Instant::now() + Duration::from_secs(60) }
 }
 
+/// A key that has not been loaded before.
+pub(crate) fn new_key() -> Key {
+    static NEXT: AtomicUsize = AtomicUsize::new(0);
+    Key::new(NEXT.fetch_add(1, Ordering::Relaxed).to_string(), 10).unwrap()
+}
+
 fn load(guard: &Arc<Guard>) -> tokio::task::JoinHandle<Result<Loaded, LoadError>> {
     let guard = Arc::clone(guard);
     tokio::spawn(async move {
-        let request = request("k");
+        let request = LoadRequest { key: new_key(), ..request("k") };
         let _permit = guard.admit(&request).await?;
         guard.load(request).await
     })
@@ -214,8 +220,8 @@ async fn timeouts_open_the_breaker_but_full_queues_and_rejected_keys_do_not() {
     join_all(loads).await;
     assert_eq!(hanging.circuit(), Circuit::Open);
 
-    // NOT_FOUND, ALREADY_EXISTS, PERMISSION_DENIED, FAILED_PRECONDITION, ABORTED and UNAUTHENTICATED have no constants.
-    for code in [INVALID_ARGUMENT, 5, 6, 7, 9, 10, OUT_OF_RANGE, UNIMPLEMENTED, 16] {
+    // NOT_FOUND, ALREADY_EXISTS, PERMISSION_DENIED, FAILED_PRECONDITION and ABORTED have no constants.
+    for code in [INVALID_ARGUMENT, 5, 6, 7, 9, 10, OUT_OF_RANGE] {
         let (guard, _) = scripted(vec![Err(failure("script", code, "not this key"))], &settings(1, 1, 1));
         for _ in 0..40 {
             assert!(load(&guard).await.unwrap().is_err());
@@ -360,4 +366,23 @@ async fn a_load_that_outlives_its_group_creates_no_metrics() {
     registry.register_collector(Box::new(metrics));
     let exported = exposition::prometheus(&registry).unwrap();
     assert!(!exported.contains("group=\"g\""), "{exported}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_source_that_fails_single_loads_too_gets_only_a_few_of_them() {
+    let (guard, calls) = scripted(vec![down()], &settings(64, 1, 1));
+    assert_eq!(guard.load_many(keys(&TWENTY)).await.unwrap(), vec![down(); 20]);
+    assert_eq!(calls.load(Ordering::Relaxed), UNTRIED_KEYS);
+}
+
+#[tokio::test(start_paused = true)]
+async fn an_outage_opens_the_breaker_even_if_the_same_ten_keys_are_requested() {
+    // 16 is UNAUTHENTICATED.
+    for code in [UNAVAILABLE, UNIMPLEMENTED, 16] {
+        let (guard, _) = scripted(vec![Err(failure("script", code, "no"))], &settings(1, 1, 1));
+        for key in TWENTY[..10].repeat(2) {
+            guard.load(request(key)).await.unwrap_err();
+        }
+        assert_eq!(guard.circuit(), Circuit::Open, "code {code}");
+    }
 }

@@ -2,44 +2,28 @@
 
 use http::{StatusCode, Uri};
 
-use crate::loaders::breaker::Verdict;
 use crate::loaders::failure::{
     self, FAILED_PRECONDITION, Failure, INVALID_ARGUMENT, PERMISSION_DENIED, RESOURCE_EXHAUSTED, UNAVAILABLE,
     UNKNOWN,
 };
+use crate::loaders::verdict::Cause;
 
-/// The failure for a response of the loader `name`.
-pub(super) fn failure(name: &str, status: StatusCode, reason: String) -> Failure {
-    let mut failure = match code_of_failure(status) {
-        Some(code) => failure::failure(name, code, reason).with_verdict(Verdict::Failed),
-        None => {
-            failure::failure(name, code_of_answer(status), reason).with_verdict(Verdict::Rejected).about_key()
-        }
+/// The failure for a response of the loader `name`. It has the closest gRPC code, and so the same verdict.
+pub(super) fn failure(name: &str, status: StatusCode, reason: &str) -> Failure {
+    let with_code = |code| failure::failure(name, code, reason);
+    let mut failure = match status.as_u16() {
+        401 | 407 => failure::rejected_credentials(name, reason),
+        429 => with_code(RESOURCE_EXHAUSTED),
+        502..=504 => with_code(UNAVAILABLE),
+        // A 304 gets here only if the request was not conditional.
+        304 | 421 => with_code(UNKNOWN).caused_by(Cause::Protocol),
+        408 | 500.. => with_code(UNKNOWN),
+        400 | 414 | 422 => with_code(INVALID_ARGUMENT),
+        403 | 451 => with_code(PERMISSION_DENIED),
+        _ => with_code(FAILED_PRECONDITION),
     };
     failure.status.http_status = Some(status.as_u16());
     failure
-}
-
-/// The closest gRPC code, if the status means that the source is failing or overloaded.
-fn code_of_failure(status: StatusCode) -> Option<i32> {
-    match status.as_u16() {
-        // Not UNAVAILABLE, which would cause retries.
-        429 => Some(RESOURCE_EXHAUSTED),
-        502..=504 => Some(UNAVAILABLE),
-        // A 304 gets here only if the request was not conditional.
-        304 | 408 | 500.. => Some(UNKNOWN),
-        _ => None,
-    }
-}
-
-/// The closest gRPC code for an answer about the key.
-fn code_of_answer(status: StatusCode) -> i32 {
-    match status.as_u16() {
-        400 | 414 | 422 => INVALID_ARGUMENT,
-        // Not UNAUTHENTICATED: the credentials in question are the node's, not the caller's.
-        401 | 403 | 451 => PERMISSION_DENIED,
-        _ => FAILED_PRECONDITION,
-    }
 }
 
 /// Resolves a Location against the URL of its request, which callers do not know. Dot segments are left to them.
@@ -59,6 +43,7 @@ pub(super) fn absolute(location: &str, url: &Uri) -> String {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::loaders::verdict::Verdict;
 
     #[test]
     fn a_location_is_made_absolute() {
@@ -76,12 +61,12 @@ mod tests {
 
     #[test]
     fn only_failures_of_the_source_allow_stale_values_and_count_for_the_breaker() {
-        let about_key = [202, 204, 301, 302, 307, 400, 401, 403, 405, 422, 451];
-        for number in about_key.into_iter().chain([304, 408, 429, 500, 501, 503, 599]) {
-            let found = failure("api", StatusCode::from_u16(number).unwrap(), String::new());
+        let about_key = [202, 204, 301, 302, 307, 400, 403, 405, 422, 451];
+        for number in about_key.into_iter().chain([304, 401, 407, 408, 421, 429, 500, 501, 503, 599]) {
+            let found = failure("api", StatusCode::from_u16(number).unwrap(), "");
             assert_eq!(found.status.http_status, Some(number));
-            assert_eq!(found.status.is_about_key, about_key.contains(&number), "{number}");
-            assert_eq!(found.verdict == Verdict::Failed, !about_key.contains(&number), "{number}");
+            assert_eq!(found.verdict == Verdict::KeyRefused, about_key.contains(&number), "{number}");
+            assert_eq!(found.verdict.cause().is_some(), !about_key.contains(&number), "{number}");
         }
     }
 }

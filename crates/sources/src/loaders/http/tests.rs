@@ -16,6 +16,7 @@ use crate::loaders::budget::MemoryBudget;
 use crate::loaders::guard::Guard;
 use crate::loaders::guard::tests::settings;
 use crate::loaders::metrics::LoadMetrics;
+use crate::loaders::test_servers::{Protocol, Reply, get, loader, patient, serve};
 use crate::secrets::Secrets;
 
 const MINUTE: Duration = Duration::from_secs(60);
@@ -145,4 +146,20 @@ async fn a_source_that_sends_retry_after_gets_no_loads_until_then() {
         api.get("later").await.unwrap_err();
         assert_eq!(api.requests.lock().len(), sent + 1);
     }
+}
+
+#[tokio::test]
+async fn a_page_with_too_many_tags_is_returned_and_one_with_a_huge_head_fails_alone() {
+    let server = serve(|request| {
+        let count: usize = request.uri().path()[1..].parse().unwrap();
+        let tags: Vec<_> = (0..count).map(|tag| format!("product-{tag:05}")).collect();
+        Some(Reply::page(200).with_header(&format!("surrogate-key: {}", tags.join(" "))))
+    });
+    let guard = loader(Protocol::Http, &[server.await], &patient());
+    assert!(get(&guard, 5_000).await.unwrap().metadata.has_invalid_tags());
+    for count in 25_000..25_025 {
+        let error = get(&guard, count).await.unwrap_err();
+        assert!(!error.status.is_about_key && error.to_string().contains("262144 bytes"), "{error}");
+    }
+    assert!(!get(&guard, 1).await.unwrap().metadata.has_invalid_tags());
 }

@@ -85,7 +85,7 @@ async fn load(loader: &HttpLoader) -> Result<SourceAnswer, Failure> {
     let deadline = Instant::now() + Duration::from_secs(1);
     let request = LoadRequest { group: "users".into(), key: Key::new("k", 10).unwrap(), deadline };
     // The guard limits the time in the same way.
-    timeout(Duration::from_secs(1), loader.load(request, Metadata::NONE))
+    timeout(Duration::from_secs(1), loader.load(request, Metadata::NONE, &Balancer::default().route()))
         .await
         .unwrap_or_else(|_| Err(LoadError::Failed { code: 4, message: "no answer".into() }.into()))
 }

@@ -9,7 +9,7 @@ use crate::loaders::breaker::Circuit;
 use crate::loaders::budget::MemoryBudget;
 use crate::loaders::failure::{DEADLINE_EXCEEDED, failure};
 use crate::loaders::guard::Guard;
-use crate::loaders::guard::tests::{request, settings};
+use crate::loaders::guard::tests::{new_key, request, settings};
 use crate::loaders::metrics::LoadMetrics;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -37,7 +37,7 @@ async fn in_half_a_second(_: LoadRequest) -> Result<Loaded, LoadError> {
 
 async fn flood(guard: &Guard, limit: Duration) -> Vec<Result<Loaded, LoadError>> {
     let request = LoadRequest { deadline: Instant::now() + limit, ..request("k") };
-    join_all((0..64).map(|_| guard.load(request.clone()))).await
+    join_all((0..64).map(|_| guard.load(LoadRequest { key: new_key(), ..request.clone() }))).await
 }
 
 fn count_shed(results: &[Result<Loaded, LoadError>]) -> usize {

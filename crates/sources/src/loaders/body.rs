@@ -1,4 +1,4 @@
-//! Reads the body of an HTTP response and decompresses it, within the size limit and the memory budget.
+//! Reads an HTTP body or a gRPC message and decompresses it, within the size limit and the memory budget.
 
 use std::io::{self, Write};
 
@@ -20,9 +20,9 @@ const DECODER_BYTES: usize = 96 << 10;
 
 /// Why a body cannot be read.
 #[derive(Debug, Error)]
-pub(super) enum BodyError {
-    #[error("the connection closed early: {0}")]
-    Closed(String),
+pub(crate) enum BodyError<E: std::error::Error + 'static> {
+    #[error("the connection closed early: {}", causes(.0))]
+    Closed(E),
     #[error("the value is larger than {MAX_VALUE_BYTES} bytes, the maximum value size")]
     TooLarge,
     #[error("it sent a value with the Content-Encoding {0:.64}, but nodes accept only gzip")]
@@ -31,25 +31,55 @@ pub(super) enum BodyError {
     Corrupt(#[from] io::Error),
 }
 
-/// Reads a value after reserving memory for it. `usual_bytes` is the size that few values exceed.
-pub(super) async fn read_value<B>(
+/// How content is compressed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Encoding {
+    Identity,
+    Gzip,
+}
+
+/// Sizes of content in bytes, after decompression.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct SizeLimits {
+    /// Is reserved at first if the size is not known.
+    pub(crate) usual: usize,
+    pub(crate) max: usize,
+}
+
+/// Reads the value in an HTTP response. `usual_bytes` is the size that few values exceed.
+pub(crate) async fn read_value<B>(
     response: Response<B>,
     budget: &GroupBudget,
     usual_bytes: usize,
-) -> Result<Bytes, BodyError>
+) -> Result<Bytes, BodyError<B::Error>>
 where
     B: Body<Data = Bytes, Error: std::error::Error + 'static> + Unpin,
 {
-    let limit = MAX_VALUE_BYTES as usize;
-    let declared = response.body().size_hint().exact().map(|len| usize::try_from(len).unwrap_or(usize::MAX));
-    let (mut capacity, overhead) = match (declared, is_gzip(&response)?) {
-        (Some(len), false) if len > limit => return Err(BodyError::TooLarge),
-        (_, false) => (declared.unwrap_or(usual_bytes), 0),
+    let encoding = content_encoding(&response).map_err(BodyError::Encoding)?;
+    let limits = SizeLimits { usual: usual_bytes, max: MAX_VALUE_BYTES as usize };
+    read(response.into_body(), encoding, limits, budget).await
+}
+
+/// Reads a body after reserving memory for it.
+pub(crate) async fn read<B>(
+    body: B,
+    encoding: Encoding,
+    limits: SizeLimits,
+    budget: &GroupBudget,
+) -> Result<Bytes, BodyError<B::Error>>
+where
+    B: Body<Data = Bytes, Error: std::error::Error + 'static> + Unpin,
+{
+    let SizeLimits { usual: usual_bytes, max: limit } = limits;
+    let declared = body.size_hint().exact().map(|len| usize::try_from(len).unwrap_or(usize::MAX));
+    let (mut capacity, overhead) = match (declared, encoding) {
+        (Some(len), Encoding::Identity) if len > limit => return Err(BodyError::TooLarge),
+        (_, Encoding::Identity) => (declared.unwrap_or(usual_bytes), 0),
         // Not a guess from the compressed size: a load that outgrows its reservation waits with unaccounted bytes.
-        (_, true) => (usual_bytes, DECODER_BYTES),
+        (_, Encoding::Gzip) => (usual_bytes, DECODER_BYTES),
     };
     let mut reserved = budget.reserve((capacity + overhead) as u64).await;
-    let mut reader = Reader::new(response, declared.unwrap_or_default().min(capacity))?;
+    let mut reader = Reader::new(body, encoding, declared.unwrap_or_default().min(capacity));
     while reader.advance().await? {
         let len = reader.content().len();
         if len > limit {
@@ -57,9 +87,7 @@ where
         }
         if len > capacity {
             capacity = limit;
-            // Return the reservation before asking for a larger one. Otherwise two loads could wait for each other.
-            drop(reserved);
-            reserved = budget.reserve((capacity + overhead) as u64).await;
+            reserved = budget.enlarge(reserved, (capacity + overhead) as u64).await;
         }
     }
     let mut value = std::mem::take(reader.content());
@@ -71,23 +99,29 @@ where
 }
 
 /// Reads up to `max_bytes` of a body, or as much of it as is readable.
-pub(super) async fn read_beginning<B>(response: Response<B>, max_bytes: usize) -> Vec<u8>
+pub(crate) async fn read_beginning<B>(response: Response<B>, max_bytes: usize) -> Vec<u8>
 where
     B: Body<Data = Bytes, Error: std::error::Error + 'static> + Unpin,
 {
-    let Ok(mut reader) = Reader::new(response, 0) else { return Vec::new() };
+    let Ok(encoding) = content_encoding(&response) else { return Vec::new() };
+    let mut reader = Reader::new(response.into_body(), encoding, 0);
     while reader.content().len() < max_bytes && matches!(reader.advance().await, Ok(true)) {}
     reader.content().truncate(max_bytes);
     std::mem::take(reader.content())
 }
 
-fn is_gzip<B: Body>(response: &Response<B>) -> Result<bool, BodyError> {
+/// The encoding of a response, or the name of one that is not supported.
+fn content_encoding<B: Body>(response: &Response<B>) -> Result<Encoding, String> {
+    if !response.headers().contains_key(CONTENT_ENCODING) {
+        return Ok(Encoding::Identity);
+    }
     let encodings = elements(response.headers(), CONTENT_ENCODING).map(str::to_ascii_lowercase);
     let encodings: Vec<String> = encodings.filter(|it| !it.is_empty() && it != "identity").collect();
     match encodings.join(", ").as_str() {
-        "" => Ok(false),
-        "gzip" | "x-gzip" => Ok(response.body().size_hint().exact() != Some(0)),
-        other => Err(BodyError::Encoding(one_line(other.as_bytes()))),
+        "" => Ok(Encoding::Identity),
+        "gzip" | "x-gzip" if response.body().size_hint().exact() == Some(0) => Ok(Encoding::Identity),
+        "gzip" | "x-gzip" => Ok(Encoding::Gzip),
+        other => Err(one_line(other.as_bytes())),
     }
 }
 
@@ -105,14 +139,13 @@ enum Decoder {
 }
 
 impl<B: Body<Data = Bytes, Error: std::error::Error + 'static> + Unpin> Reader<B> {
-    fn new(response: Response<B>, capacity: usize) -> Result<Self, BodyError> {
+    fn new(body: B, encoding: Encoding, capacity: usize) -> Self {
         let content = Vec::with_capacity(capacity);
-        let decoder = if is_gzip(&response)? {
-            Decoder::Gzip(Box::new(MultiGzDecoder::new(content)))
-        } else {
-            Decoder::Identity(content)
+        let decoder = match encoding {
+            Encoding::Identity => Decoder::Identity(content),
+            Encoding::Gzip => Decoder::Gzip(Box::new(MultiGzDecoder::new(content))),
         };
-        Ok(Reader { body: response.into_body(), pending: Bytes::new(), decoder })
+        Reader { body, pending: Bytes::new(), decoder }
     }
 
     /// What has been decoded so far.
@@ -124,7 +157,7 @@ impl<B: Body<Data = Bytes, Error: std::error::Error + 'static> + Unpin> Reader<B
     }
 
     /// Decodes the next part of the body. Returns false when the content is complete.
-    async fn advance(&mut self) -> Result<bool, BodyError> {
+    async fn advance(&mut self) -> Result<bool, BodyError<B::Error>> {
         if !self.pending.is_empty() {
             // A few kilobytes can expand to megabytes, and hits are served by the same threads.
             tokio::task::yield_now().await;
@@ -136,7 +169,7 @@ impl<B: Body<Data = Bytes, Error: std::error::Error + 'static> + Unpin> Reader<B
                 }
                 return Ok(false);
             };
-            let frame = frame.map_err(|error| BodyError::Closed(causes(&error)))?;
+            let frame = frame.map_err(BodyError::Closed)?;
             self.pending = frame.into_data().unwrap_or_default();
         }
         let used = match &mut self.decoder {
@@ -177,7 +210,7 @@ mod tests {
         Response::builder().header(CONTENT_ENCODING, encoding).body(body).unwrap()
     }
 
-    async fn read(encoding: &str, body: Vec<u8>) -> Result<Bytes, BodyError> {
+    async fn read(encoding: &str, body: Vec<u8>) -> Result<Bytes, BodyError<Infallible>> {
         read_value(response(encoding, Full::from(body)), &MemoryBudget::new(64 << 20).group(), MIB).await
     }
 
