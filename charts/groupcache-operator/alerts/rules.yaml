@@ -189,6 +189,25 @@ groups:
         annotations:
           summary: "the loader for group {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.cluster }} is failing and its circuit breaker is open on node {{ $labels.instance }}"
           runbook_url: docs/operations/alerts.md#groupcacheloaderdown
+      # One cause may alternate with another. A loader's health changes only with a load, so idle groups are excluded.
+      - alert: GroupcacheLoaderFailing
+        expr: |
+          max_over_time(groupcache_loader_failing[2m]) > 0
+            and ignoring (cause) sum without (cause) (groupcache_loader_failing) > 0
+            and ignoring (cause) increase(groupcache_load_failures_total[10m]) > 0
+        for: 3m
+        labels: { severity: warning }
+        annotations:
+          summary: "loads for group {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.cluster }} are failing on node {{ $labels.instance }} (cause: {{ $labels.cause }})"
+          runbook_url: docs/operations/alerts.md#groupcacheloaderfailing
+      # Only a group that loads probes its ejected addresses.
+      - alert: GroupcacheLoaderAddressEjected
+        expr: groupcache_loader_ejected_addresses > 0 and increase(groupcache_loads_total[10m]) > 0
+        for: 15m
+        labels: { severity: warning }
+        annotations:
+          summary: "node {{ $labels.instance }} has ejected {{ $value }} of the loader's addresses for group {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.cluster }}"
+          runbook_url: docs/operations/alerts.md#groupcacheloaderaddressejected
       - alert: GroupcacheLoadsShed
         expr: rate(groupcache_loads_shed_total[5m]) > 0
         for: 10m

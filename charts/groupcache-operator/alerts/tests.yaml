@@ -225,6 +225,47 @@ tests:
               summary: the loader for group seldom of shop/c is failing and its circuit breaker is open on node a
               runbook_url: docs/operations/alerts.md#groupcacheloaderdown
 
+  - name: failing loads fire with their cause, unless the loader has recovered or the group is idle
+    interval: 1m
+    input_series:
+      - { series: 'groupcache_loader_failing{namespace="shop", cluster="c", instance="a", group="users", cause="credentials"}', values: "0 1x12 0 1x10" }
+      - { series: 'groupcache_loader_failing{namespace="shop", cluster="c", instance="a", group="users", cause="timeout"}', values: "0 0x12 1 0x10" }
+      - { series: 'groupcache_load_failures_total{namespace="shop", cluster="c", instance="a", group="users"}', values: "0+1x30" }
+      - { series: 'groupcache_loader_failing{namespace="shop", cluster="c", instance="a", group="quiet", cause="error"}', values: "1x30" }
+      - { series: 'groupcache_load_failures_total{namespace="shop", cluster="c", instance="a", group="quiet"}', values: "3x30" }
+      - { series: 'groupcache_loader_failing{namespace="shop", cluster="c", instance="a", group="pages", cause="error"}', values: "0 1x13 0x10" }
+      - { series: 'groupcache_load_failures_total{namespace="shop", cluster="c", instance="a", group="pages"}', values: "0+1x30" }
+    alert_rule_test:
+      - eval_time: 3m
+        alertname: GroupcacheLoaderFailing
+        exp_alerts: []
+      - eval_time: 15m
+        alertname: GroupcacheLoaderFailing
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: shop, cluster: c, instance: a, group: users, cause: credentials }
+            exp_annotations:
+              summary: "loads for group users of shop/c are failing on node a (cause: credentials)"
+              runbook_url: docs/operations/alerts.md#groupcacheloaderfailing
+
+  - name: an address that stays ejected fires, unless the group is idle
+    interval: 1m
+    input_series:
+      - { series: 'groupcache_loader_ejected_addresses{namespace="shop", cluster="c", instance="a", group="users"}', values: "0 1x30" }
+      - { series: 'groupcache_loads_total{namespace="shop", cluster="c", instance="a", group="users"}', values: "0+10x30" }
+      - { series: 'groupcache_loader_ejected_addresses{namespace="shop", cluster="c", instance="a", group="quiet"}', values: "1x30" }
+      - { series: 'groupcache_loads_total{namespace="shop", cluster="c", instance="a", group="quiet"}', values: "9x30" }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: GroupcacheLoaderAddressEjected
+        exp_alerts: []
+      - eval_time: 20m
+        alertname: GroupcacheLoaderAddressEjected
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: shop, cluster: c, instance: a, group: users }
+            exp_annotations:
+              summary: node a has ejected 1 of the loader's addresses for group users of shop/c
+              runbook_url: docs/operations/alerts.md#groupcacheloaderaddressejected
+
   - name: an installation without a leader fires, even next to a healthy one or without metrics
     interval: 1m
     input_series:
