@@ -1,5 +1,6 @@
 //! nginx and Express work as sources without any change for the cache, and so does `docs/existing-api.md`.
 
+mod outages;
 mod servers;
 
 use std::env;

@@ -72,9 +72,14 @@ pub(super) struct Server {
 
 impl Server {
     pub(super) fn nginx(name: &str) -> Result<Self> {
+        Self::nginx_with(name, NGINX)
+    }
+
+    /// nginx with another configuration, in which `ADDRESS` and `FOLDER` are replaced.
+    pub(super) fn nginx_with(name: &str, configuration: &str) -> Result<Self> {
         let address = ports::free(1)?[0];
         let folder = tempfile::tempdir()?;
-        let text = NGINX
+        let text = configuration
             .replace("ADDRESS", &address.to_string())
             .replace("FOLDER", &folder.path().to_string_lossy());
         fs::write(folder.path().join("nginx.conf"), text)?;
