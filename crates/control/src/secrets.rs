@@ -6,8 +6,8 @@ use groupcache_settings::Settings;
 use groupcache_settings::credentials::value_fault;
 use groupcache_settings::database_url::DatabaseUrl;
 use groupcache_settings::secret::{SecretKind, SecretUse};
+use groupcache_tls::credentials::CertifiedChain;
 use groupcache_tls::database::Trusted;
-use groupcache_tls::server_certificate::ServerCertificate;
 
 /// The content of a Secret, or of the files that nodes read.
 pub type Values = BTreeMap<String, Vec<u8>>;
@@ -68,8 +68,9 @@ fn check(wanted: &SecretUse<'_>, found: &Values) -> Result<(), String> {
             error.map_or(Ok(()), |why| Err(format!("has an invalid {}: it {why}", wanted.keys[0])))
         }
         (SecretKind::Certificate, [chain, key]) => {
-            let certificate = ServerCertificate::from_pem(chain, key);
-            certificate.map(drop).map_err(|error| format!("has no usable certificate: {error}"))
+            let checked =
+                CertifiedChain::from_pem(chain, key).and_then(|chain| Ok(chain.validity.check_expiry()?));
+            checked.map_err(|error| format!("has no usable certificate: {error}"))
         }
         (SecretKind::DatabaseUrl, [url]) => DatabaseUrl::parse(url)
             .map(drop)

@@ -1,6 +1,5 @@
 //! A cluster's certificate authority (CA): creates or loads it, and issues certificates for nodes and the operator.
 
-mod key;
 mod shared;
 
 use std::fmt;
@@ -10,7 +9,7 @@ use rcgen::{
     BasicConstraints, CertificateParams, DistinguishedName, DnType, ExtendedKeyUsagePurpose, IsCa, Issuer,
     KeyPair, KeyUsagePurpose, SanType, SigningKey,
 };
-use rustls::pki_types::CertificateDer;
+use rustls::pki_types::{CertificateDer, PrivatePkcs8KeyDer};
 use thiserror::Error;
 use time::OffsetDateTime;
 use x509_parser::prelude::{FromDer, X509Certificate};
@@ -18,6 +17,8 @@ use x509_parser::prelude::{FromDer, X509Certificate};
 use crate::credentials::{certificates, valid};
 use crate::fingerprint::fingerprint;
 use crate::identity::{Identity, Role, dns_name};
+use crate::pem::{is_encrypted, read_key, without_byte_order_marks};
+use crate::pkcs8::to_pkcs8;
 use crate::signature::DOMAIN;
 
 /// Certificates are backdated by this much, to tolerate clock skew.
@@ -99,7 +100,7 @@ impl Authority {
         if !parsed.is_ca() {
             return Err(AuthorityError::NoAuthority);
         }
-        let key = key::read(key_pem, parsed.public_key().raw)?;
+        let key = read_signing_key(key_pem, parsed.public_key().raw)?;
         if parsed.public_key().subject_public_key.data.as_ref() != key.public_key_raw() {
             return Err(AuthorityError::OtherKey);
         }
@@ -108,7 +109,7 @@ impl Authority {
         // The key is kept in its current encoding if it can sign, so that the Secret does not change.
         let is_usable = KeyPair::from_pem(key_pem).is_ok();
         let key_pem = if is_usable { key_pem.to_owned() } else { key.serialize_pem() };
-        let certificate_pem = certificate_pem.to_owned();
+        let certificate_pem = without_byte_order_marks(certificate_pem.as_bytes());
         Ok(Authority { certificate, certificate_pem, key_pem, not_after: valid.end, lifetime })
     }
 
@@ -201,4 +202,18 @@ fn distinguished_name(name: &str) -> DistinguishedName {
 
 fn validity(now: SystemTime, valid: Duration) -> (OffsetDateTime, OffsetDateTime) {
     ((now - BACKDATED).into(), (now + valid).into())
+}
+
+/// Reads the key in this PEM text. `public` is the `SubjectPublicKeyInfo` of its certificate.
+fn read_signing_key(pem: &str, public: &[u8]) -> Result<KeyPair, AuthorityError> {
+    if is_encrypted(pem.as_bytes()) {
+        return Err(AuthorityError::Encrypted);
+    }
+    let unreadable = |error: &dyn fmt::Display| AuthorityError::Unreadable(format!("the key: {error}"));
+    let key = read_key(pem.as_bytes()).map_err(|error| unreadable(&error))?;
+    if let Ok(key) = KeyPair::try_from(&key) {
+        return Ok(key);
+    }
+    let key = to_pkcs8(&key, public).map_err(|error| unreadable(&error))?;
+    KeyPair::try_from(&PrivatePkcs8KeyDer::from(key)).map_err(|_| AuthorityError::CannotSign)
 }

@@ -9,17 +9,20 @@ use std::time::{Duration, SystemTime};
 
 use rustls::client::Resumption;
 use rustls::crypto::{CryptoProvider, ring as provider};
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, UnixTime};
 use rustls::server::danger::ClientCertVerifier;
 use rustls::server::{NoServerSessionStorage, WebPkiClientVerifier};
+use rustls::sign::{CertifiedKey, SigningKey, SingleCertAndKey};
 use rustls::{ClientConfig, RootCertStore, ServerConfig, version};
 use thiserror::Error;
-use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate};
+use x509_parser::prelude::{ASN1Time, FromDer, X509Certificate, X509Version};
 
+use crate::explain::obscure_cause;
 use crate::fingerprint::fingerprint;
 use crate::identity::{Identity, IdentityError};
-use crate::{mounted, signature};
+use crate::pkcs8::to_pkcs8;
+use crate::validity::{ChainValidity, ValidityError};
+use crate::{mounted, pem, signature};
 
 /// The file of the certificate, as in Secrets of the type `kubernetes.io/tls`. Intermediate certificates follow it.
 pub const CHAIN_FILE: &str = "tls.crt";
@@ -63,21 +66,82 @@ pub enum CredentialsError {
     /// There is no key in PEM.
     #[error("{KEY_FILE} holds no PEM private key")]
     NoKey,
+    /// The key needs a passphrase.
+    #[error("{KEY_FILE} is encrypted with a passphrase: remove it, for example with openssl pkey")]
+    EncryptedKey,
+    /// The key is of an unsupported kind. A key without its public part also fails like this with a wrong certificate.
+    #[error(
+        "{KEY_FILE} cannot be used: it must be the certificate's own key, and RSA of 2048 to 4096 bits, ECDSA over P-256 or P-384 (not P-521), or Ed25519"
+    )]
+    UnsupportedKey,
+    /// A server's certificate has no extensions, and so no names.
+    #[error("the certificate in {CHAIN_FILE} is X.509 version 1: issue it with a subjectAltName")]
+    Version1,
     /// The certificate has no identity.
     #[error("the certificate in {CHAIN_FILE} has no valid identity: {0}")]
     Identity(#[from] IdentityError),
     /// Certificate, key and CAs do not belong together, or the certificate is not valid now.
-    #[error("{CHAIN_FILE}, {KEY_FILE} and {ROOTS_FILE} cannot be used together: {0}")]
+    #[error("{CHAIN_FILE}, {KEY_FILE} and {ROOTS_FILE} cannot be used together: {}", cause(.0))]
     Rustls(#[from] rustls::Error),
-    /// Certificate and key do not belong together, or are of an unsupported kind.
-    #[error("{CHAIN_FILE} and {KEY_FILE} cannot be used together: {0}")]
-    Mismatch(rustls::Error),
-    /// The certificate has expired.
-    #[error("the certificate in {CHAIN_FILE} has expired")]
-    Expired,
+    /// Certificate and key do not belong together.
+    #[error("{CHAIN_FILE} and {KEY_FILE} cannot be used together: the key belongs to another certificate")]
+    Mismatch,
+    /// The certificate is not valid now.
+    #[error(transparent)]
+    Validity(#[from] ValidityError),
     /// No CA can be used.
     #[error("{ROOTS_FILE} holds no usable CA certificate: {0}")]
     Roots(#[from] rustls::server::VerifierBuilderError),
+}
+
+fn cause(error: &rustls::Error) -> String {
+    obscure_cause(error).map_or_else(|| error.to_string(), str::to_owned)
+}
+
+/// A certificate chain with its key, as a server or a client presents it.
+pub struct CertifiedChain {
+    /// The dates of the chain. Reading does not check them.
+    pub validity: ChainValidity,
+    /// The key's certificate comes first.
+    pub(crate) key: Arc<CertifiedKey>,
+    pub(crate) is_version_1: bool,
+}
+
+impl CertifiedChain {
+    /// Reads the contents of `tls.crt` and `tls.key`. The chain may start with its CA.
+    ///
+    /// # Errors
+    /// If they are not certificates and a usable key for one of them.
+    pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Self, CredentialsError> {
+        if pem::is_encrypted(key) && pem::read_key(key).is_err() {
+            return Err(CredentialsError::EncryptedKey);
+        }
+        let mut chain = certificates(chain, CHAIN_FILE)?;
+        let key = pem::read_key(key).map_err(|_| CredentialsError::NoKey)?;
+        let parsed = chain.iter().map(parse).collect::<Result<Vec<_>, _>>()?;
+        let key = signing_key(&key, &parsed).ok_or(CredentialsError::UnsupportedKey)?;
+        // rustls would compare them too, but cannot parse the version 1 certificates that `openssl x509` makes.
+        let public = key.public_key().ok_or(CredentialsError::UnsupportedKey)?;
+        let leaf = parsed.iter().position(|certificate| certificate.public_key().raw == public.as_ref());
+        let leaf = leaf.ok_or(CredentialsError::Mismatch)?;
+        let validity = ChainValidity::of(&parsed[leaf], &parsed);
+        let is_version_1 = parsed[leaf].version() == X509Version::V1;
+        chain[..=leaf].reverse();
+        Ok(CertifiedChain { validity, key: Arc::new(CertifiedKey::new(chain, key)), is_version_1 })
+    }
+
+    /// Presents the chain in handshakes.
+    #[must_use]
+    pub fn resolver(&self) -> Arc<SingleCertAndKey> {
+        Arc::new(Arc::clone(&self.key).into())
+    }
+}
+
+/// Loads a key. One that lacks its public part gets it from its certificate.
+fn signing_key(key: &PrivateKeyDer<'_>, chain: &[X509Certificate<'_>]) -> Option<Arc<dyn SigningKey>> {
+    let load = |key: &PrivateKeyDer<'_>| provider::sign::any_supported_type(key).ok();
+    let completed = chain.iter().filter_map(|certificate| to_pkcs8(key, certificate.public_key().raw).ok());
+    load(key).or_else(|| completed.map(|key| PrivateKeyDer::Pkcs8(key.into())).find_map(|key| load(&key)))
 }
 
 impl Credentials {
@@ -95,8 +159,8 @@ impl Credentials {
     /// # Errors
     /// As [`Credentials::read`].
     pub fn from_pem(chain: &[u8], key: &[u8], roots: &[u8]) -> Result<Self, CredentialsError> {
-        let chain = certificates(chain, CHAIN_FILE)?;
-        let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| CredentialsError::NoKey)?;
+        let certified = CertifiedChain::from_pem(chain, key)?;
+        let chain = &certified.key.cert;
         let trusted = certificates(roots, ROOTS_FILE)?;
         let identity = Identity::of(&chain[0])?;
         let valid = valid(&chain[0])?;
@@ -118,8 +182,8 @@ impl Credentials {
             leaf: fingerprint([&chain[0]]),
             trust: fingerprint(&trusted),
             authorities: trusted,
-            server: Arc::new(server(&provider, verifier, chain.clone(), key.clone_key())?),
-            client: Arc::new(client(&provider, store, chain, key)?),
+            server: Arc::new(server(&provider, verifier, &certified)?),
+            client: Arc::new(client(&provider, store, &certified)?),
         })
     }
 
@@ -170,8 +234,10 @@ pub fn certificates(
     pem: &[u8],
     name: &'static str,
 ) -> Result<Vec<CertificateDer<'static>>, CredentialsError> {
-    let found: Result<Vec<_>, _> = CertificateDer::pem_slice_iter(pem).collect();
-    found.ok().filter(|found| !found.is_empty()).ok_or(CredentialsError::NoCertificate(name))
+    pem::read_certificates(pem)
+        .ok()
+        .filter(|found| !found.is_empty())
+        .ok_or(CredentialsError::NoCertificate(name))
 }
 
 /// The expiry of a certificate.
@@ -184,24 +250,27 @@ pub fn not_after(certificate: &CertificateDer<'_>) -> Result<SystemTime, Identit
 
 /// The certificate's validity period.
 pub(crate) fn valid(certificate: &CertificateDer<'_>) -> Result<Range<SystemTime>, IdentityError> {
-    let (_, certificate) = X509Certificate::from_der(certificate)
-        .map_err(|error| IdentityError::Unreadable(error.to_string()))?;
+    let certificate = parse(certificate)?;
     let at = |time: ASN1Time| {
         SystemTime::UNIX_EPOCH + Duration::from_secs(time.timestamp().try_into().unwrap_or_default())
     };
     Ok(at(certificate.validity().not_before)..at(certificate.validity().not_after))
 }
 
+fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, IdentityError> {
+    let parsed = X509Certificate::from_der(certificate);
+    parsed.map(|(_, certificate)| certificate).map_err(|error| IdentityError::Unreadable(error.to_string()))
+}
+
 fn server(
     provider: &Arc<CryptoProvider>,
     verifier: Arc<dyn ClientCertVerifier>,
-    chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
+    chain: &CertifiedChain,
 ) -> Result<ServerConfig, rustls::Error> {
     let mut config = ServerConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&[&version::TLS13])?
         .with_client_cert_verifier(verifier)
-        .with_single_cert(chain, key)?;
+        .with_cert_resolver(chain.resolver());
     config.alpn_protocols = vec![PROTOCOL.to_vec()];
     // Sessions are not resumed: a resumed one would not be checked against the current CAs.
     config.session_storage = Arc::new(NoServerSessionStorage {});
@@ -212,13 +281,12 @@ fn server(
 fn client(
     provider: &Arc<CryptoProvider>,
     roots: Arc<RootCertStore>,
-    chain: Vec<CertificateDer<'static>>,
-    key: PrivateKeyDer<'static>,
+    chain: &CertifiedChain,
 ) -> Result<ClientConfig, rustls::Error> {
     let mut config = ClientConfig::builder_with_provider(Arc::clone(provider))
         .with_protocol_versions(&[&version::TLS13])?
         .with_root_certificates(roots)
-        .with_client_auth_cert(chain, key)?;
+        .with_client_cert_resolver(chain.resolver());
     config.alpn_protocols = vec![PROTOCOL.to_vec()];
     config.resumption = Resumption::disabled();
     Ok(config)

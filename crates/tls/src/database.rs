@@ -7,11 +7,12 @@ use rustls::client::{verify_server_cert_signed_by_trust_anchor, verify_server_na
 use rustls::crypto::{
     WebPkiSupportedAlgorithms, ring, verify_tls12_signature, verify_tls13_signature_with_raw_key,
 };
-use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName, SubjectPublicKeyInfoDer, UnixTime};
 use rustls::server::ParsedCertificate;
 use rustls::{CertificateError, ClientConfig, DigitallySignedStruct, Error, RootCertStore, SignatureScheme};
 use x509_parser::certificate::X509Certificate;
+
+use crate::pem::read_certificates;
 
 /// The certificates that a user has named: CAs, or the server's own certificate.
 #[derive(Debug)]
@@ -26,8 +27,7 @@ impl Trusted {
     /// # Errors
     /// Returns what is wrong, as the predicate of a sentence about the text.
     pub fn from_pem(pem: &[u8]) -> Result<Self, &'static str> {
-        let certificates: Vec<_> =
-            CertificateDer::pem_slice_iter(pem).collect::<Result<_, _>>().map_err(|_| "is not PEM text")?;
+        let certificates = read_certificates(pem).map_err(|_| "is not PEM text")?;
         let mut roots = RootCertStore::empty();
         roots.add_parsable_certificates(certificates.iter().cloned());
         if roots.is_empty() { Err("holds no certificate") } else { Ok(Trusted { certificates, roots }) }

@@ -4,9 +4,11 @@
 //! neither accepts what the other rejects.
 
 use rustls::RootCertStore;
-use rustls::pki_types::pem::{self, PemObject};
-use rustls::pki_types::{CertificateDer, ServerName, TrustAnchor};
+use rustls::pki_types::pem;
+use rustls::pki_types::{ServerName, TrustAnchor};
 use thiserror::Error;
+
+use crate::pem::read_certificates;
 
 /// Maximum size of a CA bundle, enough for about ten certificates. Every node and the ledger hold every loader's
 /// bundle.
@@ -105,8 +107,9 @@ fn authorities(bundle: &str) -> Result<Vec<TrustAnchor<'static>>, RequirementsEr
         return Err(RequirementsError::PrivateKey);
     }
     let mut found = Vec::new();
-    for certificate in CertificateDer::pem_slice_iter(bundle.as_bytes()) {
-        let certificate = certificate.map_err(|error| RequirementsError::Damaged(damage(&error)))?;
+    for certificate in
+        read_certificates(bundle.as_bytes()).map_err(|error| RequirementsError::Damaged(damage(&error)))?
+    {
         let anchor = webpki::anchor_from_trusted_cert(&certificate).map_err(|error| {
             RequirementsError::Unusable { number: found.len() + 1, reason: error.to_string() }
         })?;

@@ -8,6 +8,7 @@
 //!
 //! * [`identity`]: the cluster and role in a certificate.
 //! * [`credentials`]: a certificate, its key and the trusted CAs, validated before use.
+//! * `pem` and `pkcs8`: their encodings. [`validity`]: their dates. [`explain`]: the causes of obscure errors.
 //! * [`fingerprint`]: identifies certificates.
 //! * [`reloader`]: the certificate reloader, which swaps credentials without dropping connections.
 //! * [`mounted`]: watches files that are replaced at runtime.
@@ -24,11 +25,15 @@ pub mod authority;
 pub mod credentials;
 pub mod database;
 pub mod expected;
+pub mod explain;
 pub mod fingerprint;
 pub mod handshake;
 pub mod identity;
 pub mod mounted;
+mod pem;
+mod pkcs8;
 pub mod reloader;
 pub mod server_certificate;
 pub mod signature;
 pub mod token;
+pub mod validity;

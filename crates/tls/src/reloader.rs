@@ -12,6 +12,7 @@ use arc_swap::ArcSwap;
 
 use crate::credentials::{Credentials, CredentialsError};
 use crate::mounted;
+use crate::validity::ChainValidity;
 
 /// A certificate triggers a warning if it expires within this time and less than 1/6 of its lifetime is left. The
 /// second condition is for short lifetimes: a one-day certificate is only renewed when 1/3 of it is left.
@@ -31,6 +32,11 @@ pub trait Renewable: Sized + Send + Sync + 'static {
 
     /// The certificate's validity period.
     fn valid(&self) -> Range<SystemTime>;
+
+    /// The dates of the chain; `None` if reading has verified them.
+    fn chain_validity(&self) -> Option<&ChainValidity> {
+        None
+    }
 
     /// The time until they expire; zero afterwards.
     fn remaining(&self) -> Duration {
@@ -90,7 +96,11 @@ impl<T: Renewable> Reloader<T> {
             result.map_err(|error| {
                 format!("the new certificates cannot be used, the old ones stay in use: {error}")
             })?;
-            self.current().expiry_warning().map_or(Ok(()), Err)
+            let current = self.current();
+            if let Some(Err(error)) = current.chain_validity().map(ChainValidity::check) {
+                return Err(format!("clients may reject the certificate in use: {error}"));
+            }
+            current.expiry_warning().map_or(Ok(()), Err)
         };
         mounted::follow(folder, reload).await;
     }
@@ -102,7 +112,11 @@ impl<T: Renewable> Reloader<T> {
     pub fn reload(&self, folder: &Path) -> Result<(), CredentialsError> {
         let new = T::read(folder)?;
         let fingerprint = new.fingerprint();
-        if fingerprint != self.current().fingerprint() {
+        let current = self.current();
+        if fingerprint != current.fingerprint() {
+            if let Some((new, current)) = new.chain_validity().zip(current.chain_validity()) {
+                new.check_replaces(current)?;
+            }
             tracing::info!(fingerprint, folder = %folder.display(), "new certificates are in use");
             self.replace(new);
         }

@@ -8,14 +8,13 @@ use std::time::SystemTime;
 
 use rustls::ServerConfig;
 use rustls::crypto::ring as provider;
-use rustls::pki_types::PrivateKeyDer;
-use rustls::pki_types::pem::PemObject;
 use tokio::io::{AsyncRead, AsyncWrite};
 use tokio_rustls::{TlsAcceptor, server};
 
-use crate::credentials::{CHAIN_FILE, CredentialsError, KEY_FILE, certificates, read_files, valid};
+use crate::credentials::{CHAIN_FILE, CertifiedChain, CredentialsError, KEY_FILE, read_files, valid};
 use crate::fingerprint::fingerprint;
 use crate::reloader::{Reloader, Renewable};
+use crate::validity::ChainValidity;
 
 /// The ALPN names of the protocols: HTTP/2, or else HTTP/1.1.
 const PROTOCOLS: [&[u8]; 2] = [b"h2", b"http/1.1"];
@@ -30,6 +29,7 @@ pub struct ServerCertificate {
     pub valid: Range<SystemTime>,
     /// The fingerprint of the certificate and its intermediate certificates.
     pub chain: String,
+    validity: ChainValidity,
     config: Arc<ServerConfig>,
 }
 
@@ -39,22 +39,25 @@ impl ServerCertificate {
     /// # Errors
     /// If they are not a certificate and a key, do not belong together, or the certificate has expired.
     pub fn from_pem(chain: &[u8], key: &[u8]) -> Result<Self, CredentialsError> {
-        let chain = certificates(chain, CHAIN_FILE)?;
-        let key = PrivateKeyDer::from_pem_slice(key).map_err(|_| CredentialsError::NoKey)?;
-        let valid = valid(&chain[0])?;
-        if valid.end <= SystemTime::now() {
-            return Err(CredentialsError::Expired);
+        let chain = CertifiedChain::from_pem(chain, key)?;
+        chain.validity.check_expiry()?;
+        if chain.is_version_1 {
+            return Err(CredentialsError::Version1);
         }
-        let fingerprint = fingerprint(&chain);
+        let valid = valid(&chain.key.cert[0])?;
+        let fingerprint = fingerprint(&chain.key.cert);
         // TLS 1.2 is accepted for older clients, with modern cipher suites only.
         let mut config = ServerConfig::builder_with_provider(Arc::new(provider::default_provider()))
-            .with_safe_default_protocol_versions()
-            .map_err(CredentialsError::Mismatch)?
+            .with_safe_default_protocol_versions()?
             .with_no_client_auth()
-            .with_single_cert(chain, key)
-            .map_err(CredentialsError::Mismatch)?;
+            .with_cert_resolver(chain.resolver());
         config.alpn_protocols = PROTOCOLS.map(<[u8]>::to_vec).into();
-        Ok(ServerCertificate { valid, chain: fingerprint, config: Arc::new(config) })
+        Ok(ServerCertificate {
+            valid,
+            chain: fingerprint,
+            validity: chain.validity,
+            config: Arc::new(config),
+        })
     }
 }
 
@@ -70,6 +73,10 @@ impl Renewable for ServerCertificate {
 
     fn valid(&self) -> Range<SystemTime> {
         self.valid.clone()
+    }
+
+    fn chain_validity(&self) -> Option<&ChainValidity> {
+        Some(&self.validity)
     }
 }
 

@@ -146,3 +146,20 @@ async fn a_renewed_certificate_is_presented_immediately_and_no_load_fails() {
         former = renewed;
     }
 }
+
+#[tokio::test]
+async fn a_certificate_that_is_not_valid_replaces_no_working_one_and_its_expiry_is_named() {
+    let fixture = Fixture::start().await;
+    let settings = "{ clientCertificate: { secretName: mine } }";
+    let loaders = fixture.loaders(settings);
+    for years in [2020..2200, 2199..2200, 2020..2021] {
+        fixture.write_certificate(&fixture.authority.client_valid_in(years));
+        for loader in &loaders {
+            load(loader, "users", key(&"ada")).await.unwrap();
+        }
+    }
+    for loader in &fixture.loaders(settings) {
+        let (_, message) = failure(loader, "ada").await;
+        assert!(message.contains("client certificate") && message.contains("has expired"), "{message}");
+    }
+}

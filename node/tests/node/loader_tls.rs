@@ -62,8 +62,16 @@ impl Authority {
 
     /// A certificate for a client, and its key.
     pub(crate) fn client(&self) -> (String, String) {
+        self.client_valid_in(2020..2200)
+    }
+
+    /// The same, valid in these years.
+    pub(crate) fn client_valid_in(&self, years: std::ops::Range<i32>) -> (String, String) {
+        let mut params = CertificateParams::default();
+        params.not_before = date_time_ymd(years.start, 1, 1);
+        params.not_after = date_time_ymd(years.end, 1, 1);
         let key = KeyPair::generate().unwrap();
-        let certificate = CertificateParams::default().signed_by(&key, &self.issuer).unwrap();
+        let certificate = params.signed_by(&key, &self.issuer).unwrap();
         (certificate.pem(), key.serialize_pem())
     }
 

@@ -8,15 +8,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use groupcache_group::trace;
 use groupcache_settings::credentials::{Credentials as Settings, SecretKey, value_fault};
-use groupcache_tls::credentials::{CHAIN_FILE, KEY_FILE, certificates};
+use groupcache_tls::credentials::{CHAIN_FILE, CertifiedChain, KEY_FILE};
+use groupcache_tls::validity::ChainValidity;
 use http::header::AUTHORIZATION;
 use http::{HeaderMap, HeaderName, HeaderValue};
 use parking_lot::Mutex;
 use rustls::client::ResolvesClientCert;
-use rustls::crypto::ring::default_provider;
-use rustls::pki_types::PrivateKeyDer;
-use rustls::pki_types::pem::PemObject;
-use rustls::sign::{CertifiedKey, SingleCertAndKey};
 
 use crate::secrets::Secrets;
 
@@ -82,7 +79,7 @@ impl Credentials {
         let settings = self.settings.client_certificate.as_ref()?;
         let secrets = self.secrets.clone();
         let secret = settings.secret_name.clone();
-        Some(ClientCertificate { secrets, secret, in_use: Arc::default() })
+        Some(ClientCertificate { secrets, secret, rotation: Arc::default() })
     }
 }
 
@@ -102,45 +99,62 @@ pub(crate) fn redact_secrets(text: String, sent: &HeaderMap) -> String {
 pub(crate) struct ClientCertificate {
     secrets: Secrets,
     secret: String,
-    in_use: Arc<Mutex<Option<Arc<Identity>>>>,
+    rotation: Arc<Mutex<Rotation>>,
+}
+
+#[derive(Debug, Default)]
+struct Rotation {
+    in_use: Option<Arc<Identity>>,
+    /// A newer certificate that is not valid now. It is kept so that each load need not parse it again.
+    waiting: Option<Arc<Identity>>,
 }
 
 /// A certificate with its key.
 pub(crate) struct Identity {
     files: [Bytes; 2],
+    pub(crate) validity: ChainValidity,
     pub(crate) key: Arc<dyn ResolvesClientCert>,
 }
 
 impl ClientCertificate {
     /// Returns the certificate for new connections. The previous one stays in use while the files are missing or
-    /// mismatched, as during a rotation.
+    /// mismatched, as during a rotation, or the new chain is not valid.
     ///
     /// # Errors
     /// Fails if there has never been a valid certificate.
     pub(crate) fn current(&self) -> Result<Arc<Identity>, String> {
         let [chain, key] = [CHAIN_FILE, KEY_FILE].map(|file| self.secrets.get(&self.secret, file));
         let files = chain.and_then(|chain| Ok([chain, key?]));
-        let mut in_use = self.in_use.lock();
+        let Rotation { in_use, waiting } = &mut *self.rotation.lock();
         if let (Ok(files), Some(identity)) = (&files, &*in_use)
             && identity.files == *files
         {
             return Ok(Arc::clone(identity));
         }
-        match (files.and_then(|files| self.parse(files)), &*in_use) {
-            (Ok(new), _) => Ok(Arc::clone(in_use.insert(Arc::new(new)))),
+        let known = waiting.take().filter(|waiting| files.as_ref() == Ok(&waiting.files));
+        let is_known = known.is_some();
+        match (known.map_or_else(|| self.parse(files?).map(Arc::new), Ok), &*in_use) {
+            (Ok(new), former) => {
+                if let Some(former) = former
+                    && let Err(error) = new.validity.check_replaces(&former.validity)
+                {
+                    if !is_known {
+                        tracing::warn!(secret = self.secret, %error, "the old client certificate stays in use");
+                    }
+                    *waiting = Some(new);
+                    return Ok(Arc::clone(former));
+                }
+                Ok(Arc::clone(in_use.insert(new)))
+            }
             (Err(_), Some(former)) => Ok(Arc::clone(former)),
             (Err(invalid), None) => Err(invalid),
         }
     }
 
     fn parse(&self, files: [Bytes; 2]) -> Result<Identity, String> {
-        let invalid = |why: String| format!("the Secret {} has no usable certificate: {why}", self.secret);
-        let chain = certificates(&files[0], CHAIN_FILE).map_err(|error| invalid(error.to_string()))?;
-        let key = PrivateKeyDer::from_pem_slice(&files[1])
-            .map_err(|_| invalid(format!("{KEY_FILE} holds no PEM private key")))?;
-        let key = CertifiedKey::from_der(chain, key, &default_provider());
-        let key = key.map_err(|error| invalid(error.to_string()))?;
-        Ok(Identity { files, key: Arc::new(SingleCertAndKey::from(key)) })
+        let chain = CertifiedChain::from_pem(&files[0], &files[1])
+            .map_err(|error| format!("the Secret {} has no usable certificate: {error}", self.secret))?;
+        Ok(Identity { files, key: chain.resolver(), validity: chain.validity })
     }
 }
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use groupcache_process::causes::causes;
 use groupcache_tls::expected::ServerRequirements;
+use groupcache_tls::explain::obscure_cause;
 use http::Uri;
 use hyper_rustls::{ConfigBuilderExt, FixedServerNameResolver, HttpsConnector, MaybeHttpsStream};
 use hyper_util::client::legacy::connect::HttpConnector;
@@ -107,7 +108,7 @@ impl Dialer {
         let result = result.unwrap_or_else(|_| {
             Err(format!("no connection within {} ms", CONNECT_TIMEOUT.as_millis()).into())
         });
-        result.map_err(|error| causes(&*error))
+        result.map_err(|error| obscure_cause(&*error).map_or_else(|| causes(&*error), str::to_owned))
     }
 
     /// Connects to one address without TLS, for protocols that start in plaintext.
@@ -124,6 +125,13 @@ impl Dialer {
 
     async fn connect(mut self, address: SocketAddr) -> Result<Stream, Box<dyn Error + Send + Sync>> {
         let identity = self.identity()?;
+        if let Some(identity) = &identity {
+            // Most servers would close the connection without a reason.
+            identity
+                .validity
+                .check_expiry()
+                .map_err(|error| format!("this node's client certificate: {error}"))?;
+        }
         let Some(tls) = self.tls else {
             let url: Uri = format!("http://{address}").parse()?;
             return Ok(MaybeHttpsStream::Http(self.tcp.call(url).await?));

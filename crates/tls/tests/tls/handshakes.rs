@@ -128,7 +128,7 @@ fn credentials_that_peers_would_reject_are_rejected_when_read() {
     assert!(matches!(check(&one.chain_pem, "no key", roots), CredentialsError::NoKey));
     assert!(matches!(check(&one.chain_pem, &one.key_pem, "none"), CredentialsError::NoCertificate("ca.crt")));
     assert!(
-        matches!(check(&one.chain_pem, &other.key_pem, roots), CredentialsError::Rustls(_)),
+        matches!(check(&one.chain_pem, &other.key_pem, roots), CredentialsError::Mismatch),
         "another's key"
     );
     let stranger = check(&one.chain_pem, &one.key_pem, theirs.certificate_pem());

@@ -1,4 +1,4 @@
-//! Reads a CA's private key in any common encoding, and converts it to the one that the signing library accepts.
+//! Converts a private key from any common encoding to the one that the signing library accepts.
 //!
 //! cert-manager writes PKCS #1 and SEC 1 by default, openssl writes either, and Java writes PKCS #8 without the public
 //! key. The library accepts only PKCS #8, and elliptic-curve keys only with the public key, which is taken from the
@@ -9,13 +9,9 @@
     reason = "yasna's readers borrow from the closure's argument, which a method path cannot express"
 )]
 
-use rcgen::KeyPair;
-use rustls::pki_types::pem::PemObject;
-use rustls::pki_types::{PrivateKeyDer, PrivatePkcs8KeyDer};
+use rustls::pki_types::PrivateKeyDer;
 use yasna::models::ObjectIdentifier;
 use yasna::{ASN1Error, ASN1ErrorKind, ASN1Result, Tag, construct_der, parse_der};
-
-use crate::authority::AuthorityError;
 
 /// `rsaEncryption`.
 const RSA: [u64; 7] = [1, 2, 840, 113_549, 1, 1, 1];
@@ -23,30 +19,10 @@ const RSA: [u64; 7] = [1, 2, 840, 113_549, 1, 1, 1];
 const ELLIPTIC: [u64; 6] = [1, 2, 840, 10_045, 2, 1];
 /// The first byte of an uncompressed point.
 const UNCOMPRESSED: u8 = 4;
-/// Appears in every PEM text of a key with a passphrase.
-const ENCRYPTED: &str = "ENCRYPTED";
 
-/// Reads the key in this PEM text. `public` is the `SubjectPublicKeyInfo` of its certificate, for keys that are written
-/// without the public key.
-///
-/// # Errors
-/// If there is no key, or none that can sign.
-pub(super) fn read(pem: &str, public: &[u8]) -> Result<KeyPair, AuthorityError> {
-    if pem.contains(ENCRYPTED) {
-        return Err(AuthorityError::Encrypted);
-    }
-    let key = PrivateKeyDer::from_pem_slice(pem.as_bytes())
-        .map_err(|error| AuthorityError::Unreadable(format!("the key: {error}")))?;
-    if let Ok(key) = KeyPair::try_from(&key) {
-        return Ok(key);
-    }
-    let key =
-        to_pkcs8(&key, public).map_err(|error| AuthorityError::Unreadable(format!("the key: {error}")))?;
-    KeyPair::try_from(&PrivatePkcs8KeyDer::from(key)).map_err(|_| AuthorityError::CannotSign)
-}
-
-/// The key as PKCS #8 with the public key and without other optional parts.
-fn to_pkcs8(key: &PrivateKeyDer<'_>, public: &[u8]) -> ASN1Result<Vec<u8>> {
+/// The key as PKCS #8 with the public key and without other optional parts. `public` is the `SubjectPublicKeyInfo` of
+/// its certificate, for keys that are written without the public key.
+pub(crate) fn to_pkcs8(key: &PrivateKeyDer<'_>, public: &[u8]) -> ASN1Result<Vec<u8>> {
     match key {
         PrivateKeyDer::Pkcs1(key) => {
             let algorithm = algorithm(&RSA, &construct_der(|writer| writer.write_null()));
