@@ -50,6 +50,11 @@ const PING_TIMEOUT: Duration = Duration::from_secs(10);
 /// Maximum bytes buffered per HTTP/2 stream beyond its flow-control window.
 const MAX_SEND_BUFFER_BYTES: usize = 256 << 10;
 
+/// Maximum calls per HTTP/2 connection that were canceled before this process could start them. After a pause, such as
+/// CPU throttling, that is every call whose deadline has passed meanwhile. More end the connection, because each holds
+/// memory without counting as a concurrent call (the "rapid reset" attack).
+const MAX_UNSTARTED_RESETS: u32 = 512;
+
 /// How long running calls may take once their connection is being closed: the longest deadline.
 const SHUTDOWN_GRACE: Duration = Duration::from_secs(30);
 
@@ -226,6 +231,7 @@ fn limit_http2(http: &mut http2::Builder<CallTasks>, limits: Limits) {
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT)
         .max_concurrent_streams(limits.max_streams)
+        .max_pending_accept_reset_streams(MAX_UNSTARTED_RESETS.max(limits.max_streams) as usize)
         .max_header_list_size(MAX_HEAD_BYTES)
         .max_send_buf_size(MAX_SEND_BUFFER_BYTES);
 }

@@ -28,8 +28,10 @@ use crate::support::get;
 
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
+const RST_STREAM: u8 = 3;
 const SETTINGS: u8 = 4;
 const PING: u8 = 6;
+const GOAWAY: u8 = 7;
 const WINDOW_UPDATE: u8 = 8;
 
 const END_STREAM: u8 = 1;
@@ -296,4 +298,25 @@ async fn a_connection_that_ends_drops_its_unfinished_calls() {
     while Arc::strong_count(&hits) > 2 {
         tokio::task::yield_now().await;
     }
+}
+
+/// After a pause, a node reads the calls whose deadlines have passed together with their resets.
+#[tokio::test(start_paused = true)]
+async fn calls_that_are_canceled_together_do_not_end_the_connection_but_a_flood_does() {
+    const CANCEL: [u8; 4] = [0, 0, 0, 8];
+    let canceled = |numbers| -> Vec<u8> {
+        let call = |stream| [complete_get(stream, "k"), frame(RST_STREAM, 0, stream, &CANCEL)].concat();
+        streams(numbers).flat_map(call).collect()
+    };
+    let mut client = Client::connect(only_hits(&["k"]).await, LARGE_BUFFER, 65_535).await;
+    client.send(&[canceled(0..400), complete_get(801, "k")].concat()).await;
+    client.expect([801].into_iter(), "k").await;
+
+    client.send(&canceled(500..2500)).await;
+    let reason = loop {
+        if let (GOAWAY, .., payload) = client.receive().await {
+            break payload;
+        }
+    };
+    assert!(reason.ends_with(b"too_many_resets"), "{reason:?}");
 }
