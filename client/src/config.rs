@@ -24,6 +24,8 @@ pub struct Builder {
     pub(crate) keepalive_timeout: Duration,
     pub(crate) connections_per_node: usize,
     pub(crate) tls: Option<Tls>,
+    /// The host name by which the user addressed the node.
+    pub(crate) host: Option<String>,
     pub(crate) token: Option<Token>,
     pub(crate) near: Option<Bounds>,
 }
@@ -46,6 +48,7 @@ impl Default for Builder {
             keepalive_timeout: Duration::from_secs(2),
             connections_per_node: 1,
             tls: None,
+            host: None,
             token: None,
             near: None,
         }

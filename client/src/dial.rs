@@ -1,6 +1,6 @@
 //! Opens a gRPC channel to a single node.
 
-use std::net::SocketAddr;
+use std::net::{IpAddr, SocketAddr};
 
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
@@ -11,6 +11,7 @@ use tower::Service;
 
 use crate::config::Builder;
 use crate::error::ConnectError;
+use crate::resolve::Resolve;
 use crate::target::Target;
 use crate::tls::Tls;
 
@@ -27,7 +28,15 @@ impl Builder {
         };
         let hosts = targets.iter().map(|target| target.host.as_str());
         self.tls = tls.map(|tls| tls.with_default_name(hosts)).transpose()?;
+        if let [only] = targets {
+            self.host = Some(only.host.clone());
+        }
         Ok(self)
+    }
+
+    /// The settings for the connections to one of the addresses of `resolver`.
+    pub(crate) fn for_address(&self, resolver: &dyn Resolve, address: SocketAddr) -> Self {
+        Builder { host: resolver.host_of(address).or_else(|| self.host.clone()), ..self.clone() }
     }
 
     /// Wraps `message` in a request that carries the configured token, if any.
@@ -72,9 +81,22 @@ fn endpoint(config: &Builder, address: SocketAddr) -> Result<Endpoint, Error> {
         .keep_alive_timeout(config.keepalive_timeout)
         .keep_alive_while_idle(true)
         .tcp_nodelay(true);
-    // The scheme matches the connection, because a proxy in front of the node may read it.
-    let origin = || Uri::try_from(format!("https://{address}")).unwrap_or_default();
-    Ok(if config.tls.is_some() { endpoint.origin(origin()) } else { endpoint })
+    Ok(endpoint.origin(origin(config, address)))
+}
+
+/// The scheme and the authority of calls. A proxy in front of the nodes routes by them.
+fn origin(config: &Builder, address: SocketAddr) -> Uri {
+    let (scheme, default_port, host) = match &config.tls {
+        Some(tls) => ("https", 443, tls.name()),
+        None => ("http", 80, config.host.clone()),
+    };
+    let authority = match host.filter(|host| host.parse::<IpAddr>().is_err()) {
+        Some(host) if address.port() == default_port => host,
+        Some(host) => format!("{host}:{}", address.port()),
+        None => address.to_string(),
+    };
+    let uri = |authority: String| Uri::try_from(format!("{scheme}://{authority}"));
+    uri(authority).or_else(|_| uri(address.to_string())).unwrap_or_default()
 }
 
 fn connector(

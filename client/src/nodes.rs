@@ -245,7 +245,8 @@ async fn watch_addresses(shared: Arc<Shared>, resolver: Arc<dyn Resolve>, config
                 for address in addresses {
                     for number in 0..config.connections_per_node {
                         tasks.entry((address, number)).or_insert_with(|| {
-                            let task = keep_connected(shared.clone(), address, number, config.clone());
+                            let config = config.for_address(&*resolver, address);
+                            let task = keep_connected(shared.clone(), address, number, config);
                             AbortOnDropHandle::new(tokio::spawn(task))
                         });
                     }

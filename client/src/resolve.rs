@@ -21,6 +21,12 @@ pub trait Resolve: Send + Sync + 'static {
     /// Returns the current addresses of all nodes, in any order. On an error or an empty result, the client keeps using
     /// the previous addresses.
     fn resolve(&self) -> BoxFuture<'_, Result<Vec<SocketAddr>, ResolveError>>;
+
+    /// Returns the host name that resolved to `address`, if any. Calls without TLS send it as their `:authority`, by
+    /// which proxies route. Calls with TLS send the [server name](crate::tls::Tls::server_name).
+    fn host_of(&self, _address: SocketAddr) -> Option<String> {
+        None
+    }
 }
 
 /// An error resolving node addresses.
@@ -62,6 +68,11 @@ impl Resolve for Dns {
             }
             Ok(last.iter().flatten().copied().collect())
         })
+    }
+
+    fn host_of(&self, address: SocketAddr) -> Option<String> {
+        let target = self.last.lock().iter().position(|addresses| addresses.contains(&address))?;
+        Some(self.targets[target].host.clone())
     }
 }
 

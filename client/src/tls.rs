@@ -8,7 +8,7 @@ use rustls::client::WantsClientCert;
 use rustls::crypto::ring as provider;
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, ServerName};
-use rustls::{ClientConfig, ConfigBuilder, RootCertStore, WantsVerifier};
+use rustls::{CertificateError, ClientConfig, ConfigBuilder, RootCertStore, WantsVerifier};
 use thiserror::Error;
 use tokio::net::TcpStream;
 use tokio_rustls::TlsConnector;
@@ -63,7 +63,7 @@ impl Tls {
     /// Returns [`TlsError::Authorities`] if `pem` is malformed or contains no certificate.
     pub fn authorities(pem: &[u8]) -> Result<Self, TlsError> {
         let mut roots = RootCertStore::empty();
-        for found in CertificateDer::pem_slice_iter(pem) {
+        for found in CertificateDer::pem_slice_iter(&without_byte_order_marks(pem)) {
             let certificate = found.map_err(|error| TlsError::Authorities(error.to_string()))?;
             roots.add(certificate).map_err(|error| TlsError::Authorities(error.to_string()))?;
         }
@@ -78,8 +78,8 @@ impl Tls {
     /// # Errors
     /// Returns [`TlsError::Authorities`] if `pem` contains no certificate.
     pub fn pinned(pem: &[u8]) -> Result<Self, TlsError> {
-        let certificate =
-            CertificateDer::from_pem_slice(pem).map_err(|error| TlsError::Authorities(error.to_string()))?;
+        let certificate = CertificateDer::from_pem_slice(&without_byte_order_marks(pem))
+            .map_err(|error| TlsError::Authorities(error.to_string()))?;
         let verifier =
             Arc::new(Pinned(certificate, provider::default_provider().signature_verification_algorithms));
         // rustls requires a server name even though it is not verified.
@@ -133,12 +133,35 @@ impl Tls {
         }
     }
 
+    /// The server name.
+    pub(crate) fn name(&self) -> Option<String> {
+        self.name.as_ref().map(|name| name.to_str().into_owned())
+    }
+
     /// Connects and performs the handshake. The caller applies the timeout.
     pub(crate) async fn connect(&self, address: SocketAddr) -> std::io::Result<TlsStream<TcpStream>> {
         let tcp = TcpStream::connect(address).await?;
         tcp.set_nodelay(true)?;
         let name = self.name.clone().ok_or_else(|| std::io::Error::other("no TLS server name is set"))?;
-        TlsConnector::from(Arc::clone(&self.config)).connect(name, tcp).await
+        TlsConnector::from(Arc::clone(&self.config)).connect(name, tcp).await.map_err(explained)
+    }
+}
+
+/// Editors on Windows begin a file with a byte order mark, which hides its first certificate from the parser.
+fn without_byte_order_marks(pem: &[u8]) -> Vec<u8> {
+    String::from_utf8_lossy(pem).replace('\u{feff}', "").into_bytes()
+}
+
+/// Replaces the error about an unsupported algorithm, which lists the bytes of its identifier.
+fn explained(error: std::io::Error) -> std::io::Error {
+    match error.get_ref().and_then(|inner| inner.downcast_ref()) {
+        Some(rustls::Error::InvalidCertificate(
+            CertificateError::UnsupportedSignatureAlgorithmContext { .. }
+            | CertificateError::UnsupportedSignatureAlgorithmForPublicKeyContext { .. },
+        )) => std::io::Error::other(
+            "invalid peer certificate: it or its CA uses an unsupported algorithm, such as P-521, ECDSA with SHA-512, or SHA-1",
+        ),
+        _ => error,
     }
 }
 

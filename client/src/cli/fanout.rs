@@ -1,7 +1,6 @@
 //! Sends the same request to every node concurrently.
 
-use std::collections::BTreeMap;
-use std::net::SocketAddr;
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
@@ -44,10 +43,8 @@ pub(crate) struct NodeError {
 impl<'a> Fanout<'a> {
     /// Finds the nodes.
     pub(crate) async fn new(shared: &'a SharedArgs) -> anyhow::Result<Self> {
-        let (builder, nodes) = match &shared.found.nodes {
-            Some(nodes) => (shared.builder()?, nodes.clone()),
-            None => resolve(shared).await?,
-        };
+        let Some(nodes) = shared.found.nodes.clone() else { return resolve(shared).await };
+        let builder = shared.builder()?;
         let connect = |(address, name)| Ok((name, dial_later(&builder, address)?));
         let nodes = nodes.into_iter().map(connect).collect::<anyhow::Result<_>>()?;
         Ok(Fanout { shared, builder, nodes })
@@ -87,14 +84,18 @@ impl<'a> Fanout<'a> {
     }
 }
 
-async fn resolve(shared: &SharedArgs) -> anyhow::Result<(Builder, BTreeMap<SocketAddr, String>)> {
+async fn resolve(shared: &SharedArgs) -> anyhow::Result<Fanout<'_>> {
     let addresses = &shared.address;
     let targets = addresses.split(',').map(|address| address.trim().parse());
     let targets: Vec<Target> = targets.collect::<Result<_, _>>().context("--address")?;
     let builder = shared.builder()?.for_targets(&targets).context("--address")?;
-    let nodes = Dns::new(targets).resolve().await?;
+    let dns = Dns::new(targets);
+    let nodes = BTreeSet::from_iter(dns.resolve().await?);
     if nodes.is_empty() {
         bail!("{addresses} has no address");
     }
-    Ok((builder, nodes.into_iter().map(|address| (address, address.to_string())).collect()))
+    let connect =
+        |address| Ok((format!("{address}"), dial_later(&builder.for_address(&dns, address), address)?));
+    let nodes = nodes.into_iter().map(connect).collect::<anyhow::Result<_>>()?;
+    Ok(Fanout { shared, builder, nodes })
 }
