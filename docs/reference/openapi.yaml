@@ -172,7 +172,12 @@ paths:
       operationId: flush
       summary: Invalidate all keys of a group
       responses:
-        "204": { description: No node serves an earlier value any more }
+        "204":
+          description: No node serves an earlier value any more
+          headers:
+            groupcache-warning:
+              description: Present if the request names tags, which a flush ignores
+              schema: { type: string }
         "400":
           $ref: "#/components/responses/Problem"
           description: Unknown group or invalid header

@@ -10,8 +10,9 @@ use groupcache_ports::connection::Connection;
 use groupcache_ports::deadlines;
 use groupcache_ports::deadlines::is_grpc;
 use groupcache_ports::outgoing::AttachedPermits;
+use groupcache_sources::loaders::tag_headers;
 use http::header::ALLOW;
-use http::{HeaderValue, Method, Request, StatusCode};
+use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
 
 use crate::calls::responses::truncate;
 use crate::calls::{CallError, Calls};
@@ -73,7 +74,8 @@ pub async fn serve(State(calls): State<Calls>, mut request: Request<Body>) -> Re
         }
         (&Method::DELETE, Ok(KeyRequest { group, target: Target::All, deadline })) => {
             let flushed = caller_calls.flush(&group, deadline).await;
-            flushed.map_or_else(|error| error_response(&error), |()| write::no_content())
+            flushed
+                .map_or_else(|error| error_response(&error), |()| flush_response(&group, request.headers()))
         }
         (
             &Method::DELETE,
@@ -112,6 +114,17 @@ pub(crate) async fn refuse(request: Request<Body>, error: &CallError) -> Respons
     value::drain(&head, &mut body, deadlines::deadline(None)).await;
     let response = error_response(error);
     if head.method == Method::HEAD { head_response(response) } else { response }
+}
+
+/// The response to a Flush. It warns a caller that seems to have meant a removal by tag.
+fn flush_response(group: &str, request: &HeaderMap) -> Response {
+    const WARNING: &str = "the whole group was flushed, because DELETE on keys ignores tags; to remove by tag, use DELETE /v1/groups/{group}/tags";
+    let mut response = write::no_content();
+    if !tag_headers::tags(request).is_empty() {
+        tracing::warn!(group, "{WARNING}");
+        response.headers_mut().insert("groupcache-warning", HeaderValue::from_static(WARNING));
+    }
+    response
 }
 
 fn method_not_allowed(method: &Method, allowed: &'static str) -> Response {

@@ -1,4 +1,4 @@
-//! A group that forbids Flush, at every port for clients.
+//! Guards against a Flush by mistake, at every port for clients.
 
 use groupcache_proto::cache::FlushRequest;
 use groupcache_ring::Version;
@@ -40,4 +40,19 @@ async fn no_port_flushes_a_group_that_forbids_it() {
     apply(&cluster.nodes[0], cluster.snapshot(Version::new(1, 2))).await;
     redis.call("FLUSHALL", "+OK\r\n").await;
     redis.call("EXISTS a:k b:k c:k", ":0\r\n").await;
+}
+
+#[tokio::test]
+async fn a_flush_with_tags_flushes_and_points_to_removal_by_tag() {
+    let cluster = start_with(1, r#"{"groups": [{"name": "a", "loader": "None", "maxBytes": "8Mi"}]}"#).await;
+    let mut redis = Client::connect(&cluster, 0).await;
+    for header in ["surrogate-key: t\r\n", "cache-tag: t\r\n", ""] {
+        redis.call("SET k 1", "+OK\r\n").await;
+        let answer = http(cluster.nodes[0].data, "DELETE", "/v1/groups/a/keys", header).await;
+        assert!(answer.starts_with("HTTP/1.1 204 "), "{answer}");
+        let warns =
+            answer.lines().any(|line| line.starts_with("groupcache-warning:") && line.ends_with("/tags"));
+        assert_eq!(warns, !header.is_empty(), "{answer}");
+        redis.call("EXISTS k", ":0\r\n").await;
+    }
 }
