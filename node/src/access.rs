@@ -184,6 +184,24 @@ impl Access {
         token_check.count(token_check.allow(caller, verb, group, main_name))
     }
 
+    /// Like [`Access::allow`], for a canonical name and without counting a rejection. Selects what a caller is shown.
+    pub(crate) fn permits(&self, caller: Option<&Caller>, verb: Verb, group: &str) -> bool {
+        self.token_check.as_ref().is_none_or(|check| check.allow(caller, verb, group, || None).is_ok())
+    }
+
+    /// Checks that the caller has a token that is still valid, if one is required.
+    pub(crate) fn verify(&self, caller: Option<&Caller>) -> Result<(), Denied> {
+        let Some(token_check) = &self.token_check else { return Ok(()) };
+        token_check.count(token_check.verify(|| caller.copied().ok_or(Denied::Missing))).map(drop)
+    }
+
+    /// Identifies a caller by a password. While no token is required any is accepted, so that clients can start to send
+    /// theirs first.
+    pub(crate) fn log_in(&self, token: &[u8]) -> Result<Caller, Denied> {
+        let caller = Caller(Digest::of(token.trim_ascii_start()));
+        self.verify(Some(&caller)).map(|()| caller)
+    }
+
     /// Like [`Access::identify`] and [`Access::allow`] together, but without counting a rejection.
     pub(crate) fn admits(
         &self,
@@ -200,6 +218,21 @@ impl Access {
 
 impl TokenCheck {
     fn identify(&self, headers: &HeaderMap) -> Result<Option<Caller>, Denied> {
+        self.verify(|| {
+            let mut values = headers.get_all(AUTHORIZATION).iter();
+            match (values.next(), values.next()) {
+                (None, _) => Err(Denied::Missing),
+                // With two headers it is ambiguous which one counts.
+                (Some(_), Some(_)) => Err(Denied::Malformed),
+                (Some(value), None) => {
+                    Ok(Caller(Digest::of(bearer_token(value.as_bytes()).ok_or(Denied::Malformed)?)))
+                }
+            }
+        })
+    }
+
+    /// The caller, if a rule names its token; `None` if no token is required.
+    fn verify(&self, caller: impl FnOnce() -> Result<Caller, Denied>) -> Result<Option<Caller>, Denied> {
         let policy = self.policy.load();
         let rules: &[Token] = match policy.as_deref() {
             None => return Err(Denied::NotReady),
@@ -207,15 +240,7 @@ impl TokenCheck {
             Some(AccessPolicy::Unspecified) => &[],
             Some(AccessPolicy::Rules(rules)) => rules,
         };
-        let mut values = headers.get_all(AUTHORIZATION).iter();
-        let caller = match (values.next(), values.next()) {
-            (None, _) => return Err(Denied::Missing),
-            // With two headers it is ambiguous which one counts.
-            (Some(_), Some(_)) => return Err(Denied::Malformed),
-            (Some(value), None) => {
-                Caller(Digest::of(bearer_token(value.as_bytes()).ok_or(Denied::Malformed)?))
-            }
-        };
+        let caller = caller()?;
         let known = self.rules_of(rules, &caller).count() > 0;
         known.then_some(Some(caller)).ok_or(Denied::Unknown)
     }

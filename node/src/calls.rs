@@ -299,6 +299,18 @@ impl CallerCalls<'_> {
         self.group(group)
     }
 
+    /// Whether the caller may learn of the group with this canonical name: that it exists, its keys, or their number.
+    pub(crate) fn may_read(&self, group: &str) -> bool {
+        self.calls.access.permits(self.caller.as_ref(), Verb::Get, group)
+    }
+
+    /// The groups that the caller may read. Whatever reports on several groups starts from these.
+    pub(crate) fn readable_groups(&self) -> Vec<Arc<Group>> {
+        let mut groups = self.calls.groups.all();
+        groups.retain(|group| self.may_read(&group.settings().name));
+        groups
+    }
+
     /// Runs before any other check, so that an unauthorized caller cannot find out which groups exist.
     pub(crate) fn allow(&self, verb: Verb, group: &str) -> Result<(), CallError> {
         let canonical_name = || self.calls.canonical_name(group);

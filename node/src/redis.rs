@@ -6,7 +6,7 @@
 //! * `session`: one connection. `input`: read-ahead. `queue`: concurrent commands and the order of their replies.
 //! * `work`: drives the input and the queue while the session waits.
 //! * `request`: parses commands, and rejects invalid ones with Redis's messages. `reply`: encodes replies.
-//! * `output`: the encoded replies until they are written.
+//! * `output`: the encoded replies until they are written. `transaction_reply`: collects the reply to EXEC.
 //! * `commands`: the command table and its handlers. `keys`: which arguments are keys.
 //! * `call`: a running command with keys. `client`: per-client state.
 //! * `database`: maps Redis databases to groups.
@@ -37,6 +37,7 @@ mod statistics;
 mod suspensions;
 mod tracking;
 mod transaction;
+mod transaction_reply;
 mod watch;
 mod work;
 
@@ -61,7 +62,7 @@ use crate::redis::statistics::Statistics;
 use crate::redis::suspensions::Suspensions;
 use crate::redis::tracking::Tracker;
 
-/// Tracked keys may use 1/16 of the node's memory limit: about 100,000 keys with 256 MiB.
+/// Tracked keys may use 1/16 of the node's memory limit: about 90,000 keys with 256 MiB.
 const TRACKING_DIVISOR: u64 = 16;
 
 /// Running commands may use 1/32 of the memory limit: about 2,000 commands with 256 MiB.
@@ -96,7 +97,7 @@ impl RedisServer {
     pub fn new(calls: Calls, chosen: DatabaseGroups, outgoing: Outgoing, memory_limit: u64) -> Self {
         let part = |divisor: u64| usize::try_from(memory_limit / divisor).unwrap_or(usize::MAX);
         let database = Database::new(Arc::clone(calls.groups()), chosen);
-        let tracker = Arc::new(Tracker::new(database.clone(), part(TRACKING_DIVISOR)));
+        let tracker = Arc::new(Tracker::new(calls.clone(), database.clone(), part(TRACKING_DIVISOR)));
         let running = ByteBudget::new(memory_limit / RUNNING_DIVISOR);
         let max_transaction_bytes = part(TRANSACTION_DIVISOR).max(MAX_COMMAND_BYTES);
         RedisServer {
@@ -150,6 +151,7 @@ impl RedisServer {
         tokio::select! {
             () = poll_on_wake(listener::accept_all(acceptor, limits, end, metrics, connection)) => {}
             () = tracker.run(purges) => {}
+            () = poll_on_wake(tracker.follow_configuration()) => {}
             () = poll_on_wake(suspensions.watch()) => {}
         }
     }

@@ -26,7 +26,7 @@ use crate::redis::draft::Draft;
 use crate::redis::keys::{EVERYTHING, Keys};
 use crate::redis::reply::{Reply, excerpt};
 use crate::redis::request::Words;
-use crate::redis::tracking::OwnWrites;
+use crate::redis::tracking::{OwnWrites, TrackedName};
 use crate::redis::watch::{GroupKey, Watch};
 
 /// State shared by all commands of a connection.
@@ -67,7 +67,7 @@ pub(super) struct CommandResult {
     /// The permit for all other values, to be kept until the reply is sent.
     pub(super) permit: Option<SendPermit>,
     /// The keys whose values a client may keep, and until when.
-    pub(super) copies: Vec<(Bytes, Instant)>,
+    pub(super) copies: Vec<(TrackedName, Instant)>,
 }
 
 impl From<Reply> for CommandResult {
@@ -289,14 +289,26 @@ impl Call {
     pub(super) fn copies<'k>(
         &self,
         read: impl IntoIterator<Item = (&'k Bytes, &'k Served)>,
-    ) -> Vec<(Bytes, Instant)> {
+    ) -> Vec<(TrackedName, Instant)> {
         if !self.tracks {
             return Vec::new();
         }
         let now = self.connection.server.calls.now();
         let here = Instant::now();
         let until = |answer: &Served| here.checked_add(answer.entry.remaining(now)?);
-        read.into_iter().filter_map(|(key, answer)| Some((key.clone(), until(answer)?))).collect()
+        let expiring = read.into_iter().filter_map(|(name, answer)| Some((name, until(answer)?)));
+        expiring.filter_map(|(name, until)| Some((self.tracked_name(name)?, until))).collect()
+    }
+
+    /// The keys to track for a read of these names: those that the client may read.
+    pub(super) fn tracked_names<'k>(&self, names: impl Iterator<Item = &'k Bytes>) -> Vec<TrackedName> {
+        names.filter_map(|name| self.tracked_name(name)).collect()
+    }
+
+    fn tracked_name(&self, name: &Bytes) -> Option<TrackedName> {
+        let (group, _) = self.split_name(name).ok()?;
+        let group = self.connection.server.calls.canonical_name(&group)?;
+        self.calls().may_read(&group).then(|| TrackedName { group, name: name.clone() })
     }
 
     /// Sorts the keys by group, with their positions in the command.

@@ -1,8 +1,6 @@
 //! Per-client state, which connection commands modify.
 
 use bytes::Bytes;
-use http::header::AUTHORIZATION;
-use http::{HeaderMap, HeaderValue};
 
 use crate::access::{Caller, Denied};
 use crate::redis::RedisServer;
@@ -41,43 +39,27 @@ impl Client {
         }
     }
 
-    /// Checks that the client has sent its token, if it must.
+    /// Checks that the client has sent a token that is still valid, if it must.
     ///
     /// # Errors
     /// If it has not.
     pub(super) fn check_token(&self, server: &RedisServer) -> Result<(), Denied> {
-        if self.caller.is_some() {
-            return Ok(());
-        }
-        server.calls.access().identify(&HeaderMap::new()).map(drop)
+        server.calls.access().verify(self.caller.as_ref())
     }
 
-    /// Like [`Self::authenticate`], with a user name. If tokens are not used, the default user may have any password,
-    /// as in Redis.
-    pub(super) fn log_in(&mut self, server: &RedisServer, user: &[u8], token: &Bytes) -> Result<(), Reply> {
-        if user == b"default" && matches!(server.calls.access().identify(&HeaderMap::new()), Ok(None)) {
-            return Ok(());
-        }
-        self.authenticate(server, token)
-    }
-
-    /// Identifies the client by its token, which is sent as the password. The user name may be any.
+    /// Identifies the client by its token, which is sent as the password.
     ///
     /// # Errors
-    /// If there is no such token, or tokens are not used.
-    pub(super) fn authenticate(&mut self, server: &RedisServer, token: &Bytes) -> Result<(), Reply> {
-        let wrong = || Reply::error("WRONGPASS invalid username-password pair or user is disabled.");
-        let header = HeaderValue::from_bytes(&[b"Bearer ", &**token].concat()).map_err(|_| wrong())?;
-        match server.calls.access().identify(&HeaderMap::from_iter([(AUTHORIZATION, header)])) {
-            Ok(Some(caller)) => {
-                self.caller = Some(caller);
-                Ok(())
-            }
-            Ok(None) => Err(Reply::error(
-                "ERR AUTH <password> called without any password configured for the default user. Are you sure your configuration is correct?",
-            )),
-            Err(denied @ Denied::NotReady) => Err(Reply::failure(&denied.into())),
-            Err(_) => Err(wrong()),
+    /// If tokens are required, and there is no such token.
+    pub(super) fn log_in(&mut self, server: &RedisServer, token: &[u8]) -> Result<(), Reply> {
+        let caller = server.calls.access().log_in(token).map_err(|denied| match denied {
+            Denied::NotReady => Reply::failure(&denied.into()),
+            _ => Reply::error("WRONGPASS invalid username-password pair or user is disabled."),
+        })?;
+        self.caller = Some(caller);
+        if let Some(tracking) = &self.tracking {
+            tracking.set_caller(caller);
         }
+        Ok(())
     }
 }

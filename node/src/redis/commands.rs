@@ -23,6 +23,7 @@ use crate::redis::client::Client;
 use crate::redis::keys::Keys;
 use crate::redis::reply::{Reply, SHOWN_BYTES, excerpt};
 use crate::redis::request::Words;
+use crate::redis::transaction::Transactions;
 use crate::redis::watch::GroupKey;
 
 /// All commands, the most frequent ones first.
@@ -41,6 +42,9 @@ const TABLE: [&[Command]; 9] = [
 /// No limit for the number of words, beyond that of `request`.
 const MANY: usize = usize::MAX;
 
+/// A longer PING or ECHO waits for earlier commands, because its reply is in no memory budget.
+const MAX_QUEUED_ECHO_BYTES: usize = 64;
+
 /// A supported command.
 pub(super) struct Command {
     /// In lower case.
@@ -58,7 +62,7 @@ pub(super) enum Action {
     Read(RunWithKeys),
     /// Writes keys. Waits for the client's earlier writes, and for its reads of the same keys.
     Write(RunWithKeys),
-    /// Uses the client's transaction and its key. Runs alone, and counts as a write.
+    /// Uses the client's transaction and its key. Counts as a write of all keys.
     Transaction(RunTransaction),
     /// Uses only its arguments, so it may be part of a script or an atomic transaction.
     Plain(fn(&[Bytes]) -> Reply),
@@ -123,6 +127,24 @@ impl Command {
             scripts::check_key_count(words)?;
         }
         Ok(command)
+    }
+
+    /// True if the command reads the keys in its words and does nothing else.
+    pub(super) fn only_reads_keys(&self) -> bool {
+        matches!((self.action, self.keys), (Action::Read(_), Keys::First | Keys::All))
+    }
+
+    /// True for a command without keys that need not wait for the client's earlier reads. Client-side caches wrap each
+    /// read in these: CLIENT CACHING or ECHO, MULTI, and EXEC.
+    pub(super) fn runs_beside_reads(&self, words: &[Bytes], transactions: &Transactions) -> bool {
+        let only_reads = |words: &Words| Command::named(&words[0]).is_some_and(Command::only_reads_keys);
+        match self.name {
+            "ping" | "echo" => words.iter().all(|word| word.len() <= MAX_QUEUED_ECHO_BYTES),
+            "client" => words[1].eq_ignore_ascii_case(b"caching"),
+            "multi" => true,
+            "exec" => transactions.watch.is_none() && transactions.queued().all(only_reads),
+            _ => false,
+        }
     }
 
     /// True if the command needs nothing but its words and this key.

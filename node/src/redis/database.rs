@@ -60,6 +60,11 @@ impl Database {
         }
     }
 
+    /// The current mapping of databases to groups.
+    pub(super) fn mapping(&self) -> Arc<RedisPort> {
+        self.chosen.0.load_full()
+    }
+
     /// True if a key may begin with the name of its group. Other databases are kept apart from each other, as in Redis.
     pub(super) fn has_prefixes(&self) -> bool {
         self.number == 0

@@ -28,6 +28,13 @@ impl Output {
         }
     }
 
+    /// Appends replies that were encoded separately.
+    pub(super) fn append(&mut self, other: Output) {
+        let offset = self.text.len();
+        self.text.put_slice(&other.text);
+        self.values.extend(other.values.into_iter().map(|(position, value)| (offset + position, value)));
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.text.is_empty()
     }

@@ -98,6 +98,11 @@ impl Queue {
         self.commands.is_empty()
     }
 
+    /// True if a read is running, which may take as long as a load.
+    pub(super) fn has_running_reads(&self) -> bool {
+        self.running.len() > self.writes
+    }
+
     /// True if no more commands may be started now.
     pub(super) fn is_full(&self) -> bool {
         self.commands.len() >= MAX_COMMANDS

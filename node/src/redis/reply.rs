@@ -38,6 +38,17 @@ pub(super) enum Reply {
     Push(Vec<Reply>),
 }
 
+/// The message of an error. A denial does not name the group, because a command can use groups that its client has not
+/// named and must not learn of.
+pub(super) fn message_of(error: &CallError) -> String {
+    match error {
+        CallError::Denied(Denied::NotAllowed { token, verb, .. }) => {
+            format!("the token {token:?} does not allow {verb} in a group that this command uses")
+        }
+        error => error.to_string(),
+    }
+}
+
 impl Reply {
     pub(super) const OK: Reply = Reply::Simple("OK");
 
@@ -63,7 +74,7 @@ impl Reply {
             }
             _ => "ERR",
         };
-        Reply::Error(format!("{kind} {error}"))
+        Reply::Error(format!("{kind} {}", message_of(error)))
     }
 
     /// Appends the encoded reply. `version`: 2 or 3.

@@ -25,7 +25,8 @@ use crate::redis::queue::{Started, lacked_memory};
 use crate::redis::reply::Reply;
 use crate::redis::request::{Words, bytes_of};
 use crate::redis::suspensions::DisconnectCheck;
-use crate::redis::tracking::Tracking;
+use crate::redis::tracking::{Delivery, Push, Tracking};
+use crate::redis::transaction_reply::TransactionReply;
 use crate::redis::work::Work;
 
 /// A client's connection.
@@ -43,6 +44,7 @@ pub(super) struct Session<I> {
     uncounted: u64,
     /// Replies that are not written yet.
     replies: Output,
+    transaction_reply: Option<TransactionReply>,
     output: WriteHalf<I>,
 }
 
@@ -60,6 +62,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             last_message: None,
             uncounted: 0,
             replies: Output::default(),
+            transaction_reply: None,
             output,
         }
     }
@@ -87,21 +90,32 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
                     return Ok(());
                 }
             }
-            let queue = &self.work.queue;
-            // Further invalidations are merged into one message, and none is sent inside the reply to a transaction.
-            let takes_message = self.postponed.is_none()
-                && !self.client.transactions.are_executing()
-                && !self.last_message.is_some_and(|number| queue.contains(number));
+            let delivery = self.client.tracking.as_ref().map(|_| self.delivery());
             tokio::select! {
                 progress = self.work.progress() => progress?,
-                // It comes after the replies to earlier reads, which may have the old value.
-                message = next_message(&self.client), if takes_message => {
-                    self.last_message = Some(self.work.queue.next_number());
-                    self.finish(Ok(message.into())).await?;
-                }
+                push = next_push(&mut self.client, delivery), if delivery.is_some() => match push {
+                    Push::Ahead(message) => message.write(self.client.version, &mut self.replies),
+                    Push::InOrder(message) => {
+                        self.last_message = Some(self.work.queue.next_number());
+                        self.finish(Ok(message.into())).await?;
+                    }
+                },
                 // Only between commands, so that each command gets its reply.
                 () = &mut closing, if is_idle => return self.output.shutdown().await,
             }
+        }
+    }
+
+    /// How an invalidation can be sent now. None is sent inside the reply to a transaction.
+    fn delivery(&self) -> Delivery {
+        let queue = &self.work.queue;
+        Delivery {
+            ahead: queue.has_running_reads()
+                && self.transaction_reply.as_ref().is_none_or(TransactionReply::is_held),
+            // While one message is in the queue, further ones are merged.
+            in_order: self.postponed.is_none()
+                && !self.client.transactions.are_executing()
+                && !self.last_message.is_some_and(|number| queue.contains(number)),
         }
     }
 
@@ -155,8 +169,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             Action::Read(run) => (run, false),
             Action::Write(run) if queue.writes == 0 => (run, true),
             Action::Write(_) => return self.postpone(words),
-            // What it changes must not affect earlier commands and their replies.
-            _ if !queue.is_empty() => return self.postpone(words),
+            _ if self.must_wait(command, &words) => return self.postpone(words),
             Action::Plain(run) => return self.finish(Ok(run(&words).into())).await,
             Action::Connection(run) | Action::WithoutToken(run) => {
                 let reply = run(&mut self.client, &self.connection.server, &words);
@@ -173,7 +186,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             return self.postpone(call.words);
         }
         if let Some(tracking) = self.client.tracking.as_ref().filter(|_| !is_write) {
-            tracking.note_reads(command.keys.of(&call.words));
+            tracking.note_reads(&call.tracked_names(command.keys.of(&call.words)));
         }
         let mut running = run(&call);
         // A read of cached keys, and a write that needs no other node, are ready immediately. In the queue they would
@@ -197,6 +210,13 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
                 Ok(())
             }
         }
+    }
+
+    /// True if a command without keys could affect earlier commands or their replies, or depends on them.
+    fn must_wait(&self, command: &Command, words: &[Bytes]) -> bool {
+        let queue = &self.work.queue;
+        !queue.is_empty()
+            && (queue.writes > 0 || !command.runs_beside_reads(words, &self.client.transactions))
     }
 
     /// Keeps a command until earlier ones have ended.
@@ -250,7 +270,9 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
     /// The command that these words begin with, if the client may use it.
     fn find_command(&self, words: &[Bytes]) -> Result<&'static Command, Reply> {
         let command = Command::find(words)?;
-        if !matches!(command.action, Action::WithoutToken(_)) {
+        // A read checks the token for each key's group, so a hit need not check it twice.
+        let checks_itself = self.client.caller.is_some() && command.only_reads_keys();
+        if !checks_itself && !matches!(command.action, Action::WithoutToken(_)) {
             let server = &self.connection.server;
             self.client.check_token(server).map_err(|denied| Reply::failure(&denied.into()))?;
         }
@@ -300,7 +322,17 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         if let Some(tracking) = &self.client.tracking {
             copies.iter().for_each(|(key, until)| tracking.note_expiry(key, *until));
         }
-        reply.write(self.client.version, &mut self.replies);
+        let version = self.client.version;
+        match (&mut self.transaction_reply, &reply) {
+            (Some(array), item) => {
+                array.add(item, version, permit.is_some(), &mut self.replies);
+                self.transaction_reply.take_if(|array| array.is_complete());
+            }
+            (None, Reply::ArrayOf(items @ 1..)) => {
+                self.transaction_reply = Some(TransactionReply::begin(*items, version));
+            }
+            (None, reply) => reply.write(version, &mut self.replies),
+        }
         self.uncounted += 1;
         drop((reply, buffers));
         if self.replies.is_full() || permit.is_some() {
@@ -342,9 +374,9 @@ fn is_http(words: &[Bytes]) -> bool {
 }
 
 /// Waits for the next message to a client that tracks keys. For other clients it waits forever.
-async fn next_message(client: &Client) -> Reply {
-    match &client.tracking {
-        Some(tracking) => tracking.next().await,
+async fn next_push(client: &mut Client, delivery: Option<Delivery>) -> Push {
+    match client.tracking.as_mut().zip(delivery) {
+        Some((tracking, delivery)) => tracking.next(delivery).await,
         None => std::future::pending().await,
     }
 }

@@ -2,12 +2,16 @@
 //!
 //! One table holds the tracked keys of all clients. When it is full, the oldest keys are invalidated and evicted.
 
+mod invalidation;
 mod keys;
 mod own_writes;
+mod subscriber;
 
 use std::collections::{HashMap, VecDeque};
+use std::mem;
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_group::groups::Groups;
@@ -18,22 +22,29 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::sync::broadcast::Receiver;
 use tokio::sync::broadcast::error::RecvError;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
+use crate::access::Caller;
+use crate::calls::Calls;
 use crate::redis::database::Database;
 use crate::redis::reply::Reply;
+use crate::redis::tracking::invalidation::Invalidation;
 use crate::redis::tracking::keys::{Readers, TrackedKeys, UntrackedKey};
 use crate::redis::tracking::own_writes::OwnWrite;
+use crate::redis::tracking::subscriber::{Interest, Subscriber, names_of};
 
-/// Maximum number of purges queued for repetition. Beyond that, the last one is widened to all keys.
+pub(super) use keys::TrackedName;
+
+/// Maximum number of purges queued for repetition. Further ones are merged into one for all keys of their group.
 const MAX_PURGES: usize = 1024;
 
-/// Maximum size of the pending invalidations of one client. Beyond that, it is told to drop all keys.
-const MAX_WAITING_BYTES: usize = 128 << 10;
+/// The interval between checks for changes of the clients' rights and groups.
+const SCOPE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// Sends invalidation messages to tracking clients.
 #[derive(Debug)]
 pub(super) struct Tracker {
+    calls: Calls,
     database: Database,
     state: Mutex<TrackerState>,
     /// Notified when a key expires before all others, or a write of a NOLOOP client has ended.
@@ -43,34 +54,22 @@ pub(super) struct Tracker {
 #[derive(Debug)]
 struct TrackerState {
     keys: TrackedKeys,
-    clients: HashMap<u64, Client>,
+    clients: HashMap<u64, Subscriber>,
     next_id: u64,
     /// The writes of NOLOOP clients whose purges have not arrived.
     own_writes: Vec<Arc<OwnWrite>>,
 }
 
-/// A client with tracking enabled.
-#[derive(Debug)]
-struct Client {
-    reader: Readers,
-    /// Broadcast mode: the client is notified of all keys with one of these prefixes. `None`: only of keys it has read.
-    prefixes: Option<Vec<Bytes>>,
-    /// The keys to invalidate. `None`: all.
-    to_invalidate: Option<Vec<Bytes>>,
-    waiting_bytes: usize,
-    wake: Arc<Notify>,
-}
-
 impl Tracker {
     /// Tracks keys in at most `max_bytes` of memory.
-    pub(super) fn new(database: Database, max_bytes: usize) -> Self {
+    pub(super) fn new(calls: Calls, database: Database, max_bytes: usize) -> Self {
         let state = TrackerState {
             keys: TrackedKeys::new(max_bytes),
             clients: HashMap::new(),
             next_id: 0,
             own_writes: Vec::new(),
         };
-        Tracker { database, state: Mutex::new(state), wake: Notify::new() }
+        Tracker { calls, database, state: Mutex::new(state), wake: Notify::new() }
     }
 
     /// Notifies clients of purges and expiries until dropped. `purges` must have been subscribed before the first
@@ -96,11 +95,13 @@ impl Tracker {
             tokio::select! {
                 purge = purges.recv() => match purge {
                     Ok(purge) => {
-                        let purge = if std::mem::take(&mut has_missed) { for_all_keys(&purge) } else { purge };
+                        let missed = mem::take(&mut has_missed).then(|| self.purges_of_all_groups(purge.window));
                         let mut state = self.state.lock();
-                        let own_writes = own_writes::take_matching(&mut state.own_writes, &purge);
-                        self.handle_purge(&mut state, &purge, &own_writes, false);
-                        repeat_later(&mut repeats, purge, own_writes);
+                        for purge in missed.into_iter().flatten().chain([purge]) {
+                            let own_writes = own_writes::take_matching(&mut state.own_writes, &purge);
+                            self.handle_purge(&mut state, &purge, &own_writes, false);
+                            repeat_later(&mut repeats, purge, own_writes);
+                        }
                     }
                     // The next purge arrives immediately and stands in for the lost ones, whose windows have the same
                     // length.
@@ -115,12 +116,25 @@ impl Tracker {
                         self.handle_purge(&mut state, &repeat.purge, &repeat.own_writes, true);
                     }
                     while let Some(expired) = state.keys.pop_expired(now) {
-                        state.notify_readers(expired);
+                        state.notify_readers(&expired);
                     }
                 }
                 () = self.wake.notified() => {}
             }
         }
+    }
+
+    /// Tells clients to drop their keys when their rights or their groups change. Runs until dropped.
+    pub(super) async fn follow_configuration(&self) {
+        loop {
+            sleep(SCOPE_CHECK_INTERVAL).await;
+            self.state.lock().clients.values_mut().for_each(Subscriber::check_scope);
+        }
+    }
+
+    fn purges_of_all_groups(&self, window: Duration) -> Vec<Arc<Purge>> {
+        let names = self.calls.groups().all().into_iter().map(|group| names_of(&group));
+        names.map(|names| Arc::new(Purge { names, what: PurgeTarget::Group, window })).collect()
     }
 
     fn handle_purge(
@@ -135,24 +149,20 @@ impl Tracker {
         }
         let groups = self.database.groups_without_prefix();
         let needs_no_prefix = groups.iter().any(|group| purge.names.contains(&group.settings().name));
-        let PurgeTarget::Keys(keys) = &purge.what else {
-            state.keys.clear();
-            return state.clients.values_mut().for_each(Client::invalidate_all);
-        };
+        let prefixes = purge.names.iter().map(|name| Bytes::from(format!("{name}:")));
+        let prefixes: Vec<_> = prefixes.chain(needs_no_prefix.then(Bytes::new)).collect();
+        let group = &purge.names[0];
+        let PurgeTarget::Keys(keys) = &purge.what else { return state.notify_group_change(group, &prefixes) };
         for key in keys.iter() {
             let key = key.as_bytes();
-            let with_group =
-                purge.names.iter().map(|name| Bytes::from([name.as_bytes(), b":", key].concat()));
-            let alone = needs_no_prefix.then(|| Bytes::copy_from_slice(key));
             let writers: Vec<_> =
                 own_writes.iter().filter(|write| write.key == key).map(|write| write.client).collect();
-            with_group.chain(alone).for_each(|name| state.notify_change(&name, &writers, is_repeat));
+            for prefix in &prefixes {
+                let name = TrackedName { group: Arc::clone(group), name: [&**prefix, key].concat().into() };
+                state.notify_change(&name, &writers, is_repeat);
+            }
         }
     }
-}
-
-fn for_all_keys(purge: &Purge) -> Arc<Purge> {
-    Arc::new(Purge { what: PurgeTarget::Group, ..purge.clone() })
 }
 
 /// A purge that is repeated when its window is over.
@@ -162,61 +172,52 @@ struct Repeat {
     own_writes: Vec<Arc<OwnWrite>>,
 }
 
-fn repeat_later(repeats: &mut VecDeque<Repeat>, purge: Arc<Purge>, own_writes: Vec<Arc<OwnWrite>>) {
+fn repeat_later(repeats: &mut VecDeque<Repeat>, mut purge: Arc<Purge>, own_writes: Vec<Arc<OwnWrite>>) {
     if purge.window.is_zero() {
         return;
     }
     // In their order, even if a window has become shorter.
     let last = repeats.back().map(|repeat| repeat.at);
     let at = last.into_iter().chain([Instant::now() + purge.window]).max();
-    let is_full = repeats.len() >= MAX_PURGES && repeats.pop_back().is_some();
-    let repeated = if is_full { for_all_keys(&purge) } else { purge };
-    repeats.extend(at.map(|at| Repeat { at, purge: repeated, own_writes }));
+    if repeats.len() >= MAX_PURGES {
+        if let Some(merged) = (MAX_PURGES..repeats.len()).find(|at| repeats[*at].purge.names == purge.names) {
+            repeats.remove(merged);
+        }
+        purge = Arc::new(Purge { what: PurgeTarget::Group, ..Purge::clone(&purge) });
+    }
+    repeats.extend(at.map(|at| Repeat { at, purge, own_writes }));
 }
 
 impl TrackerState {
     /// Notifies the clients that may have read a key, or subscribe to its prefix, except for its `writers`. A repeated
     /// purge notifies those of them that have read the key again, because it ends their tracking.
-    fn notify_change(&mut self, name: &Bytes, writers: &[u64], is_repeat: bool) {
+    fn notify_change(&mut self, name: &TrackedName, writers: &[u64], is_repeat: bool) {
         let readers = self.keys.remove(name);
         for (id, client) in &mut self.clients {
             if writers.contains(id) && !(is_repeat && readers.contains(client.reader)) {
                 continue;
             }
-            let is_affected = match &client.prefixes {
-                None => readers.contains(client.reader),
-                Some(prefixes) => {
-                    prefixes.is_empty() || prefixes.iter().any(|prefix| name.starts_with(prefix))
-                }
-            };
-            if is_affected {
-                client.invalidate_key(name.clone());
+            if client.is_interested(name, readers) {
+                client.invalidate_key(name);
             }
         }
     }
 
+    /// Notifies the clients that may have any key of a group. The names of its keys start with one of `prefixes`.
+    fn notify_group_change(&mut self, group: &str, prefixes: &[Bytes]) {
+        self.clients.values_mut().for_each(|client| client.invalidate_group(group, prefixes));
+        let mut need_names: Vec<_> =
+            self.clients.values_mut().filter(|client| client.has_read_group(group)).collect();
+        for UntrackedKey { name, readers } in self.keys.drain_group(group) {
+            let affected = need_names.iter_mut().filter(|client| client.has_read(&name, readers));
+            affected.for_each(|client| client.invalidate_key(&name));
+        }
+    }
+
     /// Notifies the clients that may have read a key that is no longer tracked.
-    fn notify_readers(&mut self, UntrackedKey { name, readers }: UntrackedKey) {
-        let affected = self.clients.values_mut().filter(|client| readers.contains(client.reader));
-        affected.for_each(|client| client.invalidate_key(name.clone()));
-    }
-}
-
-impl Client {
-    fn invalidate_key(&mut self, name: Bytes) {
-        self.waiting_bytes += size_of::<Bytes>() + name.len();
-        if self.waiting_bytes > MAX_WAITING_BYTES {
-            return self.invalidate_all();
-        }
-        if let Some(names) = &mut self.to_invalidate {
-            names.push(name);
-        }
-        self.wake.notify_one();
-    }
-
-    fn invalidate_all(&mut self) {
-        self.to_invalidate = None;
-        self.wake.notify_one();
+    fn notify_readers(&mut self, UntrackedKey { name, readers }: &UntrackedKey) {
+        let affected = self.clients.values_mut().filter(|client| client.has_read(name, *readers));
+        affected.for_each(|client| client.invalidate_key(name));
     }
 }
 
@@ -261,6 +262,22 @@ impl Drop for OwnWrites<'_> {
     }
 }
 
+/// The ways in which a session can send a message at the moment.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Delivery {
+    /// Before the replies to running reads.
+    pub(super) ahead: bool,
+    /// After the replies to all commands so far.
+    pub(super) in_order: bool,
+}
+
+/// A message for the client, and how it must be sent.
+#[derive(Debug, PartialEq, Eq)]
+pub(super) enum Push {
+    Ahead(Reply),
+    InOrder(Reply),
+}
+
 /// The tracking of one client, which ends when this is dropped.
 #[derive(Debug)]
 pub(super) struct Tracking {
@@ -271,23 +288,28 @@ pub(super) struct Tracking {
     is_noloop: bool,
     wake: Arc<Notify>,
     listening: Option<Listening>,
+    /// What has to follow the replies to earlier reads.
+    after_replies: Invalidation,
 }
 
 impl Tracking {
     /// Starts to track keys. `options`: those of CLIENT TRACKING ON.
-    pub(super) fn begin(tracker: &Arc<Tracker>, options: &[Bytes]) -> Result<Self, String> {
-        let (prefixes, is_noloop) = parse_options(options)?;
-        let wake = Arc::new(Notify::new());
-        let follows_prefixes = prefixes.is_some();
+    pub(super) fn begin(
+        tracker: &Arc<Tracker>,
+        caller: Option<Caller>,
+        options: &[Bytes],
+    ) -> Result<Self, String> {
+        let Options { interest, is_noloop } = parse_options(options)?;
+        let follows_prefixes = matches!(interest, Interest::Prefixes(_));
         let mut state = tracker.state.lock();
         // The bit that the fewest other clients have.
         let sharing = |bit: &u32| state.clients.values().filter(|other| other.reader.0 == 1 << bit).count();
         let reader = Readers(1 << (0..u64::BITS).min_by_key(sharing).unwrap_or_default());
         let id = state.next_id;
         state.next_id += 1;
-        let to_invalidate = Some(Vec::new());
-        let waiting_bytes = 0;
-        let client = Client { reader, prefixes, to_invalidate, waiting_bytes, wake: Arc::clone(&wake) };
+        let client =
+            Subscriber::new(tracker.calls.clone(), tracker.database.clone(), caller, interest, reader);
+        let wake = Arc::clone(&client.wake);
         state.clients.insert(id, client);
         drop(state);
         Ok(Tracking {
@@ -298,6 +320,7 @@ impl Tracking {
             is_noloop,
             wake,
             listening: None,
+            after_replies: Invalidation::default(),
         })
     }
 
@@ -308,6 +331,13 @@ impl Tracking {
         }
     }
 
+    /// Continues with the rights of another token.
+    pub(super) fn set_caller(&self, caller: Caller) {
+        if let Some(client) = self.tracker.state.lock().clients.get_mut(&self.id) {
+            client.set_caller(caller);
+        }
+    }
+
     /// The client's id, if it wants no invalidations for its own writes.
     pub(super) fn noloop_id(&self) -> Option<u64> {
         self.is_noloop.then_some(self.id)
@@ -315,7 +345,7 @@ impl Tracking {
 
     /// Notes the keys that the client is about to read. Must be called before they are looked up, so that no Remove in
     /// between is missed.
-    pub(super) fn note_reads<'k>(&self, keys: impl Iterator<Item = &'k Bytes>) {
+    pub(super) fn note_reads(&self, keys: &[TrackedName]) {
         // A client in broadcast mode is notified whether or not it has read the key.
         if self.follows_prefixes && !self.is_noloop {
             return;
@@ -325,7 +355,7 @@ impl Tracking {
             if self.is_noloop {
                 // The purge of an earlier write will end the tracking of this read, which the client must learn.
                 state.own_writes.retain(|write| {
-                    !(write.client == self.id && write.is_confirmed() && key.ends_with(&write.key))
+                    !(write.client == self.id && write.is_confirmed() && key.name.ends_with(&write.key))
                 });
             }
             if !self.follows_prefixes {
@@ -336,7 +366,7 @@ impl Tracking {
 
     /// Schedules an invalidation of the key at `until`. A value read in the meantime may expire later, which at worst
     /// costs the client another read.
-    pub(super) fn note_expiry(&self, key: &Bytes, until: Instant) {
+    pub(super) fn note_expiry(&self, key: &TrackedName, until: Instant) {
         let mut state = self.tracker.state.lock();
         if self.follows_prefixes {
             self.note(&mut state, key);
@@ -349,36 +379,46 @@ impl Tracking {
         }
     }
 
-    fn note(&self, state: &mut TrackerState, key: &Bytes) {
+    fn note(&self, state: &mut TrackerState, key: &TrackedName) {
+        if let Some(client) = state.clients.get_mut(&self.id) {
+            client.note_read(&key.group);
+        }
         if let Some(replaced) = state.keys.note(key, self.reader) {
-            state.notify_readers(replaced);
+            state.notify_readers(&replaced);
         }
         while let Some(oldest) = state.keys.pop_excess() {
-            state.notify_readers(oldest);
+            state.notify_readers(&oldest);
         }
     }
 
     /// Waits for the next message to the client.
-    pub(super) async fn next(&self) -> Reply {
+    pub(super) async fn next(&mut self, delivery: Delivery) -> Push {
         loop {
-            if let Some(message) = self.message() {
-                return message;
+            if let Some(push) = self.take_push(delivery) {
+                return push;
             }
             self.wake.notified().await;
         }
     }
 
-    /// Takes the message with all pending invalidations. It must be sent after the replies to the client's reads,
-    /// because it may refer to their values.
-    pub(super) fn message(&self) -> Option<Reply> {
-        let mut state = self.tracker.state.lock();
-        let client = state.clients.get_mut(&self.id)?;
-        client.waiting_bytes = 0;
-        match client.to_invalidate.replace(Vec::new()) {
-            None => Some(invalidate(Reply::Nil)),
-            Some(names) if names.is_empty() => None,
-            Some(names) => Some(invalidate(Reply::Array(names.into_iter().map(Reply::Bulk).collect()))),
+    /// An invalidation goes ahead of running reads, so that it does not wait for their loads. It always follows their
+    /// replies too, because they may carry the old value.
+    fn take_push(&mut self, delivery: Delivery) -> Option<Push> {
+        if delivery.in_order
+            && let Some(message) = mem::take(&mut self.after_replies).message()
+        {
+            return Some(Push::InOrder(message));
         }
+        if !delivery.ahead && !delivery.in_order {
+            return None;
+        }
+        let pending = self.tracker.state.lock().clients.get_mut(&self.id)?.take_pending();
+        let message = pending.message()?;
+        if !delivery.ahead {
+            return Some(Push::InOrder(message));
+        }
+        self.after_replies.merge(pending);
+        Some(Push::Ahead(message))
     }
 }
 
@@ -392,12 +432,13 @@ impl Drop for Tracking {
     }
 }
 
-fn invalidate(keys: Reply) -> Reply {
-    Reply::Push(vec![Reply::text("invalidate"), keys])
+/// The options of CLIENT TRACKING ON.
+struct Options {
+    interest: Interest,
+    is_noloop: bool,
 }
 
-/// Parses the options of CLIENT TRACKING ON: the prefixes with BCAST, otherwise `None`; and whether NOLOOP is set.
-fn parse_options(mut options: &[Bytes]) -> Result<(Option<Vec<Bytes>>, bool), String> {
+fn parse_options(mut options: &[Bytes]) -> Result<Options, String> {
     let mut all = false;
     let mut is_noloop = false;
     let mut prefixes = Vec::new();
@@ -428,7 +469,10 @@ fn parse_options(mut options: &[Bytes]) -> Result<(Option<Vec<Bytes>>, bool), St
     if !all && !prefixes.is_empty() {
         return Err("ERR PREFIX option requires BCAST mode to be enabled".to_owned());
     }
-    Ok((all.then_some(prefixes), is_noloop))
+    if prefixes.is_empty() {
+        prefixes.push(Bytes::new());
+    }
+    Ok(Options { interest: if all { Interest::Prefixes(prefixes) } else { Interest::Reads }, is_noloop })
 }
 
 #[cfg(test)]

@@ -71,6 +71,11 @@ impl Transactions {
         Some(Reply::Simple("QUEUED"))
     }
 
+    /// The commands since MULTI.
+    pub(super) fn queued(&self) -> impl Iterator<Item = &Words> {
+        self.open.iter().flat_map(|transaction| &transaction.commands)
+    }
+
     /// The next command of a transaction that runs.
     pub(super) fn next(&mut self) -> Option<Words> {
         let words = self.executing.pop_front()?;

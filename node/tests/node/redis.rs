@@ -323,3 +323,13 @@ async fn with_a_single_group_a_token_allows_keys_with_a_colon() {
     client.call("GET a:b", "$3\r\na:b\r\n").await;
     client.call("MGET a:b users:c", "*2\r\n$3\r\na:b\r\n$1\r\nc\r\n").await;
 }
+
+/// Fails if clients cannot start to send their tokens before the nodes require them.
+#[tokio::test]
+async fn a_node_without_tokens_accepts_every_user_and_password() {
+    let source = Source::start().await;
+    let cluster = Cluster::start(1, users(source.address)).await;
+    let mut client = Client::connect(&cluster, 0).await;
+    let commands = format!("AUTH {READER}\r\nAUTH shop {READER}\r\nGET a\r\nHELLO 3 AUTH shop {READER}");
+    client.call(&commands, "+OK\r\n+OK\r\n$1\r\na\r\n%7\r\n").await;
+}

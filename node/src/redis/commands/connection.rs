@@ -9,13 +9,14 @@ use crate::redis::commands::expiry::parse_integer;
 use crate::redis::commands::server::REDIS_VERSION;
 use crate::redis::commands::{Action, Command, MANY};
 use crate::redis::reply::{Reply, excerpt};
+use crate::redis::request::detach;
 use crate::redis::tracking::Tracking;
 
 pub(super) const COMMANDS: &[Command] = &[
     Command::plain("ping", 1..=2, |words| {
-        words.get(1).map_or(Reply::Simple("PONG"), |message| Reply::Bulk(message.clone()))
+        words.get(1).map_or(Reply::Simple("PONG"), |message| Reply::Bulk(detach(message)))
     }),
-    Command::plain("echo", 2..=2, |words| Reply::Bulk(words[1].clone())),
+    Command::plain("echo", 2..=2, |words| Reply::Bulk(detach(&words[1]))),
     Command::connection("select", 2..=2, |client, server, words| {
         select(client, server, &words[1]).unwrap_or_else(|refused| refused)
     }),
@@ -49,8 +50,7 @@ fn select(client: &mut Client, server: &RedisServer, number: &Bytes) -> Result<R
 
 fn auth(client: &mut Client, server: &RedisServer, words: &[Bytes]) -> Reply {
     let result = match &words[1..] {
-        [token] => client.authenticate(server, token),
-        [user, token] => client.log_in(server, user, token),
+        [token] | [_, token] => client.log_in(server, token),
         _ => Err(Reply::error("ERR syntax error")),
     };
     result.map_or_else(|refused| refused, |()| Reply::OK)
@@ -68,8 +68,8 @@ fn hello(client: &mut Client, server: &RedisServer, words: &[Bytes]) -> Result<R
     let mut name = None;
     while let Some((option, rest)) = options.split_first() {
         options = match rest {
-            [user, token, rest @ ..] if option.eq_ignore_ascii_case(b"AUTH") => {
-                client.log_in(server, user, token)?;
+            [_user, token, rest @ ..] if option.eq_ignore_ascii_case(b"AUTH") => {
+                client.log_in(server, token)?;
                 rest
             }
             [new_name, rest @ ..] if option.eq_ignore_ascii_case(b"SETNAME") => {
@@ -131,7 +131,7 @@ fn track(client: &mut Client, server: &RedisServer, state: &Bytes, options: &[By
     if client.version < 3 {
         return Reply::error("ERR tracking needs RESP3 here: send HELLO 3 first; REDIRECT is not served");
     }
-    match Tracking::begin(&server.tracker, options) {
+    match Tracking::begin(&server.tracker, client.caller, options) {
         Ok(tracking) => {
             client.tracking = Some(tracking);
             Reply::OK

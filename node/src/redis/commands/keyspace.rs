@@ -37,7 +37,15 @@ const MIN_SCANNED: usize = 1000;
 const MAX_COUNTED: u64 = 10_000;
 
 async fn count(call: Call) -> CallResult {
-    let groups = call.connection.server.database.groups();
+    let all = call.connection.server.database.groups().into_iter();
+    let (groups, hidden): (Vec<_>, Vec<_>) =
+        all.partition(|group| call.calls().may_read(&group.settings().name));
+    if groups.is_empty()
+        && let Some(hidden) = hidden.first()
+    {
+        // An error, because 0 would claim that the database is empty.
+        call.calls().readable(&hidden.settings().name)?;
+    }
     let entries: u64 = try_join_all(groups.iter().map(count_keys)).await?.into_iter().sum();
     Ok(Reply::Integer(entries as i64).into())
 }

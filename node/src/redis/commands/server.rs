@@ -6,6 +6,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use groupcache_group::group::Group;
 
+use crate::calls::CallerCalls;
 use crate::redis::RedisServer;
 use crate::redis::commands::{Command, MANY};
 use crate::redis::reply::Reply;
@@ -14,7 +15,9 @@ use crate::redis::reply::Reply;
 pub(super) const REDIS_VERSION: &str = "7.4.0";
 
 pub(super) const COMMANDS: &[Command] = &[
-    Command::connection("info", 1..=MANY, |_, server, words| info(server, &words[1..])),
+    Command::connection("info", 1..=MANY, |client, server, words| {
+        info(server, server.calls.of(client.caller), &words[1..])
+    }),
     Command::plain("time", 1..=1, |_| {
         let now = SystemTime::now().duration_since(SystemTime::UNIX_EPOCH).unwrap_or_default();
         Reply::Array(vec![
@@ -28,30 +31,32 @@ pub(super) const COMMANDS: &[Command] = &[
     }),
 ];
 
-/// The lines of one section of INFO.
-type Lines = fn(&RedisServer) -> Vec<String>;
+/// The lines of one section of INFO. They count only the groups that the client may read.
+type Lines = fn(&RedisServer, CallerCalls<'_>) -> Vec<String>;
 
 const SECTIONS: [(&str, Lines); 8] = [
-    ("Server", process),
-    ("Clients", |server| {
+    ("Server", |server, _| process(server)),
+    ("Clients", |server, _| {
         vec![
             format!("connected_clients:{}", server.statistics.totals().connected),
             "blocked_clients:0".into(),
         ]
     }),
     ("Memory", memory),
-    ("Persistence", |server| vec![format!("loading:{}", u8::from(server.calls.groups().view().is_none()))]),
+    ("Persistence", |server, _| {
+        vec![format!("loading:{}", u8::from(server.calls.groups().view().is_none()))]
+    }),
     ("Stats", stats),
-    ("Replication", |_| vec!["role:master".into(), "connected_slaves:0".into()]),
-    ("Cluster", |_| vec!["cluster_enabled:0".into()]),
+    ("Replication", |_, _| vec!["role:master".into(), "connected_slaves:0".into()]),
+    ("Cluster", |_, _| vec!["cluster_enabled:0".into()]),
     ("Keyspace", keyspace),
 ];
 
-fn info(server: &RedisServer, wanted: &[Bytes]) -> Reply {
+fn info(server: &RedisServer, calls: CallerCalls<'_>, wanted: &[Bytes]) -> Reply {
     let names = |name: &str| wanted.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
     let wants_all = wanted.is_empty() || ["all", "default", "everything"].into_iter().any(names);
     let sections = SECTIONS.iter().filter(|(name, _)| wants_all || names(name)).map(|(name, lines)| {
-        lines(server).iter().fold(format!("# {name}\r\n"), |section, line| section + line + "\r\n")
+        lines(server, calls).iter().fold(format!("# {name}\r\n"), |section, line| section + line + "\r\n")
     });
     Reply::text(sections.collect::<Vec<_>>().join("\r\n"))
 }
@@ -68,8 +73,8 @@ fn process(server: &RedisServer) -> Vec<String> {
     ]
 }
 
-fn memory(server: &RedisServer) -> Vec<String> {
-    let groups = server.calls.groups().all();
+fn memory(server: &RedisServer, calls: CallerCalls<'_>) -> Vec<String> {
+    let groups = calls.readable_groups();
     let used = groups.iter().map(|group| group.sizes()).map(|sizes| sizes.main_bytes + sizes.hot_bytes).sum();
     let most = groups.iter().map(|group| group.settings().max_bytes).sum();
     let human = |bytes: u64| format!("{:.2}M", bytes as f64 / f64::from(1 << 20));
@@ -84,12 +89,12 @@ fn memory(server: &RedisServer) -> Vec<String> {
     ]
 }
 
-fn stats(server: &RedisServer) -> Vec<String> {
+fn stats(server: &RedisServer, calls: CallerCalls<'_>) -> Vec<String> {
     let totals = server.statistics.totals();
     let mut hits = 0_u64;
     let mut misses = 0_u64;
     let mut evictions = 0_u64;
-    for group in server.calls.groups().all() {
+    for group in calls.readable_groups() {
         let stats = group.stats();
         let cached = stats.main_hits + stats.hot_hits;
         if group.is_key_value() {
@@ -112,10 +117,11 @@ fn stats(server: &RedisServer) -> Vec<String> {
 }
 
 /// The entries at this node. The store does not count those with a TTL, so only groups with a TTL count as `expires`.
-fn keyspace(server: &RedisServer) -> Vec<String> {
+fn keyspace(server: &RedisServer, calls: CallerCalls<'_>) -> Vec<String> {
     let entries = |group: &Arc<Group>| group.sizes().main_entries;
     let line = |number: i32| {
-        let groups = server.database.select(number).groups();
+        let mut groups = server.database.select(number).groups();
+        groups.retain(|group| calls.may_read(&group.settings().name));
         let keys: u64 = groups.iter().map(entries).sum();
         let expires: u64 = groups.iter().filter(|group| group.settings().ttl.is_some()).map(entries).sum();
         (keys > 0).then(|| format!("db{number}:keys={keys},expires={expires},avg_ttl=0"))

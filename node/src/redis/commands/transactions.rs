@@ -22,7 +22,7 @@ use crate::redis::call::{Call, CallResult, CommandResult, Failure, Running, late
 use crate::redis::client::Client;
 use crate::redis::commands::{Command, MANY};
 use crate::redis::keys::Keys;
-use crate::redis::reply::Reply;
+use crate::redis::reply::{Reply, message_of};
 use crate::redis::request::Words;
 use crate::redis::transaction::Execution;
 use crate::redis::watch::{GroupKey, Watch, Watched};
@@ -50,7 +50,9 @@ async fn begin_to_watch(watch: Watch, call: Call) -> CallResult {
     let first = &call.words[1];
     let second = call.words[2..].iter().find(|name| call.group_key(name).ok() != call.group_key(first).ok());
     for name in [first].into_iter().chain(second) {
-        let failed = |error| Reply::error(format!("EXECABORT Transaction discarded: WATCH failed: {error}"));
+        let failed = |error| {
+            Reply::error(format!("EXECABORT Transaction discarded: WATCH failed: {}", message_of(&error)))
+        };
         watch.add(read(&call, name).await.map_err(failed));
     }
     Ok(Reply::OK.into())
@@ -77,7 +79,9 @@ fn execute(client: &mut Client, call: &Call) -> Running {
         _ => return Either::Left(Ok(client.transactions.run_one_by_one(commands).into())),
     };
     if let Some(tracking) = &client.tracking {
-        steps.iter().for_each(|(command, words)| tracking.note_reads(command.keys.of(words)));
+        steps
+            .iter()
+            .for_each(|(command, words)| tracking.note_reads(&call.tracked_names(command.keys.of(words))));
     }
     let group = Arc::clone(&key.0);
     later(atomic::run(call.clone(), Some(key), move |call| {

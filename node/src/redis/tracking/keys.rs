@@ -1,13 +1,14 @@
 //! The memory-bounded table of keys that clients have read and may have cached.
 
-use std::collections::{BTreeMap, BTreeSet, HashMap};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
+use std::sync::Arc;
 
 use bytes::Bytes;
 use groupcache_ring::hash::xxh64;
 use tokio::time::{Duration, Instant};
 
 /// The memory of a tracked key beyond its name: its share of the tables below.
-const KEY_BYTES: usize = 130;
+const KEY_BYTES: usize = 160;
 
 /// The expiry of a key that has none.
 const NEVER: u64 = u64::MAX;
@@ -23,16 +24,30 @@ impl Readers {
     }
 }
 
+/// A key as clients write it. The same name can mean keys of different groups in different databases.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub(in crate::redis) struct TrackedName {
+    /// The canonical name of the key's group.
+    pub(in crate::redis) group: Arc<str>,
+    pub(in crate::redis) name: Bytes,
+}
+
+impl TrackedName {
+    fn id(&self) -> u64 {
+        xxh64(&self.name) ^ xxh64(self.group.as_bytes()).rotate_left(1)
+    }
+}
+
 /// A key that is no longer tracked, and the clients that may have copies.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct UntrackedKey {
-    pub(super) name: Bytes,
+    pub(super) name: TrackedName,
     pub(super) readers: Readers,
 }
 
 #[derive(Debug)]
 struct TrackedKey {
-    /// The key as clients write it.
+    group: Arc<str>,
     name: Box<[u8]>,
     readers: Readers,
     /// The number of keys that were tracked before this one.
@@ -41,17 +56,24 @@ struct TrackedKey {
     expires: u64,
 }
 
+impl TrackedKey {
+    fn is(&self, other: &TrackedName) -> bool {
+        *self.name == *other.name && self.group == other.group
+    }
+}
+
 /// The tracked keys of all clients.
 #[derive(Debug)]
 pub(super) struct TrackedKeys {
     max_bytes: usize,
     bytes: usize,
-    /// By the hash of the name.
+    /// By the hash of the group and the name.
     keys: HashMap<u64, TrackedKey>,
     /// The same hashes, the oldest key first.
     by_age: BTreeMap<u64, u64>,
     /// The hashes of keys that expire, the first one first.
     by_expiry: BTreeSet<(u64, u64)>,
+    by_group: HashMap<Arc<str>, HashSet<u64>>,
     next_age: u64,
     /// Expiries are in milliseconds after this time, which takes half of the memory of an `Instant`.
     started: Instant,
@@ -62,35 +84,51 @@ impl TrackedKeys {
         let keys = HashMap::new();
         let by_age = BTreeMap::new();
         let by_expiry = BTreeSet::new();
-        TrackedKeys { max_bytes, bytes: 0, keys, by_age, by_expiry, next_age: 0, started: Instant::now() }
+        TrackedKeys {
+            max_bytes,
+            bytes: 0,
+            keys,
+            by_age,
+            by_expiry,
+            by_group: HashMap::new(),
+            next_age: 0,
+            started: Instant::now(),
+        }
     }
 
     /// Records that a client reads a key. Evicts and returns any other key with the same hash.
-    pub(super) fn note(&mut self, name: &[u8], reader: Readers) -> Option<UntrackedKey> {
-        let hash = xxh64(name);
+    pub(super) fn note(&mut self, name: &TrackedName, reader: Readers) -> Option<UntrackedKey> {
+        let hash = name.id();
         if let Some(known) = self.keys.get_mut(&hash)
-            && *known.name == *name
+            && known.is(name)
         {
             known.readers.0 |= reader.0;
             return None;
         }
         let replaced = self.take(hash);
-        let key = TrackedKey { name: name.into(), readers: reader, age: self.next_age, expires: NEVER };
+        let key = TrackedKey {
+            group: Arc::clone(&name.group),
+            name: (*name.name).into(),
+            readers: reader,
+            age: self.next_age,
+            expires: NEVER,
+        };
         self.by_age.insert(key.age, hash);
         self.next_age += 1;
-        self.bytes += KEY_BYTES + name.len();
+        self.bytes += KEY_BYTES + key.name.len();
+        self.by_group.entry(Arc::clone(&key.group)).or_default().insert(hash);
         self.keys.insert(hash, key);
         replaced
     }
 
     /// Notes when a value of a tracked key expires. Of several expiries the earliest counts.
-    pub(super) fn note_expiry(&mut self, name: &[u8], at: Instant) {
-        let hash = xxh64(name);
+    pub(super) fn note_expiry(&mut self, name: &TrackedName, at: Instant) {
+        let hash = name.id();
         // Rounded up: at the time of the message the value must have expired.
         let at = at.saturating_duration_since(self.started).as_nanos().div_ceil(1_000_000);
         let at = u64::try_from(at).unwrap_or(NEVER);
         if let Some(key) = self.keys.get_mut(&hash)
-            && *key.name == *name
+            && key.is(name)
             && at < key.expires
         {
             self.by_expiry.remove(&(key.expires, hash));
@@ -105,14 +143,19 @@ impl TrackedKeys {
     }
 
     /// Stops tracking a key, and returns the clients that may have copies.
-    pub(super) fn remove(&mut self, name: &[u8]) -> Readers {
-        let hash = xxh64(name);
-        let is_known = self.keys.get(&hash).is_some_and(|key| *key.name == *name);
+    pub(super) fn remove(&mut self, name: &TrackedName) -> Readers {
+        let hash = name.id();
+        let is_known = self.keys.get(&hash).is_some_and(|key| key.is(name));
         if is_known {
             self.take(hash).map_or_else(Readers::default, |key| key.readers)
         } else {
             Readers::default()
         }
+    }
+
+    /// Stops tracking the keys of a group, one for each step of the iterator.
+    pub(super) fn drain_group(&mut self, group: &str) -> impl Iterator<Item = UntrackedKey> {
+        self.by_group.remove(group).into_iter().flatten().filter_map(|hash| self.take(hash))
     }
 
     /// Evicts the oldest key if the table exceeds its memory limit.
@@ -143,7 +186,17 @@ impl TrackedKeys {
         self.by_age.remove(&key.age);
         self.by_expiry.remove(&(key.expires, hash));
         self.bytes -= KEY_BYTES + key.name.len();
-        Some(UntrackedKey { name: key.name.into(), readers: key.readers })
+        if let Some(hashes) = self.by_group.get_mut(&key.group) {
+            hashes.remove(&hash);
+            // Otherwise each group that once filled the table would keep that memory.
+            if hashes.len() < hashes.capacity() / 4 {
+                hashes.shrink_to_fit();
+            }
+        }
+        Some(UntrackedKey {
+            name: TrackedName { group: key.group, name: key.name.into() },
+            readers: key.readers,
+        })
     }
 }
 
@@ -154,8 +207,12 @@ mod tests {
     const FIRST: Readers = Readers(1);
     const SECOND: Readers = Readers(2);
 
+    fn key(name: &'static str) -> TrackedName {
+        TrackedName { group: "g".into(), name: name.into() }
+    }
+
     fn untracked(name: &'static str, readers: u64) -> Option<UntrackedKey> {
-        Some(UntrackedKey { name: name.into(), readers: Readers(readers) })
+        Some(UntrackedKey { name: key(name), readers: Readers(readers) })
     }
 
     /// Catches: memory for each client that reads a key, and a limit that forgets the keys that were just read.
@@ -163,14 +220,14 @@ mod tests {
     async fn the_oldest_keys_are_evicted_when_there_are_too_many() {
         let mut keys = TrackedKeys::new(3 * (KEY_BYTES + 1));
         for name in ["a", "b", "c"] {
-            assert_eq!((keys.note(name.as_bytes(), FIRST), keys.note(name.as_bytes(), SECOND)), (None, None));
+            assert_eq!((keys.note(&key(name), FIRST), keys.note(&key(name), SECOND)), (None, None));
         }
         assert_eq!(keys.pop_excess(), None);
-        keys.note(b"d", SECOND);
+        keys.note(&key("d"), SECOND);
         assert_eq!((keys.pop_excess(), keys.pop_excess()), (untracked("a", 3), None));
-        assert_eq!((keys.remove(b"a"), keys.remove(b"d")), (Readers(0), SECOND));
+        assert_eq!((keys.remove(&key("a")), keys.remove(&key("d"))), (Readers(0), SECOND));
         keys.clear();
-        assert_eq!((keys.bytes, keys.remove(b"b")), (0, Readers(0)));
+        assert_eq!((keys.bytes, keys.remove(&key("b"))), (0, Readers(0)));
     }
 
     /// Catches: one expiry entry per Get of a key, which would crowd out other keys.
@@ -178,9 +235,9 @@ mod tests {
     async fn a_key_that_is_read_often_expires_once() {
         let mut keys = TrackedKeys::new(1 << 10);
         let start = Instant::now();
-        keys.note(b"a", FIRST);
+        keys.note(&key("a"), FIRST);
         for seconds in [3, 2, 4] {
-            keys.note_expiry(b"a", start + Duration::from_secs(seconds));
+            keys.note_expiry(&key("a"), start + Duration::from_secs(seconds));
         }
         let expiry = start + Duration::from_secs(2);
         assert_eq!(keys.next_expiry(), Some(expiry));
@@ -193,11 +250,11 @@ mod tests {
     #[tokio::test]
     async fn of_two_keys_with_the_same_hash_one_is_evicted() {
         let mut keys = TrackedKeys::new(1 << 10);
-        keys.note(b"a", FIRST);
+        keys.note(&key("a"), FIRST);
         // No two short names have the same hash, so the first one is renamed.
-        keys.keys.get_mut(&xxh64(b"a")).unwrap().name = (*b"b").into();
-        assert_eq!(keys.remove(b"a"), Readers(0));
-        assert_eq!(keys.note(b"a", SECOND), untracked("b", 1));
-        assert_eq!(keys.remove(b"a"), SECOND);
+        keys.keys.get_mut(&key("a").id()).unwrap().name = (*b"b").into();
+        assert_eq!(keys.remove(&key("a")), Readers(0));
+        assert_eq!(keys.note(&key("a"), SECOND), untracked("b", 1));
+        assert_eq!(keys.remove(&key("a")), SECOND);
     }
 }

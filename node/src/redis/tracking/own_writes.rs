@@ -37,8 +37,8 @@ impl OwnWrite {
 /// Removes and returns the writes that may have caused this purge: at most one for each client and key.
 pub(super) fn take_matching(pending: &mut Vec<Arc<OwnWrite>>, purge: &Purge) -> Vec<Arc<OwnWrite>> {
     let PurgeTarget::Keys(keys) = &purge.what else {
-        // It may stand for lost purges, so none of these writes can count on another.
-        pending.clear();
+        // It may stand for lost purges, so none of its group's writes can count on another.
+        pending.retain(|write| !purge.names.contains(&write.group));
         return Vec::new();
     };
     let mut taken = Vec::<Arc<OwnWrite>>::new();
