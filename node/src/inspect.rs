@@ -14,10 +14,8 @@ use groupcache_process::process_metrics::resident_bytes;
 use groupcache_process::readiness::Readiness;
 use groupcache_proto::cluster::{FeedState, LoaderReach, LoaderState};
 use groupcache_proto::inspect as wire;
-use http::HeaderMap;
 use tokio::time::Instant;
 
-use crate::access::rules::Verb;
 use crate::calls::Calls;
 use crate::program::NodeProgram;
 
@@ -52,24 +50,22 @@ impl Inspector {
         Inspector { calls, control, program, readiness, memory_limit, started: Instant::now() }
     }
 
-    /// The groups in which a caller with these headers may Get.
-    fn readable_groups(&self, headers: &HeaderMap) -> Vec<Arc<Group>> {
-        let mut groups = self.calls.groups().all();
-        groups
-            .retain(|group| self.calls.access().admits(headers, Verb::Get, &group.settings().name, || None));
-        groups
-    }
-
     fn node_status(&self, groups: &[Arc<Group>]) -> wire::StatusResponse {
         let view = self.calls.groups().view();
         let loaders = self.program.loader_states();
         let members = view.iter().flat_map(|view| view.snapshot().members());
-        let missing = self.readiness.missing().into_iter();
+        let sees_all_groups = groups.len() == self.calls.groups().all().len();
+        let missing = self.readiness.missing().into_iter().map(|missing| {
+            // The reason of this condition names a group.
+            let is_hidden = missing.name == "groups" && !sees_all_groups;
+            let reason = if is_hidden { "a key-value group is not in sync" } else { &missing.reason };
+            format!("{}: {reason}", missing.name)
+        });
         wire::StatusResponse {
             node: self.control.name().to_owned(),
             release: env!("CARGO_PKG_VERSION").to_owned(),
             uptime_ms: millis(self.started.elapsed()),
-            not_ready: missing.map(|missing| format!("{}: {}", missing.name, missing.reason)).collect(),
+            not_ready: missing.collect(),
             version: view.as_ref().map(|view| view.version().to_string()).unwrap_or_default(),
             ring_hash: view.as_ref().map_or(0, |view| view.ring_hash()),
             members: members

@@ -6,7 +6,7 @@ use ::http::Response;
 use anyhow::Context;
 use axum::Router;
 use axum::body::Body;
-use axum::middleware::from_fn_with_state;
+use axum::middleware::{from_fn, from_fn_with_state};
 use axum::routing::any;
 use groupcache_group::tags::MAX_TOTAL_TAG_BYTES;
 use groupcache_member::cluster::ClusterServer;
@@ -16,7 +16,6 @@ use groupcache_ports::deadlines::Refusal;
 use groupcache_ports::serving::{Endpoints, Hits};
 use groupcache_process::readiness::Readiness;
 use groupcache_proto::cache::cache_service_server::{CacheServiceServer, SERVICE_NAME as CACHE};
-use groupcache_proto::cluster::cluster_service_server::ClusterServiceServer;
 use groupcache_proto::family::group_cache_server::{GroupCacheServer, SERVICE_NAME as FAMILY};
 use groupcache_proto::galaxy::galaxy_cache_server::GalaxyCacheServer;
 use groupcache_proto::inspect::inspect_service_server::SERVICE_NAME as INSPECT;
@@ -33,8 +32,7 @@ use crate::go_peers::GoPeers;
 use crate::go_peers::family::FamilyServer;
 use crate::go_peers::server::{self, GoPeerServer};
 use crate::grpc::server::DataServer;
-use crate::grpc::stream_body;
-use crate::grpc::unary_body::{self, SizeLimits};
+use crate::grpc::{MAX_QUERY_BYTES, SizeLimits, describe, draining, stream_body, unary_body};
 use crate::http;
 use crate::http::problem::error_response;
 
@@ -45,10 +43,6 @@ const MAX_REQUEST_BYTES: usize = 2 << 20;
 /// Largest Set, Fill or Update: the largest value, its key, its tags, and the fields around them.
 const MAX_SET_BYTES: usize =
     MAX_VALUE_BYTES as usize + MAX_KEY_BYTES as usize + MAX_TOTAL_TAG_BYTES + (8 << 10);
-
-/// Maximum size of a health, reflection, Describe or inspection request, which holds only names or one key. Health and
-/// reflection need no token.
-pub(crate) const MAX_QUERY_BYTES: usize = 16 << 10;
 
 /// The paths of the calls that carry a value and so have their own size limit.
 const CALLS_WITH_VALUE: [&str; 3] = [
@@ -88,6 +82,8 @@ pub fn data(
         Builder::configure()
             .register_encoded_file_descriptor_set(groupcache_proto::DESCRIPTORS)
             .register_encoded_file_descriptor_set(tonic_health::pb::FILE_DESCRIPTOR_SET)
+            // Tools need these to decode the details of errors.
+            .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)
             .with_service_name(CACHE)
             .with_service_name(FAMILY)
             .with_service_name(INSPECT)
@@ -112,9 +108,9 @@ pub fn data(
         Router::new().route_service(STREAM, cache(MAX_REQUEST_BYTES)).layer(streaming(MAX_REQUEST_BYTES));
     let batches =
         Router::new().route_service(BATCH, cache(MAX_BATCH_BYTES)).layer(streaming(MAX_BATCH_BYTES));
-    let describe = ClusterServiceServer::new(ClusterServer::new(Arc::clone(calls.groups()), control))
-        .max_decoding_message_size(MAX_QUERY_BYTES);
-    let describe_route = Router::new().route_service(DESCRIBE, describe).layer(streaming(MAX_QUERY_BYTES));
+    let cluster = ClusterServer::new(Arc::clone(calls.groups()), control);
+    let describe = any(describe::serve).with_state((calls.clone(), cluster));
+    let describe_route = Router::new().route(DESCRIBE, describe).layer(streaming(MAX_QUERY_BYTES));
     // Callers without a token may still check the node's health, and see how to call it.
     let v1 = v1.context("building the reflection service")?.max_decoding_message_size(MAX_QUERY_BYTES);
     let v1alpha =
@@ -124,6 +120,7 @@ pub fn data(
         .add_service(v1alpha)
         .into_axum_router()
         .reset_fallback()
+        .layer(from_fn(draining::end_with_connection))
         .layer(streaming(MAX_QUERY_BYTES));
     let router = calls_without_value
         .merge(set)

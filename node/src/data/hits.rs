@@ -21,7 +21,7 @@ use prost::Message;
 
 use crate::calls::responses::get_response;
 use crate::calls::{Calls, LargeHit};
-use crate::grpc::unary_body::PREFIX_BYTES;
+use crate::grpc::PREFIX_BYTES;
 use crate::http::key_response::KeyResponse;
 use crate::http::request::{self, Collection, KeyPath, TIMEOUT_HEADER};
 use crate::traces::{self, Call};

@@ -65,6 +65,8 @@ pub(crate) struct Batch {
     permits: AttachedPermits,
     /// `None` once the client sends no more.
     requests: Option<Streaming<wire::BatchRequest>>,
+    /// Why a message was rejected. It ends the stream once the earlier calls are answered.
+    request_error: Option<Status>,
     /// The groups of the last message that are not handled yet.
     groups: vec::IntoIter<wire::GroupCalls>,
     current_group: Option<CurrentGroup>,
@@ -112,6 +114,7 @@ impl Batch {
         Batch {
             permits,
             requests: Some(requests),
+            request_error: None,
             groups: Vec::new().into_iter(),
             current_group: None,
             in_progress: FuturesUnordered::new(),
@@ -128,8 +131,10 @@ impl Batch {
 
     /// Adds notifications for the client: the key owners, and whether the connection is closing.
     fn add_notices(&mut self, message: &mut Message, cx: &mut Context<'_>) {
-        if let Poll::Ready(Some(owners)) = self.owners.poll_next_unpin(cx) {
-            message.response.owners = Some(owners);
+        while let Poll::Ready(Some(owners)) = self.owners.poll_next_unpin(cx) {
+            if self.context.calls.access().verify(self.context.caller.as_ref()).is_ok() {
+                message.response.owners = Some(owners);
+            }
         }
         if self.ending.as_mut().is_some_and(|ending| ending.as_mut().poll(cx).is_ready()) {
             self.ending = None;
@@ -174,8 +179,8 @@ impl Batch {
                 self.groups = request.groups.into_iter();
                 true
             }
-            // Nobody is left to read the error of a broken stream.
-            Poll::Ready(Some(Err(_)) | None) => {
+            Poll::Ready(end) => {
+                self.request_error = end.and_then(Result::err);
                 self.requests = None;
                 false
             }
@@ -372,6 +377,10 @@ impl Stream for Batch {
         let this = self.get_mut();
         let mut message = Message::default();
         this.add_notices(&mut message, cx);
+        // The rest of a message may have waited for a slow client, whose token can be revoked meanwhile.
+        if let Some(current) = &mut this.current_group {
+            current.group = this.context.calls.of(this.context.caller).readable(&current.name);
+        }
         loop {
             // New calls must be polled, and calls that have ended make space for others.
             let started = this.handle_calls(&mut message, cx);
@@ -385,6 +394,6 @@ impl Stream for Batch {
             return Poll::Ready(Some(Ok(message.response)));
         }
         let over = this.requests.is_none() && this.in_progress.is_empty();
-        if over { Poll::Ready(None) } else { Poll::Pending }
+        if over { Poll::Ready(this.request_error.take().map(Err)) } else { Poll::Pending }
     }
 }

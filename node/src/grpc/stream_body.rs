@@ -16,7 +16,7 @@ use tonic::Status;
 
 use crate::calls::incoming::{BudgetExhausted, Incoming, Reservation};
 use crate::calls::responses::status;
-use crate::grpc::unary_body::PREFIX_BYTES;
+use crate::grpc::{PREFIX_BYTES, SizeLimits, compression};
 
 /// Rejects messages for which there is not enough memory. Larger ones than `max_message_bytes` are left to tonic.
 pub(crate) async fn reserve_memory(
@@ -34,7 +34,9 @@ pub(crate) async fn reserve_memory(
             prefix: [0; PREFIX_BYTES],
         })
     };
-    next.run(request.map(with_reservation)).await
+    let limits = SizeLimits { bytes: max_message_bytes, value: None };
+    let serve = |request: Request| next.run(request.map(with_reservation));
+    compression::decompress(request, &incoming, limits, serve).await
 }
 
 /// The body of a stream of gRPC messages.

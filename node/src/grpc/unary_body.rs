@@ -15,18 +15,7 @@ use parking_lot::Mutex;
 use crate::calls::CallError;
 use crate::calls::incoming::{Incoming, Reservation};
 use crate::calls::responses::status;
-
-/// The length of the prefix of each gRPC message: a flag for compression, and the length of the message.
-pub(crate) const PREFIX_BYTES: usize = 5;
-
-/// Limits for the message of a unary gRPC call.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) struct SizeLimits {
-    /// The largest message.
-    pub(crate) bytes: usize,
-    /// The largest value, for calls whose message is one value and little else.
-    pub(crate) value: Option<usize>,
-}
+use crate::grpc::{PREFIX_BYTES, SizeLimits, compression};
 
 /// Rejects a call if there is not enough memory for its message.
 pub(crate) async fn reserve_memory(
@@ -44,7 +33,8 @@ pub(crate) async fn reserve_memory(
             prefix: [0; PREFIX_BYTES],
         })
     };
-    let response = next.run(request.map(with_reservation)).await;
+    let serve = |request: Request| next.run(request.map(with_reservation));
+    let response = compression::decompress(request, &incoming, limits, serve).await;
     // The handler has kept the message until now, longer than the body.
     drop(reservation);
     response

@@ -108,7 +108,7 @@ impl Page {
             return Err((true, "Keys are shown for a token that may read their group.".to_owned()));
         }
         match access.identify(headers) {
-            Ok(_) => Some(self.inspector.readable_groups(headers))
+            Ok(caller) => Some(self.inspector.calls.of(caller).readable_groups())
                 .filter(|groups| !groups.is_empty())
                 .ok_or_else(|| (true, "This token may read no group.".to_owned())),
             Err(denied) => Err((true, format!("Rejected: {denied}."))),

@@ -8,10 +8,9 @@ use groupcache_proto::inspect::inspect_service_server::{InspectService, InspectS
 use tonic::{Request, Response, Status};
 
 use crate::calls::responses::status;
-use crate::data::endpoints::MAX_QUERY_BYTES;
 use crate::data::gate;
 use crate::grpc::server::caller_of;
-use crate::grpc::stream_body;
+use crate::grpc::{MAX_QUERY_BYTES, stream_body};
 use crate::inspect::{Inspector, hot_keys};
 
 /// The routes of the service, behind the check of tokens.
@@ -31,7 +30,7 @@ impl InspectService for Inspector {
         &self,
         request: Request<wire::StatusRequest>,
     ) -> Result<Response<wire::StatusResponse>, Status> {
-        Ok(Response::new(self.node_status(&self.readable_groups(request.metadata().as_ref()))))
+        Ok(Response::new(self.node_status(&self.calls.of(caller_of(&request)).readable_groups())))
     }
 
     async fn hot_keys(
@@ -39,7 +38,7 @@ impl InspectService for Inspector {
         request: Request<wire::HotKeysRequest>,
     ) -> Result<Response<wire::HotKeysResponse>, Status> {
         let groups = match &*request.get_ref().group {
-            "" => self.readable_groups(request.metadata().as_ref()),
+            "" => self.calls.of(caller_of(&request)).readable_groups(),
             name => vec![self.calls.of(caller_of(&request)).readable(name).map_err(|error| status(&error))?],
         };
         Ok(Response::new(wire::HotKeysResponse {
