@@ -3,11 +3,13 @@
 #![allow(clippy::unwrap_used, reason = "a test should stop at the first unexpected result")]
 
 mod answers;
+mod authority;
 mod batches;
 mod changes;
 mod clocks;
 mod cluster;
 mod cluster_tls;
+mod compression;
 mod content_types;
 mod data_tls;
 mod dev;
@@ -19,6 +21,8 @@ mod flush;
 mod frames;
 mod go_peers;
 mod go_processes;
+mod grpc_calls;
+mod grpc_tools;
 mod handover;
 mod hits;
 mod hostile;
@@ -44,7 +48,9 @@ mod redis_commands;
 mod redis_load;
 mod redis_scripts;
 mod redis_shared;
+mod redis_tracking;
 mod redis_watch;
+mod rights;
 mod same_name;
 mod silence;
 mod source_answers;
