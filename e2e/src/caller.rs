@@ -1,11 +1,12 @@
-//! An HTTP client that reuses its connection, as applications do.
+//! A caller of one node that reuses its HTTP connection, as applications do.
 
-use std::io::{BufRead, BufReader, Read, Write};
-use std::net::{SocketAddr, TcpStream};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::time::Duration;
 
-use anyhow::{Context, Result, bail};
+use anyhow::Result;
+
+use crate::http::Connection;
 
 /// The timeout for reading a response: longer than any deadline of a request.
 const LIMIT: Duration = Duration::from_secs(35);
@@ -42,7 +43,7 @@ pub struct Caller {
     address: Address,
     /// Sent with every request, if set.
     token: Option<&'static str>,
-    stream: Option<BufReader<TcpStream>>,
+    connection: Option<Connection>,
 }
 
 impl Caller {
@@ -55,7 +56,7 @@ impl Caller {
     /// A caller of this node that sends a token, if there is one.
     #[must_use]
     pub fn with_token(address: impl Into<Address>, token: Option<&'static str>) -> Self {
-        Self { address: address.into(), token, stream: None }
+        Self { address: address.into(), token, connection: None }
     }
 
     /// Sends a request without a body and returns status and body; `time` is the limit for the response.
@@ -63,56 +64,17 @@ impl Caller {
     /// # Errors
     /// When the node cannot be reached or the connection breaks.
     pub fn call(&mut self, method: &str, target: &str, time: Duration) -> Result<(u16, String)> {
-        let response = self.exchange(method, target, time);
-        if response.is_err() {
-            self.stream = None;
-        }
-        response
-    }
-
-    fn exchange(&mut self, method: &str, target: &str, time: Duration) -> Result<(u16, String)> {
-        let address = self.address.now();
-        let stream = match &mut self.stream {
-            Some(stream) => stream,
-            none => {
-                let stream = TcpStream::connect_timeout(&address, CONNECT)
-                    .with_context(|| format!("connecting to {address}"))?;
-                stream.set_nodelay(true)?;
-                stream.set_read_timeout(Some(LIMIT))?;
-                none.insert(BufReader::new(stream))
-            }
+        let mut connection = match self.connection.take() {
+            Some(connection) => connection,
+            None => Connection::open(self.address.now(), CONNECT, LIMIT)?,
         };
         let token = self.token.map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default();
-        let head = format!(
-            "{method} {target} HTTP/1.1\r\nHost: {address}\r\n{token}groupcache-timeout-ms: {}\r\n\r\n",
-            time.as_millis()
-        );
-        stream.get_mut().write_all(head.as_bytes())?;
-        let mut line = String::new();
-        stream.read_line(&mut line)?;
-        let status = line.split(' ').nth(1).and_then(|status| status.parse().ok());
-        let status: u16 = status.with_context(|| format!("no status in {line:?}"))?;
-        let mut length = 0;
-        let mut closes = false;
-        loop {
-            line.clear();
-            if stream.read_line(&mut line)? == 0 {
-                bail!("the connection ended in the header of a response");
-            }
-            let text = line.trim().to_ascii_lowercase();
-            if text.is_empty() {
-                break;
-            }
-            if let Some(value) = text.strip_prefix("content-length:") {
-                length = value.trim().parse()?;
-            }
-            closes |= text == "connection: close";
+        let headers = format!("{token}groupcache-timeout-ms: {}\r\n", time.as_millis());
+        connection.send(method, target, &headers, "")?;
+        let response = connection.receive()?;
+        if !connection.is_closing() {
+            self.connection = Some(connection);
         }
-        let mut body = vec![0; length];
-        stream.read_exact(&mut body)?;
-        if closes {
-            self.stream = None;
-        }
-        Ok((status, String::from_utf8_lossy(&body).into_owned()))
+        Ok((response.status, response.body))
     }
 }

@@ -1,4 +1,6 @@
-//! A minimal HTTP client for scenarios, with one request per connection, and a minimal server for their loaders.
+//! The HTTP client of the scenarios, and a minimal server for their loaders.
+//!
+//! A client library would retry requests and replace connections, and so hide the failures that scenarios count.
 
 use std::io::{BufRead, BufReader, Lines, Read, Write};
 use std::net::{IpAddr, Shutdown, SocketAddr, TcpListener, TcpStream};
@@ -6,10 +8,16 @@ use std::sync::Arc;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, bail, ensure};
 
 /// The timeout for connecting, and for each read.
 const LIMIT: Duration = Duration::from_secs(30);
+
+/// The header of a request that has its own connection.
+const CLOSE: &str = "Connection: close\r\n";
+
+/// More headers than any server of the scenarios sends.
+const MAX_HEADERS: usize = 64;
 
 /// An HTTP response.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -74,15 +82,12 @@ pub fn send(method: &str, address: SocketAddr, target: &str) -> Result<Response>
 /// # Errors
 /// When there is no connection or no HTTP response.
 pub fn send_body(method: &str, address: SocketAddr, target: &str, body: &str) -> Result<Response> {
-    let what = || format!("{method} {address}{target}");
-    start(method, address, target, ("", body), LIMIT)
-        .and_then(|stream| Call(stream).finish())
-        .with_context(what)
+    send_within(method, address, target, body, LIMIT)
 }
 
 /// A request whose response is not read yet.
 #[derive(Debug)]
-pub struct Call(TcpStream);
+pub struct Call(Connection);
 
 impl Call {
     /// Sends a request without a body. `headers` are complete lines.
@@ -90,7 +95,9 @@ impl Call {
     /// # Errors
     /// When there is no connection.
     pub fn begin(method: &str, address: SocketAddr, target: &str, headers: &str) -> Result<Self> {
-        start(method, address, target, (headers, ""), LIMIT).map(Call)
+        let mut connection = Connection::open(address, LIMIT, LIMIT)?;
+        connection.send(method, target, &format!("{CLOSE}{headers}"), "")?;
+        Ok(Call(connection))
     }
 
     /// Waits for the response.
@@ -98,10 +105,7 @@ impl Call {
     /// # Errors
     /// When there is no HTTP response.
     pub fn finish(mut self) -> Result<Response> {
-        let mut answer = Vec::new();
-        // The bytes before a reset count as the response.
-        self.0.read_to_end(&mut answer).ok();
-        parse(&answer)
+        self.0.receive()
     }
 }
 
@@ -124,9 +128,11 @@ pub fn send_within(
     body: &str,
     limit: Duration,
 ) -> Result<Response> {
-    let mut answer = Vec::new();
-    start(method, address, target, ("", body), limit)?.read_to_end(&mut answer)?;
-    parse(&answer).with_context(|| format!("{method} {address}{target}"))
+    let response = Connection::open(address, limit, limit).and_then(|mut connection| {
+        connection.send(method, target, CLOSE, body)?;
+        connection.receive()
+    });
+    response.with_context(|| format!("{method} {address}{target}"))
 }
 
 /// Sends these bytes, which need not be valid HTTP, and returns the response.
@@ -134,7 +140,7 @@ pub fn send_within(
 /// # Errors
 /// When there is no connection.
 pub fn send_bytes(address: SocketAddr, bytes: &[u8]) -> Result<Vec<u8>> {
-    let mut stream = connect(address, LIMIT)?;
+    let mut stream = Connection::open(address, LIMIT, LIMIT)?.stream.into_inner();
     // A server that rejects the first bytes may close before all of them have arrived.
     stream.write_all(bytes).ok();
     stream.shutdown(Shutdown::Write).ok();
@@ -143,34 +149,120 @@ pub fn send_bytes(address: SocketAddr, bytes: &[u8]) -> Result<Vec<u8>> {
     Ok(answer)
 }
 
-fn connect(address: SocketAddr, limit: Duration) -> Result<TcpStream> {
-    let stream = TcpStream::connect_timeout(&address, limit)?;
-    stream.set_read_timeout(Some(limit))?;
-    Ok(stream)
-}
-
-/// Sends a request on a new connection. With HTTP/1.0 the response is not chunked, and ends with the connection.
-fn start(
-    method: &str,
+/// An HTTP/1.1 connection with one request at a time.
+#[derive(Debug)]
+pub(crate) struct Connection {
     address: SocketAddr,
-    target: &str,
-    (headers, body): (&str, &str),
-    limit: Duration,
-) -> Result<TcpStream> {
-    let mut stream = connect(address, limit)?;
-    let length = body.len();
-    let request = format!(
-        "{method} {target} HTTP/1.0\r\nHost: {address}\r\n{headers}Content-Length: {length}\r\n\r\n{body}"
-    );
-    stream.write_all(request.as_bytes())?;
-    Ok(stream)
+    stream: BufReader<TcpStream>,
+    /// True if the last request was a HEAD, whose response has a length but no body.
+    is_head: bool,
+    is_closing: bool,
 }
 
-fn parse(answer: &[u8]) -> Result<Response> {
-    let text = String::from_utf8_lossy(answer);
-    let (headers, body) =
-        text.split_once("\r\n\r\n").with_context(|| format!("no HTTP response: {text:?}"))?;
-    let status = headers.split_whitespace().nth(1).and_then(|status| status.parse().ok());
-    let status = status.with_context(|| format!("no status in {headers:?}"))?;
-    Ok(Response { status, body: body.to_owned() })
+impl Connection {
+    pub(crate) fn open(address: SocketAddr, connect_limit: Duration, read_limit: Duration) -> Result<Self> {
+        let stream = TcpStream::connect_timeout(&address, connect_limit)
+            .with_context(|| format!("connecting to {address}"))?;
+        stream.set_nodelay(true)?;
+        stream.set_read_timeout(Some(read_limit))?;
+        Ok(Self { address, stream: BufReader::new(stream), is_head: false, is_closing: false })
+    }
+
+    /// True if the server has announced that it closes the connection.
+    pub(crate) fn is_closing(&self) -> bool {
+        self.is_closing
+    }
+
+    /// `headers` are complete lines.
+    pub(crate) fn send(&mut self, method: &str, target: &str, headers: &str, body: &str) -> Result<()> {
+        self.is_head = method == "HEAD";
+        let host = self.address;
+        let has_body = !body.is_empty() || matches!(method, "PUT" | "POST");
+        let length = if has_body { format!("Content-Length: {}\r\n", body.len()) } else { String::new() };
+        let request = format!("{method} {target} HTTP/1.1\r\nHost: {host}\r\n{headers}{length}\r\n{body}");
+        Ok(self.stream.get_mut().write_all(request.as_bytes())?)
+    }
+
+    pub(crate) fn receive(&mut self) -> Result<Response> {
+        let head = self.read_through(b"\r\n\r\n")?;
+        let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
+        let mut parsed = httparse::Response::new(&mut headers);
+        parsed.parse(&head).with_context(|| format!("no HTTP response: {}", head.escape_ascii()))?;
+        let status = parsed.code.context("the response has no status")?;
+        let header = |name: &str| {
+            let found = parsed.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
+            Some(String::from_utf8_lossy(found.value).to_ascii_lowercase())
+        };
+        self.is_closing = header("connection").as_deref() == Some("close");
+        let body = if self.is_head || matches!(status, 204 | 304) {
+            Vec::new()
+        } else if header("transfer-encoding").is_some() {
+            self.read_chunks()?
+        } else if let Some(length) = header("content-length") {
+            self.read_bytes(length.parse()?)?
+        } else {
+            let mut rest = Vec::new();
+            self.stream.read_to_end(&mut rest)?;
+            rest
+        };
+        Ok(Response { status, body: String::from_utf8_lossy(&body).into_owned() })
+    }
+
+    fn read_chunks(&mut self) -> Result<Vec<u8>> {
+        let mut body = Vec::new();
+        loop {
+            let line = self.read_through(b"\r\n")?;
+            let Ok(httparse::Status::Complete((_, length))) = httparse::parse_chunk_size(&line) else {
+                bail!("invalid chunk size: {}", line.escape_ascii());
+            };
+            body.extend(self.read_bytes(length.try_into()?)?);
+            self.read_through(b"\r\n")?;
+            if length == 0 {
+                return Ok(body);
+            }
+        }
+    }
+
+    /// Reads lines until they end with `end`.
+    fn read_through(&mut self, end: &[u8]) -> Result<Vec<u8>> {
+        let mut lines = Vec::new();
+        while !lines.ends_with(end) {
+            let read = self.stream.read_until(b'\n', &mut lines)?;
+            ensure!(read > 0, "the connection ended after \"{}\"", lines.escape_ascii());
+        }
+        Ok(lines)
+    }
+
+    fn read_bytes(&mut self, length: usize) -> Result<Vec<u8>> {
+        let mut bytes = vec![0; length];
+        self.stream.read_exact(&mut bytes)?;
+        Ok(bytes)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use std::net::Ipv4Addr;
+
+    use super::*;
+
+    #[test]
+    fn a_connection_finds_the_end_of_each_kind_of_response() {
+        let address = serve(Ipv4Addr::LOCALHOST.into(), |path, stream| {
+            let response = match path {
+                "chunks" => "200 OK\r\nTransfer-Encoding: chunked\r\n\r\n1\r\na\r\n2\r\nbc\r\n0\r\n\r\n",
+                "empty" => "204 No Content\r\n\r\n",
+                _ => "404 Not Found\r\nConnection: close\r\nContent-Length: 2\r\n\r\nno",
+            };
+            Ok(write!(stream, "HTTP/1.1 {response}")?)
+        });
+        let mut connection = Connection::open(address.unwrap(), LIMIT, LIMIT).unwrap();
+
+        for (target, status, body) in [("/chunks", 200, "abc"), ("/empty", 204, ""), ("/last", 404, "no")] {
+            assert!(!connection.is_closing());
+            connection.send("GET", target, "", "").unwrap();
+            assert_eq!(connection.receive().unwrap(), Response { status, body: body.to_owned() });
+        }
+        assert!(connection.is_closing());
+    }
 }

@@ -38,7 +38,6 @@ pub mod ports;
 pub mod postgres;
 pub mod program;
 pub mod promtool;
-pub mod proxy;
 pub mod readers;
 pub mod redis;
 pub mod release;

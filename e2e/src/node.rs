@@ -7,13 +7,13 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use groupcache_proxy::Proxy;
 use serde_json::{Value, json};
 
 use crate::child_process::ChildProcess;
 use crate::http;
 use crate::lan::LanHost;
 use crate::ports;
-use crate::proxy::Proxy;
 use crate::settings;
 use crate::wait;
 

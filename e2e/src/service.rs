@@ -1,12 +1,12 @@
 //! A TCP proxy that behaves like a Service: each new connection goes to the next ready node.
 
-use std::io;
-use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
+use std::net::SocketAddr;
 use std::sync::{Arc, Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use groupcache_proxy::Proxy;
 
 use crate::http;
 
@@ -29,8 +29,6 @@ impl Service {
     /// # Errors
     /// When no port is free.
     pub fn start(nodes: &[[SocketAddr; 3]]) -> Result<Self> {
-        let listener = TcpListener::bind("127.0.0.1:0").context("opening a port for the Service")?;
-        let address = listener.local_addr()?;
         let nodes: Vec<Ports> = nodes.iter().map(|[data, _, admin]| [*data, *admin]).collect();
         let ready = Arc::new(Mutex::new(ready(&nodes)));
         let updated = Arc::clone(&ready);
@@ -41,39 +39,16 @@ impl Service {
                 *updated.lock().unwrap_or_else(PoisonError::into_inner) = now;
             }
         });
-        thread::spawn(move || {
-            for (number, client) in listener.incoming().flatten().enumerate() {
-                let node = {
-                    let ready = ready.lock().unwrap_or_else(PoisonError::into_inner);
-                    ready.get(number % ready.len().max(1)).copied()
-                };
-                // Without a ready node the connection is accepted and closed; Kubernetes would refuse it.
-                let Some(node) = node else { continue };
-                thread::spawn(move || connect(&client, node).ok());
-            }
+        // Without a ready node the connection is accepted and closed; Kubernetes would refuse it.
+        let proxy = Proxy::balancing(move |number| {
+            let ready = ready.lock().unwrap_or_else(PoisonError::into_inner);
+            ready.get(number % ready.len().max(1)).copied()
         });
-        Ok(Self { address })
+        Ok(Self { address: proxy.context("opening a port for the Service")?.address })
     }
 }
 
 fn ready(nodes: &[Ports]) -> Vec<SocketAddr> {
     let is_ready = |[_, admin]: &&Ports| http::send("GET", *admin, "/readyz").is_ok_and(|a| a.status == 200);
     nodes.iter().filter(is_ready).map(|[data, _]| *data).collect()
-}
-
-fn connect(client: &TcpStream, node: SocketAddr) -> io::Result<()> {
-    let node = TcpStream::connect(node)?;
-    client.set_nodelay(true)?;
-    node.set_nodelay(true)?;
-    let back = (node.try_clone()?, client.try_clone()?);
-    thread::spawn(move || forward(&back.0, &back.1));
-    forward(client, &node);
-    Ok(())
-}
-
-/// Forwards bytes in one direction, and the end of the connection.
-fn forward(mut from: &TcpStream, mut to: &TcpStream) {
-    let ended = io::copy(&mut from, &mut to);
-    // This fails if the other end has closed already.
-    to.shutdown(if ended.is_ok() { Shutdown::Write } else { Shutdown::Both }).ok();
 }

@@ -42,7 +42,6 @@ mod names;
 mod only_if_cached;
 mod overload;
 mod owner_headers;
-mod proxy;
 mod redis;
 mod redis_commands;
 mod redis_load;

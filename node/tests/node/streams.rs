@@ -18,6 +18,7 @@ use groupcache_member::peers::{IdleTimeout, TonicPeers};
 use groupcache_ports::dialing::Dialer;
 use groupcache_ports::frames::HELLO;
 use groupcache_proto::cluster::{ApplyRequest, ApplyResponse, SignedSnapshot};
+use groupcache_proxy::Proxy;
 use groupcache_ring::{Member, Version};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
@@ -25,7 +26,6 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 use crate::fixtures::free_port;
-use crate::proxy::Proxy;
 use crate::support::{Cluster, Source, config, start, users, value};
 
 /// The size of a value that is too large for the stream of small calls.
@@ -103,7 +103,7 @@ pub(crate) async fn start_node(source: &Source) -> (Cluster, Member) {
 /// Starts a node behind a proxy. Also returns a caller, and the node as a member with the proxy's address.
 pub(crate) async fn start_behind_proxy(source: &Source) -> (Cluster, Proxy, Arc<dyn Peers>, Member) {
     let (cluster, a) = start_node(source).await;
-    let proxy = Proxy::to(a.address.parse().unwrap()).await;
+    let proxy = Proxy::to(a.address.parse().unwrap()).unwrap();
     let a = Member { address: proxy.address.to_string(), ..a };
     (cluster, proxy, peers(long_idle_timeout()), a)
 }

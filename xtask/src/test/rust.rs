@@ -193,7 +193,7 @@ mod tests {
         others.retain(|package| tested.iter().all(|other| other.id != package.id));
         let mut names: Vec<&str> = others.iter().map(|package| package.name.as_str()).collect();
         names.sort_unstable();
-        let expected = ["bench", "e2e", "examples", "model", "postgres-server", "scale", "sim"];
+        let expected = ["bench", "e2e", "examples", "model", "postgres-server", "proxy", "scale", "sim"];
         assert_eq!(names, expected.map(|name| format!("groupcache-{name}")));
     }
 }
