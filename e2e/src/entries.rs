@@ -1,4 +1,4 @@
-//! Writes entries to key-value groups, and checks that every acknowledged entry can be read at every node.
+//! Writes and deletes entries of key-value groups, and checks that every node returns what was acknowledged.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -12,6 +12,8 @@ use crate::{http, wait};
 const NEW_KEYS: usize = 12;
 /// The number of keys per group that every batch overwrites.
 const OVERWRITTEN_KEYS: usize = 6;
+/// The number of keys per group, of those that the batch before has added, that every batch deletes.
+const DELETED_KEYS: usize = 4;
 /// How long a request is retried while nodes restart or wait for their read lease.
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -20,58 +22,83 @@ const LIMIT: Duration = Duration::from_secs(60);
 pub struct Entries {
     groups: &'static [&'static str],
     batches: usize,
-    /// The last acknowledged value of each key, by its HTTP path.
-    acknowledged: BTreeMap<String, String>,
+    writes: usize,
+    /// The last acknowledged value of each key, by its HTTP path; `None` if it was deleted.
+    acknowledged: BTreeMap<String, Option<String>>,
 }
 
 impl Entries {
     /// Tracks these groups, which have no entries yet.
     #[must_use]
     pub fn of_groups(groups: &'static [&'static str]) -> Self {
-        Self { groups, batches: 0, acknowledged: BTreeMap::new() }
+        Self { groups, batches: 0, writes: 0, acknowledged: BTreeMap::new() }
     }
 
     /// The number of acknowledged entries.
     #[must_use]
     pub fn count(&self) -> usize {
-        self.acknowledged.len()
+        self.acknowledged.values().flatten().count()
     }
 
-    /// Writes new keys to each group and overwrites some old ones, round-robin over the nodes. A write that fails with
-    /// a connection error or a server error is retried at the next node.
+    /// Writes new keys to each group, and overwrites and deletes some old ones, round-robin over the nodes. A write
+    /// that fails with a connection error or a server error is retried at the next node.
     ///
     /// # Errors
     /// When a write is rejected as invalid, or is not acknowledged in time.
     pub fn write_batch(&mut self, nodes: &[Address]) -> Result<()> {
+        for (path, value) in self.next_batch() {
+            self.write(nodes, path, value)?;
+        }
+        Ok(())
+    }
+
+    /// The path and the value of each write; no value for a delete.
+    fn next_batch(&mut self) -> Vec<(String, Option<String>)> {
         let batch = self.batches;
         self.batches += 1;
-        let mut next_node = batch;
-        for group in self.groups {
-            let new = (0..NEW_KEYS).map(|n| format!("batch-{batch}-{n}"));
-            for key in new.chain((0..OVERWRITTEN_KEYS).map(|n| format!("overwritten-{n}"))) {
-                let path = format!("/v1/groups/{group}/keys/{key}");
-                let value = format!("{key} of {group}, written in batch {batch}");
-                let response = send("PUT", &path, &value, || {
-                    next_node += 1;
-                    &nodes[next_node % nodes.len()]
-                })?;
-                ensure!(response.status == 204, "PUT {path}: {response:?}");
-                self.acknowledged.insert(path, value);
+        let mut writes = Vec::new();
+        let mut add = |key: String, is_delete: bool| {
+            for group in self.groups {
+                let value = (!is_delete).then(|| format!("{key} of {group}, written in batch {batch}"));
+                writes.push((format!("/v1/groups/{group}/keys/{key}"), value));
             }
+        };
+        (0..NEW_KEYS).for_each(|n| add(format!("batch-{batch}-{n}"), false));
+        (0..OVERWRITTEN_KEYS).for_each(|n| add(format!("overwritten-{n}"), false));
+        if let Some(before) = batch.checked_sub(1) {
+            (0..DELETED_KEYS).for_each(|n| add(format!("batch-{before}-{n}"), true));
         }
+        writes
+    }
+
+    fn write(&mut self, nodes: &[Address], path: String, value: Option<String>) -> Result<()> {
+        let method = if value.is_some() { "PUT" } else { "DELETE" };
+        // Staying at a node for one write per group lets every node write to every group.
+        let mut next_node = self.writes / self.groups.len();
+        self.writes += 1;
+        let response = send(method, &path, value.as_deref().unwrap_or_default(), || {
+            next_node += 1;
+            &nodes[next_node % nodes.len()]
+        })?;
+        ensure!(response.status == 204, "{method} {path}: {response:?}");
+        self.acknowledged.insert(path, value);
         Ok(())
     }
 
     /// Reads every acknowledged entry at every node. A missing or wrong value is never retried.
     ///
     /// # Errors
-    /// When an entry is missing or has another value, or a node does not respond in time.
+    /// When an entry is missing, has another value or has come back, or a node does not respond in time.
     pub fn ensure_readable(&self, nodes: &[Address], when: &str) -> Result<()> {
         let mut wrong = Vec::new();
         for node in nodes {
             for (path, value) in &self.acknowledged {
                 let response = send("GET", path, "", || node)?;
-                if response.status != 200 || response.body != *value {
+                let is_right = match value {
+                    Some(value) => response.status == 200 && response.body == *value,
+                    None => response.status == 404,
+                };
+                if !is_right {
                     wrong.push(format!("{path} at {}: {response:?} instead of {value:?}", node.now()));
                 }
             }
@@ -80,7 +107,7 @@ impl Entries {
             wrong.is_empty(),
             "{when}, {} of {} reads did not return the acknowledged value: {:#?}",
             wrong.len(),
-            self.count() * nodes.len(),
+            self.acknowledged.len() * nodes.len(),
             &wrong[..wrong.len().min(10)]
         );
         Ok(())

@@ -76,7 +76,7 @@ impl Histories {
         self.started.elapsed()
     }
 
-    /// Runs the clients while `faults` runs, and then reads every key.
+    /// Runs the clients while `faults` runs, and then reads every key at every node.
     ///
     /// # Errors
     /// When `faults` fails, or a key cannot be read afterwards.
@@ -95,8 +95,7 @@ impl Histories {
         let limit = TIMEOUTS[3];
         let count = self.keys().all.len();
         let mut connections: Vec<Option<Connection>> = self.ports.iter().map(|_| None).collect();
-        for key in 0..count {
-            let node = key % self.ports.len();
+        for (key, node) in (0..count).flat_map(|key| (0..self.ports.len()).map(move |node| (key, node))) {
             wait::until(&format!("a read of key-{key} at node {node}"), limit, || {
                 let outcome = self.call(&mut connections[node], node, limit, |_| Some((key, Call::Get)));
                 ensure!(matches!(outcome, Some(Outcome::Replied(_))), "{outcome:?}");

@@ -8,6 +8,7 @@ use anyhow::{Result, ensure};
 use serde_json::json;
 
 use crate::caller::Address;
+use crate::counting::CountingSource;
 use crate::lan::Lan;
 use crate::node::{Discovery, Node, Nodes};
 use crate::scenario::Scenario;
@@ -15,6 +16,9 @@ use crate::{http, settings, wait};
 
 /// The groups: Owned with one copy, Owned with two, and Replicated.
 pub const GROUPS: [&str; 3] = ["one", "two", "all"];
+
+/// A read-through group beside them, whose source answers with a number.
+pub const READ_THROUGH_GROUP: &str = "loaded";
 
 /// How long all nodes must be healthy. Right after a fault, they may not have noticed it yet.
 const HEALTHY_FOR: Duration = Duration::from_secs(1);
@@ -46,13 +50,16 @@ impl Setup {
         let thread = thread::spawn(move || {
             let lan = Lan::create(name, self.nodes + 1)?;
             lan.enter()?;
+            let source = CountingSource::start_at(lan.clients.address, Duration::ZERO)?;
             let configuration = json!({
                 "resources": {"limits": {"memory": "512Mi"}},
                 "groups": [
                     {"name": GROUPS[0], "loader": "None", "maxBytes": "16Mi"},
                     {"name": GROUPS[1], "loader": "None", "copies": 2, "maxBytes": "16Mi"},
                     {"name": GROUPS[2], "mode": "Replicated", "maxBytes": "16Mi"},
+                    {"name": READ_THROUGH_GROUP, "loaderName": "source", "maxBytes": "16Mi"},
                 ],
+                "loaders": [{"name": "source", "http": {"url": source.url()}}],
                 "invalidation": {"stalenessBoundSeconds": self.bound.as_secs(), "purgeTimeoutMilliseconds": 1000},
             });
             let binary = settings::path("GROUPCACHE_NODE")?;

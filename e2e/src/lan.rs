@@ -130,6 +130,14 @@ impl Lan {
         self.filter(node, &drops)
     }
 
+    /// Drops the connections of others to a port of a node. The node's own connections still work.
+    ///
+    /// # Errors
+    /// When iptables fails.
+    pub fn cut_inbound(&self, node: usize, port: u16) -> Result<()> {
+        self.filter(node, &format!("-A INPUT -p tcp --dport {port} -j DROP\n"))
+    }
+
     /// Drops all packets between two nodes, until [`Lan::restore`] is called for the first.
     ///
     /// # Errors

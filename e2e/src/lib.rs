@@ -5,6 +5,7 @@
 //! `cargo xtask test kubernetes` set. Scenarios poll for a condition with [`wait`] instead of sleeping.
 
 pub mod audit;
+pub mod background;
 pub mod cachecluster;
 pub mod caller;
 pub mod checker;
@@ -16,6 +17,7 @@ pub mod delayed_write;
 pub mod diagnostics;
 pub mod echo;
 pub mod entries;
+pub mod fault;
 pub mod fixture;
 pub mod fleet;
 pub mod forward;

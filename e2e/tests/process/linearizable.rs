@@ -1,78 +1,60 @@
-//! Redis clients use hot keys at all nodes through one failure after another, and their histories satisfy P9.
+//! Clients write at all nodes through one failure after another. Their histories satisfy P9, and their last writes P3.
 //!
-//! The simulation checks far more interleavings. This adds the Redis port, the real transport and gossip.
+//! The simulation checks far more interleavings. This adds the Redis port, HTTP, the real transport and gossip.
 
-use std::thread;
 use std::time::Duration;
 
 use anyhow::Result;
+use groupcache_e2e::entries::Entries;
+use groupcache_e2e::fault::Fault;
 use groupcache_e2e::histories::Histories;
-use groupcache_e2e::key_value::{Setup, redis_ports, wait_until_healed};
+use groupcache_e2e::key_value::{GROUPS, Setup, data_ports, redis_ports, wait_until_healed};
 use groupcache_e2e::lan::Lan;
 use groupcache_e2e::node::{Discovery, Nodes};
-use groupcache_e2e::settings;
+use groupcache_e2e::{background, settings};
 
-use crate::changes_stay::Fault;
-
+mod last_writes;
 mod long;
 
 const BOUND: Duration = Duration::from_secs(2);
-/// A run has this many faults even on a slow machine.
-const MIN_FAULTS: usize = 2;
-/// Fault durations: shorter than a lease, longer than a lease, and long enough for gossip to remove the node.
+/// Shorter than the timeout of a call between nodes.
 const BRIEF: Duration = Duration::from_millis(700);
+/// Long enough for callers to give up, but shorter than a lease.
+const SHORT: Duration = Duration::from_millis(1500);
+/// Longer than a lease.
 const LONG: Duration = Duration::from_secs(3);
-const VERY_LONG: Duration = Duration::from_secs(10);
 
 #[derive(Clone, Copy, Debug)]
 enum Disruption {
     Fault(Fault),
-    KillFor(Duration),
-    BrokenLink(Duration),
-    GracefulRestart,
+    /// A fault that lasts until the other nodes have accepted writes and deletes, which the node thus misses.
+    Outage(Fault),
     /// The last node leaves the ring, and joins again.
     Scale,
 }
 
-/// A short run gets through only the first few, so the two lists begin differently.
-const WITH_LIST: [Disruption; 7] = [
-    Disruption::KillFor(LONG),
-    Disruption::Fault(Fault::Pause(LONG)),
-    Disruption::BrokenLink(LONG),
-    Disruption::Fault(Fault::Kill),
-    Disruption::GracefulRestart,
+/// The disruptions of the run in CI.
+const BASIC: [Disruption; 7] = [
+    Disruption::Fault(Fault::Pause(SHORT)),
+    Disruption::Fault(Fault::Kill(Duration::ZERO)),
+    Disruption::Outage(Fault::Pause(LONG)),
     Disruption::Fault(Fault::Cut(LONG)),
     Disruption::Fault(Fault::Pause(BRIEF)),
-];
-const WITH_GOSSIP: [Disruption; 9] = [
-    Disruption::Fault(Fault::Kill),
-    Disruption::Scale,
-    Disruption::Fault(Fault::Cut(LONG)),
-    Disruption::Fault(Fault::Pause(LONG)),
-    Disruption::KillFor(VERY_LONG),
-    Disruption::BrokenLink(VERY_LONG),
-    Disruption::GracefulRestart,
-    Disruption::Fault(Fault::Pause(VERY_LONG)),
-    Disruption::Fault(Fault::Cut(VERY_LONG)),
+    Disruption::Outage(Fault::Kill(LONG)),
+    Disruption::Outage(Fault::InboundCut(LONG)),
 ];
 
 impl Disruption {
-    fn inject(self, lan: &Lan, nodes: &mut Nodes, at: usize) -> Result<()> {
-        let last = nodes.nodes.len() - 1;
+    fn inject(self, lan: &Lan, nodes: &mut Nodes, at: usize, entries: &mut Entries) -> Result<()> {
         match self {
             Disruption::Fault(fault) => fault.inject(lan, nodes, at),
-            Disruption::KillFor(time) => {
-                nodes.nodes[at].process()?.signal("KILL")?;
-                thread::sleep(time);
-                nodes.launch(at)
+            Disruption::Outage(fault) => {
+                let mut others = data_ports(&nodes.nodes);
+                others.remove(at);
+                fault.inject_during(lan, nodes, at, || entries.write_batch(&others))
             }
-            Disruption::BrokenLink(time) => {
-                lan.cut_link(at, (at + 1) % nodes.nodes.len())?;
-                thread::sleep(time);
-                lan.restore(at)
-            }
-            Disruption::GracefulRestart => nodes.stop(at).and_then(|()| nodes.launch(at)),
             Disruption::Scale => {
+                let last = nodes.nodes.len() - 1;
                 nodes.stop(last)?;
                 wait_until_healed(&nodes.nodes[..last])?;
                 nodes.launch(last)
@@ -81,46 +63,60 @@ impl Disruption {
     }
 }
 
-/// Injects faults for this many seconds, unless the environment sets another duration.
-fn run(name: &'static str, discovery: Discovery, seconds: u64) {
-    let duration = Duration::from_secs(settings::number("SECONDS").unwrap_or(seconds));
-    // The lengths of the lists and the numbers of nodes are coprime, so every fault hits every node in turn.
-    let (count, disruptions) = match discovery {
-        Discovery::List => (3, &WITH_LIST[..]),
-        Discovery::Gossip => (4, &WITH_GOSSIP[..]),
-    };
-    Setup { nodes: count, discovery, bound: BOUND }.run(name, move |lan, nodes| {
+/// Injects each disruption, and repeats them until `duration` has passed. The environment can set another duration.
+fn run(name: &'static str, setup: Setup, disruptions: Vec<Disruption>, duration: Duration) {
+    let duration = settings::number("SECONDS").map_or(duration, Duration::from_secs);
+    setup.run(name, move |lan, nodes| {
+        let data = nodes.data();
+        let mut entries = Entries::of_groups(&GROUPS[1..]);
+        entries.write_batch(&data_ports(&nodes.nodes))?;
         let histories = Histories::new(redis_ports(&nodes.nodes));
         let mut node_losses = Vec::new();
-        let mut rounds = 0;
+        let mut all_last_writes = Vec::new();
+        let mut round = 0;
         histories.record(|| {
-            histories.wait_for_writes()?;
-            while rounds < MIN_FAULTS || histories.now() < duration {
-                let disruption = disruptions[rounds % disruptions.len()];
-                let began = histories.now();
-                println!("{:9.4} {disruption:?} at n{}", began.as_secs_f64(), rounds % count);
-                disruption.inject(lan, nodes, rounds % count)?;
-                wait_until_healed(&nodes.nodes)?;
-                if !matches!(disruption, Disruption::Scale) {
-                    node_losses.push(began..histories.now());
-                }
-                histories.wait_for_writes()?;
-                rounds += 1;
+            while round < disruptions.len() || histories.now() < duration {
+                let step = round % disruptions.len();
+                let disruption = disruptions[step];
+                // Each repetition of a disruption hits the next node.
+                let at = (step + round / disruptions.len()) % setup.nodes;
+                let disrupt = || {
+                    histories.wait_for_writes()?;
+                    let began = histories.now();
+                    println!("{:9.4} {disruption:?} at n{at}", began.as_secs_f64());
+                    disruption.inject(lan, nodes, at, &mut entries)?;
+                    // Before it has healed: a node that reports ready must not answer from outdated entries.
+                    entries.ensure_readable(&data_ports(&nodes.nodes[at..=at]), "after a fault")?;
+                    wait_until_healed(&nodes.nodes)?;
+                    if !matches!(disruption, Disruption::Scale) {
+                        node_losses.push(began..histories.now());
+                    }
+                    Ok(())
+                };
+                let written =
+                    background::during(|is_over| last_writes::write(&data, round, is_over), disrupt)?;
+                written.iter().try_for_each(|write| write.check(&data))?;
+                all_last_writes.extend(written);
+                round += 1;
             }
-            Ok(())
+            histories.wait_for_writes()
         })?;
-        Ok(format!("{count} nodes, {rounds} faults: {}", histories.check(&node_losses)?))
+        // Late effects of earlier rounds count, too.
+        all_last_writes.iter().try_for_each(|write| write.check(&data))?;
+        entries.ensure_readable(&data_ports(&nodes.nodes), "after all faults")?;
+        Ok(format!(
+            "{} nodes, {round} faults: {}; every node returns the last write of {} callers",
+            setup.nodes,
+            histories.check(&node_losses)?,
+            all_last_writes.len()
+        ))
     });
 }
 
-/// Catches: two holders of one lock, a lost or repeated write, and a read that goes back in time.
+/// Catches: two holders of one lock; a lost or repeated write; a read that goes back in time; an abandoned write that
+/// replaces a newer one; a node that keeps entries whose writes it has missed.
 #[test]
 fn histories_are_linearizable_with_a_static_member_list() {
-    run("linearizable_static", Discovery::List, 12);
-}
-
-/// Catches: the same while the ring changes.
-#[test]
-fn histories_are_linearizable_with_gossip() {
-    run("linearizable_gossip", Discovery::Gossip, 12);
+    let setup = Setup { nodes: 3, discovery: Discovery::List, bound: BOUND };
+    run("linearizable_static", setup, BASIC.into(), Duration::ZERO);
 }

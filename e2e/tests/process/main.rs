@@ -2,7 +2,6 @@
 
 mod alerts;
 mod browser;
-mod changes_stay;
 mod connections;
 mod cut_off;
 mod dashboard;
@@ -15,7 +14,6 @@ mod go_fleet;
 mod herd;
 mod ipv6;
 mod joined;
-mod joined_replicated;
 mod joined_restarts;
 mod key_value;
 mod linearizable;
@@ -24,12 +22,10 @@ mod memory;
 mod metrics;
 mod outages;
 mod own_loader;
-mod owned;
 mod postgres;
 mod rails_and_laravel;
 mod redis_clients;
 mod removes_hold;
-mod replicated;
 mod rolling_writes;
 mod traces;
 mod upgrade;

@@ -8,17 +8,8 @@ use crate::test::scenarios::Scenarios;
 use crate::test::world::World;
 
 /// The scenarios that create network namespaces.
-const WITH_NAMESPACES: &[&str] = &[
-    "changes_stay",
-    "connections",
-    "cut_off",
-    "joined",
-    "key_value",
-    "linearizable",
-    "owned",
-    "rolling_writes",
-    "upgrade",
-];
+const WITH_NAMESPACES: &[&str] =
+    &["connections", "cut_off", "joined", "key_value", "linearizable", "rolling_writes", "upgrade"];
 
 /// Installs the tools that the selected scenarios need, and runs them. Each prints its result in one line.
 ///

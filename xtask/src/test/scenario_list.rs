@@ -51,11 +51,6 @@ impl Entry {
 const PROCESS: &[Entry] = &[
     always("alerts", Behavior, "every alert fires when it should").waits(),
     with_all("browser", Behavior, "a node's status page works in Chromium, at phone width, and with markup in keys"),
-    always(
-        "changes_stay",
-        Guarantee,
-        "P3: acknowledged writes survive while nodes are paused, killed and partitioned, and callers retry elsewhere",
-    ),
     with_all(
         "connections",
         Behavior,
@@ -96,11 +91,6 @@ const PROCESS: &[Entry] = &[
         Guarantee,
         "P1, P2: nodes that use gossip, through a kill, a network partition and restarts",
     ),
-    with_all(
-        "joined_replicated",
-        Guarantee,
-        "P1: no removed key comes back in a Replicated key-value group, with gossip",
-    ),
     always(
         "joined_restarts",
         Guarantee,
@@ -108,7 +98,17 @@ const PROCESS: &[Entry] = &[
     )
     .waits(),
     with_all("joined_restarts::five", Guarantee, "P3: a gossip cluster of five can lose two nodes as soon as all are ready"),
-    always("key_value", Guarantee, "P9: of several concurrent DELs of a key, exactly one counts it").waits(),
+    always(
+        "key_value",
+        Guarantee,
+        "P9: of several concurrent callers, exactly one deletes a key, and one fills it",
+    )
+    .waits(),
+    with_all(
+        "key_value::capacity",
+        Guarantee,
+        "P3: a group with one copy uses the memory of all nodes, also through a rolling restart",
+    ),
     with_all(
         "key_value::availability",
         Behavior,
@@ -119,8 +119,12 @@ const PROCESS: &[Entry] = &[
         Guarantee,
         "P9: entries survive a longer member list, a graceful stop, a freeze and the loss of a majority",
     ),
-    with_all("linearizable", Guarantee, "P9: histories over the Redis port are linearizable through single failures"),
-    with_all("linearizable::long", Guarantee, "P9: the same for ten minutes"),
+    always(
+        "linearizable",
+        Guarantee,
+        "P3, P9: histories are linearizable, and last writes stay, through pauses, kills and partitions",
+    ),
+    with_all("linearizable::long", Guarantee, "P3, P9: the same for ten minutes, and with gossip"),
     always("loader_fails", Guarantee, "P5: a failing loader affects only its own misses").waits(),
     always(
         "memory",
@@ -145,11 +149,6 @@ const PROCESS: &[Entry] = &[
     ),
     always("own_loader", Behavior, "the commands of docs/your-own-loader.md work, without Kubernetes")
         .waits(),
-    with_all(
-        "owned",
-        Guarantee,
-        "P3: an Owned key-value group keeps its entries through a rolling restart, and a counter through failures",
-    ),
     always(
         "postgres",
         Behavior,
@@ -181,11 +180,6 @@ const PROCESS: &[Entry] = &[
     ),
     with_all("removes_hold::five", Guarantee, "P1, P2 and P7: the same with five nodes"),
     with_all("removes_hold::tags", Guarantee, "P1, P2 and P7: the same by tag and by prefix"),
-    always(
-        "replicated",
-        Guarantee,
-        "P3: all nodes agree on a Replicated key-value group, through a kill and a network partition",
-    ),
     with_all("rolling_writes", Guarantee, "P1, and no write takes over 0.5 s during a rolling restart"),
     always(
         "traces",

@@ -6,12 +6,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use groupcache_e2e::fault::Fault;
 use groupcache_e2e::key_value::{Setup, redis_ports, wait_until_healed};
 use groupcache_e2e::redis::{Connection, send_within};
 use groupcache_e2e::scenario::format_time;
 use groupcache_e2e::wait;
 
-use crate::changes_stay::Fault;
 use crate::key_value::{LIMIT, STATIC};
 
 /// A write that takes longer has waited for a lease to expire. The staleness bound is 5 s.
@@ -158,8 +158,9 @@ fn a_replicated_counter_waits_for_at_most_one_lease_after_a_quick_restart() {
             longest = longest.max(thread::scope(|scope| {
                 let counters =
                     [1, 2].map(|next| ports[(at + next) % 3]).map(|port| scope.spawn(move || count(port)));
-                let healed =
-                    Fault::Kill.inject(lan, nodes, at).and_then(|()| wait_until_healed(&nodes.nodes));
+                let healed = Fault::Kill(Duration::ZERO)
+                    .inject(lan, nodes, at)
+                    .and_then(|()| wait_until_healed(&nodes.nodes));
                 is_over.store(true, Ordering::Relaxed);
                 let [first, second] = counters.map(|counter| counter.join().expect("a caller panicked"));
                 healed.and(Ok(first?.max(second?)))

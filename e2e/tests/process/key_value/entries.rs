@@ -5,10 +5,10 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 use groupcache_e2e::entries::Entries;
+use groupcache_e2e::fault::Fault;
 use groupcache_e2e::key_value::{GROUPS, Setup, data_ports, wait_until_healed};
 use groupcache_e2e::node::{Discovery, Node, Nodes};
 
-use crate::changes_stay::Fault;
 use crate::key_value::STATIC;
 
 /// Writes entries to these groups, disrupts the cluster, and reads them at every node once it has healed.
