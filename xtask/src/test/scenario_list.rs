@@ -157,17 +157,17 @@ const PROCESS: &[Entry] = &[
     .waits(),
     with_all(
         "postgres::feed",
-        Behavior,
-        "a commit is invalidated at five nodes within milliseconds, and none of 200,000 is lost through failures",
+        Guarantee,
+        "P11: a commit is invalidated at five nodes within milliseconds, and none of 200,000 is lost through failures",
     ),
     with_all("rails_and_laravel", Behavior, "the caches of Rails and Laravel work as with redis-server"),
     with_all(
         "postgres::feed::failover",
-        Behavior,
-        "a failover of PostgreSQL 17 loses no change, and leaves no row that the standby lacks",
+        Guarantee,
+        "P11: a failover of PostgreSQL 17 loses no change, and leaves no row that the standby lacks",
     ),
-    with_all("postgres::feed::many", Behavior, "100 rows in one call are faster than one by one"),
-    with_all("postgres::feed::outage", Behavior, "cached rows are served while the database is down"),
+    with_all("postgres::feed::many", Guarantee, "P11: 100 rows in one call are faster than one by one"),
+    with_all("postgres::feed::outage", Guarantee, "P11: cached rows are served while the database is down"),
     with_all(
         "redis_clients",
         Behavior,
@@ -389,7 +389,7 @@ mod tests {
     #[test]
     fn only_guarantee_scenarios_name_a_guarantee() {
         for Entry { module, kind, proves, .. } in PROCESS.iter().chain(KUBERNETES) {
-            let names_a_guarantee = (1..=9).any(|number| proves.contains(&format!("P{number}")));
+            let names_a_guarantee = (1..=11).any(|number| proves.contains(&format!("P{number}")));
             assert_eq!(*kind == Guarantee, names_a_guarantee, "{module}: {proves}");
         }
     }
