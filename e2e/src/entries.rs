@@ -1,6 +1,8 @@
 //! Writes and deletes entries of key-value groups, and checks that every node returns what was acknowledged.
 
 use std::collections::BTreeMap;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
@@ -14,6 +16,8 @@ const NEW_KEYS: usize = 12;
 const OVERWRITTEN_KEYS: usize = 6;
 /// The number of keys per group, of those that the batch before has added, that every batch deletes.
 const DELETED_KEYS: usize = 4;
+/// The pause between continuous writes. It bounds the number of entries that must be read back.
+const PAUSE: Duration = Duration::from_millis(20);
 /// How long a request is retried while nodes restart or wait for their read lease.
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -48,6 +52,20 @@ impl Entries {
     pub fn write_batch(&mut self, nodes: &[Address]) -> Result<()> {
         for (path, value) in self.next_batch() {
             self.write(nodes, path, value)?;
+        }
+        Ok(())
+    }
+
+    /// Writes one batch after another until the flag is set.
+    ///
+    /// # Errors
+    /// As [`Entries::write_batch`].
+    pub fn write_until(&mut self, nodes: &[Address], is_over: &AtomicBool) -> Result<()> {
+        while !is_over.load(Ordering::Relaxed) {
+            for (path, value) in self.next_batch() {
+                self.write(nodes, path, value)?;
+                thread::sleep(PAUSE);
+            }
         }
         Ok(())
     }

@@ -1,20 +1,24 @@
 //! A rolling upgrade from the previous release to this one and back, under load and with every kind of group.
 
+use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
 use anyhow::Result;
-use groupcache_e2e::caller::Address;
 use groupcache_e2e::checker::{Check, Workload};
 use groupcache_e2e::counting::CountingSource;
 use groupcache_e2e::entries::Entries;
+use groupcache_e2e::key_value::{GROUPS, data_ports};
 use groupcache_e2e::lan::Lan;
 use groupcache_e2e::node::{Discovery, Node, Nodes};
 use groupcache_e2e::scenario::Scenario;
-use groupcache_e2e::{load, settings};
+use groupcache_e2e::{background, load, settings};
 use serde_json::{Value, json};
 
 use crate::joined::wait_for_owners;
+
+mod first_release;
+mod gossip;
 
 const NODES: usize = 3;
 const LOAD: Workload =
@@ -23,8 +27,6 @@ const LOAD: Workload =
 const LOAD_TIME: Duration = Duration::from_millis(5);
 /// The Owned and the Replicated read-through group in which the checker looks for stale reads.
 const READ_THROUGH_GROUPS: [&str; 2] = ["counters", "replicated-counters"];
-/// The Owned key-value group with two replicas, and the Replicated one.
-const KEY_VALUE_GROUPS: [&str; 2] = ["sessions", "flags"];
 
 fn configuration(counters: &CountingSource, keys: &CountingSource) -> Value {
     json!({
@@ -33,8 +35,9 @@ fn configuration(counters: &CountingSource, keys: &CountingSource) -> Value {
             {"name": "unicode", "loaderName": "keys", "maxBytes": "16Mi"},
             {"name": READ_THROUGH_GROUPS[0], "loaderName": "counters", "maxBytes": "16Mi"},
             {"name": READ_THROUGH_GROUPS[1], "loaderName": "counters", "mode": "Replicated", "maxBytes": "16Mi"},
-            {"name": KEY_VALUE_GROUPS[0], "loader": "None", "copies": 2, "maxBytes": "16Mi"},
-            {"name": KEY_VALUE_GROUPS[1], "mode": "Replicated", "maxBytes": "16Mi"},
+            {"name": GROUPS[0], "loader": "None", "maxBytes": "16Mi"},
+            {"name": GROUPS[1], "loader": "None", "copies": 2, "maxBytes": "16Mi"},
+            {"name": GROUPS[2], "mode": "Replicated", "maxBytes": "16Mi"},
         ],
         "loaders": [
             {"name": "counters", "http": {"url": counters.url()}},
@@ -51,6 +54,21 @@ fn wait_for_all(nodes: &Nodes) -> Result<()> {
     nodes.wait_serving()
 }
 
+/// Restarts one node after another with this binary, under continuous writes, and then reads all entries.
+fn roll_out(binary: &Path, nodes: &mut Nodes, entries: &mut Entries, when: &str) -> Result<()> {
+    let data = data_ports(&nodes.nodes);
+    let restart_all = || {
+        for node in 0..NODES {
+            nodes.stop(node)?;
+            nodes.launch_binary(binary, node)?;
+            wait_for_all(nodes)?;
+        }
+        Ok(())
+    };
+    background::during(|is_over| entries.write_until(&data, is_over), restart_all)?;
+    entries.ensure_readable(&data, when)
+}
+
 fn upgrade_and_roll_back(name: &str, discovery: Discovery) -> Result<String> {
     let previous = settings::path("PREVIOUS_RELEASE_NODE")?;
     let current = settings::path("GROUPCACHE_NODE")?;
@@ -61,25 +79,14 @@ fn upgrade_and_roll_back(name: &str, discovery: Discovery) -> Result<String> {
     let mut nodes =
         Nodes::start_binary(&previous, &lan.nodes, name, &configuration(&counters, &keys), discovery)?;
     wait_for_all(&nodes)?;
-    let data: Vec<Address> = nodes.data().into_iter().map(Address::from).collect();
-    let mut entries = Entries::of_groups(&KEY_VALUE_GROUPS);
+    let data = data_ports(&nodes.nodes);
+    let mut entries = Entries::of_groups(&GROUPS);
     entries.write_batch(&data)?;
     let callers = load::start_process(&format!("{name}-load"), &nodes.addresses(), &load::FEW_CALLERS)?;
     let checks = READ_THROUGH_GROUPS.map(|group| Check::begin(&counters, &data, group, LOAD));
 
-    for (binary, when) in [(&current, "after the upgrade"), (&previous, "after the rollback")] {
-        for node in 0..NODES {
-            nodes.stop(node)?;
-            nodes.launch_binary(binary, node)?;
-            wait_for_all(&nodes)?;
-            if binary == &previous && node == 0 {
-                // The first node of the previous release empties the key-value groups.
-                entries = Entries::of_groups(&KEY_VALUE_GROUPS);
-            }
-            entries.write_batch(&data)?;
-        }
-        entries.ensure_readable(&data, when)?;
-    }
+    roll_out(&current, &mut nodes, &mut entries, "after the upgrade")?;
+    roll_out(&previous, &mut nodes, &mut entries, "after the rollback")?;
 
     let report = load::stop_process(callers)?;
     let [owned, replicated] = checks.map(Check::end);
@@ -87,7 +94,7 @@ fn upgrade_and_roll_back(name: &str, discovery: Discovery) -> Result<String> {
     owned.ensure_none_stale()?;
     replicated.ensure_none_stale()?;
     Ok(format!(
-        "{NODES} nodes upgraded from the previous release and rolled back: {}; the upgrade keeps all key-value entries, and the rollback the {} written during it; \
+        "{NODES} nodes upgraded from the previous release and rolled back: {}; all {} key-value entries are kept; \
          Owned: {}; Replicated: {}",
         report.summary(),
         entries.count(),
@@ -96,10 +103,10 @@ fn upgrade_and_roll_back(name: &str, discovery: Discovery) -> Result<String> {
     ))
 }
 
-fn run(name: &'static str, discovery: Discovery) {
+fn run(name: &'static str, steps: fn(&str) -> Result<String>) {
     let scenario = Scenario::begin(name);
     // Runs on its own thread, because a thread cannot leave a network namespace that it has entered.
-    let thread = thread::spawn(move || upgrade_and_roll_back(name, discovery));
+    let thread = thread::spawn(move || steps(name));
     scenario.end(&thread.join().expect("the scenario's thread panicked").expect("the scenario failed"));
 }
 
@@ -107,11 +114,5 @@ fn run(name: &'static str, discovery: Discovery) {
 /// release cannot copy from the other.
 #[test]
 fn nodes_with_a_static_member_list_are_upgraded_and_rolled_back() {
-    run("upgrade_static", Discovery::List);
-}
-
-/// Catches: the same, and a gossip message or a state file that one of the two releases cannot read.
-#[test]
-fn nodes_that_use_gossip_are_upgraded_and_rolled_back() {
-    run("upgrade_gossip", Discovery::Gossip);
+    run("upgrade_static", |name| upgrade_and_roll_back(name, Discovery::List));
 }

@@ -23,20 +23,8 @@ const CRATES: [&str; 5] =
 /// The public crate that re-exports items of the internal crates that it depends on.
 const FACADE: &str = "groupcache-group";
 
-/// Types of the peer protocol and of the test hooks, which grow with each new message or rule. Everything else about
-/// them is compared.
-const EXTENSIBLE: [(&str, &str); 5] = [
-    ("peer", "Request"),
-    ("peer", "Answer"),
-    ("peer", "PurgeTarget"),
-    ("peer", "PurgeAck"),
-    ("simulation", "Rule"),
-];
-
 /// buf's strictest rules: they also protect code that applications have generated from the files.
-/// The previous release names no packages for C#, Go and Java, and buf reports even naming the default as a change.
-const BUF_CONFIG: &str = r#"{"version": "v2", "breaking": {"use": ["FILE"], "except": [
-    "FILE_SAME_CSHARP_NAMESPACE", "FILE_SAME_GO_PACKAGE", "FILE_SAME_JAVA_PACKAGE"]}}"#;
+const BUF_CONFIG: &str = r#"{"version": "v2", "breaking": {"use": ["FILE"]}}"#;
 
 /// Runs both comparisons, even after a failure.
 ///
@@ -44,8 +32,8 @@ const BUF_CONFIG: &str = r#"{"version": "v2", "breaking": {"use": ["FILE"], "exc
 /// When a change breaks code that was written against the previous release. The tools print each such change.
 pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     let folder = cargo::target_folder()?.join("compatibility");
-    let previous = folder.join(previous_release::COMMIT);
-    previous_release::extract(&previous)?;
+    let previous = folder.join(previous_release::PREVIOUS.commit);
+    previous_release::PREVIOUS.extract(&previous)?;
     let protocol = world.progress.step("the .proto files", || check_protocol(&previous, world));
     let api = world.progress.step("the Rust API", || check_api(&previous, &folder, world));
     protocol.and(api)
@@ -110,28 +98,13 @@ fn rustdoc_json(workspace: &Path, target: &Path, world: &World<'_>) -> Result<Pa
         Ok::<_, anyhow::Error>(serde_json::from_slice(&std::fs::read(generated.join(json_file(name)))?)?)
     };
     for name in CRATES {
-        let mut api = read(name)?;
+        let mut api: Value = read(name)?;
         for part in parts.iter().filter(|_| name == FACADE) {
             reexports::inline(&mut api, read(part)?).context("unknown format of rustdoc's JSON")?;
         }
-        allow_extensions(&mut api).context("unknown format of rustdoc's JSON")?;
         std::fs::write(merged.join(json_file(name)), serde_json::to_vec(&api)?)?;
     }
     Ok(merged)
-}
-
-/// Marks the [`EXTENSIBLE`] types as non-exhaustive. Returns `None` if the JSON has another format.
-fn allow_extensions(api: &mut Value) -> Option<()> {
-    for (id, summary) in api["paths"].as_object()?.clone() {
-        let path: Vec<&str> = summary["path"].as_array()?.iter().filter_map(Value::as_str).collect();
-        if let [_, module, .., name] = path[..]
-            && EXTENSIBLE.contains(&(module, name))
-            && let Some(item) = api["index"].get_mut(id)
-        {
-            item["attrs"].as_array_mut()?.push("non_exhaustive".into());
-        }
-    }
-    Some(())
 }
 
 /// The internal crates that [`FACADE`] depends on. Each comes before those that it depends on, and may re-export.

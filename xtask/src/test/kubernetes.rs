@@ -98,7 +98,8 @@ fn set_cluster(cluster: &Cluster, scenarios: &mut Scenarios) {
 /// Imports the images of the previous release, from which upgrades start, and passes their names and its chart to the
 /// scenarios.
 fn set_previous_release(cluster: &Cluster, scenarios: &mut Scenarios, progress: &Progress) -> Result<()> {
-    let folder = previous_release::ensure_built(progress)?;
+    let folder =
+        previous_release::PREVIOUS.ensure_built(&["groupcache-node", "groupcache-operator"], progress)?;
     let (node, operator) = build::import_release(cluster, &folder, progress)?;
     scenarios.set("PREVIOUS_RELEASE_CHART", folder.join("chart"));
     for (name, image) in [("PREVIOUS_RELEASE_NODE", &node), ("PREVIOUS_RELEASE_OPERATOR", &operator)] {

@@ -53,9 +53,14 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     if scenarios.has("go_fleet") {
         scenarios.set("GO_FLEET", go_fleet::ensure_built(world.progress)?);
     }
-    if scenarios.has("upgrade") {
-        let folder = previous_release::ensure_built(world.progress)?;
-        scenarios.set("PREVIOUS_RELEASE_NODE", folder.join("groupcache-node"));
+    for (module, variable, release) in [
+        ("upgrade", "PREVIOUS_RELEASE_NODE", previous_release::PREVIOUS),
+        ("upgrade::first_release", "FIRST_RELEASE_NODE", previous_release::FIRST),
+    ] {
+        if scenarios.has(module) {
+            let node = "groupcache-node";
+            scenarios.set(variable, release.ensure_built(&[node], world.progress)?.join(node));
+        }
     }
     // `memory::mixed` needs a release build, as in the images. The code of a debug build adds about 16 MiB to a node's
     // resident memory, which is more than the scenario's margin.

@@ -187,11 +187,17 @@ const PROCESS: &[Entry] = &[
         "a caller's trace propagates through node, owner and loader; no call waits for the collector",
     ),
     with_all("traces::from_go", Behavior, "the same from a Go client, over HTTP and gRPC"),
-    with_all(
+    always(
         "upgrade",
         Guarantee,
-        "P1, P3: a rolling upgrade from the previous release and back, with a static member list and with gossip",
+        "P1, P3: a rolling upgrade from the previous release and back loses no key-value entry",
     ),
+    with_all(
+        "upgrade::first_release",
+        Guarantee,
+        "P3: nor does an upgrade from 0.1 through 0.2, or a node that skips 0.2 and refuses to serve",
+    ),
+    with_all("upgrade::gossip", Guarantee, "P1, P3: the upgrade and the rollback with gossip"),
 ];
 
 const KUBERNETES: &[Entry] = &[

@@ -5,6 +5,7 @@
 use std::time::Instant;
 
 use anyhow::{Result, ensure};
+use groupcache_e2e::background;
 use groupcache_e2e::cachecluster::{CacheCluster, ClusterSpec, NAME};
 use groupcache_e2e::checker::Check;
 use groupcache_e2e::cluster_network::ClusterNetwork;
@@ -20,12 +21,13 @@ use groupcache_e2e::undo::Undo;
 use groupcache_e2e::versions::Versions;
 
 /// The groups in addition to the Owned read-through groups that every cluster has.
-const EXTRA_GROUPS: [&str; 3] = [
+const EXTRA_GROUPS: [&str; 4] = [
     "{name: replicated-counters, maxBytes: 8Mi, mode: Replicated, loaderName: counters}",
-    "{name: sessions, maxBytes: 8Mi, loader: None, copies: 2}",
+    "{name: pages, maxBytes: 4Mi, loader: None}",
+    "{name: sessions, maxBytes: 4Mi, loader: None, copies: 2}",
     "{name: flags, maxBytes: 8Mi, mode: Replicated}",
 ];
-const KEY_VALUE_GROUPS: [&str; 2] = ["sessions", "flags"];
+const KEY_VALUE_GROUPS: [&str; 3] = ["pages", "sessions", "flags"];
 
 /// Catches: a ledger, a certificate or an object that one of the releases cannot read; a message between nodes that one
 /// of them misunderstands; key-value entries that one release cannot copy from the other.
@@ -52,25 +54,28 @@ fn a_cluster_is_upgraded_from_the_previous_release_and_rolled_back_under_load() 
         let checks = [sources.check(&fleet)?, sources.check_group(&fleet, "replicated-counters")?];
 
         // Returns how long it took until all nodes ran the other release and the ring had converged.
-        let mut change_release = |change: fn() -> Result<()>, when: &str, empties: bool| -> Result<String> {
+        let mut change_release = |change: fn() -> Result<()>, when: &str| -> Result<String> {
             let before = cluster.pods()?;
             let started = Instant::now();
-            change()?;
-            // A rollout begins with the highest ordinal.
-            for (at, pod) in before.iter().rev().enumerate() {
-                cluster.wait_replaced(pod)?;
-                if empties && at == 0 {
-                    entries = Entries::of_groups(&KEY_VALUE_GROUPS);
+            let roll_out = || {
+                change()?;
+                // A rollout begins with the highest ordinal.
+                for pod in before.iter().rev() {
+                    cluster.wait_replaced(pod)?;
                 }
-                network.run_inside(|| entries.write_batch(&nodes))?;
-            }
-            cluster.wait_converged(3)?;
+                cluster.wait_converged(3)?;
+                Ok(())
+            };
+            background::during(
+                |is_over| network.run_inside(|| entries.write_until(&nodes, is_over)),
+                roll_out,
+            )?;
             let took = started.elapsed();
             network.run_inside(|| entries.ensure_readable(&nodes, when))?;
             Ok(format_time(took))
         };
-        let upgrade = change_release(|| Release::current()?.install(), "after the upgrade", false)?;
-        let rollback = change_release(Release::roll_back, "after the rollback", true)?;
+        let upgrade = change_release(|| Release::current()?.install(), "after the upgrade")?;
+        let rollback = change_release(Release::roll_back, "after the rollback")?;
 
         let report = load.stop()?;
         let [owned, replicated] = checks.map(Check::end);
@@ -80,7 +85,7 @@ fn a_cluster_is_upgraded_from_the_previous_release_and_rolled_back_under_load() 
         ensure!(uid == self::uid(kubectl)?, "the CacheCluster was replaced");
         Ok(format!(
             "upgraded from the previous release in {upgrade}, rolled back in {rollback}; {}; {}; \
-             {} key-value entries since the rollback; Owned: {}; Replicated: {}",
+             all {} key-value entries are kept; Owned: {}; Replicated: {}",
             report.summary(),
             versions.end()?,
             entries.count(),

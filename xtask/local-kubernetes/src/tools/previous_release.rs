@@ -1,5 +1,6 @@
-//! The previous release from the git history, for the upgrade and compatibility tests.
+//! Earlier releases from the Git history, for the upgrade and compatibility tests.
 
+use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
@@ -9,51 +10,104 @@ use crate::progress::Progress;
 use crate::tools::cached_build::{self, CachedBuild};
 use crate::tools::{cargo, host, run};
 
-/// The commit of the previous release. Update it after each release.
-pub const COMMIT: &str = "d1707d0902288d51781d02b7701640a482ad225e";
-const PROGRAMS: [&str; 2] = ["groupcache-node", "groupcache-operator"];
-/// Settings for a quick build whose binaries are fast enough for the scenarios.
-const PROFILE: [(&str, &str); 2] =
-    [("CARGO_PROFILE_DEV_OPT_LEVEL", "1"), ("CARGO_PROFILE_DEV_DEBUG", "false")];
+/// The previous release. Update it after each release.
+pub const PREVIOUS: Release = Release { version: "0.2", commit: "0eb6bde6bee1e896ceed0763e81547aea87dbd65" };
 
-/// Returns a directory with the binaries of the release, and with its chart in `chart`.
-///
-/// # Errors
-/// When the git history does not contain the commit, or the build fails.
-pub fn ensure_built(progress: &Progress) -> Result<PathBuf> {
-    let version = cached_build::fingerprint(&[], &[COMMIT, PROFILE[0].1])?;
-    let title = "building the previous release, for the upgrade tests (once)";
-    CachedBuild { name: "release", version: &version, title }.ensure(progress, build)
+/// The first release, which cannot be upgraded to this version directly.
+pub const FIRST: Release = Release { version: "0.1", commit: "d1707d0902288d51781d02b7701640a482ad225e" };
+
+/// Gives third-party crates the features that they have in the tests: those of the whole workspace, and, because an
+/// example is built, those of its dev-dependencies.
+const AS_IN_THE_TESTS: [&str; 5] = ["--workspace", "--exclude", "groupcache-sim", "--example", "protogen"];
+
+/// A released version.
+#[derive(Clone, Copy, Debug)]
+pub struct Release {
+    version: &'static str,
+    /// The commit from which it was built.
+    pub commit: &'static str,
 }
 
-/// Writes the sources of the release into a directory, which is created if necessary.
-///
-/// # Errors
-/// When the git history does not contain the commit.
-pub fn extract(into: &Path) -> Result<()> {
-    std::fs::create_dir_all(into)?;
-    let archive = tempfile::NamedTempFile::new()?;
-    let mut git = Command::new("git");
-    git.current_dir(host::workspace()).args(["archive", "--output"]).arg(archive.path()).arg(COMMIT);
-    run::output(&mut git)
-        .context("the git history does not contain the previous release: run `git fetch --unshallow`")?;
-    run::output(Command::new("tar").arg("xf").arg(archive.path()).arg("-C").arg(into)).map(drop)
+impl Release {
+    /// Returns a directory with these binaries of the release, and with its chart in `chart`. After a build of the
+    /// tests, only the release's own crates and the dependencies that have changed since are compiled.
+    ///
+    /// # Errors
+    /// When the Git history does not contain the commit, or the build fails.
+    pub fn ensure_built(self, binaries: &[&str], progress: &Progress) -> Result<PathBuf> {
+        let names = binaries.join(" and ");
+        let version = cached_build::fingerprint(&[], &[self.commit, &names])?;
+        let title = format!("building {names} {}, for the upgrade tests (once)", self.version);
+        CachedBuild { name: "release", version: &version, title: &title }
+            .ensure(progress, |into| self.build(binaries, into))
+    }
+
+    /// Writes the sources of the release into a directory, which is created if necessary.
+    ///
+    /// # Errors
+    /// When the Git history does not contain the commit.
+    pub fn extract(self, into: &Path) -> Result<()> {
+        fs::create_dir_all(into)?;
+        let archive = tempfile::NamedTempFile::new()?;
+        let mut git = Command::new("git");
+        git.current_dir(host::workspace()).args(["archive", "--output"]).arg(archive.path()).arg(self.commit);
+        run::output(&mut git).with_context(|| {
+            format!("the Git history does not contain release {}: run `git fetch --unshallow`", self.version)
+        })?;
+        run::output(Command::new("tar").arg("xf").arg(archive.path()).arg("-C").arg(into)).map(drop)
+    }
+
+    fn build(self, binaries: &[&str], into: &Path) -> Result<()> {
+        let shared = cargo::target_folder()?;
+        let sources = shared.join("releases").join(self.commit);
+        self.extract(&sources)?;
+        let manifest = sources.join("Cargo.toml");
+        let current = fs::read_to_string(host::workspace().join("Cargo.toml"))?;
+        fs::write(&manifest, with_profiles_of(&current, &fs::read_to_string(&manifest)?))?;
+
+        let mut command = cargo::command();
+        command.current_dir(&sources).args(["build", "--locked"]).args(AS_IN_THE_TESTS);
+        command.args(binaries.iter().flat_map(|binary| ["--bin", binary]));
+        // Compiled crates are shared, but the binaries go elsewhere, so that they do not replace the current ones.
+        let target = sources.join("target");
+        command.env("CARGO_BUILD_BUILD_DIR", &shared).env("CARGO_TARGET_DIR", &target);
+        // Cargo keeps the output of each wrapper apart. Without one that does nothing, it would mistake the release's
+        // crates for the current ones while both have the same version.
+        command.env("RUSTC_WORKSPACE_WRAPPER", "env").env("CARGO_INCREMENTAL", "0");
+        run::inherit_output(&mut command)?;
+
+        for binary in binaries {
+            fs::copy(target.join("debug").join(binary), into.join(binary))?;
+        }
+        let chart = sources.join("charts/groupcache-operator");
+        run::output(Command::new("cp").arg("-r").arg(chart).arg(into.join("chart"))).map(drop)
+    }
 }
 
-fn build(into: &Path) -> Result<()> {
-    let folder = tempfile::tempdir_in(cargo::target_folder()?)?;
-    let sources = folder.path().join("sources");
-    extract(&sources)?;
-    let mut command = cargo::command();
-    command.current_dir(&sources).args(["build", "--locked"]).envs(PROFILE);
-    command.env("CARGO_TARGET_DIR", folder.path().join("target"));
-    for program in PROGRAMS {
-        command.args(["--package", program, "--bin", program]);
+/// The manifest of a release with the current profiles, so that compiled third-party crates fit. Its own crates are
+/// not optimized, which would take longer than it saves in the scenarios.
+fn with_profiles_of(current: &str, release: &str) -> String {
+    const TABLE: &str = "\n[";
+    let is_profile = |table: &&str| table.starts_with("profile.");
+    let is_for_own_crate = |table: &&str| table.starts_with("profile.dev.package.groupcache-");
+    let mut tables: Vec<&str> = release.split(TABLE).filter(|table| !is_profile(table)).collect();
+    tables.extend(current.split(TABLE).filter(|table| is_profile(table) && !is_for_own_crate(table)));
+    tables.join(TABLE)
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_release_gets_the_current_profiles_of_third_party_crates() {
+        let release = "[workspace]\nold = 1\n[profile.dev.package.h2]\nopt-level = 3";
+        let current = "[workspace]\n[profile.dev.package.groupcache-ring]\nopt-level = 2\n\
+                       [profile.dev.package.tokio]\nopt-level = 1";
+
+        assert_eq!(
+            with_profiles_of(current, release),
+            "[workspace]\nold = 1\n[profile.dev.package.tokio]\nopt-level = 1"
+        );
     }
-    run::output(&mut command)?;
-    for program in PROGRAMS {
-        std::fs::copy(folder.path().join("target/debug").join(program), into.join(program))?;
-    }
-    let chart = sources.join("charts/groupcache-operator");
-    run::output(Command::new("cp").arg("-r").arg(chart).arg(into.join("chart"))).map(drop)
 }
