@@ -51,7 +51,8 @@ pub struct DevArgs {
     /// input.
     file: Option<PathBuf>,
 
-    /// Only validate the file, and warn about likely typos. Exits with 1 if it is invalid.
+    /// Only validate the file, which may be any that a node's --config accepts, and warn about likely typos. Exits
+    /// with 1 if it is invalid.
     #[arg(long, requires = "file")]
     check: bool,
 

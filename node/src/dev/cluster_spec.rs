@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use anyhow::{Context, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use groupcache_control::configuration::{configuration, settings};
+use groupcache_control::configuration::{configuration, settings, to_wire};
 use groupcache_control::secrets::{self, Values as Files};
 use groupcache_proto::cluster::Configuration;
 use groupcache_settings::Settings;
@@ -14,6 +14,7 @@ use groupcache_tls::server_certificate::ServerCertificate;
 use serde_json::Value;
 
 use crate::start::cluster_object::{self, ClusterFile, invalid};
+use crate::start::config_file;
 
 /// Fields of a spec that have no effect here, because they are about pods and Services.
 const ONLY_IN_KUBERNETES: [&str; 13] = [
@@ -67,12 +68,20 @@ impl ClusterSpec {
 /// Local addresses of loaders that have another address in the cluster, by the loader's name.
 pub(super) type LoaderAddresses = BTreeMap<String, String>;
 
-/// Validates a file, and returns its warnings. The Secrets that it names may be missing.
+/// Validates a file for `dev` or `--config`, and returns its warnings. The Secrets that it names may be missing.
 ///
 /// # Errors
 /// As [`read`].
 pub(super) fn check(text: &str) -> anyhow::Result<Vec<String>> {
-    let ClusterFile { object, checked, .. } = cluster_object::read(cluster_object::documents(text)?, None)?;
+    let documents = cluster_object::documents(text)?;
+    if let Some(settings) = config_file::short_form(&documents)? {
+        // The checks of a node that starts with this file. Its memory limit is a flag, and unknown here.
+        return match groupcache_member::configuration::check(&to_wire(&settings), u64::MAX) {
+            Ok(_) => Ok(settings.warnings()),
+            Err(errors) => bail!("the configuration is invalid:\n* {}", errors.join("\n* ")),
+        };
+    }
+    let ClusterFile { object, checked, .. } = cluster_object::read(documents, None)?;
     let settings = serde_json::from_value::<Settings>(checked["spec"].clone())?;
     configuration(&settings).map(|_| settings.warnings()).map_err(|errors| invalid(&object, &errors))
 }
@@ -253,6 +262,24 @@ spec:
         assert_eq!(check(&VALID_FILE.replace("{key}", "{+key}")).unwrap(), Vec::<String>::new());
         let warnings = check(&VALID_FILE.replace("{key}", "${key}")).unwrap();
         assert!(warnings[0].starts_with("loaders[people].http.url has `$` before"), "{warnings:?}");
+    }
+
+    #[test]
+    fn the_short_form_of_a_config_file_can_be_checked() {
+        let short = r#"{"groups": [{"name": "users", "loader": "people", "maxBytes": "64Mi", "ttl": "5m"}],
+            "loaders": [{"name": "people", "http": {"url": "http://people/{key}"}}],
+            "access": {"tokens": [{"name": "shop", "verbs": ["Get"]}]}}"#;
+
+        assert_eq!(check(short).unwrap(), Vec::<String>::new());
+        assert_eq!(check(&short.replace("{key}", "${key}")).unwrap().len(), 1);
+        for (from, to, expected) in [
+            (r#""loader": "people""#, r#""loader": "nobody""#, "nobody"),
+            (r#""ttl""#, r#""tll""#, "unknown field \"tll\""),
+            (r#""ttl""#, r#""ttl": "1m", "ttl""#, "duplicate"),
+        ] {
+            let error = format!("{:#}", check(&short.replace(from, to)).unwrap_err());
+            assert!(error.contains(expected), "{to}: {error}");
+        }
     }
 
     #[test]

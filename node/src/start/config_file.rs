@@ -9,6 +9,7 @@ use groupcache_control::configuration::{configuration, to_wire};
 use groupcache_proto::cluster::Configuration;
 use groupcache_settings::Settings;
 use groupcache_settings::quantity::Quantity;
+use serde_json::Value;
 
 use crate::start::cluster_object;
 use crate::start::file_text;
@@ -79,11 +80,9 @@ pub fn read(path: &Path) -> anyhow::Result<ConfigFile> {
 /// If the text is none of these, or is invalid. Further checks run when the snapshot is adopted.
 pub fn parse(text: &str) -> anyhow::Result<ConfigFile> {
     let documents = cluster_object::documents(text)?;
-    if let [one] = documents.as_slice()
-        && short::is_short(one)
-    {
+    if let Some(settings) = short_form(&documents)? {
         return Ok(ConfigFile {
-            configuration: without_open_access(to_wire(&short::parse(one)?)),
+            configuration: without_open_access(to_wire(&settings)),
             ..ConfigFile::default()
         });
     }
@@ -101,6 +100,17 @@ pub fn parse(text: &str) -> anyhow::Result<ConfigFile> {
         secures_data: cluster.checked["spec"]["tls"]["data"].is_object(),
         opens_redis: cluster.checked["spec"]["redis"].is_object(),
     })
+}
+
+/// The settings of a file in the short form, not yet validated; `None` if it has another form.
+///
+/// # Errors
+/// If a field is unknown, or its value has the wrong type.
+pub(crate) fn short_form(documents: &[Value]) -> anyhow::Result<Option<Settings>> {
+    match documents {
+        [one] if short::is_short(one) => short::parse(one).map(Some),
+        _ => Ok(None),
+    }
 }
 
 /// Drops an `access` that opens the port to all: without rules in the file, the node's flags decide.

@@ -28,17 +28,18 @@ use crate::traces::flags::TraceArgs;
 /// In Kubernetes the operator sets all flags, and sends the membership and the configuration to the cluster port.
 /// Elsewhere nodes find each other with --join: all get the same addresses and the same key:
 ///
-///   groupcache-node --name a --join 10.0.0.1:8081,10.0.0.2:8081 --key-file shared.key --config groups.json
+///   groupcache-node --name a --join 10.0.0.1:8081,10.0.0.2:8081 --key-file shared.key --config cache.yaml
 ///
-/// groups.json:
+/// cache.yaml is a CacheCluster, or its spec:
 ///
-///   {"groups":  [{"name": "users", "loader": "users", "maxBytes": "64Mi", "ttl": "5m"}],
-///    "loaders": [{"name": "users", "http": {"url": "http://localhost:9000/users/{key}"}, "timeout": "1s"}]}
+///   resources: {limits: {memory: 256Mi}}
+///   groups: [{name: users, loaderName: users, maxBytes: 64Mi, ttlSeconds: 300}]
+///   loaders: [{name: users, http: {url: "http://localhost:9000/users/{key}"}}]
 ///
 /// With --token-dir the file also lists the permissions of the tokens. Each name is that of a file in the
 /// directory; a rule without groups applies to all groups:
 ///
-///    "access": {"tokens": [{"name": "shop", "groups": ["users"], "verbs": ["Get", "Remove"]}]}
+///   access: {secretName: tokens, tokens: [{name: shop, groups: ["users"], verbs: ["Get", "Remove"]}]}
 ///
 /// Then: curl http://localhost:8080/v1/groups/users/keys/1
 ///
@@ -156,7 +157,7 @@ pub struct Args {
     pub key_file: Option<PathBuf>,
 
     /// File with the groups and loaders, for --members and --join: a CacheCluster or its spec, as YAML or JSON, or the
-    /// short form above. With --join, the ring uses the file that a majority of the members have. With --members, lower
+    /// older short form. With --join, the ring uses the file that a majority of the members have. With --members, lower
     /// the staleness bound only after each node has been stopped for the previous bound plus one second: a restarted
     /// node does not know the duration of the read leases that it granted before.
     #[arg(long, value_name = "FILE", requires = "standalone", help_heading = "Membership")]
@@ -312,6 +313,18 @@ mod tests {
     use clap::CommandFactory;
 
     use super::*;
+
+    #[test]
+    fn the_file_in_the_help_is_valid() {
+        let help = Args::command().get_long_about().unwrap().to_string();
+        let lines: Vec<&str> =
+            help.lines().filter(|line| line.starts_with("  ") && line.contains(": ")).collect();
+
+        let file = config_file::parse(&lines.join("\n")).unwrap();
+
+        assert_eq!(file.memory_limit, Some(256 << 20));
+        assert!(file.configuration.access.is_some());
+    }
 
     #[test]
     fn the_flags_are_sound() {
