@@ -30,7 +30,7 @@ mod pattern;
 mod queue;
 mod quoted;
 mod reply;
-mod request;
+pub mod request;
 mod script_cache;
 mod session;
 mod statistics;

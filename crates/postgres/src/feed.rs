@@ -25,7 +25,9 @@ pub mod changes;
 pub mod fingerprint;
 pub mod history;
 pub mod observer;
-mod pgoutput;
+// Public only for the fuzzer.
+#[doc(hidden)]
+pub mod pgoutput;
 mod relations;
 mod repair;
 mod rows;

@@ -35,7 +35,7 @@ const LARGE_WORD_BYTES: usize = 64 << 10;
 const TRUSTED_BYTES: usize = 16 << 10;
 
 /// The words of one command, its name first. Cheap to clone.
-pub(super) type Words = Arc<[Bytes]>;
+pub type Words = Arc<[Bytes]>;
 
 /// The memory of a command.
 pub(super) fn bytes_of(words: &[Bytes]) -> usize {
@@ -44,11 +44,11 @@ pub(super) fn bytes_of(words: &[Bytes]) -> usize {
 
 /// Why the input is not a command. The connection ends, because the start of the next command cannot be found.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(super) struct ProtocolError(pub(super) String);
+pub struct ProtocolError(pub String);
 
 /// Received input that has not been consumed as a command yet.
 #[derive(Debug, Default)]
-pub(super) struct ReceiveBuffer {
+pub struct ReceiveBuffer {
     /// All of the input.
     bytes: BytesMut,
     /// The complete words of an incomplete command.
@@ -64,7 +64,7 @@ pub(super) struct ReceiveBuffer {
 
 impl ReceiveBuffer {
     /// Reads more input. Returns false at its end.
-    pub(super) async fn read(&mut self, io: &mut (impl AsyncRead + Unpin)) -> io::Result<bool> {
+    pub async fn read(&mut self, io: &mut (impl AsyncRead + Unpin)) -> io::Result<bool> {
         let wanted = (2 * self.last_read).clamp(READ_BYTES.start, READ_BYTES.end);
         // Reuse a small, unshared buffer from its start, which is still in the CPU cache.
         let fits = self.bytes.is_empty() && self.bytes.try_reclaim(wanted);
@@ -98,7 +98,8 @@ impl ReceiveBuffer {
     }
 
     /// The next command. `None` if it is incomplete.
-    pub(super) fn next(&mut self) -> Result<Option<Words>, ProtocolError> {
+    #[expect(clippy::should_implement_trait, reason = "more commands follow `None` after the next read")]
+    pub fn next(&mut self) -> Result<Option<Words>, ProtocolError> {
         loop {
             let words = match self.bytes.first() {
                 None => return Ok(None),

@@ -29,6 +29,8 @@ use percent_encoding::{NON_ALPHANUMERIC, percent_decode_str, percent_encode};
 use prost::Message;
 use tokio::time::Instant;
 
+use crate::{gossip, key_value, pgoutput, resp};
+
 /// Decodes bytes and checks the result. Returns true if the decoder accepted them.
 pub(crate) type Decode = fn(&[u8]) -> bool;
 
@@ -40,6 +42,10 @@ pub(crate) const DECODERS: &[(&str, Decode)] = &[
     ("configuration", fixed_configuration),
     ("loader-answer", loader_answer),
     ("template", template),
+    ("resp", resp::decode),
+    ("pgoutput", pgoutput::decode),
+    ("gossip", gossip::decode),
+    ("key-value", key_value::decode),
 ];
 
 /// The memory for groups at the node that decodes.

@@ -1,9 +1,14 @@
-//! Malformed input for every decoder: each seed as it is, and thousands of deterministic mutations.
+//! Malformed input for the decoders: each seed as it is, and thousands of deterministic mutations.
 //!
 //! `cargo xtask fuzz --target snapshot --minutes 10` searches for longer. Inputs that it finds become seeds here.
 
 mod damage;
+mod gossip;
 mod harness;
+mod key_value;
+mod pgoutput;
+mod resp;
+mod sequence;
 
 use std::fs;
 use std::panic::{catch_unwind, resume_unwind};
@@ -12,8 +17,14 @@ use std::path::{Path, PathBuf};
 use crate::damage::Damage;
 use crate::harness::{DECODERS, Decode};
 
-/// The number of damaged seeds for each decoder.
-const DAMAGED_SEEDS: usize = 50_000;
+/// The number of damaged seeds for a decoder.
+fn damaged_seeds(name: &str) -> usize {
+    match name {
+        // These run a protocol for each input, which takes far longer than decoding it.
+        "gossip" | "key-value" => 500,
+        _ => 50_000,
+    }
+}
 
 fn seeds(name: &str) -> Vec<(String, Vec<u8>)> {
     let folder = Path::new(env!("CARGO_MANIFEST_DIR")).join("../tests/fuzz/corpus").join(name);
@@ -42,8 +53,9 @@ fn decode_seeds(name: &str, decode: Decode) {
 fn decode_damaged_seeds(name: &str, decode: Decode) {
     let seeds: Vec<_> = seeds(name).into_iter().map(|(_, bytes)| bytes).collect();
     let mut damage = Damage::new(name);
+    let count = damaged_seeds(name);
     let mut accepted = 0;
-    for _ in 0..DAMAGED_SEEDS {
+    for _ in 0..count {
         let bytes = damage.damaged_seed(&seeds);
         let decoded = catch_unwind(|| decode(&bytes));
         accepted += usize::from(decoded.unwrap_or_else(|panic| {
@@ -52,8 +64,8 @@ fn decode_damaged_seeds(name: &str, decode: Decode) {
         }));
     }
     assert!(
-        accepted > DAMAGED_SEEDS / 1000,
-        "{name}: only {accepted} of {DAMAGED_SEEDS} were accepted: the damage is too large"
+        accepted > count / 1000,
+        "{name}: only {accepted} of {count} were accepted: the damage is too large"
     );
 }
 

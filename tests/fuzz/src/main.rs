@@ -1,8 +1,18 @@
 //! Fuzzes one decoder with libFuzzer, using the checks in `node/tests/decoders/`.
 #![no_main]
 
+#[path = "../../../node/tests/decoders/gossip.rs"]
+mod gossip;
 #[path = "../../../node/tests/decoders/harness.rs"]
 mod harness;
+#[path = "../../../node/tests/decoders/key_value.rs"]
+mod key_value;
+#[path = "../../../node/tests/decoders/pgoutput.rs"]
+mod pgoutput;
+#[path = "../../../node/tests/decoders/resp.rs"]
+mod resp;
+#[path = "../../../node/tests/decoders/sequence.rs"]
+mod sequence;
 
 use std::sync::OnceLock;
 

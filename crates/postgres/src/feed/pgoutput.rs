@@ -4,7 +4,7 @@ use bytes::{Buf, Bytes, TryGetError};
 
 /// A message.
 #[derive(Debug)]
-pub(crate) enum Output {
+pub enum Output {
     /// Starts a committed transaction.
     Begin { transaction: u32 },
     /// Ends the transaction. Its end LSN is confirmed once its changes have been processed.
@@ -29,38 +29,38 @@ pub(crate) enum Output {
 
 /// A table's schema.
 #[derive(Debug)]
-pub(crate) struct Relation {
-    pub(crate) id: u32,
-    pub(crate) columns: Vec<Column>,
+pub struct Relation {
+    pub id: u32,
+    pub columns: Vec<Column>,
 }
 
 /// A column of a table.
 #[derive(Debug)]
-pub(crate) struct Column {
-    pub(crate) name: Bytes,
+pub struct Column {
+    pub name: Bytes,
     /// The OID of its type.
-    pub(crate) kind: u32,
+    pub kind: u32,
     /// True if it is part of the replica identity, and thus included in old rows.
-    pub(crate) is_identity: bool,
+    pub is_identity: bool,
 }
 
 /// The change of a row.
 #[derive(Debug)]
-pub(crate) struct RowChange {
+pub struct RowChange {
     /// True for an insert.
-    pub(crate) is_new: bool,
+    pub is_new: bool,
     /// The columns that identify the row, if it was deleted or one of them has changed.
-    pub(crate) old: Option<Row>,
+    pub old: Option<Row>,
     /// The new row, unless it was deleted.
-    pub(crate) new: Option<Row>,
+    pub new: Option<Row>,
 }
 
 /// The columns of a row.
-pub(crate) type Row = Vec<Value>;
+pub type Row = Vec<Value>;
 
 /// The value of a column.
 #[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) enum Value {
+pub enum Value {
     Null,
     /// An unchanged TOAST value, which is not sent.
     Unchanged,
@@ -69,7 +69,7 @@ pub(crate) enum Value {
 
 /// Parses one message. `in_stream` is true between `StreamStart` and `StreamStop`, where most messages also carry a
 /// transaction ID.
-pub(crate) fn read(mut message: Bytes, in_stream: bool) -> Result<Output, TryGetError> {
+pub fn read(mut message: Bytes, in_stream: bool) -> Result<Output, TryGetError> {
     let body = &mut message;
     let tag = body.try_get_u8()?;
     if in_stream && matches!(tag, b'R' | b'I' | b'U' | b'D' | b'T') {
@@ -115,7 +115,7 @@ pub(crate) fn read(mut message: Bytes, in_stream: bool) -> Result<Output, TryGet
 }
 
 /// Extracts the table's OID from the start of a row message.
-pub(crate) fn relation_of_row(mut message: Bytes, in_stream: bool) -> Result<u32, TryGetError> {
+pub fn relation_of_row(mut message: Bytes, in_stream: bool) -> Result<u32, TryGetError> {
     skip(&mut message, if in_stream { 5 } else { 1 })?;
     message.try_get_u32()
 }
