@@ -12,7 +12,7 @@ use crate::tools::{go, host, run};
 const PROGRAMS: [&str; 4] = ["./golang", "./groupcachego", "./mailgun", "./rings"];
 
 /// The files of the binaries. A change of one of them causes a new build. Those in `guide/` are only checked.
-const SOURCES: [&str; 11] = [
+const SOURCES: [&str; 9] = [
     "go.mod",
     "go.sum",
     "member/member.go",
@@ -22,8 +22,6 @@ const SOURCES: [&str; 11] = [
     "rings/main.go",
     "guide/after/main.go",
     "guide/golang/main.go",
-    "guide/groupcachego/main.go",
-    "guide/mailgun/main.go",
 ];
 
 /// Returns the directory with the binaries, which are built first if necessary.
