@@ -198,8 +198,8 @@ impl GrpcLoader {
                 connection.note_response();
                 return CallResult::Response(message);
             }
-            // Servers reset a call at its deadline, which may arrive before this node's timer fires.
-            Some(Err(CallError::Transport(_) | CallError::Truncated)) if Instant::now() >= deadline => {
+            // Servers cancel a call at its deadline, which may arrive before this node's timer fires.
+            Some(Err(error)) if error.is_cancellation() && Instant::now() >= deadline => {
                 return timed_out();
             }
             Some(Err(error)) => error,

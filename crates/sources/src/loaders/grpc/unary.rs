@@ -17,6 +17,7 @@ use http_body_util::{BodyExt, Full};
 use hyper::body::Incoming;
 use prost::Message;
 use thiserror::Error;
+use tonic::Code;
 
 use crate::loaders::AGENT;
 use crate::loaders::body::{self, BodyError, Encoding, SizeLimits};
@@ -61,6 +62,19 @@ pub(super) enum CallError {
     Encoding(String),
     #[error("it sent a compressed message that is not valid gzip: {0}")]
     Corrupt(std::io::Error),
+}
+
+impl CallError {
+    /// True if the call has ended in one of the ways in which servers and proxies cancel it.
+    pub(super) fn is_cancellation(&self) -> bool {
+        match self {
+            CallError::Transport(_) | CallError::Truncated => true,
+            CallError::Status(trailers) => {
+                trailers.get(STATUS).is_some_and(|code| Code::from_bytes(code.as_bytes()) == Code::Cancelled)
+            }
+            _ => false,
+        }
+    }
 }
 
 impl From<BodyError<CallError>> for CallError {
