@@ -3,6 +3,7 @@
 //! The fields are encoded in one buffer, which the store keeps next to the value. Each has a number, a length and its
 //! bytes, so a field that is not set takes no space. Each tag is a field of its own.
 
+use std::collections::BTreeSet;
 use std::fmt::{self, Debug, Formatter};
 use std::ops::{Deref, DerefMut};
 use std::time::Duration;
@@ -186,12 +187,18 @@ impl Metadata {
         self.replace_tags(&[Field::UnknownTags as u8, 0]);
     }
 
-    /// Takes over the tags of `other`, unless this has its own.
+    /// Adds the tags of `other`, as [`Metadata::set_source_tags`] would. If either has unknown tags, so has the result.
     #[doc(hidden)]
     pub fn inherit_tags(&mut self, other: &Metadata) {
-        if self.stored_tags().is_empty() {
-            self.replace_tags(&other.encoded()[other.tags_start()..]);
+        if self.has_unknown_tags() {
+            return;
         }
+        if self.stored_tags().is_empty() || other.has_unknown_tags() {
+            return self.replace_tags(&other.encoded()[other.tags_start()..]);
+        }
+        let own = self.clone();
+        let both: BTreeSet<&[u8]> = own.stored_tags().iter().chain(other.stored_tags().iter()).collect();
+        self.set_source_tags(both);
     }
 
     fn tags_start(&self) -> usize {
@@ -455,11 +462,33 @@ mod tests {
         let mut revalidated = Metadata::default();
         revalidated.inherit_tags(&metadata);
         metadata.set_unknown_tags();
-        revalidated.inherit_tags(&metadata);
         assert!(revalidated.tags().eq(["a", "país 1"]) && revalidated.etag().is_none());
         assert!(metadata.has_unknown_tags() && !metadata.has_invalid_tags() && metadata.tags().count() == 0);
         metadata.set_tags([""; 0]).unwrap();
         assert!(metadata.stored_tags().is_empty() && metadata.etag() == Some("\"1\""));
+    }
+
+    #[test]
+    fn inheriting_loses_no_tag() {
+        let numbered = |numbers: std::ops::Range<usize>| {
+            let mut metadata = Metadata::default();
+            metadata.set_source_tags(numbers.map(|number| number.to_string()));
+            metadata
+        };
+        let invalid = numbered(0..MAX_TAGS + 1);
+        let mut unknown = Metadata::default();
+        unknown.set_unknown_tags();
+        for (mut own, other, expected) in [
+            (numbered(1..3), numbered(0..2), numbered(0..3)),
+            (numbered(0..1), Metadata::NONE, numbered(0..1)),
+            (numbered(0..1), unknown.clone(), unknown.clone()),
+            (unknown.clone(), numbered(0..1), unknown.clone()),
+            (invalid.clone(), unknown, invalid.clone()),
+            (numbered(0..1), numbered(1..MAX_TAGS + 1), invalid),
+        ] {
+            own.inherit_tags(&other);
+            assert_eq!(own, expected);
+        }
     }
 
     #[test]

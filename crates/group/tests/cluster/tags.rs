@@ -143,17 +143,24 @@ async fn t1_stale_and_negative_entries_are_removed_and_not_revalidated() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_revalidation_without_tags_keeps_the_cached_ones() {
+async fn a_revalidation_adds_its_tags_to_the_cached_ones() {
     let cluster = Cluster::with_settings(1, Settings { ttl: Some(MINUTE), ..settings() }).await;
     cluster.source.metadata.lock().set_etag("same").unwrap();
     let key = key("k");
-    for (sent, kept) in [(&["a"][..], "a"), (&[], "a"), (&["b"], "b")] {
+    for (sent, kept) in [(&["a"][..], &["a"][..]), (&[], &["a"]), (&["b"], &["a", "b"])] {
         cluster.tag_loads(sent);
         assert_eq!(get(&cluster, 0, &key).await, (Source::Loader, 0));
-        assert!(cluster.group(0).explain(&key).metadata.tags().eq([kept]));
+        assert_eq!(cluster.group(0).explain(&key).metadata.tags().collect::<Vec<_>>(), kept);
         cluster.source.bump(&key);
         advance_in_steps(MINUTE).await;
     }
+    cluster.source.hold_answers(true);
+    let revalidation = cluster.spawn_get(0, &key);
+    cluster.source.wait_for_loads(4).await;
+    cluster.remove_matching(0, tag("a")).await;
+    cluster.source.hold_answers(false);
+    revalidation.await.unwrap().unwrap();
+    assert_eq!(get(&cluster, 0, &key).await, (Source::Loader, 3));
 }
 
 #[tokio::test(start_paused = true)]

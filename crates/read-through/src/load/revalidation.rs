@@ -43,6 +43,7 @@ impl Revalidation {
     pub(super) fn complete(&self, answer: &mut SourceAnswer) {
         answer.outcome = Some(self.cached.outcome.clone());
         answer.version = answer.version.or(self.cached.source_version);
+        // A source that answers before it renders the value does not know all that the cached bytes depend on.
         answer.metadata.inherit_tags(&self.cached.metadata);
     }
 

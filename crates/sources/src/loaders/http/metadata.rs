@@ -42,7 +42,7 @@ pub(super) fn of_value(
     with_directives(metadata, freshness)
 }
 
-/// The metadata of the `cached` value after a 304. If that has no tags, the group keeps the cached ones.
+/// The metadata of the `cached` value after a 304. The group adds the cached tags.
 pub(super) fn revalidated(cached: &Metadata, headers: &HeaderMap, freshness: &Freshness) -> Metadata {
     let mut metadata = Metadata::default();
     if freshness.may_store {
