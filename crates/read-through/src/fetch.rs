@@ -295,7 +295,11 @@ impl Fetches {
                 let keep = keep && !stale && fits && context.serves;
                 let entry = Item { entry, metadata };
                 let kept = keep && self.keep_hot(request, context, &entry, now);
-                if !kept && !stale {
+                // If a key is read less often than it expires, the owner's answer is always stale. It must still
+                // displace a copy of an earlier value.
+                let confirms_copy = stale
+                    && self.cache.state.load().caches.holds_outcome(request.key.as_bytes(), &entry.outcome);
+                if !kept && !confirms_copy {
                     self.cache.remove_older(
                         &request.key,
                         request.hash,

@@ -387,3 +387,16 @@ async fn an_owner_that_does_not_answer_in_time_counts_as_a_failure() {
     cluster.network.hold(Message::FetchReply, "n1");
     assert_eq!(get(&cluster, 0, &key).await, (Source::Stale, 0));
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_hot_copy_that_is_read_less_often_than_it_expires_follows_the_owner() {
+    let cluster = Cluster::with_settings(2, stale(MINUTE * 60, Duration::ZERO)).await;
+    let key = cluster.key_owned_by(&[1]);
+    fill_all_nodes(&cluster, &key).await;
+    for expected in [0, 0, 2, 3] {
+        advance_in_steps(MINUTE * 2).await;
+        cluster.source.bump(&key);
+        assert_eq!(get(&cluster, 0, &key).await, (Source::Stale, expected));
+        cluster.wait_until_idle().await;
+    }
+}
