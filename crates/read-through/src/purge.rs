@@ -112,7 +112,8 @@ fn purge_matching(cache: &Arc<LocalCache>, selector: &Selector, window: Duration
         Sweeper::spawn(cache, caches);
     }
     let hide = |at| caches.hide(at, &cache.tombstones);
-    let merged = cache.tombstones.add(selector, window, || cache.leases.clock().now(), hide);
+    let unswept = caches.unswept().map(|purges| *purges.start());
+    let merged = cache.tombstones.add(selector, window, unswept, || cache.leases.clock().now(), hide);
     if merged.zip(caches.unswept()).is_some_and(|(merged, unswept)| unswept.contains(&merged)) {
         cache.count(Count::TombstoneOverflows);
     }

@@ -24,8 +24,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 const SLOTS_PER_STEP: usize = 256;
 const PAUSE: Duration = Duration::from_millis(1);
 
-/// With more unswept tombstones, a sweep does not wait. It must end before they reach the half of the table that is
-/// merged.
+/// With more unswept tombstones, a sweep does not wait. It should end before the table has to grow for them.
 const URGENT_TOMBSTONES: usize = MAX_TOMBSTONES / 4;
 
 /// The sweeps of a group's caches. They end when the caches are replaced.

@@ -6,7 +6,7 @@
 //! Purges and the starts of flights get distinct timestamps under one lock, which orders them even if the clock stands
 //! still. Tags and prefixes are identified by a 64-bit hash. Two with the same hash share their purges, which is safe.
 //!
-//! The tables are bounded. A full one merges its older half into one tombstone that matches whatever any of them could.
+//! The tables are bounded. A full one merges its older tombstones into one that matches whatever any of them could.
 //!
 //! Lock order: the lock is taken last, also under the store's locks.
 
@@ -21,8 +21,15 @@ use groupcache_store::timestamp::{AtomicTimestamp, Timestamp};
 use parking_lot::RwLock;
 use tokio::time::Instant;
 
-/// The limit on tombstones of tags, and likewise of prefixes. A full table takes 1.6 MiB.
+/// The usual limit on tombstones of tags, and likewise of prefixes. A full table takes 1.6 MiB.
 pub(crate) const MAX_TOMBSTONES: usize = 50_000;
+
+/// Merging tombstones before their sweep hides unrelated entries, so a table grows for up to this many of them: all
+/// that a change feed removes for one transaction. It then takes 3.2 MiB.
+const MAX_UNSWEPT: usize = 100_000;
+
+/// The least number of new tombstones between two merges, each of which visits the whole table.
+const MERGE_INTERVAL: usize = MAX_TOMBSTONES / 4;
 
 /// The last of some purges. The default is that there was none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -84,6 +91,8 @@ struct TombstoneTable {
     merged: Tombstone,
     /// Stands for all of them.
     last: Tombstone,
+    /// The number of tombstones that the last merge has left.
+    kept: usize,
 }
 
 impl Tombstones {
@@ -99,7 +108,7 @@ impl Tombstones {
     }
 
     /// Records a purge, and calls `hide` with its time before any other call sees it. If this merges tombstones,
-    /// returns the time of the newest of them.
+    /// returns the time of the newest of them. `unswept` is the time of the oldest purge that awaits a sweep.
     ///
     /// `now` is read under the lock, so that the purge is no earlier than the load of any entry that has passed its
     /// check.
@@ -107,18 +116,20 @@ impl Tombstones {
         &self,
         selector: &Selector,
         window: Duration,
+        unswept: Option<Timestamp>,
         now: impl FnOnce() -> Instant,
         hide: impl FnOnce(Timestamp),
     ) -> Option<Timestamp> {
         let tables = &mut *self.tables.write();
         let now = Timestamp::of(now());
         let tombstone = Tombstone { at: self.clock.advance(now), window_end: now.after(window) };
+        let unswept = unswept.unwrap_or(tombstone.at);
         let mut merged = None;
         for tag in selector.tags() {
-            merged = merged.max(tables.tags.insert(self.hash(tag.as_bytes()), tombstone));
+            merged = merged.max(tables.tags.insert(self.hash(tag.as_bytes()), tombstone, unswept));
         }
         for prefix in selector.prefixes() {
-            merged = merged.max(tables.prefixes.insert(self.hash(prefix), tombstone));
+            merged = merged.max(tables.prefixes.insert(self.hash(prefix), tombstone, unswept));
             tables.prefix_lengths.insert(prefix.len(), tombstone.at);
         }
         if merged.is_some() {
@@ -173,19 +184,24 @@ impl TombstoneTable {
     }
 
     /// Returns the time of the merged tombstone if the table was full.
-    fn insert(&mut self, hash: u64, tombstone: Tombstone) -> Option<Timestamp> {
+    fn insert(&mut self, hash: u64, tombstone: Tombstone, unswept: Timestamp) -> Option<Timestamp> {
         self.last = self.last.merge(tombstone);
         let present = self.by_hash.entry(hash).or_default();
         *present = present.merge(tombstone);
-        (self.by_hash.len() > MAX_TOMBSTONES).then(|| self.merge_older_half())
+        let is_full = self.by_hash.len() > MAX_TOMBSTONES.max(self.kept + MERGE_INTERVAL);
+        is_full.then(|| self.merge_older(unswept))
     }
 
-    fn merge_older_half(&mut self) -> Timestamp {
+    fn merge_older(&mut self, unswept: Timestamp) -> Timestamp {
         // Drained and refilled, because a table with deleted slots grows instead of reusing them.
         let mut all: Vec<(u64, Tombstone)> = self.by_hash.drain().collect();
-        all.select_nth_unstable_by_key(MAX_TOMBSTONES / 2, |(hash, tombstone)| (tombstone.at, *hash));
-        let (older, newer) = all.split_at(MAX_TOMBSTONES / 2);
+        let needed = all.iter().filter(|(_, tombstone)| tombstone.at >= unswept).count();
+        self.kept = if needed > MAX_UNSWEPT { MAX_TOMBSTONES / 2 } else { needed.max(MAX_TOMBSTONES / 2) };
+        let excess = all.len() - self.kept;
+        all.select_nth_unstable_by_key(excess, |(hash, tombstone)| (tombstone.at, *hash));
+        let (older, newer) = all.split_at(excess);
         self.merged = older.iter().map(|(_, tombstone)| *tombstone).fold(self.merged, Tombstone::merge);
+        self.by_hash.shrink_to(self.kept.max(MAX_TOMBSTONES));
         self.by_hash.extend(newer.iter().copied());
         self.merged.at
     }

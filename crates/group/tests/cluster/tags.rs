@@ -230,11 +230,24 @@ async fn an_overflow_drops_tagged_entries_and_running_loads_but_revives_nothing(
     let load = cluster.spawn_get(0, &running);
     cluster.source.wait_for_loads(4).await;
     cluster.remove_matching(0, tag("a")).await;
-    purge_tags(&cluster.group(0), 0, 60_000);
+    purge_tags(&cluster.group(0), 0, 120_000);
     cluster.source.hold_answers(false);
     load.await.unwrap().unwrap();
     let cached = [&removed, &tagged, &untagged, &running].map(|key| cluster.is_cached(0, key));
     assert_eq!((cached, cluster.group(0).stats().tombstone_overflows), ([false, false, true, false], 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn bursts_of_100_000_tags_drop_no_other_entry() {
+    let cluster = Cluster::start(1).await;
+    cluster.tag_loads(&["a"]);
+    cluster.get(0, &key("k")).await.unwrap();
+    for burst in 0..2 {
+        purge_tags(&cluster.group(0), burst, 100_000);
+        sleep(Duration::from_secs(1)).await;
+    }
+    assert!(cluster.is_cached(0, &key("k")));
+    assert_eq!(cluster.group(0).stats().tombstone_overflows, 0);
 }
 
 #[tokio::test(start_paused = true)]
