@@ -273,7 +273,7 @@ components:
     SurrogateKey:
       name: Surrogate-Key
       in: header
-      description: Tags, separated by spaces. Only for read-through groups.
+      description: Tags, separated by spaces or commas. Only for read-through groups.
       schema: { type: string }
     CacheTag:
       name: Cache-Tag

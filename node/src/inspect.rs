@@ -86,13 +86,15 @@ impl Inspector {
         let stats = group.stats();
         let sizes = group.sizes();
         let state = loaders.iter().find(|state| *state.group == *settings.name);
+        let mut findings = state.map(|state| state.findings.clone()).unwrap_or_default();
+        findings.extend(self.program.loaders.finding(&settings.name));
         let bucket = |(time, loads)| wire::LoadTime { micros: micros(time), loads };
         let loader = (!group.is_key_value()).then(|| wire::LoaderStatus {
             name: state.map(|state| state.loader.clone()).unwrap_or_default(),
             failure: state
                 .filter(|state| state.reach() == LoaderReach::Fails)
                 .map(|state| state.failure.clone()),
-            findings: state.map(|state| state.findings.clone()).unwrap_or_default(),
+            findings,
             timeout_ms: millis(self.program.loaders.timeout(&settings.name).unwrap_or(settings.load_timeout)),
             recent_loads: group.load_times().into_iter().map(bucket).collect(),
         });

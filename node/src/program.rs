@@ -12,6 +12,7 @@ use groupcache_member::peers::TonicPeers;
 use groupcache_member::program::{Groups, OwnGroups, Program};
 use groupcache_proto::cluster::{FeedState, LoaderState};
 use groupcache_sources::feeds::Feeds;
+use groupcache_sources::loader_changes::LoaderChanges;
 use groupcache_sources::loaders::budget::MemoryBudget;
 use groupcache_sources::loaders::{CacheLimits, Loaders};
 use groupcache_sources::queries::Queries;
@@ -35,6 +36,7 @@ pub(crate) struct NodeProgram {
     pub(crate) loaders: Loaders,
     pub(crate) feeds: Feeds,
     queries: Queries,
+    loader_changes: LoaderChanges,
     secrets: Secrets,
     /// The memory budget for responses of loaders.
     pub(crate) load_budget: MemoryBudget,
@@ -62,6 +64,7 @@ impl NodeProgram {
         Ok(NodeProgram {
             own_groups: config.own_groups.clone(),
             queries: Queries::new(loaders.databases(), metrics.queries.clone()),
+            loader_changes: LoaderChanges::default(),
             feeds: Feeds::new(loaders.databases(), config.feed_slots_stay, metrics.feeds.clone()),
             loaders,
             secrets,
@@ -98,6 +101,7 @@ impl Program for NodeProgram {
         self.access.forbid_flush(configuration.flush_forbidden);
         self.go.update(configuration.go_peers, view);
         self.redis_group.set(configuration.redis);
+        self.loader_changes.configure(&configuration.groups);
         self.queries.configure(&configuration.groups, &configuration.change_feeds);
         self.feeds.configure(configuration.change_feeds, &configuration.groups, view);
         if let Some(own_groups) = &self.own_groups {
@@ -130,7 +134,7 @@ impl Program for NodeProgram {
 
     fn install(&self, configured: Groups, running: &groupcache_group::groups::Groups) {
         running.configure(configured);
-        self.queries.flush_changed(running);
+        self.loader_changes.flush_changed(running);
     }
 
     fn loader_states(&self) -> Vec<LoaderState> {

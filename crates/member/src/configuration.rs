@@ -77,6 +77,8 @@ pub struct LoaderSettings {
     pub tls: Option<ServerRequirements>,
     /// What nodes present to the loader.
     pub credentials: Credentials,
+    /// Additional headers of an HTTP loader that hold tags.
+    pub tag_headers: Option<Vec<String>>,
     /// Timeout of one load.
     pub timeout: Duration,
     /// Maximum number of loads in flight for one group at this node.
@@ -227,6 +229,7 @@ impl LoaderSettings {
             kind,
             tls,
             credentials: loader.credentials.clone().unwrap_or_default(),
+            tag_headers: loader.http.as_ref().and_then(|http| http.tag_headers.clone()),
             timeout: milliseconds(loader.timeout_milliseconds),
             max_in_flight: concurrency.max_in_flight_per_node.unsigned_abs() as usize,
             max_queued: concurrency.max_queued.unsigned_abs() as usize,

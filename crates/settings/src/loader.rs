@@ -11,8 +11,10 @@ use crate::secret::SecretUse;
 use crate::url::UrlTemplate;
 use crate::validation::{ValidationErrors, entry};
 
-/// Maximum length of a loader name, in bytes.
+/// Maximum length of the name of a loader or tag header, in bytes.
 const MAX_NAME_BYTES: usize = 63;
+/// Maximum number of additional tag headers. Each is looked up in every response.
+const MAX_TAG_HEADERS: usize = 8;
 /// Maximum attempts per load. A loader that fails five times is unlikely to recover within the load's timeout.
 const MAX_ATTEMPTS: i32 = 5;
 /// The longest duration that nodes accept. A larger value is probably in the wrong unit.
@@ -114,10 +116,7 @@ impl Loader {
         });
         match (&self.grpc, &self.http, &self.sql) {
             (Some(grpc), None, None) => grpc.check(path, errors),
-            (None, Some(http), None) => {
-                let template = UrlTemplate::parse(&http.url);
-                errors.0.extend(template.err().map(|error| format!("{path}.http.url: {error}")));
-            }
+            (None, Some(http), None) => http.check(path, errors),
             (None, None, Some(_)) => errors.require(self.tls.is_none(), || {
                 format!("{path}.tls must not be used with sql: set it on the entry in databases")
             }),
@@ -236,6 +235,29 @@ pub struct HttpLoader {
     /// 410 mean that the key does not exist.
     #[schemars(length(min = 10, max = 2048))]
     pub url: String,
+
+    /// Response headers that hold tags, besides `Surrogate-Key` and `Cache-Tag`, for example `[X-Magento-Tags]`. Commas
+    /// and spaces separate their tags. An empty list states that other tag headers are ignored on purpose. Changing
+    /// the names flushes the groups once.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(length(max = MAX_TAG_HEADERS), inner(length(min = 1, max = MAX_NAME_BYTES), regex(pattern = r"^[A-Za-z0-9_-]+$")))]
+    #[schemars(extend("x-kubernetes-list-type" = "atomic"))]
+    pub tag_headers: Option<Vec<String>>,
+}
+
+impl HttpLoader {
+    fn check(&self, path: &str, errors: &mut ValidationErrors) {
+        let template = UrlTemplate::parse(&self.url);
+        errors.0.extend(template.err().map(|error| format!("{path}.http.url: {error}")));
+        let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
+        let is_name = |name: &String| (1..=MAX_NAME_BYTES).contains(&name.len()) && name.bytes().all(allowed);
+        let names = self.tag_headers.as_deref().unwrap_or_default();
+        errors.require(names.len() <= MAX_TAG_HEADERS && names.iter().all(is_name), || {
+            format!(
+                "{path}.http.tagHeaders must have at most {MAX_TAG_HEADERS} names, each 1 to {MAX_NAME_BYTES} of [A-Za-z0-9_-]"
+            )
+        });
+    }
 }
 
 /// A SQL query that loads a batch of keys.

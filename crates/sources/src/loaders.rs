@@ -156,6 +156,12 @@ impl Loaders {
         guard.last_request(key)
     }
 
+    /// What the responses of a group's loader have shown to be wrong with its settings.
+    #[must_use]
+    pub fn finding(&self, group: &str) -> Option<String> {
+        self.by_group.lock().get(group)?.1.finding()
+    }
+
     /// The health of the loaders, by group.
     #[must_use]
     pub fn states(&self) -> Vec<LoaderState> {

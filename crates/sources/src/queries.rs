@@ -1,12 +1,10 @@
-//! Watches the queries of SQL loaders: checks them against their databases, and flushes a group whose query changes.
+//! Checks the queries of SQL loaders against their databases.
 
 use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_group::group::{Group, Settings};
-use groupcache_group::groups::Groups;
-use groupcache_group::peer::PurgeTarget;
+use groupcache_group::group::Settings;
 use groupcache_member::configuration::{Database, LoaderKind, LoaderSettings};
 use groupcache_postgres::database::Database as Connections;
 use groupcache_postgres::error::Error;
@@ -16,12 +14,12 @@ use groupcache_settings::change_feed::ChangeFeed;
 use parking_lot::Mutex;
 use prometheus_client::metrics::gauge;
 use tokio::task::JoinSet;
-use tokio::time::{Instant, sleep};
+use tokio::time::sleep;
 
 use crate::loaders::databases::Databases;
 use crate::loaders::metrics::GROUP;
 
-/// The time between two checks of a query, and after a check or flush that has failed.
+/// The time between two checks of a query, and after a check that has failed.
 const INTERVAL: Duration = Duration::from_secs(15);
 const RETRY_INTERVAL: Duration = Duration::from_secs(2);
 
@@ -54,9 +52,6 @@ struct Watched {
     subject: Subject,
     verdict: Arc<Mutex<Verdict>>,
     _checks: JoinSet<()>,
-    /// True if the group may hold rows of another query, and no flush has started yet.
-    is_changed: bool,
-    flush: JoinSet<()>,
 }
 
 #[derive(Clone, Debug, PartialEq)]
@@ -91,13 +86,7 @@ impl Queries {
             };
             let watched = match former.remove(&group.name) {
                 Some(watched) if watched.subject == subject => watched,
-                Some(Watched { subject: old, is_changed, flush, .. }) => {
-                    let is_same = old.query == subject.query
-                        && old.expected.tag_column == subject.expected.tag_column
-                        && old.database.name == subject.database.name;
-                    Watched { is_changed: is_changed || !is_same, flush, ..self.watch(&group.name, subject) }
-                }
-                None => self.watch(&group.name, subject),
+                _ => self.watch(&group.name, subject),
             };
             by_group.insert(Arc::clone(&group.name), watched);
         }
@@ -110,21 +99,7 @@ impl Queries {
         let connections = self.databases.get(&subject.database);
         let metric = self.metrics.findings.with([&**group]);
         checks.spawn(subject.clone().check(Arc::clone(group), connections, Arc::clone(&verdict), metric));
-        Watched { subject, verdict, _checks: checks, is_changed: false, flush: JoinSet::new() }
-    }
-
-    /// Drops the rows that earlier queries have loaded. Call it once the groups use their new loaders.
-    pub fn flush_changed(&self, groups: &Groups) {
-        for (name, watched) in self.by_group.lock().iter_mut() {
-            if std::mem::take(&mut watched.is_changed)
-                && let Some(group) = groups.get(name)
-            {
-                group.purge(&PurgeTarget::Group, group.settings().purge_timeout, None, false);
-                // Others may still copy rows from a node with the old query, until the last node has flushed them all.
-                watched.flush = JoinSet::new();
-                watched.flush.spawn(flush(group, groups.leases().bound()));
-            }
-        }
+        Watched { subject, verdict, _checks: checks }
     }
 
     /// Adds the results of the checks to the health of the loaders.
@@ -195,15 +170,5 @@ impl Subject {
             }
             sleep(pause).await;
         }
-    }
-}
-
-/// Flushes a group on all nodes, until that succeeds.
-async fn flush(group: Arc<Group>, staleness_bound: Duration) {
-    // Allow time for the read lease of an unreachable node to expire.
-    let timeout = staleness_bound + group.settings().purge_timeout * 4;
-    while let Err(error) = group.flush(Instant::now() + timeout).await {
-        tracing::warn!(group = &*group.settings().name, %error, "rows of the previous query may remain at other nodes");
-        sleep(RETRY_INTERVAL).await;
     }
 }

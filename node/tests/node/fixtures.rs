@@ -39,6 +39,7 @@ pub(crate) fn settings(kind: LoaderKind) -> LoaderSettings {
         name: "source".into(),
         kind,
         tls: None,
+        tag_headers: None,
         credentials: Credentials::default(),
         timeout: Duration::from_secs(20),
         max_in_flight: 64,

@@ -6,16 +6,21 @@ use std::time::Duration;
 
 use axum::Router;
 use groupcache_client::client::{Client, SetOptions};
+use groupcache_control::configuration::to_wire;
 use groupcache_proto::cache::{RemoveMatchingRequest, SetRequest};
 use groupcache_proto::cluster::{HttpLoader, loader::Kind};
-use groupcache_proto::inspect::ExplainRequest;
 use groupcache_proto::inspect::inspect_service_client::InspectServiceClient;
+use groupcache_proto::inspect::{ExplainRequest, StatusRequest};
+use groupcache_ring::Version;
 use http::{StatusCode, Uri};
+use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tonic::Code;
 
 use crate::redis_commands::start_key_value;
-use crate::support::{Cluster, Source, channel, client, configuration, http, http_put, set, users, value};
+use crate::support::{
+    Cluster, Source, apply, channel, client, configuration, http, http_put, set, snapshot, users, value,
+};
 use crate::tokens::{READER, WRITER, authorized, start_with_tokens};
 
 /// Three nodes, and a source whose values count its responses.
@@ -133,4 +138,43 @@ async fn a_key_value_group_refuses_tags() {
         assert_eq!(refused.code(), Code::InvalidArgument);
         assert!(refused.message().contains("sessions is a key-value group"), "{refused}");
     }
+}
+
+/// Catches also: values that were cached without their tags, and that outlast the new setting.
+#[tokio::test]
+async fn an_ignored_tag_header_is_reported_until_the_settings_name_it() {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let url = format!("http://{}/{{+key}}", listener.local_addr().unwrap());
+    let answer = async || ([("x-magento-tags", "store,cat_p_1")], "page");
+    tokio::spawn(async move { axum::serve(listener, Router::new().fallback(answer)).await });
+    let with_headers = |names: Value| {
+        let loader =
+            json!({"name": "shop", "http": {"url": url, "tagHeaders": names}, "timeoutMilliseconds": 20_000});
+        let settings = json!({"groups": [{"name": "users", "maxBytes": "16Mi"}], "loaders": [loader]});
+        to_wire(&serde_json::from_value(settings).unwrap())
+    };
+    let cluster = Cluster::start(1, with_headers(Value::Null)).await;
+    let node = &cluster.nodes[0];
+    let is_hit =
+        async || http(node.data, "GET", "/v1/groups/users/keys/tea", "").await.contains("groupcache; hit");
+    let findings = async || {
+        let status = InspectServiceClient::new(channel(node.data).await).status(StatusRequest {}).await;
+        status.unwrap().into_inner().groups.remove(0).loader.unwrap().findings.concat()
+    };
+    let name_headers = async |sequence, names| {
+        apply(node, snapshot(Version::new(1, sequence), cluster.members(), with_headers(names)))
+            .await
+            .faults
+            .concat()
+    };
+    assert!(!is_hit().await && is_hit().await);
+    assert!(findings().await.contains("x-magento-tags"));
+
+    assert!(name_headers(2, json!(["X-Magento-Tags:"])).await.contains("tagHeaders must"));
+    assert_eq!(name_headers(3, json!(["X-Magento-Tags"])).await, "");
+    // The flush of the cluster runs in the background, and may drop the first of these.
+    assert!(!is_hit().await && (is_hit().await || is_hit().await));
+    client(node).await.remove_matching(by_tag("users", "cat_p_1")).await.unwrap();
+    assert!(!is_hit().await);
+    assert_eq!(findings().await, "");
 }

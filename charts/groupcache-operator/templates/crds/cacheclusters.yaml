@@ -981,6 +981,20 @@ spec:
                       description: Loads values from a service with HTTP GET requests.
                       nullable: true
                       properties:
+                        tagHeaders:
+                          description: |-
+                            Response headers that hold tags, besides `Surrogate-Key` and `Cache-Tag`, for example `[X-Magento-Tags]`. Commas
+                            and spaces separate their tags. An empty list states that other tag headers are ignored on purpose. Changing
+                            the names flushes the groups once.
+                          items:
+                            maxLength: 63
+                            minLength: 1
+                            pattern: ^[A-Za-z0-9_-]+$
+                            type: string
+                          maxItems: 8
+                          nullable: true
+                          type: array
+                          x-kubernetes-list-type: atomic
                         url:
                           description: |-
                             URL template, for example `http://users.default.svc/users/{key}`. `{key}` expands to the key, percent-encoded as

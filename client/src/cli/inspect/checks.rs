@@ -151,7 +151,7 @@ fn of_queries(nodes: &[StatusResponse]) -> Option<Check> {
     let findings: BTreeSet<String> = nodes.iter().flat_map(|node| &node.groups).flat_map(of_group).collect();
     (!findings.is_empty()).then(|| {
         Check::new(
-            ["every query is verified", "rows of a query may be stale or missing"],
+            ["every loader is verified", "values of a loader may be stale or missing"],
             Failed,
             findings,
             "correct the settings as the finding says, or mark it as intended",

@@ -29,7 +29,11 @@ pub(super) fn with_known_kind(loader: &Loader) -> Loader {
         None if loader.sql.is_none() => return loader.clone(),
         _ => "http",
     };
-    Loader { http: Some(HttpLoader { url: format!("{scheme}://{UNKNOWN_KIND}") }), ..loader.clone() }
+    Loader { http: Some(with_url(loader, format!("{scheme}://{UNKNOWN_KIND}"))), ..loader.clone() }
+}
+
+fn with_url(loader: &Loader, url: String) -> HttpLoader {
+    HttpLoader { url, tag_headers: loader.http.as_ref().and_then(|http| http.tag_headers.clone()) }
 }
 
 /// The URL of a loader if older releases would reject it, so that [`with_known_kind`] replaces it.
@@ -43,7 +47,7 @@ pub(super) fn restore_kind(loader: &mut Loader, urls: &Value) {
     if loader.sql.is_some() {
         loader.http = None;
     } else if let Some(url) = urls[&loader.name].as_str() {
-        loader.http = Some(HttpLoader { url: url.to_owned() });
+        loader.http = Some(with_url(loader, url.to_owned()));
     }
 }
 

@@ -140,6 +140,11 @@ impl Guard {
         self.history.health(self.breaker.circuit())
     }
 
+    /// See [`Source::finding`].
+    pub(crate) fn finding(&self) -> Option<String> {
+        self.source.finding()
+    }
+
     /// The last request for a key, if the loader keeps a record of it.
     pub(crate) fn last_request(&self, key: &Key) -> Option<LastRequest> {
         self.source.last_request(&self.group, key)

@@ -38,6 +38,7 @@ use crate::loaders::http::request_log::RequestLog;
 use crate::loaders::pool::{Pool, SendError};
 use crate::loaders::resolver::Resolver;
 use crate::loaders::source::Source;
+use crate::loaders::tag_headers::TagHeaders;
 use crate::loaders::verdict::{Cause, Verdict};
 use crate::loaders::{AGENT, CacheLimits, pause};
 
@@ -64,6 +65,7 @@ pub struct HttpLoader {
     credentials: Credentials,
     budget: GroupBudget,
     requests: RequestLog,
+    tags: TagHeaders,
     /// The connections, or the reason why there can be none.
     pub(crate) pool: Result<Arc<Pool>, String>,
 }
@@ -94,7 +96,8 @@ impl HttpLoader {
         let pool = pool.map_err(|errors| errors.iter().map(ToString::to_string).collect());
         let name = settings.name.clone();
         let requests = RequestLog::new();
-        HttpLoader { name, template, cache_limits, credentials, budget, requests, pool }
+        let tags = TagHeaders::new(settings.tag_headers.as_deref());
+        HttpLoader { name, template, cache_limits, credentials, budget, requests, tags, pool }
     }
 
     /// Loads a key. `cached` belongs to the value that a 304 would confirm.
@@ -154,7 +157,8 @@ impl HttpLoader {
             StatusCode::OK | StatusCode::NON_AUTHORITATIVE_INFORMATION => {
                 let freshness = Freshness::of(headers);
                 let ttl = freshness.ttl(limits.ttl);
-                let metadata = metadata::of_value(status, headers, &freshness, ttl.or(limits.ttl).is_some());
+                let metadata =
+                    metadata::of_value(status, headers, &self.tags, &freshness, ttl.or(limits.ttl).is_some());
                 let value = body::read_value(response, &self.budget, limits.max_value_bytes).await;
                 let outcome = Outcome::Value(value.map_err(|error| self.body_failure(&error))?);
                 Ok(SourceAnswer::new(Loaded { outcome, ttl, version: None }, metadata))
@@ -163,14 +167,14 @@ impl HttpLoader {
                 let freshness = Freshness::revalidated(headers, cached);
                 Ok(SourceAnswer::not_modified(
                     freshness.ttl(limits.ttl),
-                    metadata::revalidated(cached, headers, &freshness),
+                    metadata::revalidated(cached, headers, &self.tags, &freshness),
                 ))
             }
             StatusCode::NOT_FOUND | StatusCode::GONE => {
                 let ttl = freshness::ttl(headers, limits.negative_ttl);
                 Ok(SourceAnswer::new(
                     Loaded { ttl, ..Loaded::not_found() },
-                    metadata::of_result(status, headers),
+                    metadata::of_result(status, headers, &self.tags),
                 ))
             }
             _ => Err(self.status_failure(response, url, sent).await),
@@ -246,6 +250,10 @@ impl Source for HttpLoader {
         route: &'a Route<'a>,
     ) -> BoxFuture<'a, Result<SourceAnswer, Failure>> {
         Box::pin(self.request_value(request, cached, route))
+    }
+
+    fn finding(&self) -> Option<String> {
+        self.tags.finding()
     }
 
     fn last_request(&self, group: &str, key: &Key) -> Option<LastRequest> {

@@ -46,6 +46,11 @@ pub(crate) trait Source: Send + Sync + 'static {
         Box::pin(std::future::ready(Err(failure)))
     }
 
+    /// What the responses so far have shown to be wrong with the settings.
+    fn finding(&self) -> Option<String> {
+        None
+    }
+
     /// The last HTTP request for a key of the group, if there is a record of it.
     fn last_request(&self, _group: &str, _: &Key) -> Option<LastRequest> {
         None

@@ -20,6 +20,7 @@ pub(crate) fn settings(max_in_flight: usize, max_queued: usize, max_attempts: u3
         name: "slow".into(),
         kind: LoaderKind::Grpc { target: "x:1".into(), authority: None },
         tls: None,
+        tag_headers: None,
         credentials: Credentials::default(),
         timeout: Duration::from_secs(1),
         max_in_flight,

@@ -10,12 +10,12 @@ use http::header::{CONTENT_TYPE, ETAG, LAST_MODIFIED};
 use http::{HeaderMap, StatusCode};
 
 use crate::loaders::freshness::{Freshness, date, sent_at};
-use crate::loaders::tag_headers::tags;
+use crate::loaders::tag_headers::TagHeaders;
 
 /// The metadata of any result: its tags, and its status unless that is a usual one.
-pub(super) fn of_result(status: StatusCode, headers: &HeaderMap) -> Metadata {
+pub(super) fn of_result(status: StatusCode, headers: &HeaderMap, tags: &TagHeaders) -> Metadata {
     let mut metadata = Metadata::default();
-    metadata.set_source_tags(tags(headers));
+    tags.read(headers, &mut metadata);
     if !matches!(status, StatusCode::OK | StatusCode::NOT_FOUND) {
         metadata.set_http_status(status.as_u16());
     }
@@ -26,10 +26,11 @@ pub(super) fn of_result(status: StatusCode, headers: &HeaderMap) -> Metadata {
 pub(super) fn of_value(
     status: StatusCode,
     headers: &HeaderMap,
+    tags: &TagHeaders,
     freshness: &Freshness,
     expires: bool,
 ) -> Metadata {
-    let mut metadata = of_result(status, headers);
+    let mut metadata = of_result(status, headers, tags);
     if let Some(content_type) = headers.get(CONTENT_TYPE) {
         metadata.set_content_type(content_type).ok();
     }
@@ -43,7 +44,12 @@ pub(super) fn of_value(
 }
 
 /// The metadata of the `cached` value after a 304. The group adds the cached tags.
-pub(super) fn revalidated(cached: &Metadata, headers: &HeaderMap, freshness: &Freshness) -> Metadata {
+pub(super) fn revalidated(
+    cached: &Metadata,
+    headers: &HeaderMap,
+    tags: &TagHeaders,
+    freshness: &Freshness,
+) -> Metadata {
     let mut metadata = Metadata::default();
     if freshness.may_store {
         metadata = with_directives(cached.clone(), freshness);
@@ -51,7 +57,7 @@ pub(super) fn revalidated(cached: &Metadata, headers: &HeaderMap, freshness: &Fr
         // Without its validator, the value is dropped once the waiting callers have it.
         metadata.set_content_type(content_type).ok();
     }
-    metadata.set_source_tags(tags(headers));
+    tags.read(headers, &mut metadata);
     metadata
 }
 
@@ -77,7 +83,7 @@ mod tests {
 
     fn of(text: &str) -> Metadata {
         let headers = headers(text);
-        of_value(StatusCode::OK, &headers, &Freshness::of(&headers), true)
+        of_value(StatusCode::OK, &headers, &TagHeaders::default(), &Freshness::of(&headers), true)
     }
 
     #[test]
@@ -104,7 +110,10 @@ mod tests {
         let cached = of("content-type: text/csv\netag: \"1\"\ncache-control: max-age=5, must-revalidate");
         let after = |text| {
             let freshness = Freshness::revalidated(&headers(text), &cached);
-            (freshness.ttl(None).map(|ttl| ttl.as_secs()), revalidated(&cached, &headers(text), &freshness))
+            (
+                freshness.ttl(None).map(|ttl| ttl.as_secs()),
+                revalidated(&cached, &headers(text), &TagHeaders::default(), &freshness),
+            )
         };
         assert_eq!(after("etag: \"1\""), (Some(5), cached.clone()));
         assert_eq!(after("age: 2"), (Some(3), cached.clone()));
