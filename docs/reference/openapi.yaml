@@ -29,6 +29,9 @@ paths:
       parameters:
         - $ref: "#/components/parameters/IfNoneMatch"
         - $ref: "#/components/parameters/CacheControl"
+        - { name: If-Modified-Since, in: header, description: Compared with the source's date, schema: { type: string } }
+        - { name: Range, in: header, description: One byte range, schema: { type: string } }
+        - { name: If-Range, in: header, description: The ETag for which Range applies, schema: { type: string } }
       responses:
         "200":
           description: The value, with the content type that its loader or writer gave it
@@ -39,7 +42,7 @@ paths:
             groupcache-owner: { $ref: "#/components/headers/groupcache-owner" }
           content: { "*/*": {} }
         "304":
-          description: The value matches If-None-Match
+          description: The value matches If-None-Match, or is not newer than If-Modified-Since
           headers:
             ETag: { $ref: "#/components/headers/ETag" }
             Age: { $ref: "#/components/headers/Age" }
@@ -59,7 +62,8 @@ paths:
           description: The deadline expired, or the key is not cached and the request forbids a load
         default:
           description: >-
-            A problem, or an answer of the source that the node passes on, such as 203 with a value, 204, 403 or 410
+            A problem, or an answer of the source that the node passes on, such as 203 with a value, 204, 403 or 410.
+            With Range, also 206 with a part of the value, or 416
           content:
             application/problem+json: { schema: { $ref: "#/components/schemas/Problem" } }
             "*/*": {}

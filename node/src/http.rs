@@ -25,6 +25,7 @@ mod conditions;
 pub(crate) mod key_response;
 pub(crate) mod problem;
 pub mod request;
+mod selection;
 pub(crate) mod value;
 mod write;
 
@@ -43,6 +44,10 @@ const GROUP_METHODS: &str = "DELETE";
 /// Answers one request of this API.
 pub async fn serve(State(calls): State<Calls>, mut request: Request<Body>) -> Response {
     let method = request.method().clone();
+    if method == Method::HEAD {
+        // Ranges are defined only for GET (RFC 9110, 14.2).
+        request.headers_mut().remove(http::header::RANGE);
+    }
     let hit = request.extensions_mut().remove();
     let caller_calls = calls.of(request.extensions().get().copied());
     let response = match (&method, parse(&request)) {

@@ -24,7 +24,7 @@ pub struct Metadata(
     Option<Bytes>,
 );
 
-/// The number of a field.
+/// The number of a field. Key-value groups send the encoded form to other releases, but have no age and no tags.
 #[derive(Clone, Copy)]
 enum Field {
     ContentType,
@@ -34,6 +34,7 @@ enum Field {
     MaxAge,
     StaleWhileRevalidate,
     StaleIfError,
+    SourceAge,
     /// Stands for the tags. It is empty, or [`INVALID_TAGS`].
     UnknownTags,
     Tag,
@@ -128,6 +129,12 @@ impl Metadata {
     #[must_use]
     pub fn stale_if_error(&self) -> Option<Duration> {
         self.time(Field::StaleIfError)
+    }
+
+    /// How long the value had been in other caches when it was loaded. Only the node that loaded it knows.
+    #[must_use]
+    pub fn source_age(&self) -> Duration {
+        self.time(Field::SourceAge).unwrap_or_default()
     }
 
     /// The tags by which the value can be invalidated.
@@ -258,6 +265,11 @@ impl Metadata {
         self.set_time(Field::StaleIfError, time);
     }
 
+    /// Sets [`Metadata::source_age`].
+    pub fn set_source_age(&mut self, age: Duration) {
+        self.set_time(Field::SourceAge, (!age.is_zero()).then_some(age));
+    }
+
     /// The metadata whose [`Metadata::encoded`] form the store has kept.
     #[doc(hidden)]
     #[must_use]
@@ -383,6 +395,7 @@ impl Debug for Metadata {
             .field("max_age", &self.max_age())
             .field("stale_while_revalidate", &self.stale_while_revalidate())
             .field("stale_if_error", &self.stale_if_error())
+            .field("source_age", &self.source_age())
             .field("tags", &(!self.has_unknown_tags()).then(|| self.tags().collect::<Vec<_>>()))
             .finish()
     }

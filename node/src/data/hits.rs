@@ -15,7 +15,7 @@ use groupcache_ports::outgoing::SMALL_BYTES;
 use groupcache_ports::peeked_body::PeekedBody;
 use groupcache_ports::serving::{Hits, SmallBody};
 use groupcache_proto::cache::GetRequest;
-use http::header::{AUTHORIZATION, CONTENT_TYPE, IF_NONE_MATCH};
+use http::header::{AUTHORIZATION, CONTENT_TYPE, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, RANGE};
 use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri};
 use prost::Message;
 
@@ -30,8 +30,15 @@ use crate::traces::{self, Call};
 const GRPC_GET: &str = "/groupcache.v1.CacheService/Get";
 
 /// The headers on which the response to a hit over HTTP depends.
-static HTTP_HEADERS: [HeaderName; 4] =
-    [AUTHORIZATION, IF_NONE_MATCH, GRPC_TIMEOUT, HeaderName::from_static(TIMEOUT_HEADER)];
+static HTTP_HEADERS: [HeaderName; 7] = [
+    AUTHORIZATION,
+    IF_NONE_MATCH,
+    IF_MODIFIED_SINCE,
+    RANGE,
+    IF_RANGE,
+    GRPC_TIMEOUT,
+    HeaderName::from_static(TIMEOUT_HEADER),
+];
 
 /// Answers Gets of cached keys. Cheap to clone.
 #[derive(Clone, Debug)]

@@ -7,13 +7,15 @@ use groupcache_group::group::{Served, Source};
 use groupcache_group::value::Outcome;
 use groupcache_ports::http1_messages::Responses;
 use http::header::{
-    AGE, CACHE_CONTROL, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, IF_NONE_MATCH, X_CONTENT_TYPE_OPTIONS,
+    AGE, CACHE_CONTROL, CONTENT_RANGE, CONTENT_SECURITY_POLICY, CONTENT_TYPE, ETAG, LAST_MODIFIED,
+    X_CONTENT_TYPE_OPTIONS,
 };
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use tokio::time::Instant;
 
-use crate::http::conditions::{self, put_tag};
+use crate::http::conditions::put_tag;
 use crate::http::problem::{gone, new_response, no_such_key};
+use crate::http::selection::Selection;
 
 /// Enough memory for the headers that are formatted for most responses.
 const HEADER_BYTES: usize = 64;
@@ -34,12 +36,12 @@ static GONE: LazyLock<Response<Bytes>> = LazyLock::new(gone);
 static NO_SUCH_KEY: LazyLock<Response<Bytes>> = LazyLock::new(no_such_key);
 static NO_BODY: Bytes = Bytes::new();
 
-/// The value, 304 if the client has it, or 404 or 410 if there is no such key.
+/// The value or a range of it, 304 if the client has it, or 404 or 410 if there is no such key.
 pub(crate) struct KeyResponse<'a> {
     answer: &'a Served,
     now: Instant,
     pub(crate) status: StatusCode,
-    body: &'a Bytes,
+    selection: Selection,
 }
 
 /// The value of a header.
@@ -53,30 +55,41 @@ enum HeaderText<'a> {
 impl<'a> KeyResponse<'a> {
     /// The response to a request with these headers.
     pub(crate) fn new(answer: &'a Served, now: Instant, headers: &HeaderMap) -> Self {
-        let is_unchanged = |value: &Bytes| {
-            let Some(Ok(condition)) = headers.get(IF_NONE_MATCH).map(HeaderValue::to_str) else {
-                return false;
+        let Outcome::Value(value) = &answer.entry.outcome else {
+            return KeyResponse {
+                answer,
+                now,
+                status: without_value(answer).status(),
+                selection: Selection::Whole,
             };
-            let mut tag = BytesMut::new();
-            put_tag(&mut tag, value);
-            conditions::names(condition, &tag)
         };
-        let (status, body) = match &answer.entry.outcome {
-            Outcome::Value(value) if is_unchanged(value) => (StatusCode::NOT_MODIFIED, &NO_BODY),
-            Outcome::Value(value)
-                if !answer.metadata.is_empty() && answer.metadata.http_status() == Some(203) =>
-            {
-                (StatusCode::NON_AUTHORITATIVE_INFORMATION, value)
+        let metadata = &answer.metadata;
+        let selection =
+            if headers.is_empty() { Selection::Whole } else { Selection::of(headers, value, metadata) };
+        let status = match selection {
+            Selection::Whole if !metadata.is_empty() && metadata.http_status() == Some(203) => {
+                StatusCode::NON_AUTHORITATIVE_INFORMATION
             }
-            Outcome::Value(value) => (StatusCode::OK, value),
-            Outcome::NotFound => (without_value(answer).status(), without_value(answer).body()),
+            Selection::Whole => StatusCode::OK,
+            Selection::NotModified => StatusCode::NOT_MODIFIED,
+            Selection::Part { .. } => StatusCode::PARTIAL_CONTENT,
+            Selection::Unsatisfiable => StatusCode::RANGE_NOT_SATISFIABLE,
         };
-        KeyResponse { answer, now, status, body }
+        KeyResponse { answer, now, status, selection }
+    }
+
+    fn body(&self) -> &Bytes {
+        match (&self.answer.entry.outcome, &self.selection) {
+            (Outcome::NotFound, _) => without_value(self.answer).body(),
+            (Outcome::Value(value), Selection::Whole) => value,
+            (_, Selection::Part { bytes, .. }) => bytes,
+            (_, Selection::NotModified | Selection::Unsatisfiable) => &NO_BODY,
+        }
     }
 
     /// The response for hyper.
     pub(crate) fn build<B: From<Bytes>>(&self) -> Response<B> {
-        let mut response = new_response(self.status, self.body.clone());
+        let mut response = new_response(self.status, self.body().clone());
         // One allocation for all headers, which are most of the cost of a hit.
         let mut text = BytesMut::with_capacity(HEADER_BYTES);
         self.each_header(|name, value| {
@@ -107,7 +120,7 @@ impl<'a> KeyResponse<'a> {
                 text.put_slice(b"\r\n");
             });
         };
-        responses.add(self.status, put_headers, self.body);
+        responses.add(self.status, put_headers, self.body());
     }
 
     /// False for a value that is loaded without a lifetime or validators, as one that its source marks `no-store` or
@@ -125,13 +138,26 @@ impl<'a> KeyResponse<'a> {
             headers.iter().for_each(|(name, value)| add(name.clone(), HeaderText::Fixed(value)));
             return add(CACHE_STATUS, HeaderText::Formatted(&cache_status));
         };
-        let age = self.now.saturating_duration_since(entry.loaded).as_secs();
+        let mut age = self.now.saturating_duration_since(entry.loaded).as_secs();
+        let metadata = &self.answer.metadata;
+        if !metadata.is_empty() {
+            age += metadata.source_age().as_secs();
+            if let Some(date) = metadata.last_modified() {
+                add(LAST_MODIFIED, HeaderText::Formatted(&|text| text.put_slice(date.as_bytes())));
+            }
+        }
+        if matches!(self.selection, Selection::Part { .. } | Selection::Unsatisfiable) {
+            add(
+                CONTENT_RANGE,
+                HeaderText::Formatted(&|text| put_content_range(text, &self.selection, value.len())),
+            );
+        }
         add(ETAG, HeaderText::Formatted(&|text| put_tag(text, value)));
         add(AGE, HeaderText::Formatted(&|text| put_number(text, age)));
         add(CACHE_CONTROL, HeaderText::Fixed(if self.is_storable() { &NO_CACHE } else { &NO_STORE }));
         add(CACHE_STATUS, HeaderText::Formatted(&cache_status));
         // Also with 304: the ETag covers only the bytes, so the client's copy may have another type.
-        if let Some(content_type) = self.answer.metadata.content_type() {
+        if let Some(content_type) = metadata.content_type() {
             add(CONTENT_TYPE, HeaderText::Formatted(&|text| text.put_slice(content_type.as_bytes())));
             add(CONTENT_SECURITY_POLICY, HeaderText::Fixed(&SANDBOX));
             add(X_CONTENT_TYPE_OPTIONS, HeaderText::Fixed(&NO_SNIFF));
@@ -144,6 +170,14 @@ impl<'a> KeyResponse<'a> {
 /// The response for "no such key".
 fn without_value(answer: &Served) -> &'static Response<Bytes> {
     if answer.metadata.http_status() == Some(410) { &GONE } else { &NO_SUCH_KEY }
+}
+
+fn put_content_range(text: &mut BytesMut, selection: &Selection, total: usize) {
+    let range = match selection {
+        Selection::Part { first, bytes } => format!("bytes {first}-{}/{total}", first + bytes.len() - 1),
+        _ => format!("bytes */{total}"),
+    };
+    text.put_slice(range.as_bytes());
 }
 
 fn put_number(text: &mut BytesMut, number: u64) {

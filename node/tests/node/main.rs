@@ -42,6 +42,7 @@ mod names;
 mod only_if_cached;
 mod overload;
 mod owner_headers;
+mod ranges;
 mod redis;
 mod redis_commands;
 mod redis_load;

@@ -1,10 +1,15 @@
-//! Derives from the headers of an HTTP response how long a shared cache may use it (RFC 9111 and 5861).
+//! Derives from the headers of an HTTP response how long a shared cache may use it (RFC 9111, 5861 and 9213).
 
 use std::time::{Duration, SystemTime};
 
 use groupcache_group::metadata::Metadata;
-use http::HeaderMap;
 use http::header::{AGE, AsHeaderName, CACHE_CONTROL, DATE, EXPIRES, VARY};
+use http::{HeaderMap, HeaderName};
+
+/// The headers with directives for the caches of the source's operator. They can only restrict Cache-Control here: a
+/// longer time may be meant for a CDN whose purges do not reach this cache.
+static TARGETED: [HeaderName; 2] =
+    [HeaderName::from_static("cdn-cache-control"), HeaderName::from_static("surrogate-control")];
 
 /// The remaining TTL of a response; zero: it must not be served again; `None`: unlimited. `default` applies to
 /// responses without their own lifetime.
@@ -23,16 +28,34 @@ pub(crate) struct Freshness {
     pub(crate) stale_while_revalidate: Option<Duration>,
     pub(crate) stale_if_error: Option<Duration>,
     /// The time that the response has spent in other caches.
-    age: Duration,
+    pub(crate) age: Duration,
 }
 
 impl Freshness {
     pub(crate) fn of(headers: &HeaderMap) -> Self {
+        let general = Freshness::of_directives(headers, &CACHE_CONTROL);
+        let general = Freshness { lifetime: general.lifetime.or_else(|| expires(headers)), ..general };
+        let targeted = TARGETED.iter().filter(|header| headers.contains_key(*header));
+        targeted.map(|header| Freshness::of_directives(headers, header)).fold(general, Freshness::restrict)
+    }
+
+    fn restrict(self, other: Freshness) -> Self {
+        Freshness {
+            may_store: self.may_store && other.may_store,
+            lifetime: shorter(self.lifetime, other.lifetime),
+            stale_while_revalidate: shorter(self.stale_while_revalidate, other.stale_while_revalidate),
+            stale_if_error: shorter(self.stale_if_error, other.stale_if_error),
+            age: self.age,
+        }
+    }
+
+    fn of_directives(headers: &HeaderMap, header: &HeaderName) -> Self {
         // With an argument, a list of header names, `private` and `no-cache` apply to those headers only.
-        let has = |name| arguments(headers, name).any(str::is_empty);
+        let has = |name| arguments(headers, header, name).any(str::is_empty);
         // The shortest value applies, and an invalid one means that the response is already stale (4.2.1).
-        let time =
-            |name| arguments(headers, name).map(|it| seconds(it.trim_matches('"')).unwrap_or_default()).min();
+        let time = |name| {
+            arguments(headers, header, name).map(|it| seconds(it.trim_matches('"')).unwrap_or_default()).min()
+        };
         let may_store =
             !has("no-store") && !has("private") && elements(headers, VARY).all(|name| name != "*");
         let is_never_fresh = !may_store || has("no-cache");
@@ -43,7 +66,7 @@ impl Freshness {
         let stale = |name| zero_if(is_never_stale).or(time(name)).or(zero_if(s_maxage.is_some()));
         Freshness {
             may_store,
-            lifetime: zero_if(is_never_fresh).or(s_maxage).or(time("max-age")).or_else(|| expires(headers)),
+            lifetime: zero_if(is_never_fresh).or(s_maxage).or(time("max-age")),
             stale_while_revalidate: stale("stale-while-revalidate"),
             stale_if_error: stale("stale-if-error"),
             age: elements(headers, AGE).next().and_then(seconds).unwrap_or_default(),
@@ -56,12 +79,12 @@ impl Freshness {
         if headers.contains_key(CACHE_CONTROL) {
             return new;
         }
-        Freshness {
-            lifetime: new.lifetime.into_iter().chain(cached.max_age()).min(),
+        new.restrict(Freshness {
+            lifetime: cached.max_age(),
             stale_while_revalidate: cached.stale_while_revalidate(),
             stale_if_error: cached.stale_if_error(),
             ..new
-        }
+        })
     }
 
     /// See [`ttl`]. The age is subtracted also from `default`, because the value may be older than a Remove.
@@ -72,9 +95,20 @@ impl Freshness {
     }
 }
 
-/// The argument, which may be empty, of each Cache-Control directive with this name.
-fn arguments<'a>(headers: &'a HeaderMap, name: &'static str) -> impl Iterator<Item = &'a str> {
-    elements(headers, CACHE_CONTROL).filter_map(move |directive| {
+fn shorter(one: Option<Duration>, other: Option<Duration>) -> Option<Duration> {
+    one.into_iter().chain(other).min()
+}
+
+/// The argument, which may be empty, of each directive with this name.
+fn arguments<'a>(
+    headers: &'a HeaderMap,
+    header: &'a HeaderName,
+    name: &'static str,
+) -> impl Iterator<Item = &'a str> {
+    elements(headers, header).filter_map(move |directive| {
+        // Targeted directives can have parameters, and Surrogate-Control a grace period: `max-age=30+60;edge`.
+        let directive =
+            if header == CACHE_CONTROL { directive } else { directive.split([';', '+']).next()? };
         let (found, argument) = directive.split_once('=').unwrap_or((directive, ""));
         found.trim_end().eq_ignore_ascii_case(name).then_some(argument)
     })
@@ -168,6 +202,11 @@ pub(crate) mod tests {
             ("cache-control: must-revalidate", None),
             ("cache-control: max-age=60\nvary: *", Some(0)),
             ("vary: accept-encoding", None),
+            ("cache-control: max-age=60\nsurrogate-control: no-store", Some(0)),
+            ("cache-control: max-age=60\ncdn-cache-control: no-store", Some(0)),
+            ("cache-control: s-maxage=60\ncdn-cache-control: max-age=5", Some(5)),
+            ("cache-control: private\ncdn-cache-control: max-age=60", Some(0)),
+            ("surrogate-control: content=\"ESI/1.0\", max-age=30+60;edge", Some(30)),
             ("expires: 0", Some(0)),
             ("expires: Thu, 01 Jan 1970 00:00:00 GMT", Some(0)),
             ("date: Sun, 20 Dec 2026 01:00:00 GMT\nexpires: Sun, 20 Dec 2026 01:01:30 GMT", Some(90)),

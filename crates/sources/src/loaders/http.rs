@@ -269,7 +269,8 @@ fn request(url: &Uri, headers: HeaderMap, cached: &Metadata, deadline: Instant) 
     let left = deadline.saturating_duration_since(Instant::now()).as_millis();
     *request.headers_mut() = headers;
     let headers = request.headers_mut();
-    for (name, validator) in [(IF_NONE_MATCH, cached.etag()), (IF_MODIFIED_SINCE, cached.last_modified())] {
+    let date = cached.last_modified().filter(|_| cached.etag().is_none());
+    for (name, validator) in [(IF_NONE_MATCH, cached.etag()), (IF_MODIFIED_SINCE, date)] {
         if let Some(validator) = validator.and_then(|validator| HeaderValue::from_str(validator).ok()) {
             headers.insert(name, validator);
         }

@@ -1,4 +1,4 @@
-//! Selects what is kept with a value from an HTTP response: its type, its validator, its caching directives and its
+//! Selects what is kept with a value from an HTTP response: its type, its validators, its caching directives and its
 //! tags.
 //!
 //! A header that is too long or not ASCII is left out, as if the source had not sent it. Tags are never left out.
@@ -22,7 +22,7 @@ pub(super) fn of_result(status: StatusCode, headers: &HeaderMap, tags: &TagHeade
     metadata
 }
 
-/// The metadata of a value. Only one that `expires` needs a validator.
+/// The metadata of a value. Only one that `expires` needs its ETag. The date is also for callers.
 pub(super) fn of_value(
     status: StatusCode,
     headers: &HeaderMap,
@@ -34,9 +34,11 @@ pub(super) fn of_value(
     if let Some(content_type) = headers.get(CONTENT_TYPE) {
         metadata.set_content_type(content_type).ok();
     }
-    if expires && freshness.may_store {
-        let has_etag = headers.get(ETAG).is_some_and(|etag| metadata.set_etag(etag).is_ok());
-        if !has_etag && has_reliable_date(headers) {
+    if freshness.may_store {
+        if expires && let Some(etag) = headers.get(ETAG) {
+            metadata.set_etag(etag).ok();
+        }
+        if has_reliable_date(headers) {
             metadata.set_last_modified(&headers[LAST_MODIFIED]).ok();
         }
     }
@@ -73,6 +75,7 @@ fn with_directives(mut metadata: Metadata, freshness: &Freshness) -> Metadata {
     metadata.set_max_age(freshness.lifetime.filter(|_| metadata.has_validators()));
     metadata.set_stale_while_revalidate(freshness.stale_while_revalidate);
     metadata.set_stale_if_error(freshness.stale_if_error);
+    metadata.set_source_age(freshness.age);
     metadata
 }
 
@@ -87,11 +90,11 @@ mod tests {
     }
 
     #[test]
-    fn a_value_keeps_one_validator_that_identifies_it() {
+    fn a_value_keeps_the_validators_that_identify_it() {
         let modified = "Sun, 20 Dec 2026 01:00:00 GMT";
         let old = format!("last-modified: {modified}\ndate: Sun, 20 Dec 2026 01:00:01 GMT");
         for (text, expected) in [
-            (format!("etag: W/\"1\"\n{old}"), (Some("W/\"1\""), None)),
+            (format!("etag: W/\"1\"\n{old}"), (Some("W/\"1\""), Some(modified))),
             (old.clone(), (None, Some(modified))),
             (format!("etag: \"{}\"\n{old}", "1".repeat(300)), (None, Some(modified))),
             (format!("last-modified: {modified}\ndate: {modified}"), (None, None)),
@@ -116,7 +119,9 @@ mod tests {
             )
         };
         assert_eq!(after("etag: \"1\""), (Some(5), cached.clone()));
-        assert_eq!(after("age: 2"), (Some(3), cached.clone()));
+        let mut aged = cached.clone();
+        aged.set_source_age(Duration::from_secs(2));
+        assert_eq!(after("age: 2"), (Some(3), aged));
         let longer = of("content-type: text/csv\netag: \"1\"\ncache-control: max-age=9");
         assert_eq!(after("cache-control: max-age=9"), (Some(9), longer));
         assert_eq!(after("cache-control: no-store"), (Some(0), of("content-type: text/csv")));
