@@ -80,6 +80,27 @@ async fn a_restart_flushes_nothing() {
     assert_eq!(fed.metric(0, FLUSHES).await, flushes);
 }
 
+/// Catches: a row that was visible, but never reached the disk or the feed.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_commit_that_a_crash_loses_leaves_the_cache() {
+    let mut server = Postgres::start(USERS);
+    server.run("alter system set wal_writer_delay = '10s'");
+    server.run("select pg_reload_conf()");
+    let fed = FedCluster::start(1, &settings(&server, &sql(NAMES), &by_id())).await;
+    for id in 5001..5010 {
+        fed.wait_until_caught_up().await;
+        server.run("checkpoint");
+        server.run(&format!("set synchronous_commit = off; insert into users values ({id}, 'lost')"));
+        fed.wait_for(&id.to_string(), "lost").await;
+        server.process.crash();
+        server.process.launch().unwrap();
+        if server.run(&format!("select id from users where id = {id}")).is_empty() {
+            return fed.wait_for(&id.to_string(), "").await;
+        }
+    }
+    panic!("no crash has lost its commit");
+}
+
 /// Catches: a feed that stays with the former primary, which still runs, while no load reveals the new one.
 #[tokio::test(flavor = "multi_thread")]
 async fn the_feed_follows_its_address_to_a_promoted_standby() {

@@ -1,7 +1,7 @@
 //! Decides whether the server of a new connection continues the history that a feed has seen so far.
 //!
-//! A server that was restored from a snapshot, or a standby that lacks the last commits, sends no change for the rows
-//! that it has lost.
+//! A server that has crashed or was restored from a snapshot, or a standby that lacks the last commits, sends no change
+//! for the rows that it has lost.
 
 use crate::feed::observer::{Run, SlotState};
 use crate::identity::Identity;
@@ -32,8 +32,9 @@ impl History {
     }
 
     fn is_continued(&self, former: Run, run: Run, slot: SlotState) -> bool {
+        let has_statistics = former.statistics_since == run.statistics_since;
         if (former.identity, former.recovered_to) == (run.identity, run.recovered_to) {
-            return slot.inserted >= self.end;
+            return has_statistics && slot.inserted >= self.end;
         }
         // While two servers run, loads may have read from either.
         if self.is_alive || former.identity.system != run.identity.system {
@@ -42,8 +43,11 @@ impl History {
         // The current position proves nothing: a restored server soon writes past the end of the lost WAL.
         let Some(start) = run.recovered_to.or(run.shut_down_at) else { return false };
         if former.identity.timeline == run.identity.timeline {
+            // Any session can turn off `synchronous_commit`. Loads may then have read a commit after the last poll,
+            // which a crash has lost without a trace.
+            let has_crashed = run.recovered_to.is_some() || !has_statistics;
             // The slot reveals a restored server that has been restarted once more.
-            return start >= self.end && slot.restart >= self.slot.restart;
+            return !has_crashed && start >= self.end && slot.restart >= self.slot.restart;
         }
         // A synchronous standby has every visible commit, though perhaps not the end of the WAL.
         let is_promoted = run.identity.timeline > former.identity.timeline;
@@ -85,7 +89,7 @@ mod tests {
 
     fn run(system: i64, timeline: u32, started: i64, recovered_to: Option<u64>) -> Run {
         let identity = Identity { system, timeline: Some(timeline), in_recovery: false, started };
-        Run { identity, recovered_to, shut_down_at: None }
+        Run { identity, recovered_to, shut_down_at: None, statistics_since: None }
     }
 
     fn history(slot: SlotState) -> History {
@@ -102,10 +106,15 @@ mod tests {
             ("the same process", run(1, 2, 1, None), later, true),
             ("its memory was restored", run(1, 2, 1, None), SlotState { inserted: 99, ..SEEN }, false),
             ("a restart", Run { shut_down_at: Some(100), ..run(1, 2, 2, None) }, later, true),
-            ("a crash", run(1, 2, 2, Some(100)), later, true),
+            ("a crash", run(1, 2, 2, Some(100)), later, false),
             ("a backend's crash lost commits", run(1, 2, 1, Some(99)), later, false),
             ("a restore", Run { shut_down_at: Some(99), ..run(1, 2, 2, None) }, later, false),
-            ("a restore and a crash", run(1, 2, 2, Some(400)), SlotState { restart: 69, ..later }, false),
+            (
+                "a restore and a restart",
+                Run { shut_down_at: Some(400), ..run(1, 2, 2, None) },
+                SlotState { restart: 69, ..later },
+                false,
+            ),
             ("an unknown start", run(1, 2, 2, None), later, false),
             ("another system", run(2, 2, 2, Some(100)), later, false),
             ("an asynchronous standby", run(1, 3, 2, Some(100)), later, false),

@@ -1,6 +1,6 @@
 //! A regular connection alongside the feed, used to query the slot's position and transaction visibility.
 
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use tokio::time::sleep;
 use tokio_postgres::Row;
@@ -60,6 +60,8 @@ pub struct Run {
     pub recovered_to: Option<u64>,
     /// The position of the last shutdown. The next checkpoint overwrites it.
     pub shut_down_at: Option<u64>,
+    /// When its statistics were last reset. A crash resets them, which still shows after a further restart.
+    pub statistics_since: Option<SystemTime>,
 }
 
 /// A transaction snapshot, which determines the transactions visible to queries.
@@ -101,13 +103,19 @@ impl Observer {
         let query = "select (pg_last_wal_replay_lsn() - '0/0')::int8, \
             case when checkpoint_lsn = redo_lsn then (redo_lsn - '0/0')::int8 end from pg_control_checkpoint()";
         let identity = self.identity().await?;
+        let statistics_since = match self.row("select stats_reset from pg_stat_archiver", &[]).await {
+            Err(Error::Query(_)) => None,
+            row => row?.try_get(0)?,
+        };
         let row = match self.row(query, &[]).await {
             // A managed service may withhold these functions. Every restart then flushes the groups.
-            Err(Error::Query(_)) => return Ok(Run { identity, recovered_to: None, shut_down_at: None }),
+            Err(Error::Query(_)) => {
+                return Ok(Run { identity, recovered_to: None, shut_down_at: None, statistics_since });
+            }
             row => row?,
         };
         let position = |column| row.try_get::<_, Option<i64>>(column).map(|at| at.map(i64::unsigned_abs));
-        Ok(Run { recovered_to: position(0)?, shut_down_at: position(1)?, identity })
+        Ok(Run { recovered_to: position(0)?, shut_down_at: position(1)?, identity, statistics_since })
     }
 
     /// Makes the server write out the end of its WAL, by committing an empty transaction.

@@ -91,7 +91,7 @@ async fn locked_tables_do_not_hold_up_the_inspection() {
 
 /// Catches: a restored server that passes for a restarted one because it has written more since, and the reverse.
 #[tokio::test]
-async fn a_restart_continues_the_history_and_a_restore_does_not() {
+async fn a_restart_continues_the_history_and_a_crash_or_restore_does_not() {
     let mut server = start("create table t (n int)");
     let mut history = History::default();
     let mut continues = async |server: &Postgres| {
@@ -106,7 +106,12 @@ async fn a_restart_continues_the_history_and_a_restore_does_not() {
     server.run("insert into t values (1)");
     server.process.crash();
     server.process.launch().unwrap();
-    assert!(continues(&server).await, "a crash");
+    assert!(!continues(&server).await && continues(&server).await, "a crash");
+    server.run("insert into t values (1)");
+    server.process.crash();
+    server.process.launch().unwrap();
+    server.process.restart().unwrap();
+    assert!(!continues(&server).await, "a crash and a restart");
 
     server.process.take_snapshot().unwrap();
     assert!(continues(&server).await, "a snapshot");

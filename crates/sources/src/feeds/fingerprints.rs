@@ -90,7 +90,7 @@ pub(super) async fn compare_server(feed: &Feed, observer: &Observer) -> Result<I
     if was_blind || !continues || has_strayed {
         tracing::warn!(
             database = feed.database.name,
-            "the server may have been replaced or restored; flushing"
+            "the server may have crashed, or been replaced or restored; flushing"
         );
         seen.outdated.extend(feed.settings.groups().into_iter().map(Arc::from));
     }
