@@ -60,8 +60,8 @@ const RELATIONS: &str = "
         array_agg(quote_ident(attname) order by attnum) as quoted_names,
         array_agg(attgenerated::text order by attnum) as generated,
         array_agg(not attnotnull order by attnum) as nullable,
-        array_agg(coalesce((select typbasetype = any('{bool,inet,bpchar}'::regtype[]) from pg_type
-            where oid = atttypid), false) order by attnum) as unfit,
+        array_agg(coalesce((select typtype = 'd' and typoutput = any('{boolout,inet_out,bpcharout}'::regproc[])
+            from pg_type where oid = atttypid), false) order by attnum) as unfit,
         string_agg(attnum || ':' || xmin, ' ' order by attnum) as stamp, array_agg(atttypid) as types
         from pg_attribute where attrelid = c.oid and attnum > 0
         and (not c.relispartition or c.oid = any(array(select oid from listed)))) a on true
@@ -126,6 +126,7 @@ pub(super) struct Column {
     pub(super) origin: Origin,
     pub(super) is_nullable: bool,
     /// True for a domain over `bool`, `inet` or `bpchar`, whose text form in the feed differs from that in queries.
+    /// A domain has the output function of its base type, at any depth.
     pub(super) is_unfit: bool,
 }
 

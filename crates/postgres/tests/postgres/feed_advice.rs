@@ -163,7 +163,8 @@ async fn odd_names_are_quoted_and_unusable_keys_are_named() {
     let table = r#""My Shop"."order ""1"" --'""#;
     let server = start(&format!(
         r#"create schema "My Shop"; create table {table} ("Id" int primary key, "user" int);
-        create domain paid as bool; create table users (id int primary key, paid paid);
+        create domain paid as bool; create domain code as char(4); create domain shop as code;
+        create table users (id int primary key, paid paid, shop shop);
         create publication cache for table users"#
     ));
     let odd = feed("Our \"own\"", &[("My Shop.order \"1\" --'", "{user}")]);
@@ -172,11 +173,15 @@ async fn odd_names_are_quoted_and_unusable_keys_are_named() {
     let followed = follow(&server, &odd, &writes).await;
     assert!(followed.len() == 2 && findings(&server, &odd).await.is_empty(), "{followed:?}");
 
-    let unusable = feed("cache", &[("users", "{title}"), ("users", "{paid}"), ("sales.users", "{id}")]);
+    let unusable = feed(
+        "cache",
+        &[("users", "{title}"), ("users", "{paid}"), ("users", "{shop}"), ("sales.users", "{id}")],
+    );
     let found = inspect(&server, &unusable).await.findings.faults;
     let expected = [
         "users has no column title",
         "the column paid of users has a domain",
+        "the column shop of users has a domain",
         "there is no table sales.users",
     ];
     assert_eq!(found.len(), expected.len(), "{found:?}");
