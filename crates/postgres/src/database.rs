@@ -11,6 +11,7 @@ use crate::identity::Identity;
 use crate::inspection::{Expectations, findings};
 use crate::pool::Pool;
 use crate::query::{Query, trimmed};
+use crate::replay::ReplayLog;
 use crate::row_result::{RowResult, RowResults};
 use crate::search::search;
 use crate::server::Server;
@@ -138,7 +139,10 @@ impl Database {
     async fn attempt(&self, query: &Query, keys: &[&str], max_bytes: usize) -> Result<RowResults, Error> {
         loop {
             let lease = self.pool.lease().await?;
-            let answers = search(lease.connection(), query, keys, max_bytes).await;
+            let answers = match lease.note_replay().await {
+                Ok(()) => search(lease.connection(), query, keys, max_bytes).await,
+                Err(error) => Err(error),
+            };
             if !matches!(answers, Err(Error::Disconnected(_))) {
                 return answers;
             }
@@ -174,6 +178,21 @@ impl Database {
         let _turn = self.reserve().await;
         let lease = self.pool.lease().await?;
         Identity::of(lease.connection()).await
+    }
+
+    /// How far standbys had replayed the WAL when they were read.
+    #[must_use]
+    pub fn replay_log(&self) -> &ReplayLog {
+        &self.pool.replay
+    }
+
+    /// Adds to the [`Database::replay_log`] what a load would.
+    ///
+    /// # Errors
+    /// Fails if the server does not respond.
+    pub async fn note_replay(&self) -> Result<(), Error> {
+        let _turn = self.reserve().await;
+        self.pool.lease().await?.note_replay().await
     }
 
     /// The servers that new connections have reached since the last call.

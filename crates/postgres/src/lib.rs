@@ -9,6 +9,7 @@
 //! * [`row_result`]: the result for each key.
 //! * [`server`]: the trait through which the caller provides connections and credentials. [`socket`] counts them.
 //! * [`connection`]: runs statements within time limits. [`identity`]: the server that it has reached.
+//! * [`replay`]: how far standbys had got when loads read from them.
 //! * [`error`]: errors that affect all keys.
 //! * [`feed`]: the change feed.
 
@@ -20,6 +21,7 @@ pub mod identity;
 pub mod inspection;
 mod pool;
 pub mod query;
+pub mod replay;
 pub mod row_result;
 mod search;
 pub mod server;

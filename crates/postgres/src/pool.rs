@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout};
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::identity::Identity;
+use crate::replay::{ReplayLog, Standby};
 use crate::server::Server;
 use crate::socket::Permit;
 
@@ -32,12 +33,13 @@ pub(crate) struct Pool {
     state: Mutex<State>,
     /// Notified when a connection becomes idle.
     returned: Notify,
+    pub(crate) replay: ReplayLog,
 }
 
 #[derive(Debug, Default)]
 struct State {
     /// The idle connections, and when each became idle.
-    idle: Vec<(Pooled, Instant)>,
+    idle: Vec<(Arc<Pooled>, Instant)>,
     /// Connections of earlier generations are closed instead of reused.
     generation: u64,
     /// The server that this generation has reached.
@@ -48,7 +50,8 @@ struct State {
 
 #[derive(Debug)]
 struct Pooled {
-    connection: Arc<Connection>,
+    connection: Connection,
+    standby: Option<Standby>,
     opened: Instant,
     generation: u64,
 }
@@ -56,14 +59,14 @@ struct Pooled {
 /// A connection in use. Dropping it returns it to the pool, or closes it if it still runs a statement.
 pub(crate) struct Lease {
     pool: Arc<Pool>,
-    pooled: Pooled,
+    pooled: Arc<Pooled>,
     /// False if the connection was idle before, in which case the server may have just closed it.
     pub(crate) is_new: bool,
 }
 
 impl Pool {
     pub(crate) fn new(server: Box<dyn Server>) -> Self {
-        Pool { server, state: Mutex::default(), returned: Notify::new() }
+        Pool { server, state: Mutex::default(), returned: Notify::new(), replay: ReplayLog::default() }
     }
 
     /// Returns the most recently used connection, or a new one as soon as the limit allows it.
@@ -85,7 +88,7 @@ impl Pool {
         }
     }
 
-    fn take_idle(&self) -> Option<Pooled> {
+    fn take_idle(&self) -> Option<Arc<Pooled>> {
         let idle = &mut self.state.lock().idle;
         idle.retain(|(pooled, since)| {
             pooled.connection.is_reusable() && since.elapsed() < MAX_IDLE && pooled.opened.elapsed() < MAX_AGE
@@ -95,7 +98,7 @@ impl Pool {
 
     async fn open(self: Arc<Self>, permit: Permit) -> Result<Lease, Error> {
         let before = self.state.lock().generation;
-        let connection = Arc::new(Connection::open_with(&*self.server, permit).await?);
+        let connection = Connection::open_with(&*self.server, permit).await?;
         // Loads also work at a server that does not tell.
         let identity = Identity::of(&connection).await.ok();
         let mut state = self.state.lock();
@@ -104,9 +107,10 @@ impl Pool {
             None => before,
         };
         drop(state);
+        let standby = identity.filter(|server| server.in_recovery).map(|server| Standby::new(server.system));
         Ok(Lease {
             pool: self,
-            pooled: Pooled { connection, opened: Instant::now(), generation },
+            pooled: Arc::new(Pooled { connection, standby, opened: Instant::now(), generation }),
             is_new: true,
         })
     }
@@ -143,16 +147,20 @@ impl Lease {
     pub(crate) fn connection(&self) -> &Connection {
         &self.pooled.connection
     }
+
+    /// Records how far the server has replayed the WAL, if it is a standby.
+    pub(crate) async fn note_replay(&self) -> Result<(), Error> {
+        let Some(standby) = &self.pooled.standby else { return Ok(()) };
+        standby.note_position(self.connection(), &self.pool.replay).await
+    }
 }
 
 impl Drop for Lease {
     fn drop(&mut self) {
-        let Pooled { ref connection, opened, generation } = self.pooled;
+        let Pooled { ref connection, generation, .. } = *self.pooled;
         let mut state = self.pool.state.lock();
         if connection.is_reusable() && generation == state.generation {
-            state
-                .idle
-                .push((Pooled { connection: Arc::clone(connection), opened, generation }, Instant::now()));
+            state.idle.push((Arc::clone(&self.pooled), Instant::now()));
             self.pool.returned.notify_waiters();
         }
     }

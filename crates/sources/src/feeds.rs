@@ -8,10 +8,11 @@
 //! * `removing`: issues the Removes and Flushes. `early_flush` flushes for large transactions before all their rows
 //!   arrive.
 //! * `fingerprints`: flushes groups after what the WAL stream lacks, such as a migration or a restore.
+//! * `standbys`: checks the lag of the standbys that loads read from.
 //! * `state`: whether a feed is caught up, for loaders, metrics and the operator.
 //! * `loader`: shortens TTLs while a feed is not caught up.
 
-use std::collections::HashMap;
+use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
@@ -38,6 +39,7 @@ use tokio::task::{AbortHandle, JoinSet};
 use crate::feeds::fingerprints::Seen;
 use crate::feeds::loader::TtlCappingLoader;
 use crate::feeds::metrics::FeedMetrics;
+use crate::feeds::standbys::{GroupSource, Standbys};
 use crate::feeds::state::FeedHealth;
 use crate::loaders::databases::Databases;
 
@@ -48,6 +50,7 @@ mod loader;
 pub mod metrics;
 mod reading;
 mod removing;
+mod standbys;
 mod state;
 
 /// The feeds in use.
@@ -67,6 +70,7 @@ struct Feed {
     server: Box<dyn Server>,
     settings: ChangeFeed,
     loads: ArcSwap<Loads>,
+    standbys: Standbys,
     sources: ArcSwap<Sources>,
     seen: Arc<Mutex<Seen>>,
     /// The prefix of this cluster's slot names for this database.
@@ -99,21 +103,29 @@ impl Feed {
 
     fn note_loads(&self, groups: &[(Settings, Option<LoaderSettings>)], databases: &Databases) {
         let mut loads = Loads { allow_lag: true, ..Loads::default() };
+        let mut sources = BTreeMap::new();
         for (group, loader) in groups.iter().filter(|(group, _)| self.concerns(&group.name)) {
-            if let Some(LoaderSettings { kind: LoaderKind::Sql { database, query, .. }, .. }) = loader
-                && **database == self.database
-            {
+            let Some(LoaderSettings { kind: LoaderKind::Sql { database, query, .. }, .. }) = loader else {
+                continue;
+            };
+            let source = GroupSource { database: databases.get(database), allowed_lag: group.source_lag };
+            sources.insert(Arc::clone(&group.name), source);
+            if **database == self.database {
                 loads.queries.push((Arc::clone(&group.name), Arc::clone(query)));
                 loads.pool = Some(databases.get(database));
                 loads.allow_lag &= !group.source_lag.is_zero();
             }
         }
+        self.standbys.set_groups(sources);
         self.loads.store(Arc::new(loads));
     }
 
     fn report(&self) -> FeedState {
         let caught_up = self.state.is_caught_up();
-        let findings = self.state.findings();
+        let mut findings = self.state.findings();
+        if !caught_up {
+            findings.extend(self.standbys.finding());
+        }
         FeedState { database: self.database.name.clone(), whole: caught_up, findings }
     }
 }
@@ -172,6 +184,7 @@ impl Feeds {
             server,
             settings,
             loads: ArcSwap::default(),
+            standbys: Standbys::default(),
             sources: ArcSwap::default(),
             seen: Arc::new(Mutex::new(Seen::new())),
             own_slots,

@@ -14,7 +14,9 @@ use tempfile::TempDir;
 use tokio::time::{sleep, timeout};
 
 use crate::postgres_server::{Postgres, logins, until};
-use crate::support::{Cluster, Source, apply, channel, client, config, get, metric, snapshot, start, text};
+use crate::support::{
+    Cluster, Source, apply, channel, client, config, get, http, metric, snapshot, start, text,
+};
 
 /// How long a test waits for a condition.
 const LIMIT: Duration = Duration::from_secs(60);
@@ -102,6 +104,17 @@ impl FedCluster {
                 self.value(node, key).await
             );
         }
+    }
+
+    /// Gets a key at the first node until it is cached, and returns its `Cache-Status`.
+    pub(crate) async fn wait_for_hit(&self, key: &str) -> String {
+        until(async || {
+            let response =
+                http(self.cluster.nodes[0].data, "GET", &format!("/v1/groups/users/keys/{key}"), "").await;
+            let status = response.lines().find(|line| line.contains("groupcache; hit")).map(str::to_owned);
+            status.ok_or(response)
+        })
+        .await
     }
 
     /// Applies other settings at the only node.

@@ -8,7 +8,7 @@ use tokio::task::JoinSet;
 use crate::fed_cluster::{FedCluster, service, settings, sql};
 use crate::feeds::{NAMES, USERS, by_id};
 use crate::movable_address::MovableAddress;
-use crate::postgres_server::{Local, Postgres};
+use crate::postgres_server::{Local, Postgres, until};
 use crate::support::Source;
 
 const FLUSHES: &str = "groupcache_feed_flushes_total";
@@ -139,4 +139,38 @@ async fn loads_that_reach_another_server_than_the_feed_are_a_fault() {
     other.run("update users set name = 'new' where id = 1");
     fed.wait_for_finding("loads reach another server than the feed").await;
     fed.wait_for("1", "new").await;
+}
+
+/// Catches: an old row that is loaded after its invalidation and stays, also before the lag is reported.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_standby_that_lags_too_much_is_reported_and_its_rows_expire() {
+    let primary = Postgres::start(USERS);
+    let standby = primary.standby();
+    let mut settings = settings(&primary, &sql(NAMES), &by_id());
+    let mut replica = standby.database();
+    replica.name = "replica".to_owned();
+    settings["databases"].as_array_mut().unwrap().push(json!(replica));
+    settings["loaders"][0]["sql"]["database"] = json!("replica");
+    let fed = FedCluster::start_unfed(1, &settings).await;
+    fed.wait_for_finding("set sourceLagSeconds").await;
+    settings["groups"][0]["sourceLagSeconds"] = json!(1);
+    fed.apply(&settings, 2).await;
+    fed.wait_until_caught_up().await;
+    until(async || {
+        let status = fed.wait_for_hit("2").await;
+        if status.contains("ttl") { Err(format!("a standby that keeps up: {status}")) } else { Ok(()) }
+    })
+    .await;
+    let flushes = fed.metric(0, FLUSHES).await;
+
+    standby.run("select pg_wal_replay_pause()");
+    standby.wait_for("select pg_get_wal_replay_pause_state()", "paused").await;
+    primary.run("update users set name = 'new' where id = 1");
+    fed.wait_for_metric(0, "groupcache_feed_keys_total", 1).await;
+    assert!(fed.wait_for_hit("1").await.contains("ttl"));
+    fed.wait_for_finding("the standby lags more").await;
+    standby.run("select pg_wal_replay_resume()");
+    fed.wait_for("1", "new").await;
+    fed.wait_until_caught_up().await;
+    assert_eq!(fed.metric(0, FLUSHES).await, flushes);
 }

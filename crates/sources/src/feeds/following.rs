@@ -9,7 +9,7 @@ use groupcache_group::groups::Groups;
 use groupcache_postgres::feed::observer::{Observer, SlotState};
 use groupcache_postgres::feed::{NewSlot, Reader};
 use groupcache_postgres::identity::Identity;
-use tokio::time::{sleep, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
 use crate::feeds::Feed;
 use crate::feeds::fingerprints::{
@@ -64,6 +64,7 @@ impl Feed {
     /// Follows the feed at the server of one connection. Returns only on failure.
     async fn observe(&self, observer: &Observer, groups: &Arc<Groups>) -> Result<Infallible, Failures> {
         let server = compare_server(self, observer).await?;
+        self.standbys.set_primary(server.system);
         let mut faults = compare_catalog(self, observer, groups).await?;
         faults.extend(compare_loads(self, server).await);
         if !faults.is_empty() {
@@ -79,6 +80,7 @@ impl Feed {
             failed = self.follow_slot(observer, server, groups) => failed,
             failed = watch_catalog(self, observer, groups) => failed,
             failed = watch_loads(self, server) => failed,
+            never = self.standbys.watch() => Ok(never),
         }
     }
 
@@ -122,10 +124,12 @@ impl Feed {
         observer: &Observer,
         progress: &mut Progress,
     ) -> Result<SlotState, Failures> {
+        let asked = Instant::now();
         let slot = observer.slot(&self.slot).await?;
+        self.standbys.note_wal_end(asked, slot.written);
         let mut seen = self.seen.lock();
         seen.history.note_slot(slot);
-        let is_sound = seen.is_current() && !self.state.has_failures();
+        let is_sound = seen.is_current() && !self.state.has_failures() && self.standbys.finding().is_none();
         let caught_up = progress.note(slot).unwrap_or_else(|| self.state.is_caught_up()) && is_sound;
         self.state.set_caught_up(caught_up);
         if caught_up {

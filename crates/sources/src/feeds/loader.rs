@@ -9,6 +9,7 @@ use groupcache_group::loader::{
     SourceError,
 };
 use groupcache_group::metadata::Metadata;
+use tokio::time::Instant;
 
 use crate::feeds::Feed;
 use crate::loaders::source::{load_many_without_metadata, load_without_metadata};
@@ -17,14 +18,16 @@ use crate::loaders::source::{load_many_without_metadata, load_without_metadata};
 const SHORT_TTL: Duration = Duration::from_secs(5);
 
 /// Caps the TTL of loaded values while any of these feeds is not caught up, because invalidations may be missed.
+/// Likewise for a value from a standby that may have lagged too much.
 pub(super) struct TtlCappingLoader {
     pub(super) loader: Arc<dyn Loader>,
     pub(super) feeds: Vec<Arc<Feed>>,
 }
 
 impl TtlCappingLoader {
-    fn limit(&self, mut answer: SourceAnswer) -> SourceAnswer {
-        if !self.feeds.iter().all(|feed| feed.state.is_caught_up()) {
+    fn limit(&self, mut answer: SourceAnswer, group: &str, start: Instant) -> SourceAnswer {
+        if !self.feeds.iter().all(|feed| feed.state.is_caught_up() && feed.standbys.was_in_time(group, start))
+        {
             answer.ttl = Some(answer.ttl.map_or(SHORT_TTL, |ttl| ttl.min(SHORT_TTL)));
         }
         answer
@@ -61,7 +64,11 @@ impl Loader for TtlCappingLoader {
         request: LoadRequest,
         cached: Metadata,
     ) -> BoxFuture<'_, Result<SourceAnswer, SourceError>> {
-        Box::pin(async move { Ok(self.limit(self.loader.load_with_metadata(request, cached).await?)) })
+        Box::pin(async move {
+            let group = Arc::clone(&request.group);
+            let start = Instant::now();
+            Ok(self.limit(self.loader.load_with_metadata(request, cached).await?, &group, start))
+        })
     }
 
     fn max_keys(&self) -> usize {
@@ -80,8 +87,13 @@ impl Loader for TtlCappingLoader {
         request: LoadManyRequest,
     ) -> BoxFuture<'_, Result<Vec<Result<SourceAnswer, SourceError>>, SourceError>> {
         Box::pin(async move {
+            let group = Arc::clone(&request.group);
+            let start = Instant::now();
             let answers = self.loader.load_many_with_metadata(request).await?;
-            Ok(answers.into_iter().map(|answer| answer.map(|loaded| self.limit(loaded))).collect())
+            Ok(answers
+                .into_iter()
+                .map(|answer| answer.map(|loaded| self.limit(loaded, &group, start)))
+                .collect())
         })
     }
 }
