@@ -119,6 +119,15 @@ impl Connection {
         !self.client.is_closed() && self.unfinished.load(Ordering::Relaxed) == 0
     }
 
+    /// False behind a pooler that shares its backends. Such a pooler has to make up the process ID for cancel requests.
+    pub(crate) async fn has_own_session(&self) -> Result<bool, Error> {
+        let rows = self.query(Limits::CATALOG, "select pg_backend_pid()", &[]).await?;
+        let backend: i32 = rows.first().map_or(Ok(0), |row| row.try_get(0))?;
+        // The driver reveals the ID only in this message, after its length and code.
+        let request = cancel_request(&self.client.cancel_token()).await?;
+        Ok(request.get(8..12) == Some(&backend.to_be_bytes()))
+    }
+
     /// Runs a statement in a transaction of its own. All columns must have built-in types, because the driver looks up
     /// other types with prepared statements.
     ///
@@ -209,11 +218,16 @@ async fn cancel(
     tls: Option<Tls>,
 ) -> Result<(), Box<dyn std::error::Error + Send + Sync>> {
     // The driver would close the connection at once, and PgBouncer drops the request of a client that has left.
-    let mut request = Vec::new();
-    token.cancel_query_raw(tokio::io::join(empty(), &mut request), NoTls).await?;
+    let request = cancel_request(token).await?;
     let mut stream = encrypt(TcpStream::connect(address).await?, tls).await?;
     stream.write_all(&request).await?;
     stream.flush().await?;
     copy(&mut stream, &mut sink()).await?;
     Ok(())
+}
+
+async fn cancel_request(token: &CancelToken) -> Result<Vec<u8>, tokio_postgres::Error> {
+    let mut request = Vec::new();
+    token.cancel_query_raw(tokio::io::join(empty(), &mut request), NoTls).await?;
+    Ok(request)
 }

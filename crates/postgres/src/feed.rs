@@ -8,6 +8,7 @@
 //! * [`setup`]: inspects the server. `relations` reads the catalog, `table_setup` checks the tables, and `repair`
 //!   suggests fixes.
 //! * [`fingerprint`] and [`history`]: detect the changes of the catalog and of the server that the stream lacks.
+//!   [`flush_marks`] lets one Flush for such a change serve all nodes.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -23,6 +24,7 @@ use crate::server::Server;
 
 pub mod changes;
 pub mod fingerprint;
+pub mod flush_marks;
 pub mod history;
 pub mod observer;
 // Public only for the fuzzer.

@@ -83,6 +83,8 @@ struct Feed {
     /// True if the database cannot resume from the slot's position, for example because the publication did not exist
     /// at that point.
     cannot_continue: AtomicBool,
+    /// True if this node reads the slot.
+    is_reader: AtomicBool,
     state: FeedHealth,
 }
 
@@ -191,6 +193,7 @@ impl Feeds {
             slot,
             slot_stays: self.slots_stay,
             cannot_continue: AtomicBool::new(false),
+            is_reader: AtomicBool::new(false),
             state,
         }
     }

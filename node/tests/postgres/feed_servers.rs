@@ -174,3 +174,27 @@ async fn a_standby_that_lags_too_much_is_reported_and_its_rows_expire() {
     fed.wait_until_caught_up().await;
     assert_eq!(fed.metric(0, FLUSHES).await, flushes);
 }
+
+/// Catches: a group that goes cold once for each node.
+#[tokio::test(flavor = "multi_thread")]
+async fn one_node_flushes_for_a_migration() {
+    let server = Postgres::start(USERS);
+    let fed = FedCluster::start(3, &settings(&server, &sql(NAMES), &by_id())).await;
+    let flushes =
+        async || fed.metric(0, FLUSHES).await + fed.metric(1, FLUSHES).await + fed.metric(2, FLUSHES).await;
+    let has_marks = "select count(*) > 0 from pg_locks where locktype = 'advisory'";
+    let mut name = "name 1".to_owned();
+    // On a busy host the reader can be late, and then the others are right to flush.
+    until(async || {
+        fed.wait_for("1", &name).await;
+        let before = flushes().await;
+        server.run("alter table users alter name type text using name || '!'");
+        name.push('!');
+        server.wait_for(has_marks, "t").await;
+        fed.wait_for("1", &name).await;
+        server.wait_for(has_marks, "f").await;
+        let count = flushes().await - before;
+        if count == 1 { Ok(()) } else { Err(format!("{count} flushes")) }
+    })
+    .await;
+}

@@ -5,7 +5,7 @@
 //! digest, and so does a gap in the publication.
 
 use std::collections::{BTreeMap, BTreeSet, HashMap};
-use std::hash::{DefaultHasher, Hash, Hasher};
+use std::hash::{BuildHasher, BuildHasherDefault, DefaultHasher, Hash};
 use std::sync::Arc;
 
 use groupcache_settings::change_feed::ChangeFeed;
@@ -45,12 +45,54 @@ const OBJECTS: &str = "with recursive found(class, oid, name, schema, is_visible
         from used u where root = found.oid)
     from found order by oid";
 
+/// Whether the tables with these OIDs have no pages. This locks them for a moment.
+const ARE_EMPTY: &str =
+    "select bool_and(coalesce(pg_relation_size(oid) = 0, false)) from unnest($1::oid[]) oid";
+
 /// The name of a group and the query that loads its values.
 pub type GroupQuery = (Arc<str>, Arc<str>);
 
-/// The digests by group. They can be compared only within one process.
+/// The digests by group. They can be compared only within one build.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub struct Fingerprint(BTreeMap<Arc<str>, u64>);
+pub struct Fingerprint(BTreeMap<Arc<str>, Digest>);
+
+/// What one group depends on.
+#[derive(Clone, Debug, Default, PartialEq, Eq, Hash)]
+pub(super) struct Digest {
+    /// The hashes of the partitions and children of its tables, by the OIDs of the table and the descendant.
+    descendants: BTreeMap<(u32, u32), u64>,
+    /// The hash of everything else.
+    definitions: u64,
+}
+
+impl Digest {
+    fn add_definition(&mut self, definition: impl Hash) {
+        self.definitions = hash((self.definitions, definition));
+    }
+
+    /// True if nothing has changed, except that empty partitions or children were added.
+    async fn has_same_rows(&self, earlier: &Digest, observer: &Observer) -> Result<bool, Error> {
+        let is_kept = |(oids, stamp)| self.descendants.get(oids) == Some(stamp);
+        if self.definitions != earlier.definitions || !earlier.descendants.iter().all(is_kept) {
+            return Ok(false);
+        }
+        let added = self.descendants.keys().filter(|oids| !earlier.descendants.contains_key(oids));
+        let added: Vec<String> = added.map(|(_, descendant)| descendant.to_string()).collect();
+        if added.is_empty() {
+            return Ok(true);
+        }
+        let added: Vec<&str> = added.iter().map(String::as_str).collect();
+        match observer.row(ARE_EMPTY, &added).await {
+            Err(Error::Locked | Error::Query(_)) => Ok(false),
+            row => Ok(row?.try_get(0)?),
+        }
+    }
+}
+
+/// A hash that is the same in all processes of one build.
+pub(super) fn hash(value: impl Hash) -> u64 {
+    BuildHasherDefault::<DefaultHasher>::default().hash_one(value)
+}
 
 impl Fingerprint {
     /// `publication` is the stamp of the publication.
@@ -62,18 +104,21 @@ impl Fingerprint {
         queries: &[GroupQuery],
     ) -> Result<Self, Error> {
         let types = type_stamps(observer, relations).await?;
-        let mut digests = BTreeMap::<Arc<str>, DefaultHasher>::new();
+        let mut digests = BTreeMap::<Arc<str>, Digest>::new();
         for table in &feed.tables {
-            let mut digest = DefaultHasher::new();
-            publication.hash(&mut digest);
-            if let Some(found) = relations.find(table) {
-                for relation in relations.ancestors(found).skip(1).chain(relations.descendants(found)) {
-                    (&relation.stamp, &relation.identity).hash(&mut digest);
-                }
-                found.types.iter().for_each(|oid| types.get(oid).hash(&mut digest));
-            }
             for group in &table.groups {
-                digests.entry(group.as_str().into()).or_default().write_u64(digest.finish());
+                let digest = digests.entry(group.as_str().into()).or_default();
+                digest.add_definition(publication);
+                let Some(found) = relations.find(table) else { continue };
+                for relation in relations.ancestors(found) {
+                    digest.add_definition((&relation.stamp, &relation.identity));
+                }
+                found.types.iter().for_each(|oid| digest.add_definition(types.get(oid)));
+                for relation in relations.descendants(found) {
+                    digest
+                        .descendants
+                        .insert((found.oid, relation.oid), hash((&relation.stamp, &relation.identity)));
+                }
             }
         }
 
@@ -87,17 +132,38 @@ impl Fingerprint {
             let stamp: &str = row.try_get(3)?;
             for ((group, _), names) in queries.iter().zip(&names) {
                 if names.contains(name) && (is_visible || names.contains(schema)) {
-                    stamp.hash(digests.entry(Arc::clone(group)).or_default());
+                    digests.entry(Arc::clone(group)).or_default().add_definition(stamp);
                 }
             }
         }
-        Ok(Fingerprint(digests.into_iter().map(|(group, digest)| (group, digest.finish())).collect()))
+        Ok(Fingerprint(digests))
     }
 
-    /// The groups whose digest differs from an earlier one.
-    pub fn changed_since<'a>(&'a self, earlier: &'a Fingerprint) -> impl Iterator<Item = &'a Arc<str>> {
-        let changed = self.0.iter().filter(|(group, digest)| earlier.0.get(*group) != Some(digest));
-        changed.map(|(group, _)| group)
+    pub(super) fn of(&self, group: &str) -> Option<&Digest> {
+        self.0.get(group)
+    }
+
+    /// The groups whose values may have changed since an earlier fingerprint. The reader must already know the new
+    /// partitions, so that it does not miss a row that arrives after they were found empty.
+    ///
+    /// # Errors
+    /// Fails if the server does not respond.
+    pub async fn changed_since(
+        &self,
+        earlier: &Fingerprint,
+        observer: &Observer,
+    ) -> Result<Vec<Arc<str>>, Error> {
+        let mut changed = Vec::new();
+        for (group, digest) in &self.0 {
+            let is_same = match earlier.of(group) {
+                Some(earlier) => digest.has_same_rows(earlier, observer).await?,
+                None => false,
+            };
+            if !is_same {
+                changed.push(Arc::clone(group));
+            }
+        }
+        Ok(changed)
     }
 }
 

@@ -214,6 +214,11 @@ impl Observer {
         }
     }
 
+    /// See [`Connection::has_own_session`].
+    pub(super) async fn has_own_session(&self) -> Result<bool, Error> {
+        with_timeout(self.connection.has_own_session()).await
+    }
+
     /// Like [`Observer::query`], for a query with one row.
     pub(crate) async fn row(&self, query: &str, texts: &[&str]) -> Result<Row, Error> {
         let row = self.query(query, texts).await?.pop();

@@ -24,8 +24,12 @@ const OLD_CATALOGS: &str = "named as (select oid, prpubid, prrelid, null prqual,
 ///
 /// The stamp consists of OIDs and of `xmin`, the transaction that wrote a catalog row. Unlike the row's content, that
 /// also reveals a change that has been reverted. Vacuum and analyze update rows in place, and leave it alone.
+///
+/// The row in `pg_class` is also rewritten by grants, storage parameters and foreign keys, so its `xmin` counts only
+/// where a reverted change of row-level security or of the replica identity could do harm. The stream reveals the
+/// latter, unless rows arrive under the name of their root. A new name or schema shows in the table's row type.
 const RELATIONS: &str = "
-    own as (select oid, puballtables from pg_publication where pubname = ($1)[1]::name),
+    own as (select oid, puballtables, pubviaroot from pg_publication where pubname = ($1)[1]::name),
     others as (select oid, puballtables, to_jsonb(p)->>'pubgencols' = 's' as has_generated from pg_publication p
         where pubname <> ($1)[1]::name and (pubupdate or pubdelete)),
     listed as (select c.oid from unnest(($1)[2:]) name
@@ -49,7 +53,13 @@ const RELATIONS: &str = "
             or (o.oid, c.oid) in (select prpubid, prrelid from named)
             or (o.oid, n.oid) in (select pnpubid, pnnspid from schemas))) as has_other_publication,
         a.names, a.quoted_names, a.generated, a.nullable, a.unfit,
-        concat_ws(' ', c.oid, c.xmin, c.relfilenode, n.xmin, r.oid, s.oid, a.stamp,
+        concat_ws(' ', c.oid, c.relfilenode, c.relreplident, n.nspname, r.oid, s.oid, a.stamp,
+            (select xmin from pg_type where oid = c.reltype),
+            has_table_privilege(c.oid, 'select'), has_schema_privilege(n.oid, 'usage'),
+            case when c.relrowsecurity or exists(select from pg_policy where polrelid = c.oid)
+                or c.relispartition and exists(select from own where pubviaroot) and (c.relreplident <> 'd'
+                or exists(select from pg_index where indrelid = c.oid and indisunique and not indisprimary))
+                then c.xmin end,
             array(select xmin::text from pg_inherits where inhrelid = c.oid order by inhseqno),
             array(select oid || ':' || xmin from pg_policy where polrelid = c.oid order by oid)) as stamp,
         coalesce(a.types, '{}') as types
@@ -102,7 +112,7 @@ pub(super) struct Relation {
     pub(super) columns: Vec<Column>,
     /// The OIDs of the types of `columns`.
     pub(super) types: Vec<u32>,
-    /// Changes whenever its definition, its storage or its membership in the publication does.
+    /// Changes with its definition, its storage, its membership in the publication, and the right to read it.
     pub(super) stamp: String,
 }
 

@@ -3,7 +3,7 @@
 //! Depending on the publication, a row arrives under the name of its partition or of a table above it. The rows of a
 //! child table always arrive under the child's name.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use groupcache_settings::change_feed::{ChangeFeed, KeyPart, Table};
@@ -48,10 +48,10 @@ impl Sources {
         self.0.get(&relation).map_or(&[], Vec::as_slice)
     }
 
-    /// Adds all entries of the groups whose rows a reader with `earlier` sources may have missed.
-    pub(super) fn add_missed(&self, earlier: &Sources, changes: &mut Changes) {
-        for (relation, sources) in &self.0 {
-            for source in sources.iter().filter(|source| !earlier.of(*relation).contains(source)) {
+    /// Adds all entries of the groups whose rows in these relations a reader with `earlier` sources may have missed.
+    pub(super) fn add_missed(&self, earlier: &Sources, relations: &BTreeSet<u32>, changes: &mut Changes) {
+        for relation in relations {
+            for source in self.of(*relation).iter().filter(|source| !earlier.of(*relation).contains(source)) {
                 source.table.groups.iter().for_each(|group| changes.add_all(&group.as_str().into()));
             }
         }

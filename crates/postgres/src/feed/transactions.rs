@@ -1,6 +1,6 @@
 //! Assembles the messages of the replication stream into transactions.
 
-use std::collections::HashMap;
+use std::collections::{BTreeSet, HashMap};
 use std::sync::Arc;
 
 use bytes::{Bytes, TryGetError};
@@ -24,15 +24,17 @@ pub struct Transaction {
     /// The entries that it invalidates, according to `sources`.
     pub changes: Changes,
     sources: Arc<Sources>,
+    /// The OIDs of the relations that it has changed.
+    written: BTreeSet<u32>,
 }
 
 impl Transaction {
     /// Adds what it invalidates according to the `current` sources. It may have written to a partition that was not
-    /// known yet, and have become visible only after the Flush for that partition.
+    /// known yet, and have become visible only after that partition was checked for rows.
     pub fn add_to(&self, changes: &mut Changes, current: &Arc<Sources>) {
         changes.merge(&self.changes);
         if !Arc::ptr_eq(&self.sources, current) {
-            current.add_missed(&self.sources, changes);
+            current.add_missed(&self.sources, &self.written, changes);
         }
     }
 }
@@ -56,17 +58,18 @@ type Relations = HashMap<u32, (Relation, Option<(Arc<Sources>, Dependents)>)>;
 struct Open {
     changes: Changes,
     sources: Arc<Sources>,
-    has_rows: bool,
+    written: BTreeSet<u32>,
 }
 
 impl Open {
     fn new(sources: &Arc<Sources>) -> Self {
-        Open { changes: Changes::default(), sources: Arc::clone(sources), has_rows: false }
+        Open { changes: Changes::default(), sources: Arc::clone(sources), written: BTreeSet::new() }
     }
 
     /// Returns `None` if the transaction has changed no published table.
     fn commit(self, number: u32, end: u64) -> Option<Transaction> {
-        self.has_rows.then_some(Transaction { number, end, changes: self.changes, sources: self.sources })
+        let Open { changes, sources, written } = self;
+        (!written.is_empty()).then_some(Transaction { number, end, changes, sources, written })
     }
 }
 
@@ -146,7 +149,7 @@ impl Transactions {
             (None, Some((_, open))) => (open, &mut self.relations),
             (None, None) => return,
         };
-        open.has_rows = true;
+        open.written.insert(relation);
         let Some((relation, known)) = relations.get_mut(&relation) else { return };
         known.take_if(|(sources, _)| !Arc::ptr_eq(sources, &open.sources));
         let (_, dependents) = known.get_or_insert_with(|| {

@@ -1,6 +1,7 @@
 //! What the WAL stream lacks changes a fingerprint, and routine work does not.
 
 use groupcache_postgres::feed::fingerprint::GroupQuery;
+use groupcache_postgres::feed::flush_marks::{FlushMarks, Observation};
 use groupcache_postgres::feed::history::History;
 use groupcache_postgres::feed::setup::Setup;
 use groupcache_settings::change_feed::ChangeFeed;
@@ -25,6 +26,15 @@ const CHANGES: &[(&str, &str)] = &[
     ("vacuum full pg_class, pg_attribute, pg_enum, pg_publication_rel", ""),
     ("create index on plain (v); create view report as table people; create table other (n int)", ""),
     ("alter publication cache add table other; create schema tenant; create table tenant.names (n int)", ""),
+    ("create role analyst; grant usage on schema public to analyst; grant select on plain to analyst", ""),
+    ("grant select on plain to analyst; alter table part set (autovacuum_vacuum_scale_factor = 0.01)", ""),
+    ("create table notes (id int references parts, plain int references plain)", ""),
+    ("drop table notes", ""),
+    ("grant select on plain to cache", "plain"),
+    ("revoke select on plain from cache", "plain"),
+    ("alter table plain set schema tenant; alter table tenant.plain set schema public", "plain"),
+    ("alter table people enable row level security", "people"),
+    ("alter table people disable row level security; alter table people enable row level security", "people"),
     ("alter table plain alter v type varchar using v || '!'", "plain"),
     ("alter table plain add city text default 'London'", "plain"),
     ("alter table plain rename v to w; alter table plain rename w to v", "plain"),
@@ -38,9 +48,15 @@ const CHANGES: &[(&str, &str)] = &[
         "plain",
     ),
     ("truncate part", "parts"),
-    ("alter table part replica identity nothing; alter table part replica identity default", "parts"),
+    ("alter table part replica identity full", "parts"),
     ("alter table parts detach partition part; alter table parts attach partition part default", "parts"),
-    ("create table second partition of parts for values in (2)", "parts"),
+    ("create table second partition of parts for values in (2)", ""),
+    ("create table third partition of parts for values in (3); insert into parts values (3)", "parts"),
+    (
+        "create table fourth (like parts); insert into fourth values (4);
+         alter table parts attach partition fourth for values in (4)",
+        "parts",
+    ),
     ("drop table second", "parts"),
     ("alter table child no inherit parent; alter table child inherit parent", "parent"),
     ("create or replace view loud as select id, shout(v || '!') from people", "people"),
@@ -50,6 +66,8 @@ const CHANGES: &[(&str, &str)] = &[
          alter publication cache set (publish = 'insert, update, delete, truncate')",
         "parent parts people plain",
     ),
+    ("alter publication cache set (publish_via_partition_root)", "parent parts people plain"),
+    ("alter table part replica identity default; alter table part replica identity full", "parts"),
 ];
 
 fn settings() -> (ChangeFeed, Vec<GroupQuery>) {
@@ -71,9 +89,39 @@ async fn migrations_change_the_fingerprints_of_their_groups() {
     for (change, expected) in CHANGES {
         server.run(change);
         let Setup { fingerprint, findings, .. } = read().await;
-        let changed: Vec<&str> = fingerprint.changed_since(&before).map(|group| &**group).collect();
+        let changed = fingerprint.changed_since(&before, &observer).await.unwrap();
         assert_eq!((changed.join(" ").as_str(), findings.faults), (*expected, Vec::new()), "{change}");
         before = fingerprint;
+    }
+}
+
+/// Catches: a node that skips its Flush because of one that came too early, or that was for another cluster.
+#[tokio::test]
+async fn a_flush_mark_covers_only_the_changes_before_it() {
+    let server = start(SCHEMA);
+    let (feed, queries) = settings();
+    let reader = observer(&server).await;
+    let follower = observer(&server).await;
+    let mut seen = Vec::new();
+    let grant = "grant select on plain to cache";
+    for change in ["select", grant, "select", "revoke select on plain from cache", grant] {
+        server.run(change);
+        let setup = Setup::read(&reader, &feed, "groupcache_own", &queries).await.unwrap();
+        seen.push(Observation::new(setup.fingerprint, &reader).await.unwrap());
+    }
+    for (what, slot, flushed, [from, to], left) in [
+        ("the same change", "own", 1, [0, 2], "parts"),
+        ("a later change", "own", 3, [0, 1], "parts"),
+        ("an earlier change", "own", 2, [1, 3], "parts plain"),
+        ("the same state once before", "own", 1, [3, 4], "parts plain"),
+        ("another cluster", "other", 1, [0, 2], "parts plain"),
+    ] {
+        let marks = FlushMarks::new(&reader, slot);
+        marks.set(&["plain".into()], &seen[flushed]).await.unwrap();
+        let mut groups = vec!["parts".into(), "plain".into()];
+        FlushMarks::new(&follower, "own").retain_unmarked(&mut groups, &seen[from], &seen[to]).await.unwrap();
+        assert_eq!(groups.join(" "), left, "{what}");
+        marks.clear().await.unwrap();
     }
 }
 

@@ -69,6 +69,8 @@ async fn rows_of_partitions_and_children_invalidate_their_tables() {
         );
         let sources = Arc::new(inspect(&server, &feed).await.sources);
         assert_eq!(outdated(&mut reader, &sources).await, "orders:*", "{via_root}");
+        server.run("insert into items values (8)");
+        assert_eq!(outdated(&mut reader, &sources).await, "items:8", "it has missed nothing of this one");
     }
 }
 

@@ -1,16 +1,18 @@
 //! Flushes the groups whose values may have changed without a change in the WAL stream.
 //!
-//! Every node compares the database with what it has itself seen before, and flushes the whole cluster. So nothing has
-//! to be stored or handed over, and it does not matter which node reads the feed, or whether any does.
+//! Every node compares the database with what it has itself seen before, so nothing has to be handed over. After a
+//! change of the catalog, the reader flushes the whole cluster. Each other node does too, unless it learns in time that
+//! this has been done.
 
 use std::collections::BTreeSet;
 use std::convert::Infallible;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use groupcache_group::groups::Groups;
 use groupcache_postgres::feed::changes::Outdated;
-use groupcache_postgres::feed::fingerprint::Fingerprint;
+use groupcache_postgres::feed::flush_marks::{FlushMarks, Observation};
 use groupcache_postgres::feed::history::History;
 use groupcache_postgres::feed::observer::Observer;
 use groupcache_postgres::feed::setup::Setup;
@@ -24,6 +26,13 @@ use crate::feeds::state::{Failures, MAX_LAG};
 /// How often a node reads the catalog, and asks which server its loads reach.
 const CHECK_INTERVAL: Duration = Duration::from_secs(2);
 
+/// How long a node waits for the reader's Flush, whose next check may be a whole interval away. Together with an
+/// interval, it must stay below [`MAX_LAG`].
+const READER_TIMEOUT: Duration = Duration::from_millis(2500);
+
+/// How often it looks for the mark of that Flush.
+const MARK_INTERVAL: Duration = Duration::from_millis(250);
+
 /// How often the reader checks where the feed's address leads. Each check opens a connection.
 const ADDRESS_INTERVAL: Duration = Duration::from_secs(5);
 
@@ -34,7 +43,9 @@ const ADDRESS_ATTEMPTS: usize = 3;
 #[derive(Debug)]
 pub(super) struct Seen {
     pub(super) history: History,
-    fingerprint: Option<Fingerprint>,
+    catalog: Option<Arc<Observation>>,
+    /// When this node set the oldest of its flush marks.
+    marked: Option<Instant>,
     /// The servers that loads have reached, and that were not the feed's at the time.
     strangers: Vec<Identity>,
     /// The groups that still have to be flushed.
@@ -50,7 +61,8 @@ impl Seen {
     pub(super) fn new() -> Self {
         Seen {
             history: History::default(),
-            fingerprint: None,
+            catalog: None,
+            marked: None,
             strangers: Vec::new(),
             outdated: BTreeSet::new(),
             compared: None,
@@ -98,11 +110,12 @@ pub(super) async fn compare_server(feed: &Feed, observer: &Observer) -> Result<I
 }
 
 /// Compares the catalog with its last state, and flushes the outdated groups. Returns the faults that keep the database
-/// from publishing all changes.
+/// from publishing all changes. Waits up to `wait` for another node to flush instead.
 pub(super) async fn compare_catalog(
     feed: &Feed,
     observer: &Observer,
     groups: &Arc<Groups>,
+    wait: Duration,
 ) -> Result<Vec<String>, Failures> {
     let began = Instant::now();
     let loads = feed.loads.load_full();
@@ -113,23 +126,39 @@ pub(super) async fn compare_catalog(
     if **feed.sources.load() != sources {
         feed.sources.store(Arc::new(sources));
     }
+    let marks = FlushMarks::new(observer, &feed.slot);
+    let catalog = Arc::new(Observation::new(fingerprint, observer).await?);
+    let earlier = feed.seen.lock().catalog.clone().unwrap_or_else(|| Arc::clone(&catalog));
+    let mut changed = catalog.fingerprint.changed_since(&earlier.fingerprint, observer).await?;
+    // The reader cannot rely on another node's Flush, which may have come before it had the new sources.
+    let may_wait = findings.faults.is_empty() && !feed.is_reader.load(Ordering::Relaxed);
+    while may_wait && !changed.is_empty() && began.elapsed() < wait {
+        sleep(MARK_INTERVAL).await;
+        marks.retain_unmarked(&mut changed, &earlier, &catalog).await?;
+    }
+    for group in &changed {
+        tracing::info!(database = feed.database.name, group = &**group, "the schema has changed; flushing");
+    }
     let outdated = {
-        let seen = &mut *feed.seen.lock();
-        for group in seen.fingerprint.iter().flat_map(|earlier| fingerprint.changed_since(earlier)) {
-            tracing::info!(
-                database = feed.database.name,
-                group = &**group,
-                "the schema has changed; flushing"
-            );
-            seen.outdated.insert(Arc::clone(group));
-        }
-        seen.fingerprint = Some(fingerprint);
+        let mut seen = feed.seen.lock();
+        seen.outdated.extend(changed.iter().cloned());
+        seen.catalog = Some(Arc::clone(&catalog));
         seen.outdated.iter().map(|group| (Arc::clone(group), Outdated::All)).collect()
     };
     remove(feed, groups, outdated).await?;
-    let mut seen = feed.seen.lock();
-    seen.outdated.clear();
-    seen.compared = Some(began);
+    let has_old_marks = {
+        let mut seen = feed.seen.lock();
+        seen.outdated.clear();
+        seen.compared = Some(began);
+        seen.marked.take_if(|marked| marked.elapsed() > MAX_LAG).is_some()
+    };
+    if has_old_marks {
+        marks.clear().await?;
+    }
+    if !changed.is_empty() {
+        feed.seen.lock().marked.get_or_insert(began);
+        marks.set(&changed, &catalog).await?;
+    }
     Ok(findings.faults)
 }
 
@@ -143,7 +172,7 @@ pub(super) async fn watch_catalog(
     loop {
         sleep_until(due).await;
         due = Instant::now() + CHECK_INTERVAL;
-        let faults = compare_catalog(feed, observer, groups).await?;
+        let faults = compare_catalog(feed, observer, groups, READER_TIMEOUT).await?;
         if !faults.is_empty() {
             return Err(Failures(faults));
         }

@@ -63,9 +63,10 @@ impl Feed {
 
     /// Follows the feed at the server of one connection. Returns only on failure.
     async fn observe(&self, observer: &Observer, groups: &Arc<Groups>) -> Result<Infallible, Failures> {
+        self.is_reader.store(false, Ordering::Relaxed);
         let server = compare_server(self, observer).await?;
         self.standbys.set_primary(server.system);
-        let mut faults = compare_catalog(self, observer, groups).await?;
+        let mut faults = compare_catalog(self, observer, groups, Duration::ZERO).await?;
         faults.extend(compare_loads(self, server).await);
         if !faults.is_empty() {
             if is_member(groups) {
@@ -105,6 +106,7 @@ impl Feed {
                             "reading the change feed"
                         );
                         self.state.set_failures(Vec::new());
+                        self.is_reader.store(true, Ordering::Relaxed);
                         return read(self, reader, (observer, server), groups, progress).await;
                     }
                     // Another node may have won the race.
