@@ -1,7 +1,7 @@
 //! A connection that runs statements within time limits, and cancels those that its caller abandons.
 //!
-//! It keeps no state in the session, neither prepared statements nor settings, because a pooler in transaction mode
-//! gives each transaction to another backend. A transaction is sent at once, so it takes one round trip.
+//! Its transactions leave no state in the session, because a pooler in transaction mode gives each of them to another
+//! backend. A transaction is sent at once, so it takes one round trip.
 
 use std::fmt;
 use std::future::pending;
@@ -43,14 +43,16 @@ impl Limits {
     pub const CATALOG: Limits =
         Limits { statement: Duration::from_secs(4), lock: Duration::from_millis(100) };
 
-    fn begin(self) -> String {
+    /// The commands that apply the limits to a `session`, or `local` to a transaction.
+    pub(crate) fn set(self, scope: &str) -> String {
         // To the server, 0 means no limit.
         let [statement, lock] = [self.statement, self.lock].map(|limit| limit.as_millis().max(1));
+        format!("set {scope} statement_timeout = {statement}; set {scope} lock_timeout = {lock}")
+    }
+
+    fn begin(self) -> String {
         // The last limit releases the locks if the end of the transaction is lost in the network.
-        format!(
-            "begin; set local statement_timeout = {statement}; set local lock_timeout = {lock}; \
-             set local idle_in_transaction_session_timeout = 5000"
-        )
+        format!("begin; {}; set local idle_in_transaction_session_timeout = 5000", self.set("local"))
     }
 }
 
@@ -182,6 +184,17 @@ impl Connection {
             end.transpose()?;
         }
         Ok(results)
+    }
+
+    /// Lends the driver to the connection's only user. If the work is abandoned, it is canceled like a transaction.
+    pub(crate) async fn with_client<'a, F: Future>(
+        &'a self,
+        work: impl FnOnce(&'a Client) -> F,
+    ) -> F::Output {
+        self.unfinished.fetch_add(1, Ordering::Relaxed);
+        let result = work(&self.client).await;
+        self.unfinished.fetch_sub(1, Ordering::Relaxed);
+        result
     }
 
     fn command<'a>(&'a self, text: &'a str) -> BoxFuture<'a, Result<Vec<Row>, tokio_postgres::Error>> {

@@ -140,7 +140,7 @@ impl Database {
         loop {
             let lease = self.pool.lease().await?;
             let answers = match lease.note_replay().await {
-                Ok(()) => search(lease.connection(), query, keys, max_bytes).await,
+                Ok(()) => search(&lease, query, keys, max_bytes).await,
                 Err(error) => Err(error),
             };
             if !matches!(answers, Err(Error::Disconnected(_))) {

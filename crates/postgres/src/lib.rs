@@ -4,6 +4,7 @@
 //! `docs/reference/rust-api.md`).
 //!
 //! * [`database`]: loads keys through a bounded `pool` of connections. `search` runs the statements of one load.
+//!   `prepared` keeps them in the session, unless a pooler shares that.
 //! * [`query`]: wraps the user's query in a statement that returns each row as bytes.
 //! * [`inspection`]: asks the server what a query reads, and compares that with the change feed.
 //! * [`row_result`]: the result for each key.
@@ -20,6 +21,7 @@ pub mod feed;
 pub mod identity;
 pub mod inspection;
 mod pool;
+mod prepared;
 pub mod query;
 pub mod replay;
 pub mod row_result;

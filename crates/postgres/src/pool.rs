@@ -10,6 +10,7 @@ use tokio::time::{Instant, timeout};
 use crate::connection::Connection;
 use crate::error::Error;
 use crate::identity::Identity;
+use crate::prepared::PreparedStatements;
 use crate::replay::{ReplayLog, Standby};
 use crate::server::Server;
 use crate::socket::Permit;
@@ -52,6 +53,7 @@ struct State {
 struct Pooled {
     connection: Connection,
     standby: Option<Standby>,
+    prepared: Option<PreparedStatements>,
     opened: Instant,
     generation: u64,
 }
@@ -101,6 +103,7 @@ impl Pool {
         let connection = Connection::open_with(&*self.server, permit).await?;
         // Loads also work at a server that does not tell.
         let identity = Identity::of(&connection).await.ok();
+        let prepared = (connection.has_own_session().await == Ok(true)).then(PreparedStatements::default);
         let mut state = self.state.lock();
         let generation = match identity {
             Some(identity) => state.reached(identity),
@@ -110,7 +113,7 @@ impl Pool {
         let standby = identity.filter(|server| server.in_recovery).map(|server| Standby::new(server.system));
         Ok(Lease {
             pool: self,
-            pooled: Arc::new(Pooled { connection, standby, opened: Instant::now(), generation }),
+            pooled: Arc::new(Pooled { connection, standby, prepared, opened: Instant::now(), generation }),
             is_new: true,
         })
     }
@@ -146,6 +149,11 @@ impl State {
 impl Lease {
     pub(crate) fn connection(&self) -> &Connection {
         &self.pooled.connection
+    }
+
+    /// `None` behind a pooler.
+    pub(crate) fn prepared(&self) -> Option<&PreparedStatements> {
+        self.pooled.prepared.as_ref()
     }
 
     /// Records how far the server has replayed the WAL, if it is a standby.

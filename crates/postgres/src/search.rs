@@ -2,6 +2,7 @@
 
 use std::collections::HashSet;
 use std::collections::hash_map::Entry;
+use std::sync::Arc;
 
 use bytes::Bytes;
 use tokio_postgres::Row;
@@ -9,39 +10,63 @@ use tokio_postgres::types::{ToSql, Type};
 
 use crate::connection::{Connection, Limits, Parameters};
 use crate::error::{Error, Failure};
+use crate::pool::Lease;
+use crate::prepared::PreparedStatements;
 use crate::query::{Keys, Query};
 use crate::row_result::{RowResult, RowResults};
 
 /// Runs a query for these keys. Keys without a row are omitted.
 pub(crate) async fn search(
-    connection: &Connection,
+    lease: &Lease,
     query: &Query,
     keys: &[&str],
     max_bytes: usize,
 ) -> Result<RowResults, Error> {
-    let search = Search { connection, limits: query.limits(), max_bytes };
+    let connection = lease.connection();
+    let search = Search { connection, prepared: lease.prepared(), limits: query.limits(), max_bytes };
     if let Some(statement) = query.known_statement() {
-        match search.bisect(&statement, keys).await {
+        match search.run(&statement, keys).await {
             // A table may have changed since the statement was built.
             Err(Error::Query(_)) => {}
             result => return result,
         }
     }
-    search.bisect(&query.new_statement(connection).await?, keys).await
+    search.run(&query.new_statement(connection).await?, keys).await
 }
 
 struct Search<'a> {
     connection: &'a Connection,
+    prepared: Option<&'a PreparedStatements>,
     limits: Limits,
     max_bytes: usize,
 }
 
 impl Search<'_> {
-    /// Queries all keys at once. If the server rejects a value it does not say which, so the keys are bisected until
+    async fn run(&self, statement: &Arc<str>, keys: &[&str]) -> Result<RowResults, Error> {
+        let Some(prepared) = self.prepared else { return self.bisect(statement, vec![keys]).await };
+        let parameters: Parameters<'_> = &[(&Keys(keys), Type::UNKNOWN), (&self.byte_limit(), Type::INT8)];
+        match prepared.query(self.connection, self.limits, statement, parameters).await {
+            Ok(rows) => {
+                let mut found = RowResults::new();
+                self.add_rows(&mut found, keys, &rows)?;
+                Ok(found)
+            }
+            // Even a single key is tried again: its column may have been widened since the statement was prepared.
+            Err(Failure::Value(_)) => {
+                self.bisect(statement, keys.chunks(keys.len().div_ceil(2)).collect()).await
+            }
+            Err(failure) => Err(failure.into()),
+        }
+    }
+
+    fn byte_limit(&self) -> i64 {
+        i64::try_from(self.max_bytes).unwrap_or(i64::MAX)
+    }
+
+    /// Queries each part at once. If the server rejects a value it does not say which, so the keys are bisected until
     /// the rejected ones are isolated.
-    async fn bisect(&self, statement: &str, keys: &[&str]) -> Result<RowResults, Error> {
+    async fn bisect(&self, statement: &str, mut parts: Vec<&[&str]>) -> Result<RowResults, Error> {
         let mut found = RowResults::new();
-        let mut parts = vec![keys];
         while !parts.is_empty() {
             let results = self.execute(statement, &parts).await?;
             let mut halves = Vec::new();
@@ -69,7 +94,7 @@ impl Search<'_> {
         statement: &str,
         parts: &[&[&str]],
     ) -> Result<Vec<Result<Vec<Row>, Failure>>, Failure> {
-        let limit = i64::try_from(self.max_bytes).unwrap_or(i64::MAX);
+        let limit = self.byte_limit();
         let keys: Vec<Keys<'_>> = parts.iter().map(|part| Keys(part)).collect();
         let parameters: Vec<[(&(dyn ToSql + Sync), Type); 2]> =
             keys.iter().map(|keys| [(keys as _, Type::UNKNOWN), (&limit as _, Type::INT8)]).collect();

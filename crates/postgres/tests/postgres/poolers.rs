@@ -1,4 +1,4 @@
-//! Loads through PgBouncer in transaction mode, which gives each transaction to another backend.
+//! Loads through PgBouncer in transaction mode, which gives each transaction to another backend, and without it.
 
 use std::time::Duration;
 
@@ -65,4 +65,27 @@ async fn an_abandoned_load_is_cancelled_through_the_pooler() {
     server.wait_for(sleeping, "0").await;
     let quick = Query::new("select id as key, v from users where id = any($1)", LIMIT);
     assert_eq!(load(&database, &quick, &["1"]).await, value("users 1"));
+}
+
+/// Catches also: a prepared statement that keeps the key's former type, or the former columns.
+#[tokio::test(flavor = "multi_thread")]
+async fn without_a_pooler_a_query_is_prepared_once_and_follows_migrations() {
+    let server = Postgres::start("create table users (key int, v text); insert into users values (1, 'a')");
+    let database = Database::new(server.server(1));
+    let users = Query::new("select * from users where key = any($1)", LIMIT);
+    for _ in 0..3 {
+        assert_eq!(load(&database, &users, &["1"]).await, value("a"));
+    }
+    let uses =
+        "select 1 as key, max(generic_plans + custom_plans) from pg_prepared_statements where 1 = any($1)";
+    assert_eq!(load(&database, &Query::new(uses, LIMIT), &["1"]).await, value("3"));
+    for (migration, key, expected) in [
+        ("alter key type bigint using 3000000000", "3000000000", "a"),
+        ("alter key type text using 'x'", "x", "a"),
+        ("alter key type text using '1'", "1", "a"),
+        ("add w int", "1", r#"{"v":"a","w":null}"#),
+    ] {
+        server.run(&format!("alter table users {migration}"));
+        assert_eq!(load(&database, &users, &[key]).await, value(expected), "{migration}");
+    }
 }
