@@ -6,10 +6,19 @@ use groupcache_group::clock::Clock;
 use rustix::time::{ClockId, clock_gettime};
 use tokio::time::Instant;
 
+#[cfg(target_os = "linux")]
+const COUNTS_SLEEP: ClockId = ClockId::Boottime;
+
+/// On macOS `CLOCK_MONOTONIC` continues during sleep. `Instant` reads `CLOCK_UPTIME_RAW` there, which stops.
+///
+/// Other systems get no default: with a clock that stops, a node would serve under an expired lease.
+#[cfg(target_os = "macos")]
+const COUNTS_SLEEP: ClockId = ClockId::Monotonic;
+
 /// The host's boot-time clock, as tokio instants.
 ///
-/// A resumed virtual machine still has its old cache contents. Unlike the monotonic clock, this one counts suspended
-/// time, so those entries expire on time.
+/// A resumed virtual machine or laptop still has its old cache contents. Unlike the runtime's clock, this one counts
+/// suspended time, so those entries expire on time.
 #[must_use]
 pub fn boot_time() -> Clock {
     let base = Instant::now();
@@ -18,7 +27,7 @@ pub fn boot_time() -> Clock {
 }
 
 fn since_boot() -> Duration {
-    let now = clock_gettime(ClockId::Boottime);
+    let now = clock_gettime(COUNTS_SLEEP);
     let seconds = u64::try_from(now.tv_sec).unwrap_or_default();
     Duration::new(seconds, u32::try_from(now.tv_nsec).unwrap_or_default())
 }

@@ -4,6 +4,7 @@ use std::fmt;
 use std::fs;
 
 pub use groupcache_ports::byte_budget::{ByteBudget, Reserved};
+use groupcache_process::process_metrics::host_memory_bytes;
 use thiserror::Error;
 
 /// Default percentage of the limit for the budgets of all groups together. The rest is for bytes in flight, connections
@@ -55,7 +56,7 @@ impl Memory {
     /// Determines the limit: `configured` or the container's, whichever is smaller; without either the host's memory.
     #[must_use]
     pub fn detect(configured: Option<u64>, groups_percent: u32) -> Self {
-        Self::of(configured, cgroup_limit(), host_memory(), groups_percent)
+        Self::of(configured, cgroup_limit(), host_memory_bytes(), groups_percent)
     }
 
     /// The budget for each of the four kinds of data in flight: loader responses, client requests, buffered client
@@ -136,7 +137,7 @@ pub fn parse_bytes(text: &str) -> Result<u64, InvalidBytes> {
         .ok_or_else(|| InvalidBytes(text.to_owned()))
 }
 
-/// The memory limit of this process's cgroup, or of a parent group if that is lower.
+/// The memory limit of this process's cgroup, or of a parent group if that is lower. `None` without cgroups.
 fn cgroup_limit() -> Option<u64> {
     let own = fs::read_to_string("/proc/self/cgroup").unwrap_or_default();
     let texts = limit_files(&own).into_iter().filter_map(|path| fs::read_to_string(path).ok());
@@ -169,13 +170,6 @@ fn limit_files(own: &str) -> Vec<String> {
 
 fn limit(text: &str) -> Option<u64> {
     text.trim().parse().ok().filter(|bytes| *bytes < UNLIMITED_BYTES)
-}
-
-fn host_memory() -> Option<u64> {
-    let text = fs::read_to_string("/proc/meminfo").ok()?;
-    let kib: u64 =
-        text.lines().find_map(|l| l.strip_prefix("MemTotal:"))?.split_whitespace().next()?.parse().ok()?;
-    Some(kib * 1024)
 }
 
 /// Exact to the byte, like the validation rule of the CacheCluster: a configuration that passes there must fit here.

@@ -16,7 +16,8 @@ const KEEPALIVE_IDLE: Duration = Duration::from_secs(20);
 /// Interval between such probes.
 const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 
-/// The kernel closes a connection whose peer acknowledges nothing for this long.
+/// The kernel closes a connection whose peer acknowledges nothing for this long. Only Linux has this option.
+#[cfg(target_os = "linux")]
 const USER_TIMEOUT: Duration = Duration::from_secs(30);
 
 /// A connection that is ready to be read.
@@ -64,5 +65,7 @@ fn tune(stream: &TcpStream) -> io::Result<()> {
     socket.set_tcp_keepalive(
         &TcpKeepalive::new().with_time(KEEPALIVE_IDLE).with_interval(KEEPALIVE_INTERVAL),
     )?;
-    socket.set_tcp_user_timeout(Some(USER_TIMEOUT))
+    #[cfg(target_os = "linux")]
+    socket.set_tcp_user_timeout(Some(USER_TIMEOUT))?;
+    Ok(())
 }

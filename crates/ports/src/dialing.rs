@@ -15,6 +15,8 @@ use crate::io::BoxedIo;
 pub const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The kernel closes a connection whose peer acknowledges nothing for this long, which is two ping intervals.
+/// Only Linux has this option; elsewhere the pings detect a dead peer.
+#[cfg(target_os = "linux")]
 const USER_TIMEOUT: Duration = Duration::from_secs(4);
 
 type Dial = dyn Fn(&str) -> BoxFuture<'static, io::Result<BoxedIo>> + Send + Sync;
@@ -44,6 +46,7 @@ impl Dialer {
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         tcp.set_connect_timeout(Some(CONNECT_TIMEOUT));
+        #[cfg(target_os = "linux")]
         tcp.set_tcp_user_timeout(Some(USER_TIMEOUT));
         Dialer::new(move |address| {
             let tcp = tcp.clone();

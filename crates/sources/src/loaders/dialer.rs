@@ -28,6 +28,7 @@ pub(crate) const CONNECT_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// Minimum and maximum of TCP_USER_TIMEOUT, after which the system closes a connection without acknowledgements. The
 /// minimum leaves time to send a lost packet again.
+#[cfg(target_os = "linux")]
 const USER_TIMEOUT_RANGE: (Duration, Duration) = (Duration::from_millis(400), Duration::from_secs(10));
 
 /// A new connection.
@@ -67,11 +68,13 @@ impl Dialer {
         self.tls.is_some()
     }
 
+    #[cfg_attr(not(target_os = "linux"), allow(unused_variables, reason = "only Linux has TCP_USER_TIMEOUT"))]
     fn new(expected: Option<&ServerRequirements>, load_timeout: Duration, is_http2: bool) -> Self {
         let mut tcp = HttpConnector::new();
         tcp.enforce_http(false);
         tcp.set_nodelay(true);
         // Use half of the load timeout, to leave time for another address if the host is down.
+        #[cfg(target_os = "linux")]
         tcp.set_tcp_user_timeout(Some((load_timeout / 2).clamp(USER_TIMEOUT_RANGE.0, USER_TIMEOUT_RANGE.1)));
         let tls = expected.map(|expected| Tls {
             expected: expected.clone(),
