@@ -15,6 +15,7 @@ pub mod found;
 pub mod inspect;
 mod load;
 pub mod output;
+mod platform;
 mod screen;
 mod update;
 mod writes;

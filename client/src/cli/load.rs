@@ -11,7 +11,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use anyhow::Context;
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::sync::{Barrier, watch};
 use tokio::task::JoinSet;
 use tokio::time::{Instant, MissedTickBehavior, interval_at, sleep};
@@ -22,6 +21,7 @@ use crate::cli::load::rate_limiter::RateLimiter;
 use crate::cli::load::record::{LiveCounters, Record};
 use crate::cli::load::summary::{Second, Summary};
 use crate::cli::output::{Outcome, Output};
+use crate::cli::platform;
 use crate::client::{Answer, Client};
 use crate::error::GetError;
 
@@ -104,8 +104,8 @@ async fn supervise(
     client: &Client,
     stop_tx: &watch::Sender<bool>,
 ) -> anyhow::Result<(Record, Vec<Second>)> {
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut interrupt = signal(SignalKind::interrupt())?;
+    let mut terminate = platform::terminations()?;
+    let mut interrupt = platform::interrupts()?;
     let endless = load.until_signal || load.gets.is_some() || load.cold_key.is_some();
     let duration = load.duration.or((!endless).then_some(DEFAULT_DURATION));
     let end = async {

@@ -3,8 +3,9 @@
 use std::io::{self, Write, stdout};
 use std::time::Duration;
 
-use rustix::termios::tcgetwinsize;
 use unicode_width::{UnicodeWidthChar, UnicodeWidthStr};
+
+use crate::cli::platform::terminal_width;
 
 /// The space between two columns.
 const GAP: usize = 2;
@@ -25,9 +26,7 @@ pub(crate) struct Screen {
 impl Screen {
     /// Creates a screen as wide as the terminal, falling back to `COLUMNS` and then to unlimited width.
     pub(crate) fn new() -> Self {
-        let terminal =
-            tcgetwinsize(stdout()).ok().map(|size| usize::from(size.ws_col)).filter(|width| *width > 0);
-        let width = terminal.or_else(|| std::env::var("COLUMNS").ok()?.parse().ok());
+        let width = terminal_width().or_else(|| std::env::var("COLUMNS").ok()?.parse().ok());
         Screen { width: width.unwrap_or(usize::MAX).max(MIN_WIDTH), lines: Vec::new() }
     }
 

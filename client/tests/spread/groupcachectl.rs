@@ -5,6 +5,7 @@ use std::process::{Command, Output, Stdio};
 
 use groupcache_proto::cache::update_request::Action;
 use groupcache_proto::cache::{Condition, NoArguments};
+#[cfg(unix)]
 use rustix::process::{Pid, Signal, kill_process};
 use serde_json::Value;
 use tonic::Code;
@@ -246,6 +247,7 @@ fn a_load_in_batches_counts_every_key_as_a_get() {
     assert_eq!((failed["errors"].as_u64(), failed["raw_failed"].as_u64()), (Some(100), Some(13)));
 }
 
+#[cfg(unix)]
 #[test]
 fn a_load_until_a_signal_ends_with_its_summary() {
     let stub = Stub::start(Reply::Value);

@@ -8,7 +8,6 @@ use clap::ValueEnum;
 use futures::{StreamExt, stream};
 use groupcache_proto::inspect::StatusResponse;
 use serde_json::{Value, json};
-use tokio::signal::unix::{SignalKind, signal};
 use tokio::time::sleep;
 
 use crate::cli::fanout::Fanout;
@@ -17,6 +16,7 @@ use crate::cli::inspect::responses::NodeResponses;
 use crate::cli::inspect::stats::{Stats, rates};
 use crate::cli::inspect::terminal::Terminal;
 use crate::cli::output::{Outcome, Output};
+use crate::cli::platform::{self, Resizes};
 use crate::cli::screen::{Screen, amount, size};
 
 /// The bytes of the keys Ctrl-C and Ctrl-D.
@@ -43,8 +43,8 @@ pub(super) async fn top(fanout: &Fanout<'_>, mut args: TopArgs, output: Output) 
         }
         return Ok(now.outcome());
     }
-    let mut terminate = signal(SignalKind::terminate())?;
-    let mut resize = signal(SignalKind::window_change())?;
+    let mut terminate = platform::terminations()?;
+    let mut resizes = Resizes::listen()?;
     let mut terminal = Terminal::open()?;
     let mut before = Vec::new();
     let mut readings = pin!(stream::repeat(()).then(|()| next()));
@@ -60,7 +60,7 @@ pub(super) async fn top(fanout: &Fanout<'_>, mut args: TopArgs, output: Output) 
                 None | Some(b'q' | CTRL_C | CTRL_D) => return Ok(Outcome::Done),
                 Some(key) => press(&mut args, key),
             },
-            _ = resize.recv() => {}
+            () = resizes.next() => {}
             _ = terminate.recv() => return Ok(Outcome::Done),
         }
     }
