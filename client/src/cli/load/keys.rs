@@ -135,8 +135,12 @@ mod tests {
     #[test]
     fn the_same_seed_draws_the_same_keys() {
         let keys = keys(&["a", "b"], 0.0);
-        let draw = |seed| (0..64).map(|_| keys.random(seed).next_key()).collect::<Vec<_>>();
+        let draw = |seed| {
+            let mut sequence = keys.random(seed);
+            (0..64).map(|_| sequence.next_key()).collect::<Vec<_>>()
+        };
         assert_eq!(draw(1), draw(1));
+        assert_ne!(draw(1), draw(2));
     }
 
     #[test]
