@@ -91,22 +91,31 @@ fn parse(filter: &str) -> anyhow::Result<EnvFilter> {
     })
 }
 
+/// Pairs of an earlier log target, and a target to which some of its code has moved.
+const MOVED: [(&str, &str); 9] = [
+    ("groupcache_node", "groupcache_ports"),
+    ("groupcache_node", "groupcache_member"),
+    ("groupcache_member", "groupcache_ports"),
+    ("groupcache_member::ports", "groupcache_ports"),
+    ("groupcache_gossip", "groupcache_member::join::gossip"),
+    ("groupcache_group", "groupcache_cluster"),
+    ("groupcache_group", "groupcache_key_value"),
+    ("groupcache_group", "groupcache_read_through"),
+    ("groupcache_group", "groupcache_store"),
+];
+
 /// Extends the filter to modules that have moved out of the crates it names, so that old filters keep working.
 fn with_moved_modules(filter: &str) -> String {
-    const MOVED: [(&str, &str); 5] = [
-        ("groupcache_node=", "groupcache_ports="),
-        ("groupcache_member=", "groupcache_ports="),
-        ("groupcache_member::ports=", "groupcache_ports="),
-        ("groupcache_node=", "groupcache_member="),
-        ("groupcache_gossip=", "groupcache_member::join::gossip="),
-    ];
+    let given: Vec<&str> = filter.split(',').map(str::trim).collect();
     let mut directives: Vec<String> = Vec::new();
-    for directive in filter.split(',').map(str::trim) {
-        let moved =
-            MOVED.iter().filter_map(|(from, to)| Some(format!("{to}{}", directive.strip_prefix(from)?)));
-        directives.extend(moved);
-        directives.push(directive.to_owned());
+    for directive in &given {
+        // A target without a level enables all levels.
+        let (target, level) = directive.split_once('=').unwrap_or((directive, "trace"));
+        let moved = MOVED.iter().filter(|(from, _)| *from == target);
+        directives.extend(moved.map(|(_, to)| format!("{to}={level}")));
     }
+    // The last directive for a target wins, so the user's own come last.
+    directives.extend(given.into_iter().map(str::to_owned));
     directives.join(",")
 }
 
@@ -121,6 +130,8 @@ fn misspelt_level(filter: &str) -> Option<&str> {
 
 #[cfg(test)]
 mod tests {
+    use tracing::{Level, enabled};
+
     use super::*;
 
     #[test]
@@ -143,6 +154,27 @@ mod tests {
             let filter = parse(&format!("info,{previous}=debug")).unwrap().to_string();
             assert!(filter.contains("groupcache_ports=debug"), "{filter}");
         }
+    }
+
+    /// The crates of a group whose debug events pass the filter.
+    fn debugged_crates(filter: &str) -> Vec<&'static str> {
+        let _subscriber = tracing_subscriber::registry().with(parse(filter).unwrap()).set_default();
+        let crates = [
+            enabled!(target: "groupcache_cluster::leases", Level::DEBUG).then_some("cluster"),
+            enabled!(target: "groupcache_key_value::engine", Level::DEBUG).then_some("key-value"),
+            enabled!(target: "groupcache_read_through::miss", Level::DEBUG).then_some("read-through"),
+            enabled!(target: "groupcache_store::cache", Level::DEBUG).then_some("store"),
+        ];
+        crates.into_iter().flatten().collect()
+    }
+
+    #[test]
+    fn a_filter_for_groups_covers_their_crates_unless_it_names_them() {
+        let all = ["cluster", "key-value", "read-through", "store"];
+        assert_eq!(debugged_crates("info,groupcache_group=debug"), all);
+        assert_eq!(debugged_crates("info,groupcache_group"), all);
+        assert_eq!(debugged_crates("groupcache_store=warn,groupcache_group=debug"), all[..3]);
+        assert!(debugged_crates("debug,groupcache_group=info").is_empty());
     }
 
     /// Catches: a process without a log because of a misspelt level.
