@@ -145,7 +145,7 @@ impl Batcher {
     /// Falls back to unary calls, for both pending and future calls.
     fn use_unary_calls(&self) {
         let mut calls = self.calls.lock();
-        calls.is_open = false;
+        calls.close();
         let stream = calls.stream;
         let refused = [None, Some(stream)].map(|stream| calls.remove_lost(stream));
         drop(calls);

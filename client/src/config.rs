@@ -93,7 +93,8 @@ impl Builder {
     /// node responds within `timeout`. Default: 2 s each.
     #[must_use]
     pub fn keepalive(mut self, every: Duration, timeout: Duration) -> Self {
-        (self.keepalive_every, self.keepalive_timeout) = (every, timeout);
+        self.keepalive_every = every;
+        self.keepalive_timeout = timeout;
         self
     }
 

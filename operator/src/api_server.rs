@@ -154,7 +154,8 @@ impl ServerState {
         let uid =
             present.map_or_else(|| json!(format!("uid-{}", self.writes)), |h| h["metadata"]["uid"].clone());
         let metadata = &mut object["metadata"];
-        (metadata["generation"], metadata["uid"]) = (json!(generation), uid);
+        metadata["generation"] = json!(generation);
+        metadata["uid"] = uid;
         metadata["resourceVersion"] = json!(self.writes.to_string());
         self.objects.insert(path.to_owned(), object.clone());
         object

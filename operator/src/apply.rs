@@ -37,6 +37,15 @@ pub struct ApplyResult {
     pub problems: Vec<Problem>,
 }
 
+/// The result of applying one object.
+#[derive(Debug)]
+pub enum ObjectWrite<K> {
+    /// The object's new state.
+    Applied(K),
+    /// The object is invalid, or its name is taken. This needs user action.
+    Rejected(Problem),
+}
+
 /// Applies the children.
 ///
 /// Drift in planned fields is reverted, and fields set by others are preserved. An object that has a child's name but
@@ -59,7 +68,7 @@ pub async fn apply_children(
     }
     let statefulset = match &children.statefulset {
         Ok(wanted) => apply_object(client, cluster, wanted).await?,
-        Err(why) => Err(Problem { reason: OBJECT_REFUSED, text: pods::truncate(why) }),
+        Err(why) => ObjectWrite::Rejected(Problem { reason: OBJECT_REFUSED, text: pods::truncate(why) }),
     };
     result.statefulset = result.add(statefulset);
     if let Some(budget) = &children.budget {
@@ -70,13 +79,13 @@ pub async fn apply_children(
 
 impl ApplyResult {
     /// Adds the result for one child. Returns the child if it was applied.
-    fn add<K: Resource<DynamicType = ()> + Serialize>(&mut self, child: Result<K, Problem>) -> Option<K> {
+    fn add<K: Resource<DynamicType = ()> + Serialize>(&mut self, child: ObjectWrite<K>) -> Option<K> {
         match child {
-            Ok(object) => {
+            ObjectWrite::Applied(object) => {
                 self.fingerprints.extend([applied::fingerprint(&object)]);
                 Some(object)
             }
-            Err(problem) => {
+            ObjectWrite::Rejected(problem) => {
                 self.problems.push(problem);
                 None
             }
@@ -103,10 +112,10 @@ async fn apply_service(
     client: &Client,
     cluster: &CacheCluster,
     wanted: &Service,
-) -> kube::Result<Result<Service, Problem>> {
+) -> kube::Result<ObjectWrite<Service>> {
     let result = apply_object(client, cluster, wanted).await?;
     let Some(ports) = wanted.spec.as_ref().and_then(|spec| spec.ports.as_ref()) else { return Ok(result) };
-    if !result.as_ref().is_err_and(|problem| problem.reason == OBJECT_REFUSED) {
+    if !matches!(&result, ObjectWrite::Rejected(problem) if problem.reason == OBJECT_REFUSED) {
         return Ok(result);
     }
     let api = names::api::<Service>(client, cluster);
@@ -129,7 +138,7 @@ pub async fn apply_object<K: Child + Serialize>(
     client: &Client,
     cluster: &CacheCluster,
     wanted: &K,
-) -> kube::Result<Result<K, Problem>> {
+) -> kube::Result<ObjectWrite<K>> {
     let api = names::api::<K>(client, cluster);
     let kind = K::kind(&());
     let name = wanted.name_any();
@@ -139,19 +148,22 @@ pub async fn apply_object<K: Child + Serialize>(
     // overwritten.
     if let Some(present) = api.get_metadata_opt(&name).await? {
         if let Some(why) = ownership::foreign_reason(&present.metadata, cluster) {
-            return Ok(Err(Problem { reason: NAME_TAKEN, text: format!("{kind} {name} {why}") }));
+            return Ok(ObjectWrite::Rejected(Problem {
+                reason: NAME_TAKEN,
+                text: format!("{kind} {name} {why}"),
+            }));
         }
         // The uid and resourceVersion are preconditions. They protect a different object of the same name, and a later
         // version that a new leader wrote while this process was suspended.
-        (wanted.meta_mut().uid, wanted.meta_mut().resource_version) =
-            (present.metadata.uid, present.metadata.resource_version);
+        wanted.meta_mut().uid = present.metadata.uid;
+        wanted.meta_mut().resource_version = present.metadata.resource_version;
         params = params.force();
     }
     match api.patch(&name, &params, &Patch::Apply(&wanted)).await {
-        Ok(applied) => Ok(Ok(applied)),
+        Ok(applied) => Ok(ObjectWrite::Applied(applied)),
         Err(kube::Error::Api(status)) if matches!(status.code, 400 | 403 | 422) => {
             let text = format!("{kind} {name} was rejected by the API server: {}", status.message);
-            Ok(Err(Problem { reason: OBJECT_REFUSED, text: pods::truncate(&text) }))
+            Ok(ObjectWrite::Rejected(Problem { reason: OBJECT_REFUSED, text: pods::truncate(&text) }))
         }
         Err(error) => Err(error),
     }

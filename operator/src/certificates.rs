@@ -22,7 +22,7 @@ use kube::{Client, ResourceExt};
 use thiserror::Error;
 
 use crate::certificates::rotation::{Node, Phase, Request, Rotation};
-use crate::certificates::secrets::StoredSecrets;
+use crate::certificates::secrets::{StoredSecrets, UserAuthority};
 use crate::names;
 
 /// The lifetime of the operator's client certificate. It is renewed halfway through.
@@ -124,9 +124,9 @@ pub async fn update(
     }
     let user_authority = match &peer.secret_name {
         Some(name) if peer.mode == PeerTlsMode::CaSecret => {
-            secrets::user_authority(client, cluster, name).await?.map(Some)
+            secrets::user_authority(client, cluster, name).await?
         }
-        _ => Ok(None),
+        _ => UserAuthority::NotConfigured,
     };
     let stored = secrets::read(client, cluster).await?;
     if let Some(why) = &stored.foreign {
@@ -150,15 +150,16 @@ pub async fn update(
 fn next(
     cluster: &CacheCluster,
     stored: &StoredSecrets,
-    user_authority: Result<Option<Authority>, CertificateError>,
+    user_authority: UserAuthority,
     nodes: Option<&[Node]>,
 ) -> Result<(Rotation, CertificateState), CertificateError> {
     let now = SystemTime::now();
     let (user_authority, error) = match user_authority {
-        Ok(authority) => (authority, None),
+        UserAuthority::NotConfigured => (None, None),
+        UserAuthority::Valid(authority) => (Some(authority), None),
         // The CA in use stays. Without one, no certificate can be issued.
-        Err(error) if stored.rotation.is_none() => return Err(error),
-        Err(error) => (None, Some(error)),
+        UserAuthority::Unusable(error) if stored.rotation.is_none() => return Err(error),
+        UserAuthority::Unusable(error) => (None, Some(error)),
     };
     let request = Request {
         cluster_uid: &cluster.uid().unwrap_or_default(),

@@ -55,8 +55,12 @@ const RETRY_PAUSES: (Duration, Duration) = (Duration::from_secs(10), Duration::f
 /// # Errors
 /// See [`Error`]; the caller retries.
 pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Action, Error> {
-    if let Some(result) = nothing_to_do(cluster, context) {
-        return result;
+    if cluster.metadata.deletion_timestamp.is_some() {
+        // Kubernetes deletes the children with their owner.
+        return Ok(Action::await_change());
+    }
+    if context.deposed.is_cancelled() {
+        return Err(Error::Deposed);
     }
     let key = ObjectRef::from_obj(cluster);
     let now = Timestamp::now();
@@ -140,15 +144,6 @@ async fn evict_next(
         return None;
     }
     errors.keep_error(evict::next(cluster, context, rollout).await).flatten()
-}
-
-/// The result if the cluster needs no reconcile, or this process may not write.
-fn nothing_to_do(cluster: &CacheCluster, context: &Context) -> Option<Result<Action, Error>> {
-    if cluster.metadata.deletion_timestamp.is_some() {
-        // Kubernetes deletes the children with their owner.
-        return Some(Ok(Action::await_change()));
-    }
-    context.deposed.is_cancelled().then_some(Err(Error::Deposed))
 }
 
 /// Reports that the ledger's name belongs to another object. Nothing else can be done until the name is free.

@@ -70,12 +70,21 @@ struct PartialAnswer {
     value: BytesMut,
 }
 
+/// Whether a connection's stream accepts new calls.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Admission {
+    /// Not until the node responds on a stream.
+    #[default]
+    Closed,
+    Open,
+    /// Never again.
+    Retired,
+}
+
 /// The pending calls to one node.
 #[derive(Debug, Default)]
 pub(super) struct Calls {
-    /// True if new calls are accepted.
-    pub(super) is_open: bool,
-    is_retired: bool,
+    admission: Admission,
     /// The number of the stream on which calls are sent.
     pub(super) stream: u64,
     /// True if the writer has been woken and has not looked at the queue since.
@@ -101,7 +110,7 @@ impl Calls {
         wanted: Wanted,
         deadline_ms: u64,
     ) -> Option<(u64, oneshot::Receiver<CallResult>)> {
-        if !self.is_open || key_bytes(&wanted) > MESSAGE_BYTES {
+        if self.admission != Admission::Open || key_bytes(&wanted) > MESSAGE_BYTES {
             return None;
         }
         self.last_id += 1;
@@ -196,7 +205,8 @@ impl Calls {
             group.calls.retain(|call| self.pending.contains_key(&call.id));
         }
         self.queue.retain(|group| !group.calls.is_empty());
-        (self.queued, self.queued_withdrawn) = (self.queued - self.queued_withdrawn, 0);
+        self.queued -= self.queued_withdrawn;
+        self.queued_withdrawn = 0;
     }
 
     /// Matches responses to calls, and returns the callers whose responses are complete.
@@ -223,17 +233,26 @@ impl Calls {
 
     /// Starts accepting calls once the node has responded, unless the connection has been retired.
     pub(super) fn open(&mut self) {
-        self.is_open = !self.is_retired;
+        if self.admission == Admission::Closed {
+            self.admission = Admission::Open;
+        }
+    }
+
+    /// Accepts no calls until [`Calls::open`].
+    pub(super) fn close(&mut self) {
+        if self.admission == Admission::Open {
+            self.admission = Admission::Closed;
+        }
     }
 
     /// Accepts no more calls. Those in the queue are still sent.
     pub(super) fn retire(&mut self) {
-        (self.is_open, self.is_retired) = (false, true);
+        self.admission = Admission::Retired;
     }
 
     /// True if nothing will be sent any more.
     pub(super) fn is_finished(&self) -> bool {
-        self.is_retired && self.queued == 0
+        self.admission == Admission::Retired && self.queued == 0
     }
 
     /// Sends later calls on a new stream, and returns its number.
@@ -247,10 +266,11 @@ impl Calls {
     /// Removes the calls sent on a stream that has ended, and returns their callers. Unsent calls are removed if
     /// `stream` is `None` or is the last stream.
     pub(super) fn remove_lost(&mut self, stream: Option<u64>) -> Vec<oneshot::Sender<CallResult>> {
-        let is_last = self.is_retired && stream == Some(self.stream);
+        let is_last = self.admission == Admission::Retired && stream == Some(self.stream);
         if stream.is_none() || is_last {
             self.queue.clear();
-            (self.queued, self.queued_withdrawn) = (0, 0);
+            self.queued = 0;
+            self.queued_withdrawn = 0;
         }
         let is_lost = |call: &PendingCall| call.sent_on == stream || (is_last && call.sent_on.is_none());
         let lost = self.pending.extract_if(|_, call| is_lost(call));

@@ -33,13 +33,14 @@ pub(crate) async fn describe(shared: &SharedArgs) -> anyhow::Result<Outcome> {
 }
 
 fn state(answer: &DescribeResponse) -> &'static str {
-    let state = MemberState::try_from(answer.state).unwrap_or(MemberState::Unspecified);
-    match (state, answer.draining) {
-        (_, true) => "Draining",
-        (MemberState::Unspecified, _) => "not a member",
-        (MemberState::Joining, _) => "Joining",
-        (MemberState::Active, _) => "Active",
-        (MemberState::Draining, _) => "Draining",
+    if answer.draining {
+        return "Draining";
+    }
+    match MemberState::try_from(answer.state).unwrap_or(MemberState::Unspecified) {
+        MemberState::Unspecified => "not a member",
+        MemberState::Joining => "Joining",
+        MemberState::Active => "Active",
+        MemberState::Draining => "Draining",
     }
 }
 

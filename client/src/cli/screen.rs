@@ -151,7 +151,8 @@ pub(crate) fn or_dash(text: Option<String>) -> String {
 fn scaled(mut number: f64, factor: f64, units: &[&str]) -> String {
     let mut unit = 0;
     while number >= factor && unit + 1 < units.len() {
-        (number, unit) = (number / factor, unit + 1);
+        number /= factor;
+        unit += 1;
     }
     let precision = if number < 1.0 {
         100.0

@@ -101,7 +101,8 @@ impl Encoder<'_> {
         for pair in table.pairs::<Value, Value>() {
             self.meter.charge(1)?;
             let (Value::Integer(at @ 1..), _) = pair? else { return Ok(None) };
-            (length, items) = (at.max(length), items + 1);
+            length = at.max(length);
+            items += 1;
         }
         if length > 10 && length > 2 * items {
             return Err(refusal("an excessively sparse array"));

@@ -97,7 +97,8 @@ impl<'a> Matcher<'a> {
                 }
             };
             let Some(end) = end else { return Ok(None) };
-            (at, item) = (end, next);
+            at = end;
+            item = next;
         }
     }
 

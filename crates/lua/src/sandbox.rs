@@ -141,9 +141,11 @@ pub fn run(
         lua.set_global_hook(HookTriggers::new().every_nth_instruction(CHECK_INTERVAL), move |_, _| {
             hook_meter.charge(CHECK_INTERVAL.into()).map(|()| VmState::Continue)
         })?;
-        match pcall.call(script)? {
-            (true, returned) => Exporter::new(&meter).reply(returned, 0),
-            (false, error) => Ok(error_reply(caught(&lua, &meter, error)?)),
+        let (succeeded, value): (bool, _) = pcall.call(script)?;
+        if succeeded {
+            Exporter::new(&meter).reply(value, 0)
+        } else {
+            Ok(error_reply(caught(&lua, &meter, value)?))
         }
     };
     let reply = run().unwrap_or_else(|error| {

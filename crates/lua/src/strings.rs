@@ -105,7 +105,8 @@ fn substitute(
             parts.raw_push(replacement)?;
             copied = found.end;
         }
-        (from, count) = (found.end + usize::from(found.is_empty()), count + 1);
+        from = found.end + usize::from(found.is_empty());
+        count += 1;
     }
     let mut result = Vec::new();
     for part in parts.sequence_values::<LuaString>() {

@@ -3,7 +3,7 @@
 use groupcache_crds::CacheCluster;
 use kube::{Client, ResourceExt};
 
-use crate::apply::{applied, orphans};
+use crate::apply::{ObjectWrite, applied, orphans};
 use crate::decide::plan::monitor::PodMonitor;
 use crate::observe::pods::{OBJECT_REFUSED, Problem};
 use crate::{apply, names, ownership};
@@ -53,11 +53,11 @@ pub async fn update(
         return Ok(None);
     }
     match apply::apply_object(client, cluster, wanted).await {
-        Ok(Ok(monitor)) => {
+        Ok(ObjectWrite::Applied(monitor)) => {
             *state = MonitorState::Applied(plan, applied::fingerprint(&monitor).1);
             Ok(None)
         }
-        Ok(Err(problem)) => Ok(Some(problem)),
+        Ok(ObjectWrite::Rejected(problem)) => Ok(Some(problem)),
         Err(error) if is_unknown_kind(&error) => {
             let text = format!(
                 "PodMonitor {}: this API server does not know the kind; install the Prometheus operator, or set spec.monitoring.podMonitor.mode to Disabled",

@@ -91,7 +91,8 @@ mod tests {
         let spec = json!({"databases": secrets.iter().map(database).collect::<Vec<_>>()});
         let mut cluster = CacheCluster::new("c", serde_json::from_value(spec).expect("a spec"));
         cluster.metadata.namespace = Some("shop".into());
-        (cluster.metadata.uid, cluster.metadata.generation) = (Some("uid-1".into()), Some(7));
+        cluster.metadata.uid = Some("uid-1".into());
+        cluster.metadata.generation = Some(7);
         let condition = json!({"type": "ConfigurationApplied", "status": if applied { "True" } else { "False" },
             "reason": "", "message": "", "observedGeneration": 7, "lastTransitionTime": "2026-01-01T00:00:00Z"});
         cluster.status = serde_json::from_value(json!({"conditions": [condition]})).ok();

@@ -81,7 +81,8 @@ mod tests {
 
     fn cluster(uid: &str, spec: &str) -> CacheCluster {
         let mut cluster = CacheCluster::new("c", serde_yaml::from_str(spec).expect("a spec"));
-        (cluster.metadata.namespace, cluster.metadata.uid) = (Some("shop".into()), Some(uid.into()));
+        cluster.metadata.namespace = Some("shop".into());
+        cluster.metadata.uid = Some(uid.into());
         cluster
     }
 

@@ -9,7 +9,8 @@ use crate::decide::plan;
 
 async fn apply(server: &ApiServer) -> kube::Result<ApplyResult> {
     let mut cluster = CacheCluster::new("c", serde_json::from_str("{}").expect("a spec"));
-    (cluster.metadata.namespace, cluster.metadata.uid) = (Some("shop".into()), Some("ours".into()));
+    cluster.metadata.namespace = Some("shop".into());
+    cluster.metadata.uid = Some("ours".into());
     let defaults =
         plan::Defaults { node_image: "i".into(), namespace: "operators".into(), ..plan::Defaults::default() };
     let wanted = plan::children(&cluster, &defaults, &plan::mounts::Mounts::default());

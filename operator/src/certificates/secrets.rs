@@ -65,7 +65,18 @@ pub async fn read(client: &Client, cluster: &CacheCluster) -> kube::Result<Store
     Ok(StoredSecrets { rotation, orphan, foreign: None, authority, nodes })
 }
 
-/// The user's CA.
+/// The CA that the user provides.
+#[derive(Debug)]
+pub enum UserAuthority {
+    /// The spec names none, so the operator generates one.
+    NotConfigured,
+    /// The CA in the user's Secret.
+    Valid(Authority),
+    /// The Secret is missing, or contains no CA.
+    Unusable(CertificateError),
+}
+
+/// Reads the user's CA.
 ///
 /// # Errors
 /// If the API server does not respond.
@@ -73,15 +84,19 @@ pub async fn user_authority(
     client: &Client,
     cluster: &CacheCluster,
     name: &str,
-) -> kube::Result<Result<Authority, CertificateError>> {
+) -> kube::Result<UserAuthority> {
     let Some(secret) = names::api::<Secret>(client, cluster).get_opt(name).await? else {
-        return Ok(Err(CertificateError::SecretMissing(name.to_owned())));
+        return Ok(UserAuthority::Unusable(CertificateError::SecretMissing(name.to_owned())));
     };
     let chain = text(&secret, CHAIN_FILE);
     let key = text(&secret, KEY_FILE);
-    let authority = Authority::from_pem(&chain.unwrap_or_default(), &key.unwrap_or_default());
-    Ok(authority
-        .map_err(|error| CertificateError::NotAnAuthority { name: name.to_owned(), why: error.to_string() }))
+    match Authority::from_pem(&chain.unwrap_or_default(), &key.unwrap_or_default()) {
+        Ok(authority) => Ok(UserAuthority::Valid(authority)),
+        Err(error) => Ok(UserAuthority::Unusable(CertificateError::NotAnAuthority {
+            name: name.to_owned(),
+            why: error.to_string(),
+        })),
+    }
 }
 
 /// Writes changed Secrets. The CA comes first, because certificates are useless without it.

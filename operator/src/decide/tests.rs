@@ -96,7 +96,8 @@ impl World {
     }
 
     fn resize(&mut self, memory: u64) {
-        (self.memory, self.revision) = (memory, self.revision + 1);
+        self.memory = memory;
+        self.revision += 1;
     }
 
     fn heals_within(&mut self, seconds: u64) -> bool {
@@ -138,7 +139,8 @@ impl World {
             let new = Pod { uid, revision, memory, is_pending: true, ..Pod::default() };
             let pod = self.pods.entry(ordinal).or_insert(new);
             if pod.is_pending && used + pod.memory <= self.room {
-                (pod.is_pending, pod.starts) = (false, now + 2);
+                pod.is_pending = false;
+                pod.starts = now + 2;
             }
         }
         problems

@@ -137,7 +137,8 @@ mod tests {
 
     fn object(namespace: &str, name: &str) -> ConfigMap {
         let mut object = ConfigMap::default();
-        (object.metadata.namespace, object.metadata.name) = (Some(namespace.into()), Some(name.into()));
+        object.metadata.namespace = Some(namespace.into());
+        object.metadata.name = Some(name.into());
         object
     }
 

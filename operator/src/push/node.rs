@@ -82,7 +82,8 @@ impl Task {
                         next_pause(long_poll, state, began.elapsed())
                     }
                     Outcome::Older => {
-                        (backoff, known) = (INITIAL_BACKOFF, None);
+                        backoff = INITIAL_BACKOFF;
+                        known = None;
                         POLL_INTERVAL
                     }
                     Outcome::Failed => {

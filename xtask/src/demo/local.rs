@@ -79,7 +79,8 @@ impl LocalNodes {
         let addresses = |port: &str| {
             ready["nodes"].as_array().into_iter().flatten().map(|node| text(&node[port])).collect()
         };
-        (nodes.data_addresses, nodes.admin_addresses) = (addresses("data"), addresses("admin"));
+        nodes.data_addresses = addresses("data");
+        nodes.admin_addresses = addresses("admin");
         nodes.loader_address = text(&ready["names"]);
         if nodes.data_addresses.len() != NODES {
             bail!("{} nodes are ready, expected {NODES}: {ready}", nodes.data_addresses.len());

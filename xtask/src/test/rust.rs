@@ -43,11 +43,9 @@ pub(crate) fn unit(world: &mut World<'_>) -> Result<()> {
 /// with recent versions of PostgreSQL and PgBouncer.
 pub(crate) fn services(world: &mut World<'_>) -> Result<()> {
     tools::ensure_test_tools(world.progress)?;
-    let [unit, main, postgres] =
-        [Build::Unit, Build::Main, Build::Postgres].map(|build| world.compiled(build));
-    let unit = unit?;
-    let main = main?;
-    let postgres = postgres?;
+    let unit = world.compiled(Build::Unit)?;
+    let main = world.compiled(Build::Main)?;
+    let postgres = world.compiled(Build::Postgres)?;
     let has_another_tier = |program: &TestProgram| {
         unit.tests.iter().any(|other| other.folder == program.folder && other.name == program.name)
             || SCENARIOS.contains(&program.name.as_str())

@@ -29,7 +29,14 @@ pub(crate) struct File {
     /// Relative to the workspace, with `/`.
     pub(crate) path: String,
     pub(crate) text: String,
-    rust: Option<Result<syn::File, syn::Error>>,
+    syntax: Syntax,
+}
+
+/// The result of parsing a file.
+enum Syntax {
+    NotRust,
+    Parsed(syn::File),
+    Invalid(syn::Error),
 }
 
 /// The location of a Rust file in its crate's module tree.
@@ -77,13 +84,16 @@ impl Tree {
 
     /// Every Rust file that parses.
     pub(crate) fn rust(&self) -> impl Iterator<Item = (&File, &syn::File)> {
-        self.files.iter().filter_map(|file| Some((file, file.rust.as_ref()?.as_ref().ok()?)))
+        self.files.iter().filter_map(|file| match &file.syntax {
+            Syntax::Parsed(syntax) => Some((file, syntax)),
+            Syntax::NotRust | Syntax::Invalid(_) => None,
+        })
     }
 
     /// The violations of Rust files that do not parse.
     pub(crate) fn unreadable(&self) -> Vec<Violation> {
         let broken = |file: &File| {
-            let error = file.rust.as_ref()?.as_ref().err()?;
+            let Syntax::Invalid(error) = &file.syntax else { return None };
             Some(Violation::new(
                 &file.path,
                 error.span().start().line,
@@ -97,8 +107,12 @@ impl Tree {
 
 impl File {
     fn new(path: &str, text: String) -> Self {
-        let rust = path.ends_with(".rs").then(|| syn::parse_file(&text));
-        Self { path: path.to_owned(), text, rust }
+        let syntax = if path.ends_with(".rs") {
+            syn::parse_file(&text).map_or_else(Syntax::Invalid, Syntax::Parsed)
+        } else {
+            Syntax::NotRust
+        };
+        Self { path: path.to_owned(), text, syntax }
     }
 
     pub(crate) fn location(&self) -> Option<Location> {

@@ -92,8 +92,9 @@ fn summed(nodes: &[HotKeysResponse]) -> Vec<HotKey> {
             }
             Entry::Occupied(sum) => {
                 let sum = sum.into_mut();
-                (sum.gets, sum.loads, sum.waits) =
-                    (sum.gets + key.gets, sum.loads + key.loads, sum.waits + key.waits);
+                sum.gets += key.gets;
+                sum.loads += key.loads;
+                sum.waits += key.waits;
                 sum.value_bytes = sum.value_bytes.or(key.value_bytes);
             }
         }

@@ -79,8 +79,8 @@ impl Stats {
         if by == Rows::Node {
             self.peer_gets += counted(|group| group.peer_gets);
         } else if let Some(loader) = &group.loader {
-            (self.loader, self.load_timeout) =
-                (Some(loader.name.clone()), Duration::from_millis(loader.timeout_ms));
+            self.loader = Some(loader.name.clone());
+            self.load_timeout = Duration::from_millis(loader.timeout_ms);
             self.failing_nodes += usize::from(loader.failure.is_some());
         }
     }

@@ -34,7 +34,8 @@ impl World {
         let request = Request { user_authority, keep, rotate, ..request(self.now) };
         let (rotation, phase) =
             next(Some(self.rotation.clone()), None, &request, Some(&self.nodes)).expect("a step");
-        (self.rotation, self.phase) = (rotation, phase);
+        self.rotation = rotation;
+        self.phase = phase;
     }
 
     /// This node reads the current files.

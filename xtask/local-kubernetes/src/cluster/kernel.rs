@@ -37,8 +37,10 @@ pub(crate) fn save(name: &str) -> Result<()> {
 /// # Errors
 /// When a setting that changed cannot be written.
 pub(crate) fn restore(name: &str) -> Result<()> {
-    let others = registry::names().into_iter().any(|other| other != name);
-    let (Some(values), false) = (read(name), others) else { return Ok(()) };
+    if registry::names().into_iter().any(|other| other != name) {
+        return Ok(());
+    }
+    let Some(values) = read(name) else { return Ok(()) };
     for (setting, before) in changed(&values, &current()) {
         let path = Path::new("/proc/sys").join(&setting);
         fs::write(&path, &before).with_context(|| format!("restoring {} to {before}", path.display()))?;

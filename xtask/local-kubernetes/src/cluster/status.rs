@@ -83,10 +83,12 @@ pub(crate) fn read(name: &str, progress: &Progress) -> Result<Status> {
         Vec::new()
     };
     let all_ready = nodes.len() == usize::from(plan.nodes) && nodes.iter().all(|node| node.ready);
-    let state = match (all_components_running(&plan), all_ready) {
-        (false, _) => ClusterState::Broken,
-        (true, true) => ClusterState::Ready,
-        (true, false) => ClusterState::Unready,
+    let state = if !all_components_running(&plan) {
+        ClusterState::Broken
+    } else if all_ready {
+        ClusterState::Ready
+    } else {
+        ClusterState::Unready
     };
     let paths = plan.paths();
     Ok(Status {

@@ -30,7 +30,8 @@ fn a_blocked_rollout_has_its_cause_in_the_message() {
     assert_eq!(world.differs(), ["Progressing=True/RollingOut"]);
     assert_eq!(world.message("Progressing"), "pods with an old template: 2; c-2 may not be evicted now");
     let world = World::healthy().with(|w| {
-        (w.outdated, w.report("c-0").taking_over) = (1, true);
+        w.outdated = 1;
+        w.report("c-0").taking_over = true;
     });
     let expected = "pods with an old template: 1; handoff in progress: c-0";
     assert_eq!(world.message("Progressing"), expected);
