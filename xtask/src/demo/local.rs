@@ -12,6 +12,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use groupcache_local_kubernetes::tools::run;
+use minreq::Method;
 use serde_json::Value;
 
 use crate::demo::cache::{COLD_KEY, DemoCache, Traffic};
@@ -135,19 +136,19 @@ impl DemoCache for LocalNodes {
     }
 
     fn ask_loader(&self, path: &str) -> Result<String> {
-        http::send("GET", &self.loader_address, path, "")
+        http::send(Method::Get, &self.loader_address, path, "")
     }
 
     fn rename(&self, key: &str, name: &str) -> Result<()> {
-        http::send("PUT", &self.loader_address, &format!("/names/{key}"), name).map(drop)
+        http::send(Method::Put, &self.loader_address, &format!("/names/{key}"), name).map(drop)
     }
 
     fn get(&self, node: usize, key: &str) -> Result<String> {
-        http::send("GET", &self.data_addresses[node], &Self::path(key), "")
+        http::send(Method::Get, &self.data_addresses[node], &Self::path(key), "")
     }
 
     fn remove(&self, node: usize, key: &str) -> Result<()> {
-        http::send("DELETE", &self.data_addresses[node], &Self::path(key), "").map(drop)
+        http::send(Method::Delete, &self.data_addresses[node], &Self::path(key), "").map(drop)
     }
 
     fn kill(&self, node: usize) -> Result<()> {

@@ -11,6 +11,7 @@ use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::host;
 use groupcache_postgres_server::client::Client;
 use groupcache_postgres_server::server::{Options, Server};
+use minreq::Method;
 use serde_json::{Value, json};
 
 use crate::demo::http;
@@ -63,7 +64,7 @@ pub(crate) fn run(node: &Path, groupcachectl: &Path, progress: &Progress) -> Res
         })?;
         Ok(nodes)
     })?;
-    let get = |at: usize| http::send("GET", &nodes.data_addresses[at % NODES], ROW, "");
+    let get = |at: usize| http::send(Method::Get, &nodes.data_addresses[at % NODES], ROW, "");
     let before = progress.step("1,000 Gets of one row, spread over all nodes", || {
         // On a busy machine, the first database login can exceed the load timeout.
         wait_for("load the row", || Ok(get(0).is_ok()))?;
@@ -102,7 +103,7 @@ fn start_database() -> Result<Server> {
 fn sum(nodes: &LocalNodes, metric: &str) -> Result<u64> {
     let mut sum = 0;
     for address in &nodes.admin_addresses {
-        for line in http::send("GET", address, "/metrics", "")?.lines() {
+        for line in http::send(Method::Get, address, "/metrics", "")?.lines() {
             if let Some((_, value)) = line.strip_prefix(metric).and_then(|rest| rest.rsplit_once(' ')) {
                 sum += value.parse::<u64>().with_context(|| format!("reading the metric {line}"))?;
             }
