@@ -7,18 +7,20 @@
 ARG RUST=1.95
 
 FROM rust:${RUST}-slim-bookworm AS build
+# The cargo profile. `dev` compiles faster, and the demo uses it.
+ARG PROFILE=release
 WORKDIR /source
 COPY . .
 # The binaries are statically linked, because the images have no shared libraries. An explicit --target keeps the flag
 # from applying to build scripts and proc macros.
 RUN target="$(rustc -vV | sed -n 's/^host: //p')" \
-    && RUSTFLAGS="-C target-feature=+crt-static" cargo build --release --locked --target "$target" \
+    && RUSTFLAGS="-C target-feature=+crt-static" cargo build --profile "$PROFILE" --locked --target "$target" \
         --package groupcache-node --bin groupcache-node \
         --package groupcache-operator --bin groupcache-operator \
         --package groupcache-examples --bin unicode-loader \
         --package groupcache-client --bin groupcachectl \
     && mkdir /programs \
-    && cd "target/$target/release" \
+    && if [ "$PROFILE" = dev ]; then cd "target/$target/debug"; else cd "target/$target/$PROFILE"; fi \
     && cp groupcache-node groupcache-operator unicode-loader groupcachectl /programs/
 
 FROM scratch AS groupcache-operator

@@ -1,8 +1,9 @@
-//! The project's container images, which are built without Docker.
+//! The project's container images. Only [`docker`] needs Docker to build them.
 
 pub mod archive;
 pub mod build;
 pub mod command;
+pub mod docker;
 pub(crate) mod libraries;
 pub mod push;
 pub mod python;

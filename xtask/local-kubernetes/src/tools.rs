@@ -332,3 +332,33 @@ pub fn ensure_clients(progress: &Progress) -> Result<KubernetesClients> {
     let folder = go::ensure_built(&go::CLIENTS, progress)?;
     Ok(KubernetesClients { kubectl: folder.join("kubectl"), helm: folder.join("helm") })
 }
+
+/// The user's own kubectl and Helm. If one is missing and Go is installed, both are built instead.
+///
+/// # Errors
+/// When one is missing and cannot be built; the message names it.
+pub fn find_clients(progress: &Progress) -> Result<KubernetesClients> {
+    match installed_clients(host::find_program) {
+        Err(missing) if host::find_program("go").is_some() => ensure_clients(progress).context(missing),
+        installed => installed,
+    }
+}
+
+fn installed_clients(find: impl Fn(&str) -> Option<PathBuf>) -> Result<KubernetesClients> {
+    let require =
+        |name| find(name).with_context(|| format!("`{name}` is not on PATH: install it and try again"));
+    Ok(KubernetesClients { kubectl: require("kubectl")?, helm: require("helm")? })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_missing_client_is_named() {
+        for missing in ["kubectl", "helm"] {
+            let error = installed_clients(|name| (name != missing).then(|| name.into())).err().unwrap();
+            assert!(error.to_string().starts_with(&format!("`{missing}` is not on PATH")), "{error}");
+        }
+    }
+}

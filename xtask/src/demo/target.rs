@@ -7,11 +7,11 @@ use anyhow::{Context, Result, bail};
 use groupcache_local_kubernetes::cluster::{Cluster, DEFAULT_NAME};
 use groupcache_local_kubernetes::images::archive::ImageRef;
 use groupcache_local_kubernetes::images::build::{self, Images};
-use groupcache_local_kubernetes::images::push;
+use groupcache_local_kubernetes::images::{docker, push};
 use groupcache_local_kubernetes::install;
 use groupcache_local_kubernetes::kind::{self, Availability};
 use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{self, KubernetesClients, run};
+use groupcache_local_kubernetes::tools::{self, KubernetesClients, host, run};
 
 use crate::quickstart::{self, CLUSTER_FILE, FILES};
 
@@ -49,15 +49,20 @@ impl Choice {
         match self {
             Self::Local { nodes } => match kind::availability() {
                 Availability::Available => {
+                    // Report a missing tool before a cluster is created.
+                    tools::find_clients(progress)?;
                     kind::up(nodes, progress)?;
                     Self::new(Some(kind::CONTEXT), None, nodes).up(progress)
+                }
+                Availability::Unresponsive if host::require_root_on_linux().is_err() => {
+                    bail!("Docker is not responding, and kind needs it: start Docker and try again")
                 }
                 Availability::Unresponsive | Availability::NotInstalled => {
                     Ok(Target::Local(Box::new(Cluster::up(DEFAULT_NAME, nodes, progress)?)))
                 }
             },
             Self::Context { name, registry } => {
-                let target = Target::Context { name, registry, tools: tools::ensure_clients(progress)? };
+                let target = Target::Context { name, registry, tools: tools::find_clients(progress)? };
                 target.kubectl(&["version"]).context("the context's API server is unreachable")?;
                 Ok(target)
             }
@@ -117,7 +122,14 @@ impl Target {
     /// # Errors
     /// When a build fails, or the images cannot be loaded or pushed.
     pub(crate) fn images(&self, optimised: bool, progress: &Progress) -> Result<Images> {
-        let archives = if self.is_ours() && !optimised {
+        let is_debug = self.is_ours() && !optimised;
+        if let Self::Context { name, registry: None, .. } = self
+            && let Some(cluster) = name.strip_prefix("kind-")
+            && kind::availability() == Availability::Available
+        {
+            return docker::into_kind(cluster, if is_debug { "dev" } else { "release" }, progress);
+        }
+        let archives = if is_debug {
             build::quick_archives(progress)?
         } else {
             build::archives(&build::IMAGES, progress)?
@@ -126,6 +138,7 @@ impl Target {
             Self::Local(cluster) => build::import(cluster, &archives, progress),
             Self::Context { name, registry, .. } => match (registry, name.strip_prefix("kind-")) {
                 (Some(registry), _) => push::to_registry(&archives, registry, None, progress),
+                // kind also runs on Podman.
                 (None, Some(kind)) => push::into_kind(&archives, kind, progress),
                 (None, None) => bail!(
                     "the cluster of context {name} cannot pull the images from this machine: specify a registry that it \

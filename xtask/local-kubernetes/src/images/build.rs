@@ -60,6 +60,18 @@ pub struct Images {
     pub ctl: ImageRef,
 }
 
+impl Images {
+    /// Calls `name` for each of [`IMAGES`], and stops at the first error.
+    pub(crate) fn from_fn(name: impl Fn(ImageDefinition) -> Result<ImageRef>) -> Result<Self> {
+        Ok(Self {
+            node: name(NODE)?,
+            operator: name(OPERATOR)?,
+            unicode_loader: name(UNICODE_LOADER)?,
+            ctl: name(CTL)?,
+        })
+    }
+}
+
 /// Builds all images and imports them into every node of a cluster.
 ///
 /// # Errors
@@ -113,17 +125,11 @@ pub fn import_release(cluster: &Cluster, folder: &Path, progress: &Progress) -> 
 /// # Errors
 /// When one of [`IMAGES`] is missing.
 pub fn images(archives: &BTreeMap<&'static str, Archive>) -> Result<Images> {
-    let name = |definition: ImageDefinition| {
+    Images::from_fn(|definition| {
         let archive = archives
             .get(definition.image)
             .with_context(|| format!("image {} was not built", definition.image))?;
-        Ok::<_, anyhow::Error>(archive.reference.clone())
-    };
-    Ok(Images {
-        node: name(NODE)?,
-        operator: name(OPERATOR)?,
-        unicode_loader: name(UNICODE_LOADER)?,
-        ctl: name(CTL)?,
+        Ok(archive.reference.clone())
     })
 }
 
