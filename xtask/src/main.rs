@@ -67,7 +67,7 @@ enum Command {
     /// tests/fuzz/found, and the next run resumes from them. Failing inputs are saved there too. Requires a C++
     /// compiler, but not nightly Rust.
     Fuzz(fuzz::FuzzCommand),
-    /// Check repository conventions: crate and module dependencies, file length, names, links
+    /// Check repository conventions: crate and module dependencies, methods per type, names, links
     Tidy,
     /// Check third-party crates: bans, licences, sources
     Deny,
