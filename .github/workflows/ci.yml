@@ -20,7 +20,10 @@ jobs:
       volumes: [/var/lib/groupcache]
     steps:
       - uses: actions/checkout@v5
-        with: { persist-credentials: false }
+        # The upgrade test builds the previous release from the history.
+        with: { persist-credentials: false, fetch-depth: 0 }
+      # In a container, the checkout belongs to another user.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: ./.github/actions/toolchains
       - uses: Swatinem/rust-cache@v2
         with:
@@ -30,3 +33,30 @@ jobs:
           # The next command lints while it compiles. With the same wrapper here, it reuses this build.
           RUSTC_WORKSPACE_WRAPPER: clippy-driver
       - run: cargo xtask test --system
+
+  macos:
+    runs-on: macos-15
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
+      - uses: dtolnay/rust-toolchain@master
+        with: { toolchain: "1.95" }
+      - uses: Swatinem/rust-cache@v2
+      - name: The commands of the README, with a Mac's default limit on open files
+        run: |
+          ulimit -S -n 256
+          cargo xtask demo
+          cargo xtask test
+
+  windows:
+    runs-on: windows-2025
+    timeout-minutes: 30
+    steps:
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
+      - uses: dtolnay/rust-toolchain@master
+        with: { toolchain: "1.95" }
+      - uses: Swatinem/rust-cache@v2
+      - run: cargo build --locked --package groupcache-client --all-targets
+      - run: target/debug/groupcachectl --help

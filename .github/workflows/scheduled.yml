@@ -1,0 +1,45 @@
+name: Long tests
+
+on:
+  schedule:
+    - cron: "17 2 * * *"
+  workflow_dispatch:
+
+permissions:
+  contents: read
+
+jobs:
+  all:
+    runs-on: ubuntu-24.04
+    timeout-minutes: 360
+    # The system tests need Debian and root, and create network namespaces, cgroups and mounts.
+    container:
+      image: buildpack-deps:bookworm
+      options: --privileged --cgroupns=host --init
+      volumes: [/var/lib/groupcache]
+    steps:
+      - uses: actions/checkout@v5
+        # The upgrade tests build earlier releases from the history.
+        with: { persist-credentials: false, fetch-depth: 0 }
+      # In a container, the checkout belongs to another user.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
+      - uses: ./.github/actions/toolchains
+      - uses: Swatinem/rust-cache@v2
+        with:
+          cache-directories: ~/.cache/groupcache
+      - run: cargo xtask test --all --keep-going
+      - uses: actions/upload-artifact@v4
+        if: failure()
+        with: { name: test-logs, path: target/test-logs }
+
+  kind-demo:
+    # The runner comes with Docker, kind, kubectl and Helm.
+    runs-on: ubuntu-24.04
+    timeout-minutes: 60
+    steps:
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
+      - uses: dtolnay/rust-toolchain@master
+        with: { toolchain: "1.95" }
+      - run: cargo xtask demo --kubernetes
+      - run: cargo xtask demo --down
