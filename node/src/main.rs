@@ -15,6 +15,10 @@ use groupcache_process::telemetry;
 
 fn main() -> anyhow::Result<ExitCode> {
     heap::set_up();
+    // The usual soft limits, 256 on macOS and 1,024 on Linux, are below the node's own limits on connections.
+    if let Err(error) = rlimit::increase_nofile_limit(u64::MAX) {
+        eprintln!("warning: cannot raise the limit on open files: {error}");
+    }
     run()
 }
 

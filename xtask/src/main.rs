@@ -22,6 +22,10 @@ use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::host;
 use groupcache_local_kubernetes::{cluster, images};
 
+/// The limit on open files that child processes inherit. The tests run many nodes in one process, and macOS allows 256
+/// files by default.
+const OPEN_FILES: u64 = 10_240;
+
 /// Development tasks: demo, tests, benchmarks, local clusters and releases.
 #[derive(Parser)]
 #[command(name = "cargo xtask", bin_name = "cargo xtask")]
@@ -90,6 +94,9 @@ enum Command {
 fn main() -> ExitCode {
     let arguments = Arguments::parse();
     let progress = Progress::default();
+    if let Err(error) = rlimit::increase_nofile_limit(OPEN_FILES) {
+        progress.say(&format!("cannot raise the limit on open files: {error}"));
+    }
     let result = match arguments.command {
         Command::Demo(command) => demo::run(&command, &progress),
         Command::Test(command) => test::run(&command, &progress),

@@ -32,6 +32,8 @@ const DEFAULT_TIMEOUT: Duration = Duration::from_secs(15);
 
 #[tokio::main]
 async fn main() -> ExitCode {
+    // Each node takes several sockets, and macOS allows 256 by default. Small clusters work even if this fails.
+    rlimit::increase_nofile_limit(u64::MAX).ok();
     let mut args = Args::read();
     let result = connect_and_run(&mut args).await;
     exit_code("kubectl groupcache", &args.shared, result)

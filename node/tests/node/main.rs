@@ -40,6 +40,7 @@ mod many;
 mod membership;
 mod names;
 mod only_if_cached;
+mod open_files;
 mod overload;
 mod owner_headers;
 mod ranges;

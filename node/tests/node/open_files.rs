@@ -1,0 +1,48 @@
+//! The binary under the limit of 256 open files that macOS gives a shell.
+
+use std::process::{Command, Stdio};
+use std::time::Duration;
+
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::time::{sleep, timeout};
+
+use crate::drain::Process;
+use crate::fixtures::free_port;
+
+const CONNECTIONS: usize = 400;
+
+#[tokio::test]
+async fn a_node_accepts_more_connections_than_the_soft_limit_that_it_inherits() {
+    rlimit::increase_nofile_limit(u64::MAX).unwrap();
+    let config = tempfile::NamedTempFile::new().unwrap();
+    std::fs::write(&config, r#"{"groups": [], "loaders": []}"#).unwrap();
+    let redis = free_port();
+    let mut command = Command::new("sh");
+    command.args(["-c", r#"ulimit -S -n 256 && exec "$0" "$@""#, env!("CARGO_BIN_EXE_groupcache-node")]);
+    command.args(["--name=a", "--members=a=127.0.0.1:1", "--log=error", &format!("--redis-address={redis}")]);
+    command.args([
+        "--data-address=127.0.0.1:0",
+        "--cluster-address=127.0.0.1:0",
+        "--admin-address=127.0.0.1:0",
+    ]);
+    let _node = Process(command.arg("--config").arg(config.path()).stdin(Stdio::null()).spawn().unwrap());
+
+    let mut connections = Vec::new();
+    let connect = async {
+        while TcpStream::connect(redis).await.is_err() {
+            sleep(Duration::from_millis(10)).await;
+        }
+        for _ in 0..CONNECTIONS {
+            let mut connection = TcpStream::connect(redis).await.unwrap();
+            connection.write_all(b"*1\r\n$4\r\nPING\r\n").await.unwrap();
+            let mut reply = [0; 7];
+            connection.read_exact(&mut reply).await.unwrap();
+            assert_eq!(&reply, b"+PONG\r\n");
+            connections.push(connection);
+        }
+    };
+
+    let result = timeout(Duration::from_secs(60), connect).await;
+    assert!(result.is_ok(), "the node served only {} connections", connections.len());
+}
