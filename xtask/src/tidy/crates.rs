@@ -24,8 +24,8 @@ const FORBIDDEN: [(&str, &[&str], &str); 6] = [
     ("crds", &["tonic"], "tools and tests use its types"),
 ];
 
-/// The only third-party crate that `ring` may depend on.
-const RING_DEPENDENCY: &str = "thiserror";
+/// The only third-party crates that `ring` may depend on. None of them uses I/O, a clock or randomness.
+const RING_DEPENDENCIES: [&str; 4] = ["crc32fast", "md-5", "thiserror", "xxhash-rust"];
 
 /// Compares the dependencies of the workspace at `root` with the allowed ones.
 ///
@@ -111,9 +111,11 @@ fn compare(crates: &Crates, ours: &[String], dependencies: &AllowedDependencies)
         }
     }
     for (name, for_tests) in crates.get("groupcache-ring").into_iter().flatten() {
-        if !for_tests && name != RING_DEPENDENCY {
-            let problem =
-                format!("`ring` must not depend on `{name}`: it uses only std and {RING_DEPENDENCY}");
+        if !for_tests && !RING_DEPENDENCIES.contains(&name.as_str()) {
+            let problem = format!(
+                "`ring` must not depend on `{name}`: it uses only std and {}",
+                RING_DEPENDENCIES.join(", ")
+            );
             violation("ring", problem, "remove the dependency");
         }
     }
@@ -154,7 +156,7 @@ mod tests {
     }
 
     #[test]
-    fn the_ring_may_depend_on_thiserror_only() {
+    fn the_ring_may_depend_on_the_listed_crates_only() {
         assert_eq!(lines(&[("groupcache-ring", &["thiserror"])]).len(), 0);
         assert_eq!(lines(&[("groupcache-ring", &["fancy-hash"])]).len(), 1);
     }
