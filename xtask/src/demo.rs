@@ -10,6 +10,8 @@ mod results;
 mod steps;
 mod target;
 
+use std::path::PathBuf;
+
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use groupcache_local_kubernetes::output::Output;
@@ -20,9 +22,11 @@ use groupcache_local_kubernetes::tools::{self, cargo};
 use crate::demo::local::LocalNodes;
 use crate::demo::results::Results;
 use crate::demo::target::Choice;
+use crate::test::compiled::{Compiled, TEST_FEATURES};
 
-/// The binaries that the local demo runs.
-const BINARIES: [&str; 2] = ["groupcache-node", "groupcachectl"];
+/// The binaries that the local demo runs, each after its package.
+const BINARIES: [(&str, &str); 2] =
+    [("groupcache-node", "groupcache-node"), ("groupcache-client", "groupcachectl")];
 
 /// The options of `cargo xtask demo`.
 #[derive(Args)]
@@ -72,10 +76,8 @@ pub(crate) fn run(command: &DemoCommand, progress: &Progress) -> Result<()> {
         // Before the build, which takes minutes.
         tools::ensure_postgres(progress)?;
     }
-    let packages = ["groupcache-node", "groupcache-client"];
-    let targets: Vec<_> = packages.into_iter().zip(BINARIES).collect();
     let title = "building the node and groupcachectl";
-    let binaries = progress.step(title, || cargo::local_programs(&targets, command.release))?;
+    let binaries = progress.step(title, || build(command.release, &interrupt))?;
     let [node, groupcachectl] = binaries.as_slice() else { bail!("cargo did not report two binaries") };
     interrupt.check()?;
     if command.postgres {
@@ -92,6 +94,21 @@ pub(crate) fn run(command: &DemoCommand, progress: &Progress) -> Result<()> {
     print_results(&results, command.output, debug_build_warning(command.release), || {
         local::next_commands(node)
     })
+}
+
+/// Builds [`BINARIES`] and returns their paths.
+fn build(optimised: bool, interrupt: &Interrupt) -> Result<Vec<PathBuf>> {
+    if optimised {
+        return cargo::local_programs(&BINARIES, true);
+    }
+    // Without `--package`, cargo selects the same features as for the tests, which then reuse this build.
+    let mut command = cargo::command();
+    command.args(["build", TEST_FEATURES]);
+    for (_, binary) in BINARIES {
+        command.args(["--bin", binary]);
+    }
+    let compiled = Compiled::run(&mut command, interrupt)?;
+    BINARIES.iter().map(|(_, binary)| compiled.program(binary).cloned()).collect()
 }
 
 /// Warns that results from debug builds do not reflect the cache's performance.

@@ -38,10 +38,9 @@ pub(crate) enum Build {
 pub(crate) const MAIN_PACKAGES: &str =
     "--workspace --exclude groupcache-sim --features groupcache-e2e/process,groupcache-e2e/kubernetes";
 
-/// Targets that other builds have already compiled. Naming them makes cargo configure third-party crates as it did
-/// there, instead of compiling them again.
-const COMMON_TARGETS: &str =
-    "--example protogen --bin groupcache-xtask --bin groupcache-operator --bin crdgen";
+/// Cargo enables the features of dev-dependencies only if it builds a test or an example. With this small example, a
+/// build of binaries shares its dependencies with the tests.
+pub(crate) const TEST_FEATURES: &str = "--example=hits";
 
 impl Build {
     pub(crate) const ALL: [Self; 6] =
@@ -62,13 +61,11 @@ impl Build {
     fn arguments(self) -> String {
         match self {
             Self::Unit => "build --keep-going --tests".to_owned(),
-            Self::Simulation => format!("build --workspace --bin sim {COMMON_TARGETS}"),
+            Self::Simulation => format!("build --workspace --bin sim {TEST_FEATURES}"),
             Self::Main => format!("build --keep-going --all-targets {MAIN_PACKAGES}"),
-            Self::Postgres => format!("build {MAIN_PACKAGES} --test postgres {COMMON_TARGETS}"),
+            Self::Postgres => format!("build {MAIN_PACKAGES} --test postgres"),
             Self::Transport => {
-                format!(
-                    "build --workspace --features groupcache-sim/wire --bin sim --test runs {COMMON_TARGETS}"
-                )
+                "build --workspace --features groupcache-sim/wire --bin sim --test runs".to_owned()
             }
             Self::Schedules => {
                 "test --no-run --lib --package groupcache-read-through --features shuttle".to_owned()
