@@ -71,7 +71,7 @@ fn check_features() -> Result<()> {
     let differing: Vec<&str> = default.difference(&main).map(String::as_str).collect();
     ensure!(
         differing.is_empty(),
-        "these have more features in the whole workspace; enable them in the dev-dependencies of xtask:\n{}",
+        "these have more features in the whole workspace; enable them in xtask/workspace-hack/Cargo.toml:\n{}",
         differing.join("\n")
     );
     Ok(())

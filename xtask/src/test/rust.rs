@@ -191,7 +191,18 @@ mod tests {
         others.retain(|package| tested.iter().all(|other| other.id != package.id));
         let mut names: Vec<&str> = others.iter().map(|package| package.name.as_str()).collect();
         names.sort_unstable();
-        let expected = ["bench", "e2e", "examples", "model", "postgres-server", "proxy", "scale", "sim"];
+        let expected = [
+            "bench",
+            "e2e",
+            "examples",
+            "local-kubernetes",
+            "model",
+            "postgres-server",
+            "proxy",
+            "scale",
+            "sim",
+            "xtask",
+        ];
         assert_eq!(names, expected.map(|name| format!("groupcache-{name}")));
     }
 }

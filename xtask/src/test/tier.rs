@@ -26,7 +26,7 @@ pub(crate) enum Tier {
     Simulation,
     /// Format, lints, tidy, dependencies, generated files (--system)
     Checks,
-    /// Tests with PostgreSQL, and those of the examples, benchmarks and test tools (--system)
+    /// Tests with PostgreSQL, and those of xtask, the examples, benchmarks and test tools (--system)
     Services,
     /// The cache under thousands of thread interleavings (--system)
     Schedules,
