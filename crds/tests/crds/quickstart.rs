@@ -5,8 +5,8 @@ use k8s_openapi::api::core::v1::Service;
 use kube::ResourceExt;
 use serde::Deserialize;
 
-const CLUSTER: &str = include_str!("../../examples/quickstart/cachecluster.yaml");
-const LOADER: &str = include_str!("../../examples/quickstart/loader.yaml");
+const CLUSTER: &str = include_str!("../../../examples/quickstart/cachecluster.yaml");
+const LOADER: &str = include_str!("../../../examples/quickstart/loader.yaml");
 
 /// Catches: an ordinary Service. gRPC keeps one connection to its address, so one pod would get all loads of a node.
 #[test]

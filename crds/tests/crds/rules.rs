@@ -1,7 +1,6 @@
 //! Evaluates the definition's rules as an API server does: valid objects are accepted, others rejected with a message.
 
 mod loaders;
-mod validation;
 
 use kube::core::cel;
 use serde_json::{Value, json};
