@@ -6,8 +6,9 @@ use std::sync::{Mutex, mpsc};
 use std::{io, thread};
 
 use anyhow::{Result, ensure};
+use cargo_metadata::MetadataCommand;
 use groupcache_local_kubernetes::tools::interrupt::Interrupt;
-use groupcache_local_kubernetes::tools::{self, cargo, conda, pgbouncer};
+use groupcache_local_kubernetes::tools::{self, cargo, conda, host, pgbouncer};
 use groupcache_postgres_server::client::PROGRAMS_VARIABLE;
 use groupcache_postgres_server::pooler;
 
@@ -173,14 +174,22 @@ pub(crate) fn docs(world: &mut World<'_>) -> Result<()> {
         }
         world.run(&mut rustdoc)?;
     }
-    world.run(compiled::cargo_command(world.lints).args(["test", "--locked", "--doc"]))
+    let mut command = compiled::cargo_command(world.lints);
+    command.args(["test", "--locked", "--doc"]);
+    // `--doc` ignores `doctest = false`, and would compile those libraries only to find no test.
+    let metadata = MetadataCommand::new().current_dir(host::workspace()).no_deps().exec()?;
+    for package in metadata.workspace_default_packages() {
+        let has_opted_out = package.targets.iter().any(|target| target.is_lib() && !target.doctest);
+        if !has_opted_out {
+            command.args(["--package", package.name.as_str()]);
+        }
+    }
+    world.run(&mut command)
 }
 
 #[cfg(test)]
 mod tests {
-    use cargo_metadata::MetadataCommand;
-
-    use groupcache_local_kubernetes::tools::host;
+    use super::*;
 
     /// Catches: a product crate that is missing from the default members, so that `cargo test` skips it.
     #[test]
