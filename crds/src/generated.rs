@@ -6,10 +6,9 @@ use crate::{fields, manifest, reference, schema};
 ///
 /// # Errors
 /// If the CRD cannot be serialized, which does not happen in practice.
-pub fn files() -> Result<[(&'static str, String); 5], Box<dyn std::error::Error>> {
+pub fn files() -> Result<[(&'static str, String); 4], Box<dyn std::error::Error>> {
     Ok([
         (manifest::PLAIN_PATH, manifest::plain()?),
-        (manifest::CHART_PATH, manifest::chart()?),
         (reference::PATH, reference::page(&manifest::definition()?)),
         (fields::PATH, fields::list(&manifest::definition()?)),
         (schema::PATH, schema::compact(&manifest::definition()?)),

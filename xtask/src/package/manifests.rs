@@ -100,6 +100,7 @@ mod tests {
         assert_eq!(values.matches("repository: ghcr.io/team/cache/groupcache-").count(), 2);
         assert!(values.contains(&format!("team/cache/blob/v{VERSION}/docs/operations/alerts.md")));
         assert!(files.contains_key("groupcache-operator/templates/crds/cacheclusters.yaml"));
+        assert!(files.contains_key("groupcache-operator/files/cacheclusters.yaml"));
         let loader = format!("image: ghcr.io/team/cache/groupcache-unicode-loader:{VERSION}");
         assert!(quickstart(&location).unwrap().contains(&loader));
     }

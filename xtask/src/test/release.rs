@@ -17,8 +17,8 @@ use walkdir::WalkDir;
 
 /// A field of the spec that is removed from the earlier chart.
 const LATER_FIELD: &str = "managementState";
-/// The chart's CRD template.
-const DEFINITION: &str = "templates/crds/cacheclusters.yaml";
+/// The chart's CRD.
+const DEFINITION: &str = "files/cacheclusters.yaml";
 /// The namespace and name of a CacheCluster.
 type Object = (&'static str, &'static str);
 /// The CacheCluster that must survive every step.
