@@ -15,6 +15,7 @@ use thiserror::Error;
 use tokio::time::Instant;
 
 use crate::named::GroupName;
+use crate::replica::{Change, Part, Reading, ReplicaAnswer, ReplicaQuestion, Step};
 
 mod requests;
 
@@ -85,6 +86,8 @@ requests! {
     Bar(BarRequest) -> Duration, "bar";
     /// A message of a key-value group.
     KeyValue(KeyValueRequest) -> KeyValueAnswer, "key_value";
+    /// A key-value request of release 0.1. Nodes neither send nor serve it.
+    Replica(ReplicaQuestion) -> ReplicaAnswer, "ask";
 }
 
 impl Request {
@@ -98,7 +101,10 @@ impl Request {
     /// The entries in the request. Their times are by the sender's clock.
     pub fn entries_mut(&mut self) -> Vec<&mut Entry> {
         match self {
-            Request::Store(StoreRequest { entry, .. }) => {
+            Request::Store(StoreRequest { entry, .. })
+            | Request::Purge(PurgeRequest {
+                change: Some(Change { step: Step::Store(entry), .. }), ..
+            }) => {
                 vec![&mut entry.entry]
             }
             _ => Vec::new(),
@@ -114,6 +120,13 @@ impl Answer {
             Answer::FetchMany(outcomes) => outcomes.iter_mut().filter_map(FetchOutcome::entry_mut).collect(),
             Answer::Peek(entry) => entry.iter_mut().map(|item| &mut item.entry).collect(),
             Answer::PeekMany(entries) => entries.iter_mut().flatten().map(|item| &mut item.entry).collect(),
+            Answer::Replica(ReplicaAnswer::Entry(entry)) => vec![entry],
+            Answer::Replica(ReplicaAnswer::Reading(Reading { entry, .. })) => {
+                entry.iter_mut().map(|item| &mut item.entry).collect()
+            }
+            Answer::Replica(ReplicaAnswer::Part(Part { entries, .. })) => {
+                entries.iter_mut().map(|(_, item)| &mut item.entry).collect()
+            }
             _ => Vec::new(),
         }
     }

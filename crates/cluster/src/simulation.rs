@@ -64,8 +64,38 @@ pub enum Rule {
     WaitOut,
     /// R3: there is a second round.
     SecondRound,
+    #[deprecated(note = "a rule of the write protocol of release 0.1")]
+    #[doc(hidden)]
+    LaterStays,
+    #[deprecated(note = "a rule of the write protocol of release 0.1")]
+    #[doc(hidden)]
+    Renumber,
+    #[deprecated(note = "a rule of the write protocol of release 0.1")]
+    #[doc(hidden)]
+    FinishForOthers,
+    #[deprecated(note = "a rule of the write protocol of release 0.1")]
+    #[doc(hidden)]
+    WholeFirst,
+    #[deprecated(note = "a rule of the write protocol of release 0.1")]
+    #[doc(hidden)]
+    CopyMissed,
     /// One caller at a time holds a key's fill lock.
     OneTurn,
+    #[deprecated(note = "a rule of the write protocol of release 0.1")]
+    #[doc(hidden)]
+    AllCopies,
+    #[deprecated(note = "a rule of the write protocol of release 0.1")]
+    #[doc(hidden)]
+    ShareFirst,
+    #[deprecated(note = "a rule of the write protocol of release 0.1")]
+    #[doc(hidden)]
+    FetchSkipped,
+    #[deprecated(note = "a rule of the write protocol of release 0.1")]
+    #[doc(hidden)]
+    KeepSurplus,
+    #[deprecated(note = "a rule of the write protocol of release 0.1")]
+    #[doc(hidden)]
+    DropChanged,
     /// Loads and fetches have separate tables of flights.
     TwoTables,
     /// A Get of a key that is being loaded joins that load.

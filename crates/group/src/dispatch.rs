@@ -10,6 +10,7 @@ use groupcache_cluster::peer::{
     KeyValueRequest, KeysRequest, PeekManyRequest, PeekRequest, PeerError, Process, Reply, Request,
     StoreRequest,
 };
+use groupcache_cluster::replica::ReplicaAnswer;
 use groupcache_store::metadata::Item;
 use groupcache_store::value::{Key, Outcome};
 use tokio::time::{Instant, timeout_at};
@@ -82,6 +83,7 @@ impl Groups {
             Request::Bar(BarRequest { id, nodes, lift: unfence }) => {
                 Answer::Bar(self.leases().fence(id, &nodes, unfence))
             }
+            Request::Replica(_) => Answer::Replica(ReplicaAnswer::NotWhole),
             Request::KeyValue(request) => {
                 Answer::KeyValue(Box::pin(answer_key_value(self, asker, &name, request, deadline)).await?)
             }

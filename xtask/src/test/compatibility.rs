@@ -23,27 +23,6 @@ const CRATES: [&str; 5] =
 /// The public crate that re-exports items of the internal crates that it depends on.
 const FACADE: &str = "groupcache-group";
 
-/// Variants of the peer protocol and of the test hooks that only the write protocol of 0.1 used. Applications use
-/// neither module. Empty this list after the release of 0.3.
-const REMOVED_VARIANTS: [(&str, &[&str]); 2] = [
-    ("peer", &["Replica"]),
-    (
-        "simulation",
-        &[
-            "LaterStays",
-            "Renumber",
-            "FinishForOthers",
-            "WholeFirst",
-            "CopyMissed",
-            "AllCopies",
-            "ShareFirst",
-            "FetchSkipped",
-            "KeepSurplus",
-            "DropChanged",
-        ],
-    ),
-];
-
 /// buf's strictest rules: they also protect code that applications have generated from the files.
 const BUF_CONFIG: &str = r#"{"version": "v2", "breaking": {"use": ["FILE"]}}"#;
 
@@ -123,25 +102,9 @@ fn rustdoc_json(workspace: &Path, target: &Path, world: &World<'_>) -> Result<Pa
         for part in parts.iter().filter(|_| name == FACADE) {
             reexports::inline(&mut api, read(part)?).context("unknown format of rustdoc's JSON")?;
         }
-        omit_removed_variants(&mut api).context("unknown format of rustdoc's JSON")?;
         std::fs::write(merged.join(json_file(name)), serde_json::to_vec(&api)?)?;
     }
     Ok(merged)
-}
-
-/// Takes the [`REMOVED_VARIANTS`] out of their enums. Returns `None` if the JSON has another format.
-fn omit_removed_variants(api: &mut Value) -> Option<()> {
-    for (id, summary) in api["paths"].as_object()?.clone() {
-        let variants = format!("/index/{id}/inner/enum/variants");
-        if let Some((_, removed)) = REMOVED_VARIANTS.iter().find(|(module, _)| summary["path"][1] == *module)
-            && let Some(all) = api.pointer(&variants)
-        {
-            let mut kept = all.as_array()?.clone();
-            kept.retain(|id| !removed.iter().any(|name| api["index"][id.to_string()]["name"] == *name));
-            *api.pointer_mut(&variants)? = kept.into();
-        }
-    }
-    Some(())
 }
 
 /// The internal crates that [`FACADE`] depends on. Each comes before those that it depends on, and may re-export.
