@@ -253,7 +253,8 @@ fn guard(
     // Probes do not all fail at the same moment, so unready members count here even during their hold-down.
     let most_unready = (active_before - serving.min(active_before)) * 2 > active_before;
     if is_wanted || !(most_lost || (most_unready && !demoted.is_empty())) {
-        (timers.guard_since, timers.none_serves_since) = (None, None);
+        timers.guard_since = None;
+        timers.none_serves_since = None;
         // Probes do not recover at the same moment either: members that the guard kept get a full hold-down.
         let late = |m: &&Member| demoted.contains(m.name.as_str()) && guarded_before.contains(&m.pod_uid);
         for member in lost.into_iter().filter(late).filter(|_| !is_wanted) {

@@ -95,7 +95,8 @@ impl NodeControl {
     /// Adds the leader for `--join`. `draining` is shared with it.
     #[must_use]
     pub fn with_leader(mut self, draining: Arc<AtomicBool>, leader: Arc<Leader>) -> Self {
-        (self.draining, self.leader) = (draining, Some(leader));
+        self.draining = draining;
+        self.leader = Some(leader);
         self
     }
 

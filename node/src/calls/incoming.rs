@@ -139,7 +139,8 @@ impl Reservation {
             {
                 break ReceiveError::Slow;
             }
-            (progress.received, progress.rejections) = (received, rejections);
+            progress.received = received;
+            progress.rejections = rejections;
             progress.interval.as_mut().reset(progress.deadline.min(now + INTERVAL));
         };
         self.stop_waiting();

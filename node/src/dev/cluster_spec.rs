@@ -147,13 +147,15 @@ fn replace_addresses(
         if let Some(sql) = &loader.sql {
             let queried = databases.iter_mut().filter(|database| database.name == sql.database);
             queried.for_each(|database| {
-                (database.address, database.feed_address) = (Some(address.clone()), None);
+                database.address = Some(address.clone());
+                database.feed_address = None;
             });
         }
     }
     // A database may only have a change feed, and no loader that queries it.
     for database in databases.iter_mut().filter(|database| unknown.contains(&database.name.as_str())) {
-        (database.address, database.feed_address) = (Some(addresses[&database.name].clone()), None);
+        database.address = Some(addresses[&database.name].clone());
+        database.feed_address = None;
     }
     unknown.retain(|name| !databases.iter().any(|database| database.name == *name));
     ensure!(

@@ -108,7 +108,9 @@ impl<I: AsyncRead> Input<I> {
     pub(super) fn next(&mut self, in_use: usize, is_idle: bool) -> Result<Option<Words>, String> {
         let words = self.received.next().map_err(|ProtocolError(message)| message)?;
         if words.is_some() {
-            (self.is_full, self.is_incomplete, self.receive_error) = (false, false, None);
+            self.is_full = false;
+            self.is_incomplete = false;
+            self.receive_error = None;
             self.reservation.stop_waiting();
             return Ok(words);
         }

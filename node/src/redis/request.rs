@@ -82,7 +82,8 @@ impl ReceiveBuffer {
     /// Releases the memory of large commands.
     pub(super) fn shrink(&mut self) {
         if self.is_large && self.bytes.len() < READ_BYTES.end {
-            (self.bytes, self.is_large) = (BytesMut::from(&self.bytes[..]), false);
+            self.bytes = BytesMut::from(&self.bytes[..]);
+            self.is_large = false;
             self.block_bytes = self.bytes.capacity();
             self.words.shrink_to(0);
         }

@@ -63,7 +63,9 @@ async fn an_expired_value_is_neither_served_nor_refreshed() {
     let source = Source::start().await;
     let mut configuration = users(source.address);
     let group = &mut configuration.groups[0];
-    (group.ttl_ms, group.negative_ttl_ms, group.stale_while_revalidate_ms) = (200, 0, 600_000);
+    group.ttl_ms = 200;
+    group.negative_ttl_ms = 0;
+    group.stale_while_revalidate_ms = 600_000;
     let cluster = Cluster::start(1, configuration).await;
     let node = &cluster.nodes[0];
     let path = "/v1/groups/users/keys/k";

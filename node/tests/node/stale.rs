@@ -8,7 +8,8 @@ use crate::support::{Cluster, Source, client, get, http, text, users};
 async fn start_with_stale_values(nodes: usize, source: &Source) -> Cluster {
     let mut configuration = users(source.address);
     let group = &mut configuration.groups[0];
-    (group.ttl_ms, group.stale_while_revalidate_ms) = (1, 60_000);
+    group.ttl_ms = 1;
+    group.stale_while_revalidate_ms = 60_000;
     Cluster::start(nodes, configuration).await
 }
 

@@ -37,7 +37,8 @@ impl History {
     pub fn end(&mut self, index: usize, outcome: Outcome, now: Duration) -> Operation {
         let operation = &mut self.operations[index];
         if outcome != Outcome::Pending {
-            (operation.outcome, operation.ended) = (outcome, now);
+            operation.outcome = outcome;
+            operation.ended = now;
         }
         self.pending -= 1;
         self.failed_writes += usize::from(operation.reply().is_none() && operation.may_write());

@@ -293,7 +293,8 @@ impl Run {
         violations.extend(self.shared.checker.lock().violations.iter().cloned());
         violations.sort_by_key(|violation| violation.at);
         let journal = self.shared.journal();
-        (stats.simulated, stats.events) = (self.shared.now(), journal.count());
+        stats.simulated = self.shared.now();
+        stats.events = journal.count();
         let seed = self.shared.plan.seed;
         let digest = journal.digest();
         Outcome { seed, stats, violations, digest, journal: journal.tail(0), cpu_time: Duration::ZERO }

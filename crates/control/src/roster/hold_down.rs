@@ -47,7 +47,8 @@ impl HoldDown {
 
     /// Starts the hold-down again.
     pub(super) fn restart(&mut self, now: Instant) {
-        (self.since, self.demoted) = (Some(now), None);
+        self.since = Some(now);
+        self.demoted = None;
     }
 
     /// When an unready member without keys may own them; `None` if it must be ready first.
@@ -60,7 +61,8 @@ impl HoldDown {
     /// Records that the member owns keys again without being ready.
     pub(super) fn note_attempt(&mut self) {
         self.attempts = self.attempts.saturating_add(u32::from(self.demoted.is_some()));
-        (self.since, self.demoted) = (None, None);
+        self.since = None;
+        self.demoted = None;
     }
 }
 

@@ -27,6 +27,8 @@ pub(super) fn hot_key(
     key.truncate(MAX_KEY_BYTES);
     let mut hot = HotKey::default();
     (hot.key, hot.is_cut, hot.owner, hot.value_bytes) = (key, is_cut, owner, value_bytes);
-    (hot.gets, hot.waits, hot.loads) = (gets, waits, loads);
+    hot.gets = gets;
+    hot.waits = waits;
+    hot.loads = loads;
     hot
 }

@@ -56,7 +56,8 @@ impl FetchingMany {
         if let Some(call) = self.call.take() {
             match call.next().await {
                 Progress::Answer(Ok((outcomes, buffer))) => {
-                    (self.outcomes, self.buffer) = (outcomes.into(), Some(buffer));
+                    self.outcomes = outcomes.into();
+                    self.buffer = Some(buffer);
                 }
                 Progress::Answer(Err(error)) => return Some((Err(error_status(&error)), None)),
                 Progress::Keepalive(call) => {

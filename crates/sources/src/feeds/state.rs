@@ -131,7 +131,8 @@ impl Progress {
         let now = Instant::now();
         let is_reached = slot.confirmed >= self.end;
         if is_reached || self.end == u64::MAX {
-            (self.end, self.at) = (slot.written, now);
+            self.end = slot.written;
+            self.at = now;
         }
         let is_late = now.saturating_duration_since(self.at) > MAX_LAG;
         if is_reached { Some(true) } else { is_late.then_some(false) }

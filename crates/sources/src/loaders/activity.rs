@@ -87,9 +87,11 @@ impl GoawayDetector {
             let length = u32::from_be_bytes([0, a, b, c]) as usize;
             if is_goaway {
                 found |= self.head[needed - 4..] == [0; 4];
-                (self.filled, self.to_skip) = (0, length - GOAWAY_BYTES);
+                self.filled = 0;
+                self.to_skip = length - GOAWAY_BYTES;
             } else if kind != GOAWAY || length < GOAWAY_BYTES {
-                (self.filled, self.to_skip) = (0, length);
+                self.filled = 0;
+                self.to_skip = length;
             }
         }
         found

@@ -142,7 +142,8 @@ impl Shared {
         let found = found.unwrap_or_else(|_| Err(io::Error::other("the look-up took too long")));
         let found = found.and_then(allowed);
         let mut cache = self.cache.lock();
-        (cache.looked_up, cache.is_suspect) = (Some(Instant::now()), false);
+        cache.looked_up = Some(Instant::now());
+        cache.is_suspect = false;
         cache.addresses = found.inspect_err(|error| cache.error = error.to_string())?;
         Ok(())
     }

@@ -63,7 +63,8 @@ fn a_new_group_and_a_new_ttl_apply_without_a_restart() {
 fn more_memory(cluster: &CacheCluster<'_>, spec: &mut ClusterSpec) -> Result<Duration> {
     let before = cluster.pods()?;
     let started = Instant::now();
-    (spec.memory, spec.max_bytes) = ("256Mi", "80Mi");
+    spec.memory = "256Mi";
+    spec.max_bytes = "80Mi";
     cluster.apply(spec)?;
     cluster.wait_condition("ConfigurationApplied", "False", "MemoryPending")?;
     cluster.wait_all_replaced(&before)?;

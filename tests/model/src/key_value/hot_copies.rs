@@ -133,7 +133,8 @@ impl Machine for Loan {
             }
             Event::ActivateAtBorrower => {
                 let active = self.primary.active + u8::from(self.primary.is_pending);
-                (self.borrower, self.is_fenced) = (Agreement { active, is_pending: false }, false);
+                self.borrower = Agreement { active, is_pending: false };
+                self.is_fenced = false;
                 self.copy.take_if(|_| rules.has(Rule::O3Layout));
             }
         }

@@ -61,7 +61,8 @@ impl Node {
     }
 
     fn store(&mut self, value: Value, rules: Rules) {
-        (self.stored, self.is_invalid) = (value, false);
+        self.stored = value;
+        self.is_invalid = false;
         self.is_swept &= !rules.has(Rule::L5Stamp);
     }
 }
@@ -250,7 +251,9 @@ impl Machine for Replicas {
             Event::Rewrite(name) => self.append(setup, Kind::Rewrite(name), self.latest(bounds)),
             Event::Sweep(name) => {
                 let node = &mut self.nodes[name];
-                (node.stored, node.is_invalid, node.is_swept) = (MISSING, false, false);
+                node.stored = MISSING;
+                node.is_invalid = false;
+                node.is_swept = false;
             }
             Event::Restart(name) => self.fail(setup, name, true),
             Event::Exclude(name) => self.fail(setup, name, false),
@@ -430,7 +433,9 @@ impl Replicas {
             let in_flight = self.log.first().and_then(|it| Some((it.lacking.iter().next()?, it.value)));
             self.stray = self.stray.or(in_flight);
         }
-        (self.layout, self.has_copied, self.is_completion_pending) = (next, false, false);
+        self.layout = next;
+        self.has_copied = false;
+        self.is_completion_pending = false;
         let primary = self.primary(bounds);
         let replicas = next.replicas(bounds.copies);
         for name in bounds.nodes.iter() {
@@ -440,7 +445,8 @@ impl Replicas {
             node.has_doubt &= replicas.has(name);
             node.unsure_of = node.unsure_of - lost;
             if !replicas.has(name) && node.stored != MISSING && rules.has(Rule::L5Invalid) {
-                (node.is_invalid, node.is_swept) = (true, true);
+                node.is_invalid = true;
+                node.is_swept = true;
             }
         }
         if let Increment::Unanswered(call) = &mut self.increment {

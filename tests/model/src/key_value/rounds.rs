@@ -320,7 +320,8 @@ impl Cluster {
         };
         for name in round.nodes.iter() {
             let node = &mut self.nodes[name];
-            (node.promised, node.round) = (number, Some((id, !round.leaseless.has(name))));
+            node.promised = number;
+            node.round = Some((id, !round.leaseless.has(name)));
         }
     }
 
@@ -348,7 +349,8 @@ impl Cluster {
         if layout.is_emptied || !layout.replicas.has(name) {
             node.entry = Entry::Missing;
         }
-        (node.active, layout.is_in_use) = (Some(pending), true);
+        node.active = Some(pending);
+        layout.is_in_use = true;
     }
 
     /// Merges states that differ only in messages that would be refused, or in layouts that no node has.
@@ -361,7 +363,8 @@ impl Cluster {
             layout.awaited = open;
             layout.is_in_use |= layout.is_installed();
             if open.is_empty() {
-                (layout.parent, layout.is_incomplete) = (None, true);
+                layout.parent = None;
+                layout.is_incomplete = true;
                 if !self.nodes.iter().any(holds) {
                     *layout = Layout::default();
                 }
@@ -371,7 +374,9 @@ impl Cluster {
 
     /// Merges states that differ only in what another round would look at.
     fn forget_statuses(&mut self) {
-        (self.restarts, self.expiries, self.exclusions) = (0, 0, 0);
+        self.restarts = 0;
+        self.expiries = 0;
+        self.exclusions = 0;
         for node in &mut self.nodes {
             node.promised = 0;
             node.active.iter_mut().chain(&mut node.pending).for_each(|held| held.gap = None);

@@ -292,7 +292,9 @@ impl Delivery {
 
     /// Applies these faults to all links. Held messages continue where the link is open again.
     pub fn apply_faults(&mut self, faults: &Faults) {
-        (self.slow, self.loss, self.stragglers) = ([0; ENDPOINTS], [0; ENDPOINTS], false);
+        self.slow = [0; ENDPOINTS];
+        self.loss = [0; ENDPOINTS];
+        self.stragglers = false;
         for fault in faults.present() {
             match fault {
                 Fault::SlowNode(slot, by) => self.slow[slot] = by,

@@ -74,7 +74,8 @@ impl Leader {
         let mut following = self.following.lock();
         let is_allowed = following.may_follow(epoch, uid);
         if is_allowed {
-            (following.epoch, following.uid) = (epoch, uid.to_owned());
+            following.epoch = epoch;
+            following.uid = uid.to_owned();
             // Must precede the response that reports the current version: from then on, no snapshot of an earlier
             // leader may be adopted.
             self.membership.follow(epoch);
@@ -171,7 +172,8 @@ mod tests {
     fn a_process_follows_one_leader_per_epoch_and_none_of_an_earlier_one() {
         let mut following = FollowedLeader::none(Instant::now());
         assert!(following.may_follow(3, "a") && !following.may_follow(0, "a"));
-        (following.epoch, following.uid) = (3, "a".to_owned());
+        following.epoch = 3;
+        following.uid = "a".to_owned();
         assert!(following.may_follow(3, "a") && following.may_follow(4, "b"));
         assert!(!following.may_follow(3, "b") && !following.may_follow(2, "a"));
     }

@@ -73,7 +73,8 @@ impl Backlog {
         let length = now - self.window.0;
         let granted = self.window.1;
         if length >= WINDOW && granted / WINDOW_BUDGETS >= self.limit {
-            (self.previous, self.window) = ((length, granted), (now, 0));
+            self.previous = (length, granted);
+            self.window = (now, 0);
         }
         let left = deadline - now;
         let age = now - self.since;

@@ -78,7 +78,9 @@ impl Kubernetes {
 
     pub(super) fn crash(&mut self, ordinal: usize, back_off: Duration) {
         if let Some(pod) = self.pods.get_mut(&ordinal) {
-            (pod.process, pod.ready_until, pod.starts_at) = (None, None, Instant::now() + back_off);
+            pod.process = None;
+            pod.ready_until = None;
+            pod.starts_at = Instant::now() + back_off;
         }
     }
 
