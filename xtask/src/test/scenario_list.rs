@@ -67,6 +67,7 @@ const PROCESS: &[Entry] = &[
         "nginx and Express work unchanged as sources, and so do the commands of docs/existing-api.md and docs/tags.md",
     )
     .waits(),
+    always("existing_api::outages", Behavior, "stale values outlast a loader outage behind nginx").waits(),
     always(
         "frameworks",
         Behavior,
