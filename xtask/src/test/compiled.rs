@@ -38,9 +38,10 @@ pub(crate) enum Build {
 pub(crate) const MAIN_PACKAGES: &str =
     "--workspace --exclude groupcache-sim --features groupcache-e2e/process,groupcache-e2e/kubernetes";
 
-/// Cargo enables the features of dev-dependencies only if it builds a test or an example. With this small example, a
-/// build of binaries shares its dependencies with the tests.
-pub(crate) const TEST_FEATURES: &str = "--example=hits";
+/// With this small example, a build of a few targets shares its dependencies with the tests. Cargo enables the features
+/// of dev-dependencies only if it builds a test or an example. It also compiles a macro's dependency with other LTO
+/// settings if no target needs it at run time, as this one needs `unicode-ident`; that would rebuild nearly everything.
+pub(crate) const TEST_FEATURES: &str = "--example=protogen";
 
 impl Build {
     pub(crate) const ALL: [Self; 6] =
@@ -63,9 +64,11 @@ impl Build {
             Self::Unit => "build --keep-going --tests".to_owned(),
             Self::Simulation => format!("build --workspace --bin sim {TEST_FEATURES}"),
             Self::Main => format!("build --keep-going --all-targets {MAIN_PACKAGES}"),
-            Self::Postgres => format!("build {MAIN_PACKAGES} --test postgres"),
+            Self::Postgres => format!("build {MAIN_PACKAGES} --test postgres {TEST_FEATURES}"),
             Self::Transport => {
-                "build --workspace --features groupcache-sim/wire --bin sim --test runs".to_owned()
+                format!(
+                    "build --workspace --features groupcache-sim/wire --bin sim --test runs {TEST_FEATURES}"
+                )
             }
             Self::Schedules => {
                 "test --no-run --lib --package groupcache-read-through --features shuttle".to_owned()
