@@ -127,7 +127,10 @@ mod tests {
         assert!(decoders(&corpus, None).unwrap().contains(&"snapshot".to_owned()));
         assert_eq!(decoders(&corpus, Some("frames")).unwrap(), ["frames"]);
         let error = decoders(&corpus, Some("frame")).unwrap_err().to_string();
-        assert!(error.contains("\"frame\"") && error.contains("http-path, loader-answer"), "{error}");
+        assert!(
+            error.contains("\"frame\"") && error.contains("http-path, key-value, loader-answer"),
+            "{error}"
+        );
     }
 
     #[test]
