@@ -68,6 +68,7 @@ impl Node {
     /// # Errors
     /// If a port cannot be bound, or the fixed membership is invalid.
     pub async fn start(config: Config, shutdown: Shutdown, log: Option<LogFilter>) -> anyhow::Result<Node> {
+        groupcache_group::pack_medium_entries();
         let data = bind(config.data_address, "data").await?;
         let admin = bind(config.admin_address, "admin").await?;
         let redis = match config.redis_address {

@@ -1,6 +1,6 @@
 //! Builds the results of a Get.
 
-use groupcache_store::cache::StoredEntry;
+use groupcache_store::cache::Record;
 use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::value::Entry;
 
@@ -12,7 +12,7 @@ pub trait FromHit {
     type Extra;
 
     /// Reads that from the stored entry.
-    fn extra(entry: &StoredEntry) -> Self::Extra;
+    fn extra(entry: &Record<'_>) -> Self::Extra;
 
     /// Builds the result.
     fn from_hit(entry: Entry, source: Source, keep: bool, extra: Self::Extra) -> Self;
@@ -22,7 +22,7 @@ impl FromHit for Answer {
     type Extra = ();
 
     #[inline(always)]
-    fn extra(_: &StoredEntry) {}
+    fn extra(_: &Record<'_>) {}
 
     #[inline(always)]
     fn from_hit(entry: Entry, source: Source, keep: bool, (): ()) -> Self {
@@ -34,7 +34,7 @@ impl FromHit for Served {
     type Extra = Metadata;
 
     #[inline(always)]
-    fn extra(entry: &StoredEntry) -> Metadata {
+    fn extra(entry: &Record<'_>) -> Metadata {
         entry.metadata()
     }
 

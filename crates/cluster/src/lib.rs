@@ -9,6 +9,7 @@
 //! * [`settings`], [`answer`], [`failure`], [`budget`], [`loader`], [`operation`], [`stats`], [`explanation`],
 //!   [`selector`]: the types in the interface of a group.
 //! * [`hot`]: which keys get a hot copy. [`expiry`]: TTLs. [`purges`]: purge notifications for client-side caches.
+//! * [`maintenance`]: frees a group's expired entries in the background.
 //! * [`hit`], [`key_list`]: the results and the keys of the fast path. [`activity`]: hot keys and recent loads.
 //! * [`rules`]: the rules of the invalidation protocol, which `docs/design/invalidation.md` states.
 //! * [`trace`]: OpenTelemetry spans. [`simulation`]: test hooks.
@@ -27,6 +28,7 @@ pub mod hot;
 pub mod key_list;
 pub mod leases;
 pub mod loader;
+pub mod maintenance;
 pub mod named;
 pub mod operation;
 pub mod peer;

@@ -8,7 +8,7 @@ pub use groupcache_settings::group::{AbandonedLoads, Mode, OnQuorumLoss as Quoru
 use groupcache_settings::group::{DEFAULT_HOT_CACHE_PERCENT, Group};
 use groupcache_settings::quantity::Quantity;
 use groupcache_settings::seconds::Seconds;
-use groupcache_store::cache::Caches;
+use groupcache_store::cache::{Caches, Limits};
 
 use crate::named::GroupName;
 use crate::simulation::random_state;
@@ -144,13 +144,24 @@ impl Settings {
     /// Creates empty caches.
     #[doc(hidden)]
     pub fn new_caches(&self, is_key_value: bool) -> Caches {
-        let hot = match self.mode {
+        Caches::new(self.limits(is_key_value), random_state)
+    }
+
+    /// The limits of the caches.
+    #[doc(hidden)]
+    pub fn limits(&self, is_key_value: bool) -> Limits {
+        let hot_percent = match self.mode {
             // Every entry is in main.
             Mode::Replicated if is_key_value => 0,
-            // The maximum number of keys belong to other nodes, and copies of them are as useful as entries in main.
+            // Most keys belong to other nodes, and copies of them are as useful as entries in main.
             Mode::Replicated => REPLICATED_HOT_PERCENT,
             Mode::Owned => self.hot_percent,
         };
-        Caches::new(self.max_bytes, hot, self.largest_entry(), self.max_keys, random_state)
+        Limits {
+            max_bytes: self.max_bytes,
+            hot_percent,
+            largest_entry: self.largest_entry(),
+            max_keys: self.max_keys,
+        }
     }
 }

@@ -79,4 +79,6 @@ pub use groupcache_cluster::{
     clock, explanation, loader, named, operation, peer, purges, replica, selector, simulation, stats, trace,
     view,
 };
+#[doc(hidden)]
+pub use groupcache_store::cache::pack_medium_entries;
 pub use groupcache_store::{metadata, tags, value};

@@ -471,11 +471,11 @@ impl Engine {
         let hash = xxh64(key.as_bytes());
         let main = contents.caches.main.find(key.as_bytes(), now);
         let main = main.filter(|entry| contents.is_valid(key.as_bytes(), entry.source_version()));
-        let hot = contents.caches.hot.as_ref().and_then(|hot| hot.find(key.as_bytes(), now));
+        let hot = contents.caches.hot.find(key.as_bytes(), now);
         let hot = hot.filter(|entry| contents.is_valid_copy(entry.source_version()));
         let mut explanation = Explanation::default();
         explanation.is_hot = main.is_none() && hot.is_some();
-        explanation.copy = main.or(hot).map(|entry| Entry { source_version: None, ..entry.entry() });
+        explanation.copy = main.or(hot).map(|entry| Entry { source_version: None, ..entry.item().entry });
         let placement = self.node.router.routes().placement.clone();
         explanation.owners = placement.as_ref().map(|placement| placement.owners(hash)).unwrap_or_default();
         explanation.not_cached = match &explanation.copy {

@@ -136,7 +136,7 @@ pub(crate) async fn get(node: &Node, key: &Key, origin: Origin, deadline: Instan
 }
 
 fn is_hot(node: &Node, hash: u64) -> bool {
-    node.table.contents().caches.hot.is_some() && node.recent_keys.is_hot(hash, node.now())
+    node.table.contents().caches.hot.is_enabled() && node.recent_keys.is_hot(hash, node.now())
 }
 
 /// Reads a key with a command, which waits for the key's pending writes.

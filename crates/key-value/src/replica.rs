@@ -285,9 +285,9 @@ impl Replica {
     }
 
     pub(crate) fn configure(&self, settings: Settings) {
-        // A write to the old caches would be lost while their entries are copied.
+        // Two changes of the table must not overlap, or one would be lost.
         let _state = self.state.lock();
-        self.table.configure(settings, self.now());
+        self.table.configure(settings);
     }
 
     pub(crate) fn evictions(&self) -> u64 {

@@ -146,7 +146,11 @@ async fn own_keys(
             let hash = xxh64(entry.key_bytes());
             let is_beyond = first.len() >= limit && first.peek().is_none_or(|(last, _)| hash >= *last);
             let is_served = || contents.answers(key) && contents.is_valid(key, entry.source_version());
-            if hash >= from && !is_beyond && !entry.freshness.is_expired(now) && is_served() && is_wanted(key)
+            if hash >= from
+                && !is_beyond
+                && !entry.freshness().is_expired(now)
+                && is_served()
+                && is_wanted(key)
             {
                 first.push((hash, entry.key()));
                 if first.len() > limit {
@@ -154,7 +158,7 @@ async fn own_keys(
                 }
             }
         });
-        first.into_sorted_vec().into_iter().map(|(hash, key)| (hash, key.compact())).collect()
+        first.into_sorted_vec()
     };
     let listed = if USES_BLOCKING_THREADS { tokio::task::spawn_blocking(list).await.ok()? } else { list() };
     // A sweep under a later layout may have removed keys during the scan.

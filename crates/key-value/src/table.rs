@@ -12,6 +12,7 @@ use groupcache_cluster::answer::{Origin, Source};
 use groupcache_cluster::failure::SetError;
 use groupcache_cluster::hit::FromHit;
 use groupcache_cluster::leases::Leases;
+use groupcache_cluster::maintenance::maintained;
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::peer::PurgeTarget;
 use groupcache_cluster::purges::{Purge, PurgeNotifier};
@@ -130,7 +131,7 @@ impl Table {
         let contents = Contents {
             number: 0,
             named: settings.named(false),
-            caches: Arc::new(settings.new_caches(true)),
+            caches: maintained(settings.new_caches(true), &leases),
             settings: Arc::new(settings),
             placement: None,
             access: Access::Closed,
@@ -186,7 +187,7 @@ impl Table {
                 (found, Source::Main)
             }
             _ => {
-                let hot = contents.caches.hot.as_ref().filter(|_| origin == Origin::Client)?;
+                let hot = (origin == Origin::Client).then_some(&contents.caches.hot)?;
                 let found = hot.get_with(key, at.second, now, A::extra)?;
                 contents.is_valid_copy(found.0.source_version).then_some((found, Source::Hot))?
             }
@@ -204,22 +205,19 @@ impl Table {
     /// Replaces or removes the key's entry, and drops its hot copy.
     pub(crate) fn write(&self, key: &Key, item: Option<Item>, now: Instant) {
         let contents = self.contents();
-        let Caches { main, hot } = &*contents.caches;
+        let Caches { main, hot, .. } = &*contents.caches;
         if !item.is_some_and(|item| self.insert(main, key, item, now)) {
             main.remove(key.as_bytes());
         }
-        if let Some(hot) = hot
-            && hot.entries() > 0
-        {
+        if hot.entries() > 0 {
             hot.remove(key.as_bytes());
         }
     }
 
     /// Stores or drops a hot copy.
     pub(crate) fn write_copy(&self, key: &Key, item: Option<Item>, now: Instant) {
-        if let Some(hot) = &self.contents().caches.hot
-            && !item.is_some_and(|item| self.insert(hot, key, item, now))
-        {
+        let hot = &self.contents().caches.hot;
+        if !item.is_some_and(|item| hot.is_enabled() && self.insert(hot, key, item, now)) {
             hot.remove(key.as_bytes());
         }
     }
@@ -231,8 +229,7 @@ impl Table {
             self.counters.add(Count::NoRoom);
             return false;
         };
-        cache.replace(prepared, now);
-        true
+        cache.replace(prepared, now)
     }
 
     pub(crate) fn set_access(&self, access: Access) {
@@ -262,7 +259,7 @@ impl Table {
 
     /// Drops all entries.
     pub(crate) fn clear(&self) {
-        let caches = Arc::new(self.contents().settings.new_caches(true));
+        let caches = maintained(self.contents().settings.new_caches(true), &self.leases);
         self.former_evictions.store(self.evictions(), Ordering::Relaxed);
         self.change(|contents| {
             contents.caches = caches;
@@ -279,17 +276,12 @@ impl Table {
         self.clear();
     }
 
-    /// Replaces the settings, except for the name, the mode and the number of copies. With a new budget, the entries
-    /// are copied to new caches.
-    pub(crate) fn configure(&self, settings: Settings, now: Instant) {
+    /// Replaces the settings, except for the name, the mode and the number of copies.
+    pub(crate) fn configure(&self, settings: Settings) {
         self.change(|contents| {
             let Settings { name, mode, copies, .. } = Settings::clone(&contents.settings);
             let settings = Settings { name, mode, copies, ..settings };
-            let budget = |settings: &Settings| (settings.max_bytes, settings.max_keys, settings.hot_percent);
-            let is_large_enough = contents.caches.main.accepts_entries_of(settings.largest_entry());
-            if budget(&settings) != budget(&contents.settings) || !is_large_enough {
-                contents.caches = Arc::new(settings.new_caches(true).with_entries_of(&contents.caches, now));
-            }
+            contents.caches.set_limits(settings.limits(true));
             contents.named = settings.named(false);
             contents.settings = Arc::new(settings);
         });

@@ -17,6 +17,7 @@ use groupcache_cluster::hit::FromHit;
 use groupcache_cluster::hot::RecentKeys;
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::loader::Loader;
+use groupcache_cluster::maintenance::maintained;
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::peer::{Call, Peers, PurgeTarget};
 use groupcache_cluster::purges::{Purge, PurgeNotifier};
@@ -103,7 +104,7 @@ impl LocalCache {
         leases: Arc<Leases>,
     ) -> Arc<Self> {
         let now = leases.clock().now();
-        let caches = Arc::new(settings.new_caches(false));
+        let caches = maintained(settings.new_caches(false), &leases);
         let window = settings.purge_timeout;
         let lag = settings.source_lag;
         let effect = PurgeEffect { window, lag, ..PurgeEffect::default() };
@@ -266,17 +267,12 @@ impl LocalCache {
     /// Replaces the settings and the loader, effective from the next Get and load. The group's name and mode do not
     /// change.
     ///
-    /// Entries are retained with their expiry, unless the budget changes or the cache is too small for the new value
-    /// limit. The group then starts with empty caches: a cache cannot be resized, and copying its entries would need
-    /// both budgets at the same time.
+    /// Entries are retained as far as they fit into the new limits.
     pub(crate) fn configure(&self, settings: Settings, loader: Arc<dyn Loader>) {
         let _guard = self.update_lock.lock();
         let state = self.state.load_full();
         let settings = Settings { mode: state.settings.mode, copies: state.settings.copies, ..settings };
-        let budget = |settings: &Settings| (settings.max_bytes, settings.max_keys, settings.hot_percent);
-        let large_enough = state.caches.main.accepts_entries_of(settings.largest_entry());
-        let same = budget(&settings) == budget(&state.settings) && large_enough;
-        let caches = if same { state.caches.clone() } else { self.empty_caches(&state, &settings) };
+        state.caches.set_limits(settings.limits(false));
         let settings = Arc::new(Settings { name: self.name.clone(), ..settings });
         let named = settings.named(true);
         let revalidates_since = if Arc::ptr_eq(&loader, &state.loader) {
@@ -284,14 +280,7 @@ impl LocalCache {
         } else {
             after(self.leases.clock().now(), LOADER_CHANGE_TIME)
         };
-        self.replace(state, |state| GroupState {
-            named,
-            settings,
-            loader,
-            revalidates_since,
-            caches,
-            ..state
-        });
+        self.replace(state, |state| GroupState { named, settings, loader, revalidates_since, ..state });
     }
 
     /// Empties a group that was removed from the configuration, and stops caching. Its memory is freed immediately,
@@ -320,9 +309,9 @@ impl LocalCache {
 
     fn empty_caches(&self, state: &GroupState, settings: &Settings) -> Arc<Caches> {
         self.recorder.note_emptied();
-        let hot = state.caches.hot.as_ref().map_or(0, Cache::evictions);
+        let hot = state.caches.hot.evictions();
         self.previous_evictions.fetch_add(state.caches.main.evictions() + hot, Ordering::Relaxed);
-        Arc::new(settings.new_caches(false))
+        maintained(settings.new_caches(false), &self.leases)
     }
 
     /// Tells listeners of a purge, after this node has dropped its copies.
@@ -421,7 +410,7 @@ impl LocalCache {
             return false;
         };
         let insert = || {
-            // The state is read under the generation lock, so a concurrent view or budget change is either seen here,
+            // The state is read under the generation lock, so a concurrent view change or Flush is either seen here,
             // or finds and drops the entry.
             let present = self.state.load();
             let now = self.leases.clock().now();
@@ -430,8 +419,8 @@ impl LocalCache {
                 && !asked.is_outdated_by(self.tombstone_of(key, entry));
             let is_wanted = may_keep && is_wanted();
             let kept = is_wanted && cache.insert(prepared, now);
-            if let Some(other) = other_cache(&state.caches, kind).filter(|_| kept) {
-                other.remove_older(key.as_bytes(), entry);
+            if kept {
+                other_cache(&state.caches, kind).remove_older(key.as_bytes(), entry);
             }
             // An entry with an older source version than the cached one also counts as superseded.
             (may_keep && (kept || !is_wanted), kept)
@@ -494,7 +483,7 @@ impl LocalCache {
         // The lock ensures that a cache being replaced is counted exactly once, so that counters stay monotonic.
         let _guard = self.update_lock.lock();
         let state = self.state.load();
-        let hot = state.caches.hot.as_ref().map_or(0, Cache::evictions);
+        let hot = state.caches.hot.evictions();
         let former = self.previous_evictions.load(Ordering::Relaxed);
         let mut stats = self.recorder.counters.read();
         stats.evictions = former + state.caches.main.evictions() + hot;
@@ -508,23 +497,23 @@ impl LocalCache {
         let mut sizes = Sizes::default();
         sizes.main_entries = cache.main.entries();
         sizes.main_bytes = cache.main.bytes();
-        sizes.hot_entries = cache.hot.as_ref().map_or(0, Cache::entries);
-        sizes.hot_bytes = cache.hot.as_ref().map_or(0, Cache::bytes);
+        sizes.hot_entries = cache.hot.entries();
+        sizes.hot_bytes = cache.hot.bytes();
         sizes.flights = (self.load_flights.running() + self.fetch_flights.running()) as u64;
         sizes
     }
 }
 
-fn other_cache(caches: &Caches, kind: CacheKind) -> Option<&Cache> {
+fn other_cache(caches: &Caches, kind: CacheKind) -> &Cache {
     match kind {
-        CacheKind::Main => caches.hot.as_ref(),
-        CacheKind::Hot => Some(&caches.main),
+        CacheKind::Main => &caches.hot,
+        CacheKind::Hot => &caches.main,
     }
 }
 
 fn cache_of(caches: &Caches, kind: CacheKind) -> Option<&Cache> {
     match kind {
         CacheKind::Main => Some(&caches.main),
-        CacheKind::Hot => caches.hot.as_ref(),
+        CacheKind::Hot => caches.hot.is_enabled().then_some(&caches.hot),
     }
 }

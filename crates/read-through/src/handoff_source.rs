@@ -10,7 +10,7 @@ use groupcache_cluster::answer::Origin;
 use groupcache_cluster::rules;
 use groupcache_cluster::simulation::USES_BLOCKING_THREADS;
 use groupcache_cluster::view::{Place, View};
-use groupcache_store::cache::{Cache, StoredEntry};
+use groupcache_store::cache::Cache;
 use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
 use tokio::sync::Semaphore;
@@ -94,7 +94,7 @@ pub fn leading_items(keys: &[Key], look_up: impl Fn(&[u8]) -> Option<Item>) -> V
 pub fn most_recently_used(main: &Cache, view: &View, owner: &str, limit: usize) -> Vec<Key> {
     // The least recently used entry is on top, and is removed first.
     let mut newest: BinaryHeap<Reverse<(u32, Key)>> = BinaryHeap::new();
-    main.for_each(&mut |entry: StoredEntry| {
+    main.for_each(&mut |entry| {
         let full = newest.len() >= limit;
         let late = full && newest.peek().is_none_or(|Reverse((used, _))| entry.used() <= *used);
         if late || !owns(view, owner, entry.key_bytes()) {
@@ -106,7 +106,7 @@ pub fn most_recently_used(main: &Cache, view: &View, owner: &str, limit: usize) 
         newest.push(Reverse((entry.used(), entry.key())));
     });
     let mut bytes = 0;
-    let listed = newest.into_sorted_vec().into_iter().map(|Reverse((_, key))| key.compact());
+    let listed = newest.into_sorted_vec().into_iter().map(|Reverse((_, key))| key);
     listed
         .take_while(|key| {
             bytes += key.as_bytes().len();

@@ -41,7 +41,7 @@ pub(crate) fn explain(cache: &LocalCache, key: &Key) -> Explanation {
     let now = cache.leases.clock().now();
     let hash = cache.hasher.hash_one(key);
     let main = state.caches.main.find(key.as_bytes(), now).map(|entry| (entry.item(), false));
-    let hot = state.caches.hot.as_ref().and_then(|hot| hot.find(key.as_bytes(), now));
+    let hot = state.caches.hot.find(key.as_bytes(), now);
     let copies = main.into_iter().chain(hot.map(|entry| (entry.item(), true)));
     let (copy, is_hot) = copies.min_by_key(|(entry, _)| entry.is_expired(now)).unzip();
     let flights = [&cache.load_flights, &cache.fetch_flights].map(|flights| flights.waiting_for(key, hash));

@@ -22,7 +22,6 @@ use crate::miss::{Miss, join_or_start, key_requests};
 use crate::owners::is_mine;
 use crate::recorder::FlightResult;
 use crate::stale::{FoundEntry, stale_while_revalidate};
-use crate::state::GroupState;
 
 /// The limit on concurrent refreshes per group and node: half of a loader's default concurrency, which leaves capacity
 /// for loads that callers are waiting for.
@@ -61,7 +60,7 @@ impl Refreshes {
         if found.is_fresh(now) {
             if main && is_mine {
                 self.refresh(key, &found, now);
-            } else if let Some(cache) = state.cache_of(&found) {
+            } else {
                 // Another node refreshes this entry. Until it expires, its hits are answered on the fast path.
                 let time_left = found
                     .entry
@@ -69,7 +68,7 @@ impl Refreshes {
                     .expires()
                     .unless_never()
                     .map(|at| at.saturating_duration_since(now));
-                cache.claim_refresh(&found.entry, time_left.unwrap_or_default(), now);
+                state.cache_of(&found).claim_refresh(&found.entry, time_left.unwrap_or_default(), now);
             }
             return Some(found.answer(now));
         }
@@ -86,10 +85,7 @@ impl Refreshes {
     /// Starts a refresh of a cached entry if one is due.
     fn refresh(self: &Arc<Self>, key: &Key, found: &FoundEntry, now: Instant) {
         let time = self.cache.settings().load_timeout.saturating_add(FETCH_MARGIN);
-        let claim = |state: &GroupState| {
-            state.cache_of(found).is_some_and(|cache| cache.claim_refresh(&found.entry, time, now))
-        };
-        if !claim(&self.cache.state.load()) {
+        if !self.cache.state.load().cache_of(found).claim_refresh(&found.entry, time, now) {
             return;
         }
         let Ok(permit) = self.permits.clone().try_acquire_owned() else {
@@ -129,9 +125,7 @@ impl Refreshes {
 
     /// Lets the next refresh of the entry start only after a pause.
     fn postpone_refresh(&self, found: &FoundEntry, pause: Duration, now: Instant) {
-        if let Some(cache) = self.cache.state.load().cache_of(found) {
-            cache.postpone_refresh(&found.entry, pause, now);
-        }
+        self.cache.state.load().cache_of(found).postpone_refresh(&found.entry, pause, now);
     }
 
     /// Starts the refresh's flight, or joins a load; `None` if that is not possible now.

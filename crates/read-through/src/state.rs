@@ -111,8 +111,7 @@ impl GroupState {
         if let Some(hit) = self.caches.main.get_with(key, at.second, now, A::extra) {
             return Some((hit, Source::Main));
         }
-        let hot =
-            self.caches.hot.as_ref().filter(|_| rules::may_answer_from_hot(origin == Origin::Client))?;
+        let hot = Some(&self.caches.hot).filter(|_| rules::may_answer_from_hot(origin == Origin::Client))?;
         Some((hot.get_with(key, at.second, now, A::extra)?, Source::Hot))
     }
 
@@ -125,7 +124,7 @@ impl GroupState {
         if main.as_ref().is_some_and(|found| found.is_fresh(now)) {
             return main;
         }
-        let hot = self.caches.hot.as_ref().filter(|_| origin == Origin::Client);
+        let hot = Some(&self.caches.hot).filter(|_| origin == Origin::Client);
         let hot =
             hot.and_then(|hot| hot.find(key, now)).map(|entry| FoundEntry { entry, source: Source::Hot });
         match (main, hot) {
@@ -137,8 +136,8 @@ impl GroupState {
     }
 
     /// The cache in which the entry was found.
-    pub(crate) fn cache_of(&self, found: &FoundEntry) -> Option<&Cache> {
-        if found.source == Source::Hot { self.caches.hot.as_ref() } else { Some(&self.caches.main) }
+    pub(crate) fn cache_of(&self, found: &FoundEntry) -> &Cache {
+        if found.source == Source::Hot { &self.caches.hot } else { &self.caches.main }
     }
 
     /// The policy for an entry that is cached now. A node that is not asked for the key by others keeps what it loads

@@ -20,8 +20,7 @@ const DELAY_PER_ENTRY: Duration = Duration::from_micros(10);
 /// The shortest delay, and how often a waiting sweep checks whether it is urgent.
 const CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// The slots that one step visits, and the pause after it.
-const SLOTS_PER_STEP: usize = 256;
+/// The pause after each step.
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// With more unswept tombstones, a sweep does not wait. It should end before the table has to grow for them.
@@ -93,7 +92,7 @@ fn begin(cache: &LocalCache, caches: &Caches) -> Option<(Timestamp, usize)> {
 }
 
 fn step(cache: &LocalCache, swept: &Cache, from: Position) -> Option<Position> {
-    let (keys, next) = swept.sweep(from, SLOTS_PER_STEP);
+    let (keys, next) = swept.sweep(from);
     keys.iter().for_each(|key| cache.recorder.note_purge(cache.hasher.hash_one(key)));
     next
 }

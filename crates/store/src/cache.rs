@@ -1,48 +1,56 @@
-//! The main cache and the hot cache of a group, each with a memory budget.
+//! The main cache and the hot cache of a group, which share a memory budget.
 //!
-//! The `Store` decides which entries to evict. Memory is accounted for here, because entries that are about to be
-//! inserted also count. This module knows nothing of generations: callers insert and remove entries under the
-//! generation lock.
+//! `docs/design/store.md` explains the layout. This module knows nothing of generations: callers insert and remove
+//! entries under the generation lock.
 
 use std::borrow::Borrow;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use ahash::RandomState;
+use tokio::sync::Notify;
 use tokio::time::Instant;
 
-use crate::cache::entry::{Account, Age, Charge, ENTRY_OVERHEAD, stored_bytes};
+use crate::cache::classes::Class;
+use crate::cache::entry::Age;
 use crate::cache::hiding::Hiding;
+use crate::cache::limits::CacheLimit;
+use crate::cache::record::body_bytes;
 use crate::cache::store::Store;
+use crate::cache::writer::Size;
 use crate::freshness::{AgingPolicy, Freshness};
 use crate::metadata::Item;
 use crate::timestamp::Timestamp;
 use crate::value::{Entry, Key, Outcome};
 
-mod buffer;
+mod classes;
+mod deadlines;
 mod entry;
+mod eviction;
 mod ghosts;
 mod hiding;
+mod index;
+mod limits;
+mod links;
+mod page;
+mod pages;
+mod place;
 mod queues;
+mod record;
 mod shard;
 mod store;
+mod sync;
+mod usage;
+mod writer;
 
+pub use classes::pack_medium_entries;
 pub use entry::{Hit, StoredEntry};
 pub use hiding::Invalidations;
+pub use limits::Limits;
+pub use record::{PreparedEntry, Record};
 pub use store::Position;
-
-/// An entry may take up to an eighth of its cache, so that a single value does not push out all others.
-const MAX_ENTRY_SHARE: u64 = 8;
-
-/// An entry that the group's own limits allow may take up to half of its cache.
-const MAX_ALLOWED_ENTRY_SHARE: u64 = 2;
-
-/// A cache may overshoot its capacity by 1/8 plus 1 MiB, which small caches need. Beyond that it rejects entries, so
-/// that a burst of concurrent inserts cannot exhaust the process's memory.
-const OVERSHOOT_SHARE: u64 = 8;
-const OVERSHOOT_BYTES: u64 = 1 << 20;
+pub use usage::Usage;
 
 /// Handoff leaves 1/8 of a cache free for keys that are requested on this node.
 const HANDOFF_RESERVE_SHARE: u64 = 8;
@@ -52,44 +60,40 @@ const MIN_PREFETCHED_KEYS: usize = 4;
 
 /// One of the two caches.
 pub struct Cache {
-    store: Store,
+    store: Arc<Store>,
+    limit: Arc<CacheLimit>,
     hiding: Hiding,
-    capacity: u64,
-    /// The most that one entry may be charged with.
-    max_entry_bytes: u64,
-    account: Arc<Account>,
+    role: Role,
+}
+
+/// Which of the two a cache is, with what it needs of the other one.
+enum Role {
+    Main { hot: Arc<Store> },
+    Hot { main: Arc<Store>, main_limit: Arc<CacheLimit> },
 }
 
 impl std::fmt::Debug for Cache {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        f.debug_struct("Cache").field("capacity", &self.capacity).finish_non_exhaustive()
+        f.debug_struct("Cache").field("limit", &self.limit).finish_non_exhaustive()
     }
 }
 
 impl Cache {
-    /// `largest`: bytes of the largest key and value together that the group allows. `max_keys`: the most entries.
-    fn new(capacity: u64, largest: usize, max_keys: Option<u64>, hasher: RandomState) -> Self {
-        let allowed = allowed_entry_bytes(largest, capacity);
-        let max_entry_bytes = allowed.max(capacity / MAX_ENTRY_SHARE);
-        Cache {
-            store: Store::new(capacity, max_keys, hasher),
-            hiding: Hiding::default(),
-            capacity,
-            max_entry_bytes,
-            account: Arc::default(),
-        }
+    /// The bytes that an entry with parts of these lengths is charged with. A source version adds 8, and so do early
+    /// refresh and stale serving together.
+    pub fn charge(key_bytes: usize, metadata_bytes: usize, value_bytes: usize) -> u64 {
+        let bytes = body_bytes(key_bytes, metadata_bytes, value_bytes);
+        Class::of(bytes).charge(bytes)
     }
 
-    /// True if this cache accepts entries of `largest` bytes (key plus value) whenever a new cache of this capacity
-    /// would.
-    pub fn accepts_entries_of(&self, largest: usize) -> bool {
-        allowed_entry_bytes(largest, self.capacity) <= self.max_entry_bytes
+    /// False if the limits leave the cache no memory. It may still have entries, which invalidations must reach.
+    pub fn is_enabled(&self) -> bool {
+        self.limit.size().bytes > 0
     }
 
     /// The longest value that fits into the cache under a key of that length.
     pub fn max_value_bytes_for(&self, key_bytes: usize) -> usize {
-        let max_bytes = self.max_entry_bytes.saturating_sub(key_bytes as u64 + ENTRY_OVERHEAD);
-        usize::try_from(max_bytes).unwrap_or(usize::MAX)
+        self.limit.entry_bytes().saturating_sub(key_bytes)
     }
 
     /// The key's entry if it is a fast-path hit: it has not expired, and no refresh is due. `second`: the time of this
@@ -106,153 +110,142 @@ impl Cache {
         key: &[u8],
         second: u32,
         now: impl Fn() -> Timestamp,
-        read: impl FnOnce(&StoredEntry) -> T,
+        read: impl FnOnce(&Record<'_>) -> T,
     ) -> Option<(Hit, T)> {
         self.read(key, |entry| {
-            entry.note_use(second);
-            entry.freshness.is_plain_hit(&now).then(|| (entry.hit(), read(entry)))
+            entry.header.counter.note(second);
+            entry.freshness().is_plain_hit(&now).then(|| (entry.hit(), read(entry)))
         })
     }
 
     /// Returns what `visit` reads of the key's entry, unless that is [hidden](Caches::hide).
     #[inline]
-    fn read<T>(&self, key: &[u8], visit: impl FnOnce(&StoredEntry) -> Option<T>) -> Option<T> {
-        self.store.read(key, |entry| if self.hiding.hides(entry) { None } else { visit(entry) })
+    fn read<T>(&self, key: &[u8], visit: impl FnOnce(&Record<'_>) -> Option<T>) -> Option<T> {
+        self.store.read(key, |entry| if self.hiding.hides(*entry) { None } else { visit(entry) })
     }
 
     /// The key's value if it has validators, however long ago it expired. This does not count as a use of the entry.
     pub fn with_validators(&self, key: &[u8]) -> Option<Item> {
-        let item = self.read(key, |entry| entry.metadata().has_validators().then(|| entry.item()));
+        let item = self.read(key, |entry| entry.has_validators().then(|| entry.item()));
         item.filter(|item| item.value().is_some())
     }
 
     /// The key's entry, fresh or stale, unless it is too old for any use.
     pub fn find(&self, key: &[u8], now: Instant) -> Option<StoredEntry> {
-        self.read(key, |entry| (!entry.freshness.is_dead(now)).then(|| entry.clone()))
+        self.read(key, |entry| (!entry.freshness().is_dead(now)).then(|| entry.to_stored()))
     }
 
     /// The key's entry if it has not expired. This does not count as a use of the entry.
     pub fn peek(&self, key: &[u8], now: Instant) -> Option<Item> {
-        self.read(key, |entry| (!entry.freshness.is_expired(now)).then(|| entry.item()))
+        self.read(key, |entry| (!entry.freshness().is_expired(now)).then(|| entry.item()))
     }
 
     /// The source's version of the key's entry, also if the entry has expired.
     pub fn version(&self, key: &[u8]) -> Option<u64> {
-        self.read(key, StoredEntry::source_version)
+        self.read(key, |entry| entry.age().0)
     }
 
     /// Returns true to the one caller that has to refresh the entry now: see [`Freshness::claim_refresh`].
     pub fn claim_refresh(&self, found: &StoredEntry, time: Duration, now: Instant) -> bool {
-        let claim = |entry: &StoredEntry| {
-            entry.freshness.loaded() == found.freshness.loaded() && entry.freshness.claim_refresh(time, now)
-        };
-        self.store.matches(found.key_bytes(), claim)
+        let claim = |freshness: &mut Freshness| freshness.claim_refresh(time, now);
+        // The first check spares the stale hits during a refresh the write lock.
+        found.freshness.is_refresh_due(now)
+            && self.store.change_refresh(found.key.as_bytes(), found.freshness.loaded(), claim) == Some(true)
     }
 
     /// See [`Freshness::postpone_refresh`]. Does nothing if the entry was replaced meanwhile.
     pub fn postpone_refresh(&self, found: &StoredEntry, pause: Duration, now: Instant) {
-        let postpone = |entry: &StoredEntry| {
-            (entry.freshness.loaded() == found.freshness.loaded())
-                .then(|| entry.freshness.postpone_refresh(pause, now))
-        };
-        self.store.read(found.key_bytes(), postpone);
+        let postpone = |freshness: &mut Freshness| freshness.postpone_refresh(pause, now);
+        self.store.change_refresh(found.key.as_bytes(), found.freshness.loaded(), postpone);
     }
 
-    /// Visits every entry. Entries that are inserted or removed meanwhile may be visited or not.
-    pub fn for_each(&self, visit: &mut dyn FnMut(StoredEntry)) {
-        self.store.for_each(visit);
+    /// One step of a scan, which visits up to about 1,000 entries, hidden ones too. Returns the position of the next
+    /// step; `None` at the end. `visit` runs under a lock, and must not use the cache.
+    ///
+    /// A scan from the default position visits each key exactly once that has an entry all the while, and others at most
+    /// once.
+    pub fn scan(&self, from: Position, visit: &mut dyn FnMut(&Record<'_>)) -> Option<Position> {
+        self.store.scan(from, visit)
     }
 
-    /// Cuts the cache into ranges whose entries have about `bytes` together, and returns where each range begins.
-    pub fn cut(&self, bytes: usize, size_of: impl Fn(&StoredEntry) -> usize) -> Vec<Position> {
-        self.store.cut(bytes, size_of)
+    /// Runs a whole [scan](Cache::scan).
+    pub fn for_each(&self, visit: &mut dyn FnMut(&Record<'_>)) {
+        let mut next = Some(Position::default());
+        while let Some(from) = next {
+            next = self.scan(from, visit);
+        }
     }
 
-    /// Visits the entries of a range. An entry keeps its position until it is removed.
-    pub fn visit(&self, from: Position, to: Option<Position>, visit: &mut dyn FnMut(&StoredEntry)) {
-        self.store.visit(from, to, visit);
-    }
-
-    /// Frees the hidden entries in up to `slots` slots, from a position on. Returns their keys, and the position at
-    /// which the sweep continues; `None` at the end.
-    pub fn sweep(&self, from: Position, slots: usize) -> (Vec<Key>, Option<Position>) {
-        let next = self.store.advance(from, slots);
+    /// Frees the hidden entries in one step of a [scan](Cache::scan). Returns their keys, and the next position.
+    pub fn sweep(&self, from: Position) -> (Vec<Key>, Option<Position>) {
         let mut keys = Vec::new();
-        self.store.visit(from, next, &mut |entry| keys.extend(self.hiding.hides(entry).then(|| entry.key())));
-        keys.retain(|key| self.remove_if(key.as_bytes(), |entry| self.hiding.hides(entry)));
+        let next = self.scan(from, &mut |entry| keys.extend(self.hiding.hides(*entry).then(|| entry.key())));
+        keys.retain(|key| self.store.remove_if(key.as_bytes(), |entry| self.hiding.hides(*entry)));
         (keys, next)
     }
 
     /// True if handoffs have to leave the remaining space free.
     pub fn is_nearly_full(&self) -> bool {
         let is_reached = |used: u64, limit: u64| used >= limit - limit / HANDOFF_RESERVE_SHARE;
-        is_reached(self.bytes(), self.capacity) || is_reached(self.entries(), self.store.max_keys())
+        is_reached(self.bytes(), self.capacity().bytes) || is_reached(self.entries(), self.capacity().entries)
     }
 
-    /// Prepares an entry for [`Cache::insert`]; `None` if it does not fit. Call it outside the generation lock, because
-    /// it copies the value.
+    /// Prepares an entry for [`Cache::insert`]; `None` if it is too large.
     ///
     /// Only later [`Invalidations`] hide the entry, so check it against the earlier ones after this call.
-    pub fn prepare(
+    pub fn prepare<'a>(
         &self,
-        key: &Key,
-        entry: &Item,
+        key: &'a Key,
+        entry: &'a Item,
         policy: AgingPolicy,
         second: u32,
         now: Instant,
-    ) -> Option<PreparedEntry> {
-        let bytes = key.as_bytes().len() as u64 + entry.value_bytes() as u64 + ENTRY_OVERHEAD;
-        if bytes > self.max_entry_bytes {
-            return None;
-        }
+    ) -> Option<PreparedEntry<'a>> {
         // Metadata is charged, but does not count for the limit, so that a value of the maximum size fits.
-        let bytes = bytes + stored_bytes(&entry.metadata) as u64;
-        // Charged before anything is copied, so that concurrent inserts see each other's bytes.
-        let charge = Charge::new(bytes, &self.account);
-        let bound = self.capacity + self.capacity / OVERSHOOT_SHARE + OVERSHOOT_BYTES;
-        if self.bytes() > bound {
-            self.store
-                .evict_for(bytes, Timestamp::of(now))
-                .iter()
-                .for_each(|entry| self.account.evict(entry));
-        }
-        if self.bytes() > bound {
+        if key.as_bytes().len() + entry.value_bytes() > self.limit.entry_bytes() {
             return None;
         }
-        let mut entry = StoredEntry::new(key, entry, Freshness::new(entry, policy, now), second);
-        self.hiding.exempt(&mut entry);
-        Some(PreparedEntry { entry, charge })
+        let mut prepared = PreparedEntry::new(key, entry, Freshness::new(entry, policy, now), second);
+        self.hiding.exempt(&mut prepared);
+        Some(prepared)
     }
 
     /// Inserts a prepared entry. Call it under the generation lock. Returns false if the current entry is newer and
-    /// still of use: of two results that race, the older one may arrive last.
-    pub fn insert(&self, prepared: PreparedEntry, now: Instant) -> bool {
-        let entry = &prepared.entry;
-        let stays =
-            |present: &StoredEntry| !present.freshness.is_dead(now) && is_older(entry.age(), present.age());
-        if self.read(entry.key_bytes(), |present| stays(present).then_some(())).is_some() {
-            return false;
-        }
-        self.replace(prepared, now);
-        true
+    /// still of use: of two results that race, the older one may arrive last. See also
+    /// [`PreparedEntry::with_usage`].
+    pub fn insert(&self, prepared: PreparedEntry<'_>, now: Instant) -> bool {
+        let stays = |present: &Record<'_>| {
+            !present.freshness().is_dead(now) && is_older(prepared.age(), present.age())
+        };
+        self.read(prepared.key, |present| stays(present).then_some(())).is_none()
+            && self.replace(prepared, now)
     }
 
     /// Like [`Cache::insert`], for a caller that orders the writes of a key itself.
-    pub fn replace(&self, PreparedEntry { entry, charge }: PreparedEntry, now: Instant) {
-        charge.commit();
-        self.put(entry, now);
+    pub fn replace(&self, prepared: PreparedEntry<'_>, now: Instant) -> bool {
+        let now = Timestamp::of(now);
+        let before = self.bytes();
+        let is_inserted = self.store.insert(&prepared, self.capacity(), now);
+        if let Role::Hot { main, main_limit } = &self.role {
+            main.make_room(self.bytes().saturating_sub(before), main_capacity(main_limit, &self.store), now);
+        }
+        is_inserted
     }
 
-    fn put(&self, entry: StoredEntry, now: Instant) {
-        let removed = self.store.insert(entry, Timestamp::of(now));
-        removed.replaced.iter().for_each(|entry| self.account.remove(entry));
-        removed.evicted.iter().for_each(|entry| self.account.evict(entry));
+    /// Makes the key's entry one of the first to be evicted, unless it is used again.
+    pub fn demote(&self, key: &[u8]) {
+        self.store.demote(key);
+    }
+
+    /// Gives the key's entry at least this usage, as of this second. This undoes [`Cache::demote`].
+    pub fn raise_usage(&self, key: &[u8], usage: Usage, second: u32) {
+        self.store.raise_usage(key, usage, second);
     }
 
     /// Drops the key's entry unless it is newer than `new`. Call it under the generation lock.
     pub fn remove_older(&self, key: &[u8], new: &Entry) {
         let new_age = (new.source_version, Timestamp::of(new.loaded));
-        let is_superseded = |entry: &StoredEntry| !is_older(new_age, entry.age());
+        let is_superseded = |entry: &Record<'_>| !is_older(new_age, entry.age());
         if self.store.matches(key, is_superseded) {
             self.remove(key);
         }
@@ -260,39 +253,46 @@ impl Cache {
 
     /// Drops the key's entry. Call it under the generation lock.
     pub fn remove(&self, key: &[u8]) {
-        self.remove_if(key, |_| true);
+        self.store.remove_if(key, |_| true);
     }
 
-    fn remove_if(&self, key: &[u8], predicate: impl FnOnce(&StoredEntry) -> bool) -> bool {
-        self.store.remove_if(key, predicate).inspect(|entry| self.account.remove(entry)).is_some()
-    }
-
-    /// Bytes charged now, for entries and for those that are about to be inserted.
+    /// The memory that the entries take.
     pub fn bytes(&self) -> u64 {
-        self.account.bytes.load(Ordering::Relaxed)
+        self.store.size().bytes
     }
 
     /// The number of entries.
+    #[inline]
     pub fn entries(&self) -> u64 {
-        self.account.entries.load(Ordering::Relaxed)
+        self.store.size().entries
     }
 
-    /// The number of evicted entries.
+    /// The number of entries that were evicted before they expired.
     pub fn evictions(&self) -> u64 {
-        self.account.evictions.load(Ordering::Relaxed)
+        self.store.evictions()
+    }
+
+    /// The number of entries that were freed after they expired.
+    pub fn expirations(&self) -> u64 {
+        self.store.expirations()
+    }
+
+    fn capacity(&self) -> Size {
+        match &self.role {
+            Role::Main { hot } => main_capacity(&self.limit, hot),
+            Role::Hot { .. } => self.limit.size(),
+        }
+    }
+
+    fn maintain(&self, second: u32, now: Timestamp) -> bool {
+        self.store.maintain(self.capacity(), second, now)
     }
 }
 
-/// The bytes that an entry may take because the group's limits allow it.
-fn allowed_entry_bytes(largest: usize, capacity: u64) -> u64 {
-    (largest as u64).saturating_add(ENTRY_OVERHEAD).min(capacity / MAX_ALLOWED_ENTRY_SHARE)
-}
-
-/// An entry whose bytes are already charged to its cache.
-#[derive(Debug)]
-pub struct PreparedEntry {
-    entry: StoredEntry,
-    charge: Charge,
+/// What the hot cache leaves to the main cache.
+fn main_capacity(limit: &CacheLimit, hot: &Store) -> Size {
+    let limit = limit.size();
+    Size { bytes: limit.bytes.saturating_sub(hot.size().bytes), ..limit }
 }
 
 /// True if the new entry is older than the current one: by the source's versions, or if one has none, by the start of
@@ -309,40 +309,50 @@ fn is_older(new: Age, present: Age) -> bool {
 pub struct Caches {
     /// Entries that this node loaded. They answer clients and peers.
     pub main: Cache,
-    /// Copies of entries that other nodes own. They never answer peers (K6). `None`: the hot cache is switched off.
-    pub hot: Option<Cache>,
+    /// Copies of entries that other nodes own. They never answer peers (K6).
+    pub hot: Cache,
+    changes: Arc<Notify>,
+}
+
+impl Drop for Caches {
+    fn drop(&mut self) {
+        self.changes.notify_one();
+    }
 }
 
 impl Caches {
-    /// Empty caches with `max_bytes` together, of which `hot_percent` are for the hot one. `largest`: bytes of the
-    /// largest key and value together that the group allows. `max_keys`: the most entries of both together.
-    /// `hasher` makes the hasher of each one.
-    pub fn new(
-        max_bytes: u64,
-        hot_percent: u32,
-        largest: usize,
-        max_keys: Option<u64>,
-        hasher: fn() -> RandomState,
-    ) -> Self {
-        let share =
-            |of: u64| u64::try_from(u128::from(of) * u128::from(hot_percent.min(50)) / 100).unwrap_or(of);
-        let hot = share(max_bytes);
-        let hot_keys = max_keys.map(share);
-        let main_keys = max_keys.zip(hot_keys).map(|(all, hot)| all - hot);
-        // With very few keys all of them go into main.
-        let hot = if hot_keys == Some(0) { 0 } else { hot };
+    /// Empty caches. `hasher` makes the hasher of each one.
+    pub fn new(limits: Limits, hasher: fn() -> RandomState) -> Self {
+        let main_limit = Arc::<CacheLimit>::default();
+        let hot_limit = Arc::<CacheLimit>::default();
+        limits.divide(&main_limit, &hot_limit);
+        let main = Arc::new(Store::new(main_limit.size().bytes, hasher()));
+        let hot = Arc::new(Store::new(hot_limit.size().bytes, hasher()));
+        let cache = |store, limit, role| Cache { store, limit, hiding: Hiding::default(), role };
         Caches {
-            main: Cache::new(max_bytes - hot, largest, main_keys, hasher()),
-            hot: (hot > 0).then(|| Cache::new(hot, largest, hot_keys, hasher())),
+            main: cache(main.clone(), main_limit.clone(), Role::Main { hot: hot.clone() }),
+            hot: cache(hot, hot_limit, Role::Hot { main, main_limit }),
+            changes: Arc::default(),
         }
     }
 
-    /// Moves in all main-cache entries of the caches that these replace. Both hold them briefly, but the values are
-    /// shared, not copied.
-    pub fn with_entries_of(mut self, present: &Caches, now: Instant) -> Self {
-        self.main.account = present.main.account.clone();
-        present.main.for_each(&mut |entry| self.main.put(entry, now));
-        self
+    /// Changes the limits. A cache that is over its new limit stops growing, and [`Caches::maintain`] shrinks it.
+    pub fn set_limits(&self, limits: Limits) {
+        limits.divide(&self.main.limit, &self.hot.limit);
+        self.changes.notify_one();
+    }
+
+    /// Notifies one task when the limits have changed, or the caches were dropped.
+    pub fn changes(&self) -> Arc<Notify> {
+        self.changes.clone()
+    }
+
+    /// Frees some entries that have expired or are over the limit, the least used first. It takes less than a
+    /// millisecond, and returns true if there may be more to do.
+    pub fn maintain(&self, second: u32, now: Instant) -> bool {
+        let now = Timestamp::of(now);
+        // The hot cache shrinks first, or the main cache would make room for entries that are about to go.
+        self.hot.maintain(second, now) || self.main.maintain(second, now)
     }
 
     /// Prefetches the entries of these keys into the CPU cache. It has no other effect.
@@ -370,7 +380,7 @@ impl Caches {
 
     /// True if the key has a hidden entry.
     pub fn is_hidden(&self, key: &[u8]) -> bool {
-        self.both().any(|cache| cache.store.matches(key, |entry| cache.hiding.hides(entry)))
+        self.both().any(|cache| cache.store.matches(key, |entry| cache.hiding.hides(*entry)))
     }
 
     /// The times of the invalidations whose entries have not been swept.
@@ -395,12 +405,13 @@ impl Caches {
 
     /// True if either cache has an entry with this outcome for the key, fresh or stale.
     pub fn holds_outcome(&self, key: &[u8], outcome: &Outcome) -> bool {
-        self.both().any(|cache| cache.store.matches(key, |entry| entry.entry().outcome == *outcome))
+        let value = if let Outcome::Value(value) = outcome { Some(&value[..]) } else { None };
+        self.both().any(|cache| cache.store.matches(key, |entry| entry.value() == value))
     }
 
-    /// The main cache, and the hot one if there is one.
+    /// The main cache and the hot one.
     pub fn both(&self) -> impl Iterator<Item = &Cache> {
-        [&self.main].into_iter().chain(&self.hot)
+        [&self.main, &self.hot].into_iter()
     }
 }
 

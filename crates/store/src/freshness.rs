@@ -5,7 +5,6 @@
 //! prevent a stampede that cannot happen here, because one owner runs one refresh at a time. TTL jitter adds enough
 //! randomness.
 
-use std::sync::atomic::{AtomicI32, Ordering};
 use std::time::Duration;
 
 use tokio::time::Instant;
@@ -20,17 +19,14 @@ const REFRESH_UNIT: Duration = Duration::from_millis(10);
 const LOADS_BEFORE_EXPIRY: u32 = 2;
 
 /// What a cached entry may still be used for, and when it is refreshed next.
-///
-/// Each entry has one, so its size matters.
-#[derive(Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct Freshness {
     /// When its load started.
     loaded: Timestamp,
     /// When it expires.
     expires: Timestamp,
-    /// When a use starts the next refresh, in [`REFRESH_UNIT`]s relative to the expiry. It changes without a lock: the
-    /// Get that changes it runs the refresh.
-    next_refresh: AtomicI32,
+    /// When a use starts the next refresh, in [`REFRESH_UNIT`]s relative to the expiry.
+    next_refresh: i32,
     /// For how many milliseconds the entry is usable after it expired.
     stale: u32,
 }
@@ -50,19 +46,25 @@ impl Freshness {
     pub fn new(entry: &Entry, policy: AgingPolicy, now: Instant) -> Self {
         let loaded = Timestamp::of(entry.loaded);
         let Some(expires) = entry.expires else {
-            return Freshness {
-                loaded,
-                expires: Timestamp::NEVER,
-                next_refresh: AtomicI32::new(0),
-                stale: 0,
-            };
+            return Freshness { loaded, expires: Timestamp::NEVER, next_refresh: 0, stale: 0 };
         };
         let stale = if entry.outcome == Outcome::NotFound { Duration::ZERO } else { policy.stale };
         let stale = u32::try_from(stale.as_millis()).unwrap_or(u32::MAX);
         let lead =
             refresh_lead(entry, expires, policy.early_percent, now).as_nanos() / REFRESH_UNIT.as_nanos();
-        let next_refresh = AtomicI32::new(-i32::try_from(lead).unwrap_or(i32::MAX));
+        let next_refresh = -i32::try_from(lead).unwrap_or(i32::MAX);
         Freshness { loaded, expires: Timestamp::of(expires), next_refresh, stale }
+    }
+
+    /// The inverse of [`Freshness::aging_bits`].
+    #[inline]
+    pub(crate) fn from_parts(loaded: Timestamp, expires: Timestamp, aging_bits: u64) -> Self {
+        Freshness { loaded, expires, next_refresh: aging_bits as i32, stale: (aging_bits >> 32) as u32 }
+    }
+
+    /// What a record stores beside the two times; 0 if the entry is neither refreshed early nor served stale.
+    pub(crate) fn aging_bits(&self) -> u64 {
+        u64::from(self.stale) << 32 | u64::from(self.next_refresh as u32)
     }
 
     /// When its load started.
@@ -84,10 +86,7 @@ impl Freshness {
     /// True if the entry is fresh and no refresh is due. `now` is called only if the entry expires at all.
     #[inline]
     pub(crate) fn is_plain_hit(&self, now: impl FnOnce() -> Timestamp) -> bool {
-        self.expires == Timestamp::NEVER || {
-            let next_refresh = self.next_refresh.load(Ordering::Relaxed);
-            now() < self.expires.min(self.expires.shifted(next_refresh, REFRESH_UNIT))
-        }
+        self.expires == Timestamp::NEVER || now() < self.expires.min(self.refresh_at())
     }
 
     /// True if the entry may no longer be used as a fresh one.
@@ -102,34 +101,35 @@ impl Freshness {
 
     /// True if the entry is not even usable as a stale one.
     pub(crate) fn is_dead(&self, now: Instant) -> bool {
-        self.expires.after(Duration::from_millis(self.stale.into())) <= Timestamp::of(now)
+        self.dead_at() <= Timestamp::of(now)
+    }
+
+    pub(crate) fn dead_at(&self) -> Timestamp {
+        self.expires.after(Duration::from_millis(self.stale.into()))
+    }
+
+    pub(crate) fn is_refresh_due(&self, now: Instant) -> bool {
+        Timestamp::of(now) >= self.refresh_at()
+    }
+
+    #[inline]
+    fn refresh_at(&self) -> Timestamp {
+        self.expires.shifted(self.next_refresh, REFRESH_UNIT)
     }
 
     /// Returns true to the one caller that has to refresh the entry now. No other caller gets true until
     /// [`Freshness::postpone_refresh`], or until `time` has passed.
-    pub fn claim_refresh(&self, time: Duration, now: Instant) -> bool {
-        let now = Timestamp::of(now);
-        let next_refresh = self.next_refresh.load(Ordering::Relaxed);
-        let until = now.after(time).units_since(self.expires, REFRESH_UNIT);
-        now >= self.expires.shifted(next_refresh, REFRESH_UNIT)
-            && self
-                .next_refresh
-                .compare_exchange(next_refresh, until, Ordering::Relaxed, Ordering::Relaxed)
-                .is_ok()
+    pub fn claim_refresh(&mut self, time: Duration, now: Instant) -> bool {
+        let is_due = self.is_refresh_due(now);
+        if is_due {
+            self.postpone_refresh(time, now);
+        }
+        is_due
     }
 
     /// Allows the next refresh after `pause`. Call it when a refresh has ended without replacing the entry.
-    pub fn postpone_refresh(&self, pause: Duration, now: Instant) {
-        let next_refresh = Timestamp::of(now).after(pause).units_since(self.expires, REFRESH_UNIT);
-        self.next_refresh.store(next_refresh, Ordering::Relaxed);
-    }
-}
-
-/// A clone does not follow later refreshes.
-impl Clone for Freshness {
-    fn clone(&self) -> Self {
-        let next_refresh = AtomicI32::new(self.next_refresh.load(Ordering::Relaxed));
-        Freshness { next_refresh, ..*self }
+    pub fn postpone_refresh(&mut self, pause: Duration, now: Instant) {
+        self.next_refresh = Timestamp::of(now).after(pause).units_since(self.expires, REFRESH_UNIT);
     }
 }
 
@@ -216,14 +216,10 @@ mod tests {
     fn one_caller_claims_a_refresh_and_no_other_until_it_ends() {
         let now = kept();
         let entry = entry(now);
-        let freshness = Freshness::new(&entry, AgingPolicy { stale: MINUTE, early_percent: 10 }, now);
+        let mut freshness = Freshness::new(&entry, AgingPolicy { stale: MINUTE, early_percent: 10 }, now);
         assert!(!freshness.claim_refresh(SECOND, now + SECOND), "not due yet");
         let due = now + SECOND * 55;
-        let claims = std::thread::scope(|scope| {
-            let tries: Vec<_> =
-                (0..8).map(|_| scope.spawn(|| freshness.claim_refresh(SECOND * 3, due))).collect();
-            tries.into_iter().map(|t| t.join().unwrap()).filter(|won| *won).count()
-        });
+        let claims = (0..8).filter(|_| freshness.claim_refresh(SECOND * 3, due)).count();
         assert_eq!(claims, 1);
         assert!(freshness.is_plain_hit(|| Timestamp::of(due + SECOND)), "hits go the short way meanwhile");
         assert!(!freshness.claim_refresh(SECOND, due + SECOND));

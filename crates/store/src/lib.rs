@@ -4,7 +4,7 @@
 //! which `groupcache-group` re-exports (see `docs/reference/rust-api.md` for what is public).
 //!
 //! * [`value`]: keys, values and entries. [`metadata`]: what the source says about a value. [`tags`]: its tags.
-//! * [`cache`]: the main and the hot cache, each with a memory budget.
+//! * [`cache`]: the main and the hot cache, which share a memory budget.
 //! * [`freshness`]: early refresh and stale entries. [`timestamp`]: compact times for entries.
 //!
 //! The crate knows nothing of loaders, other nodes or purges, and reads no clock: callers pass the time in.

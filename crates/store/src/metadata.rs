@@ -103,7 +103,7 @@ impl Metadata {
     /// True if the source can be asked whether the value has changed.
     #[must_use]
     pub fn has_validators(&self) -> bool {
-        self.field(Field::ETag).or(self.field(Field::LastModified)).is_some()
+        has_validators(self.encoded())
     }
 
     /// The source's HTTP status, unless it was 200 for a value or 404 for "no such key".
@@ -274,7 +274,7 @@ impl Metadata {
     #[doc(hidden)]
     #[must_use]
     pub fn from_encoded(bytes: Bytes) -> Self {
-        Metadata(Some(bytes))
+        Metadata((!bytes.is_empty()).then_some(bytes))
     }
 
     #[inline]
@@ -331,6 +331,11 @@ impl Metadata {
         }
         self.0 = (!encoded.is_empty()).then(|| encoded.into());
     }
+}
+
+/// [`Metadata::has_validators`] for the encoded form.
+pub(crate) fn has_validators(encoded: &[u8]) -> bool {
+    find_field(encoded, Field::ETag).or(find_field(encoded, Field::LastModified)).is_some()
 }
 
 /// The number and bytes of each field.

@@ -78,7 +78,7 @@ impl Key {
         Key(Bytes::copy_from_slice(&self.0))
     }
 
-    /// The key of a cached entry, which shares its buffer. It was checked when the entry was made.
+    /// The key of a cached entry. It was checked when the entry was made.
     pub(crate) fn from_entry(bytes: Bytes) -> Self {
         Key(bytes)
     }

@@ -71,7 +71,7 @@ impl Build {
                 )
             }
             Self::Schedules => {
-                "test --no-run --lib --package groupcache-read-through --features shuttle".to_owned()
+                "test --no-run --lib --package groupcache-read-through --package groupcache-store --features shuttle".to_owned()
             }
         }
     }

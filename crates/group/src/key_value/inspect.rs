@@ -4,14 +4,15 @@ use bytes::Bytes;
 use groupcache_cluster::activity::recent::{KeyRates, MAX_KEY_BYTES};
 use groupcache_cluster::explanation::{Explanation, HotKey};
 use groupcache_cluster::stats::Sizes;
-use groupcache_store::cache::{Cache, Caches};
+use groupcache_store::cache::Caches;
 use groupcache_store::value::Key;
 
 pub(super) fn sizes(caches: &Caches) -> Sizes {
     let mut sizes = Sizes::default();
-    (sizes.main_entries, sizes.main_bytes) = (caches.main.entries(), caches.main.bytes());
-    sizes.hot_entries = caches.hot.as_ref().map_or(0, Cache::entries);
-    sizes.hot_bytes = caches.hot.as_ref().map_or(0, Cache::bytes);
+    sizes.main_entries = caches.main.entries();
+    sizes.main_bytes = caches.main.bytes();
+    sizes.hot_entries = caches.hot.entries();
+    sizes.hot_bytes = caches.hot.bytes();
     sizes
 }
 

@@ -4,7 +4,6 @@ use std::sync::Arc;
 
 use groupcache_cluster::answer::Origin;
 use groupcache_cluster::simulation::{Rule, is_off};
-use groupcache_store::cache::StoredEntry;
 use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
 use tokio::sync::Notify;
@@ -120,15 +119,15 @@ impl<'a> ActiveLayout<'a> {
         Ok(())
     }
 
-    /// Removes entries that a sweep has found invalid.
-    pub(crate) fn remove_invalid(self, entries: &[StoredEntry]) -> Result<(), LayoutChanged> {
+    /// Removes entries that a sweep has found invalid, each given by its key and stamp.
+    pub(crate) fn remove_invalid(self, entries: &[(Key, Option<u64>)]) -> Result<(), LayoutChanged> {
         let mut state = self.replica.state.lock();
         state.log_in(self.epoch)?;
         for cache in self.replica.table.contents().caches.both() {
-            for entry in entries {
+            for (key, stamp) in entries {
                 // The sweep reads without the lock. A valid entry that was written since has another stamp.
-                if cache.version(entry.key_bytes()) == entry.source_version() {
-                    cache.remove(entry.key_bytes());
+                if cache.version(key.as_bytes()) == *stamp {
+                    cache.remove(key.as_bytes());
                 }
             }
         }

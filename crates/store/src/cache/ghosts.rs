@@ -1,38 +1,43 @@
-//! Ghost entries: recently evicted keys, remembered by 31 bits of their hashes in four bytes each.
+//! Ghost entries: recently evicted keys, remembered by 15 bits of their hashes in two bytes each.
 //!
 //! A collision only puts a key into the wrong queue, which is harmless.
 
-/// Hashes that share a cache line. The newest replaces the oldest.
+use crate::cache::classes::vector_size;
+use crate::cache::usage::Queue;
+
+/// The hashes that one lookup compares. The newest replaces the oldest.
 const BUCKET: usize = 16;
 
 /// Remembered keys for each entry in the store.
 const PER_ENTRY: usize = 2;
 
-/// One of the two queues.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Queue {
-    /// Entries that have not been used since they were inserted, or only recently.
-    New,
-    /// Entries that were used while they were new.
-    Used,
-}
-
 /// The evicted keys.
 #[derive(Debug, Default)]
 pub(super) struct Ghosts {
-    buckets: Vec<[u32; BUCKET]>,
+    buckets: Vec<[u16; BUCKET]>,
 }
 
 impl Ghosts {
     /// Remembers an entry that was evicted from this queue. `entries`: how many the store holds.
     pub(super) fn add(&mut self, hash: u64, queue: Queue, entries: usize) {
-        let wanted = entries * PER_ENTRY / BUCKET + 1;
-        if wanted > self.buckets.len() * 2 || wanted < self.buckets.len() / 4 {
+        let wanted = buckets_for(entries);
+        if wanted > self.buckets.len() * 2 {
             self.buckets = vec![[0; BUCKET]; wanted];
         }
         let bucket = self.bucket(hash);
         bucket.rotate_right(1);
         bucket[0] = word(hash, queue);
+    }
+
+    /// Frees the memory if the store holds far fewer entries than it did.
+    pub(super) fn drop_if_oversized(&mut self, entries: usize) {
+        if buckets_for(entries) < self.buckets.len() / 2 {
+            self.buckets = Vec::new();
+        }
+    }
+
+    pub(super) fn allocated(&self) -> usize {
+        vector_size(&self.buckets)
     }
 
     /// The queue from which the key was evicted, if that was recently. Forgets the key.
@@ -48,15 +53,19 @@ impl Ghosts {
         Some(queue)
     }
 
-    fn bucket(&mut self, hash: u64) -> &mut [u32; BUCKET] {
+    fn bucket(&mut self, hash: u64) -> &mut [u16; BUCKET] {
         let at = ((hash & u64::from(u32::MAX)) * self.buckets.len() as u64) >> 32;
         &mut self.buckets[at as usize]
     }
 }
 
-/// The upper half of the hash, with the queue in its lowest bit. 0 marks a free place.
-fn word(hash: u64, queue: Queue) -> u32 {
-    (hash >> 32) as u32 & !1 | u32::from(queue == Queue::Used)
+fn buckets_for(entries: usize) -> usize {
+    entries * PER_ENTRY / BUCKET + 1
+}
+
+/// The top of the hash, with the queue in its lowest bit. Never 0, which marks a free place.
+fn word(hash: u64, queue: Queue) -> u16 {
+    ((hash >> 48) as u16).max(2) & !1 | u16::from(queue == Queue::Used)
 }
 
 #[cfg(test)]
@@ -74,7 +83,8 @@ mod tests {
         let known = (9_001..=10_000).filter(|n| ghosts.take(hash(*n)).is_some()).count();
         assert!(known > 950, "{known} of the last 1,000");
         assert_eq!(ghosts.take(hash(10_000)), None, "it has returned");
-        assert!((1..=5_000).all(|n| ghosts.take(hash(n)).is_none()));
+        let collisions = (1..=5_000).filter(|n| ghosts.take(hash(*n)).is_some()).count();
+        assert!(collisions <= 5, "{collisions} of 5,000 forgotten keys");
         ghosts.add(hash(1), Queue::Used, 1_000);
         ghosts.add(hash(2), Queue::New, 1_000);
         assert_eq!((ghosts.take(hash(1)), ghosts.take(hash(2))), (Some(Queue::Used), Some(Queue::New)));

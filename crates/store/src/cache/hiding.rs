@@ -4,7 +4,7 @@ use std::ops::RangeInclusive;
 use std::panic::UnwindSafe;
 use std::sync::{Arc, OnceLock};
 
-use crate::cache::entry::StoredEntry;
+use crate::cache::record::{PreparedEntry, Record};
 use crate::metadata::StoredTags;
 use crate::timestamp::{AtomicTimestamp, Timestamp};
 
@@ -31,30 +31,31 @@ impl UnwindSafe for Hiding {}
 impl Hiding {
     /// Call it under the lock of the entry's shard, so that no sweep can end between the lookup and this check.
     #[inline]
-    pub(super) fn hides(&self, entry: &StoredEntry) -> bool {
-        entry.freshness.loaded() <= self.newest.load() && self.matches(entry)
+    pub(super) fn hides(&self, record: Record<'_>) -> bool {
+        record.loaded() <= self.newest.load() && self.matches(record)
     }
 
     #[cold]
     #[inline(never)]
-    fn matches(&self, entry: &StoredEntry) -> bool {
-        self.hidden_by(entry).is_some()
+    fn matches(&self, record: Record<'_>) -> bool {
+        self.hidden_by(record.key_bytes(), record.tags(), record.loaded()).is_some()
     }
 
     /// Keeps the invalidations so far from hiding a new entry. Its load may have started before this node learned of
     /// them, on another node. It then counts as loaded just after them.
-    pub(super) fn exempt(&self, entry: &mut StoredEntry) {
-        if self.hides(entry)
-            && let Some(last) = self.hidden_by(entry)
+    pub(super) fn exempt(&self, entry: &mut PreparedEntry<'_>) {
+        let loaded = entry.freshness.loaded();
+        if loaded <= self.newest.load()
+            && let Some(last) = self.hidden_by(entry.key, entry.item.metadata.stored_tags(), loaded)
         {
             entry.freshness.set_loaded(last.next());
         }
     }
 
     /// The time of the last invalidation that hides the entry.
-    fn hidden_by(&self, entry: &StoredEntry) -> Option<Timestamp> {
-        let last = self.invalidations.get()?.last_invalidated(entry.key_bytes(), entry.tags());
-        (last >= entry.freshness.loaded().max(self.oldest.load())).then_some(last)
+    fn hidden_by(&self, key: &[u8], tags: StoredTags<'_>, loaded: Timestamp) -> Option<Timestamp> {
+        let last = self.invalidations.get()?.last_invalidated(key, tags);
+        (last >= loaded.max(self.oldest.load())).then_some(last)
     }
 
     pub(super) fn unswept(&self) -> Option<RangeInclusive<Timestamp>> {

@@ -1,87 +1,110 @@
-//! One shard of the store: entries in stable slots, and a hash table that indexes them.
+//! One shard of the store: its pages, and the index that follows their records.
 
-use std::ops::Range;
+use ahash::RandomState;
 
-use hashbrown::HashTable;
-use slab::Slab;
+use crate::cache::classes::{Buffer, Class};
+use crate::cache::index::Index;
+use crate::cache::pages::Pages;
+use crate::cache::place::Place;
+use crate::cache::record::{PreparedEntry, Record};
+use crate::cache::sync::RwLock;
 
-use crate::cache::entry::StoredEntry;
+/// A store gets one shard for this many bytes of its first limit. With more shards, readers wait less often for the
+/// same lock, but more pages are not full.
+const BYTES_PER_SHARD: u64 = 8 << 20;
+const MIN_SHARDS: u64 = 8;
+const MAX_SHARDS: u64 = 64;
 
-/// The entries of one shard.
-#[derive(Default)]
+/// The shard is selected by other bits of a hash than the index uses.
+const SHARD_SHIFT: u32 = 40;
+
+/// The shards of a store. Their number is a power of two.
+pub(super) struct Shards {
+    shards: Box<[Padded]>,
+    pub(super) hasher: RandomState,
+}
+
+/// A shard on cache lines of its own.
+#[repr(align(128))]
+struct Padded(RwLock<Shard>);
+
+impl Shards {
+    pub(super) fn new(bytes: u64, hasher: RandomState) -> Self {
+        let bits = (bytes / BYTES_PER_SHARD).clamp(MIN_SHARDS, MAX_SHARDS).next_power_of_two().ilog2();
+        let shard = |number| Shard { index: Index::new(), pages: Pages::new(number, bits) };
+        Shards { shards: (0..1 << bits).map(|number| Padded(RwLock::new(shard(number)))).collect(), hasher }
+    }
+
+    pub(super) fn get(&self, number: u64) -> Option<&RwLock<Shard>> {
+        Some(&self.shards.get(usize::try_from(number).ok()?)?.0)
+    }
+
+    #[inline(always)]
+    pub(super) fn of_hash(&self, hash: u64) -> &RwLock<Shard> {
+        self.of_page((hash >> SHARD_SHIFT) as usize)
+    }
+
+    #[inline(always)]
+    pub(super) fn of_page(&self, page: usize) -> &RwLock<Shard> {
+        &self.shards[page & (self.shards.len() - 1)].0
+    }
+}
+
+/// The alignment keeps these fields off the cache line of the lock, to which every reader writes.
+#[repr(align(64))]
 pub(super) struct Shard {
-    table: HashTable<u32>,
-    entries: Slab<StoredEntry>,
+    pub(super) index: Index,
+    pub(super) pages: Pages,
 }
 
 impl Shard {
-    /// The key's entry.
+    pub(super) fn allocated(&self) -> usize {
+        self.index.allocated() + self.pages.allocated()
+    }
+
+    /// The key's record, and where it is.
+    #[inline(always)]
+    pub(super) fn find(&self, hash: u64, key: &[u8]) -> Option<(Place, Record<'_>)> {
+        for place in self.index.table(hash).iter_hash(hash) {
+            let record = self.pages.record(*place);
+            if record.key_bytes() == key {
+                return Some((*place, record));
+            }
+        }
+        None
+    }
+
+    /// A record that probably has this hash, without a look at it.
     #[inline]
-    pub(super) fn find(&self, hash: u64, key: &[u8]) -> Option<&StoredEntry> {
-        self.entries.get(self.slot(hash, key)?)
+    pub(super) fn likely_record(&self, hash: u64) -> Option<Record<'_>> {
+        self.index.table(hash).iter_hash(hash).next().map(|place| self.pages.record(*place))
     }
 
-    /// The slot of the key's entry.
-    #[inline]
-    pub(super) fn slot(&self, hash: u64, key: &[u8]) -> Option<usize> {
-        let found = self.table.find(hash, |slot| self.entries[*slot as usize].key_bytes() == key)?;
-        Some(*found as usize)
-    }
-
-    /// The slot of an entry that probably has this hash, without a look at the entry.
-    #[inline]
-    pub(super) fn likely_slot(&self, hash: u64) -> Option<usize> {
-        self.table.iter_hash(hash).next().map(|slot| *slot as usize)
-    }
-
-    /// The entry in this slot.
-    #[inline]
-    pub(super) fn get(&self, slot: usize) -> Option<&StoredEntry> {
-        self.entries.get(slot)
-    }
-
-    /// All entries, each with its slot, in the order of the slots.
-    pub(super) fn slots(&self) -> impl Iterator<Item = (usize, &StoredEntry)> {
-        self.entries.iter()
-    }
-
-    /// No entry is in this slot or a later one.
-    pub(super) fn end(&self) -> usize {
-        self.entries.capacity()
-    }
-
-    /// The entries in these slots.
-    pub(super) fn range(&self, slots: Range<usize>) -> impl Iterator<Item = &StoredEntry> {
-        (slots.start..slots.end.min(self.end())).filter_map(|slot| self.entries.get(slot))
-    }
-
-    /// Inserts an entry. Returns its slot, and the key's previous entry, which was there.
+    /// Adds a record for a key that has none.
     pub(super) fn insert(
         &mut self,
         hash: u64,
-        entry: StoredEntry,
-        hash_of: impl Fn(&[u8]) -> u64,
-    ) -> (usize, Option<StoredEntry>) {
-        if let Some(slot) = self.slot(hash, entry.key_bytes()) {
-            let former = std::mem::replace(&mut self.entries[slot], entry);
-            self.entries[slot].inherit_uses(&former);
-            return (slot, Some(former));
-        }
-        if self.entries.len() == self.entries.capacity() {
-            // Grows by less than doubling, because each entry is charged only for its own slot.
-            self.entries.reserve_exact(self.entries.len() / 8 + 1);
-        }
-        let slot = self.entries.insert(entry);
-        let entries = &self.entries;
-        self.table.insert_unique(hash, slot as u32, |slot| hash_of(entries[*slot as usize].key_bytes()));
-        (slot, None)
+        class: Class,
+        entry: &PreparedEntry<'_>,
+        buffer: Option<Buffer>,
+        hasher: &RandomState,
+    ) -> Place {
+        let place = self.pages.push(class, entry, buffer);
+        self.index.insert(hash, place, |place| hash_at(&self.pages, place, hasher));
+        place
     }
 
-    /// Removes the entry in this slot, whose key has this hash.
-    pub(super) fn remove(&mut self, hash: u64, slot: usize) -> StoredEntry {
-        if let Ok(found) = self.table.find_entry(hash, |other| *other as usize == slot) {
-            found.remove();
+    /// Removes a record whose key has this hash. See [`Pages::remove`] for the result.
+    pub(super) fn remove(&mut self, hash: u64, place: Place, hasher: &RandomState) -> Place {
+        self.index.remove(hash, place, |place| hash_at(&self.pages, place, hasher));
+        let freed = self.pages.remove(place);
+        if freed != place {
+            self.index.relocate(hash_at(&self.pages, place, hasher), freed, place);
         }
-        self.entries.remove(slot)
+        freed
     }
+}
+
+fn hash_at(pages: &Pages, place: Place, hasher: &RandomState) -> u64 {
+    hasher.hash_one(pages.record(place).key_bytes())
 }

@@ -1,4 +1,4 @@
-//! A concurrent map of entries, bounded by the sum of [`StoredEntry::charge`].
+//! A concurrent map of entries, bounded by the memory that they take.
 //!
 //! The bound is exact: an insert evicts synchronously, and evicted entries are freed immediately. The map is sharded
 //! for concurrent reads. The bound and the eviction order are global, or a full shard would evict entries while others
@@ -8,247 +8,232 @@
 
 use std::array::from_fn;
 use std::borrow::Borrow;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use ahash::RandomState;
-use parking_lot::{Mutex, RwLock};
 
-use crate::cache::entry::StoredEntry;
-use crate::cache::ghosts::Queue;
-use crate::cache::queues::{Place, Queues};
-use crate::cache::shard::Shard;
+use crate::cache::eviction::{evict_beyond, evict_least_used, free_useless};
+use crate::cache::index::SUFFIX_BITS;
+use crate::cache::place::Place;
+use crate::cache::record::{PreparedEntry, Record};
+use crate::cache::shard::Shards;
+use crate::cache::sync::Mutex;
+use crate::cache::usage::{Queue, Usage, UseCounter};
+use crate::cache::writer::{Books, Size, Writer};
+use crate::freshness::Freshness;
 use crate::timestamp::Timestamp;
-
-/// The number of shards: with more than cores, concurrent readers rarely wait for the same lock.
-const SHARDS: usize = 64;
-
-/// How many used entries an insert may pass over before it evicts one of them. Otherwise an insert into a large cache
-/// whose entries are all in use would visit each of them.
-const MAX_PASSED: usize = 64;
 
 /// The prefetch batch size: about as many memory reads as a CPU can have in flight.
 const PREFETCHED_KEYS: usize = 16;
 
+/// The work of one step of maintenance, which takes less than a millisecond.
+const EVICTIONS_PER_STEP: usize = 128;
+const PAGES_PER_STEP: usize = 4;
+
 pub(super) struct Store {
-    shards: Box<[Lane]>,
-    /// Is locked before a shard.
-    queues: Mutex<Queues>,
-    hasher: RandomState,
-    bound: u64,
-    max_keys: u64,
+    shards: Shards,
+    /// Is locked before a shard. Boxed, so that writes do not touch the cache line from which reads start.
+    books: Box<Mutex<Books>>,
+    totals: Totals,
 }
 
-/// A shard on cache lines of its own.
+/// The counts after the last write.
 #[derive(Default)]
-#[repr(align(128))]
-struct Lane(RwLock<Shard>);
-
-/// Where an entry is in the store.
-#[derive(Clone, Copy, Debug, Default)]
-pub struct Position {
-    shard: usize,
-    slot: usize,
+#[repr(align(64))]
+struct Totals {
+    bytes: AtomicU64,
+    entries: AtomicU64,
+    evictions: AtomicU64,
+    expirations: AtomicU64,
 }
 
-/// The entries that left the store because of an insert. The caller frees them, outside the store's locks.
-#[derive(Default)]
-pub(super) struct Removed {
-    /// The key's previous entry.
-    pub(super) replaced: Option<StoredEntry>,
-    /// The evicted entries.
-    pub(super) evicted: Vec<StoredEntry>,
+/// How far a scan has come. It is a point in the order of the keys' hashes, so it holds wherever records move.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub struct Position(u64);
+
+impl From<u64> for Position {
+    fn from(number: u64) -> Self {
+        Position(number)
+    }
+}
+
+impl From<Position> for u64 {
+    fn from(position: Position) -> Self {
+        position.0
+    }
 }
 
 impl Store {
-    /// A store for entries that are charged with `bound` together, and for at most `max_keys` of them.
-    pub(super) fn new(bound: u64, max_keys: Option<u64>, hasher: RandomState) -> Self {
-        Store {
-            shards: (0..SHARDS).map(|_| Lane::default()).collect(),
-            queues: Mutex::new(Queues::new()),
-            hasher,
-            bound,
-            max_keys: max_keys.unwrap_or(u64::MAX),
-        }
-    }
-
-    /// The maximum number of entries that the store holds.
-    pub(super) fn max_keys(&self) -> u64 {
-        self.max_keys
+    /// An empty store that is expected to hold about `bytes`.
+    pub(super) fn new(bytes: u64, hasher: RandomState) -> Self {
+        let books = Box::new(Mutex::new(Books::new()));
+        Store { shards: Shards::new(bytes, hasher), books, totals: Totals::default() }
     }
 
     /// Returns what `visit` reads of the key's entry.
-    #[inline]
-    pub(super) fn read<T>(&self, key: &[u8], visit: impl FnOnce(&StoredEntry) -> Option<T>) -> Option<T> {
-        let hash = self.hasher.hash_one(key);
-        let shard = self.shards[shard_of(hash)].0.read();
-        visit(shard.find(hash, key)?)
+    #[inline(always)]
+    pub(super) fn read<T>(&self, key: &[u8], visit: impl FnOnce(&Record<'_>) -> Option<T>) -> Option<T> {
+        let hash = self.shards.hasher.hash_one(key);
+        let shard = self.shards.of_hash(hash).read();
+        let (_, record) = shard.find(hash, key)?;
+        visit(&record)
     }
 
-    /// Brings the entries of these keys into the CPU's cache. A read waits for memory three times in a row: for the
-    /// table, the entry and its bytes. Here each step is taken for several keys, whose waits then overlap.
+    /// Brings the entries of these keys into the CPU's cache. A read waits for memory several times in a row: for the
+    /// index, the page and the record. Here each step is taken for several keys, whose waits then overlap.
     pub(super) fn prefetch(&self, keys: &[impl Borrow<[u8]>]) {
         for keys in keys.chunks(PREFETCHED_KEYS) {
             // Locking waits for all earlier reads, so it comes first. It must not block, because other locks are held.
             let shards: [_; PREFETCHED_KEYS] = from_fn(|at| {
-                let hash = self.hasher.hash_one(keys.get(at)?.borrow());
-                Some((self.shards[shard_of(hash)].0.try_read()?, hash))
+                let hash = self.shards.hasher.hash_one(keys.get(at)?.borrow());
+                Some((self.shards.of_hash(hash).try_read()?, hash))
             });
-            let entries = shards.each_ref().map(|locked| {
+            let records = shards.each_ref().map(|locked| {
                 let (shard, hash) = locked.as_ref()?;
-                shard.get(shard.likely_slot(*hash)?)
+                shard.likely_record(*hash)
             });
-            entries.into_iter().flatten().for_each(StoredEntry::prefetch);
+            records.into_iter().flatten().for_each(Record::prefetch);
         }
     }
 
-    /// True if the key has an entry that fulfils the predicate.
-    pub(super) fn matches(&self, key: &[u8], predicate: impl FnOnce(&StoredEntry) -> bool) -> bool {
-        self.read(key, |entry| predicate(entry).then_some(())).is_some()
+    /// True if the key has an entry that fulfills the predicate.
+    pub(super) fn matches(&self, key: &[u8], predicate: impl FnOnce(&Record<'_>) -> bool) -> bool {
+        self.read(key, |record| predicate(record).then_some(())).is_some()
     }
 
-    /// Inserts an entry, and evicts others until all are within the bound.
-    pub(super) fn insert(&self, entry: StoredEntry, now: Timestamp) -> Removed {
-        let hash = self.hasher.hash_one(entry.key_bytes());
-        let bytes = entry.charge();
-        let expires = entry.freshness.expires();
-        let mut queues = self.queues.lock();
-        let (slot, replaced) =
-            self.shards[shard_of(hash)].0.write().insert(hash, entry, |key| self.hasher.hash_one(key));
-        let newest = place(shard_of(hash), slot);
-        let queue = match &replaced {
-            Some(former) => queues.remove(newest, former.charge()),
-            None => queues.choose(hash, bytes),
-        };
-        queues.push(newest, queue, bytes);
-        queues.expires(newest, expires, |place, at| self.expires_at(place, at));
-        Removed { replaced, evicted: self.evict_beyond(self.bound, &mut queues, Some(newest), now) }
-    }
-
-    /// Evicts entries until `bytes` more fit, and returns them.
-    pub(super) fn evict_for(&self, bytes: u64, now: Timestamp) -> Vec<StoredEntry> {
-        self.evict_beyond(self.bound.saturating_sub(bytes), &mut self.queues.lock(), None, now)
-    }
-
-    fn evict_beyond(
-        &self,
-        bound: u64,
-        queues: &mut Queues,
-        newest: Option<Place>,
-        now: Timestamp,
-    ) -> Vec<StoredEntry> {
-        let mut evicted = Vec::new();
-        while queues.bytes() > bound || queues.entries() as u64 > self.max_keys {
-            let Some(place) = self.choose(queues, newest, now) else { break };
-            evicted.extend(self.evict(queues, place));
+    /// Visits the entries of one table of the index. Returns the next position; `None` at the end.
+    pub(super) fn scan(&self, from: Position, visit: &mut dyn FnMut(&Record<'_>)) -> Option<Position> {
+        let shard = self.shards.get(from.0 >> SUFFIX_BITS)?.read();
+        let (places, next) = shard.index.scan(from.0);
+        for place in places {
+            visit(&shard.pages.record(*place));
         }
-        evicted
+        self.shards.get(next >> SUFFIX_BITS).map(|_| Position(next))
     }
 
-    /// Chooses the entry to evict: one that has expired, or else one that was not used recently.
-    fn choose(&self, queues: &mut Queues, newest: Option<Place>, now: Timestamp) -> Option<Place> {
-        if let Some(expired) = queues.expired(now, |place, at| self.expires_at(place, at)) {
-            return Some(expired);
-        }
-        for _ in 0..MAX_PASSED {
-            let (place, queue) = queues.next(newest)?;
-            let (shard, slot) = shard_and_slot(place);
-            let shard = self.shards[shard].0.read();
-            let entry = shard.get(slot)?;
-            if !entry.forget_use(queue == Queue::New) {
-                return Some(place);
+    /// Inserts an entry, and evicts others for it. Returns false if its usage is too low for that.
+    pub(super) fn insert(&self, entry: &PreparedEntry<'_>, limit: Size, now: Timestamp) -> bool {
+        let class = entry.class();
+        let added = Size { bytes: entry.charge(class), entries: 1 };
+        self.write(|writer| {
+            let limit = approach(limit, writer.size(), added);
+            let size_with_entry = |writer: &Writer<'_>| {
+                let size = writer.size();
+                Size { bytes: size.bytes + added.bytes, entries: size.entries + 1 }
+            };
+            while let Some(usage) = entry.usage
+                && size_with_entry(writer).exceeds(limit)
+            {
+                if !evict_least_used(writer, |other| other < usage, entry.second, now) {
+                    return false;
+                }
             }
-            queues.remove(place, entry.charge());
-            queues.push(place, Queue::Used, entry.charge());
+            writer.books.queues.newest = writer.insert(entry, class);
+            evict_beyond(writer, limit, now);
+            writer.books.queues.newest = Place::NONE;
+            true
+        })
+    }
+
+    /// Evicts up to about `bytes` if the store is over the limit.
+    pub(super) fn make_room(&self, bytes: u64, limit: Size, now: Timestamp) {
+        if self.size().exceeds(limit) {
+            let step = Size { bytes, entries: 0 };
+            self.write(|writer| evict_beyond(writer, approach(limit, writer.size(), step), now));
         }
-        queues.next(newest).map(|(place, _)| place)
     }
 
-    fn evict(&self, queues: &mut Queues, place: Place) -> Option<StoredEntry> {
-        let (shard, slot) = shard_and_slot(place);
-        let mut shard = self.shards[shard].0.write();
-        let hash = self.hasher.hash_one(shard.get(slot)?.key_bytes());
-        let entry = shard.remove(hash, slot);
-        let queue = queues.remove(place, entry.charge());
-        queues.remember(hash, queue);
-        Some(entry)
+    /// Frees some entries that are of no use or over the limit. Returns true if there may be more.
+    pub(super) fn maintain(&self, limit: Size, second: u32, now: Timestamp) -> bool {
+        self.write(|writer| {
+            let has_useless = (0..PAGES_PER_STEP).all(|_| free_useless(writer, now));
+            let evict = |_| writer.size().exceeds(limit) && evict_least_used(writer, |_| true, second, now);
+            (0..EVICTIONS_PER_STEP).all(evict) || has_useless
+        })
     }
 
-    /// True if there is an entry at this place that expires at this time.
-    fn expires_at(&self, place: Place, at: Timestamp) -> bool {
-        let (shard, slot) = shard_and_slot(place);
-        self.shards[shard].0.read().get(slot).is_some_and(|entry| entry.freshness.expires() == at)
+    /// Removes an entry if it fulfills the predicate. A read that starts afterwards does not find it.
+    pub(super) fn remove_if(&self, key: &[u8], predicate: impl FnOnce(&Record<'_>) -> bool) -> bool {
+        self.write(|writer| writer.remove_if(key, predicate))
     }
 
-    /// Removes an entry if it fulfils the predicate. A read that starts afterwards does not find it.
-    pub(super) fn remove_if(
+    /// Makes the key's entry one of the first to be evicted, unless it is used again.
+    pub(super) fn demote(&self, key: &[u8]) {
+        self.requeue_if(key, Queue::Demoted, |_| true, |counter| counter.set_uses(0));
+    }
+
+    /// Gives the key's entry this usage, unless it has a higher one.
+    pub(super) fn raise_usage(&self, key: &[u8], usage: Usage, second: u32) {
+        let is_lower = |record: &Record<'_>| record.usage(second) <= usage;
+        self.requeue_if(key, usage.queue(), is_lower, |counter| *counter = UseCounter::new(usage, second));
+    }
+
+    /// Changes the time of the next refresh of the key's entry, if that is still the one that was loaded at `loaded`.
+    pub(super) fn change_refresh<T>(
         &self,
         key: &[u8],
-        predicate: impl FnOnce(&StoredEntry) -> bool,
-    ) -> Option<StoredEntry> {
-        let hash = self.hasher.hash_one(key);
-        let mut queues = self.queues.lock();
-        let mut shard = self.shards[shard_of(hash)].0.write();
-        let slot = shard.slot(hash, key).filter(|slot| shard.get(*slot).is_some_and(predicate))?;
-        let entry = shard.remove(hash, slot);
-        queues.remove(place(shard_of(hash), slot), entry.charge());
-        Some(entry)
+        loaded: Timestamp,
+        change: impl FnOnce(&mut Freshness) -> T,
+    ) -> Option<T> {
+        let hash = self.shards.hasher.hash_one(key);
+        let mut shard = self.shards.of_hash(hash).write();
+        let (place, record) = shard.find(hash, key).filter(|(_, record)| record.loaded() == loaded)?;
+        let mut freshness = record.freshness();
+        let result = change(&mut freshness);
+        let (header, cell) = shard.pages.record_mut(place);
+        header.set_aging(cell, &freshness);
+        Some(result)
     }
 
-    /// Visits every entry. Entries that are inserted or removed meanwhile may be visited or not.
-    pub(super) fn for_each(&self, visit: &mut dyn FnMut(StoredEntry)) {
-        for shard in &self.shards {
-            let entries: Vec<_> = shard.0.read().slots().map(|(_, entry)| entry.clone()).collect();
-            entries.into_iter().for_each(&mut *visit);
+    #[inline]
+    pub(super) fn size(&self) -> Size {
+        Size {
+            bytes: self.totals.bytes.load(Ordering::Relaxed),
+            entries: self.totals.entries.load(Ordering::Relaxed),
         }
     }
 
-    /// Cuts the store into ranges whose entries have about `bytes` together, and returns where each range begins.
-    /// `size_of`: the bytes of one entry.
-    pub(super) fn cut(&self, bytes: usize, size_of: impl Fn(&StoredEntry) -> usize) -> Vec<Position> {
-        let mut starts = vec![Position::default()];
-        let mut in_range = 0;
-        for (shard, lane) in self.shards.iter().enumerate() {
-            for (slot, entry) in lane.0.read().slots() {
-                let size = size_of(entry);
-                if in_range > 0 && in_range + size > bytes {
-                    starts.push(Position { shard, slot });
-                    in_range = 0;
-                }
-                in_range += size;
+    pub(super) fn evictions(&self) -> u64 {
+        self.totals.evictions.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn expirations(&self) -> u64 {
+        self.totals.expirations.load(Ordering::Relaxed)
+    }
+
+    fn requeue_if(
+        &self,
+        key: &[u8],
+        queue: Queue,
+        predicate: impl FnOnce(&Record<'_>) -> bool,
+        change: impl FnOnce(&mut UseCounter),
+    ) {
+        let hash = self.shards.hasher.hash_one(key);
+        self.write(|writer| {
+            let mut shard = self.shards.of_hash(hash).write();
+            if let Some((place, _)) = shard.find(hash, key).filter(|(_, record)| predicate(record)) {
+                change(writer.requeue(&mut shard, place, queue));
             }
-        }
-        starts
+        });
     }
 
-    /// The position that is `slots` further, or else the beginning of the next shard; `None` at the end of the store.
-    pub(super) fn advance(&self, Position { shard, slot }: Position, slots: usize) -> Option<Position> {
-        if slot + slots < self.shards[shard].0.read().end() {
-            return Some(Position { shard, slot: slot + slots });
-        }
-        (shard + 1 < SHARDS).then_some(Position { shard: shard + 1, slot: 0 })
-    }
-
-    /// Visits the entries from one position on, up to the next one or the end. An entry keeps its position until it is
-    /// removed, also if its value is replaced.
-    pub(super) fn visit(&self, from: Position, to: Option<Position>, visit: &mut dyn FnMut(&StoredEntry)) {
-        let to = to.unwrap_or(Position { shard: SHARDS, slot: 0 });
-        for (at, lane) in self.shards.iter().enumerate().take(to.shard + 1).skip(from.shard) {
-            let first = if at == from.shard { from.slot } else { 0 };
-            let end = if at == to.shard { to.slot } else { usize::MAX };
-            lane.0.read().range(first..end).for_each(&mut *visit);
-        }
+    fn write<T>(&self, change: impl FnOnce(&mut Writer<'_>) -> T) -> T {
+        let mut books = self.books.lock();
+        let mut writer = Writer { shards: &self.shards, books: &mut books };
+        let result = change(&mut writer);
+        let size = writer.size();
+        self.totals.bytes.store(size.bytes, Ordering::Relaxed);
+        self.totals.entries.store(size.entries, Ordering::Relaxed);
+        self.totals.evictions.store(books.evictions, Ordering::Relaxed);
+        self.totals.expirations.store(books.expirations, Ordering::Relaxed);
+        result
     }
 }
 
-/// Uses other bits of the hash than the shard's table.
-#[inline]
-fn shard_of(hash: u64) -> usize {
-    (hash >> 40) as usize % SHARDS
-}
-
-fn place(shard: usize, slot: usize) -> Place {
-    (slot * SHARDS + shard) as Place
-}
-
-fn shard_and_slot(place: Place) -> (usize, usize) {
-    (place as usize % SHARDS, place as usize / SHARDS)
+/// The limit for one write. After the limit was lowered, each write comes only one step closer to it.
+fn approach(limit: Size, present: Size, step: Size) -> Size {
+    Size {
+        bytes: limit.bytes.max(present.bytes.saturating_sub(step.bytes)),
+        entries: limit.entries.max(present.entries.saturating_sub(step.entries)),
+    }
 }

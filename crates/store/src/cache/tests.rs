@@ -1,6 +1,6 @@
 //! Tests of the caches and the bytes that they count.
 
-use std::sync::atomic::AtomicU64;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use tokio::time::Instant;
@@ -9,8 +9,33 @@ use super::*;
 use crate::metadata::Metadata;
 
 mod evictions;
+mod full;
+mod model;
+#[cfg(feature = "shuttle")]
+mod schedules;
 
 const MIB: u64 = 1 << 20;
+
+fn limits(max_bytes: u64) -> Limits {
+    Limits { max_bytes, ..Limits::default() }
+}
+
+/// Caches as a node has them, with a fixed hash function.
+fn caches(limits: Limits) -> Caches {
+    pack_medium_entries();
+    Caches::new(limits, || RandomState::with_seeds(1, 2, 3, 4))
+}
+
+/// A main cache alone.
+fn new_cache(max_bytes: u64, largest_entry: usize, max_keys: Option<u64>) -> Cache {
+    let caches = caches(Limits { largest_entry, max_keys, ..limits(max_bytes) });
+    Cache {
+        store: caches.main.store.clone(),
+        limit: caches.main.limit.clone(),
+        hiding: Hiding::default(),
+        role: Role::Main { hot: caches.hot.store.clone() },
+    }
+}
 
 fn key(text: &str) -> Key {
     Key::new(text.to_owned(), 1024).unwrap()
@@ -22,7 +47,8 @@ fn entry(bytes: usize) -> Entry {
 }
 
 fn keep(cache: &Cache, key: &Key, entry: &Entry) -> bool {
-    let prepared = cache.prepare(key, &entry.clone().into(), AgingPolicy::default(), 0, Instant::now());
+    let item = entry.clone().into();
+    let prepared = cache.prepare(key, &item, AgingPolicy::default(), 0, Instant::now());
     prepared.is_some_and(|prepared| cache.insert(prepared, Instant::now()))
 }
 
@@ -32,13 +58,13 @@ fn get(cache: &Cache, key: &str, second: u32, now: Instant) -> Option<Entry> {
 
 #[test]
 fn bytes_are_counted_when_entries_are_inserted_and_removed() {
-    let cache = Cache::new(MIB, 0, None, RandomState::new());
+    let cache = new_cache(MIB, 0, None);
     assert!(keep(&cache, &key("a"), &entry(100)));
     assert!(keep(&cache, &key("bb"), &entry(200)));
-    assert_eq!((cache.bytes(), cache.entries()), (303 + 2 * ENTRY_OVERHEAD, 2));
+    assert_eq!((cache.bytes(), cache.entries()), (Cache::charge(1, 0, 100) + Cache::charge(2, 0, 200), 2));
     assert!(keep(&cache, &key("a"), &entry(50)), "in place of the former one");
     assert_eq!(cache.entries(), 2);
-    assert_eq!(cache.bytes(), 253 + 2 * ENTRY_OVERHEAD);
+    assert_eq!(cache.bytes(), Cache::charge(1, 0, 50) + Cache::charge(2, 0, 200));
     cache.remove(b"a");
     cache.remove(b"bb");
     cache.remove(b"cc");
@@ -49,18 +75,18 @@ fn bytes_are_counted_when_entries_are_inserted_and_removed() {
 
 #[test]
 fn metadata_is_stored_and_charged_only_with_the_entries_that_have_it() {
-    assert_eq!(size_of::<StoredEntry>(), 72);
+    let key = key("a");
     let mut metadata = Metadata::default();
     metadata.set_content_type("text/plain").unwrap();
     let now = Instant::now();
     let absent = Entry { outcome: Outcome::NotFound, ..entry(0) };
     for entry in [entry(0), entry(100), entry(10_000), absent] {
         for (metadata, extra) in [(Metadata::NONE, 0), (metadata.clone(), 14)] {
-            let cache = Cache::new(MIB, 0, None, RandomState::new());
+            let cache = new_cache(MIB, 0, None);
             let item = Item { entry: entry.clone(), metadata };
-            let prepared = cache.prepare(&key("a"), &item, AgingPolicy::default(), 0, now);
+            let prepared = cache.prepare(&key, &item, AgingPolicy::default(), 0, now);
             assert!(cache.insert(prepared.unwrap(), now));
-            assert_eq!(cache.bytes(), 1 + entry.value_bytes() as u64 + extra + ENTRY_OVERHEAD);
+            assert_eq!(cache.bytes(), Cache::charge(1, 0, entry.value_bytes() + extra));
             assert_eq!(get(&cache, "a", 0, now).unwrap().outcome, entry.outcome);
             assert_eq!(cache.peek(b"a", now).unwrap().metadata, item.metadata);
             cache.remove(b"a");
@@ -71,23 +97,25 @@ fn metadata_is_stored_and_charged_only_with_the_entries_that_have_it() {
 
 #[test]
 fn an_entry_that_is_prepared_but_not_inserted_is_not_charged() {
-    let cache = Cache::new(MIB, 0, None, RandomState::new());
-    drop(cache.prepare(&key("a"), &entry(100).into(), AgingPolicy::default(), 0, Instant::now()));
+    let cache = new_cache(MIB, 0, None);
+    assert!(
+        cache.prepare(&key("a"), &entry(100).into(), AgingPolicy::default(), 0, Instant::now()).is_some()
+    );
     assert_eq!((cache.bytes(), cache.entries(), cache.evictions()), (0, 0, 0));
 }
 
 #[test]
 fn an_entry_over_an_eighth_of_the_cache_is_rejected() {
-    let cache = Cache::new(MIB, 0, None, RandomState::new());
+    let cache = new_cache(MIB, 0, None);
     assert!(!keep(&cache, &key("a"), &entry(128 * 1024)));
     assert!(keep(&cache, &key("a"), &entry(127 * 1024)));
 }
 
 #[test]
 fn a_kept_value_does_not_keep_a_larger_buffer_alive() {
-    let cache = Cache::new(MIB, 0, None, RandomState::new());
+    let cache = new_cache(MIB, 0, None);
     let message = Bytes::from(vec![1; 100_000]);
-    let value = message.slice(10..20);
+    let value = message.slice(10..20_000);
     let entry = Entry { outcome: Outcome::Value(value.clone()), ..entry(0) };
     keep(&cache, &key("a"), &entry);
     let Outcome::Value(kept) = get(&cache, "a", 0, Instant::now()).unwrap().outcome else {
@@ -99,7 +127,7 @@ fn a_kept_value_does_not_keep_a_larger_buffer_alive() {
 
 #[test]
 fn entries_displaced_by_others_count_as_evictions() {
-    let cache = Cache::new(MIB, 0, None, RandomState::new());
+    let cache = new_cache(MIB, 0, None);
     let kept = (0..10_000).filter(|n| keep(&cache, &key(&format!("{n}")), &entry(1_000))).count() as u64;
     assert!(cache.bytes() <= MIB);
     assert_eq!(cache.entries() + cache.evictions(), kept);
@@ -114,7 +142,7 @@ fn entries_displaced_by_others_count_as_evictions() {
 
 #[test]
 fn big_values_from_many_writers_stay_within_their_bound() {
-    let cache = Cache::new(64 * MIB, 0, None, RandomState::new());
+    let cache = new_cache(64 * MIB, 0, None);
     let peak = AtomicU64::new(0);
     let kept = AtomicU64::new(0);
     std::thread::scope(|scope| {
@@ -134,8 +162,8 @@ fn big_values_from_many_writers_stay_within_their_bound() {
     let peak = peak.into_inner();
     let kept = kept.into_inner();
     println!("peak {:.2} of the capacity, {kept} of 1600 kept", peak as f64 / (64 * MIB) as f64);
-    // Each of the eight writers may have charged one more value before it found the cache full.
-    assert!(peak <= 64 * MIB * 9 / 8 + OVERSHOOT_BYTES + 8 * (MIB + 1024), "{peak}");
+    assert!(peak <= 64 * MIB, "{peak}");
+    assert_eq!(kept, 1_600);
     assert!(cache.bytes() <= 64 * MIB);
     assert!(cache.entries() >= 40, "{} entries", cache.entries());
 }
@@ -143,7 +171,7 @@ fn big_values_from_many_writers_stay_within_their_bound() {
 /// Guards against a mix of inserts and removals with reused keys stopping all evictions.
 #[test]
 fn removed_and_reused_keys_do_not_stop_evictions() {
-    let cache = Cache::new(4 * MIB, 0, None, RandomState::new());
+    let cache = new_cache(4 * MIB, 0, None);
     for n in 0..60_000_u64 {
         let at = key(&format!("{}", n.wrapping_mul(0x9E37_79B1) % 12_000));
         keep(&cache, &at, &entry(500));
@@ -157,20 +185,12 @@ fn removed_and_reused_keys_do_not_stop_evictions() {
 }
 
 #[test]
-fn the_hot_cache_takes_its_share_of_the_memory() {
-    let cache = Caches::new(100 * MIB, 10, 0, None, RandomState::new);
-    assert_eq!(cache.main.capacity, 90 * MIB);
-    assert_eq!(cache.hot.map(|hot| hot.capacity), Some(10 * MIB));
-    assert!(Caches::new(MIB, 0, 0, None, RandomState::new).hot.is_none());
-}
-
-#[test]
 fn an_older_version_does_not_replace_a_usable_newer_one() {
     let now = Instant::now();
     let minute = std::time::Duration::from_secs(60);
     let of = |version, expires| Entry { source_version: version, expires, ..entry(1) };
     let policy = AgingPolicy { stale: minute, early_percent: 0 };
-    let cache = Cache::new(MIB, 0, None, RandomState::new());
+    let cache = new_cache(MIB, 0, None);
     let put = |entry: &Entry, now| {
         cache.insert(cache.prepare(&key("a"), &entry.clone().into(), policy, 0, now).unwrap(), now)
     };
@@ -191,7 +211,7 @@ fn an_older_version_does_not_replace_a_usable_newer_one() {
 
 #[test]
 fn all_entries_are_visited_with_the_time_of_their_last_use() {
-    let cache = Cache::new(MIB, 0, None, RandomState::new());
+    let cache = new_cache(MIB, 0, None);
     for name in ["a", "b", "c"] {
         let now = Instant::now();
         cache.insert(
@@ -212,15 +232,15 @@ fn all_entries_are_visited_with_the_time_of_their_last_use() {
 fn an_allowed_value_may_take_half_of_the_cache() {
     for capacity in [MIB, 2 * MIB, 4 * MIB, 10 * MIB, 64 * MIB, 256 * MIB] {
         for allowed in [100_000, MIB as usize, 8 * MIB as usize] {
-            let cache = Cache::new(capacity, allowed, None, RandomState::new());
+            let cache = new_cache(capacity, allowed, None);
             let longest = cache.max_value_bytes_for(1);
             assert!(longest >= allowed.min(capacity as usize / 2 - 2_000) - 1, "{capacity} {allowed}");
             for name in ["a", "b", "c", "d", "e"] {
                 assert!(keep(&cache, &key(name), &entry(longest)), "{capacity} {allowed}");
                 assert!(get(&cache, name, 0, Instant::now()).is_some());
             }
-            assert!(cache.accepts_entries_of(allowed) && !keep(&cache, &key("a"), &entry(longest + 1)));
-            assert!(cache.bytes() <= capacity + capacity / OVERSHOOT_SHARE + OVERSHOOT_BYTES);
+            assert!(!keep(&cache, &key("a"), &entry(longest + 1)));
+            assert!(cache.bytes() <= capacity);
         }
     }
 }

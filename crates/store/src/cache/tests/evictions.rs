@@ -17,14 +17,15 @@ struct Timed {
 
 impl Timed {
     fn new(capacity: u64, max_keys: Option<u64>) -> Self {
-        Timed { cache: Cache::new(capacity, 0, max_keys, RandomState::new()), now: Instant::now() }
+        Timed { cache: new_cache(capacity, 0, max_keys), now: Instant::now() }
     }
 
     fn keep(&self, name: u32, bytes: usize, ttl: Option<Duration>) -> bool {
         let expires = ttl.map(|ttl| self.now + ttl);
         let entry = Entry { loaded: self.now, expires, ..entry(bytes) };
-        let prepared =
-            self.cache.prepare(&key(&name.to_string()), &entry.into(), AgingPolicy::default(), 0, self.now);
+        let key = key(&name.to_string());
+        let item = entry.into();
+        let prepared = self.cache.prepare(&key, &item, AgingPolicy::default(), 0, self.now);
         prepared.is_some_and(|prepared| self.cache.insert(prepared, self.now))
     }
 
@@ -41,7 +42,10 @@ impl Timed {
 }
 
 /// Bytes for 1,000 entries of [`Timed::load`].
-const THOUSAND: u64 = 1_000_000;
+fn thousand() -> u64 {
+    pack_medium_entries();
+    1_000 * Cache::charge(7, 0, 800)
+}
 
 #[test]
 fn sessions_stay_until_they_expire_while_within_budget() {
@@ -52,7 +56,8 @@ fn sessions_stay_until_they_expire_while_within_budget() {
         assert!(timed.keep(n, 32 << 10, Some(SECOND * 4)));
         assert!(n < 390 || timed.get(n - 390), "session {} is gone 100 ms early", n - 390);
     }
-    assert!(timed.cache.evictions() > 2_900 && timed.cache.bytes() <= 32 * MIB);
+    assert!(timed.cache.expirations() > 2_900 && timed.cache.bytes() <= 32 * MIB);
+    assert_eq!(timed.cache.evictions(), 0);
 }
 
 #[test]
@@ -76,7 +81,7 @@ fn a_few_large_values_do_not_lower_the_number_of_keys() {
 #[test]
 fn keys_that_are_asked_for_again_after_a_while_are_hits() {
     for ttl in [None, Some(SECOND * 4)] {
-        let mut timed = Timed::new(THOUSAND, None);
+        let mut timed = Timed::new(thousand(), None);
         for n in 0..4_000 {
             timed.load(1_000_000 + n % 1_000, ttl);
         }
@@ -94,7 +99,7 @@ fn keys_that_are_asked_for_again_after_a_while_are_hits() {
 
 #[test]
 fn a_new_working_set_replaces_the_old_one_within_one_turnover() {
-    let timed = Timed::new(THOUSAND, None);
+    let timed = Timed::new(thousand(), None);
     for n in 0..5_000 {
         timed.load(1_000_000 + n % 1_000, None);
     }
@@ -105,7 +110,7 @@ fn a_new_working_set_replaces_the_old_one_within_one_turnover() {
 
 #[test]
 fn keys_that_are_used_survive_a_scan() {
-    let timed = Timed::new(THOUSAND, None);
+    let timed = Timed::new(thousand(), None);
     for n in 0..2_000 {
         timed.load(n % 500, None);
     }
@@ -156,7 +161,7 @@ fn check(
     prop_assert!(bytes <= capacity && present.len() as u64 <= max_keys);
     let is_alive = |expires: &Option<Instant>| expires.is_none_or(|at| timed.now < at);
     let alive = |(name, (bytes, expires)): (&u32, &(usize, Option<Instant>))| {
-        let charge = (name.to_string().len() + bytes) as u64 + ENTRY_OVERHEAD;
+        let charge = Cache::charge(name.to_string().len(), 0, *bytes);
         (!present.contains_key(name) && is_alive(expires)).then_some(charge)
     };
     if let Some(largest) = reference.iter().filter_map(alive).max() {

@@ -1,0 +1,362 @@
+//! The layout of an entry in memory: a header, and a cell or buffer with its bytes.
+//!
+//! The body is the key; the length of the metadata and the metadata, if there is any; and the value. It is at the start
+//! of the cell, or in a buffer. Optional fields of eight bytes each are at the end of the cell.
+
+use std::hint::black_box;
+use std::ops::Range;
+
+use bytes::Bytes;
+
+use crate::cache::classes::{Buffer, Class, HEADER_BYTES};
+use crate::cache::entry::{Age, Hit, StoredEntry};
+use crate::cache::usage::{Queue, Usage, UseCounter};
+use crate::freshness::Freshness;
+use crate::metadata::{Item, Metadata, StoredTags, has_validators};
+use crate::timestamp::Timestamp;
+use crate::value::{Entry, Key, Outcome};
+
+/// The optional fields, in their order from the end of the cell.
+const HAS_VERSION: u16 = 1;
+const HAS_AGING: u16 = 1 << 1;
+const HAS_CHARGE: u16 = 1 << 2;
+const FIELD_BYTES: usize = size_of::<u64>();
+
+/// The source has no such key.
+const IS_ABSENT: u16 = 1 << 3;
+const HAS_METADATA: u16 = 1 << 4;
+const FLAG_BITS: u32 = 5;
+
+const QUEUE_BITS: u32 = 2;
+const QUEUE_MASK: u16 = (1 << QUEUE_BITS) - 1;
+
+/// The bytes for the length of the metadata.
+const LENGTH_BYTES: usize = size_of::<u16>();
+
+/// Bytes that a CPU fetches from memory at a time.
+const CACHE_LINE: usize = 64;
+
+/// The CPU fetches the rest of a longer entry ahead by itself.
+const PREFETCHED_LINES: usize = 4;
+
+const _: () = assert!(size_of::<Header>() == HEADER_BYTES);
+
+/// The part of a record that has a fixed size.
+#[derive(Debug)]
+pub(super) struct Header {
+    loaded: Timestamp,
+    pub(super) expires: Timestamp,
+    pub(super) counter: UseCounter,
+    /// The length of a packed key, and in the lowest bits the queue.
+    key_and_queue: u16,
+    /// The bytes of the cell that follow a packed body, and in the lowest bits the flags.
+    rest_and_flags: u16,
+}
+
+impl Header {
+    pub(super) fn queue(&self) -> Queue {
+        Queue::ALL[usize::from(self.key_and_queue & QUEUE_MASK)]
+    }
+
+    pub(super) fn set_queue(&mut self, queue: Queue) {
+        self.key_and_queue = self.key_and_queue & !QUEUE_MASK | queue as u16;
+    }
+
+    /// Stores the time of the next refresh. An entry that is neither refreshed early nor served stale has none.
+    pub(super) fn set_aging(&self, cell: &mut [u8], freshness: &Freshness) {
+        if let Some(range) = self.field_range(HAS_AGING, cell.len()) {
+            cell[range].copy_from_slice(&freshness.aging_bits().to_le_bytes());
+        }
+    }
+
+    #[inline]
+    fn has(&self, flag: u16) -> bool {
+        self.rest_and_flags & flag != 0
+    }
+
+    #[inline(always)]
+    fn field_range(&self, flag: u16, cell_bytes: usize) -> Option<Range<usize>> {
+        self.has(flag).then(|| {
+            let end = cell_bytes - (self.rest_and_flags & (flag - 1)).count_ones() as usize * FIELD_BYTES;
+            end - FIELD_BYTES..end
+        })
+    }
+}
+
+/// An entry in a store, borrowed under the lock of its shard.
+#[derive(Clone, Copy)]
+pub struct Record<'a> {
+    pub(super) header: &'a Header,
+    pub(super) cell: &'a [u8],
+    pub(super) buffer: Option<&'a Buffer>,
+    pub(super) class: Class,
+}
+
+impl<'a> Record<'a> {
+    /// Bytes of key, metadata and value.
+    #[inline(always)]
+    pub fn size(&self) -> usize {
+        match self.buffer {
+            Some(buffer) => buffer.bytes.len(),
+            None => self.cell.len() - usize::from(self.header.rest_and_flags >> FLAG_BITS),
+        }
+    }
+
+    /// The bytes that the entry is charged with.
+    pub fn charge(&self) -> u64 {
+        self.field(HAS_CHARGE).unwrap_or_else(|| self.class.charge(self.size()))
+    }
+
+    /// The key's bytes.
+    #[inline(always)]
+    pub fn key_bytes(&self) -> &'a [u8] {
+        &self.body()[..self.key_len()]
+    }
+
+    /// A copy of the key.
+    pub fn key(&self) -> Key {
+        Key::from_entry(Bytes::copy_from_slice(self.key_bytes()))
+    }
+
+    /// The value; `None` for "no such key".
+    pub fn value(&self) -> Option<&'a [u8]> {
+        (!self.header.has(IS_ABSENT)).then(|| &self.body()[self.metadata_range().end..self.size()])
+    }
+
+    /// The entry.
+    pub fn entry(&self) -> Entry {
+        self.hit().entry()
+    }
+
+    /// The entry with its metadata.
+    pub fn item(&self) -> Item {
+        Item { entry: self.entry(), metadata: self.metadata() }
+    }
+
+    /// The metadata.
+    #[inline]
+    pub fn metadata(&self) -> Metadata {
+        if self.header.has(HAS_METADATA) {
+            Metadata::from_encoded(self.owned(self.metadata_range()))
+        } else {
+            Metadata::NONE
+        }
+    }
+
+    /// The tags in the metadata.
+    pub fn tags(&self) -> StoredTags<'a> {
+        StoredTags(&self.body()[self.metadata_range()])
+    }
+
+    /// How the entry ages.
+    #[inline(always)]
+    pub fn freshness(&self) -> Freshness {
+        Freshness::from_parts(self.header.loaded, self.header.expires, self.field(HAS_AGING).unwrap_or(0))
+    }
+
+    /// When its load started.
+    #[inline]
+    pub fn loaded(&self) -> Timestamp {
+        self.header.loaded
+    }
+
+    /// When it was last used, in seconds since the process began.
+    pub fn used(&self) -> u32 {
+        self.header.counter.second()
+    }
+
+    /// How much it is used, as of this second.
+    pub fn usage(&self, second: u32) -> Usage {
+        self.header.counter.usage(self.header.queue(), second)
+    }
+
+    /// The source's version of the entry.
+    #[inline(always)]
+    pub fn source_version(&self) -> Option<u64> {
+        self.field(HAS_VERSION)
+    }
+
+    /// See [`Age`].
+    pub(super) fn age(&self) -> Age {
+        (self.source_version(), self.loaded())
+    }
+
+    pub(super) fn has_validators(&self) -> bool {
+        has_validators(&self.body()[self.metadata_range()])
+    }
+
+    /// From when on the entry is of no use. One with validators can be revalidated at any time.
+    pub(super) fn useless_at(&self) -> Timestamp {
+        if self.header.expires == Timestamp::NEVER || self.has_validators() {
+            return Timestamp::NEVER;
+        }
+        self.freshness().dead_at()
+    }
+
+    /// A copy that outlives the lock.
+    pub(super) fn to_stored(self) -> StoredEntry {
+        StoredEntry { key: self.key(), item: self.item(), freshness: self.freshness() }
+    }
+
+    /// The part of the entry that a hit needs.
+    #[inline(always)]
+    pub(super) fn hit(&self) -> Hit {
+        let outcome = if self.header.has(IS_ABSENT) {
+            Outcome::NotFound
+        } else {
+            Outcome::Value(self.owned(self.metadata_range().end..self.size()))
+        };
+        let Header { loaded, expires, .. } = *self.header;
+        Hit { outcome, loaded, expires, source_version: self.source_version() }
+    }
+
+    /// Reads the header and the beginning of the body, so that they are in the CPU's cache.
+    #[inline]
+    pub(super) fn prefetch(self) {
+        let lines = self.body().iter().step_by(CACHE_LINE).take(PREFETCHED_LINES);
+        // A header may lie in two cache lines, too.
+        black_box((self.header.loaded, self.header.rest_and_flags));
+        black_box(lines.chain(self.cell.last()).fold(0, |all, byte| all | byte));
+    }
+
+    /// The bytes that begin with the body.
+    #[inline(always)]
+    fn body(&self) -> &'a [u8] {
+        self.buffer.map_or(self.cell, |buffer| &buffer.bytes)
+    }
+
+    #[inline(always)]
+    fn key_len(&self) -> usize {
+        self.buffer.map_or(usize::from(self.header.key_and_queue >> QUEUE_BITS), |buffer| buffer.key_len)
+    }
+
+    #[inline(always)]
+    fn metadata_range(&self) -> Range<usize> {
+        let key_len = self.key_len();
+        if !self.header.has(HAS_METADATA) {
+            return key_len..key_len;
+        }
+        let length = u16::from_le_bytes([self.body()[key_len], self.body()[key_len + 1]]);
+        let start = key_len + LENGTH_BYTES;
+        start..start + usize::from(length)
+    }
+
+    /// A part of the body. A cell is copied, because a slow reader must not keep a whole page in memory.
+    #[inline(always)]
+    fn owned(&self, range: Range<usize>) -> Bytes {
+        match self.buffer {
+            Some(buffer) => buffer.bytes.slice(range),
+            None => Box::<[u8]>::from(&self.cell[range]).into(),
+        }
+    }
+
+    #[inline(always)]
+    fn field(&self, flag: u16) -> Option<u64> {
+        let range = self.header.field_range(flag, self.cell.len())?;
+        self.cell[range].try_into().ok().map(u64::from_le_bytes)
+    }
+}
+
+/// An entry that is about to be inserted.
+#[derive(Clone, Copy, Debug)]
+pub struct PreparedEntry<'a> {
+    pub(super) key: &'a [u8],
+    pub(super) item: &'a Item,
+    pub(super) freshness: Freshness,
+    pub(super) second: u32,
+    pub(super) usage: Option<Usage>,
+    charge: Option<u64>,
+}
+
+impl<'a> PreparedEntry<'a> {
+    pub(super) fn new(key: &'a Key, item: &'a Item, freshness: Freshness, second: u32) -> Self {
+        PreparedEntry { key: key.as_bytes(), item, freshness, second, usage: None, charge: None }
+    }
+
+    /// Gives the entry the usage that it had on another node, as of the second for which it was prepared. A full cache
+    /// evicts only expired, demoted and less used entries for it.
+    #[must_use]
+    pub fn with_usage(self, usage: Usage) -> Self {
+        PreparedEntry { usage: Some(usage), ..self }
+    }
+
+    /// Charges the entry with these bytes instead of its own, so that a simulation need not store values.
+    #[must_use]
+    pub fn with_charge(self, bytes: u64) -> Self {
+        PreparedEntry { charge: Some(bytes), ..self }
+    }
+
+    /// See [`Age`].
+    pub(super) fn age(&self) -> Age {
+        (self.item.source_version, self.freshness.loaded())
+    }
+
+    pub(super) fn class(&self) -> Class {
+        Class::of(self.size() + self.fields().count() * FIELD_BYTES)
+    }
+
+    pub(super) fn charge(&self, class: Class) -> u64 {
+        self.charge.unwrap_or_else(|| class.charge(self.size()))
+    }
+
+    /// Copies the body if the class needs a buffer. The value's own may be part of a much larger network buffer.
+    pub(super) fn buffer(&self, class: Class) -> Option<Buffer> {
+        let copy = || self.with_parts(|parts| parts.concat()).into();
+        (class == Class::BUFFERED).then(|| Buffer { bytes: copy(), key_len: self.key.len() })
+    }
+
+    /// Fills a cell of this class, and returns its header.
+    pub(super) fn write(&self, cell: &mut [u8], class: Class) -> Header {
+        let mut header = Header {
+            loaded: self.freshness.loaded(),
+            expires: self.freshness.expires(),
+            counter: UseCounter::new(self.usage.unwrap_or_default(), self.second),
+            key_and_queue: 0,
+            rest_and_flags: 0,
+        };
+        if class != Class::BUFFERED {
+            let mut end = 0;
+            self.with_parts(|parts| {
+                for part in parts.iter().filter(|part| !part.is_empty()) {
+                    cell[end..end + part.len()].copy_from_slice(part);
+                    end += part.len();
+                }
+            });
+            header.key_and_queue = (self.key.len() as u16) << QUEUE_BITS;
+            header.rest_and_flags = ((cell.len() - end) as u16) << FLAG_BITS;
+        }
+        for ((flag, field), bytes) in self.fields().zip(cell.rchunks_exact_mut(FIELD_BYTES)) {
+            bytes.copy_from_slice(&field.to_le_bytes());
+            header.rest_and_flags |= flag;
+        }
+        if self.item.value().is_none() {
+            header.rest_and_flags |= IS_ABSENT;
+        }
+        if !self.item.metadata.is_empty() {
+            header.rest_and_flags |= HAS_METADATA;
+        }
+        header
+    }
+
+    fn size(&self) -> usize {
+        body_bytes(self.key.len(), self.item.metadata.len(), self.item.value_bytes())
+    }
+
+    fn with_parts<T>(&self, read: impl FnOnce([&[u8]; 4]) -> T) -> T {
+        let metadata = self.item.metadata.encoded();
+        let length = (metadata.len() as u16).to_le_bytes();
+        let length = if self.item.metadata.is_empty() { &[] } else { &length[..] };
+        read([self.key, length, metadata, self.item.value().unwrap_or_default()])
+    }
+
+    fn fields(&self) -> impl Iterator<Item = (u16, u64)> {
+        let aging = Some(self.freshness.aging_bits()).filter(|bits| *bits != 0);
+        let fields = [(HAS_VERSION, self.item.source_version), (HAS_AGING, aging), (HAS_CHARGE, self.charge)];
+        fields.into_iter().filter_map(|(flag, field)| Some((flag, field?)))
+    }
+}
+
+/// The length of a body with parts of these lengths.
+pub(super) fn body_bytes(key: usize, metadata: usize, value: usize) -> usize {
+    key + value + if metadata == 0 { 0 } else { LENGTH_BYTES + metadata }
+}

@@ -1,0 +1,181 @@
+//! Changes to a store. Each keeps the shards, the eviction queues, the deadlines and the byte count consistent.
+
+use crate::cache::classes::Class;
+use crate::cache::deadlines::Deadlines;
+use crate::cache::place::Place;
+use crate::cache::queues::Queues;
+use crate::cache::record::{PreparedEntry, Record};
+use crate::cache::shard::{Shard, Shards};
+use crate::cache::usage::{Queue, UseCounter};
+use crate::timestamp::Timestamp;
+
+/// This much spare capacity is not counted, so that what fits into a small cache depends on its entries alone.
+pub(super) const UNCOUNTED_BYTES: usize = 256 << 10;
+
+/// The state behind the lock that only writes take.
+pub(super) struct Books {
+    pub(super) queues: Queues,
+    /// When entries expire, and so are evicted first.
+    pub(super) expiring: Deadlines,
+    /// When entries are freed even if there is space.
+    pub(super) useless: Deadlines,
+    pub(super) evictions: u64,
+    pub(super) expirations: u64,
+    /// The memory of all shards.
+    allocated: usize,
+    samples: u64,
+}
+
+impl Books {
+    pub(super) fn new() -> Self {
+        Books {
+            queues: Queues::new(),
+            expiring: Deadlines::default(),
+            useless: Deadlines::default(),
+            evictions: 0,
+            expirations: 0,
+            allocated: 0,
+            samples: 0,
+        }
+    }
+}
+
+/// An amount of memory and a number of entries.
+#[derive(Clone, Copy, Debug)]
+pub(super) struct Size {
+    pub(super) bytes: u64,
+    pub(super) entries: u64,
+}
+
+impl Size {
+    pub(super) fn exceeds(self, limit: Size) -> bool {
+        self.bytes > limit.bytes || self.entries > limit.entries
+    }
+}
+
+/// Exclusive write access to a store. Only its holder moves records, so places stay valid between locks of a shard.
+pub(super) struct Writer<'a> {
+    pub(super) shards: &'a Shards,
+    pub(super) books: &'a mut Books,
+}
+
+impl Writer<'_> {
+    /// The size of the store. The charges assume full pages and an average index, so what is allocated may be more.
+    pub(super) fn size(&self) -> Size {
+        let queues = &self.books.queues;
+        let allocated = (self.books.allocated + queues.allocated()).saturating_sub(UNCOUNTED_BYTES);
+        Size { bytes: queues.bytes().max(allocated as u64), entries: queues.entries() as u64 }
+    }
+
+    /// Inserts or replaces an entry, whatever the limit.
+    pub(super) fn insert(&mut self, entry: &PreparedEntry<'_>, class: Class) -> Place {
+        let hash = self.shards.hasher.hash_one(entry.key);
+        let charge = entry.charge(class);
+        // Copied under the writers' lock, so that concurrent inserts exceed the limit by one value at most.
+        let buffer = entry.buffer(class);
+        // One lock covers the removal and the insert, so readers never miss a key that changes its class.
+        let mut shard = self.shards.of_hash(hash).write();
+        let mut uses = 0;
+        let mut reused = None;
+        let queue = if let Some((place, former)) = shard.find(hash, entry.key) {
+            let queue = former.header.queue();
+            // That the key was loaded or Set again is a use.
+            uses = former.header.counter.uses() + 1;
+            if former.class == class {
+                self.books.queues.remove(place, queue, former.charge());
+                reused = Some(place);
+            } else {
+                self.remove_at(&mut shard, hash, place);
+            }
+            if queue == Queue::Demoted { Queue::New } else { queue }
+        } else if let Some(usage) = entry.usage {
+            usage.queue()
+        } else {
+            self.books.queues.choose(hash, charge)
+        };
+
+        self.books.allocated -= shard.allocated();
+        let place = if let Some(place) = reused {
+            shard.pages.overwrite(place, entry, buffer);
+            place
+        } else {
+            let place = shard.insert(hash, class, entry, buffer, &self.shards.hasher);
+            self.books.queues.links.push(place, class);
+            place
+        };
+        self.books.allocated += shard.allocated();
+
+        let (header, _) = shard.pages.record_mut(place);
+        header.set_queue(queue);
+        header.counter.set_uses(uses.max(header.counter.uses()));
+        self.books.queues.push(place, queue, charge);
+        self.note_deadlines(place, &shard.pages.record(place));
+        place
+    }
+
+    /// Removes the key's entry if it fulfills the predicate.
+    pub(super) fn remove_if(&mut self, key: &[u8], predicate: impl FnOnce(&Record<'_>) -> bool) -> bool {
+        let hash = self.shards.hasher.hash_one(key);
+        let mut shard = self.shards.of_hash(hash).write();
+        let Some((place, _)) = shard.find(hash, key).filter(|(_, record)| predicate(record)) else {
+            return false;
+        };
+        self.remove_at(&mut shard, hash, place);
+        true
+    }
+
+    /// Removes an entry that nobody asked to remove, and counts it as evicted or expired.
+    pub(super) fn evict(&mut self, shard: &mut Shard, place: Place, now: Timestamp) {
+        let record = shard.pages.record(place);
+        let hash = self.shards.hasher.hash_one(record.key_bytes());
+        let queue = record.header.queue();
+        if record.header.expires <= now {
+            self.books.expirations += 1;
+        } else {
+            self.books.evictions += 1;
+        }
+        self.remove_at(shard, hash, place);
+        self.books.queues.remember(hash, queue);
+    }
+
+    /// Moves an entry to the end of a queue, and returns its counter.
+    pub(super) fn requeue<'s>(
+        &mut self,
+        shard: &'s mut Shard,
+        place: Place,
+        queue: Queue,
+    ) -> &'s mut UseCounter {
+        let charge = shard.pages.record(place).charge();
+        let (header, _) = shard.pages.record_mut(place);
+        self.books.queues.remove(place, header.queue(), charge);
+        self.books.queues.push(place, queue, charge);
+        header.set_queue(queue);
+        &mut header.counter
+    }
+
+    /// A random entry.
+    pub(super) fn sample(&mut self) -> Option<Place> {
+        self.books.samples += 1;
+        self.books.queues.links.sample(self.shards.hasher.hash_one(self.books.samples))
+    }
+
+    fn remove_at(&mut self, shard: &mut Shard, hash: u64, place: Place) {
+        let record = shard.pages.record(place);
+        let class = record.class;
+        self.books.queues.remove(place, record.header.queue(), record.charge());
+        self.books.allocated -= shard.allocated();
+        let freed = shard.remove(hash, place, &self.shards.hasher);
+        self.books.allocated += shard.allocated();
+        if freed != place {
+            let moved = shard.pages.record(place);
+            self.books.queues.relocate(freed, place, moved.header.queue());
+            self.note_deadlines(place, &moved);
+        }
+        self.books.queues.links.pop(freed, class);
+    }
+
+    fn note_deadlines(&mut self, place: Place, record: &Record<'_>) {
+        self.books.expiring.note(place.page(), record.header.expires);
+        self.books.useless.note(place.page(), record.useless_at());
+    }
+}
