@@ -169,8 +169,10 @@ impl Loads {
         }
         let timeout = timeout.saturating_add(admission.extra_time);
         let deadline = after(Instant::now(), timeout);
-        let sent: Vec<LoadConditions> =
-            misses.iter().map(|miss| self.load_conditions(&miss.request, misses.len() == 1)).collect();
+        let sent: Vec<LoadConditions> = misses
+            .iter()
+            .map(|miss| self.load_conditions(&miss.request, &loader, misses.len() == 1))
+            .collect();
         let answers = call_with_deadline(
             timeout,
             deadline,
@@ -249,10 +251,19 @@ impl Loads {
     /// Records the state as a load is sent. The generation is read before the view: if a view that forbids keeping
     /// entries is adopted in between, either it is seen here, or it has already raised the generation (K1, K3).
     /// Only a key that `is_alone` in its call is revalidated.
-    fn load_conditions(&self, request: &KeyRequest, is_alone: bool) -> LoadConditions {
+    fn load_conditions(
+        &self,
+        request: &KeyRequest,
+        loader: &Arc<dyn Loader>,
+        is_alone: bool,
+    ) -> LoadConditions {
         let sent_at = self.cache.leases.clock().now();
-        let purge_state = self.cache.purge_state(request.hash, sent_at);
+        let mut purge_state = self.cache.purge_state(request.hash, sent_at);
         let state = self.cache.state.load();
+        // The loader was replaced while the load was queued. A Flush of its values must cover this one, too.
+        if !Arc::ptr_eq(loader, &state.loader) {
+            purge_state.generation = request.purge_state.generation;
+        }
         LoadConditions {
             purge_state,
             sent_at,

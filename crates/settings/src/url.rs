@@ -160,6 +160,12 @@ impl UrlTemplate {
         text
     }
 
+    /// The path and the query, with their placeholders. The query may contain secrets.
+    #[must_use]
+    pub fn path_and_query(&self) -> &str {
+        &self.target
+    }
+
     fn path(&self) -> &str {
         self.target.split('?').next().unwrap_or_default()
     }

@@ -30,11 +30,12 @@ struct Tracked {
     flush: JoinSet<()>,
 }
 
-/// The settings that cached values depend on.
+/// The settings that cached values depend on. A new address, timeout or credential leads to the same values.
 #[derive(Debug, PartialEq)]
 enum ValueFormat {
     Rows { database: String, query: Arc<str>, tag_column: Option<String> },
-    Responses { tag_headers: BTreeSet<String> },
+    Responses { path_and_query: String, tag_headers: BTreeSet<String> },
+    Grpc,
 }
 
 impl ValueFormat {
@@ -45,7 +46,9 @@ impl ValueFormat {
                 query: Arc::clone(query),
                 tag_column: tag_column.clone(),
             },
-            LoaderKind::Http(_) | LoaderKind::Grpc { .. } => ValueFormat::Responses {
+            LoaderKind::Grpc { .. } => ValueFormat::Grpc,
+            LoaderKind::Http(url) => ValueFormat::Responses {
+                path_and_query: url.path_and_query().to_owned(),
                 tag_headers: loader
                     .tag_headers
                     .iter()

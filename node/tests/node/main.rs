@@ -34,6 +34,7 @@ mod incoming;
 mod inspect;
 mod loader_connections;
 mod loader_credentials;
+mod loader_edits;
 mod loader_tls;
 mod loaders;
 mod many;
