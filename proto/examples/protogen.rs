@@ -14,6 +14,7 @@ const FILES: &[&str] = &[
     "groupcache/v1/cache.proto",
     "groupcache/cluster/v1/membership.proto",
     "groupcache/cluster/v1/cluster.proto",
+    "groupcache/cluster/v1/handoff.proto",
     "groupcache/inspect/v1/inspect.proto",
     "groupcache/loader/v1/loader.proto",
     "groupcachepb/groupcache.proto",

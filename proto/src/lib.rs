@@ -7,12 +7,14 @@
 //! * [`family`]: `groupcachepb`, the peer protocol of the Go libraries.
 //! * [`galaxy`]: `galaxycachepb`, the peer protocol of galaxycache.
 //! * [`convert`]: converts memberships between the wire format and the types of the ring.
+//! * [`handoff_status`]: the header in which a node reports its handoff.
 //! * [`reason`]: why a node failed a call.
 //! * [`packed`]: packs many small answers into one message.
 //!
 //! This crate has no server, no client and no policy. `cargo xtask codegen` writes the Rust under `generated/`.
 
 pub mod convert;
+pub mod handoff_status;
 pub mod inspection;
 pub mod packed;
 pub mod reason;

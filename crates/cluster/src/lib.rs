@@ -4,7 +4,7 @@
 //!
 //! * [`view`]: a membership as seen from one node. [`leases`]: read leases. [`fencing`]: revoking them.
 //!   [`clock`]: their clock.
-//! * [`peer`]: the peer protocol. [`named`]: how it identifies a group.
+//! * [`peer`]: the peer protocol. [`named`]: how it identifies a group. [`handoff`]: its pages of keys.
 //! * [`replica`]: fill locks, and the key-value messages of release 0.1.
 //! * [`settings`], [`answer`], [`failure`], [`budget`], [`loader`], [`operation`], [`stats`], [`explanation`],
 //!   [`selector`]: the types in the interface of a group.
@@ -23,6 +23,7 @@ pub mod expiry;
 pub mod explanation;
 pub mod failure;
 pub mod fencing;
+pub mod handoff;
 pub mod hit;
 pub mod hot;
 pub mod key_list;

@@ -14,6 +14,7 @@ use groupcache_store::value::{Entry, Key};
 use thiserror::Error;
 use tokio::time::Instant;
 
+use crate::handoff::{Page, PageRequest};
 use crate::named::GroupName;
 use crate::replica::{Change, Part, Reading, ReplicaAnswer, ReplicaQuestion, Step};
 
@@ -204,6 +205,16 @@ pub struct Reply<A = Answer> {
 pub trait Peers: Send + Sync + 'static {
     /// Sends a call to `peer`, and returns its answer before the call's deadline. It never retries and never forwards.
     fn call<'a>(&'a self, peer: &'a Member, call: Call) -> BoxFuture<'a, Result<Reply, PeerError>>;
+
+    /// Asks `peer` for a page of a handoff, in the same way. It is no [`Request`], because that enum is released.
+    fn list_page<'a>(
+        &'a self,
+        peer: &'a Member,
+        call: Call<PageRequest>,
+    ) -> BoxFuture<'a, Result<Page, PageError>> {
+        let _ = (peer, call);
+        Box::pin(std::future::ready(Err(PageError::Unsupported)))
+    }
 }
 
 impl dyn Peers {
@@ -240,6 +251,17 @@ pub enum PeerError {
     /// The peer is alive, but did not answer before the deadline.
     #[error("no answer before the deadline")]
     DeadlineExceeded,
+}
+
+/// Why [`Peers::list_page`] has failed.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+pub enum PageError {
+    /// The peer has to be asked for [one list](Request::Keys) instead.
+    #[error("the peer's release does not list keys in pages")]
+    Unsupported,
+    /// The call has failed.
+    #[error(transparent)]
+    Peer(#[from] PeerError),
 }
 
 /// The [`Peers`] of a standalone process, which has none.

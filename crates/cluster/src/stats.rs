@@ -116,6 +116,7 @@ counters! {
     PeekHits => peek_hits, "groupcache_peek_hits_total": "Peeks that found the key, and so saved a load";
     Offered => offered, "groupcache_offered_total": "Keys that previous owners offered to this node for handoff";
     TakenOver => taken_over, "groupcache_taken_over_total": "Entries that this node received by handoff after a ring change";
+    LeftBehind => left_behind, "groupcache_handoff_left_behind_total": "Entries lost in handoffs to this node, because not all fit or their previous owner stopped responding";
 }
 
 /// The current size of a group's caches.
@@ -130,6 +131,8 @@ pub struct Sizes {
     pub hot_entries: u64,
     /// Bytes charged to the hot cache.
     pub hot_bytes: u64,
+    /// Entries that the running handoff to this node has yet to copy.
+    pub handoff_pending: u64,
     /// Loads and fetches in flight.
     pub flights: u64,
 }
@@ -205,6 +208,12 @@ const COMBINED_METRICS: &[Metric] = &[
         labels: &[GROUP, ("outcome", &["ok", "failed"])],
         help: "Sets coordinated here: ok, or failed if a node did not acknowledge",
         read: |s, _| vec![s.sets, s.sets_failed],
+    },
+    Metric {
+        name: "groupcache_handoff_pending_entries",
+        labels: &[GROUP],
+        help: "Entries that the running handoff to this node has yet to copy",
+        read: |_, sizes| vec![sizes.handoff_pending],
     },
     Metric {
         name: "groupcache_window_overflows_total",

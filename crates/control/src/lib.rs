@@ -14,6 +14,7 @@
 //! * [`configuration`]: converts the settings of a spec to the node configuration, and back.
 //! * [`secrets`]: the Secret values that nodes need for databases and loaders.
 //! * [`leader`]: leader election for clusters without an operator.
+//! * [`handoff`]: how long a stopping node may hand off its entries.
 //! * [`quiescence`]: whether the ring is quiescent, so that a rollout may continue.
 //! * [`scale_down`]: when a StatefulSet may be scaled down.
 //!
@@ -23,6 +24,7 @@ pub mod configuration;
 pub mod endpoint;
 #[cfg(test)]
 mod examples;
+pub mod handoff;
 pub mod leader;
 pub mod ledger;
 pub mod quiescence;

@@ -15,8 +15,8 @@ pub fn is_quiescent(ledger: &Ledger, reports: &HashMap<String, Report>) -> bool 
     members.all(|member| member.state == State::Active) && has_taken_over(ledger, reports)
 }
 
-/// Whether the current membership has settled, and every owner has adopted it and finished its handoff. A handoff takes
-/// at most a minute, so this wait is bounded too.
+/// Whether the current membership has settled, and every owner has adopted it and finished its handoff. A handoff ends
+/// when it makes no progress, so this wait ends too.
 #[must_use]
 pub fn has_taken_over(ledger: &Ledger, reports: &HashMap<String, Report>) -> bool {
     let mut owners = ledger.snapshot.members().iter().filter(|member| member.state == State::Active);

@@ -3,6 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
+use groupcache_proto::cluster::HandoffStatus;
 use groupcache_ring::Version;
 use parking_lot::Mutex;
 
@@ -19,6 +20,8 @@ pub struct Report {
     pub fingerprints: Option<(String, String)>,
     /// Whether it is receiving a handoff from previous owners.
     pub taking_over: bool,
+    /// How far its latest handoff has come.
+    pub handoff: HandoffStatus,
     /// Whether its process is shutting down.
     pub draining: bool,
     /// The names of the Secret files that it has.

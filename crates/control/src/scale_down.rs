@@ -11,8 +11,7 @@ use crate::quiescence;
 use crate::report::Report;
 use crate::roster::is_excess;
 
-/// Timeout for the handoff: a membership must settle, and the transfer takes at most a minute. It only expires if a
-/// node is unreachable.
+/// How long the excess pods are kept for their handoff. A longer one continues while they terminate.
 const HANDOFF_TIMEOUT: Duration = Duration::from_secs(90);
 
 /// The running scale-down, if any, kept between two steps.

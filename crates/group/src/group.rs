@@ -620,8 +620,7 @@ impl Group {
         self.kind.engine()?.waiting_for().map(str::to_owned)
     }
 
-    /// True during a handoff to this node, which takes at most a minute. A key-value group copies all its entries,
-    /// however long that takes.
+    /// True during a handoff to this node.
     #[must_use]
     pub fn is_taking_over(&self) -> bool {
         either!(&self.kind, group => group.is_taking_over())

@@ -16,6 +16,7 @@ use groupcache_cluster::purges::{Purge, PurgeNotifier};
 use groupcache_cluster::simulation::watch;
 use groupcache_cluster::view::View;
 use groupcache_key_value::{Engine, LeaseEnd};
+use groupcache_read_through::Throttle;
 use groupcache_ring::Version;
 use parking_lot::Mutex;
 use tokio::sync::broadcast::Receiver;
@@ -30,6 +31,7 @@ pub struct Groups {
     leases: Arc<Leases>,
     adopted: watch::Sender<Version>,
     table: ArcSwap<GroupTable>,
+    handoff_throttle: Arc<Throttle>,
     purges: PurgeNotifier,
     roles: Roles,
     /// Held while the groups or their view change.
@@ -71,6 +73,7 @@ impl Groups {
             leases,
             adopted,
             table: ArcSwap::default(),
+            handoff_throttle: Arc::default(),
             purges: PurgeNotifier::default(),
             roles: Roles::default(),
             update_lock: Mutex::new(()),
@@ -172,6 +175,7 @@ impl Groups {
                 group.clone()
             } else {
                 let group = Group::new(settings, loader, self.peers.clone(), self.leases.clone());
+                group.kind.read_through().inspect(|group| group.set_throttle(self.handoff_throttle.clone()));
                 group.kind.set_notifier(self.purges.clone());
                 group.kind.key_value().inspect(|group| self.roles.add(group));
                 if let Some(view) = &table.view {

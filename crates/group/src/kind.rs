@@ -30,6 +30,13 @@ macro_rules! either {
 pub(crate) use either;
 
 impl Kind {
+    pub(crate) fn read_through(&self) -> Option<&Arc<ReadThrough>> {
+        match self {
+            Kind::ReadThrough(group) => Some(group),
+            Kind::KeyValue(_) => None,
+        }
+    }
+
     pub(crate) fn key_value(&self) -> Option<&Arc<KeyValue>> {
         match self {
             Kind::ReadThrough(_) => None,

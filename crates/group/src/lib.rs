@@ -52,6 +52,7 @@
 //! * [`peer`]: the peer protocol. [`replica`]: fill locks, and the key-value messages of release 0.1.
 //! * [`view`]: a membership as seen from one node. [`leases`]: read leases and fencing. [`clock`]: their clock.
 //! * [`purges`]: purge notifications for client-side caches. [`roles`]: what key-value groups know of their process.
+//! * [`handoff`]: moves the entries of read-through groups after a ring change.
 //! * [`trace`]: OpenTelemetry spans. [`simulation`]: test hooks.
 //!
 //! # Implementation
@@ -69,6 +70,7 @@ mod deprecated;
 mod dispatch;
 pub mod group;
 pub mod groups;
+pub mod handoff;
 mod key_value;
 mod kind;
 pub mod leases;

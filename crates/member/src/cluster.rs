@@ -8,12 +8,13 @@ use std::time::Duration;
 use futures::{Stream, StreamExt, stream};
 use groupcache_group::group::{Group, ValueBudget};
 use groupcache_group::groups::Groups;
+use groupcache_group::handoff::progress;
 use groupcache_group::named::GroupName;
 use groupcache_group::peer::{Ask, Call, PeerError, Process, Reply};
 use groupcache_group::trace::{Headers, Span};
 use groupcache_proto::cluster::cluster_service_server::ClusterService;
 use groupcache_proto::cluster::{self as wire, fetch_response};
-use groupcache_proto::convert;
+use groupcache_proto::{convert, handoff_status};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -22,6 +23,7 @@ use crate::cluster::exchange::Exchange;
 use crate::cluster::parked::ParkedAnswers;
 use crate::cluster::pending_answer::{PendingAnswer, Progress};
 use crate::cluster::permits::{with_permit, without_permit};
+use crate::wire::pages::progress_to_wire;
 use crate::wire::{Head, RequestMessage, error_status, span_name};
 use groupcache_ports::connection::Connection;
 use groupcache_ports::deadlines::{self, call_deadline};
@@ -32,6 +34,7 @@ pub mod control;
 pub mod endpoints;
 mod exchange;
 mod framed;
+mod handoff;
 mod many;
 mod parked;
 mod pending_answer;
@@ -158,6 +161,20 @@ impl ClusterServer {
         wire::PurgeResponse { boot: self.control.boot(), ..ack }
     }
 
+    /// Handles a message whose response needs a permit.
+    async fn respond_with_values<M: RequestMessage>(
+        &self,
+        request: Request<M>,
+    ) -> Result<Response<M::Answer>, Status> {
+        let deadline = call_deadline(request.metadata().as_ref())?;
+        let unsent = Connection::of(request.extensions()).unsent;
+        let (caller, mut call) = self.receive(request.into_inner())?;
+        call.deadline = deadline;
+        let answered = self.answer_with_permit(&caller, &call, &unsent).await;
+        let (reply, permit) = answered.map_err(|error| error_status(&error))?;
+        Ok(response_with(self.message_of::<M>(reply)?, permit))
+    }
+
     /// Handles a message whose response needs no permit.
     async fn respond<M: RequestMessage>(&self, request: Request<M>) -> Result<M::Answer, Status> {
         let (caller, call) = self.receive(request.into_inner())?;
@@ -228,13 +245,7 @@ impl ClusterService for ClusterServer {
         &self,
         request: Request<wire::PeekRequest>,
     ) -> Result<Response<wire::PeekResponse>, Status> {
-        let deadline = call_deadline(request.metadata().as_ref())?;
-        let unsent = Connection::of(request.extensions()).unsent;
-        let (caller, mut call) = self.receive(request.into_inner())?;
-        call.deadline = deadline;
-        let answered = self.answer_with_permit(&caller, &call, &unsent).await;
-        let (reply, permit) = answered.map_err(|error| error_status(&error))?;
-        Ok(response_with(self.message_of::<wire::PeekRequest>(reply)?, permit))
+        self.respond_with_values(request).await
     }
 
     async fn purge(
@@ -254,6 +265,9 @@ impl ClusterService for ClusterServer {
             let recognised = self.control.recognise(caller, &address).await;
             recognised.map_err(Status::failed_precondition)?;
             let process = Process { node: &caller.node, boot: caller.boot };
+            if draining {
+                self.control.note_stopping(&caller.node, caller.boot);
+            }
             if !released {
                 self.groups.leases().note_alive(process);
             } else if self.groups.view().is_some_and(|view| view.member(process.node).is_some()) {
@@ -268,7 +282,9 @@ impl ClusterService for ClusterServer {
         &self,
         request: Request<wire::ApplyRequest>,
     ) -> Result<Response<wire::ApplyResponse>, Status> {
-        Ok(Response::new(self.control.apply(request.into_inner()).await))
+        let mut response = Response::new(self.control.apply(request.into_inner()).await);
+        handoff_status::attach(&mut response, progress_to_wire(progress(&self.groups)));
+        Ok(response)
     }
 
     async fn follow(
@@ -344,7 +360,7 @@ impl ClusterService for ClusterServer {
         &self,
         request: Request<wire::PeekManyRequest>,
     ) -> Result<Response<wire::PeekManyResponse>, Status> {
-        self.respond(request).await.map(Response::new)
+        self.respond_with_values(request).await
     }
 
     async fn exchange(

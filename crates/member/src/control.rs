@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, ready};
 use groupcache_group::groups::Groups;
+use groupcache_group::handoff;
 use groupcache_process::readiness::Condition;
 use groupcache_proto::cluster::{
     ApplyOutcome, ApplyRequest, ApplyResponse, Caller, FollowRequest, FollowResponse, SignedSnapshot,
@@ -17,7 +18,7 @@ use groupcache_proto::convert;
 use groupcache_ring::{Member, Version};
 use groupcache_tls::reloader::Reloader;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, mpsc};
+use tokio::sync::{Notify, mpsc, watch};
 use tokio::time::Instant;
 
 use crate::cluster::control::Control;
@@ -26,6 +27,7 @@ use crate::long_poll;
 use crate::membership::{Membership, Outcome, ThisProcess};
 use crate::peers::{PeerVersion, TonicPeers};
 use crate::program::Program;
+use crate::wire::pages::progress_to_wire;
 
 mod processes;
 
@@ -41,6 +43,8 @@ pub struct NodeControl {
     peers: Arc<TonicPeers>,
     versions: mpsc::Sender<PeerVersion>,
     draining: Arc<AtomicBool>,
+    /// The boot ids of the members that have announced their shutdown.
+    stopping_peers: watch::Sender<HashMap<String, u64>>,
     /// Members that still know an earlier process of this node. They get an announcement with the new boot id.
     outdated_peers: Mutex<BTreeSet<String>>,
     outdated_peer_added: Notify,
@@ -81,6 +85,7 @@ impl NodeControl {
             peers,
             versions,
             draining,
+            stopping_peers: watch::Sender::default(),
             outdated_peers,
             outdated_peer_added,
             unheard_since: Mutex::default(),
@@ -137,6 +142,27 @@ impl NodeControl {
     /// Marks the node as draining.
     pub fn drain(&self) {
         self.draining.store(true, Ordering::Relaxed);
+    }
+
+    /// Waits until no process is left that could take over this node's entries or clients: it is the only member, or
+    /// all others are shutting down too. A member that does not respond may only be partitioned, so it still counts.
+    pub async fn wait_until_alone(&self) {
+        let mut snapshots = self.membership.subscribe();
+        let mut stopping = self.stopping_peers.subscribe();
+        let is_stopping = |member: &Member| {
+            let boot = self.peers.current(member).boot;
+            self.stopping_peers.borrow().get(&member.name) == Some(&boot)
+        };
+        while self
+            .groups
+            .view()
+            .is_some_and(|view| !view.go_processes().is_empty() || !view.others().all(is_stopping))
+        {
+            tokio::select! {
+                _ = snapshots.changed() => {}
+                _ = stopping.changed() => {}
+            }
+        }
     }
 
     fn me(&self) -> &ThisProcess {
@@ -206,7 +232,9 @@ impl NodeControl {
             draining: self.is_draining(),
             state: 0,
         };
-        ApplyResponse { state: long_poll::state_hash(&response), ..response }
+        // The progress is sent in a header, and ends a long poll like the rest of the state.
+        let percent = progress_to_wire(handoff::progress(&self.groups)).percent;
+        ApplyResponse { state: long_poll::state_hash(&response).saturating_add(percent.into()), ..response }
     }
 
     fn target_mismatch(&self, request: &ApplyRequest) -> Option<String> {
@@ -286,6 +314,14 @@ impl Control for NodeControl {
         if is_member && self.outdated_peers.lock().insert(node.to_owned()) {
             self.outdated_peer_added.notify_one();
         }
+    }
+
+    fn note_stopping(&self, node: &str, boot: u64) {
+        let Some(view) = self.groups.view() else { return };
+        self.stopping_peers.send_modify(|stopping| {
+            stopping.insert(node.to_owned(), boot);
+            stopping.retain(|name, _| view.member(name).is_some());
+        });
     }
 
     fn note_version(&self, node: &str, version: Version) {

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use groupcache_group::clock::Clock;
+use groupcache_group::handoff::{Page, PageError, PageRequest};
 use groupcache_group::peer::{Answer, Call, KeyValueAnswer, PeerError, Peers, Reply, Request};
 use groupcache_group::trace::{self, Headers, KeyValue, Span, SpanKind};
 use groupcache_ports::dialing::Dialer;
@@ -31,6 +32,7 @@ mod exchange;
 mod failure_detector;
 mod fetch;
 mod framed;
+mod handoff;
 mod key_value;
 mod lane;
 mod links;
@@ -282,6 +284,15 @@ impl Peers for TonicPeers {
             span.note_result(&reply);
             reply
         })
+    }
+
+    fn list_page<'a>(
+        &'a self,
+        peer: &'a Member,
+        call: Call<PageRequest>,
+    ) -> BoxFuture<'a, Result<Page, PageError>> {
+        let link = self.links.with_process(peer, |boot, address| self.links.to(boot, address));
+        Box::pin(async move { handoff::list_page(&self.local, &link, &peer.name, call).await })
     }
 }
 

@@ -27,7 +27,7 @@ use groupcache_cluster::simulation::{self, USES_BLOCKING_THREADS, watch};
 use groupcache_cluster::stats::{Count, Sizes, Stats};
 use groupcache_cluster::view::View;
 use groupcache_ring::Version;
-use groupcache_store::cache::{Cache, Caches};
+use groupcache_store::cache::{Cache, Caches, Usage};
 use groupcache_store::freshness::AgingPolicy;
 use groupcache_store::metadata::Item;
 use groupcache_store::value::{Entry, Key, Outcome};
@@ -42,6 +42,7 @@ use crate::recorder::{FlightResult, Recorder};
 use crate::state::{CacheKind, GroupState, LookupTime};
 use crate::sync::Mutex;
 use crate::tombstones::{Tombstone, Tombstones};
+use crate::ttl::Ttls;
 
 /// The limit on concurrent loads per group and node, and likewise on fetches. Each is a task of a few kilobytes.
 /// Further callers are told to retry later.
@@ -56,11 +57,13 @@ const LOADER_CHANGE_TIME: Duration = Duration::from_secs(60);
 pub(crate) enum Asked {
     Source(PurgeState),
     Peer(PurgeState),
+    /// A previous owner in a handoff, where the entry had this usage.
+    Donor(PurgeState, Usage),
 }
 
 impl Asked {
     fn generation(self) -> Generation {
-        let (Asked::Source(start) | Asked::Peer(start)) = self;
+        let (Asked::Source(start) | Asked::Peer(start) | Asked::Donor(start, _)) = self;
         start.generation
     }
 
@@ -68,7 +71,9 @@ impl Asked {
     pub(crate) fn is_outdated_by(self, purge: Tombstone) -> bool {
         match self {
             Asked::Source(start) => rules::is_load_outdated(purge.is_after(start.checkpoint.at)),
-            Asked::Peer(start) => rules::is_fetch_outdated(purge.is_in_window(start.checkpoint.at)),
+            Asked::Peer(start) | Asked::Donor(start, _) => {
+                rules::is_fetch_outdated(purge.is_in_window(start.checkpoint.at))
+            }
         }
     }
 }
@@ -398,17 +403,23 @@ impl LocalCache {
         let state = self.state.load_full();
         let Some(cache) = cache_of(&state.caches, kind) else { return false };
         let now = self.leases.clock().now();
+        let ttls = Ttls::of(&state.settings);
+        let entry = &*ttls.cap(entry, now);
         // An entry that has already expired is retained only for revalidation, and never served as a stale one.
         let policy = if entry.is_expired(now) {
             AgingPolicy::default()
         } else {
             state.aging_policy(kind, key, &entry.metadata)
         };
-        let second = self.leases.second(entry.loaded);
+        let usage = if let Asked::Donor(_, usage) = asked { Some(usage) } else { None };
+        let second = self.leases.second(if usage.is_some() { now } else { entry.loaded });
         let Some(prepared) = cache.prepare(key, entry, policy, second, now) else {
             self.count(Count::NoRoom);
             return false;
         };
+        // Half of the arrivals win ties. If residents won all, each step of a rollout would lose other keys.
+        let wins_ties = hash.is_multiple_of(2);
+        let prepared = usage.map_or(prepared, |usage| prepared.with_usage(usage).winning_ties(wins_ties));
         let insert = || {
             // The state is read under the generation lock, so a concurrent view change or Flush is either seen here,
             // or finds and drops the entry.
@@ -416,14 +427,16 @@ impl LocalCache {
             let now = self.leases.clock().now();
             let may_keep = present.serves(now)
                 && Arc::ptr_eq(&present.caches, &state.caches)
+                && Ttls::of(&present.settings) == ttls
                 && !asked.is_outdated_by(self.tombstone_of(key, entry));
             let is_wanted = may_keep && is_wanted();
             let kept = is_wanted && cache.insert(prepared, now);
             if kept {
                 other_cache(&state.caches, kind).remove_older(key.as_bytes(), entry);
             }
-            // An entry with an older source version than the cached one also counts as superseded.
-            (may_keep && (kept || !is_wanted), kept)
+            // An entry with an older source version than the cached one also counts as superseded. One that
+            // is used too little for a full cache does not.
+            (may_keep && (kept || !is_wanted || usage.is_some()), kept)
         };
         let (passed_check, kept) = self
             .generations

@@ -1,24 +1,42 @@
 //! The sending side of handoff: lets peers read entries from the main cache and list the keys that they now own.
 //!
-//! These reads do not count in the statistics and do not affect eviction.
+//! These reads do not count in the statistics or as uses of the entries.
 
 use std::cmp::Reverse;
 use std::collections::BinaryHeap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use groupcache_cluster::answer::Origin;
+use groupcache_cluster::handoff::{Cursor, Page, PageRequest};
+use groupcache_cluster::peer::PeerError;
 use groupcache_cluster::rules;
 use groupcache_cluster::simulation::USES_BLOCKING_THREADS;
-use groupcache_cluster::view::{Place, View};
+use groupcache_cluster::view::View;
+use groupcache_ring::State;
 use groupcache_store::cache::Cache;
 use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
+use parking_lot::Mutex;
 use tokio::sync::Semaphore;
+use tokio::time::{Instant, sleep};
 
 use crate::cache::LocalCache;
+use crate::handoff_source::pages::Listing;
+use crate::handoff_source::receivers::{ReceiverState, Receivers};
+use crate::owners::is_owner;
+
+pub(crate) mod pages;
+mod receivers;
+
+/// Both sides give up a handoff after this time without progress. It outlasts the loss of a read lease.
+pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// How often a stopping node checks on its receivers.
+const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The size limit for the values in an answer for several keys; a single value may be larger.
-const MAX_VALUE_BYTES: usize = 256 << 10;
+pub(crate) const MAX_VALUE_BYTES: usize = 256 << 10;
 
 /// The size limit for the keys in one list.
 const MAX_KEY_BYTES: usize = 4 << 20;
@@ -31,11 +49,58 @@ const CONCURRENT_LISTS: usize = 1;
 pub(crate) struct HandoffSource {
     cache: Arc<LocalCache>,
     list_permits: Arc<Semaphore>,
+    receivers: Mutex<Receivers>,
 }
 
 impl HandoffSource {
     pub(crate) fn new(cache: Arc<LocalCache>) -> Self {
-        HandoffSource { cache, list_permits: Arc::new(Semaphore::new(CONCURRENT_LISTS)) }
+        HandoffSource {
+            cache,
+            list_permits: Arc::new(Semaphore::new(CONCURRENT_LISTS)),
+            receivers: Mutex::new(Receivers::new()),
+        }
+    }
+
+    /// Forgets which receivers are done, because the ring has changed.
+    pub(crate) fn restart(&self) {
+        *self.receivers.lock() = Receivers::new();
+    }
+
+    /// Lists the next keys that `receiver` owns.
+    pub(crate) async fn list_page(&self, receiver: &str, request: PageRequest) -> Result<Page, PeerError> {
+        let PageRequest { ring_hash, cursor } = request;
+        let common_view = || {
+            let view = self.cache.view().filter(|view| view.ring_hash() == ring_hash);
+            view.ok_or_else(|| PeerError::Refused("node has another ring; retry later".into()))
+        };
+        let view = common_view()?;
+        let caches = self.cache.state.load().caches.clone();
+        let now = self.cache.leases.clock().now();
+        let cursor =
+            cursor.unwrap_or_else(|| Cursor { started: self.cache.leases.second(now), ..Cursor::default() });
+        let page = Listing { main: &caches.main, view: &view, receiver, now }.page(cursor).await;
+        let state = if page.next.is_some() { ReceiverState::Paging } else { ReceiverState::Done };
+        // The ring is checked again under the lock, so that the end of this handoff does not count for the next one.
+        let mut receivers = self.receivers.lock();
+        receivers.note_listed(&*common_view()?, receiver, state);
+        Ok(page)
+    }
+
+    /// While this node is Draining, waits until all owners are done with its entries or have stopped asking.
+    pub(crate) async fn wait_for_receivers(&self, deadline: Instant) {
+        while let Some(view) = self.cache.view().filter(|view| view.my_state() == Some(State::Draining)) {
+            let unfinished = self.receivers.lock().unfinished(&view);
+            if unfinished.is_empty() {
+                return;
+            }
+            let stalled = self.receivers.lock().idle_time() >= STALL_TIMEOUT;
+            if stalled || Instant::now() >= deadline {
+                let receivers = unfinished.join(", ");
+                tracing::warn!(group = %self.cache.name, receivers, stalled, "stopping before the handoff is complete");
+                return;
+            }
+            sleep(CHECK_INTERVAL).await;
+        }
     }
 
     /// The key's entry in the main cache, if this node may serve it to peers (K6).
@@ -54,10 +119,14 @@ impl HandoffSource {
         if !self.cache.state.load().may_serve_to(Origin::Peer, self.cache.leases.clock().now()) {
             return None;
         }
-        Some(leading_items(keys, |key| self.held_item(key)))
+        let items = leading_items(keys, |key| self.held_item(key));
+        if items.iter().any(Option::is_some) {
+            self.receivers.lock().note_request();
+        }
+        Some(items)
     }
 
-    /// Lists keys that `owner` owns, most recently used first; `None` without a lease.
+    /// Lists keys that `owner` owns, most recently used first, for a node without pages; `None` without a lease.
     pub(crate) async fn keys_owned_by(&self, owner: &str, limit: usize) -> Option<Vec<Key>> {
         let permit = self.list_permits.clone().acquire_owned().await.ok()?;
         let state = self.cache.state.load_full();
@@ -65,12 +134,14 @@ impl HandoffSource {
             .view
             .clone()
             .filter(|_| state.may_serve_to(Origin::Peer, self.cache.leases.clock().now()))?;
-        let owner = owner.to_owned();
+        let name = owner.to_owned();
         let list = move || {
             let _permit = permit;
-            most_recently_used(&state.caches.main, &view, &owner, limit)
+            most_recently_used(&state.caches.main, &view, &name, limit)
         };
-        if USES_BLOCKING_THREADS { tokio::task::spawn_blocking(list).await.ok() } else { Some(list()) }
+        let keys = if USES_BLOCKING_THREADS { tokio::task::spawn_blocking(list).await.ok()? } else { list() };
+        self.receivers.lock().note_listed(&*self.cache.view()?, owner, ReceiverState::Unpaged);
+        Some(keys)
     }
 }
 
@@ -97,7 +168,7 @@ pub fn most_recently_used(main: &Cache, view: &View, owner: &str, limit: usize) 
     main.for_each(&mut |entry| {
         let full = newest.len() >= limit;
         let late = full && newest.peek().is_none_or(|Reverse((used, _))| entry.used() <= *used);
-        if late || !owns(view, owner, entry.key_bytes()) {
+        if late || !is_owner(view, owner, entry.key_bytes()) {
             return;
         }
         if full {
@@ -113,8 +184,4 @@ pub fn most_recently_used(main: &Cache, view: &View, owner: &str, limit: usize) 
             bytes <= MAX_KEY_BYTES
         })
         .collect()
-}
-
-fn owns(view: &View, owner: &str, key: &[u8]) -> bool {
-    matches!(view.owner(key), Some(Place::Peer(member)) if member.name == owner)
 }

@@ -8,6 +8,7 @@
 //! * `refresh`, `fetch`, `load`, `peek`: where an entry comes from. `miss`: joins or starts their flights.
 //! * `set`, `remove`: coordinate an invalidation. `purge`: its step on each node. `sweep`: frees hidden entries.
 //! * `handoff`, `handoff_source`: move entries after a ring change. `inspect`: diagnostics.
+//! * `ttl_change`, `ttl`: apply a shorter TTL to existing entries. `steps`: splits up background work.
 //! * `cache`: this node's entries. `state`: its view and settings. `recorder`: counters and activity.
 //! * [`flight`]: request coalescing (singleflight). [`generation`]: the check that orders loads against purges.
 //! * `tombstones`: the same check for purges of tags and prefixes.
@@ -35,11 +36,15 @@ mod remove;
 mod set;
 mod stale;
 mod state;
+mod steps;
 mod sweep;
 mod sync;
 mod tombstones;
+mod ttl;
+mod ttl_change;
 
 pub use generation::TooManyChanges;
+pub use handoff::throttle::Throttle;
 pub use handoff_source::{leading_items, most_recently_used};
 pub use read_through::ReadThrough;
 pub use recorder::{FlightResult, count_for_answer, count_for_result, miss_count};

@@ -26,6 +26,7 @@ use crate::miss::{Miss, finish_miss};
 use crate::owners::{OWNERS_ASKED, is_mine};
 use crate::peek::peer_health::PeerHealth;
 use crate::state::CacheKind;
+use crate::ttl::Ttls;
 
 mod peer_health;
 
@@ -238,6 +239,7 @@ impl Peeks {
                 && self.cache.fits(entry.value_bytes())
                 && !asked.is_outdated_by(self.cache.tombstone_of(&request.key, entry))
         };
+        let entry = entry.map(|entry| Ttls::of(&self.cache.settings()).cap(&entry, now).into_owned());
         let Some(entry) = entry.filter(is_usable) else { return Some(peek) };
         self.cache.count(Count::PeekHits);
         let keep = self.cache.keep(CacheKind::Main, &request.key, request.hash, &entry, asked);

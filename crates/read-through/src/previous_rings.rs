@@ -7,11 +7,14 @@ use groupcache_cluster::expiry::after;
 use groupcache_cluster::view::View;
 use groupcache_ring::{Member, Placement, State};
 use groupcache_store::value::Key;
+use parking_lot::RwLock;
 use tokio::time::Instant;
 
-/// How long a previous ring is remembered. A pod that leaves lives for about 40 seconds, and keys in use were requested
-/// again by then.
+/// How long a previous ring is remembered at least. Keys in use were requested again by then.
 pub(crate) const PREVIOUS_RING_LIFETIME: Duration = Duration::from_secs(60);
+
+/// How long it is remembered after each step of a handoff: longer than the wait for the next one.
+const PROLONGATION: Duration = Duration::from_secs(30);
 
 /// How many previous rings are remembered: replacing a pod changes the ring twice.
 const MAX_PREVIOUS_RINGS: usize = 2;
@@ -25,7 +28,18 @@ struct PreviousRing {
     ring: Placement,
     members: Arc<[Member]>,
     /// When the ring is forgotten.
-    until: Instant,
+    until: Arc<RwLock<Instant>>,
+}
+
+impl PreviousRing {
+    fn is_active(&self, now: Instant) -> bool {
+        now < *self.until.read()
+    }
+
+    /// `None` also for a Go process, which is not among the members and does not answer peeks.
+    fn owner(&self, key: &[u8]) -> Option<&Member> {
+        self.members.get(self.ring.owner(key)?)
+    }
 }
 
 impl PreviousRings {
@@ -45,23 +59,22 @@ impl PreviousRings {
                     .find_map(|previous| other(view.ring_of(&previous.members), &previous.members))
             }
         }?;
-        let latest = PreviousRing { ring, members, until: after(now, PREVIOUS_RING_LIFETIME) };
-        let still = self.0.iter().filter(|former| now < former.until).cloned();
+        let until = Arc::new(RwLock::new(after(now, PREVIOUS_RING_LIFETIME)));
+        let latest = PreviousRing { ring, members, until };
+        let still = self.0.iter().filter(|former| former.is_active(now)).cloned();
         Some(PreviousRings([latest].into_iter().chain(still).take(MAX_PREVIOUS_RINGS).collect()))
     }
 
     /// True if a previous ring is still remembered.
     pub(crate) fn any_active(&self, now: Instant) -> bool {
-        self.0.iter().any(|former| now < former.until)
+        self.0.iter().any(|former| former.is_active(now))
     }
 
     /// The key's previous owners, without this node, with their present addresses; the latest one first.
     pub(crate) fn owners(&self, key: &Key, view: &View, now: Instant) -> Vec<Member> {
         let mut owners: Vec<Member> = Vec::new();
-        for former in self.0.iter().filter(|former| now < former.until) {
-            let Some(at) = former.ring.owner(key.as_bytes()) else { continue };
-            // An owner that is not among the members is a Go process, which does not answer peeks.
-            let Some(Member { name, .. }) = former.members.get(at) else { continue };
+        for former in self.0.iter().filter(|former| former.is_active(now)) {
+            let Some(Member { name, .. }) = former.owner(key.as_bytes()) else { continue };
             if owners.iter().all(|owner| owner.name != *name) {
                 owners.extend(donor(name, view).cloned());
             }
@@ -69,20 +82,38 @@ impl PreviousRings {
         owners
     }
 
-    /// The names of the members that may hold keys that this node owns now. Members that are leaving come first,
-    /// because they have little time left.
+    /// Keeps the rings for a while longer, because a handoff is still running.
+    pub(crate) fn prolong(&self, now: Instant) {
+        for former in self.0.iter().filter(|former| former.is_active(now)) {
+            let mut until = former.until.write();
+            *until = after(now, PROLONGATION).max(*until);
+        }
+    }
+
+    /// True if this member owned the key just before the current ring.
+    pub(crate) fn was_last_owner(&self, name: &str, key: &[u8]) -> bool {
+        self.0.first().and_then(|former| former.owner(key)).is_some_and(|owner| owner.name == name)
+    }
+
+    /// The names of the members from which keys may have moved to this node with the current ring.
     pub(crate) fn donors(&self, view: &View) -> Vec<String> {
-        let members = self.0.iter().flat_map(|former| former.members.iter());
-        let keeping = members.filter(|member| member.state != State::Joining);
-        let mut donors: Vec<&Member> = keeping.filter_map(|member| donor(&member.name, view)).collect();
-        donors.sort_by_key(|member| (member.state != State::Draining, member.name.clone()));
-        donors.dedup_by(|one, other| one.name == other.name);
-        donors.into_iter().map(|member| member.name.clone()).collect()
+        let Some(former) = self.0.first() else { return Vec::new() };
+        // Rendezvous hashing moves no key between two members that are owners in both rings.
+        let is_rendezvous = matches!((&former.ring, view.ring()), (Placement::Own(_), Placement::Own(_)));
+        let stays = |member: &Member| {
+            member.state == State::Active
+                && view.snapshot().member(&member.name).is_some_and(|now| now.state == State::Active)
+        };
+        let gains_from_all =
+            !is_rendezvous || !former.members.iter().any(|it| it.name == view.me() && stays(it));
+        let members = former.members.iter().filter(|member| member.state != State::Joining);
+        let losing = members.filter(|member| gains_from_all || !stays(member));
+        losing.filter_map(|member| Some(donor(&member.name, view)?.name.clone())).collect()
     }
 }
 
 /// The member of that name, unless it is this node or has nothing yet, because it is joining.
-fn donor<'a>(name: &str, view: &'a View) -> Option<&'a Member> {
+pub(crate) fn donor<'a>(name: &str, view: &'a View) -> Option<&'a Member> {
     let member = view.member(name).filter(|_| name != view.me())?;
     (member.state != State::Joining).then_some(member)
 }
@@ -170,12 +201,20 @@ mod tests {
     }
 
     #[test]
-    fn leaving_members_come_first_and_joining_ones_are_left_out() {
+    fn a_new_owner_asks_all_members_but_the_joining_ones() {
         let now = Instant::now();
         let before = view(1, &[B, C, ("d", State::Joining), ("e", State::Active)], vec![]);
         let after =
             view(2, &[A, B, ("c", State::Draining), ("d", State::Active), ("e", State::Joining)], vec![]);
         let rings = PreviousRings::default().after_adopting(Some(&before), &after, now).unwrap();
-        assert_eq!(rings.donors(&after), ["c", "b"]);
+        assert_eq!(rings.donors(&after), ["b", "c"]);
+    }
+
+    #[test]
+    fn an_owner_that_stays_asks_only_the_members_that_leave() {
+        let before = view(1, &[A, B, C], vec![]);
+        let after = view(2, &[A, B, ("c", State::Draining)], vec![]);
+        let rings = PreviousRings::default().after_adopting(Some(&before), &after, Instant::now()).unwrap();
+        assert_eq!(rings.donors(&after), ["c"]);
     }
 }

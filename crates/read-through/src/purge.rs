@@ -16,6 +16,7 @@ use crate::cache::LocalCache;
 use crate::generation::{Generation, Generations, PurgeEffect, TooManyChanges};
 use crate::state::CacheKind;
 use crate::sweep::Sweeper;
+use crate::ttl::Ttls;
 
 /// Drops keys and opens their windows (K1, K2). Returns the generation for [`store`], or 0 if none may follow.
 pub(crate) fn purge(
@@ -131,6 +132,8 @@ pub(crate) fn store(
     let hash = cache.hasher.hash_one(key);
     let now = cache.leases.clock().now();
     let state = cache.state.load_full();
+    let ttls = Ttls::of(&state.settings);
+    let entry = &*ttls.cap(entry, now);
     let policy = state.aging_policy(CacheKind::Main, key, &entry.metadata);
     let second = cache.leases.second(now);
     let Some(prepared) = state.caches.main.prepare(key, entry, policy, second, now) else {
@@ -143,7 +146,8 @@ pub(crate) fn store(
         let present = cache.state.load();
         present.caches.remove(key.as_bytes());
         let is_purged = cache.tombstone_of(key, entry).is_after(own_purge);
-        if !is_purged && present.serves(now) && Arc::ptr_eq(&present.caches, &state.caches) {
+        let is_unchanged = Arc::ptr_eq(&present.caches, &state.caches) && Ttls::of(&present.settings) == ttls;
+        if !is_purged && present.serves(now) && is_unchanged {
             present.caches.main.insert(prepared, now);
         }
     };

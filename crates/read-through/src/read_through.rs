@@ -9,12 +9,13 @@ use groupcache_cluster::answer::{Answer, GetError, Origin, ServeError, Served};
 use groupcache_cluster::budget::ValueBudget;
 use groupcache_cluster::explanation::{Explanation, FailedRemove, HotKey};
 use groupcache_cluster::failure::{RemoveError, SetError};
+use groupcache_cluster::handoff::{Page, PageRequest, Progress};
 use groupcache_cluster::hit::without_metadata;
 use groupcache_cluster::key_list::KeyList;
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::loader::{LoadError, Loader};
 use groupcache_cluster::named::GroupName;
-use groupcache_cluster::peer::{NoPeers, Peers, PurgeTarget};
+use groupcache_cluster::peer::{NoPeers, PeerError, Peers, PurgeTarget};
 use groupcache_cluster::purges::PurgeNotifier;
 use groupcache_cluster::selector::{RemoveMatchingError, Selector};
 use groupcache_cluster::settings::Settings;
@@ -28,17 +29,19 @@ use crate::cache::LocalCache;
 use crate::generation::TooManyChanges;
 use crate::get::Gets;
 use crate::handoff::Handoff;
+use crate::handoff::throttle::Throttle;
 use crate::handoff_source::HandoffSource;
 use crate::owners::is_mine;
 use crate::remove::Removes;
-use crate::{inspect, many, peek, purge, set};
+use crate::ttl::Ttls;
+use crate::{inspect, many, peek, purge, set, ttl_change};
 
 /// A read-through group on one node.
 pub struct ReadThrough {
     cache: Arc<LocalCache>,
     gets: Gets,
     removes: Arc<Removes>,
-    handoff: Arc<Handoff>,
+    handoff: Handoff,
     source: HandoffSource,
 }
 
@@ -184,12 +187,19 @@ impl ReadThrough {
 
     /// Adopts a view, unless it is older than the current one, and starts the handoff of the keys that have moved.
     pub fn adopt(&self, view: Arc<View>) {
-        self.cache.adopt(view, || self.handoff.start());
+        self.cache.adopt(view, || {
+            self.source.restart();
+            self.handoff.start();
+        });
     }
 
-    /// Replaces the settings and the loader. Entries are retained unless the budget changes.
+    /// Replaces the settings and the loader. Entries stay as far as they fit, and a shorter TTL applies to them.
     pub fn configure(&self, settings: Settings, loader: Arc<dyn Loader>) {
+        let is_shorter = Ttls::of(&settings).any_shorter_than(Ttls::of(&self.settings()));
         self.cache.configure(settings, loader);
+        if is_shorter {
+            ttl_change::cap_entries(self.cache.clone());
+        }
     }
 
     /// Empties a group that was removed from the configuration, and stops caching.
@@ -222,7 +232,9 @@ impl ReadThrough {
     /// The current sizes of the group's caches.
     #[must_use]
     pub fn sizes(&self) -> Sizes {
-        self.cache.sizes()
+        let mut sizes = self.cache.sizes();
+        sizes.handoff_pending = self.handoff.progress().pending;
+        sizes
     }
 
     /// Drops keys on this node and opens their windows, for a purge of this or another node (K1, K2).
@@ -263,10 +275,34 @@ impl ReadThrough {
         peek::serve_without_loading(&self.cache, key, deadline).await
     }
 
-    /// True during a handoff to this node, which takes at most a minute.
+    /// True during a handoff to this node.
     #[must_use]
     pub fn is_taking_over(&self) -> bool {
         self.handoff.is_running()
+    }
+
+    /// How far the latest handoff to this node has come.
+    #[must_use]
+    pub fn handoff_progress(&self) -> Progress {
+        self.handoff.progress()
+    }
+
+    /// Makes handoffs share their limits with those of other groups. Call it before the first [`Self::adopt`].
+    pub fn set_throttle(&self, throttle: Arc<Throttle>) {
+        self.handoff.set_throttle(throttle);
+    }
+
+    /// Lists the next keys that the node `receiver` owns, most used first.
+    ///
+    /// # Errors
+    /// If that node has another ring.
+    pub async fn list_page(&self, receiver: &str, request: PageRequest) -> Result<Page, PeerError> {
+        self.source.list_page(receiver, request).await
+    }
+
+    /// While this node is Draining, waits until the new owners have copied its entries or have stopped asking.
+    pub async fn wait_for_receivers(&self, deadline: Instant) {
+        self.source.wait_for_receivers(deadline).await;
     }
 
     /// The key's entry in the main cache, if this node may serve it to peers (K6).

@@ -52,9 +52,6 @@ pub use record::{PreparedEntry, Record};
 pub use store::Position;
 pub use usage::Usage;
 
-/// Handoff leaves 1/8 of a cache free for keys that are requested on this node.
-const HANDOFF_RESERVE_SHARE: u64 = 8;
-
 /// With fewer keys, a second pass over them costs more than it saves.
 const MIN_PREFETCHED_KEYS: usize = 4;
 
@@ -184,10 +181,11 @@ impl Cache {
         (keys, next)
     }
 
-    /// True if handoffs have to leave the remaining space free.
-    pub fn is_nearly_full(&self) -> bool {
-        let is_reached = |used: u64, limit: u64| used >= limit - limit / HANDOFF_RESERVE_SHARE;
-        is_reached(self.bytes(), self.capacity().bytes) || is_reached(self.entries(), self.capacity().entries)
+    /// True if this many more entries of the average size fit without an eviction.
+    pub fn has_space_for(&self, entries: u64) -> bool {
+        let size = self.store.size();
+        let bytes = size.bytes.checked_div(size.entries).unwrap_or(0) * entries;
+        !Size { bytes: size.bytes + bytes, entries: size.entries + entries }.exceeds(self.capacity())
     }
 
     /// Prepares an entry for [`Cache::insert`]; `None` if it is too large.
@@ -240,6 +238,11 @@ impl Cache {
     /// Gives the key's entry at least this usage, as of this second. This undoes [`Cache::demote`].
     pub fn raise_usage(&self, key: &[u8], usage: Usage, second: u32) {
         self.store.raise_usage(key, usage, second);
+    }
+
+    /// Lets the key's entry expire at the time that `expiry` returns for it, if that is earlier.
+    pub fn shorten_expiry(&self, key: &[u8], expiry: impl FnOnce(&Record<'_>) -> Option<Instant>) {
+        self.store.shorten_expiry(key, |entry| expiry(entry).map(Timestamp::of));
     }
 
     /// Drops the key's entry unless it is newer than `new`. Call it under the generation lock.

@@ -8,6 +8,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream;
 use groupcache_group::clock::Clock;
+use groupcache_group::handoff::{Page, PageError, PageRequest};
 use groupcache_group::peer::{
     Answer, Call, FetchManyRequest, FetchOutcome, FetchRequest, PeerError, Peers, PurgeAck, PurgeTarget,
     Reply, Request, StoreRequest,
@@ -172,6 +173,14 @@ fn no_response(time_limit: Duration) -> PeerError {
 }
 
 impl Peers for NodesAndGoProcesses {
+    fn list_page<'a>(
+        &'a self,
+        peer: &'a Member,
+        call: Call<PageRequest>,
+    ) -> BoxFuture<'a, Result<Page, PageError>> {
+        self.nodes.list_page(peer, call)
+    }
+
     fn call<'a>(&'a self, peer: &'a Member, call: Call) -> BoxFuture<'a, Result<Reply, PeerError>> {
         if !peer.is_go_process() {
             return self.nodes.call(peer, call);

@@ -119,7 +119,9 @@ fn requests(service: &str, method: &str, get: &wire::GetRequest) -> Vec<(Subject
         ("InspectService", "Status") | ("ClusterService", "Describe") => {
             return vec![(Subject::AllGroups, Vec::new())];
         }
-        ("ClusterService" | "LoaderService", _) => return vec![(Subject::Nothing, Vec::new())],
+        ("ClusterService" | "HandoffService" | "LoaderService", _) => {
+            return vec![(Subject::Nothing, Vec::new())];
+        }
         _ => panic!("list the new method {service}/{method}"),
     };
     messages.into_iter().map(|message| (Subject::OneGroup, message)).collect()

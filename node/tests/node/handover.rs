@@ -3,12 +3,12 @@
 use std::time::Duration;
 
 use groupcache_node::node::Node;
-use groupcache_proto::cluster::Configuration;
-use groupcache_proto::convert;
+use groupcache_proto::cluster::{ApplyRequest, Configuration};
+use groupcache_proto::{convert, handoff_status};
 use groupcache_ring::{Ring, Snapshot, State, Version};
 use tokio::time::{sleep, timeout};
 
-use crate::support::{Cluster, Source, apply, config, start, users, value};
+use crate::support::{Cluster, Source, apply, cluster_client, config, start, users, value};
 
 /// Pushes a membership in which the first node is the only voter and the last one has this state. Waits until the nodes
 /// hold read leases.
@@ -56,13 +56,15 @@ async fn an_added_node_receives_its_partition_and_no_key_is_loaded_again() {
     let moved = keys.iter().filter(|key| ring.owner(key.as_bytes()) == Some(2)).count() as u64;
     let new = &cluster.nodes[2];
     let take_over = async {
-        while stats(new).taken_over < moved {
+        while stats(new).taken_over < moved || new.groups().are_taking_over() {
             sleep(Duration::from_millis(5)).await;
         }
     };
     let finished = timeout(Duration::from_secs(30), take_over).await;
     assert!(finished.is_ok(), "{:?} of {moved}", stats(new));
     assert_eq!((stats(new).offered, stats(new).taken_over), (moved, moved));
+    let response = cluster_client(new).apply(ApplyRequest::default()).await.unwrap();
+    assert_eq!(handoff_status::read(&response).unwrap().percent, 100);
     for key in &keys {
         assert_eq!(value(new, key).await, *key);
         assert_eq!(source.loads_of(key), 1, "{key}");

@@ -1045,7 +1045,7 @@ pub struct ApplyResponse {
     /// state does. Hashes from different processes are not comparable.
     #[prost(uint64, tag = "9")]
     pub state: u64,
-    /// True during handoff, while the node copies the entries that it gained in a membership change (at most one minute).
+    /// True during handoff, while the node copies the entries that it gained in a membership change.
     /// A rolling update waits for this.
     #[prost(bool, tag = "10")]
     pub taking_over: bool,
@@ -2119,6 +2119,7 @@ pub mod cluster_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// KeysOf lists the keys in the receiver's main cache that the caller now owns, most recently used first, for handoff.
+        /// It is used only with nodes that lack HandoffService.
         pub async fn keys_of(
             &mut self,
             request: impl tonic::IntoRequest<super::KeysOfRequest>,
@@ -2363,6 +2364,7 @@ pub mod cluster_service_server {
             + std::marker::Send
             + 'static;
         /// KeysOf lists the keys in the receiver's main cache that the caller now owns, most recently used first, for handoff.
+        /// It is used only with nodes that lack HandoffService.
         async fn keys_of(
             &self,
             request: tonic::Request<super::KeysOfRequest>,
@@ -3247,6 +3249,382 @@ pub mod cluster_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "groupcache.cluster.v1.ClusterService";
     impl<T> tonic::server::NamedService for ClusterServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// ListPageRequest asks for one page of keys. It may be repeated.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ListPageRequest {
+    #[prost(message, optional, tag = "1")]
+    pub caller: ::core::option::Option<Caller>,
+    /// The name of the group.
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    /// The caller's ApplyResponse.ring_hash.
+    #[prost(fixed64, tag = "3")]
+    pub ring_hash: u64,
+    /// ListPageResponse.next of the previous page. Absent: the first page.
+    #[prost(message, optional, tag = "4")]
+    pub cursor: ::core::option::Option<HandoffCursor>,
+}
+/// ListPageResponse is one page. It may have no keys even if further pages do.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct ListPageResponse {
+    #[prost(message, repeated, tag = "1")]
+    pub keys: ::prost::alloc::vec::Vec<OfferedKey>,
+    /// The number of the caller's entries that were counted so far. It is final before the first key is listed.
+    #[prost(uint64, tag = "2")]
+    pub total: u64,
+    /// Absent: the handoff is complete.
+    #[prost(message, optional, tag = "3")]
+    pub next: ::core::option::Option<HandoffCursor>,
+}
+/// HandoffCursor is where a handoff continues. Only the node that returned it interprets it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HandoffCursor {
+    /// The index of the scan.
+    #[prost(uint32, tag = "1")]
+    pub pass: u32,
+    /// The position within the scan.
+    #[prost(fixed64, tag = "2")]
+    pub position: u64,
+    /// The lowest key at that position that was not listed yet.
+    #[prost(bytes = "bytes", tag = "3")]
+    pub first_key: ::prost::bytes::Bytes,
+    /// When the handoff started, in seconds of the node's uptime.
+    #[prost(uint32, tag = "4")]
+    pub started: u32,
+    /// As ListPageResponse.total.
+    #[prost(uint64, tag = "5")]
+    pub total: u64,
+}
+/// OfferedKey describes an entry that the caller may copy.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct OfferedKey {
+    #[prost(bytes = "bytes", tag = "1")]
+    pub key: ::prost::bytes::Bytes,
+    /// How much it is used, from 0 (least) to 5.
+    #[prost(uint32, tag = "2")]
+    pub usage: u32,
+    /// The size of its key, metadata and value.
+    #[prost(uint32, tag = "3")]
+    pub size: u32,
+}
+/// HandoffStatus describes the latest handoff to a node. It is in the header `groupcache-handoff-bin` of the response to
+/// ClusterService.Apply.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HandoffStatus {
+    /// How much of it is done, in steps of 10.
+    #[prost(uint32, tag = "1")]
+    pub percent: u32,
+    /// The number of entries that did not fit, or whose previous owner stopped responding.
+    #[prost(uint64, tag = "2")]
+    pub left_behind: u64,
+}
+/// Generated client implementations.
+pub mod handoff_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// HandoffService is used by the nodes of a cluster. Release 0.2 lacks it, and is asked with ClusterService.KeysOf.
+    #[derive(Debug, Clone)]
+    pub struct HandoffServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl HandoffServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> HandoffServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> HandoffServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            HandoffServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// ListPage lists the next keys that the caller now owns, most used first. The caller copies their entries with
+        /// ClusterService.PeekMany before it asks for the next page. It fails with FAILED_PRECONDITION if the rings differ.
+        pub async fn list_page(
+            &mut self,
+            request: impl tonic::IntoRequest<super::ListPageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListPageResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/groupcache.cluster.v1.HandoffService/ListPage",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("groupcache.cluster.v1.HandoffService", "ListPage"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod handoff_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with HandoffServiceServer.
+    #[async_trait]
+    pub trait HandoffService: std::marker::Send + std::marker::Sync + 'static {
+        /// ListPage lists the next keys that the caller now owns, most used first. The caller copies their entries with
+        /// ClusterService.PeekMany before it asks for the next page. It fails with FAILED_PRECONDITION if the rings differ.
+        async fn list_page(
+            &self,
+            request: tonic::Request<super::ListPageRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::ListPageResponse>,
+            tonic::Status,
+        >;
+    }
+    /// HandoffService is used by the nodes of a cluster. Release 0.2 lacks it, and is asked with ClusterService.KeysOf.
+    #[derive(Debug)]
+    pub struct HandoffServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> HandoffServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for HandoffServiceServer<T>
+    where
+        T: HandoffService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/groupcache.cluster.v1.HandoffService/ListPage" => {
+                    #[allow(non_camel_case_types)]
+                    struct ListPageSvc<T: HandoffService>(pub Arc<T>);
+                    impl<
+                        T: HandoffService,
+                    > tonic::server::UnaryService<super::ListPageRequest>
+                    for ListPageSvc<T> {
+                        type Response = super::ListPageResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::ListPageRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as HandoffService>::list_page(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = ListPageSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for HandoffServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "groupcache.cluster.v1.HandoffService";
+    impl<T> tonic::server::NamedService for HandoffServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

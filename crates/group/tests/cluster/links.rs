@@ -7,6 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use groupcache_group::group::{Mode, Settings};
 use groupcache_group::groups::Groups;
+use groupcache_group::handoff::{self, Page, PageError, PageRequest};
 use groupcache_group::leases::{DEFAULT_BOUND, Leases, heartbeats};
 use groupcache_group::loader::{Loader, NoLoader};
 use groupcache_group::peer::{Answer, Call, KeyValueAnswer, PeerError, Peers, Process, Reply, Request};
@@ -99,6 +100,21 @@ impl Peers for NetworkPeers {
                 ack.knows_tags &= !self.network.without_tags.lock().contains(&peer.name);
             }
             answer
+        })
+    }
+
+    fn list_page<'a>(
+        &'a self,
+        peer: &'a Member,
+        call: Call<PageRequest>,
+    ) -> BoxFuture<'a, Result<Page, PageError>> {
+        Box::pin(async move {
+            if [&self.me, &peer.name].iter().any(|name| self.network.without_pages.lock().contains(*name)) {
+                return Err(PageError::Unsupported);
+            }
+            self.deliver(Message::Keys, &peer.name).await?;
+            self.exchange_memberships(&peer.name);
+            Ok(handoff::list_page(&self.network.node(&peer.name), &self.me, call).await?)
         })
     }
 }

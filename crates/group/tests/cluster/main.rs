@@ -7,8 +7,10 @@
 mod abandoned;
 mod batches;
 mod callers;
+mod edits;
 mod failover;
 mod fill_locks;
+mod full_rollout;
 mod full_sync;
 mod gets;
 mod hand_over;

@@ -57,6 +57,11 @@ pub trait Control: Send + Sync + 'static {
         let _ = node;
     }
 
+    /// Records that this process of a member has begun to shut down.
+    fn note_stopping(&self, node: &str, boot: u64) {
+        let _ = (node, boot);
+    }
+
     /// Records a version seen from a peer. If it is newer than this node's, the snapshot is fetched in the background.
     fn note_version(&self, node: &str, version: Version);
 

@@ -7,6 +7,7 @@ use axum::middleware::from_fn;
 use axum::response::IntoResponse;
 use groupcache_group::groups::Groups;
 use groupcache_proto::cluster::cluster_service_server::ClusterServiceServer;
+use groupcache_proto::cluster::handoff_service_server::HandoffServiceServer;
 use http::{Request, Response, StatusCode};
 use tonic::Status;
 use tonic::service::Routes;
@@ -25,8 +26,8 @@ const MAX_MESSAGE_BYTES: usize = 16 << 20;
 pub fn of(groups: Arc<Groups>, control: Arc<dyn Control>) -> Endpoints {
     let nodes = ClusterServer::new(groups, control);
     let server = ClusterServiceServer::new(nodes.clone()).max_decoding_message_size(MAX_MESSAGE_BYTES);
-    let router =
-        Routes::new(server).into_axum_router().layer(from_fn(roles::authorize)).fallback(unknown_path);
+    let routes = Routes::new(server).add_service(HandoffServiceServer::new(nodes.clone()));
+    let router = routes.into_axum_router().layer(from_fn(roles::authorize)).fallback(unknown_path);
     Endpoints { router, refuse, hits: None, framed: Some(Arc::new(nodes)) }
 }
 

@@ -6,6 +6,7 @@ use std::sync::atomic::AtomicBool;
 
 use groupcache_ports::dialing::{CONNECT_TIMEOUT, Dialer, uri};
 use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
+use groupcache_proto::cluster::handoff_service_client::HandoffServiceClient;
 use groupcache_ring::Member;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -47,6 +48,8 @@ pub(super) struct Link {
     pub(super) has_answered_many: AtomicBool,
     /// A separate connection for large values, which would delay other calls.
     pub(super) bulk: ClusterServiceClient<Channel>,
+    /// It shares the connection of `client`.
+    pub(super) handoff: HandoffServiceClient<Channel>,
     pub(super) exchange: Exchange,
     pub(super) breaker: Arc<Breaker>,
     pub(super) call_permits: Semaphore,
@@ -106,14 +109,15 @@ impl Links {
 
 impl Link {
     fn new(me: u64, boot: u64, address: &str, dialer: &Dialer, metrics: &PeerMetrics) -> Self {
-        let client = connect(address, dialer);
+        let channel = connect(address, dialer);
         let breaker = Arc::new(Breaker::new(me.rotate_left(32) ^ boot, metrics.clone()));
         Link {
             boot,
             exchange: Exchange::new(address, dialer, &breaker),
-            client,
+            client: cluster_client(channel.clone()),
+            handoff: HandoffServiceClient::new(channel),
             has_answered_many: AtomicBool::new(false),
-            bulk: connect(address, dialer),
+            bulk: cluster_client(connect(address, dialer)),
             breaker,
             call_permits: Semaphore::new(MAX_CONCURRENT_CALLS),
             purge_permits: Semaphore::new(MAX_CONCURRENT_PURGES),
@@ -123,19 +127,22 @@ impl Link {
 }
 
 /// A connection that is opened lazily, and reopened after a failure.
-fn connect(address: &str, dialer: &Dialer) -> ClusterServiceClient<Channel> {
+fn connect(address: &str, dialer: &Dialer) -> Channel {
     let dialer = dialer.clone();
     let to = address.to_owned();
     let dial = move |_: http::Uri| {
         let connection = dialer.dial(&to);
         async move { connection.await.map(TokioIo::new) }
     };
-    let channel = Endpoint::from(uri(address))
+    Endpoint::from(uri(address))
         .connect_timeout(CONNECT_TIMEOUT)
         .http2_keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_INTERVAL)
         .keep_alive_while_idle(true)
-        .connect_with_connector_lazy(tower::service_fn(dial));
+        .connect_with_connector_lazy(tower::service_fn(dial))
+}
+
+fn cluster_client(channel: Channel) -> ClusterServiceClient<Channel> {
     ClusterServiceClient::new(channel)
         .max_decoding_message_size(MAX_MESSAGE_BYTES)
         .max_encoding_message_size(MAX_MESSAGE_BYTES)

@@ -68,6 +68,9 @@ impl Sendable for Reply {
         match &self.answer {
             peer::Answer::Fetch(FetchOutcome::Found(answer)) => answer.value_bytes(),
             peer::Answer::Peek(Some(entry)) => entry.value_bytes(),
+            peer::Answer::PeekMany(entries) => {
+                entries.iter().flatten().map(|entry| entry.value_bytes()).sum()
+            }
             // These are small, or their size is limited.
             _ => 0,
         }

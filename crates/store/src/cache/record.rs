@@ -265,12 +265,21 @@ pub struct PreparedEntry<'a> {
     pub(super) freshness: Freshness,
     pub(super) second: u32,
     pub(super) usage: Option<Usage>,
+    pub(super) wins_ties: bool,
     charge: Option<u64>,
 }
 
 impl<'a> PreparedEntry<'a> {
     pub(super) fn new(key: &'a Key, item: &'a Item, freshness: Freshness, second: u32) -> Self {
-        PreparedEntry { key: key.as_bytes(), item, freshness, second, usage: None, charge: None }
+        PreparedEntry {
+            key: key.as_bytes(),
+            item,
+            freshness,
+            second,
+            usage: None,
+            wins_ties: false,
+            charge: None,
+        }
     }
 
     /// Gives the entry the usage that it had on another node, as of the second for which it was prepared. A full cache
@@ -278,6 +287,12 @@ impl<'a> PreparedEntry<'a> {
     #[must_use]
     pub fn with_usage(self, usage: Usage) -> Self {
         PreparedEntry { usage: Some(usage), ..self }
+    }
+
+    /// Lets an entry [with a usage](Self::with_usage) also evict entries that are used just as much.
+    #[must_use]
+    pub fn winning_ties(self, wins_ties: bool) -> Self {
+        PreparedEntry { wins_ties, ..self }
     }
 
     /// Charges the entry with these bytes instead of its own, so that a simulation need not store values.

@@ -124,7 +124,8 @@ impl Store {
             while let Some(usage) = entry.usage
                 && size_with_entry(writer).exceeds(limit)
             {
-                if !evict_least_used(writer, |other| other < usage, entry.second, now) {
+                let may_evict = |other| other < usage || (other == usage && entry.wins_ties);
+                if !evict_least_used(writer, may_evict, entry.second, now) {
                     return false;
                 }
             }
@@ -166,6 +167,11 @@ impl Store {
     pub(super) fn raise_usage(&self, key: &[u8], usage: Usage, second: u32) {
         let is_lower = |record: &Record<'_>| record.usage(second) <= usage;
         self.requeue_if(key, usage.queue(), is_lower, |counter| *counter = UseCounter::new(usage, second));
+    }
+
+    /// Lets the key's entry expire at the time that `expiry` returns for it, if that is earlier.
+    pub(super) fn shorten_expiry(&self, key: &[u8], expiry: impl FnOnce(&Record<'_>) -> Option<Timestamp>) {
+        self.write(|writer| writer.shorten_expiry(key, expiry));
     }
 
     /// Changes the time of the next refresh of the key's entry, if that is still the one that was loaded at `loaded`.

@@ -124,6 +124,21 @@ impl Writer<'_> {
         true
     }
 
+    /// Lets the key's entry expire at the time that `expiry` returns for it, if that is earlier.
+    pub(super) fn shorten_expiry(
+        &mut self,
+        key: &[u8],
+        expiry: impl FnOnce(&Record<'_>) -> Option<Timestamp>,
+    ) {
+        let hash = self.shards.hasher.hash_one(key);
+        let mut shard = self.shards.of_hash(hash).write();
+        let Some((place, record)) = shard.find(hash, key) else { return };
+        let Some(expires) = expiry(&record) else { return };
+        let (header, _) = shard.pages.record_mut(place);
+        header.expires = header.expires.min(expires);
+        self.note_deadlines(place, &shard.pages.record(place));
+    }
+
     /// Removes an entry that nobody asked to remove, and counts it as evicted or expired.
     pub(super) fn evict(&mut self, shard: &mut Shard, place: Place, now: Timestamp) {
         let record = shard.pages.record(place);

@@ -5,6 +5,8 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_group::handoff::{Page, PageRequest};
+use groupcache_group::named::GroupName;
 use groupcache_group::peer::{self, Call, PeerError};
 use groupcache_group::value::Entry;
 use groupcache_ring::{Snapshot, Version};
@@ -46,6 +48,8 @@ impl<T> Sent<T> {
 pub enum Request {
     /// A call between the groups of two nodes; with the time that the caller waits.
     Peer(Box<Sent<Call>>, Duration),
+    /// List a page of a handoff.
+    Page(GroupName, PageRequest),
     /// Return the snapshot in use.
     Pull,
     /// Adopt a snapshot of the operator.
@@ -64,6 +68,8 @@ pub enum Reply {
     Pending,
     /// The result of a call between groups.
     Peer(Sent<Result<peer::Reply, PeerError>>),
+    /// A page of a handoff.
+    Page(Result<Page, PeerError>),
     /// The snapshot in use.
     Snapshot(Option<Arc<Snapshot>>),
     /// The answer to a push.

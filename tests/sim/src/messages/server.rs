@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_group::group::Source;
+use groupcache_group::handoff;
 use groupcache_group::peer::{self, Answer, Call, FetchOutcome, FetchRequest, PeerError};
 use groupcache_group::value::Key;
 use groupcache_group::view::Place;
@@ -71,6 +72,14 @@ async fn answer(
                 ack.boot = node.delivery.lock().process(node.me);
             }
             Reply::Peer(Sent { content, at: node.clock.now() })
+        }
+        Request::Page(group, request) => {
+            let deadline = Instant::now() + CATCH_UP;
+            if version > node.version() {
+                node.catch_up(caller, version, deadline).await;
+            }
+            let call = Call { group, version, deadline, request };
+            Reply::Page(handoff::list_page(&node.groups, &caller_name, call).await)
         }
         Request::Announce { released } => {
             // A node believes only the process that listens at the member's address.

@@ -1,0 +1,36 @@
+//! Asks a previous owner for a page of a handoff.
+
+use groupcache_group::handoff::{Page, PageError, PageRequest};
+use groupcache_group::peer::Call;
+use groupcache_proto::cluster::{Caller, ListPageRequest};
+use tokio::time::timeout_at;
+use tonic::Code;
+
+use crate::peers::call_result;
+use crate::peers::links::Link;
+use crate::peers::target::LocalNode;
+use crate::wire::pages::{cursor_to_wire, page_from_wire};
+
+pub(super) async fn list_page(
+    local: &LocalNode,
+    link: &Link,
+    peer: &str,
+    call: Call<PageRequest>,
+) -> Result<Page, PageError> {
+    let Call { group, version, deadline, request } = call;
+    let caller =
+        Caller { known_as: group.known_as(), expected_boot: link.boot, ..local.caller(peer, version) };
+    let message = ListPageRequest {
+        caller: Some(caller),
+        group: group.to_string(),
+        ring_hash: request.ring_hash,
+        cursor: request.cursor.map(cursor_to_wire),
+    };
+    let answer = timeout_at(deadline, link.handoff.clone().list_page(message)).await;
+    if matches!(&answer, Ok(Err(status)) if status.code() == Code::Unimplemented) {
+        return Err(PageError::Unsupported);
+    }
+    let answer = call_result(answer);
+    local.count("list_page", &answer);
+    Ok(page_from_wire(answer?.into_inner()))
+}
