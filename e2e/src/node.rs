@@ -131,6 +131,15 @@ impl Nodes {
         Self::start_binary(&current_binary()?, hosts, scenario, configuration, Discovery::Gossip)
     }
 
+    /// Starts the node `a` on loopback as the seed of a gossip cluster. The flags must include a memory limit.
+    ///
+    /// # Errors
+    /// When it does not get ready; the error names its log.
+    pub fn start_seed(flags: &[&str], scenario: &str, configuration: &Value) -> Result<Self> {
+        let nodes = vec![Node::on_loopback("a")?];
+        Self::launch_all(&current_binary()?, flags, scenario, nodes, configuration, Discovery::Gossip)
+    }
+
     /// Starts nodes from a given binary, such as that of another release, each in one of these network namespaces.
     ///
     /// # Errors
@@ -280,6 +289,16 @@ impl Node {
         let [data, cluster, admin, redis] = OWN_PORTS.map(|port| SocketAddr::new(host.address, port));
         let ports = Ports { data, cluster, admin, redis };
         Node { name: host.name.clone(), proxy: None, host: Some(host.clone()), ports, process: None }
+    }
+
+    /// A node on loopback without a proxy, which has not been started.
+    ///
+    /// # Errors
+    /// When no ports are free.
+    pub fn on_loopback(name: &str) -> Result<Self> {
+        let ports = ports::free(4)?;
+        let ports = Ports { data: ports[0], cluster: ports[1], admin: ports[2], redis: ports[3] };
+        Ok(Node { name: name.to_owned(), proxy: None, host: None, ports, process: None })
     }
 
     /// The address that other nodes use.

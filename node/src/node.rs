@@ -22,7 +22,7 @@ use groupcache_process::shutdown::{Shutdown, ShutdownResult};
 use groupcache_process::telemetry::LogFilter;
 use prometheus_client::registry::Registry;
 use tokio::net::TcpListener;
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
 use crate::calls::Calls;
 use crate::data::{encrypted, endpoints};
@@ -37,9 +37,12 @@ use crate::start::config::Config;
 const CLIENT_STREAMS: u32 = 128;
 
 /// Timeout for closing all ports, and the share of it for the ports of applications. Kubernetes kills a node 25 s after
-/// its drain delay (`operator/src/decide/plan/statefulset.rs`).
+/// its drain delay and handoff time (`operator/src/decide/plan/statefulset.rs`).
 const CLOSE_TIMEOUT: Duration = Duration::from_secs(23);
 const CLIENT_CLOSE_TIMEOUT: Duration = Duration::from_secs(20);
+
+/// The rest of the drain delay once clients have no other node to move to. Meanwhile it leaves the Service's endpoints.
+const LAST_NODE_DELAY: Duration = Duration::from_secs(2);
 
 /// A running node.
 #[derive(Debug)]
@@ -133,8 +136,8 @@ impl Node {
         })
     }
 
-    /// Serves until shutdown is requested, then drains: the node reports not ready, serves for the drain delay, and
-    /// closes its ports.
+    /// Serves until shutdown is requested, then drains: the node reports not ready, serves for the drain delay and
+    /// until its entries are handed off, and closes its ports.
     pub async fn run(mut self) -> ShutdownResult {
         self.shutdown.draining().await;
         self.member.parts.control.drain();
@@ -154,7 +157,22 @@ impl Node {
         let announcement = self.member.parts.control.announce();
         let delay = self.config.drain_delay;
         tracing::info!(seconds = delay.as_secs(), "draining: reporting not ready, still serving");
-        tokio::join!(announcement, tokio::time::sleep(delay), self.member.hand_over());
+        let control = &self.member.parts.control;
+        // The clients of a static membership may move to nodes that it does not list, behind a load balancer.
+        let is_static = self.config.member.fixed.is_some();
+        let alone = async {
+            control.wait_until_alone().await;
+            tracing::info!("no other node remains: cutting the drain short");
+            sleep(LAST_NODE_DELAY).await;
+        };
+        let clients_moved = async {
+            tokio::select! {
+                () = sleep(delay) => {}
+                () = alone, if !is_static => {}
+            }
+        };
+        tokio::join!(announcement, clients_moved, self.member.hand_over());
+        self.member.wait_for_receivers().await;
         let now = Instant::now();
         // Client ports close first: meanwhile other nodes can still call this one.
         let client_ports = [&mut self.data_port].into_iter().chain(&mut self.redis_port);

@@ -5,7 +5,9 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use groupcache_control::handoff::handoff_time;
 use groupcache_group::groups::Groups;
+use groupcache_group::handoff;
 use groupcache_group::leases::heartbeats;
 use groupcache_process::readiness::{Condition, Readiness};
 use groupcache_ring::State;
@@ -46,10 +48,8 @@ const CLUSTER_LIMITS: Limits = Limits {
     spread: Duration::ZERO,
 };
 
-/// How long a stopping member waits for its handoff to finish.
-const HANDOFF_TIMEOUT: Duration = Duration::from_secs(5);
-/// The part of that time allowed for copying entries, once the others own the keys.
-const TRANSFER_TIME: Duration = Duration::from_secs(1);
+/// How long a stopping member waits for a ring in which it owns no keys.
+const RING_CHANGE_TIMEOUT: Duration = Duration::from_secs(5);
 /// How long it then waits for a ring that still needs it for a quorum. A change settles in one staleness bound.
 const SETTLING_TIMEOUT: Duration = Duration::from_secs(15);
 /// How long it waits, concurrently, for the others to take over the entries of key-value groups.
@@ -70,6 +70,8 @@ pub struct Member {
     pub port: Port,
     /// `None` without `--join`, and once this member has left the gossip.
     gossip: Option<Gossip>,
+    /// How long it waits for the new owners of its entries when it stops.
+    handoff_time: Duration,
     /// Tasks that are aborted when the member is dropped.
     pub background: JoinSet<()>,
 }
@@ -154,7 +156,8 @@ impl Member {
         if let (Some(folder), Some(reloader)) = (&config.tls_dir, parts.certificates.clone()) {
             background.spawn(reloader.follow(folder.clone()));
         }
-        Ok(Member { cluster: address, parts, port, gossip, background })
+        let handoff_time = handoff_time(Some(config.memory.limit));
+        Ok(Member { cluster: address, parts, port, gossip, handoff_time, background })
     }
 
     /// The groups that this member serves.
@@ -186,22 +189,27 @@ impl Member {
         self.parts.control.drain();
         self.parts.control.announce().await;
         self.hand_over().await;
+        self.wait_for_receivers().await;
         self.release_lease().await;
         self.port.close(Instant::now() + CLOSE_TIMEOUT).await;
         self.leave().await;
     }
 
-    /// Waits until the other members have taken over the entries of key-value groups. With `--join`, where members
-    /// manage the ring, it also waits until they own this draining member's keys and have a quorum without it.
+    /// Waits until the other members own this draining member's keys, unless the membership is static, and have taken
+    /// over the entries of key-value groups. With `--join`, it also waits until they have a quorum without it.
     pub fn hand_over(&self) -> impl Future<Output = ()> + use<> {
-        let has_joined = self.gossip.is_some();
+        let can_leave_ring = self.gossip.is_some() || !self.parts.control.pod_uid().is_empty();
         let control = Arc::clone(&self.parts.control);
-        let handoff = wait_for_handoff(Arc::clone(&self.parts.membership));
+        let membership = Arc::clone(&self.parts.membership);
         let groups = Arc::clone(self.groups());
         async move {
             groups.roles().leave();
             // If all members leave at the same time, they remain owners, and none has to wait for the others.
-            let has_left_ring = has_joined && timeout(HANDOFF_TIMEOUT, handoff).await.is_ok();
+            let has_left_ring = can_leave_ring
+                && tokio::select! {
+                    left = timeout(RING_CHANGE_TIMEOUT, wait_until_no_owner(&membership)) => left.is_ok(),
+                    () = control.wait_until_alone() => false,
+                };
             let quorum = async {
                 if has_left_ring {
                     control.wait_for_quorum_without_me().await;
@@ -210,6 +218,20 @@ impl Member {
             let groups = groups.all();
             let partitions = join_all(groups.iter().map(|group| group.wait_until_handed_over()));
             let _ = tokio::join!(timeout(SETTLING_TIMEOUT, quorum), timeout(PARTITIONS_TIMEOUT, partitions));
+        }
+    }
+
+    /// Waits until the new owners have copied the entries of read-through groups, for as long as they make progress.
+    /// Call it after [`Member::hand_over`].
+    pub fn wait_for_receivers(&self) -> impl Future<Output = ()> + use<> {
+        let groups = Arc::clone(self.groups());
+        let control = Arc::clone(&self.parts.control);
+        let deadline = Instant::now() + self.handoff_time;
+        async move {
+            tokio::select! {
+                () = handoff::wait_for_receivers(&groups, deadline) => {}
+                () = control.wait_until_alone() => {}
+            }
         }
     }
 
@@ -244,15 +266,14 @@ async fn renew_lease(control: Arc<NodeControl>, groups: Arc<Groups>) {
     heartbeats::renew_forever(groups).await;
 }
 
-/// Waits until this member is no longer an owner, and the others have had [`TRANSFER_TIME`] to copy its entries.
-async fn wait_for_handoff(membership: Arc<Membership>) {
+/// Waits until this member is no longer an owner.
+async fn wait_until_no_owner(membership: &Membership) {
     let mut in_force = membership.subscribe();
     let owns = |in_force: &Option<Arc<AdoptedSnapshot>>| {
         let view = in_force.as_ref().map(|snapshot| &snapshot.view);
-        view.is_some_and(|view| view.my_state() == Some(State::Active) && view.others().next().is_some())
+        view.is_some_and(|view| view.my_state() == Some(State::Active))
     };
     let _ = in_force.wait_for(|snapshot| !owns(snapshot)).await;
-    tokio::time::sleep(TRANSFER_TIME).await;
 }
 
 /// Offers the membership that a node starts with: the fixed one, or those stored on disk.

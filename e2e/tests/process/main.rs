@@ -11,6 +11,7 @@ mod existing_api;
 mod frameworks;
 mod garbage;
 mod go_fleet;
+mod handoff;
 mod herd;
 mod ipv6;
 mod joined;

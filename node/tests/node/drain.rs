@@ -71,6 +71,31 @@ async fn a_draining_node_still_serves_before_it_closes_its_ports() {
     assert_eq!(client.get(get("k")).await.unwrap_err().code(), Code::Unavailable);
 }
 
+#[tokio::test]
+async fn the_drain_delay_ends_early_only_when_no_other_node_remains() {
+    let source = Source::start().await;
+    let shutdowns = [Shutdown::new(), Shutdown::new()];
+    let mut nodes = Vec::new();
+    for (name, shutdown) in ["a", "b"].into_iter().zip(&shutdowns) {
+        let config = Config { drain_delay: Duration::from_secs(600), ..config(name) };
+        nodes.push(Node::start(config, shutdown.clone(), None).await.unwrap());
+    }
+    let cluster = Cluster { nodes, configuration: users(source.address) };
+    for node in &cluster.nodes {
+        apply(node, cluster.snapshot(Version::new(1, 1))).await;
+    }
+    let mut running: Vec<_> = cluster.nodes.into_iter().map(|node| tokio::spawn(node.run())).collect();
+    shutdowns[0].drain();
+    assert!(
+        timeout(Duration::from_secs(3), &mut running[0]).await.is_err(),
+        "clients need time to move to b"
+    );
+    shutdowns[1].drain();
+    for node in running {
+        assert_eq!(timeout(Duration::from_secs(30), node).await.unwrap().unwrap(), ShutdownResult::Clean);
+    }
+}
+
 /// Fails if a stream stays open until its connection is closed.
 #[tokio::test]
 async fn a_draining_node_ends_a_stream_with_a_status_after_the_last_answer() {
