@@ -9,10 +9,11 @@ use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
 use groupcache_proto::cluster::{
     ApplyOutcome, ApplyRequest, ApplyResponse, FeedState, LoaderReach, LoaderState,
 };
-use groupcache_proto::convert;
+use groupcache_proto::{convert, handoff_status};
 use groupcache_ring::Version;
 use tokio::sync::watch;
 use tokio::time::Instant;
+use tonic::Response;
 use tonic::transport::Channel;
 
 use crate::names::Key;
@@ -118,11 +119,11 @@ impl Task {
         };
         let limit = ANSWER_TIMEOUT + wait;
         let answer = match tokio::time::timeout(limit, client.apply(request)).await {
-            Ok(Ok(answer)) => Ok(answer.into_inner()),
+            Ok(Ok(answer)) => Ok(answer),
             Ok(Err(status)) => Err(format!("{:?}: {}", status.code(), truncate(status.message()))),
             Err(_) => Err(format!("timed out after {} s", limit.as_secs())),
         };
-        let (outcome, result) = match &answer {
+        let (outcome, result) = match answer.as_ref().map(Response::get_ref) {
             Err(_) => (Outcome::Failed, PushResult::Unreachable),
             Ok(answer) => match answer.outcome() {
                 ApplyOutcome::Adopted | ApplyOutcome::Unchanged => {
@@ -179,7 +180,11 @@ enum Outcome {
     Failed,
 }
 
-fn update_report(report: &mut Report, snapshot: &VersionedSnapshot, answer: Result<ApplyResponse, String>) {
+fn update_report(
+    report: &mut Report,
+    snapshot: &VersionedSnapshot,
+    answer: Result<Response<ApplyResponse>, String>,
+) {
     let answer = match answer {
         Ok(answer) => answer,
         Err(error) => {
@@ -187,6 +192,8 @@ fn update_report(report: &mut Report, snapshot: &VersionedSnapshot, answer: Resu
             return;
         }
     };
+    report.handoff = handoff_status::read(&answer).unwrap_or_default();
+    let answer = answer.into_inner();
     report.unreachable = None;
     report.applied = Some(Applied {
         version: convert::version(answer.version.as_ref()),

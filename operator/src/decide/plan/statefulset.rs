@@ -6,6 +6,7 @@
 
 use std::collections::BTreeMap;
 
+use groupcache_control::handoff::handoff_time;
 use groupcache_crds::CacheCluster;
 use groupcache_crds::tls::PeerTlsMode;
 use groupcache_tls::credentials::{CHAIN_FILE, KEY_FILE, ROOTS_FILE};
@@ -86,7 +87,7 @@ fn template(
     let pods = PodSpec {
         automount_service_account_token: Some(false),
         enable_service_links: Some(false),
-        termination_grace_period_seconds: Some(i64::from(cluster.spec.drain_seconds) + STOP_SECONDS),
+        termination_grace_period_seconds: Some(grace_period_seconds(cluster)),
         image_pull_secrets: pull_secrets(cluster),
         containers: vec![container(cluster, plan::image(cluster, defaults), mounts)],
         volumes: Some(volumes(cluster).into_iter().chain(mounts.volumes()).collect()),
@@ -233,13 +234,18 @@ fn args(cluster: &CacheCluster) -> Vec<String> {
     args.extend(spec.redis.as_ref().map(|_| format!("--redis-address=0.0.0.0:{}", names::REDIS_PORT)));
     // Set explicitly, so that node and validation rules use the same number: the kernel rounds the limit down to whole
     // pages.
-    let limit = spec.resources.as_ref().and_then(|resources| resources.limits.get("memory"));
-    args.extend(
-        limit
-            .and_then(groupcache_settings::quantity::Quantity::whole)
-            .map(|bytes| format!("--memory-limit={bytes}")),
-    );
+    args.extend(memory_limit(cluster).map(|bytes| format!("--memory-limit={bytes}")));
     args
+}
+
+fn memory_limit(cluster: &CacheCluster) -> Option<u64> {
+    cluster.spec.resources.as_ref()?.limits.get("memory")?.whole()
+}
+
+/// An upper bound: a node exits as soon as it has drained and its entries are handed off.
+fn grace_period_seconds(cluster: &CacheCluster) -> i64 {
+    let handoff = handoff_time(memory_limit(cluster)).as_secs();
+    (i64::from(cluster.spec.drain_seconds) + STOP_SECONDS).saturating_add_unsigned(handoff)
 }
 
 fn resources(resources: &groupcache_settings::resources::Resources) -> ResourceRequirements {

@@ -33,7 +33,7 @@ impl Facts<'_> {
             return finding(False, reason::STALLED, text);
         }
         let taking_over = self.taking_over().map(|names| format!("; handoff in progress: {names}"));
-        let taking_over = taking_over.unwrap_or_default();
+        let taking_over = taking_over.unwrap_or_default() + &self.left_behind();
         if self.pods.len() != replicas {
             let leftover = self.waits_for_leftover().map(|why| format!("; {why}")).unwrap_or_default();
             let message = format!("{present} pods exist, {replicas} are desired{taking_over}{leftover}");
@@ -53,14 +53,28 @@ impl Facts<'_> {
             return finding(True, reason::RING_CHANGING, format!("members joining or leaving: {others}"));
         }
         let waits = self.waits.map(|waits| format!("; {waits}")).unwrap_or_default();
-        finding(False, reason::COMPLETE, format!("{replicas} nodes are in the ring{waits}"))
+        finding(False, reason::COMPLETE, format!("{replicas} nodes are in the ring{waits}{taking_over}"))
     }
 
-    /// The names of the members that are receiving a handoff.
+    /// A remark on the entries that the latest handoff has lost; empty if there are none.
+    fn left_behind(&self) -> String {
+        let reports = self.members().filter_map(|member| self.reports.get(&member.pod_uid));
+        match reports.map(|report| report.handoff.left_behind).fold(0, u64::saturating_add) {
+            0 => String::new(),
+            entries => format!("; entries left behind by the last handoff: {entries}"),
+        }
+    }
+
+    /// The names of the members that are receiving a handoff, with their progress.
     fn taking_over(&self) -> Option<String> {
-        let is_taking_over =
-            |member: &&Member| self.reports.get(&member.pod_uid).is_some_and(|report| report.taking_over);
-        let names: Vec<&str> = self.members().filter(is_taking_over).map(|member| &*member.name).collect();
+        let describe = |member: &Member| {
+            let report = self.reports.get(&member.pod_uid).filter(|report| report.taking_over)?;
+            Some(match report.handoff.percent {
+                0 => member.name.clone(),
+                percent => format!("{} ({percent}%)", member.name),
+            })
+        };
+        let names: Vec<String> = self.members().filter_map(describe).collect();
         (!names.is_empty()).then(|| names.join(", "))
     }
 }

@@ -293,7 +293,7 @@ spec:
         runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
-      terminationGracePeriodSeconds: 30
+      terminationGracePeriodSeconds: 252
       tolerations:
       - effect: NoExecute
         key: cache

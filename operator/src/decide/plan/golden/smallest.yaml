@@ -240,7 +240,7 @@ spec:
         runAsUser: 65532
         seccompProfile:
           type: RuntimeDefault
-      terminationGracePeriodSeconds: 60
+      terminationGracePeriodSeconds: 120
       topologySpreadConstraints:
       - labelSelector:
           matchLabels:

@@ -37,6 +37,21 @@ fn a_blocked_rollout_has_its_cause_in_the_message() {
     assert_eq!(world.message("Progressing"), expected);
 }
 
+#[test]
+fn the_progress_and_the_losses_of_a_handoff_are_in_the_message() {
+    let world = World::healthy().with(|w| {
+        w.outdated = 1;
+        w.report("c-0").taking_over = true;
+        w.report("c-0").handoff.percent = 40;
+    });
+    assert!(world.message("Progressing").contains("handoff in progress: c-0 (40%)"));
+    let world = World::healthy().with(|w| {
+        w.report("c-0").handoff.left_behind = 5;
+        w.report("c-1").handoff.left_behind = 7;
+    });
+    assert!(world.message("Progressing").ends_with("; entries left behind by the last handoff: 12"));
+}
+
 /// Catches: a cluster that counts as not ready, although nothing in its spec has changed.
 #[test]
 fn a_new_image_that_waits_for_another_cluster_is_reported_and_changes_no_condition() {
