@@ -1,0 +1,99 @@
+// TLS and tokens.
+
+//go:build linux
+
+package integration
+
+import (
+	"crypto/ed25519"
+	"crypto/rand"
+	"crypto/tls"
+	"crypto/x509"
+	"encoding/pem"
+	"errors"
+	"strings"
+	"testing"
+	"time"
+
+	groupcache "groupcache.example/client/go"
+)
+
+const (
+	readerToken  = "reader-0123456789abcdef"
+	removerToken = "remover-0123456789abcdef"
+	access       = `
+access:
+  secretName: tokens
+  tokens: [{ name: reader, groups: [users], verbs: [Get] }, { name: remover, verbs: [Remove] }]
+`
+)
+
+// writeCertificate writes a self-signed certificate for serviceName, and returns a pool that trusts it.
+func writeCertificate(t *testing.T, directory string) *x509.CertPool {
+	public, private, err := ed25519.GenerateKey(rand.Reader)
+	ok(t, err)
+	template := &x509.Certificate{
+		DNSNames:  []string{serviceName},
+		NotBefore: time.Now().Add(-time.Hour),
+		NotAfter:  time.Now().Add(time.Hour),
+	}
+	template.Subject.CommonName = serviceName
+	certificate := call(x509.CreateCertificate(rand.Reader, template, template, public, private)).succeeds(t)
+	key := call(x509.MarshalPKCS8PrivateKey(private)).succeeds(t)
+	writeFile(t, directory, "tls.crt", string(pem.EncodeToMemory(&pem.Block{Type: "CERTIFICATE", Bytes: certificate})))
+	writeFile(t, directory, "tls.key", string(pem.EncodeToMemory(&pem.Block{Type: "PRIVATE KEY", Bytes: key})))
+	roots := x509.NewCertPool()
+	roots.AddCert(call(x509.ParseCertificate(certificate)).succeeds(t))
+	return roots
+}
+
+func TestTLSAndTokens(t *testing.T) {
+	t.Parallel()
+	certificates := t.TempDir()
+	trusting := &tls.Config{RootCAs: writeCertificate(t, certificates)}
+	tokens := t.TempDir()
+	writeFile(t, tokens, "reader", readerToken)
+	writeFile(t, tokens, "remover", removerToken)
+	c := startCluster(t, 1, access, "--data-tls-dir="+certificates, "--token-dir="+tokens)
+	byIP := c.nodes[0].ip + ":" + c.port
+
+	t.Run("a refused client is told why", func(t *testing.T) {
+		for _, test := range []struct {
+			client *groupcache.Client
+			kind   error
+			cause  string
+		}{
+			{c.newClient(groupcache.Config{TLS: trusting}), groupcache.ErrUnauthenticated, "token"},
+			{c.newClient(groupcache.Config{TLS: trusting, Token: "wrong"}), groupcache.ErrUnauthenticated, "token"},
+			{c.newClient(groupcache.Config{TLS: trusting, Address: byIP}), groupcache.ErrUnavailable, "IP SANs"},
+			{c.newClient(groupcache.Config{Address: "https://" + serviceName + ":" + c.port}), groupcache.ErrUnavailable, "x509"},
+			{c.newClient(groupcache.Config{}), groupcache.ErrUnavailable, "TLS"},
+		} {
+			// On a busy machine, the first handshake can time out.
+			waitFor(t, "an error about "+test.cause, func() bool {
+				_, err := usersOf(test.client).Get(t.Context(), "k")
+				return errors.Is(err, test.kind) && strings.Contains(err.Error(), test.cause)
+			})
+			test.client.Close()
+		}
+	})
+
+	t.Run("a token has only its rights", func(t *testing.T) {
+		named := &tls.Config{RootCAs: trusting.RootCAs, ServerName: serviceName}
+		client := c.newClient(groupcache.Config{Address: byIP, TLS: named, Token: readerToken})
+		call(usersOf(client).Get(t.Context(), "k")).returns(t, "k#1")
+		is(t, usersOf(client).Remove(t.Context(), "k"), groupcache.ErrPermissionDenied)
+		call(notesOf(client).Get(t.Context(), "k")).fails(t, groupcache.ErrPermissionDenied)
+		call(notesOf(client).Add(t.Context(), "k", 1)).fails(t, groupcache.ErrPermissionDenied)
+	})
+
+	t.Run("a changed token file takes effect", func(t *testing.T) {
+		directory := t.TempDir()
+		file := writeFile(t, directory, "token", removerToken+"\r\n")
+		users := usersOf(c.newClient(groupcache.Config{TLS: trusting, TokenFile: file}))
+		ok(t, users.Remove(t.Context(), "k"))
+		call(users.Get(t.Context(), "k")).fails(t, groupcache.ErrPermissionDenied)
+		writeFile(t, directory, "token", readerToken)
+		waitFor(t, "the new token", func() bool { return call(users.Get(t.Context(), "k")).err == nil })
+	})
+}

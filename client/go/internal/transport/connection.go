@@ -1,0 +1,312 @@
+// One connection to a node: its lifetime, its failure detector and its unary calls.
+
+package transport
+
+import (
+	"context"
+	"errors"
+	"io"
+	"net"
+	"net/url"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"go.opentelemetry.io/otel/trace"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/credentials"
+	"google.golang.org/grpc/credentials/insecure"
+	"google.golang.org/grpc/metadata"
+	"google.golang.org/grpc/peer"
+	"google.golang.org/protobuf/proto"
+	"google.golang.org/protobuf/types/known/emptypb"
+
+	"groupcache.example/client/go/internal/cachepb"
+)
+
+// A node allows 128 requests per connection. Each kind of call has its own share, so that Gets which wait for a loader
+// hold up neither writes nor probes.
+const (
+	maxStreams     = 24
+	maxTracedReads = 32
+	maxWrites      = 64
+)
+
+const (
+	// A node that sends nothing is probed every second, and after 3 s its connection is closed. That leaves a Get time
+	// for its retry. gRPC's own keepalive cannot be set below 10 s.
+	monitorInterval    = 500 * time.Millisecond
+	intervalsPerProbe  = 2
+	maxSilentIntervals = 6
+
+	// Eight times the largest value that a group can allow.
+	maxResponseBytes = 64 << 20
+	// With a dynamic window, gRPC would send a ping for nearly every response to estimate the bandwidth.
+	windowBytes = 4 << 20
+)
+
+var errUnresponsive = errors.New("the node does not respond")
+
+// A connection accepts calls until it is retired, and closes when the last of them has ended.
+type connection struct {
+	pool    *pool
+	address string
+	token   string
+	opened  time.Time
+	channel *grpc.ClientConn
+	batcher *batcher
+	// Canceling ctx closes the connection at once.
+	ctx    context.Context
+	cancel context.CancelCauseFunc
+
+	// The node's last report. ready is closed after the first.
+	owners atomic.Pointer[cachepb.Owners]
+	ready  chan struct{}
+	// Whether the node has responded in the current interval of the monitor.
+	responded atomic.Bool
+
+	calls      atomic.Int64
+	retired    chan struct{}
+	retireOnce sync.Once
+
+	// Semaphores.
+	reads       chan struct{}
+	tracedReads chan struct{}
+	writes      chan struct{}
+}
+
+// connect returns a connection once the node has responded on it.
+func connect(p *pool, t target, address string) (*connection, *Failure) {
+	var accepted atomic.Bool
+	dialer := grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
+		socket, err := p.config.DialContext(ctx, "tcp", address)
+		accepted.Store(err == nil)
+		return socket, err
+	})
+	channel, err := grpc.NewClient("passthrough:///"+url.PathEscape(address), append(dialOptions(&p.config, t), dialer)...)
+	if err != nil {
+		return nil, unreachable(address, err.Error())
+	}
+	c := &connection{
+		pool:        p,
+		address:     address,
+		token:       p.tokens.current(),
+		opened:      time.Now(),
+		channel:     channel,
+		ready:       make(chan struct{}),
+		retired:     make(chan struct{}),
+		reads:       make(chan struct{}, maxStreams*maxCallsPerStream),
+		tracedReads: make(chan struct{}, maxTracedReads),
+		writes:      make(chan struct{}, maxWrites),
+	}
+	c.ctx, c.cancel = context.WithCancelCause(p.ctx)
+	c.batcher = newBatcher(c)
+	p.tasks.Go(c.monitor)
+	select {
+	case <-c.ready:
+		return c, nil
+	case failure := <-c.batcher.failed:
+		closedByPeer := accepted.Load() && failure.unavailable() && !errors.Is(context.Cause(c.ctx), errUnresponsive)
+		if closedByPeer && failure.Reason == "" && p.config.TLS == nil {
+			failure.Message += " (is this the data port, and does it require TLS?)"
+		}
+		return nil, failure
+	}
+}
+
+func dialOptions(config *Config, t target) []grpc.DialOption {
+	security := insecure.NewCredentials()
+	if config.TLS != nil {
+		// gRPC takes the server name from the authority, and rejects one that differs by the port.
+		settings := config.TLS.Clone()
+		if settings.ServerName != "" {
+			t.host = settings.ServerName
+			settings.ServerName = ""
+		}
+		security = credentials.NewTLS(settings)
+	}
+	return []grpc.DialOption{
+		grpc.WithTransportCredentials(security),
+		grpc.WithAuthority(t.authority(config.TLS != nil)),
+		grpc.WithStaticStreamWindowSize(windowBytes),
+		grpc.WithStaticConnWindowSize(windowBytes),
+		grpc.WithDefaultCallOptions(grpc.MaxCallRecvMsgSize(maxResponseBytes)),
+	}
+}
+
+// monitor runs as long as the connection. It counts intervals, not time, so that a pause of this process is not blamed
+// on the node.
+func (c *connection) monitor() {
+	defer c.channel.Close()
+	silentIntervals := 0
+	for {
+		sleep(c.ctx, monitorInterval)
+		if c.ctx.Err() != nil {
+			return
+		}
+		// A stream keeps the token with which it was opened.
+		if c.pool.tokens.current() != c.token {
+			c.retire()
+		}
+		c.batcher.closeIdleStreams()
+		if c.responded.Swap(false) {
+			silentIntervals = 0
+			continue
+		}
+		silentIntervals++
+		if silentIntervals == maxSilentIntervals {
+			c.cancel(errUnresponsive)
+		} else if silentIntervals%intervalsPerProbe == 0 && c.owners.Load() != nil && !c.batcher.probe() {
+			c.pool.tasks.Go(c.checkHealth)
+		}
+	}
+}
+
+// checkHealth is the probe for a connection without Gets. Any response will do, also an error from a proxy.
+func (c *connection) checkHealth() {
+	ctx, cancel := context.WithTimeout(c.ctx, maxSilentIntervals*monitorInterval)
+	defer cancel()
+	var node peer.Peer
+	err := c.channel.Invoke(ctx, "/grpc.health.v1.Health/Check", &emptypb.Empty{}, &emptypb.Empty{}, grpc.Peer(&node))
+	if err == nil || (node.Addr != nil && ctx.Err() == nil) {
+		c.responded.Store(true)
+	}
+}
+
+func (c *connection) setOwners(owners *cachepb.Owners) {
+	if c.owners.Swap(owners) == nil {
+		close(c.ready)
+	} else {
+		c.pool.publish()
+	}
+}
+
+// retire removes the connection from the routing table, and lets its calls finish.
+func (c *connection) retire() {
+	c.retireOnce.Do(func() {
+		close(c.retired)
+		c.pool.publish()
+		if c.calls.Load() == 0 {
+			c.cancel(net.ErrClosed)
+		}
+	})
+}
+
+func (c *connection) isRetired() bool {
+	select {
+	case <-c.retired:
+		return true
+	default:
+		return false
+	}
+}
+
+// tryAcquire admits a call if the semaphore has room. The caller must then call release.
+func (c *connection) tryAcquire(semaphore chan struct{}) bool {
+	select {
+	case semaphore <- struct{}{}:
+		return c.admit(semaphore)
+	default:
+		return false
+	}
+}
+
+// acquire is like tryAcquire, but waits for room.
+func (c *connection) acquire(ctx context.Context, deadline time.Time, semaphore chan struct{}) *Failure {
+	if c.tryAcquire(semaphore) {
+		return nil
+	}
+	select {
+	case semaphore <- struct{}{}:
+		if c.admit(semaphore) {
+			return nil
+		}
+		return connectionRetired
+	case <-c.retired:
+		return connectionRetired
+	case <-ctx.Done():
+		return interrupted(ctx.Err()).asUnsent()
+	case <-time.After(time.Until(deadline)):
+		return timedOut().asUnsent()
+	}
+}
+
+func (c *connection) admit(semaphore chan struct{}) bool {
+	// Count first: either retire sees this call, or this call sees the retirement.
+	c.calls.Add(1)
+	if c.isRetired() {
+		c.release(semaphore)
+		return false
+	}
+	return true
+}
+
+func (c *connection) release(semaphore chan struct{}) {
+	<-semaphore
+	// Count again: another call may have been admitted just before the retirement.
+	if c.calls.Add(-1) == 0 && c.isRetired() && c.calls.Load() == 0 {
+		c.cancel(net.ErrClosed)
+	}
+}
+
+// withHeaders adds the token and the trace context. It drops metadata that the caller has meant for other services.
+func (c *connection) withHeaders(ctx context.Context) context.Context {
+	headers := metadata.MD{}
+	if c.token != "" {
+		headers.Set("authorization", "Bearer "+c.token)
+	}
+	if span := trace.SpanContextFromContext(ctx); span.IsValid() && !c.pool.config.DisableTracing {
+		headers.Set("traceparent", "00-"+span.TraceID().String()+"-"+span.SpanID().String()+"-"+span.TraceFlags().String())
+		if state := span.TraceState().String(); state != "" {
+			headers.Set("tracestate", state)
+		}
+	}
+	return metadata.NewOutgoingContext(ctx, headers)
+}
+
+// invoke makes a unary call, which must have been admitted.
+func (c *connection) invoke(ctx context.Context, deadline time.Time, method string, in, out proto.Message) *Failure {
+	ctx, cancel := context.WithDeadline(c.withHeaders(ctx), deadline)
+	defer cancel()
+	var node peer.Peer
+	err := c.channel.Invoke(ctx, "/"+cachepb.Service+"/"+method, in, out, grpc.Peer(&node))
+	if err == nil {
+		return nil
+	}
+	failure := c.explain(err)
+	if failure.Reason == "" {
+		if ctx.Err() != nil {
+			failure = interrupted(ctx.Err())
+		} else if failure.unavailable() {
+			// The retry must not pick this connection, although its stream may not have failed yet.
+			c.retire()
+		}
+	}
+	// gRPC reports the peer of every call for which it has opened a stream.
+	failure.Unsent = node.Addr == nil
+	return failure
+}
+
+// explain converts the error of a call or a stream on this connection.
+func (c *connection) explain(err error) *Failure {
+	failure := fromStatus(err)
+	switch {
+	case failure.Reason != "":
+		return failure
+	case c.pool.ctx.Err() != nil:
+		return interrupted(ErrClosed)
+	case c.ctx.Err() != nil:
+		return unreachable(c.address, context.Cause(c.ctx).Error())
+	case errors.Is(err, io.EOF):
+		return unreachable(c.address, "the node closed the stream")
+	}
+	switch failure.Code {
+	case codes.Unavailable, codes.Canceled, codes.Internal, codes.Unknown:
+		// Broken connections, and streams that a proxy has reset.
+		return unreachable(c.address, failure.Message)
+	case codes.Unimplemented:
+		failure.Message = c.address + " is not the data port of a node of release 0.2 or later: " + err.Error()
+	}
+	return failure
+}

@@ -1,0 +1,119 @@
+// Why an attempt failed, and whether it may be repeated.
+
+package transport
+
+import (
+	"context"
+	"errors"
+	"path"
+	"strconv"
+	"time"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/protobuf/proto"
+
+	"groupcache.example/client/go/internal/cachepb"
+)
+
+// ErrClosed is the cause of failures after Close.
+var ErrClosed = errors.New("groupcache: client is closed")
+
+// Failure is the status of a node, or an error on the way to it. It is not modified once it has been returned.
+type Failure struct {
+	Code    codes.Code
+	Message string
+	// Reason is empty unless a node has reported the failure.
+	Reason     string
+	RetryAfter time.Duration
+	Source     *cachepb.SourceStatus
+	// Nodes are those that did not acknowledge a write.
+	Nodes []string
+	// Cause is the context's error or ErrClosed, if that ended the call.
+	Cause error
+	// Unsent is true if the request is known not to have left this process.
+	Unsent bool
+}
+
+// connectionRetired makes a call pick another connection. That does not count as a retry.
+var connectionRetired = &Failure{Code: codes.Unavailable, Message: "the connection is closing", Unsent: true}
+
+// MayHaveApplied reports whether a write can have taken effect. A status without a reason may come from a proxy that has
+// forwarded the call.
+func (f *Failure) MayHaveApplied() bool {
+	if f.Unsent || f.Code == codes.Unimplemented {
+		return false
+	}
+	return f.Reason == "" || f.Reason == cachepb.ReasonPartial || f.Reason == cachepb.ReasonDeadline
+}
+
+// unavailable reports whether another node may succeed. All nodes would call the same loader.
+func (f *Failure) unavailable() bool {
+	return f.Code == codes.Unavailable && f.Reason != cachepb.ReasonLoaderFailed && f.Cause == nil
+}
+
+func (f *Failure) asUnsent() *Failure {
+	unsent := *f
+	unsent.Unsent = true
+	return &unsent
+}
+
+// interrupted returns the failure of a call that its context or Close has ended.
+func interrupted(cause error) *Failure {
+	if errors.Is(cause, ErrClosed) {
+		return &Failure{Code: codes.Canceled, Message: "client is closed", Cause: cause}
+	}
+	return &Failure{Code: status.FromContextError(cause).Code(), Message: cause.Error(), Cause: cause}
+}
+
+func timedOut() *Failure {
+	return interrupted(context.DeadlineExceeded)
+}
+
+func unreachable(address, why string) *Failure {
+	return &Failure{Code: codes.Unavailable, Message: address + ": " + why}
+}
+
+// fromMessage converts a failure within a response. It returns nil for nil.
+func fromMessage(failure *cachepb.Failure) *Failure {
+	if failure == nil {
+		return nil
+	}
+	return &Failure{
+		Code:       codes.Code(failure.Code),
+		Message:    failure.Message,
+		Reason:     failure.Reason,
+		RetryAfter: time.Duration(failure.GetRetryAfterMs()) * time.Millisecond,
+		Source:     failure.SourceStatus,
+	}
+}
+
+// fromStatus converts the error of a gRPC call.
+func fromStatus(err error) *Failure {
+	s := status.Convert(err)
+	failure := &Failure{Code: s.Code(), Message: s.Message()}
+	for _, detail := range s.Proto().GetDetails() {
+		var info errdetails.ErrorInfo
+		var retry errdetails.RetryInfo
+		var partial cachepb.PartialDetail
+		switch {
+		case detail.UnmarshalTo(&info) == nil && info.Domain == cachepb.ErrorDomain:
+			// It is absent unless the source speaks HTTP.
+			httpStatus, _ := strconv.ParseUint(info.Metadata["http_status"], 10, 16)
+			failure.Reason = info.Reason
+			failure.Source = &cachepb.SourceStatus{
+				AboutKey:   info.Metadata["about_key"] == "true",
+				HttpStatus: uint32(httpStatus),
+				Location:   info.Metadata["location"],
+			}
+		case detail.UnmarshalTo(&retry) == nil:
+			failure.RetryAfter = retry.RetryDelay.AsDuration()
+		case path.Base(detail.TypeUrl) == cachepb.PartialDetailType && proto.Unmarshal(detail.Value, &partial) == nil:
+			for _, node := range partial.Failures {
+				failure.Nodes = append(failure.Nodes, node.Node)
+			}
+		}
+	}
+	return failure
+}

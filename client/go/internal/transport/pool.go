@@ -1,0 +1,237 @@
+// The connection pool: resolves the targets, and keeps one connection to each of their addresses.
+
+package transport
+
+import (
+	"context"
+	"maps"
+	"math/rand/v2"
+	"net"
+	"slices"
+	"sync"
+	"sync/atomic"
+	"time"
+
+	"google.golang.org/grpc/codes"
+)
+
+const (
+	resolveInterval = 5 * time.Second
+	// Names are also resolved after a failure, but not more often than this.
+	minResolveInterval = 250 * time.Millisecond
+	// Long enough to try a second DNS server.
+	resolveTimeout = 6 * time.Second
+
+	minBackoff = 25 * time.Millisecond
+	maxBackoff = time.Second
+
+	// Calls wait this long for a reconnect. In a longer outage they fail at once, so that they do not pile up.
+	reconnectGrace = 2 * time.Second
+)
+
+type pool struct {
+	config  Config
+	tokens  *tokenSource
+	ctx     context.Context
+	cancel  context.CancelFunc
+	tasks   sync.WaitGroup
+	table   atomic.Pointer[routingTable]
+	batches atomic.Uint64
+
+	mu          sync.Mutex
+	connections []*connection
+	// Why names do not resolve, and addresses are not connected.
+	failures map[string]*Failure
+}
+
+func newPool(config Config, targets []target, tokens *tokenSource) *pool {
+	p := &pool{config: config, tokens: tokens, failures: make(map[string]*Failure)}
+	p.ctx, p.cancel = context.WithCancel(context.Background())
+	p.table.Store(&routingTable{emptySince: time.Now(), replaced: make(chan struct{})})
+	for _, t := range targets {
+		p.tasks.Go(func() { p.follow(t) })
+	}
+	return p
+}
+
+func (p *pool) close() {
+	p.cancel()
+	p.tasks.Wait()
+}
+
+// follow runs keepConnected for each address of a target. While the name does not resolve, it keeps the last addresses.
+func (p *pool) follow(t target) {
+	failed := make(chan struct{}, 1)
+	if t.isIP() {
+		p.keepConnected(p.ctx, t, t.host, failed)
+		return
+	}
+	running := make(map[string]context.CancelFunc)
+	for {
+		ips := p.resolve(t.host)
+		for ip, stop := range running {
+			if len(ips) > 0 && !slices.Contains(ips, ip) {
+				stop()
+				delete(running, ip)
+			}
+		}
+		for _, ip := range ips {
+			if running[ip] == nil {
+				ctx, stop := context.WithCancel(p.ctx)
+				running[ip] = stop
+				p.tasks.Go(func() { p.keepConnected(ctx, t, ip, failed) })
+			}
+		}
+		interval := resolveInterval
+		if len(running) == 0 {
+			interval = maxBackoff
+		}
+		sleep(p.ctx, minResolveInterval)
+		select {
+		case <-p.ctx.Done():
+			return
+		case <-failed:
+		case <-time.After(interval - minResolveInterval):
+		}
+	}
+}
+
+func (p *pool) resolve(host string) []string {
+	ctx, cancel := context.WithTimeout(p.ctx, resolveTimeout)
+	defer cancel()
+	ips, err := p.config.LookupHost(ctx, host)
+	switch {
+	case err != nil:
+		p.setFailure(host, unreachable(host, err.Error()))
+		return nil
+	case len(ips) == 0:
+		p.setFailure(host, unreachable(host, "the name has no addresses"))
+	default:
+		p.setFailure(host, nil)
+	}
+	return ips
+}
+
+// keepConnected replaces the connection to an address whenever it is retired, until ctx ends.
+func (p *pool) keepConnected(ctx context.Context, t target, ip string, failed chan<- struct{}) {
+	address := net.JoinHostPort(ip, t.port)
+	defer p.setFailure(address, nil)
+	backoff := minBackoff
+	for ctx.Err() == nil {
+		c, failure := connect(p, t, address)
+		p.setFailure(address, failure)
+		if failure != nil {
+			notify(failed)
+			sleep(ctx, backoff/2+rand.N(backoff/2))
+			backoff = min(2*backoff, maxBackoff)
+			continue
+		}
+		backoff = minBackoff
+		p.publish(c)
+		select {
+		case <-ctx.Done():
+			c.retire()
+		case <-c.retired:
+			sleep(ctx, minBackoff-time.Since(c.opened))
+		}
+	}
+}
+
+// setFailure records why a name or an address is unusable, or with nil that it no longer is.
+func (p *pool) setFailure(name string, failure *Failure) {
+	p.mu.Lock()
+	previous := p.failures[name]
+	if failure == nil {
+		delete(p.failures, name)
+	} else {
+		p.failures[name] = failure
+	}
+	p.mu.Unlock()
+	if failure == previous {
+		return
+	}
+	p.publish()
+	if previous == nil && p.ctx.Err() == nil {
+		p.config.Logger.Warn("cannot connect to the cache", "error", failure.Message)
+	}
+}
+
+// publish replaces the routing table, with these connections added and the retired ones removed.
+func (p *pool) publish(added ...*connection) {
+	p.mu.Lock()
+	defer p.mu.Unlock()
+	p.connections = slices.DeleteFunc(slices.Concat(p.connections, added), (*connection).isRetired)
+	previous := p.table.Load()
+	table := newRoutingTable(p.connections)
+	if len(table.connections) == 0 {
+		table.emptySince = previous.emptySince
+		if len(previous.connections) > 0 {
+			table.emptySince = time.Now()
+		}
+		for _, name := range slices.Sorted(maps.Keys(p.failures)) {
+			// A node's refusal explains more than another address that is down.
+			if failure := p.failures[name]; table.failure == nil || failure.Code != codes.Unavailable {
+				table.failure = failure
+			}
+		}
+	}
+	p.table.Store(table)
+	close(previous.replaced)
+}
+
+// pick returns a connection, and waits for one unless the cluster is known to be unreachable.
+func (p *pool) pick(ctx context.Context, deadline time.Time, to route, failed *connection) (*connection, *Failure) {
+	for {
+		if err := ctx.Err(); err != nil {
+			return nil, interrupted(err)
+		}
+		if p.ctx.Err() != nil {
+			return nil, interrupted(ErrClosed)
+		}
+		table := p.table.Load()
+		if c := table.pick(to, failed); c != nil {
+			return c, nil
+		}
+		if giveUp := table.emptySince.Add(reconnectGrace); table.failure != nil && giveUp.Before(deadline) {
+			if p.awaitChange(ctx, giveUp, table) != nil && ctx.Err() == nil && p.ctx.Err() == nil {
+				return nil, table.failure
+			}
+		} else if failure := p.awaitChange(ctx, deadline, table); failure != nil {
+			return nil, failure
+		}
+	}
+}
+
+// awaitChange waits until a table is replaced. If that takes too long, the failure says why no node is usable.
+func (p *pool) awaitChange(ctx context.Context, deadline time.Time, table *routingTable) *Failure {
+	failure := Failure{Code: codes.Unavailable, Message: "no node is ready"}
+	if table.failure != nil {
+		failure = *table.failure
+	}
+	select {
+	case <-table.replaced:
+		return nil
+	case <-p.ctx.Done():
+		return interrupted(ErrClosed)
+	case <-ctx.Done():
+		failure.Cause = ctx.Err()
+	case <-time.After(time.Until(deadline)):
+		failure.Cause = context.DeadlineExceeded
+	}
+	return &failure
+}
+
+func sleep(ctx context.Context, duration time.Duration) {
+	select {
+	case <-ctx.Done():
+	case <-time.After(duration):
+	}
+}
+
+// notify signals a channel with a buffer of one, unless a signal is already pending.
+func notify(signal chan<- struct{}) {
+	select {
+	case signal <- struct{}{}:
+	default:
+	}
+}

@@ -1,0 +1,108 @@
+// The queued and in-flight calls of one Batch stream.
+
+package transport
+
+import (
+	"context"
+	"slices"
+	"time"
+
+	"groupcache.example/client/go/internal/wire"
+)
+
+const (
+	// A node stops reading at 256 calls. With one fewer, it still sees cancellations and probes.
+	maxCallsPerStream = 255
+	// A request is full at this size. A node that is short of memory rejects those above 4 KiB.
+	requestBytes = 3 << 10
+	// The ids of calls start at 1.
+	probeID = 0
+)
+
+// stream is guarded by the mutex of its batcher.
+type stream struct {
+	cancel context.CancelFunc
+	// Signals the sender that there is something to send.
+	wake chan struct{}
+	// All calls, and those of them that have not been sent.
+	pending map[uint64]*call
+	queue   []*call
+	// Calls that were canceled after they had been sent.
+	withdrawn []uint64
+	// A probe is a GetMany of no keys, in the group of the last call.
+	probeGroup  string
+	probeWanted bool
+}
+
+func (s *stream) enqueue(c *call) {
+	s.pending[c.id] = c
+	s.queue = append(s.queue, c)
+	if len(s.queue) == 1 {
+		notify(s.wake)
+	}
+}
+
+// withdraw fails a call, unless it has already ended.
+func (s *stream) withdraw(c *call, failure *Failure) {
+	if s.pending[c.id] == nil {
+		return
+	}
+	delete(s.pending, c.id)
+	if i := slices.Index(s.queue, c); i >= 0 {
+		s.queue = slices.Delete(s.queue, i, i+1)
+	} else {
+		s.withdrawn = append(s.withdrawn, c.id)
+		notify(s.wake)
+	}
+	c.fail(failure)
+}
+
+// fill moves as much into a request as fits, and returns the number of calls.
+func (s *stream) fill(request *wire.Request, now time.Time) int {
+	for _, id := range s.withdrawn {
+		request.Withdraw(id)
+	}
+	s.withdrawn = s.withdrawn[:0]
+	if s.probeWanted {
+		s.probeWanted = false
+		request.Add(probeID, 0, &wire.Query{Group: s.probeGroup})
+	}
+	count := 0
+	for _, c := range s.queue {
+		if request.Len() >= requestBytes {
+			notify(s.wake)
+			break
+		}
+		// Round up: 0 would mean the longest time that the node allows.
+		millis := max(c.deadline.Sub(now).Milliseconds(), 0) + 1
+		request.Add(c.id, uint64(millis), &c.query)
+		s.probeGroup = c.query.Group
+		count++
+	}
+	s.queue = slices.Delete(s.queue, 0, count)
+	return count
+}
+
+// match gives answers to their calls, and appends those that are complete to completed.
+func (s *stream) match(answers []wire.Answer, completed []*call) []*call {
+	for i := range answers {
+		answer := &answers[i]
+		if answer.ID == probeID && answer.Kind == wire.Final {
+			// Repeating a refused probe would count as refused access at the node.
+			s.probeGroup = ""
+		}
+		if c := s.pending[answer.ID]; c != nil && c.add(answer) {
+			delete(s.pending, c.id)
+			completed = append(completed, c)
+		}
+	}
+	return completed
+}
+
+func (s *stream) failAll(failure *Failure) {
+	for _, c := range s.pending {
+		c.fail(failure)
+	}
+	clear(s.pending)
+	s.queue = nil
+}

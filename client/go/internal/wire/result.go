@@ -1,0 +1,85 @@
+// The result for one key, from each of the messages that can carry it.
+
+package wire
+
+import (
+	"errors"
+	"slices"
+
+	"google.golang.org/grpc/codes"
+
+	"groupcache.example/client/go/internal/cachepb"
+)
+
+// Result is a KeyResult without its nested objects.
+type Result struct {
+	// If Failure is not nil, no other field is set.
+	Failure       *cachepb.Failure
+	Value         []byte
+	ContentType   string
+	TTLMillis     uint64
+	AgeMillis     uint64
+	SourceVersion uint64
+	Source        cachepb.Source
+	Found         bool
+	Expires       bool
+}
+
+// An outcome of a later release must not be mistaken for "not found".
+var unknownOutcome = &cachepb.Failure{Code: int32(codes.Internal), Message: "the response has no known outcome"}
+
+var errPacked = errors.New("the columns of a packed answer do not match")
+
+// FromGet converts the response to a Get.
+func FromGet(response *cachepb.GetResponse) Result {
+	_, found := response.GetOutcome().(*cachepb.GetResponse_Value)
+	if !found && response.GetNotFound() == nil {
+		return Result{Failure: unknownOutcome}
+	}
+	return Result{
+		Value:         response.GetValue(),
+		ContentType:   response.ContentType,
+		TTLMillis:     response.GetTtlRemainingMs(),
+		AgeMillis:     response.AgeMs,
+		SourceVersion: response.GetSourceVersion(),
+		Source:        response.Source,
+		Found:         found,
+		Expires:       response.TtlRemainingMs != nil,
+	}
+}
+
+// FromGetMany converts the response to a GetMany.
+func FromGetMany(response *cachepb.GetManyResponse) []Result {
+	results := make([]Result, len(response.Results))
+	for i, result := range response.Results {
+		if failure := result.GetFailure(); failure != nil {
+			results[i].Failure = failure
+		} else {
+			results[i] = FromGet(result.GetResponse())
+		}
+	}
+	return results
+}
+
+// fromPacked converts the values and their sources, which is all that GetMany uses.
+func fromPacked(packed *cachepb.Packed) ([]Result, error) {
+	if len(packed.Sources) != len(packed.Lengths) {
+		return nil, errPacked
+	}
+	results := make([]Result, len(packed.Lengths))
+	values := packed.Values
+	for i, lengthPlusOne := range packed.Lengths {
+		results[i].Source = packed.Sources[i]
+		if lengthPlusOne == 0 {
+			continue
+		}
+		length := uint64(lengthPlusOne - 1)
+		if length > uint64(len(values)) {
+			return nil, errPacked
+		}
+		results[i].Found = true
+		results[i].Value = slices.Clone(values[:length])
+		values = values[length:]
+	}
+	return results, nil
+}
