@@ -1,8 +1,10 @@
-//! Generates the Rust code of the .proto files, or checks that the committed code is up to date.
+//! Generates the Rust and Go code of the .proto files, or checks that the committed code is up to date.
 
 use anyhow::{Context, Result};
 use groupcache_local_kubernetes::tools::cargo;
 use groupcache_local_kubernetes::tools::run;
+
+use crate::go_module;
 
 /// Generates the files, or with `check` compares them with the committed ones.
 ///
@@ -14,5 +16,6 @@ pub(crate) fn run(check: bool) -> Result<()> {
     // Without `--package`, cargo selects the same features as for the tests, and compiles nothing again.
     command.args(["run", "--quiet", "--locked", "--example", "protogen", "--"]);
     command.arg(if check { "--check" } else { "--write" });
-    run::inherit_output(&mut command).context("generating the Rust code of the .proto files")
+    run::inherit_output(&mut command).context("generating the Rust code of the .proto files")?;
+    if check { go_module::check() } else { go_module::generate() }
 }

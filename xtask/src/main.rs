@@ -6,6 +6,7 @@ mod crds;
 mod demo;
 mod deny;
 mod fuzz;
+mod go_module;
 mod metrics;
 mod package;
 mod publish;
@@ -75,7 +76,7 @@ enum Command {
     Tidy,
     /// Check third-party crates: bans, licences, sources
     Deny,
-    /// Generate the Rust code of the .proto files into proto/src/generated
+    /// Generate the Rust and Go code of the .proto files, and set the Go client's import path
     Codegen {
         /// Write nothing, and fail if the committed files are stale
         #[arg(long)]

@@ -7,6 +7,7 @@ mod clients;
 mod compatibility;
 pub(crate) mod compiled;
 mod examples;
+mod go_client;
 mod instructions;
 mod kubernetes;
 mod minutes;

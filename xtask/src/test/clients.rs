@@ -1,10 +1,11 @@
-//! The tier `clients`: lints and runs what applications in other languages start from, and lints the tests of Redis
-//! clients.
+//! The tier `clients`: tests the Go client, lints and runs what applications in other languages start from, and lints
+//! the tests of Redis clients.
 
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{panic, thread};
 
 use anyhow::{Context, Result, ensure};
 use groupcache_local_kubernetes::images::archive::host_architecture;
@@ -13,6 +14,8 @@ use groupcache_local_kubernetes::tools::grpc_examples::{self, EXAMPLES, PYTHON_L
 use groupcache_local_kubernetes::tools::{self, conda, go, host, run};
 use serde_json::Value;
 
+use crate::go_module;
+use crate::test::go_client;
 use crate::test::server::{self, Server, curl};
 use crate::test::world::World;
 
@@ -40,7 +43,23 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         progress.step(&title, || check_example(&examples, language, &node))?;
     }
     progress.step("the OpenAPI description", || check_openapi(&examples, &node))?;
-    progress.step("the Compose file", || check_compose(&node, progress))?;
+    progress.step("a Go program with the client from a Git repository", || check_go_program(&node))?;
+    // Downloads and the tests both spend much of their time waiting.
+    thread::scope(|scope| {
+        let tests = scope.spawn(|| go_client::test(&node));
+        let linted = lint_all(&examples, &node, progress);
+        let wait = || tests.join().unwrap_or_else(|payload| panic::resume_unwind(payload));
+        progress.step("the tests of the Go client", wait).and(linted)
+    })
+}
+
+fn lint_all(examples: &Examples, node: &Path, progress: &Progress) -> Result<()> {
+    progress.step("the Compose file", || check_compose(node, progress))?;
+    progress.step("linting the Go client and checking its generated code", || {
+        go_module::check()?;
+        lint_go(&go_module::folder(), &["./..."])?;
+        go_client::staticcheck(progress)
+    })?;
     progress.step("linting the examples and checking their types", || examples.lint(progress))?;
     progress.step("linting the tests of Redis clients", || examples.lint_redis_tests())
 }
@@ -123,7 +142,8 @@ impl Examples {
 fn lint_go(folder: &Path, packages: &[&str]) -> Result<()> {
     let go = || go::command(folder);
     let gofmt = Path::new(run::output(go()?.args(["env", "GOROOT"]))?.trim()).join("bin/gofmt");
-    let differences = run::output(Command::new(gofmt).arg("-d").args(packages).current_dir(folder))?;
+    let folders = packages.iter().map(|package| package.trim_end_matches("/..."));
+    let differences = run::output(Command::new(gofmt).arg("-d").args(folders).current_dir(folder))?;
     ensure!(differences.is_empty(), "gofmt would change:\n{differences}");
     run::output(go()?.arg("vet").args(packages)).map(drop)
 }
@@ -168,6 +188,18 @@ fn check_example(examples: &Examples, language: &str, node: &Path) -> Result<()>
     }
     let printed = client("nobody")?;
     ensure!(printed.trim() == "not found", "the client printed {printed:?} for a missing key");
+    Ok(())
+}
+
+/// Runs the program of the migration guide, with the guide's configuration.
+fn check_go_program(node: &Path) -> Result<()> {
+    let scratch = tempfile::tempdir()?;
+    let program = go_client::build_example_from_git(scratch.path())?;
+    let loader = server::free_address()?.to_string();
+    let config = fs::read_to_string(host::workspace().join("examples/cacheclusters/from-go.yaml"))?;
+    let (_node, data) = start_node(node, &config.replace("127.0.0.1:9000", &loader))?;
+    let printed = run::output(Command::new(program).args(["-cache", &data.to_string(), "-listen", &loader]))?;
+    ensure!(printed.trim() == "the user 7", "the program printed {printed:?}");
     Ok(())
 }
 

@@ -143,6 +143,7 @@ mod tests {
     #[test]
     fn no_module_needs_a_newer_go_than_the_oldest_accepted_one() {
         for module in [
+            "client/go",
             "tests/bench/go",
             "e2e/go-fleet",
             "examples/grpc/go",

@@ -1,0 +1,110 @@
+//! What is generated in the Go client: its import path and its protobuf code.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use groupcache_local_kubernetes::tools::{go, host, run};
+
+use crate::package::location::Location;
+use crate::tidy::tree::Tree;
+
+/// The module's directory. Go requires its import path to end with it.
+pub(crate) const FOLDER: &str = "client/go";
+/// Stands in while Cargo.toml names no repository. The domain is reserved, so nobody else can serve a module there.
+const NO_REPOSITORY: &str = "groupcache.example";
+/// The generated file, below the module's directory `internal`.
+const MESSAGES: &str = "cachepb/cache.pb.go";
+
+pub(crate) fn folder() -> PathBuf {
+    host::workspace().join(FOLDER)
+}
+
+/// Updates the import path and the protobuf code.
+///
+/// # Errors
+/// When Go or protoc is missing, or a file cannot be written.
+pub(crate) fn generate() -> Result<()> {
+    set_import_path(host::workspace(), &import_path(env!("CARGO_PKG_REPOSITORY"))?)?;
+    Ok(fs::write(folder().join("internal").join(MESSAGES), messages()?)?)
+}
+
+/// Checks that [`generate`] would change nothing.
+///
+/// # Errors
+/// When it would, or Go or protoc is missing.
+pub(crate) fn check() -> Result<()> {
+    let path = import_path(env!("CARGO_PKG_REPOSITORY"))?;
+    ensure!(
+        declared_path(host::workspace())? == path,
+        "the Go module must be {path}: run `cargo xtask codegen`"
+    );
+    let committed = fs::read_to_string(folder().join("internal").join(MESSAGES))?;
+    ensure!(committed == messages()?, "{FOLDER}/internal/{MESSAGES} is stale: run `cargo xtask codegen`");
+    Ok(())
+}
+
+/// Replaces the import path in the Go files and the pages of the repository at `root`.
+///
+/// # Errors
+/// When a file cannot be read or written.
+pub(crate) fn set_import_path(root: &Path, path: &str) -> Result<()> {
+    let old = declared_path(root)?;
+    if old == path {
+        return Ok(());
+    }
+    for file in Tree::read(root)?.files {
+        let may_import = [".go", "go.mod", ".md"].iter().any(|ending| file.path.ends_with(ending));
+        if may_import && file.text.contains(&old) {
+            fs::write(root.join(&file.path), file.text.replace(&old, path))?;
+        }
+    }
+    Ok(())
+}
+
+fn import_path(repository: &str) -> Result<String> {
+    let repository = Location::new(repository, None)?.repository;
+    let root = repository.as_deref().map_or(NO_REPOSITORY, |url| url.trim_start_matches("https://"));
+    Ok(format!("{root}/{FOLDER}"))
+}
+
+fn declared_path(root: &Path) -> Result<String> {
+    let manifest = fs::read_to_string(root.join(FOLDER).join("go.mod"))?;
+    let path = manifest.lines().find_map(|line| line.strip_prefix("module "));
+    Ok(path.context("go.mod names no module")?.to_owned())
+}
+
+/// Generates the messages of cache.proto under another name, which cannot conflict with an application's own stubs.
+fn messages() -> Result<String> {
+    const RENAMED: &str = "groupcache/goclient/cache.proto";
+    let scratch = tempfile::tempdir()?;
+    let source = fs::read_to_string(host::workspace().join("proto/proto/groupcache/v1/cache.proto"))?;
+    let source = source.replace("package groupcache.v1;", "package groupcache.goclient;");
+    fs::create_dir_all(scratch.path().join("groupcache/goclient"))?;
+    fs::write(scratch.path().join(RENAMED), source)?;
+
+    let plugin = run::output(go::command(&folder())?.args(["tool", "-n", "protoc-gen-go"]))?;
+    let mut protoc = Command::new("protoc");
+    protoc.arg(format!("--plugin=protoc-gen-go={}", plugin.trim()));
+    protoc.args(["--go_out=.", &format!("--go_opt=M{RENAMED}=./cachepb;cachepb"), RENAMED]);
+    run::output(protoc.current_dir(scratch.path())).context("generating Go code, which needs protoc")?;
+
+    // The version of protoc differs between machines.
+    let code = fs::read_to_string(scratch.path().join(MESSAGES))?;
+    Ok(code.split_inclusive('\n').filter(|line| !line.starts_with("// \tprotoc ")).collect())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_import_path_follows_the_repository() {
+        assert_eq!(
+            import_path("https://github.com/Team/cache.git").unwrap(),
+            "github.com/Team/cache/client/go"
+        );
+        assert_eq!(import_path("").unwrap(), "groupcache.example/client/go");
+    }
+}
