@@ -12,7 +12,7 @@ use crate::tools::{go, host, run};
 const PROGRAMS: [&str; 4] = ["./golang", "./groupcachego", "./mailgun", "./rings"];
 
 /// The files of the binaries. A change of one of them causes a new build. Those in `guide/` are only checked.
-const SOURCES: [&str; 9] = [
+const SOURCES: [&str; 8] = [
     "go.mod",
     "go.sum",
     "member/member.go",
@@ -20,7 +20,6 @@ const SOURCES: [&str; 9] = [
     "groupcachego/main.go",
     "mailgun/main.go",
     "rings/main.go",
-    "guide/after/main.go",
     "guide/golang/main.go",
 ];
 
