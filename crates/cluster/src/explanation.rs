@@ -114,9 +114,9 @@ reasons! {
     SourceLag, "source_lag": "it was loaded within the group's sourceLagSeconds after a Remove, or after the node's start";
     Overtaken, "overtaken": "its last load may be outdated: a Remove or Set arrived during the load, or a higher source version is known";
     Removed, "removed": "a Remove or Set dropped it after its last load";
-    Emptied, "emptied": "the whole group was dropped after its last load: by a Flush, a new maxBytes, or lease expiry";
+    Emptied, "emptied": "the whole group was dropped after its last load: by a Flush or lease expiry";
     Expired, "expired": "its TTL has expired; the next Get loads it again";
-    Evicted, "evicted": "it was evicted to make room for other keys; raise the group's maxBytes or maxKeys";
+    Evicted, "evicted": "it was evicted to make room for other keys; raise the group's maxBytes or maxKeys, or the memory limit";
     NotOwner, "not_owner": "the node does not own it, and keeps hot copies only of keys that are requested repeatedly";
     NotLoaded, "not_loaded": "it was never requested, or its last load is no longer on record";
     NotSet, "not_set": "this is a key-value group, and the key was never Set, or has expired, or was removed or evicted";

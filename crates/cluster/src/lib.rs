@@ -7,7 +7,7 @@
 //! * [`peer`]: the peer protocol. [`named`]: how it identifies a group. [`handoff`]: its pages of keys.
 //! * [`replica`]: fill locks, and the key-value messages of release 0.1.
 //! * [`settings`], [`answer`], [`failure`], [`budget`], [`loader`], [`operation`], [`stats`], [`explanation`],
-//!   [`selector`]: the types in the interface of a group.
+//!   [`prediction`], [`selector`]: the types in the interface of a group.
 //! * [`hot`]: which keys get a hot copy. [`expiry`]: TTLs. [`purges`]: purge notifications for client-side caches.
 //! * [`maintenance`]: frees a group's expired entries in the background.
 //! * [`hit`], [`key_list`]: the results and the keys of the fast path. [`activity`]: hot keys and recent loads.
@@ -33,6 +33,7 @@ pub mod maintenance;
 pub mod named;
 pub mod operation;
 pub mod peer;
+pub mod prediction;
 pub mod purges;
 pub mod replica;
 pub mod rules;

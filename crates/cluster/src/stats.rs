@@ -7,6 +7,7 @@
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use groupcache_store::cache::{Cache, Caches};
 use parking_lot::Mutex;
 
 /// Generates from one list the events that are counted ([`Count`]), the totals ([`Stats`]) and their export
@@ -53,6 +54,8 @@ macro_rules! counters {
             pub window_overflows: u64,
             /// Entries evicted to free memory.
             pub evictions: u64,
+            /// Entries freed after they expired.
+            pub expirations: u64,
             $(#[doc = $help] pub $field: u64,)*
         }
 
@@ -67,6 +70,7 @@ macro_rules! counters {
                     // The group fills these in.
                     window_overflows: 0,
                     evictions: 0,
+                    expirations: 0,
                 }
             }
         }
@@ -135,6 +139,14 @@ pub struct Sizes {
     pub handoff_pending: u64,
     /// Loads and fetches in flight.
     pub flights: u64,
+}
+
+impl Sizes {
+    /// Bytes charged to both caches.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.main_bytes + self.hot_bytes
+    }
 }
 
 /// A label's name, and all its values if they are fixed.
@@ -224,8 +236,14 @@ const COMBINED_METRICS: &[Metric] = &[
     Metric {
         name: "groupcache_evictions_total",
         labels: &[GROUP],
-        help: "Entries evicted to free memory",
+        help: "Entries evicted to free memory before they expired",
         read: |s, _| vec![s.evictions],
+    },
+    Metric {
+        name: "groupcache_expirations_total",
+        labels: &[GROUP],
+        help: "Entries freed after they expired",
+        read: |s, _| vec![s.expirations],
     },
     Metric {
         name: "groupcache_cache_entries",
@@ -328,13 +346,36 @@ impl Counters {
 
     /// Reads all totals. They are not from the same instant, because Gets continue meanwhile.
     pub fn read(&self) -> Stats {
-        Stats::read(|count| {
-            self.per_thread
-                .iter()
-                .chain([&self.shared])
-                .map(|set| set.0[count as usize].load(Ordering::Relaxed))
-                .sum::<u64>()
-        })
+        Stats::read(|count| self.total(count))
+    }
+
+    /// Reads one total.
+    pub fn total(&self, count: Count) -> u64 {
+        let sets = self.per_thread.iter().chain([&self.shared]);
+        sets.map(|set| set.0[count as usize].load(Ordering::Relaxed)).sum()
+    }
+}
+
+/// Keeps a group's counts of evictions and expirations when its caches are replaced.
+#[doc(hidden)]
+#[derive(Debug, Default)]
+pub struct FreedEntries {
+    evictions: AtomicU64,
+    expirations: AtomicU64,
+}
+
+impl FreedEntries {
+    /// Adds the counts of caches that are being replaced.
+    pub fn add_replaced(&self, caches: &Caches) {
+        self.evictions.fetch_add(caches.both().map(Cache::evictions).sum(), Ordering::Relaxed);
+        self.expirations.fetch_add(caches.both().map(Cache::expirations).sum(), Ordering::Relaxed);
+    }
+
+    /// Writes the totals, including those of the current caches.
+    pub fn fill_in(&self, current: &Caches, stats: &mut Stats) {
+        let sum = |count: fn(&Cache) -> u64| current.both().map(count).sum::<u64>();
+        stats.evictions = self.evictions.load(Ordering::Relaxed) + sum(Cache::evictions);
+        stats.expirations = self.expirations.load(Ordering::Relaxed) + sum(Cache::expirations);
     }
 }
 

@@ -13,6 +13,7 @@ use groupcache_cluster::loader::{LoadError, Loaded, Loader};
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::operation::{AddError, Effect, Operation};
 use groupcache_cluster::peer::{NoPeers, Peers, PurgeTarget};
+use groupcache_cluster::prediction::Prediction;
 use groupcache_cluster::replica::Filling;
 use groupcache_cluster::selector::{RemoveMatchingError, Selector};
 use groupcache_cluster::stats::{Sizes, Stats};
@@ -597,9 +598,7 @@ impl Group {
     /// Replaces the settings and the loader, effective from the next Get and load. The group's name and mode do not
     /// change.
     ///
-    /// Entries are retained with their expiry, unless the budget changes or the cache is too small for the new value
-    /// limit. The group then starts with empty caches: a cache cannot be resized, and copying its entries would need
-    /// both budgets at the same time. A key-value group does copy them, because they exist nowhere else.
+    /// Entries are retained with their expiry. Under lower limits, the least used ones are evicted in the background.
     pub fn configure(&self, settings: Settings, loader: Arc<dyn Loader>) {
         match &self.kind {
             Kind::ReadThrough(group) => group.configure(settings, loader),
@@ -632,6 +631,14 @@ impl Group {
         if let Some(engine) = self.kind.engine() {
             engine.wait_until_handed_over().await;
         }
+    }
+
+    /// The loads that the group would make on this node with less or more memory; `None` in a key-value group.
+    ///
+    /// A cluster member updates the prediction every second. For a standalone group, call this about as often.
+    #[must_use]
+    pub fn prediction(&self) -> Option<Prediction> {
+        self.kind.read_through().map(|group| group.prediction())
     }
 
     /// The group's counters since it was created.

@@ -23,6 +23,7 @@ use tokio::sync::broadcast::Receiver;
 use tokio::time::Instant;
 
 use crate::group::{Answer, Group, Origin, Served, Settings};
+use crate::pool::Pool;
 use crate::roles::Roles;
 
 /// The groups of one node.
@@ -34,6 +35,7 @@ pub struct Groups {
     handoff_throttle: Arc<Throttle>,
     purges: PurgeNotifier,
     roles: Roles,
+    pool: Arc<Pool>,
     /// Held while the groups or their view change.
     update_lock: Mutex<()>,
 }
@@ -76,6 +78,7 @@ impl Groups {
             handoff_throttle: Arc::default(),
             purges: PurgeNotifier::default(),
             roles: Roles::default(),
+            pool: Arc::default(),
             update_lock: Mutex::new(()),
         }
     }
@@ -154,6 +157,12 @@ impl Groups {
         &self.roles
     }
 
+    /// The memory that the groups without a budget share.
+    #[must_use]
+    pub fn pool(&self) -> &Arc<Pool> {
+        &self.pool
+    }
+
     /// Receives every later purge on this node. For the writes to key-value groups, also call [`Roles::listen`].
     #[must_use]
     pub fn purges(&self) -> Receiver<Arc<Purge>> {
@@ -166,10 +175,12 @@ impl Groups {
         let _guard = self.update_lock.lock();
         let previous = self.table.load_full();
         let mut table = GroupTable { view: previous.view.clone(), ..GroupTable::default() };
-        for (settings, loader) in groups {
+        let mut allocation = self.pool.lock();
+        for (mut settings, loader) in groups {
             let name = settings.name.clone();
             // A group with another mode counts as a new one, because its entries are of another kind.
             let same = previous.all.get(&name).filter(|group| group.kind.is_same(&settings, &*loader));
+            settings.max_bytes = allocation.budget_of(&settings, same);
             let group = if let Some(group) = same {
                 group.configure(settings, loader);
                 group.clone()
@@ -185,6 +196,8 @@ impl Groups {
             };
             table.all.insert(name, group);
         }
+        allocation.assign(table.all.values());
+        drop(allocation);
         for group in table.all.values() {
             for alias in &group.settings().aliases {
                 table.by_name.insert(alias.clone(), (group.named().known_as(), group.clone()));

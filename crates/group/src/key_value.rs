@@ -135,9 +135,7 @@ impl KeyValue {
     }
 
     pub(crate) fn stats(&self) -> Stats {
-        let mut stats = self.counters.read();
-        stats.evictions = self.engine.evictions();
-        stats
+        self.engine.stats()
     }
 
     pub(crate) fn sizes(&self) -> Sizes {

@@ -40,7 +40,7 @@
 //! * [`value`]: keys, values and entries. [`metadata`]: content types, validators and limits for stale use.
 //! * [`tags`]: the limits for tags. [`selector`]: removal by tag or key prefix.
 //! * [`operation`]: conditional writes, increments and the other atomic operations.
-//! * [`stats`]: counters and metrics.
+//! * [`stats`]: counters and metrics. [`prediction`]: the hit ratio with less or more memory.
 //! * [`explanation`]: diagnostics about hot keys and cache misses.
 //!
 //! # Internal modules
@@ -48,7 +48,8 @@
 //! The other modules are public only so that this project's crates can build a cluster from them. They have no stable
 //! API, and neither do the methods of `Group` that take or return their types.
 //!
-//! * [`groups`]: all groups of a node. [`named`]: how peer requests identify a group.
+//! * [`groups`]: all groups of a node. [`pool`]: the memory that they share.
+//! * [`named`]: how peer requests identify a group.
 //! * [`peer`]: the peer protocol. [`replica`]: fill locks, and the key-value messages of release 0.1.
 //! * [`view`]: a membership as seen from one node. [`leases`]: read leases and fencing. [`clock`]: their clock.
 //! * [`purges`]: purge notifications for client-side caches. [`roles`]: what key-value groups know of their process.
@@ -74,12 +75,13 @@ pub mod handoff;
 mod key_value;
 mod kind;
 pub mod leases;
+pub mod pool;
 pub mod roles;
 
 pub use deprecated::*;
 pub use groupcache_cluster::{
-    clock, explanation, loader, named, operation, peer, purges, replica, selector, simulation, stats, trace,
-    view,
+    clock, explanation, loader, named, operation, peer, prediction, purges, replica, selector, simulation,
+    stats, trace, view,
 };
 #[doc(hidden)]
 pub use groupcache_store::cache::pack_medium_entries;

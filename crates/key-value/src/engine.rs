@@ -20,7 +20,7 @@ use groupcache_cluster::peer::{KeyValueAnswer, PeerError, Peers};
 use groupcache_cluster::purges::PurgeNotifier;
 use groupcache_cluster::replica::Filling;
 use groupcache_cluster::settings::Settings;
-use groupcache_cluster::stats::{Count, Counters};
+use groupcache_cluster::stats::{Count, Counters, Stats};
 use groupcache_cluster::view::View;
 use groupcache_ring::State;
 use groupcache_ring::hash::xxh64;
@@ -591,10 +591,10 @@ impl Engine {
         self.node.table.contents().caches.clone()
     }
 
-    /// The number of entries that were evicted to free memory.
+    /// The group's counters since it was created.
     #[must_use]
-    pub fn evictions(&self) -> u64 {
-        self.node.replica.evictions()
+    pub fn stats(&self) -> Stats {
+        self.node.replica.stats()
     }
 }
 

@@ -12,6 +12,7 @@ use groupcache_cluster::expiry::after;
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::settings::Settings;
 use groupcache_cluster::simulation::watch;
+use groupcache_cluster::stats::Stats;
 use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
 use parking_lot::{Mutex, MutexGuard};
@@ -290,10 +291,10 @@ impl Replica {
         self.table.configure(settings);
     }
 
-    pub(crate) fn evictions(&self) -> u64 {
+    pub(crate) fn stats(&self) -> Stats {
         // The evictions of caches that are being replaced would count twice.
         let _state = self.state.lock();
-        self.table.evictions()
+        self.table.stats()
     }
 
     fn now(&self) -> Instant {

@@ -18,7 +18,7 @@ use groupcache_cluster::peer::PurgeTarget;
 use groupcache_cluster::purges::{Purge, PurgeNotifier};
 use groupcache_cluster::settings::Settings;
 use groupcache_cluster::simulation::{Rule, USES_BLOCKING_THREADS, is_off};
-use groupcache_cluster::stats::{Count, Counters};
+use groupcache_cluster::stats::{Count, Counters, FreedEntries, Stats};
 use groupcache_ring::hash::xxh64;
 use groupcache_store::cache::{Cache, Caches, Hit};
 use groupcache_store::freshness::AgingPolicy;
@@ -35,8 +35,7 @@ pub(crate) struct Table {
     /// The number of the latest contents.
     published: AtomicU64,
     next_stamp: AtomicU64,
-    /// Evictions from caches that were replaced since.
-    former_evictions: AtomicU64,
+    freed: FreedEntries,
     leases: Arc<Leases>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) notifier: OnceLock<PurgeNotifier>,
@@ -142,7 +141,7 @@ impl Table {
             contents: ArcSwap::from_pointee(contents),
             published: AtomicU64::new(0),
             next_stamp: AtomicU64::new(1),
-            former_evictions: AtomicU64::new(0),
+            freed: FreedEntries::default(),
             leases,
             counters,
             notifier: OnceLock::new(),
@@ -260,7 +259,7 @@ impl Table {
     /// Drops all entries.
     pub(crate) fn clear(&self) {
         let caches = maintained(self.contents().settings.new_caches(true), &self.leases);
-        self.former_evictions.store(self.evictions(), Ordering::Relaxed);
+        self.freed.add_replaced(&self.contents().caches);
         self.change(|contents| {
             contents.caches = caches;
             contents.unswept.clear();
@@ -287,9 +286,10 @@ impl Table {
         });
     }
 
-    pub(crate) fn evictions(&self) -> u64 {
-        let present: u64 = self.contents().caches.both().map(Cache::evictions).sum();
-        self.former_evictions.load(Ordering::Relaxed) + present
+    pub(crate) fn stats(&self) -> Stats {
+        let mut stats = self.counters.read();
+        self.freed.fill_in(&self.contents().caches, &mut stats);
+        stats
     }
 
     /// Tells this node's tracking clients that a key has changed, or any key.

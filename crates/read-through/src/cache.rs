@@ -3,7 +3,6 @@
 //! Every load, fetch, peek and handoff ends with [`LocalCache::keep`], which caches an entry under the generation
 //! check. An older entry for the key is always dropped, even if the new one is not cached.
 
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -24,7 +23,7 @@ use groupcache_cluster::purges::{Purge, PurgeNotifier};
 use groupcache_cluster::rules;
 use groupcache_cluster::settings::{QuorumLoss, Settings};
 use groupcache_cluster::simulation::{self, USES_BLOCKING_THREADS, watch};
-use groupcache_cluster::stats::{Count, Sizes, Stats};
+use groupcache_cluster::stats::{Count, FreedEntries, Sizes, Stats};
 use groupcache_cluster::view::View;
 use groupcache_ring::Version;
 use groupcache_store::cache::{Cache, Caches, Usage};
@@ -36,7 +35,9 @@ use tokio::time::Instant;
 
 use crate::flight::Flights;
 use crate::generation::{Generation, Generations, PurgeEffect, PurgeState};
+use crate::insert_meter::InsertMeter;
 use crate::owners::is_mine;
+use crate::predictor::{Cause, Predictor};
 use crate::previous_rings::{PREVIOUS_RING_LIFETIME, PreviousRings};
 use crate::recorder::{FlightResult, Recorder};
 use crate::state::{CacheKind, GroupState, LookupTime};
@@ -92,8 +93,9 @@ pub(crate) struct LocalCache {
     pub(crate) load_flights: Arc<Flights<FlightResult>>,
     pub(crate) fetch_flights: Arc<Flights<FlightResult>>,
     pub(crate) recorder: Recorder,
-    /// Evictions from caches that were replaced since.
-    previous_evictions: AtomicU64,
+    pub(crate) predictor: Predictor,
+    pub(crate) insert_meter: InsertMeter,
+    freed: FreedEntries,
     pub(crate) peers: Arc<dyn Peers>,
     pub(crate) leases: Arc<Leases>,
     pub(crate) hasher: RandomState,
@@ -134,7 +136,9 @@ impl LocalCache {
             load_flights: Arc::new(Flights::new(MAX_FLIGHTS)),
             fetch_flights: Arc::new(Flights::new(MAX_FLIGHTS)),
             recorder: Recorder::new(leases.clock().clone()),
-            previous_evictions: AtomicU64::new(0),
+            predictor: Predictor::new(now),
+            insert_meter: InsertMeter::default(),
+            freed: FreedEntries::default(),
             peers,
             leases,
             tombstones: Arc::new(Tombstones::new(hasher.clone())),
@@ -288,6 +292,15 @@ impl LocalCache {
         self.replace(state, |state| GroupState { named, settings, loader, revalidates_since, ..state });
     }
 
+    /// Changes only the memory budget.
+    pub(crate) fn set_max_bytes(&self, max_bytes: u64) {
+        let _guard = self.update_lock.lock();
+        let state = self.state.load_full();
+        let settings = Arc::new(Settings { max_bytes, ..Settings::clone(&state.settings) });
+        state.caches.set_limits(settings.limits(false));
+        self.replace(state, |state| GroupState { settings, ..state });
+    }
+
     /// Empties a group that was removed from the configuration, and stops caching. Its memory is freed immediately,
     /// even if a stuck call keeps the group itself alive.
     pub(crate) fn retire(&self) {
@@ -314,8 +327,8 @@ impl LocalCache {
 
     fn empty_caches(&self, state: &GroupState, settings: &Settings) -> Arc<Caches> {
         self.recorder.note_emptied();
-        let hot = state.caches.hot.evictions();
-        self.previous_evictions.fetch_add(state.caches.main.evictions() + hot, Ordering::Relaxed);
+        self.predictor.note_emptied();
+        self.freed.add_replaced(&state.caches);
         maintained(settings.new_caches(false), &self.leases)
     }
 
@@ -348,7 +361,8 @@ impl LocalCache {
         origin: Origin,
         at: LookupTime,
     ) -> Option<A> {
-        let ((hit, extra), source) = state.look_up::<A>(key, origin, at)?;
+        let main_hash = state.caches.main.hash(key);
+        let ((hit, extra), source) = state.look_up::<A>(main_hash, key, origin, at)?;
         self.count(match (source, origin) {
             (Source::Hot, _) => Count::HotHits,
             (_, Origin::Peer) => Count::PeerMainHits,
@@ -359,6 +373,9 @@ impl LocalCache {
         }
         if origin == Origin::Client && self.recorder.activity.samples_hit(hit.entry_number()) {
             self.recorder.note_sampled_hit(key);
+        }
+        if self.predictor.samples_hit(main_hash) && source == Source::Main {
+            self.predictor.note_hit(key, main_hash, state, &self.recorder.counters);
         }
         // Built last, so that the compiler constructs the entry in place of the return value.
         Some(A::from_hit(hit.entry(), source, true, extra))
@@ -445,7 +462,27 @@ impl LocalCache {
         if !passed_check {
             self.count(Count::Fenced);
         }
+        if kept {
+            let cause = if matches!(asked, Asked::Source(_)) { Cause::Load } else { Cause::Write };
+            self.note_insert(&state, kind, key, entry, cause);
+        }
         kept
+    }
+
+    /// Reports a new entry to the memory pool and the predictor. Call it outside the generation lock.
+    pub(crate) fn note_insert(
+        &self,
+        state: &GroupState,
+        kind: CacheKind,
+        key: &Key,
+        entry: &Item,
+        cause: Cause,
+    ) {
+        let bytes = Cache::charge(key.as_bytes().len(), entry.metadata.len(), entry.value_bytes());
+        self.insert_meter.add(bytes, state.settings.max_bytes);
+        if kind == CacheKind::Main {
+            self.predictor.note_insert(key, entry, cause, state, &self.tombstones, &self.recorder.counters);
+        }
     }
 
     /// Records that the source has answered for a key, so that a previous owner's copy of it is not taken over.
@@ -496,10 +533,8 @@ impl LocalCache {
         // The lock ensures that a cache being replaced is counted exactly once, so that counters stay monotonic.
         let _guard = self.update_lock.lock();
         let state = self.state.load();
-        let hot = state.caches.hot.evictions();
-        let former = self.previous_evictions.load(Ordering::Relaxed);
         let mut stats = self.recorder.counters.read();
-        stats.evictions = former + state.caches.main.evictions() + hot;
+        self.freed.fill_in(&state.caches, &mut stats);
         stats.window_overflows = self.generations.overflows();
         stats
     }

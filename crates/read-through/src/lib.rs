@@ -9,7 +9,8 @@
 //! * `set`, `remove`: coordinate an invalidation. `purge`: its step on each node. `sweep`: frees hidden entries.
 //! * `handoff`, `handoff_source`: move entries after a ring change. `inspect`: diagnostics.
 //! * `ttl_change`, `ttl`: apply a shorter TTL to existing entries. `steps`: splits up background work.
-//! * `cache`: this node's entries. `state`: its view and settings. `recorder`: counters and activity.
+//! * `cache`: this node's entries. `predictor`: their hit ratio at other sizes. `insert_meter`: how fast they grow.
+//! * `state`: its view and settings. `recorder`: counters and activity.
 //! * [`flight`]: request coalescing (singleflight). [`generation`]: the check that orders loads against purges.
 //! * `tombstones`: the same check for purges of tags and prefixes.
 //! * `sync`: locks and tasks that a model checker can replace.
@@ -21,12 +22,14 @@ pub mod generation;
 mod get;
 mod handoff;
 mod handoff_source;
+mod insert_meter;
 mod inspect;
 mod load;
 mod many;
 mod miss;
 mod owners;
 mod peek;
+mod predictor;
 mod previous_rings;
 mod purge;
 mod read_through;
@@ -46,6 +49,7 @@ mod ttl_change;
 pub use generation::TooManyChanges;
 pub use handoff::throttle::Throttle;
 pub use handoff_source::{leading_items, most_recently_used};
+pub use insert_meter::InsertMeter;
 pub use read_through::ReadThrough;
 pub use recorder::{FlightResult, count_for_answer, count_for_result, miss_count};
 pub use remove::cancellation::check_for_cancellation;

@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use crate::cache::LocalCache;
 use crate::generation::{Generation, Generations, PurgeEffect, TooManyChanges};
+use crate::predictor::Cause;
 use crate::state::CacheKind;
 use crate::sweep::Sweeper;
 use crate::ttl::Ttls;
@@ -73,6 +74,7 @@ fn purge_key(cache: &Arc<LocalCache>, key: &Key, now: Instant, effect: PurgeEffe
     }
     let generation = cache.generations.purge(hash, now, effect, drop_copies);
     cache.recorder.note_purge(hash);
+    cache.predictor.note_purge(key, &cache.state.load());
     cache.load_flights.forget(key, hash);
     cache.fetch_flights.forget(key, hash);
     generation
@@ -154,6 +156,7 @@ pub(crate) fn store(
     let stored =
         cache.generations.store(hash, Generation::from_number(generation), entry.source_version, now, put)?;
     if stored {
+        cache.note_insert(&state, CacheKind::Main, key, entry, Cause::Write);
         cache.load_flights.forget(key, hash);
         cache.fetch_flights.forget(key, hash);
     }

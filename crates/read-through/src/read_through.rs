@@ -16,6 +16,7 @@ use groupcache_cluster::leases::Leases;
 use groupcache_cluster::loader::{LoadError, Loader};
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::peer::{NoPeers, PeerError, Peers, PurgeTarget};
+use groupcache_cluster::prediction::Prediction;
 use groupcache_cluster::purges::PurgeNotifier;
 use groupcache_cluster::selector::{RemoveMatchingError, Selector};
 use groupcache_cluster::settings::Settings;
@@ -31,6 +32,7 @@ use crate::get::Gets;
 use crate::handoff::Handoff;
 use crate::handoff::throttle::Throttle;
 use crate::handoff_source::HandoffSource;
+use crate::insert_meter::InsertMeter;
 use crate::owners::is_mine;
 use crate::remove::Removes;
 use crate::ttl::Ttls;
@@ -227,6 +229,23 @@ impl ReadThrough {
     #[must_use]
     pub fn stats(&self) -> Stats {
         self.cache.stats()
+    }
+
+    /// The loads that the group would make with less or more memory.
+    #[must_use]
+    pub fn prediction(&self) -> Prediction {
+        self.cache.predictor.predict(&self.cache.state.load(), &self.cache.recorder.counters)
+    }
+
+    /// Counts the bytes that are inserted.
+    #[must_use]
+    pub fn insert_meter(&self) -> &InsertMeter {
+        &self.cache.insert_meter
+    }
+
+    /// Changes only the memory budget.
+    pub fn set_max_bytes(&self, max_bytes: u64) {
+        self.cache.set_max_bytes(max_bytes);
     }
 
     /// The current sizes of the group's caches.

@@ -100,15 +100,17 @@ impl GroupState {
     }
 
     /// The key's entry if it is a fast-path hit, and where it was found. The hot cache answers only clients (K6).
+    /// `main_hash` is the key's hash in the main cache.
     #[inline]
     pub(crate) fn look_up<A: FromHit>(
         &self,
+        main_hash: u64,
         key: &[u8],
         origin: Origin,
         at: LookupTime,
     ) -> Option<((Hit, A::Extra), Source)> {
         let now = || at.now.unwrap_or_else(|| Timestamp::of(self.leases.clock().now()));
-        if let Some(hit) = self.caches.main.get_with(key, at.second, now, A::extra) {
+        if let Some(hit) = self.caches.main.get_hashed(main_hash, key, at.second, now, A::extra) {
             return Some((hit, Source::Main));
         }
         let hot = Some(&self.caches.hot).filter(|_| rules::may_answer_from_hot(origin == Origin::Client))?;

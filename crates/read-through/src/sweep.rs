@@ -93,6 +93,10 @@ fn begin(cache: &LocalCache, caches: &Caches) -> Option<(Timestamp, usize)> {
 
 fn step(cache: &LocalCache, swept: &Cache, from: Position) -> Option<Position> {
     let (keys, next) = swept.sweep(from);
-    keys.iter().for_each(|key| cache.recorder.note_purge(cache.hasher.hash_one(key)));
+    let state = cache.state.load();
+    for key in &keys {
+        cache.recorder.note_purge(cache.hasher.hash_one(key));
+        cache.predictor.note_purge(key, &state);
+    }
     next
 }

@@ -100,6 +100,12 @@ impl Cache {
         self.get_with(key, second, now, |_| ()).map(|(hit, ())| hit)
     }
 
+    /// The key's hash in this cache.
+    #[inline(always)]
+    pub fn hash(&self, key: &[u8]) -> u64 {
+        self.store.hash(key)
+    }
+
     /// Like [`Cache::get`], and also returns what `read` takes from the entry.
     #[inline]
     pub fn get_with<T>(
@@ -109,7 +115,23 @@ impl Cache {
         now: impl Fn() -> Timestamp,
         read: impl FnOnce(&Record<'_>) -> T,
     ) -> Option<(Hit, T)> {
-        self.read(key, |entry| {
+        self.get_hashed(self.hash(key), key, second, now, read)
+    }
+
+    /// Like [`Cache::get_with`], for a caller that has the key's [hash](Cache::hash).
+    #[inline]
+    pub fn get_hashed<T>(
+        &self,
+        hash: u64,
+        key: &[u8],
+        second: u32,
+        now: impl Fn() -> Timestamp,
+        read: impl FnOnce(&Record<'_>) -> T,
+    ) -> Option<(Hit, T)> {
+        self.store.read_hashed(hash, key, |entry| {
+            if self.hiding.hides(*entry) {
+                return None;
+            }
             entry.header.counter.note(second);
             entry.freshness().is_plain_hit(&now).then(|| (entry.hit(), read(entry)))
         })

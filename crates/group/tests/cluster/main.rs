@@ -29,6 +29,8 @@ mod outages;
 mod partitioned;
 mod peeks;
 mod peeks_many;
+mod pool;
+mod predictions;
 mod random;
 mod refresh;
 mod refusals;

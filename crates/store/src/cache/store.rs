@@ -73,7 +73,22 @@ impl Store {
     /// Returns what `visit` reads of the key's entry.
     #[inline(always)]
     pub(super) fn read<T>(&self, key: &[u8], visit: impl FnOnce(&Record<'_>) -> Option<T>) -> Option<T> {
-        let hash = self.shards.hasher.hash_one(key);
+        self.read_hashed(self.hash(key), key, visit)
+    }
+
+    #[inline(always)]
+    pub(super) fn hash(&self, key: &[u8]) -> u64 {
+        self.shards.hasher.hash_one(key)
+    }
+
+    /// Like [`Store::read`], for a caller that has the key's hash.
+    #[inline(always)]
+    pub(super) fn read_hashed<T>(
+        &self,
+        hash: u64,
+        key: &[u8],
+        visit: impl FnOnce(&Record<'_>) -> Option<T>,
+    ) -> Option<T> {
         let shard = self.shards.of_hash(hash).read();
         let (_, record) = shard.find(hash, key)?;
         visit(&record)
