@@ -27,7 +27,6 @@ annotations:
           limits: { memory: 128Mi }
         groups:
           - name: users
-            maxBytes: 64Mi
         loaders:
           - name: users
             http:

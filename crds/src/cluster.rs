@@ -138,7 +138,7 @@ pub const MAX_NAME_LENGTH: usize = 40;
         .message("names and aliases of groups must be unique across all groups: applications use them to select a group")
         .field_path(".groups"),
     validation = Rule::new("size(self.groups) == 0 || (has(self.resources) && has(self.resources.limits) && 'memory' in self.resources.limits)")
-        .message("resources.limits.memory must be set if there are groups: their maxBytes are checked against it")
+        .message("resources.limits.memory must be set if there are groups: their memory is a share of it")
         .field_path(".resources"),
     validation = sizes::budgets_are_positive(),
     validation = sizes::value_limits_are_in_range(),

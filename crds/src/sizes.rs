@@ -9,9 +9,12 @@ use kube::core::{Message, Rule};
 /// How many groups the rules cover: each rule reads at most two quantities per group.
 const CHECKED_GROUPS: usize = 15;
 
+/// Whether the group `i` has its own budget, instead of sharing the pool.
+const HAS_BUDGET: &str = "has(self.groups[i].maxBytes)";
+
 /// Every group has some memory.
 pub(crate) fn budgets_are_positive() -> Rule {
-    every_group(&format!("{} > 0", bytes("maxBytes")))
+    every_group(&format!("!{HAS_BUDGET} || {} > 0", bytes("maxBytes")))
         .message("groups[].maxBytes must be greater than 0: a group with no memory caches nothing")
 }
 
@@ -23,20 +26,22 @@ pub(crate) fn value_limits_are_in_range() -> Rule {
 
 /// The largest value fits in its group. A group without memory has a message of its own.
 pub(crate) fn values_fit_their_groups() -> Rule {
-    every_group(&format!("[{}].all(n, n == 0 || {} <= n)", bytes("maxBytes"), bytes("maxValueBytes"))).message(
+    every_group(&format!("!{HAS_BUDGET} || [{}].all(n, n == 0 || {} <= n)", bytes("maxBytes"), bytes("maxValueBytes"))).message(
         "groups[].maxValueBytes must not be greater than maxBytes: such a value could never be cached (maxValueBytes defaults to 1Mi)",
     )
 }
 
 /// The groups fit in their share of the memory limit.
 pub(crate) fn budgets_fit_the_limit() -> Rule {
-    let total = format!("{}.map(i, i < size(self.groups) ? {} : 0).sum()", indexes(), bytes("maxBytes"));
+    let required = format!("({HAS_BUDGET} ? {} : {})", bytes("maxBytes"), bytes("maxValueBytes"));
+    let total = format!("{}.map(i, i < size(self.groups) ? {required} : 0).sum()", indexes());
     let needed = format!("{total} * 100 / self.memory.cachePercent");
     let limit = quantity("self.resources.limits['memory']");
     // It uses `format`, because the API server rejects expressions that concatenate strings of unbounded length.
     let message = format!(
         "'groups[].maxBytes together must not be greater than memory.cachePercent (%d) of resources.limits.memory: \
-        they are %dMi and need a limit of %dMi'.format([self.memory.cachePercent, {total} / 1048576, {needed} / 1048576 + 1])"
+        they are %dMi and need a limit of %dMi (a group without maxBytes counts with its maxValueBytes)'\
+        .format([self.memory.cachePercent, {total} / 1048576, {needed} / 1048576 + 1])"
     );
     Rule::new(format!(
         "!has(self.resources) || !has(self.resources.limits) || !('memory' in self.resources.limits) || \
@@ -68,10 +73,10 @@ fn indexes() -> String {
     format!("{:?}", (0..CHECKED_GROUPS).collect::<Vec<_>>())
 }
 
-/// A field of the group `i`, as an integer.
+/// A field of the group `i`, as an integer. `asInteger` would fail for `1.5Gi`, and a float is exact in this range.
 fn bytes(field: &str) -> String {
     let value = format!("self.groups[i].{field}");
-    format!("({} ? quantity({value}).asInteger() : int({value}))", is_string(&value))
+    format!("({} ? int(quantity({value}).asApproximateFloat()) : int({value}))", is_string(&value))
 }
 
 /// An int-or-string value, as a quantity.

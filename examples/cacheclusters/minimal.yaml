@@ -9,7 +9,6 @@ spec:
     limits: { memory: 128Mi }
   groups:
     - name: users
-      maxBytes: 64Mi
   loaders:
     - name: users
       http:

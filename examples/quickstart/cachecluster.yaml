@@ -10,7 +10,6 @@ spec:
     limits: { memory: 128Mi }
   groups:
     - name: unicode
-      maxBytes: 32Mi
       ttlSeconds: 300
       negativeTtlSeconds: 30
       loaderName: unicode

@@ -558,8 +558,8 @@ spec:
                     hotCachePercent:
                       default: 11
                       description: |-
-                        Percentage of `maxBytes` for the hot cache, which holds copies of popular keys that other nodes own. 0 disables
-                        the hot cache. Ignored for Replicated groups.
+                        Maximum percentage of the group's memory for the hot cache, which holds copies of popular keys that other nodes
+                        own. The main cache uses what it leaves. 0 disables the hot cache. Ignored for Replicated groups.
                       format: int32
                       maximum: 50.0
                       minimum: 0.0
@@ -580,12 +580,15 @@ spec:
                       type: string
                     maxBytes:
                       description: |-
-                        Memory budget of the group on each node, covering both the main and the hot cache, for example `64Mi`. The sum
-                        over all groups must not exceed `memory.cachePercent` of `resources.limits.memory`.
+                        Memory budget of the group on each node, covering both the main and the hot cache, for example `64Mi` or
+                        `1.5Gi`. That much is reserved, and the group takes no more. The sum over all groups must not exceed
+                        `memory.cachePercent` of `resources.limits.memory`. Read-through groups that omit it share the rest, which moves
+                        to where it saves the most loads. Key-value groups require it. A change keeps the entries that still fit.
                       maxLength: 16
                       maximum: 999999999999999.0
                       minimum: 0.0
-                      pattern: ^([0-9]{1,15}|[0-9]{1,11}(k|Ki)|[0-9]{1,8}(M|Mi)|[0-9]{1,5}(G|Gi)|[0-9]{1,2}(T|Ti))$
+                      nullable: true
+                      pattern: ^([0-9]{1,15}|[0-9]{1,11}([.][0-9]+)?(k|Ki)|[0-9]{1,8}([.][0-9]+)?Mi?|[0-9]{1,5}([.][0-9]+)?Gi?|[0-9]{1,2}([.][0-9]+)?Ti?)$
                       x-kubernetes-int-or-string: true
                     maxKeyBytes:
                       default: 1024
@@ -596,8 +599,8 @@ spec:
                       type: integer
                     maxKeys:
                       description: |-
-                        Maximum number of entries on each node. When this limit or `maxBytes` is reached, expired entries are evicted
-                        first, then the least used ones. If unset, only `maxBytes` applies.
+                        Maximum number of entries on each node. When this limit or the memory budget is reached, the least used entries
+                        are evicted. If unset, only the memory budget applies.
                       format: int64
                       maximum: 1099511627776.0
                       minimum: 1.0
@@ -610,7 +613,7 @@ spec:
                       maximum: 999999999999999.0
                       minimum: 0.0
                       nullable: true
-                      pattern: ^([0-9]{1,15}|[0-9]{1,11}(k|Ki)|[0-9]{1,8}(M|Mi)|[0-9]{1,5}(G|Gi)|[0-9]{1,2}(T|Ti))$
+                      pattern: ^([0-9]{1,15}|[0-9]{1,11}([.][0-9]+)?(k|Ki)|[0-9]{1,8}([.][0-9]+)?Mi?|[0-9]{1,5}([.][0-9]+)?Gi?|[0-9]{1,2}([.][0-9]+)?Ti?)$
                       x-kubernetes-int-or-string: true
                     mode:
                       default: Owned
@@ -674,7 +677,6 @@ spec:
                       nullable: true
                       type: integer
                   required:
-                  - maxBytes
                   - name
                   type: object
                   x-kubernetes-validations:
@@ -687,6 +689,9 @@ spec:
                   - fieldPath: .loader
                     message: 'a group with loader: None must have no loaderName'
                     rule: '!has(self.loader) || !has(self.loaderName)'
+                  - fieldPath: .maxBytes
+                    message: 'a key-value group must have maxBytes: only groups that can reload their entries share memory'
+                    rule: has(self.maxBytes) || (self.mode != 'Replicated' && !has(self.loader)) || has(self.loaderName)
                   - fieldPath: .copies
                     message: 'copies must be set only with mode: Owned and loader: None: other groups reload lost values or replicate them to every node'
                     rule: '!has(self.copies) || (has(self.loader) && self.mode == ''Owned'')'
@@ -1185,7 +1190,7 @@ spec:
                   cachePercent:
                     default: 70
                     description: |-
-                      Percentage of `resources.limits.memory` available for the sum of all groups' `maxBytes`. The remainder is
+                      Percentage of `resources.limits.memory` available for the entries of all groups. The remainder is
                       headroom for in-flight requests, connections and the process itself. Changing it triggers a rolling update.
                     format: int32
                     maximum: 85.0
@@ -2643,20 +2648,20 @@ spec:
               message: 'names and aliases of groups must be unique across all groups: applications use them to select a group'
               rule: self.groups.all(g, !has(g.aliases) || self.groups.all(h, !(h.name in g.aliases) && (g.name == h.name || !has(h.aliases) || !sets.intersects(g.aliases, h.aliases))))
             - fieldPath: .resources
-              message: 'resources.limits.memory must be set if there are groups: their maxBytes are checked against it'
+              message: 'resources.limits.memory must be set if there are groups: their memory is a share of it'
               rule: size(self.groups) == 0 || (has(self.resources) && has(self.resources.limits) && 'memory' in self.resources.limits)
             - fieldPath: .groups
               message: 'groups[].maxBytes must be greater than 0: a group with no memory caches nothing'
-              rule: '[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14].all(i, i >= size(self.groups) || (self.groups[i].maxBytes in [''%s''.format([self.groups[i].maxBytes])] ? quantity(self.groups[i].maxBytes).asInteger() : int(self.groups[i].maxBytes)) > 0)'
+              rule: '[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14].all(i, i >= size(self.groups) || !has(self.groups[i].maxBytes) || (self.groups[i].maxBytes in [''%s''.format([self.groups[i].maxBytes])] ? int(quantity(self.groups[i].maxBytes).asApproximateFloat()) : int(self.groups[i].maxBytes)) > 0)'
             - fieldPath: .groups
               message: groups[].maxValueBytes must be greater than 0 and at most 8Mi
-              rule: '[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14].all(i, i >= size(self.groups) || [(self.groups[i].maxValueBytes in [''%s''.format([self.groups[i].maxValueBytes])] ? quantity(self.groups[i].maxValueBytes).asInteger() : int(self.groups[i].maxValueBytes))].all(n, n > 0 && n <= 8388608))'
+              rule: '[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14].all(i, i >= size(self.groups) || [(self.groups[i].maxValueBytes in [''%s''.format([self.groups[i].maxValueBytes])] ? int(quantity(self.groups[i].maxValueBytes).asApproximateFloat()) : int(self.groups[i].maxValueBytes))].all(n, n > 0 && n <= 8388608))'
             - fieldPath: .groups
               message: 'groups[].maxValueBytes must not be greater than maxBytes: such a value could never be cached (maxValueBytes defaults to 1Mi)'
-              rule: '[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14].all(i, i >= size(self.groups) || [(self.groups[i].maxBytes in [''%s''.format([self.groups[i].maxBytes])] ? quantity(self.groups[i].maxBytes).asInteger() : int(self.groups[i].maxBytes))].all(n, n == 0 || (self.groups[i].maxValueBytes in [''%s''.format([self.groups[i].maxValueBytes])] ? quantity(self.groups[i].maxValueBytes).asInteger() : int(self.groups[i].maxValueBytes)) <= n))'
+              rule: '[0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14].all(i, i >= size(self.groups) || !has(self.groups[i].maxBytes) || [(self.groups[i].maxBytes in [''%s''.format([self.groups[i].maxBytes])] ? int(quantity(self.groups[i].maxBytes).asApproximateFloat()) : int(self.groups[i].maxBytes))].all(n, n == 0 || (self.groups[i].maxValueBytes in [''%s''.format([self.groups[i].maxValueBytes])] ? int(quantity(self.groups[i].maxValueBytes).asApproximateFloat()) : int(self.groups[i].maxValueBytes)) <= n))'
             - fieldPath: .groups
-              messageExpression: '''groups[].maxBytes together must not be greater than memory.cachePercent (%d) of resources.limits.memory: they are %dMi and need a limit of %dMi''.format([self.memory.cachePercent, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14].map(i, i < size(self.groups) ? (self.groups[i].maxBytes in [''%s''.format([self.groups[i].maxBytes])] ? quantity(self.groups[i].maxBytes).asInteger() : int(self.groups[i].maxBytes)) : 0).sum() / 1048576, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14].map(i, i < size(self.groups) ? (self.groups[i].maxBytes in [''%s''.format([self.groups[i].maxBytes])] ? quantity(self.groups[i].maxBytes).asInteger() : int(self.groups[i].maxBytes)) : 0).sum() * 100 / self.memory.cachePercent / 1048576 + 1])'
-              rule: '!has(self.resources) || !has(self.resources.limits) || !(''memory'' in self.resources.limits) || !quantity(''0'').add([0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14].map(i, i < size(self.groups) ? (self.groups[i].maxBytes in [''%s''.format([self.groups[i].maxBytes])] ? quantity(self.groups[i].maxBytes).asInteger() : int(self.groups[i].maxBytes)) : 0).sum() * 100 / self.memory.cachePercent).isGreaterThan((self.resources.limits[''memory''] in [''%s''.format([self.resources.limits[''memory'']])] ? quantity(self.resources.limits[''memory'']) : quantity(''0'').add(int(self.resources.limits[''memory'']))))'
+              messageExpression: '''groups[].maxBytes together must not be greater than memory.cachePercent (%d) of resources.limits.memory: they are %dMi and need a limit of %dMi (a group without maxBytes counts with its maxValueBytes)''.format([self.memory.cachePercent, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14].map(i, i < size(self.groups) ? (has(self.groups[i].maxBytes) ? (self.groups[i].maxBytes in [''%s''.format([self.groups[i].maxBytes])] ? int(quantity(self.groups[i].maxBytes).asApproximateFloat()) : int(self.groups[i].maxBytes)) : (self.groups[i].maxValueBytes in [''%s''.format([self.groups[i].maxValueBytes])] ? int(quantity(self.groups[i].maxValueBytes).asApproximateFloat()) : int(self.groups[i].maxValueBytes))) : 0).sum() / 1048576, [0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14].map(i, i < size(self.groups) ? (has(self.groups[i].maxBytes) ? (self.groups[i].maxBytes in [''%s''.format([self.groups[i].maxBytes])] ? int(quantity(self.groups[i].maxBytes).asApproximateFloat()) : int(self.groups[i].maxBytes)) : (self.groups[i].maxValueBytes in [''%s''.format([self.groups[i].maxValueBytes])] ? int(quantity(self.groups[i].maxValueBytes).asApproximateFloat()) : int(self.groups[i].maxValueBytes))) : 0).sum() * 100 / self.memory.cachePercent / 1048576 + 1])'
+              rule: '!has(self.resources) || !has(self.resources.limits) || !(''memory'' in self.resources.limits) || !quantity(''0'').add([0, 1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14].map(i, i < size(self.groups) ? (has(self.groups[i].maxBytes) ? (self.groups[i].maxBytes in [''%s''.format([self.groups[i].maxBytes])] ? int(quantity(self.groups[i].maxBytes).asApproximateFloat()) : int(self.groups[i].maxBytes)) : (self.groups[i].maxValueBytes in [''%s''.format([self.groups[i].maxValueBytes])] ? int(quantity(self.groups[i].maxValueBytes).asApproximateFloat()) : int(self.groups[i].maxValueBytes))) : 0).sum() * 100 / self.memory.cachePercent).isGreaterThan((self.resources.limits[''memory''] in [''%s''.format([self.resources.limits[''memory'']])] ? quantity(self.resources.limits[''memory'']) : quantity(''0'').add(int(self.resources.limits[''memory'']))))'
             - fieldPath: .resources.requests
               message: 'requests must not be greater than limits of the same resource: Kubernetes rejects such a pod'
               rule: '!has(self.resources) || !has(self.resources.requests) || !has(self.resources.limits) || self.resources.requests.all(r, !(r in self.resources.limits) || !(self.resources.requests[r] in [''%s''.format([self.resources.requests[r]])] ? quantity(self.resources.requests[r]) : quantity(''0'').add(int(self.resources.requests[r]))).isGreaterThan((self.resources.limits[r] in [''%s''.format([self.resources.limits[r]])] ? quantity(self.resources.limits[r]) : quantity(''0'').add(int(self.resources.limits[r])))))'

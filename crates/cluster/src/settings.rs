@@ -28,7 +28,8 @@ pub struct Settings {
     /// The replica count of an Owned key-value group. Immutable.
     pub copies: usize,
     /// The memory budget for the group's entries on this node, main and hot cache together. An entry may take 1/8 of
-    /// its cache, or half if the limits below allow it.
+    /// its cache, or half if the limits below allow it. In a group that shares the node's memory, this is its current
+    /// share.
     pub max_bytes: u64,
     /// The maximum number of entries on this node; `None`: only `max_bytes` limits them.
     pub max_keys: Option<u64>,
@@ -112,7 +113,7 @@ impl Settings {
             max_key_bytes: usize::try_from(group.max_key_bytes).unwrap_or_default(),
             max_value_bytes: usize::try_from(bytes(&group.max_value_bytes)).unwrap_or_default(),
             on_quorum_loss: group.on_quorum_loss,
-            ..Settings::new(&group.name, bytes(&group.max_bytes))
+            ..Settings::new(&group.name, group.required_bytes())
         }
     }
 

@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 mod access;
 pub mod held_back;
 mod legacy;
+pub(crate) mod pool;
 
 /// The default staleness bound: a node's read lease expires this long after its last heartbeat.
 pub const STALENESS_BOUND_MS: u64 = DEFAULT_STALENESS_BOUND_SECONDS as u64 * 1000;
@@ -41,17 +42,36 @@ const MAX_LOADER_BYTES: usize = 256 << 10;
 /// # Errors
 /// Every violation, with its field and rule.
 pub fn configuration(settings: &Settings) -> Result<cluster::Configuration, Vec<String>> {
+    configuration_within(settings, None)
+}
+
+/// Like [`configuration`], for nodes of which the smallest has this memory for groups. That may be less than the spec
+/// says, for example during a rollout.
+///
+/// # Errors
+/// As [`configuration`].
+pub fn configuration_within(
+    settings: &Settings,
+    smallest_node: Option<u64>,
+) -> Result<cluster::Configuration, Vec<String>> {
     let mut faults = settings.faults();
     faults.extend(settings.loaders.iter().filter_map(|loader| certificate(loader).err()).flatten());
     faults.extend(settings.databases.iter().flat_map(database_faults));
     faults.extend(too_many_loader_bytes(settings));
     faults.extend(too_little_memory(settings));
-    if faults.is_empty() { Ok(to_wire(settings)) } else { Err(faults) }
+    if faults.is_empty() { Ok(to_wire_within(settings, smallest_node)) } else { Err(faults) }
 }
 
 /// Converts valid settings into the configuration for nodes.
 #[must_use]
 pub fn to_wire(settings: &Settings) -> cluster::Configuration {
+    to_wire_within(settings, None)
+}
+
+fn to_wire_within(settings: &Settings, smallest_node: Option<u64>) -> cluster::Configuration {
+    let cache_memory = settings.cache_memory().into_iter().chain(smallest_node).min();
+    let mut written = settings_json(settings);
+    pool::write(settings, cache_memory.unwrap_or_default(), &mut written);
     cluster::Configuration {
         groups: Vec::new(),
         loaders: Vec::new(),
@@ -60,7 +80,7 @@ pub fn to_wire(settings: &Settings) -> cluster::Configuration {
         // Set by the ledger, which knows which previous bounds are still in effect.
         longest_staleness_bound_ms: 0,
         access: Some(access::rules(settings.access.as_ref())),
-        settings: settings_json(settings).to_string(),
+        settings: written.to_string(),
     }
 }
 
@@ -129,7 +149,7 @@ pub fn settings(wire: &cluster::Configuration) -> Result<Settings, Vec<String>> 
     };
     let written: Value = serde_json::from_str(&wire.settings).unwrap_or_default();
     settings.loaders.iter_mut().for_each(|loader| legacy::restore_kind(loader, &written[LOADER_URLS]));
-
+    pool::restore(&mut settings, &written);
     settings.databases.iter_mut().for_each(legacy::restore_address);
     settings.invalidation = legacy::invalidation(wire);
     settings.access = wire.access.as_ref().map(access::settings).transpose()?.flatten();
@@ -203,16 +223,13 @@ fn too_little_memory(settings: &Settings) -> Option<String> {
     let Some(limit) = settings.resources.as_ref().and_then(|resources| resources.limits.get("memory")) else {
         return Some("resources.limits.memory must be set when there are groups".to_owned());
     };
-    let Some(limit) = limit.whole() else {
+    let Some(share) = settings.cache_memory() else {
         return Some(format!("resources.limits.memory is {limit}; it must be a valid number of bytes"));
     };
-    let percent = u128::from(settings.memory.cache_percent.unsigned_abs());
-    let share = u128::from(limit) * percent / 100;
-    let budgets = u128::from(settings.budgets());
-    (budgets > share).then(|| {
-        format!(
-            "groups[].maxBytes are {budgets} bytes in total; memory.cachePercent ({percent}) of resources.limits.memory is {share}"
-        )
+    let percent = settings.memory.cache_percent;
+    (settings.budgets() > share).then(|| {
+        let budgets = settings.describe_budgets();
+        format!("{budgets}; memory.cachePercent ({percent}) of resources.limits.memory is {share}")
     })
 }
 

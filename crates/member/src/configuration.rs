@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use groupcache_control::configuration;
 use groupcache_group::group::Settings;
+use groupcache_group::pool::PoolSettings;
 use groupcache_proto::cluster;
 use groupcache_ring::SharedRing;
 pub use groupcache_settings::MAX_GROUPS;
@@ -35,6 +36,8 @@ const MAX_PREVIOUS_BOUND: Duration = Duration::from_secs(600);
 pub struct ValidConfiguration {
     /// The groups, each with its loader, if it has one.
     pub groups: Vec<(Settings, Option<LoaderSettings>)>,
+    /// The groups that have no budget of their own, and the node's memory for all groups.
+    pub pool: PoolSettings,
     /// The duration of a read lease.
     pub staleness_bound: Duration,
     /// The longest bound under which a lease may still be valid; at least `staleness_bound`.
@@ -144,10 +147,10 @@ impl LoaderKind {
 pub fn check(wire: &cluster::Configuration, group_bytes: u64) -> Result<ValidConfiguration, Vec<String>> {
     let settings = configuration::settings(wire)?;
     let mut faults = settings.faults();
-    let budgets = settings.budgets();
-    if budgets > group_bytes {
+    if settings.budgets() > group_bytes {
+        let budgets = settings.describe_budgets();
         faults.push(format!(
-            "groups[].maxBytes are {budgets} bytes in total, but this node has only {group_bytes} bytes for groups: lower maxBytes or raise the memory limit"
+            "{budgets}, but this node has only {group_bytes} bytes for groups: lower maxBytes or raise the memory limit"
         ));
     }
     let mut databases = HashMap::new();
@@ -183,7 +186,12 @@ pub fn check(wire: &cluster::Configuration, group_bytes: u64) -> Result<ValidCon
         databases.get(feed.database.as_str()).map(|database| (database.clone(), feed.clone()))
     };
     let protected = settings.groups.iter().filter(|group| group.flush == Some(Flush::Forbidden));
+    let pooled = settings.groups.iter().filter(|group| group.is_pooled());
     Ok(ValidConfiguration {
+        pool: PoolSettings {
+            cache_memory: group_bytes,
+            groups: pooled.map(|group| group.name.clone()).collect(),
+        },
         flush_forbidden: protected.map(|group| group.name.clone()).collect(),
         groups: groups.collect(),
         staleness_bound,

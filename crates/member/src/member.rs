@@ -151,6 +151,7 @@ impl Member {
             background.spawn(async move { control.update_ring_readiness(in_ring).await });
         }
         background.spawn(renew_lease(Arc::clone(&parts.control), Arc::clone(&parts.groups)));
+        background.spawn(Arc::clone(parts.groups.pool()).balance_forever());
         background.spawn(first_lease::wait(has_lease, Arc::clone(&parts.groups)));
         background.spawn(key_value_readiness::update_readiness(readiness, Arc::clone(&parts.groups)));
         if let (Some(folder), Some(reloader)) = (&config.tls_dir, parts.certificates.clone()) {

@@ -161,6 +161,7 @@ fn installer(groups: Arc<Groups>, peers: Arc<TonicPeers>, program: Arc<dyn Progr
     Box::new(move |configuration, view| {
         peers.agreement().set_membership(&view, &configuration);
         let bounds = (configuration.staleness_bound, configuration.longest_bound);
+        groups.pool().prepare(configuration.pool.clone());
         let configured = program.configure(configuration, &view);
         groups.leases().set_bounds(bounds.0, bounds.1);
         program.install(configured, &groups);

@@ -50,6 +50,11 @@ pub const DEFAULT_HOT_CACHE_PERCENT: i32 = 11;
         "fieldPath": ".loader",
     },
     {
+        "rule": "has(self.maxBytes) || (self.mode != 'Replicated' && !has(self.loader)) || has(self.loaderName)",
+        "message": "a key-value group must have maxBytes: only groups that can reload their entries share memory",
+        "fieldPath": ".maxBytes",
+    },
+    {
         "rule": "!has(self.copies) || (has(self.loader) && self.mode == 'Owned')",
         "message": "copies must be set only with mode: Owned and loader: None: other groups reload lost values or replicate them to every node",
         "fieldPath": ".copies",
@@ -89,19 +94,22 @@ pub struct Group {
     #[serde(default)]
     pub mode: Mode,
 
-    /// Memory budget of the group on each node, covering both the main and the hot cache, for example `64Mi`. The sum
-    /// over all groups must not exceed `memory.cachePercent` of `resources.limits.memory`.
+    /// Memory budget of the group on each node, covering both the main and the hot cache, for example `64Mi` or
+    /// `1.5Gi`. That much is reserved, and the group takes no more. The sum over all groups must not exceed
+    /// `memory.cachePercent` of `resources.limits.memory`. Read-through groups that omit it share the rest, which moves
+    /// to where it saves the most loads. Key-value groups require it. A change keeps the entries that still fit.
+    #[serde(default = "Quantity::unset", skip_serializing_if = "Quantity::is_unset")]
     #[schemars(schema_with = "quantity::bytes_schema")]
     pub max_bytes: Quantity,
 
-    /// Maximum number of entries on each node. When this limit or `maxBytes` is reached, expired entries are evicted
-    /// first, then the least used ones. If unset, only `maxBytes` applies.
+    /// Maximum number of entries on each node. When this limit or the memory budget is reached, the least used entries
+    /// are evicted. If unset, only the memory budget applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = MAX_KEYS))]
     pub max_keys: Option<i64>,
 
-    /// Percentage of `maxBytes` for the hot cache, which holds copies of popular keys that other nodes own. 0 disables
-    /// the hot cache. Ignored for Replicated groups.
+    /// Maximum percentage of the group's memory for the hot cache, which holds copies of popular keys that other nodes
+    /// own. The main cache uses what it leaves. 0 disables the hot cache. Ignored for Replicated groups.
     #[serde(default = "default_hot_cache_percent")]
     #[schemars(range(min = 0, max = MAX_HOT_CACHE_PERCENT))]
     pub hot_cache_percent: i32,
@@ -205,6 +213,19 @@ impl Group {
         self.loader.is_some() || (self.mode == Mode::Replicated && self.loader_name.is_none())
     }
 
+    /// Whether the group has no `maxBytes`, and takes its memory from the pool that the other groups leave.
+    #[must_use]
+    pub fn is_pooled(&self) -> bool {
+        self.max_bytes.is_unset()
+    }
+
+    /// The memory that a node must have for the group: its `maxBytes`, or else the size of its largest value.
+    #[must_use]
+    pub fn required_bytes(&self) -> u64 {
+        let required = if self.is_pooled() { &self.max_value_bytes } else { &self.max_bytes };
+        required.whole().unwrap_or_default()
+    }
+
     /// The former name of [`Group::is_key_value`].
     #[deprecated(note = "renamed to `is_key_value`")]
     #[doc(hidden)]
@@ -222,7 +243,10 @@ impl Group {
         errors.require(self.aliases.iter().all(|alias| !alias.is_empty()), || {
             format!("{path}.aliases must have no empty name")
         });
-        let budget = self.max_bytes.whole();
+        errors.require(!self.is_pooled() || !self.is_key_value(), || {
+            format!("{path}.maxBytes must be set: only groups that can reload their entries share memory")
+        });
+        let budget = if self.is_pooled() { Some(u64::MAX) } else { self.max_bytes.whole() };
         let largest = self.max_value_bytes.whole();
         for (field, text, bytes) in
             [("maxBytes", &self.max_bytes, budget), ("maxValueBytes", &self.max_value_bytes, largest)]

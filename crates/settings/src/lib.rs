@@ -160,11 +160,25 @@ impl Settings {
         self.loaders.iter().filter_map(Loader::warning).collect()
     }
 
-    /// The sum of all groups' memory budgets on each node, in bytes.
+    /// The memory that each node must have for all groups, in bytes: see [`Group::required_bytes`].
     #[must_use]
     pub fn budgets(&self) -> u64 {
-        let budgets = self.groups.iter().filter_map(|group| group.max_bytes.whole());
-        budgets.fold(0, u64::saturating_add)
+        self.groups.iter().map(Group::required_bytes).fold(0, u64::saturating_add)
+    }
+
+    /// Says what [`Settings::budgets`] is, for an error message.
+    #[must_use]
+    pub fn describe_budgets(&self) -> String {
+        let has_pool = self.groups.iter().any(Group::is_pooled);
+        let note = if has_pool { " (a group without maxBytes counts with its maxValueBytes)" } else { "" };
+        format!("groups[].maxBytes are {} bytes in total{note}", self.budgets())
+    }
+
+    /// `memory.cachePercent` of the memory limit, in bytes; `None` without a valid limit.
+    #[must_use]
+    pub fn cache_memory(&self) -> Option<u64> {
+        let limit = self.resources.as_ref()?.limits.get("memory")?.whole()?;
+        Some(limit.saturating_mul(self.memory.cache_percent.unsigned_abs().into()) / 100)
     }
 
     /// All Secret references of databases and loaders.

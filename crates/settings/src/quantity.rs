@@ -31,6 +31,16 @@ const SUFFIXES: [(&str, f64); 13] = [
 pub struct Quantity(pub String);
 
 impl Quantity {
+    /// Stands for an optional field that was left out. No schema accepts it as a value.
+    #[must_use]
+    pub fn unset() -> Self {
+        Quantity(String::new())
+    }
+
+    pub(crate) fn is_unset(&self) -> bool {
+        self.0.is_empty()
+    }
+
     /// The value as an integer, rounded down. `None` if it is not a valid quantity, is negative or exceeds 2^53.
     #[must_use]
     pub fn whole(&self) -> Option<u64> {
@@ -98,17 +108,16 @@ impl JsonSchema for Quantity {
     }
 }
 
-/// The schema of a byte quantity that CEL rules can sum: an integer of at most about 1 PiB.
+/// The schema of a byte quantity that CEL rules can sum: at most about 1 PiB.
 ///
-/// The limit keeps the memory budget rules from overflowing. The API server's `asInteger` fails for quantities with a
-/// fraction or with more digits.
+/// The limit keeps the memory budget rules from overflowing. A fraction needs a unit, as in `1.5Gi`.
 pub(crate) fn bytes_schema(_: &mut SchemaGenerator) -> Schema {
     json_schema!({
         "x-kubernetes-int-or-string": true,
         "maxLength": 16,
         "minimum": 0,
         "maximum": 999_999_999_999_999_i64,
-        "pattern": "^([0-9]{1,15}|[0-9]{1,11}(k|Ki)|[0-9]{1,8}(M|Mi)|[0-9]{1,5}(G|Gi)|[0-9]{1,2}(T|Ti))$",
+        "pattern": "^([0-9]{1,15}|[0-9]{1,11}([.][0-9]+)?(k|Ki)|[0-9]{1,8}([.][0-9]+)?Mi?|[0-9]{1,5}([.][0-9]+)?Gi?|[0-9]{1,2}([.][0-9]+)?Ti?)$",
     })
 }
 

@@ -26,7 +26,7 @@ pub struct Resources {
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct Memory {
-    /// Percentage of `resources.limits.memory` available for the sum of all groups' `maxBytes`. The remainder is
+    /// Percentage of `resources.limits.memory` available for the entries of all groups. The remainder is
     /// headroom for in-flight requests, connections and the process itself. Changing it triggers a rolling update.
     #[schemars(range(min = 10, max = 85))]
     pub cache_percent: i32,

@@ -275,6 +275,29 @@ fn the_sizes_of_the_first_fifteen_groups_are_checked() {
 }
 
 #[test]
+fn sizes_may_have_a_fraction() {
+    let with_limit = |limit| {
+        [("/spec/groups/0/maxBytes", json!("1.5Gi")), ("/spec/resources/limits/memory", json!(limit))]
+    };
+    assert_accepted(&[&with_limit("2.5Gi"), &[("/spec/groups/0/maxValueBytes", json!("0.3Mi"))]]);
+    assert_rejected(&[(&with_limit("2Gi"), "they are 1536Mi and need a limit of 2195Mi")]);
+}
+
+#[test]
+fn only_read_through_groups_may_omit_their_budget() {
+    let more = |group: Value| ("/spec/groups/-", group);
+    assert_accepted(&[
+        &[more(json!({"name": "more"}))],
+        &[more(json!({"name": "more", "mode": "Replicated", "loaderName": "people"}))],
+    ]);
+    assert_rejected(&[
+        (&[more(json!({"name": "more", "loader": "None"}))], "a key-value group must have maxBytes"),
+        (&[more(json!({"name": "more", "mode": "Replicated"}))], "a key-value group must have maxBytes"),
+        (&[("/spec/groups/0/maxBytes", json!("179Mi")), more(json!({"name": "more"}))], "they are 180Mi"),
+    ]);
+}
+
+#[test]
 fn the_largest_sums_do_not_overflow() {
     let group = |n: usize| json!({"name": format!("g{n}"), "maxBytes": "999999999999999"});
     let many: Vec<Value> = (0..64).map(group).collect();

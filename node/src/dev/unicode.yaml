@@ -21,7 +21,6 @@ spec:
   groups:
     - name: unicode
       loaderName: names
-      maxBytes: 32Mi
       ttlSeconds: 300
       negativeTtlSeconds: 30
   loaders:

@@ -33,7 +33,7 @@ use crate::traces::flags::TraceArgs;
 /// cache.yaml is a CacheCluster, or its spec:
 ///
 ///   resources: {limits: {memory: 256Mi}}
-///   groups: [{name: users, loaderName: users, maxBytes: 64Mi, ttlSeconds: 300}]
+///   groups: [{name: users, loaderName: users, ttlSeconds: 300}]
 ///   loaders: [{name: users, http: {url: "http://localhost:9000/users/{key}"}}]
 ///
 /// With --token-dir the file also lists the permissions of the tokens. Each name is that of a file in the

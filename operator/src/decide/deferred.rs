@@ -3,14 +3,14 @@
 //!
 //! A node rejects a snapshot whose budgets exceed its cache memory, and with it every membership change. That memory is
 //! set in the pod template, so larger budgets are deferred until every pod has the new template, while smaller budgets
-//! are pushed before the pods are replaced.
+//! are pushed before the pods are replaced. Groups without a budget adapt to the memory of each pod, and need not wait.
 //!
 //! A Secret takes a minute or two to reach the pods. Loads would fail if the configuration arrived before it, so the
 //! parts that need it are held back.
 
 use std::collections::{HashMap, HashSet};
 
-use groupcache_control::configuration::{configuration, held_back, settings};
+use groupcache_control::configuration::{configuration_within, held_back, settings};
 use groupcache_control::ledger::Ledger;
 use groupcache_control::report::Report;
 use groupcache_crds::CacheCluster;
@@ -48,7 +48,8 @@ impl SpecConfiguration {
     #[must_use]
     pub fn of(cluster: &CacheCluster, pods: &[PodFacts], reports: &HashMap<String, Report>) -> Self {
         let settings = cluster.spec.settings();
-        let configuration = configuration(&settings);
+        let cache_memory = pods.iter().filter_map(|pod| pod.cache_memory).min();
+        let configuration = configuration_within(&settings, cache_memory);
         let (nodes, missing_files) = without_secrets(&settings, pods, reports);
         let deferred = match &configuration {
             _ if cluster.spec.is_paused() => Some(Deferral::Paused),
@@ -56,7 +57,6 @@ impl SpecConfiguration {
                 .or_else(|| (!nodes.is_empty()).then_some(Deferral::SecretsMissing(nodes))),
             Err(_) => None,
         };
-        let cache_memory = pods.iter().filter_map(|pod| pod.cache_memory).min();
         SpecConfiguration { settings, configuration, deferred, missing_files, cache_memory }
     }
 
@@ -72,7 +72,7 @@ impl SpecConfiguration {
                 let current = settings(&ledger.configuration).ok()?;
                 let is_missing = |file: &str| self.missing_files.contains(file);
                 let part = held_back::without_missing(&self.settings, &current, is_missing);
-                configuration(&part)
+                configuration_within(&part, self.cache_memory)
                     .ok()
                     .filter(|_| self.cache_memory.is_none_or(|most| part.budgets() <= most))
             }

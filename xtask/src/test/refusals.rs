@@ -22,6 +22,7 @@ fn invalid_values() -> Vec<(&'static str, Value)> {
         ("/spec/groups/0/maxBytes", json!(0)),
         ("/spec/groups/0/maxBytes", json!("512Ki")),
         ("/spec/groups/0/maxBytes", json!("1Gi")),
+        ("/spec/groups/0/maxBytes", json!("1.5Gi")),
         ("/spec/groups/0/maxValueBytes", json!("9Mi")),
         ("/spec/groups/0/maxValueBytes", json!(8_388_609)),
         ("/spec/resources/limits/memory", json!(67_108_864)),

@@ -337,3 +337,28 @@ fn a_url_that_older_releases_reject_is_hidden_from_them() {
     }
     assert!(!configuration(&parse(VALID)).unwrap().settings.contains(LOADER_URLS));
 }
+
+#[test]
+fn older_releases_read_pooled_groups_with_fixed_shares_that_fit_the_smallest_node() {
+    let spec = parse(&VALID.replace("groups: [", "groups: [{ name: a }, { name: b, maxValueBytes: 3Mi }, "));
+    let as_older_release = |wire: &cluster::Configuration| {
+        let read: Settings = serde_json::from_str(&wire.settings).unwrap();
+        assert_eq!(read.faults(), [""; 0]);
+        read.groups.iter().map(|group| group.max_bytes.whole().unwrap() >> 20).collect::<Vec<_>>()
+    };
+    let wire = configuration(&spec).unwrap();
+    let during_rollout = configuration_within(&spec, Some(100 << 20)).unwrap();
+    assert_eq!(as_older_release(&wire), [56, 58, 64]);
+    assert_eq!(as_older_release(&during_rollout), [17, 19, 64]);
+    assert!(is_equivalent(&wire, &during_rollout) && !pool::have_same_shares(&wire, &during_rollout));
+    let pooled: Vec<bool> = settings(&wire).unwrap().groups.iter().map(Group::is_pooled).collect();
+    assert_eq!(pooled, [true, true, false]);
+}
+
+#[test]
+fn a_pooled_group_needs_a_loader_and_memory_for_its_largest_value() {
+    let with =
+        |groups: &str| configuration(&parse(&VALID.replace("groups: [", groups))).unwrap_err().join("; ");
+    assert!(with("groups: [{ name: a, loader: None }, ").contains("groups[a].maxBytes must be set"));
+    assert!(with("groups: [{ name: a }, { name: b, maxBytes: 115Mi }, ").contains("with its maxValueBytes"));
+}

@@ -8,6 +8,7 @@ use anyhow::{Context, bail};
 use groupcache_member::memory::parse_bytes;
 use groupcache_settings::Settings;
 use groupcache_settings::group::Group;
+use groupcache_settings::quantity::Quantity;
 use groupcache_settings::seconds::Seconds;
 use serde_json::{Map, Value, json};
 
@@ -135,8 +136,8 @@ fn convert(value: &Value, form: Form, name: &str) -> anyhow::Result<Option<Value
     Ok(match form {
         Form::Same => Some(value.clone()),
         Form::Number => Some(value.clone()).filter(|value| *value != 0),
-        Form::Bytes => Some(json!(parse_bytes(text()?)?)),
-        Form::Limit => Some(parse_bytes(text()?)?).filter(|bytes| *bytes > 0).map(|bytes| json!(bytes)),
+        Form::Bytes => Some(json!(parse_size(text()?)?)),
+        Form::Limit => Some(parse_size(text()?)?).filter(|bytes| *bytes > 0).map(|bytes| json!(bytes)),
         Form::Seconds => parse_time(text()?)?.map(|time| json!(Seconds::from(time))),
         Form::Milliseconds => {
             parse_time(text()?)?.map(|time| json!(u64::try_from(time.as_millis()).unwrap_or(u64::MAX)))
@@ -151,6 +152,13 @@ fn convert(value: &Value, form: Form, name: &str) -> anyhow::Result<Option<Value
             Some(entries.iter().map(entry).collect::<anyhow::Result<_>>()?)
         }
     })
+}
+
+/// Parses a size with the units of the flags, or as in a spec, which allows `1.5Gi`.
+fn parse_size(text: &str) -> anyhow::Result<u64> {
+    // In a quantity, `64m` is a fraction of a byte.
+    let as_quantity = Quantity::from(text).whole().filter(|_| !text.ends_with('m'));
+    Ok(parse_bytes(text).or_else(|error| as_quantity.ok_or(error))?)
 }
 
 /// Parses a duration; `None`: zero, which stands for the default.
