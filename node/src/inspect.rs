@@ -108,7 +108,7 @@ impl Inspector {
             load_failures: stats.load_failures + stats.loads_shed,
             remove_failures: stats.removes_partial,
             entries: sizes.main_entries + sizes.hot_entries,
-            bytes: sizes.main_bytes + sizes.hot_bytes,
+            bytes: sizes.bytes(),
             max_bytes: settings.max_bytes,
             loader,
             feeds: self.program.feeds.states_of(&settings.name).into_iter().map(feed).collect(),
@@ -118,6 +118,23 @@ impl Inspector {
                 reason: failed.reason,
             }),
         }
+    }
+
+    /// The hit ratio curves of those groups that have a loader.
+    fn predictions(&self, groups: &[Arc<Group>]) -> Vec<wire::GroupPrediction> {
+        let of_group = |group: &Arc<Group>| {
+            let curve = group.prediction()?.recent;
+            let settings = group.settings();
+            Some(wire::GroupPrediction {
+                name: settings.name.to_string(),
+                is_pooled: self.calls.groups().pool().contains(&settings.name),
+                bytes: group.sizes().bytes(),
+                max_bytes: settings.max_bytes,
+                gets: curve.gets,
+                loads: curve.loads.to_vec(),
+            })
+        };
+        groups.iter().filter_map(of_group).collect()
     }
 
     fn explanation(&self, group: &Group, key: &Key) -> wire::ExplainResponse {

@@ -3,7 +3,14 @@
 use std::fmt::Write;
 use std::time::Duration;
 
-use crate::inspect::LoadTime;
+use crate::inspect::{GroupPrediction, LoadTime};
+
+/// The hit ratio for each of a prediction's sizes; `None` without recent Gets.
+#[must_use]
+pub fn hit_ratios(group: &GroupPrediction) -> Option<[f64; 4]> {
+    let loads = group.loads.first_chunk().filter(|_| group.gets > 0.0)?;
+    Some(loads.map(|loads: f64| (1.0 - loads / group.gets).max(0.0)))
+}
 
 /// The load latency at the given percentile; `None` if there are no loads. The buckets may come from several nodes, in
 /// any order.

@@ -1,4 +1,4 @@
-//! The inspection commands `status`, `top`, `hot`, `explain` and `check`. Each queries every node.
+//! The inspection commands `status`, `top`, `hot`, `explain`, `sizing` and `check`. Each queries every node.
 
 use anyhow::Context;
 use groupcache_proto::inspection::from_printable;
@@ -15,6 +15,7 @@ mod checks;
 mod explain;
 mod hot;
 mod responses;
+mod sizing;
 mod stats;
 mod status;
 mod terminal;
@@ -32,6 +33,7 @@ pub(crate) async fn run(shared: &SharedArgs, command: &InspectCommand) -> anyhow
                 _ => status::print(&nodes, &checks, output)?,
             })
         }
+        InspectCommand::Sizing => sizing::sizing(&fanout, output).await,
         InspectCommand::Top(top) => top::top(&fanout, *top, output).await,
         InspectCommand::Hot { group, by, limit } => {
             hot::hot(&fanout, group.as_deref(), *by, usize::from(*limit), output).await

@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use groupcache_group::group::Group;
 use groupcache_group::groups::Groups;
+use groupcache_group::prediction::MEMORY_FACTORS;
 use groupcache_group::stats;
 use groupcache_process::metrics::Metric;
 use groupcache_ring::State;
@@ -20,13 +21,28 @@ type Reader = fn(&Groups) -> Vec<Series>;
 /// Hashes are truncated to this many bits, so that Prometheus's floating-point samples represent them exactly.
 const EXACT_BITS: u32 = 52;
 
+/// The label values for the memory factors of a prediction.
+const MEMORY: [&str; MEMORY_FACTORS.len()] = ["0.5x", "1x", "2x", "4x"];
+
+const PREDICTED_LOADS: Metric = Metric::read(
+    "groupcache_predicted_loads_total",
+    &[("group", &[]), ("memory", &MEMORY)],
+    "Loads that a read-through group would have made with 0.5x, 1x (measured), 2x or 4x its memory budget",
+);
+
+const PREDICTED_HIT_RATIO: Metric = Metric::read(
+    "groupcache_predicted_hit_ratio",
+    &[("group", &[]), ("memory", &MEMORY)],
+    "One minus predicted loads per Get that this node answered itself, averaged with a half-life of five minutes",
+);
+
 /// The metrics other than group counters, each with the function that reads it.
 const RING_METRICS: &[(Metric, Reader)] = &[
     (
         Metric::read(
             "groupcache_cache_budget_bytes",
             &[("group", &[])],
-            "Memory budget of the group on this node",
+            "Memory budget of the group on this node: its maxBytes, or its current share of the pool",
         ),
         |groups| {
             let groups = groups.all();
@@ -98,7 +114,10 @@ pub struct GroupMetrics(pub Arc<Groups>);
 impl GroupMetrics {
     /// The declarations of the metrics.
     pub fn declared() -> impl Iterator<Item = Metric> {
-        stats::metrics().map(of_group).chain(RING_METRICS.iter().map(|(metric, _)| *metric))
+        stats::metrics()
+            .map(of_group)
+            .chain([PREDICTED_LOADS, PREDICTED_HIT_RATIO])
+            .chain(RING_METRICS.iter().map(|(metric, _)| *metric))
     }
 
     /// Writes all series.
@@ -118,7 +137,21 @@ impl GroupMetrics {
             });
             of_group(metric).encode_read(to, series)?;
         }
+        self.encode_predictions(to)?;
         RING_METRICS.iter().try_for_each(|(metric, read)| metric.encode_read(to, read(&self.0)))
+    }
+
+    fn encode_predictions(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let mut loads = Vec::new();
+        let mut hit_ratios = Vec::new();
+        for group in self.0.all() {
+            let Some(prediction) = group.prediction() else { continue };
+            let labels = MEMORY.map(|memory| vec![group.settings().name.to_string(), memory.to_owned()]);
+            loads.extend(labels.clone().into_iter().zip(prediction.total.loads.map(|loads| loads as u64)));
+            hit_ratios.extend(labels.into_iter().zip(prediction.recent.hit_ratios().into_iter().flatten()));
+        }
+        PREDICTED_LOADS.encode_read(to, loads)?;
+        PREDICTED_HIT_RATIO.encode_read(to, hit_ratios)
     }
 }
 

@@ -135,6 +135,8 @@ fn the_page_shows_a_node_and_for_a_token_its_keys() {
         text.contains("a Active") && text.contains("shop (carts)") && !text.contains("injected"),
         "{text}"
     );
+    browser.wait_for("now 16 MiB, fixed").unwrap();
+    assert_eq!(browser.evaluate("document.querySelectorAll('#curves circle').length").unwrap(), 4);
 
     browser.enter_token("a-token-that-is-not-known").unwrap();
     browser.wait_for("unknown token").unwrap();

@@ -14,8 +14,8 @@ use axum::{Json, Router};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use groupcache_group::group::Group;
-use groupcache_proto::inspect::{GroupStatus, HotKey};
-use groupcache_proto::inspection::{percentile, printable};
+use groupcache_proto::inspect::{GroupPrediction, GroupStatus, HotKey};
+use groupcache_proto::inspection::{hit_ratios, percentile, printable};
 use http::HeaderMap;
 use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_SECURITY_POLICY};
 use parking_lot::Mutex;
@@ -117,7 +117,8 @@ impl Page {
 }
 
 async fn state(State(page): State<Page>, headers: HeaderMap) -> impl IntoResponse {
-    let status = page.inspector.node_status(&page.inspector.calls.groups().all());
+    let all = page.inspector.calls.groups().all();
+    let status = page.inspector.node_status(&all);
     let (with_keys, locked) = match page.groups_with_keys(&headers) {
         Ok(groups) => (groups, None),
         Err((wants_token, text)) => (Vec::new(), Some(json!({ "wants_token": wants_token, "text": text }))),
@@ -137,6 +138,7 @@ async fn state(State(page): State<Page>, headers: HeaderMap) -> impl IntoRespons
         "memory_bytes": status.memory_bytes,
         "memory_limit_bytes": status.memory_limit_bytes,
         "groups": groups.collect::<Value>(),
+        "curves": page.inspector.predictions(&all).iter().filter_map(curve_json).collect::<Value>(),
         "readings": page.readings.lock().iter().rev().collect::<Vec<_>>(),
         "locked": locked,
         "hot_keys": hot_keys(&with_keys).iter().map(key_json).collect::<Value>(),
@@ -178,6 +180,15 @@ fn group_json(group: &GroupStatus, is_readable: bool) -> Value {
         "late_feeds": feeds.collect::<Value>(),
         "failed_remove": failed_remove,
     })
+}
+
+fn curve_json(group: &GroupPrediction) -> Option<Value> {
+    Some(json!({
+        "name": group.name,
+        "pooled": group.is_pooled,
+        "max_bytes": group.max_bytes,
+        "hit_ratios": hit_ratios(group)?,
+    }))
 }
 
 fn key_json(key: &HotKey) -> Value {

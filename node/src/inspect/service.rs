@@ -1,10 +1,11 @@
-//! The gRPC service `groupcache.inspect.v1` on the data port. A caller sees the groups in which it may Get.
+//! The gRPC services of `groupcache.inspect.v1` on the data port. A caller sees the groups in which it may Get.
 
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use groupcache_group::value::Key;
 use groupcache_proto::inspect as wire;
 use groupcache_proto::inspect::inspect_service_server::{InspectService, InspectServiceServer, SERVICE_NAME};
+use groupcache_proto::inspect::sizing_service_server::{self, SizingService, SizingServiceServer};
 use tonic::{Request, Response, Status};
 
 use crate::calls::responses::status;
@@ -13,13 +14,15 @@ use crate::grpc::server::caller_of;
 use crate::grpc::{MAX_QUERY_BYTES, stream_body};
 use crate::inspect::{Inspector, hot_keys};
 
-/// The routes of the service, behind the check of tokens.
+/// The routes of the services, behind the check of tokens.
 pub(crate) fn routes(inspector: Inspector) -> Router {
     let incoming = inspector.calls.incoming().clone();
     let access = inspector.calls.access().clone();
+    let sizing = SizingServiceServer::new(inspector.clone()).max_decoding_message_size(MAX_QUERY_BYTES);
     let service = InspectServiceServer::new(inspector).max_decoding_message_size(MAX_QUERY_BYTES);
     Router::new()
         .route_service(&format!("/{SERVICE_NAME}/{{call}}"), service)
+        .route_service(&format!("/{}/{{call}}", sizing_service_server::SERVICE_NAME), sizing)
         .route_layer(from_fn_with_state((incoming, MAX_QUERY_BYTES), stream_body::reserve_memory))
         .route_layer(from_fn_with_state(access, gate::authenticate))
 }
@@ -56,5 +59,16 @@ impl InspectService for Inspector {
         let key =
             Key::new(key.clone(), group.settings().max_key_bytes).map_err(|error| status(&error.into()))?;
         Ok(Response::new(self.explanation(&group, &key)))
+    }
+}
+
+#[tonic::async_trait]
+impl SizingService for Inspector {
+    async fn predict(
+        &self,
+        request: Request<wire::PredictRequest>,
+    ) -> Result<Response<wire::PredictResponse>, Status> {
+        let groups = self.predictions(&self.calls.of(caller_of(&request)).readable_groups());
+        Ok(Response::new(wire::PredictResponse { node: self.control.name().to_owned(), groups }))
     }
 }

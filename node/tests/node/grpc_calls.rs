@@ -116,7 +116,7 @@ fn requests(service: &str, method: &str, get: &wire::GetRequest) -> Vec<(Subject
         ("InspectService", "HotKeys") => {
             return vec![(Subject::OneGroup, plain), (Subject::AllGroups, Vec::new())];
         }
-        ("InspectService", "Status") | ("ClusterService", "Describe") => {
+        ("InspectService", "Status") | ("SizingService", "Predict") | ("ClusterService", "Describe") => {
             return vec![(Subject::AllGroups, Vec::new())];
         }
         ("ClusterService" | "HandoffService" | "LoaderService", _) => {

@@ -1,10 +1,12 @@
 //! Node status and key introspection, and which callers may see them.
 
+use groupcache_control::configuration::to_wire;
 use groupcache_proto::inspect::inspect_service_client::InspectServiceClient;
-use groupcache_proto::inspect::{ExplainRequest, HotKeysRequest, StatusRequest};
+use groupcache_proto::inspect::sizing_service_client::SizingServiceClient;
+use groupcache_proto::inspect::{ExplainRequest, HotKeysRequest, PredictRequest, StatusRequest};
 use tonic::Code;
 
-use crate::support::{Cluster, Source, channel, client, get, http, users, value};
+use crate::support::{Cluster, Source, channel, client, config, get, http, users, value};
 use crate::tokens::{OTHER, READER, authorized, start_with_tokens};
 
 #[tokio::test]
@@ -103,4 +105,25 @@ async fn the_admin_port_shows_keys_only_for_a_token_that_may_read_them() {
             "{state}"
         );
     }
+}
+
+#[tokio::test]
+async fn a_group_without_a_budget_gets_the_rest_of_the_memory_and_reports_its_curve() {
+    let source = Source::start().await;
+    let settings = serde_json::json!({
+        "groups": [{"name": "users"}, {"name": "sessions", "loader": "None", "maxBytes": "1.5Mi"}],
+        "loaders": [{"name": "source", "grpc": {"target": source.address.to_string()}}],
+    });
+    let cluster = Cluster::start(1, to_wire(&serde_json::from_value(settings).unwrap())).await;
+    let node = &cluster.nodes[0];
+    for _ in 0..4 {
+        value(node, "popular").await;
+    }
+    let predicted = SizingServiceClient::new(channel(node.data).await).predict(PredictRequest {}).await;
+    let [users] = &predicted.unwrap().into_inner().groups[..] else { panic!("only one group has a loader") };
+    assert!(users.is_pooled && users.gets > users.loads[0]);
+    assert_eq!(users.max_bytes, config("a").member.memory.groups - (3 << 19));
+    let metrics = http(node.admin, "GET", "/metrics", "").await;
+    assert!(metrics.contains("groupcache_predicted_loads_total{group=\"users\",memory=\"4x\"} 1\n"));
+    assert!(metrics.contains(r#"groupcache_predicted_hit_ratio{group="users",memory="0.5x"} 0.7"#));
 }

@@ -33,6 +33,8 @@ pub enum InspectCommand {
         #[arg(long)]
         escaped: bool,
     },
+    /// Show the predicted hit ratio of each read-through group with half, twice and four times its memory.
+    Sizing,
     /// Run health checks and suggest fixes. The exit code is 1 if a check fails; warnings do not affect it.
     Check,
 }

@@ -6,6 +6,7 @@ const CHART_MS = 5 * 60 * 1000;
 const RECENT_REMOVE_MS = 15 * 60 * 1000;
 const SHOWN_GROUPS = 64;
 const SHOWN_KEYS = 10;
+const MEMORY_FACTORS = [0.5, 1, 2, 4];
 
 // The token stays in this variable: it is neither stored nor part of an address.
 let token = "";
@@ -18,6 +19,13 @@ function element(name, ...children) {
   // A loader's or a database's message must not reorder the text around it.
   const plain = (child) => (typeof child === "string" ? child.replace(/\p{Bidi_Control}/gu, " ") : child);
   made.append(...children.map(plain));
+  return made;
+}
+
+function shape(name, attributes, ...children) {
+  const made = document.createElementNS("http://www.w3.org/2000/svg", name);
+  for (const [attribute, value] of Object.entries(attributes)) made.setAttribute(attribute, value);
+  made.append(...children);
   return made;
 }
 
@@ -47,13 +55,29 @@ function chart(title, counter) {
   const peak = Math.max(0, ...points.map(([, rate]) => rate));
   const [end, rate] = points.at(-1) ?? [0, null];
   const span = Math.min(CHART_MS, end - (points[0]?.[0] ?? 0));
-  const [svg, line] = ["svg", "polyline"].map((name) => document.createElementNS("http://www.w3.org/2000/svg", name));
-  svg.setAttribute("viewBox", "0 0 1 1");
-  svg.setAttribute("preserveAspectRatio", "none");
-  line.setAttribute("points", points.map(([at, y]) => [1 - (end - at) / (span || 1), 1 - y / (peak || 1)]).join(" "));
-  svg.append(line);
+  const line = points.map(([at, y]) => [1 - (end - at) / (span || 1), 1 - y / (peak || 1)]).join(" ");
+  const svg = shape("svg", { viewBox: "0 0 1 1", preserveAspectRatio: "none" }, shape("polyline", { points: line }));
   const caption = span ? `peak ${amount(peak)} in ${time(span)}` : "measuring";
   return element("section", element("h2", title), element("b", amount(rate)), svg, element("small", caption));
+}
+
+// A group's hit ratio, from 0 to 100 %, over its memory on a logarithmic axis.
+function curve(group) {
+  const height = (ratio) => 110 - 88 * ratio;
+  const points = group.hit_ratios.map((ratio, at) => [36 + 76 * at, height(ratio)]);
+  const mark = ([x, y], at) =>
+    shape(
+      "g",
+      { class: MEMORY_FACTORS[at] === 1 ? "current" : "" },
+      shape("circle", { cx: x, cy: y, r: 3.5 }),
+      shape("text", { x, y: y - 9 }, `${(100 * group.hit_ratios[at]).toFixed(1)} %`),
+      shape("text", { x, y: 128 }, size(group.max_bytes * MEMORY_FACTORS[at])),
+    );
+  const axis = shape("line", { x1: 0, x2: 300, y1: height(0), y2: height(0) });
+  const line = shape("polyline", { points: points.join(" ") });
+  const budget = element("small", `now ${size(group.max_bytes)}, ${group.pooled ? "pooled" : "fixed"}`);
+  const svg = shape("svg", { viewBox: "0 0 300 134" }, axis, line, ...points.map(mark));
+  return element("figure", element("figcaption", group.name, " ", budget), svg);
 }
 
 function problems() {
@@ -114,6 +138,8 @@ function show() {
   table("groups", ["Group", "Gets/s", "Hits", "Loads/s", "Entries", "Memory"], groups.map(groupRow), "No groups.");
   const loaders = groups.filter(({ loader }) => loader).sort((one, other) => other.loader.p99_ms - one.loader.p99_ms);
   table("loaders", ["Loader", "State", "p50", "p99", "Timeout"], loaders.map(loaderRow), "No group has a loader.");
+  byId("sizing").hidden = now.curves.length === 0;
+  byId("curves").replaceChildren(...now.curves.slice(0, SHOWN_GROUPS).map(curve));
   showKeys();
 }
 

@@ -1,0 +1,99 @@
+//! The `sizing` command: the hit ratio that each read-through group would have with less or more memory.
+
+use std::collections::BTreeMap;
+use std::io::{Write, stdout};
+
+use groupcache_proto::inspect::sizing_service_client::SizingServiceClient;
+use groupcache_proto::inspect::{GroupPrediction, PredictRequest, PredictResponse};
+use groupcache_proto::inspection::hit_ratios;
+use serde_json::{Value, json};
+
+use crate::cli::fanout::Fanout;
+use crate::cli::inspect::responses::NodeResponses;
+use crate::cli::output::{Outcome, Output};
+use crate::cli::screen::{Screen, or_dash, size};
+
+pub(super) async fn sizing(fanout: &Fanout<'_>, output: Output) -> anyhow::Result<Outcome> {
+    let replies = fanout.ask(PredictRequest {}, async |channel, request| {
+        SizingServiceClient::new(channel).predict(request).await
+    });
+    let (replies, statuses) = tokio::join!(replies, NodeResponses::statuses(fanout));
+    let nodes = NodeResponses::new(replies, |answer| &answer.node).require_any()?;
+    let groups = summed(&nodes.answers);
+    if output == Output::Json {
+        let groups: Value = groups.iter().map(as_json).collect();
+        writeln!(stdout(), "{}", json!({ "groups": groups, "unanswered": nodes.failures_json() }))?;
+        return Ok(nodes.outcome());
+    }
+    let mut screen = Screen::new();
+    nodes.show_failures(&mut screen);
+    statuses.show_unasked(&mut screen);
+    if groups.is_empty() {
+        screen.line("No read-through groups. For key-value groups, see BYTES and LIMIT in `status`.");
+    } else {
+        screen.heading("Recent hit ratio, and its prediction for other limits");
+        let titles = ["GROUP", ">0.5X", ">NOW", ">2X", ">4X", ">BYTES", ">LIMIT", "BUDGET"];
+        screen.table(titles, groups.iter().map(row));
+    }
+    screen.print()?;
+    Ok(nodes.outcome())
+}
+
+/// Sums each group over the nodes, so that a node's weight is its number of Gets.
+fn summed(nodes: &[PredictResponse]) -> Vec<GroupPrediction> {
+    let mut sums = BTreeMap::new();
+    for group in nodes.iter().flat_map(|node| &node.groups) {
+        let add = |sum: &mut GroupPrediction| {
+            sum.bytes += group.bytes;
+            sum.max_bytes += group.max_bytes;
+            sum.gets += group.gets;
+            sum.loads.iter_mut().zip(&group.loads).for_each(|(sum, loads)| *sum += loads);
+        };
+        sums.entry(&group.name).and_modify(add).or_insert_with(|| group.clone());
+    }
+    sums.into_values().collect()
+}
+
+fn row(group: &GroupPrediction) -> [String; 8] {
+    let ratio = |at: usize| or_dash(hit_ratios(group).map(|ratios| format!("{:.1}%", ratios[at] * 100.0)));
+    let budget = if group.is_pooled { "pooled" } else { "fixed" };
+    let name = group.name.clone();
+    [
+        name,
+        ratio(0),
+        ratio(1),
+        ratio(2),
+        ratio(3),
+        size(group.bytes),
+        size(group.max_bytes),
+        budget.to_owned(),
+    ]
+}
+
+fn as_json(group: &GroupPrediction) -> Value {
+    let by_memory = |[half, now, double, quadruple]: [f64; 4]| json!({ "0.5x": half, "1x": now, "2x": double, "4x": quadruple });
+    json!({
+        "name": group.name,
+        "pooled": group.is_pooled,
+        "bytes": group.bytes,
+        "max_bytes": group.max_bytes,
+        "hit_ratios": hit_ratios(group).map(by_memory),
+    })
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn node(gets: f64, loads: [f64; 4]) -> PredictResponse {
+        let group = GroupPrediction { name: "g".into(), gets, loads: loads.into(), ..Default::default() };
+        PredictResponse { groups: vec![group], ..Default::default() }
+    }
+
+    #[test]
+    fn nodes_are_weighted_by_their_gets() {
+        let groups = summed(&[node(900.0, [300.0, 200.0, 100.0, 0.0]), node(100.0, [100.0; 4])]);
+        assert_eq!(row(&groups[0])[1..5], ["60.0%", "70.0%", "80.0%", "90.0%"]);
+        assert_eq!(row(&summed(&[node(0.0, [0.0; 4])])[0])[1..5], ["-"; 4]);
+    }
+}
