@@ -20,12 +20,14 @@ const PLOT: &str = "docs/goodput.svg";
 const GOODPUT: &str = "goodput";
 
 /// The rows that measure node processes, and need no Go.
-const NODE_ROWS: [&str; 2] = ["costs", "scripts"];
+const NODE_ROWS: [&str; 4] = ["entries", "loads", "costs", "scripts"];
 
 /// The rows that `--only` accepts. Validated here because the benchmark binary takes minutes to build.
-const ROWS: [&str; 14] = [
+const ROWS: [&str; 16] = [
     "hit",
     "memory",
+    "entries",
+    "loads",
     "wire",
     "languages",
     "many",
@@ -50,12 +52,18 @@ pub(crate) struct BenchCommand {
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     rounds: u32,
     /// Get rough results within a minute: at most 2 short rounds;
-    /// skips `cluster`, `costs`, `scripts`, `languages` and `goodput` unless named
+    /// skips `entries`, `loads`, `cluster`, `costs`, `scripts`, `languages` and `goodput` unless named
     #[arg(long)]
     quick: bool,
-    /// Measure this node binary in the rows `costs` and `scripts`, instead of building one
+    /// Measure this node binary in the rows `entries`, `loads`, `costs` and `scripts`, instead of building one
     #[arg(long, value_name = "PROGRAM", conflicts_with = "write")]
     node: Option<PathBuf>,
+    /// Compare with this binary of Redis or Valkey in the rows `entries` and `loads`, instead of redis-server
+    #[arg(long, value_name = "PROGRAM")]
+    redis: Option<PathBuf>,
+    /// Also replay this trace in the row `loads`: each key is a big-endian word of 4 bytes. Repeatable
+    #[arg(long, value_name = "FILE")]
+    trace: Vec<PathBuf>,
     /// Output format
     #[arg(long, value_enum, default_value_t = Output::Text)]
     output: Output,
@@ -119,6 +127,12 @@ fn comparison(program: &Path, command: &BenchCommand, rows: &[&str], progress: &
     let includes = |row| rows.contains(&row) || (rows.is_empty() && !command.quick);
     if NODE_ROWS.into_iter().any(includes) {
         bench.arg("--node").arg(command.node.clone().map_or_else(|| build_node(progress), Ok)?);
+    }
+    if let Some(redis) = &command.redis {
+        bench.arg("--redis").arg(redis);
+    }
+    for trace in &command.trace {
+        bench.arg("--trace").arg(trace);
     }
     if includes("languages") {
         bench.arg("--languages").arg(tools::ensure_languages(progress)?);

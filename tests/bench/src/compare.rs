@@ -32,6 +32,10 @@ pub enum Row {
     Hit,
     /// The memory of an entry.
     Memory,
+    /// The entries that one server holds within a memory limit.
+    Entries,
+    /// The loads per 100 reads of one server with a memory limit.
+    Loads,
     /// Gets from one node or server over the network.
     Wire,
     /// Gets over gRPC by clients in Go, Java and Python.
@@ -71,8 +75,12 @@ pub struct Settings {
     pub go: Option<PathBuf>,
     /// The directory with the binary and the libraries of `e2e/languages/`.
     pub languages: Option<PathBuf>,
-    /// The node binary for [`Row::Costs`] and [`Row::Scripts`].
+    /// The node binary for the rows that measure node processes.
     pub node: Option<PathBuf>,
+    /// The binary of Redis or Valkey for [`Row::Entries`] and [`Row::Loads`].
+    pub redis: PathBuf,
+    /// Recorded traces for [`Row::Loads`].
+    pub traces: Vec<PathBuf>,
     /// The numbers of servers for [`Row::Costs`].
     pub cluster_sizes: Vec<usize>,
 }

@@ -4,6 +4,7 @@
 //!
 //! * [`compare`]: compares this cache with others. Each runs in its own [`driver`] process, with the same [`keys`].
 //! * [`trace`]: hit ratios of the stores for a recorded trace.
+//! * [`predictions`]: predicted against real hit ratios for a recorded trace.
 //! * [`copy`]: how long a new node takes to sync a key-value group.
 //! * [`tags`]: what removal by tag and by key prefix costs.
 
@@ -11,5 +12,6 @@ pub mod compare;
 pub mod copy;
 pub mod driver;
 pub mod keys;
+pub mod predictions;
 pub mod tags;
 pub mod trace;

@@ -8,7 +8,7 @@ use groupcache_bench::compare::goodput::Goodput;
 use groupcache_bench::copy::CopyResult;
 use groupcache_bench::driver::{self, Role};
 use groupcache_bench::trace::{HitRatios, PERCENT};
-use groupcache_bench::{copy, tags, trace};
+use groupcache_bench::{copy, predictions, tags, trace};
 
 /// Benchmarks of the cache. Build with --release; tests/bench/README.md explains the results.
 #[derive(Debug, Parser)]
@@ -42,6 +42,15 @@ enum Bench {
         #[arg(long, default_value_t = 2_000_000)]
         entries: usize,
     },
+    /// Compare the hit ratios that a group predicts for a recorded trace with those of real groups.
+    Predictions {
+        /// File with the accesses, as for `trace`.
+        #[arg(long)]
+        trace: PathBuf,
+        /// The memory of the predicting group, in MiB.
+        #[arg(long, default_value_t = 32)]
+        mib: u32,
+    },
     /// Compare the hit ratios of the stores for a recorded trace with an exact LRU.
     Trace {
         /// File with the accesses, uncompressed: each key is a big-endian word of 4 bytes.
@@ -59,7 +68,7 @@ enum Output {
 fn main() -> anyhow::Result<()> {
     let args = Args::parse();
     if cfg!(debug_assertions) {
-        eprintln!("WARNING: this is a debug build, so its results are meaningless: add --release");
+        eprintln!("WARNING: this is a debug build, so its timings are meaningless: add --release");
     }
     match &args.bench {
         Bench::Compare(compare) => compare.run(args.output == Output::Json)?,
@@ -77,6 +86,13 @@ fn main() -> anyhow::Result<()> {
         Bench::Tags { entries } => {
             let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
             let result = runtime.block_on(tags::run(*entries))?;
+            match args.output {
+                Output::Json => println!("{}", serde_json::to_string(&result)?),
+                Output::Text => print!("{result}"),
+            }
+        }
+        Bench::Predictions { trace, mib } => {
+            let result = predictions::run(trace, *mib)?;
             match args.output {
                 Output::Json => println!("{}", serde_json::to_string(&result)?),
                 Output::Text => print!("{result}"),

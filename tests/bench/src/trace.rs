@@ -47,10 +47,7 @@ type Access = Box<dyn FnMut(u32) -> bool>;
 /// # Errors
 /// If the file cannot be read or is not a trace.
 pub fn run(file: &Path) -> anyhow::Result<Vec<HitRatios>> {
-    let bytes = std::fs::read(file).with_context(|| format!("reading {}", file.display()))?;
-    let (words, rest) = bytes.as_chunks::<WORD>();
-    ensure!(rest.is_empty() && !words.is_empty(), "{} is not a sequence of 4-byte keys", file.display());
-    let trace: Vec<u32> = words.iter().map(|word| u32::from_be_bytes(*word)).collect();
+    let trace = read(file)?;
     let keys = trace.iter().collect::<HashSet<_>>().len();
     eprintln!("{} accesses of {keys} keys", trace.len());
 
@@ -72,6 +69,19 @@ pub fn run(file: &Path) -> anyhow::Result<Vec<HitRatios>> {
     ]
     .into_iter()
     .collect()
+}
+
+/// The keys of a trace, in the order of their accesses.
+pub(crate) fn read(file: &Path) -> anyhow::Result<Vec<u32>> {
+    let bytes = std::fs::read(file).with_context(|| format!("reading {}", file.display()))?;
+    let (words, rest) = bytes.as_chunks::<WORD>();
+    ensure!(rest.is_empty() && !words.is_empty(), "{} is not a sequence of 4-byte keys", file.display());
+    Ok(words.iter().map(|word| u32::from_be_bytes(*word)).collect())
+}
+
+/// The size that a key's value is given, because a trace has none: 3 to 12 KiB.
+pub(crate) fn value_bytes(key: u32) -> usize {
+    (3 << 10) + (key.wrapping_mul(0x9E37_79B9) >> 8) as usize % (9 << 10)
 }
 
 fn ours(size: usize) -> anyhow::Result<Access> {

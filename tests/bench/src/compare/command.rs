@@ -25,7 +25,7 @@ pub struct Compare {
     /// Measure only these rows
     #[arg(long, value_enum, value_delimiter = ',')]
     only: Vec<Row>,
-    /// Get rough results: at most 2 short rounds, and the rows `cluster`, `costs` and `scripts` only if they are named
+    /// Get rough results: at most 2 short rounds, and `cluster` and the rows that need --node only if they are named
     #[arg(long)]
     quick: bool,
     /// Number of rounds. The systems are interleaved, and the table shows the median of each
@@ -40,9 +40,16 @@ pub struct Compare {
     /// The directory with the binary and the libraries of e2e/languages. Without it, the `languages` row is skipped
     #[arg(long, value_name = "FOLDER")]
     languages: Option<PathBuf>,
-    /// The node binary for the rows `scripts` and `costs` (which needs redis-server 7). Without it, both are skipped
+    /// The node binary for the rows `entries`, `loads`, `scripts` and `costs` (which needs redis-server 7). Without it,
+    /// they are skipped
     #[arg(long, value_name = "PROGRAM")]
     node: Option<PathBuf>,
+    /// The binary of Redis or Valkey for the rows `entries` and `loads`
+    #[arg(long, value_name = "PROGRAM", default_value = "redis-server")]
+    redis: PathBuf,
+    /// Also replay this trace in the `loads` row: each key is a big-endian word of 4 bytes. Repeatable
+    #[arg(long, value_name = "FILE")]
+    trace: Vec<PathBuf>,
     /// The numbers of servers in the `costs` row
     #[arg(long, value_delimiter = ',', default_value = "3,12", value_parser = clap::value_parser!(u8).range(2..=32))]
     cluster_sizes: Vec<u8>,
@@ -64,7 +71,7 @@ impl Compare {
             // Its fifty nodes need half a minute to start and to connect.
             Row::Cluster => self.quick,
             Row::Languages => self.languages.is_none(),
-            Row::Costs | Row::Scripts => self.quick || self.node.is_none(),
+            Row::Entries | Row::Loads | Row::Costs | Row::Scripts => self.quick || self.node.is_none(),
             _ => false,
         };
         let only = match self.only.as_slice() {
@@ -80,6 +87,8 @@ impl Compare {
             go: self.go.clone(),
             languages: self.languages.clone(),
             node: self.node.clone(),
+            redis: self.redis.clone(),
+            traces: self.trace.clone(),
             cluster_sizes: self.cluster_sizes.iter().copied().map(usize::from).collect(),
         };
         let rounds = settings.rounds;

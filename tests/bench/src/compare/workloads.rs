@@ -13,6 +13,7 @@ use crate::driver::Round;
 use crate::driver::hits::Store;
 use crate::keys;
 
+mod capacity;
 mod costs;
 mod languages;
 mod large;
@@ -50,6 +51,8 @@ pub(super) fn measure(bench: &Bench, row: Row, done: &mut dyn FnMut(Workload)) -
     match row {
         Row::Hit => hit(bench, done),
         Row::Memory => memory(bench).map(done),
+        Row::Entries => capacity::entries(bench, done),
+        Row::Loads => capacity::loads(bench, done),
         Row::Wire => wire::gets(bench, done),
         Row::Languages => languages::measure(bench, done),
         Row::Many => wire::many(bench).map(done),

@@ -100,7 +100,7 @@ impl RedisClient {
 }
 
 /// The whole response, which must have status 200.
-pub(super) fn http_get(address: SocketAddr, path: &str) -> anyhow::Result<String> {
+pub(in crate::compare::workloads) fn http_get(address: SocketAddr, path: &str) -> anyhow::Result<String> {
     let mut stream = connect(address)?;
     let mut response = String::new();
     stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n").as_bytes())?;
@@ -109,14 +109,16 @@ pub(super) fn http_get(address: SocketAddr, path: &str) -> anyhow::Result<String
     Ok(response)
 }
 
-fn connect(address: SocketAddr) -> anyhow::Result<TcpStream> {
+pub(in crate::compare::workloads) fn connect(address: SocketAddr) -> anyhow::Result<TcpStream> {
     let stream = TcpStream::connect(address).with_context(|| format!("connecting to {address}"))?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     Ok(stream)
 }
 
 /// Repeats a step until it succeeds. Returns its last error after a timeout.
-pub(super) fn retry<T>(mut step: impl FnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
+pub(in crate::compare::workloads) fn retry<T>(
+    mut step: impl FnMut() -> anyhow::Result<T>,
+) -> anyhow::Result<T> {
     let started = Instant::now();
     loop {
         match step() {
