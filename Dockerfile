@@ -9,6 +9,8 @@ ARG RUST=1.95
 FROM rust:${RUST}-slim-bookworm AS build
 # The cargo profile. `dev` compiles faster, and the demo uses it.
 ARG PROFILE=release
+# jemalloc is built with make.
+RUN apt-get update && apt-get install --yes --no-install-recommends make
 WORKDIR /source
 COPY . .
 # The binaries are statically linked, because the images have no shared libraries. An explicit --target keeps the flag

@@ -1,41 +1,45 @@
-//! Makes glibc return large blocks of the heap to the OS.
+//! The settings of the node's allocator on Linux, jemalloc.
 //!
-//! At first glibc maps each block of 128 KiB or more separately, so that the OS gets it back when it is freed. But with
-//! the first such `free` it raises that threshold, and places blocks of that size among the others. Values of many
-//! sizes then leave holes that the next ones do not fit: with caches of 140 MiB a process needed 260 MiB.
+//! glibc keeps freed memory in one arena per thread, where no other thread can use it, and seldom returns it.
 
-use std::ffi::OsStr;
+use std::env;
 use std::os::unix::process::CommandExt;
-use std::path::Path;
 use std::process::Command;
-use std::{env, fs};
 
-/// An explicit threshold stays fixed. The heap may use a quarter of the mappings that Linux allows a process; further
-/// large blocks are placed among the others.
-const SETTINGS: [(&str, &str); 2] = [("MALLOC_MMAP_THRESHOLD_", "131072"), ("MALLOC_MMAP_MAX_", "16384")];
+/// * `narenas`: the default is four per core of the host, each with partly used slabs.
+/// * `dirty_decay_ms`: free pages are returned immediately. When the size of values shifts, new entries do not fit where
+///   the evicted ones were, so any delay adds all that is loaded in that time.
+/// * `thp`: a transparent huge page would make the free pages around a block resident again.
+/// * `tcache_ncached_max`: bounds the free blocks that each thread keeps, by their size.
+const SETTINGS: &str =
+    "narenas:4,dirty_decay_ms:0,thp:never,tcache_ncached_max:1-4096:64|4097-8192:16|8193-524288:2";
 
-/// Fixes the threshold for the lifetime of the process. glibc reads it from the environment before `main`, so the
-/// process re-executes itself. Must be called before other threads start. Does nothing if the user has set either
-/// variable.
-pub fn set_up() {
-    let is_set = SETTINGS.iter().any(|(name, _)| env::var_os(name).is_some());
-    if is_set || !cfg!(all(target_os = "linux", target_env = "gnu")) {
+/// The settings that `.cargo/config.toml` has compiled into jemalloc.
+const BUILT_IN: Option<&str> = option_env!("JEMALLOC_SYS_WITH_MALLOC_CONF");
+
+/// jemalloc reads further settings from this variable before `main`.
+const VARIABLE: &str = "_RJEM_MALLOC_CONF";
+
+/// Does nothing in a binary that was built in the repository. `cargo install --git` ignores `.cargo/config.toml`, and
+/// setting jemalloc's options in code needs `unsafe`, so such a binary restarts with them in its environment.
+pub fn ensure_configured() {
+    if BUILT_IN.is_some() || env::var_os(VARIABLE).is_some() || !cfg!(target_os = "linux") {
         return;
     }
-    let mut arguments = env::args_os();
-    let name = arguments.next();
-    if let Some(program) = env::current_exe().ok().filter(|program| can_execute(program)) {
-        let mut command = Command::new(&program);
-        command.arg0(name.as_deref().unwrap_or(OsStr::new("groupcache-node"))).args(arguments).envs(SETTINGS);
-        // Returns only on failure. The process then runs with glibc's defaults.
-        let _ = command.exec();
-    }
+    let error = match env::current_exe() {
+        Ok(program) => Command::new(program).args(env::args_os().skip(1)).env(VARIABLE, SETTINGS).exec(),
+        Err(error) => error,
+    };
+    eprintln!("warning: cannot configure the allocator: {error}; set {VARIABLE}='{SETTINGS}'");
 }
 
-/// False under an emulator such as qemu-user that the kernel does not start by itself. `exec` would not fail there, but
-/// run the binary as a shell script. Such an emulator hides itself in `/proc/self`, but not in `/proc/thread-self`.
-fn can_execute(program: &Path) -> bool {
-    let is_native = fs::read_link("/proc/thread-self/exe").is_ok_and(|running| running == program);
-    let help = || Command::new(program).arg("--help").envs(SETTINGS).output();
-    is_native || help().is_ok_and(|output| output.status.success())
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn all_builds_have_the_same_settings() {
+        let line = format!("JEMALLOC_SYS_WITH_MALLOC_CONF = {SETTINGS:?}");
+        assert!(include_str!("../../.cargo/config.toml").contains(&line));
+    }
 }

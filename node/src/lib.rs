@@ -15,7 +15,7 @@
 //! * [`metrics`]: counters. [`exporter`]: metrics read at scrape time.
 //! * `inspect`: node status and key introspection.
 //! * [`traces`]: spans for application calls, and their export to a collector.
-//! * [`heap`]: makes the allocator return large freed blocks to the operating system.
+//! * [`heap`]: the settings of the allocator.
 //!
 //! The node has no dependency on Kubernetes: the operator pushes the ring's membership to it.
 

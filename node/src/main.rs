@@ -8,26 +8,28 @@ use groupcache_node::dev;
 use groupcache_node::exporter;
 use groupcache_node::heap;
 use groupcache_node::node::Node;
+use groupcache_node::start::config::Config;
 use groupcache_node::start::flags::{Args, Command};
 use groupcache_node::traces::export::Export;
+use groupcache_node::traces::flags::TraceArgs;
 use groupcache_process::shutdown::{Shutdown, ShutdownResult};
-use groupcache_process::telemetry;
+use groupcache_process::telemetry::{self, LogFilter};
+use tokio::runtime::{Builder, Runtime};
+
+#[cfg(target_os = "linux")]
+#[global_allocator]
+static ALLOCATOR: tikv_jemallocator::Jemalloc = tikv_jemallocator::Jemalloc;
 
 fn main() -> anyhow::Result<ExitCode> {
-    heap::set_up();
+    heap::ensure_configured();
     // The usual soft limits, 256 on macOS and 1,024 on Linux, are below the node's own limits on connections.
     if let Err(error) = rlimit::increase_nofile_limit(u64::MAX) {
         eprintln!("warning: cannot raise the limit on open files: {error}");
     }
-    run()
-}
-
-#[tokio::main]
-async fn run() -> anyhow::Result<ExitCode> {
     let mut args = Args::parse();
     if let Some(Command::Dev(dev)) = args.command.take() {
         // `dev` is used interactively: print the message only, without a backtrace.
-        return Ok(dev::run(dev).await.map_or_else(
+        return Ok(Runtime::new()?.block_on(dev::run(dev)).map_or_else(
             |error| {
                 eprintln!("error: {error:#}");
                 ExitCode::FAILURE
@@ -41,10 +43,19 @@ async fn run() -> anyhow::Result<ExitCode> {
         return Ok(ExitCode::SUCCESS);
     }
     let log = telemetry::init(&args.telemetry)?;
-    let traces = Export::start(&args.traces, args.name.as_deref().unwrap_or_default());
+    let traces = args.traces.clone();
+    let workers = args.workers;
+    let config = args.into_config()?;
+    let workers = workers.count(config.member.memory.limit);
+    let runtime = Builder::new_multi_thread().worker_threads(workers).enable_all().build()?;
+    runtime.block_on(run(config, &traces, log))
+}
+
+async fn run(config: Config, traces: &TraceArgs, log: LogFilter) -> anyhow::Result<ExitCode> {
+    let traces = Export::start(traces, &config.member.name);
     let shutdown = Shutdown::new();
     shutdown.listen_to_signals()?;
-    let node = Node::start(args.into_config()?, shutdown, Some(log)).await?;
+    let node = Node::start(config, shutdown, Some(log)).await?;
     let result = node.run().await;
     traces.end().await;
     match result {

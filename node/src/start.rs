@@ -5,7 +5,7 @@
 //! 3. `cluster_object`: finds the `CacheCluster` in it.
 //! 4. `schema`: validates it against the custom resource definition (CRD).
 //! 5. [`config_file`]: the contents of a `--config` file. [`members`]: the list of `--members`.
-//! 6. [`config`]: the result.
+//! 6. [`config`]: the result. [`workers`]: the number of threads that suits it.
 
 pub(crate) mod cluster_object;
 pub mod config;
@@ -14,3 +14,4 @@ pub(crate) mod file_text;
 pub mod flags;
 pub mod members;
 mod schema;
+pub mod workers;

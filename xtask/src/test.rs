@@ -43,7 +43,7 @@ use crate::test::world::World;
 /// The options of `cargo xtask test`.
 #[derive(Args)]
 pub(crate) struct TestCommand {
-    /// The tiers to run [default: unit, docs and simulation, which need only Rust and a C compiler]
+    /// The tiers to run [default: unit, docs and simulation, which need only Rust, make and a C compiler]
     #[arg(value_enum)]
     tiers: Vec<Tier>,
     /// Run the rest of CI instead. Needs Debian, root and Go, and installs the other tools

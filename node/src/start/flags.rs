@@ -19,6 +19,7 @@ use crate::start::config::{self, Config};
 use crate::start::config_file::{self, PortFlags};
 use crate::start::file_text;
 use crate::start::members;
+use crate::start::workers::WorkerArgs;
 use crate::traces::flags::TraceArgs;
 
 /// A node of groupcache, a read-through cache that applications call with gRPC or HTTP.
@@ -173,7 +174,8 @@ pub struct Args {
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=85), help_heading = "Limits")]
     pub memory_share: Option<u32>,
 
-    /// Maximum number of application connections; further ones are closed immediately.
+    /// Maximum number of connections to the data port, and to the Redis port. Further ones are refused, as are those
+    /// that do not fit into the memory that the groups leave.
     #[arg(long, value_name = "COUNT", default_value_t = config::DEFAULT_MAX_CONNECTIONS, help_heading = "Limits")]
     pub max_connections: usize,
 
@@ -189,6 +191,10 @@ pub struct Args {
     /// Print every metric with kind, unit and help, and exit.
     #[arg(long)]
     pub list_metrics: bool,
+
+    /// The number of worker threads.
+    #[command(flatten)]
+    pub workers: WorkerArgs,
 
     /// Logging options.
     #[command(flatten)]

@@ -7,7 +7,7 @@ use crate::test::scenario_list;
 /// How much a run covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Level {
-    /// Without a flag: the tests that need only Rust and a C compiler.
+    /// Without a flag: the tests that need only Rust, make and a C compiler.
     Quick,
     /// `--system`: the rest of CI, which needs root and installs its tools.
     System,

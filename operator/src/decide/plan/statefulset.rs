@@ -14,8 +14,8 @@ use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec, StatefulSetUpdate
 use k8s_openapi::api::core::v1::{
     Capabilities, ConfigMapVolumeSource, Container, ContainerPort, ContainerResizePolicy,
     EmptyDirVolumeSource, EnvVar, EnvVarSource, HTTPGetAction, KeyToPath, LocalObjectReference,
-    ObjectFieldSelector, PodSpec, PodTemplateSpec, Probe, ResourceRequirements, SecretVolumeSource,
-    SecurityContext, Volume, VolumeMount,
+    ObjectFieldSelector, PodSpec, PodTemplateSpec, Probe, ResourceFieldSelector, ResourceRequirements,
+    SecretVolumeSource, SecurityContext, Volume, VolumeMount,
 };
 use k8s_openapi::apimachinery::pkg::api::resource::Quantity;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
@@ -173,6 +173,7 @@ fn container(cluster: &CacheCluster, image: &str, mounts: &Mounts) -> Container 
             field("POD_IP", "status.podIP"),
             // Not a flag, which an older image would reject.
             field("GROUPCACHE_MACHINE", "spec.nodeName"),
+            cpu_request(),
         ]),
         ports: Some(
             [
@@ -279,6 +280,20 @@ fn field(name: &str, path: &str) -> EnvVar {
             }),
             ..EnvVarSource::default()
         }),
+        ..EnvVar::default()
+    }
+}
+
+/// Tells the node its CPU request, rounded up to whole cores, from which it derives the number of its threads.
+fn cpu_request() -> EnvVar {
+    let request = ResourceFieldSelector {
+        container_name: None,
+        divisor: Some(Quantity("1".to_owned())),
+        resource: "requests.cpu".to_owned(),
+    };
+    EnvVar {
+        name: "GROUPCACHE_CPU_REQUEST".to_owned(),
+        value_from: Some(EnvVarSource { resource_field_ref: Some(request), ..EnvVarSource::default() }),
         ..EnvVar::default()
     }
 }

@@ -203,6 +203,11 @@ spec:
             fieldRef:
               apiVersion: v1
               fieldPath: spec.nodeName
+        - name: GROUPCACHE_CPU_REQUEST
+          valueFrom:
+            resourceFieldRef:
+              divisor: '1'
+              resource: requests.cpu
         - name: TZ
           value: UTC
         image: registry.example/other:2

@@ -175,6 +175,11 @@ spec:
             fieldRef:
               apiVersion: v1
               fieldPath: spec.nodeName
+        - name: GROUPCACHE_CPU_REQUEST
+          valueFrom:
+            resourceFieldRef:
+              divisor: '1'
+              resource: requests.cpu
         image: registry.example/groupcache-node:1
         livenessProbe:
           failureThreshold: 6
