@@ -116,6 +116,22 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
     ),
     (
         Metric::read(
+            "groupcache_connections_bytes",
+            &[],
+            "Bytes charged for connections, their calls and their buffers",
+        ),
+        |node| one(node.parts.outgoing.connections().taken() as u64),
+    ),
+    (
+        Metric::read(
+            "groupcache_connections_budget_bytes",
+            &[],
+            "Memory budget for connections, their calls and their buffers",
+        ),
+        |node| one(node.parts.outgoing.connections().limit() as u64),
+    ),
+    (
+        Metric::read(
             "groupcache_incoming_bytes",
             &[],
             "Bytes of large client requests that have not been answered yet",

@@ -41,15 +41,20 @@ mod transaction_reply;
 mod watch;
 mod work;
 
+use std::io;
 use std::pin::pin;
 use std::sync::Arc;
 
-use groupcache_member::memory::ByteBudget;
+use futures::future::BoxFuture;
 use groupcache_member::metrics::ConnectionMetrics;
 use groupcache_ports::accepting::{Acceptor, Opening};
+use groupcache_ports::admission::Admission;
+use groupcache_ports::connection_budget::{Charge, Purpose};
+use groupcache_ports::io::BoxedIo;
 use groupcache_ports::listener::{self, FIRST_BYTES_TIMEOUT, Limits, PortShutdown};
 use groupcache_ports::outgoing::{Outgoing, UnsentResponses};
 use groupcache_ports::poll_on_wake::poll_on_wake;
+use groupcache_ports::refusal;
 use tokio::time::timeout;
 
 use crate::calls::Calls;
@@ -65,9 +70,6 @@ use crate::redis::tracking::Tracker;
 /// Tracked keys may use 1/16 of the node's memory limit: about 90,000 keys with 256 MiB.
 const TRACKING_DIVISOR: u64 = 16;
 
-/// Running commands may use 1/32 of the memory limit: about 2,000 commands with 256 MiB.
-const RUNNING_DIVISOR: u64 = 32;
-
 /// One transaction may use 1/16 of the memory limit: about 100,000 GETs with 256 MiB. The largest value always fits.
 const TRANSACTION_DIVISOR: u64 = 16;
 
@@ -82,8 +84,6 @@ pub struct RedisServer {
     database: Database,
     tracker: Arc<Tracker>,
     suspensions: Suspensions,
-    /// The memory of the commands in progress of all clients.
-    running: ByteBudget,
     max_transaction_bytes: usize,
     scripts: Arc<ScriptCache>,
     slow_runs: SlowRuns,
@@ -91,14 +91,13 @@ pub struct RedisServer {
 }
 
 impl RedisServer {
-    /// Serves clients with `calls`. `chosen` maps databases to groups. The budgets for tracked keys, running commands,
+    /// Serves clients with `calls`. `chosen` maps databases to groups. The budgets for tracked keys,
     /// transactions and scripts are fractions of `memory_limit`.
     #[must_use]
     pub fn new(calls: Calls, chosen: DatabaseGroups, outgoing: Outgoing, memory_limit: u64) -> Self {
         let part = |divisor: u64| usize::try_from(memory_limit / divisor).unwrap_or(usize::MAX);
         let database = Database::new(Arc::clone(calls.groups()), chosen);
         let tracker = Arc::new(Tracker::new(calls.clone(), database.clone(), part(TRACKING_DIVISOR)));
-        let running = ByteBudget::new(memory_limit / RUNNING_DIVISOR);
         let max_transaction_bytes = part(TRANSACTION_DIVISOR).max(MAX_COMMAND_BYTES);
         RedisServer {
             calls,
@@ -106,7 +105,6 @@ impl RedisServer {
             database,
             tracker,
             suspensions: Suspensions::new(),
-            running,
             max_transaction_bytes,
             scripts: Arc::new(ScriptCache::new(part(SCRIPTS_DIVISOR))),
             slow_runs: SlowRuns::new(memory_limit),
@@ -126,33 +124,47 @@ impl RedisServer {
         let tracker = Arc::clone(&self.tracker);
         let suspensions = self.suspensions.clone();
         let closing = end.close.clone();
-        let refused = metrics.clone();
-        let connection = move |opening: Opening| {
-            let server = self.clone();
+        let admission = Admission {
+            port: limits.port,
+            max_connections: limits.max_connections,
+            budget: self.outgoing.connections().clone(),
+            purpose: Purpose::Client,
+            refuse,
+            metrics: metrics.clone(),
+        };
+        let server = Arc::new(self);
+        let connection = move |opening: Opening, charge: Charge| {
+            let server = Arc::clone(&server);
             let closing = closing.clone();
-            let refused = refused.clone();
+            let metrics = metrics.clone();
             async move {
+                let _charge = charge;
                 let Ok(Ok(accepted)) = timeout(FIRST_BYTES_TIMEOUT, opening).await else {
-                    refused.count_refused(limits.port);
+                    metrics.count_refused(limits.port);
                     return;
                 };
                 let unsent = UnsentResponses::new(&server.outgoing);
                 let _connected = server.statistics.connect();
-                let mut session = Session::new(server, unsent.clone(), accepted.io);
-                let served = async {
+                let mut session = Session::new(RedisServer::clone(&server), unsent.clone(), accepted.io);
+                let served = pin!(async {
                     if let Err(error) = session.serve(closing).await {
                         tracing::debug!(port = limits.port, %error, "a connection ended early");
                     }
-                };
-                listener::run_unless_stalled(pin!(served), unsent.stalled(), limits).await;
+                });
+                listener::run_unless_stalled(served, unsent.stalled(), &limits).await;
             }
         };
         // Every purge wakes this task for the tracker.
         tokio::select! {
-            () = poll_on_wake(listener::accept_all(acceptor, limits, end, metrics, connection)) => {}
+            () = poll_on_wake(admission.accept_all(acceptor, end, connection)) => {}
             () = tracker.run(purges) => {}
             () = poll_on_wake(tracker.follow_configuration()) => {}
             () = poll_on_wake(suspensions.watch()) => {}
         }
     }
+}
+
+/// Refuses a connection with the words of Redis, by which clients know that they may retry.
+fn refuse(mut io: BoxedIo) -> BoxFuture<'static, io::Result<()>> {
+    Box::pin(async move { refusal::send(&mut io, b"-ERR max number of clients reached\r\n").await })
 }

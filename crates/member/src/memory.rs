@@ -14,6 +14,16 @@ pub const DEFAULT_GROUPS_PERCENT: u32 = 75;
 /// Data in flight (loads, fetches and responses) may use the limit divided by this.
 const IN_FLIGHT_DIVISOR: u64 = 8;
 
+/// The memory of a process without entries and connections.
+const PROCESS_BYTES: u64 = 6 << 20;
+
+/// The memory of a worker thread: its stack, and the free blocks that the allocator keeps for it.
+const WORKER_BYTES: u64 = 384 << 10;
+
+/// However much the groups take, connections get 1/16 of the limit, and at least this much.
+const MIN_CONNECTIONS_DIVISOR: u64 = 16;
+const MIN_CONNECTIONS_BYTES: u64 = 8 << 20;
+
 /// A limit above this means "unlimited", which cgroup v1 represents as a number near 2^63.
 const UNLIMITED_BYTES: u64 = 1 << 50;
 
@@ -60,11 +70,18 @@ impl Memory {
     }
 
     /// The budget for each of the four kinds of data in flight: loader responses, client requests, buffered client
-    /// responses and client responses being sent. Separate budgets keep slow clients from blocking loads. Calls in
-    /// progress may use the same amount again.
+    /// responses and client responses being sent. Separate budgets keep slow clients from blocking loads.
     #[must_use]
     pub fn in_flight_share(&self) -> u64 {
         self.in_flight / 4
+    }
+
+    /// The budget for connections and their calls: what is left beside `group_bytes` and the worker threads.
+    #[must_use]
+    pub fn connections(&self, group_bytes: u64, workers: usize) -> u64 {
+        let process = PROCESS_BYTES + WORKER_BYTES * workers as u64;
+        let left = self.limit.saturating_sub(group_bytes.min(self.groups) + self.in_flight + process);
+        left.max(self.limit / MIN_CONNECTIONS_DIVISOR).max(MIN_CONNECTIONS_BYTES)
     }
 
     fn of(
@@ -186,6 +203,13 @@ mod tests {
     fn a_share_is_exact_to_the_byte() {
         assert_eq!(percent_of(256 << 20, 75), 192 << 20);
         assert_eq!(percent_of(u64::MAX, 100), u64::MAX);
+    }
+
+    #[test]
+    fn connections_get_what_the_groups_leave() {
+        let memory = Memory::of(Some(256 << 20), None, None, 85);
+        assert_eq!([16, 179, 217].map(|groups| memory.connections(groups << 20, 8) >> 20), [199, 36, 16]);
+        assert_eq!(memory.connections(179 << 20, 32) >> 20, 27);
     }
 
     /// Catches: a configured limit that hides a lower one, at which the process is killed.

@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::Leases;
 use groupcache_tls::reloader::Reloader;
+use tokio::runtime::Handle;
 use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
@@ -18,10 +19,12 @@ use crate::join::PendingJoin;
 use crate::join::gossip::{Gossip, GossipStats};
 use crate::join::leader::LocalStatus;
 use crate::membership::{Install, Membership, ThisProcess};
+use crate::memory::Memory;
 use crate::metrics::MemberMetrics;
 use crate::peers::{PeerVersion, TonicPeers};
 use crate::program::Program;
 use groupcache_ports::accepting::Acceptor;
+use groupcache_ports::connection_budget::ConnectionBudget;
 use groupcache_ports::listener::{self, Limits};
 use groupcache_ports::outgoing::Outgoing;
 use groupcache_ports::port::Port;
@@ -125,7 +128,10 @@ pub(crate) fn build(
     let all_peers = program.peers(Arc::clone(&peers), clock.clone());
     let groups = Arc::new(Groups::new(all_peers, Leases::new(clock)));
     groups.roles().set_machine(&config.machine);
-    let install = installer(Arc::clone(&groups), Arc::clone(&peers), Arc::clone(&program));
+    let outgoing = Outgoing::new(config.memory.in_flight_share());
+    let connections = outgoing.connections().clone();
+    let install =
+        installer(Arc::clone(&groups), Arc::clone(&peers), Arc::clone(&program), config.memory, connections);
     // A static membership comes from this node's own flags and is not signed.
     let signers = certificates.clone().filter(|_| config.fixed.is_none());
     let membership = Membership::new(me, config.memory.groups, metrics.snapshots.clone(), install);
@@ -147,7 +153,7 @@ pub(crate) fn build(
         groups,
         membership,
         control: Arc::new(control),
-        outgoing: Outgoing::new(config.memory.in_flight_share()),
+        outgoing,
         certificates,
         metrics,
         gossip: gossip.as_ref().map(Gossip::stats),
@@ -157,13 +163,23 @@ pub(crate) fn build(
 
 /// Returns the function that applies adopted snapshots. It configures the groups before the view: a node that owns keys
 /// must know their groups.
-fn installer(groups: Arc<Groups>, peers: Arc<TonicPeers>, program: Arc<dyn Program>) -> Install {
+fn installer(
+    groups: Arc<Groups>,
+    peers: Arc<TonicPeers>,
+    program: Arc<dyn Program>,
+    memory: Memory,
+    connections: ConnectionBudget,
+) -> Install {
+    let workers = Handle::current().metrics().num_workers();
+    connections.set_limit(memory.connections(memory.groups, workers));
     Box::new(move |configuration, view| {
         peers.agreement().set_membership(&view, &configuration);
         let bounds = (configuration.staleness_bound, configuration.longest_bound);
         groups.pool().prepare(configuration.pool.clone());
         let configured = program.configure(configuration, &view);
         groups.leases().set_bounds(bounds.0, bounds.1);
+        let group_bytes = configured.iter().map(|(group, _)| group.max_bytes).fold(0, u64::saturating_add);
+        connections.set_limit(memory.connections(group_bytes, workers));
         program.install(configured, &groups);
         peers.members(view.snapshot().members());
         groups.adopt(view);

@@ -20,6 +20,9 @@ const KEEPALIVE_INTERVAL: Duration = Duration::from_secs(10);
 #[cfg(target_os = "linux")]
 const USER_TIMEOUT: Duration = Duration::from_secs(30);
 
+/// The memory of an idle TLS session: its keys and its receive buffer.
+pub const TLS_BYTES: usize = 8 << 10;
+
 /// A connection that is ready to be read.
 pub struct Accepted {
     /// The stream.
@@ -40,6 +43,11 @@ pub trait Acceptor: Send + 'static {
     /// # Errors
     /// If no connection can be accepted now; the caller may try again.
     fn accept(&mut self) -> BoxFuture<'_, io::Result<Opening>>;
+
+    /// The memory that the transport adds to each connection.
+    fn transport_bytes(&self) -> usize {
+        0
+    }
 }
 
 impl Acceptor for TcpListener {

@@ -28,6 +28,9 @@ pub enum Refusal {
     /// The deadline has passed.
     #[error("the deadline passed")]
     DeadlineExceeded,
+    /// There is no memory for another call.
+    #[error("the memory budget for calls is exhausted")]
+    BudgetExhausted,
 }
 
 impl From<Refusal> for Status {
@@ -36,6 +39,7 @@ impl From<Refusal> for Status {
         match refusal {
             Refusal::InvalidTimeout(_) => Status::invalid_argument(text),
             Refusal::DeadlineExceeded => Status::deadline_exceeded(text),
+            Refusal::BudgetExhausted => Status::resource_exhausted(text),
         }
     }
 }

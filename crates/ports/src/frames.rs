@@ -13,6 +13,9 @@ pub const HELLO: &[u8; 24] = b"groupcache streams 1\r\n\r\n";
 /// Maximum message size: a value plus its surrounding fields.
 const MAX_BYTES: usize = 16 << 20;
 
+/// A buffer that has held a larger message is not reused.
+pub const MAX_KEPT_BYTES: usize = 128 << 10;
+
 /// Reads messages of one kind.
 pub struct Frames<M> {
     lengths: LengthDelimitedCodec,
@@ -32,6 +35,9 @@ impl<M: Message + Default> Decoder for Frames<M> {
 
     fn decode(&mut self, bytes: &mut BytesMut) -> io::Result<Option<M>> {
         let frame = self.lengths.decode(bytes)?;
+        if frame.as_ref().is_some_and(|frame| frame.len() > MAX_KEPT_BYTES) {
+            *bytes = BytesMut::from(&bytes[..]);
+        }
         frame.map(|frame| M::decode(frame.freeze()).map_err(io::Error::other)).transpose()
     }
 }
@@ -69,6 +75,16 @@ mod tests {
             }
             assert_eq!(read, sent);
         }
+    }
+
+    #[test]
+    fn the_buffer_of_a_large_message_is_not_kept() {
+        let mut bytes = BytesMut::new();
+        put(&vec![0_u8; 1 << 20], &mut bytes);
+        bytes.put_u8(7);
+        assert_eq!(Frames::<Vec<u8>>::default().decode(&mut bytes).unwrap().unwrap().len(), 1 << 20);
+        assert_eq!(bytes[..], [7]);
+        assert!(!bytes.try_reclaim(MAX_KEPT_BYTES));
     }
 
     #[test]

@@ -10,6 +10,7 @@ use std::pin::pin;
 use std::time::Duration;
 
 use axum::BoxError;
+use bytes::BytesMut;
 use futures::FutureExt;
 use http::Extensions;
 use hyper::server::conn::http1;
@@ -17,11 +18,14 @@ use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::AsyncWriteExt;
 use tokio_util::sync::CancellationToken;
 
+use crate::connection_budget::Purpose;
 use crate::http1_messages::{PlainRequest, Responses};
 use crate::outgoing::SMALL_BYTES;
 use crate::poll_on_wake::poll_on_wake;
-use crate::preface::PeekedStream;
+use crate::preface::{PeekedStream, Protocol};
+use crate::refusal;
 use crate::serving::{ConnectionService, Hits, MAX_HEAD_BYTES, Served};
+use crate::spare_buffers::SpareBuffers;
 
 mod hyper_fallback;
 
@@ -31,6 +35,9 @@ const HEAD_TIMEOUT: Duration = Duration::from_secs(120);
 
 /// A request with more headers is left to hyper.
 const MAX_HEADERS: usize = 64;
+
+/// The state and the buffers that hyper has for a connection.
+const HYPER_BYTES: usize = 24 << 10;
 
 /// What a connection does after serving the hits received so far.
 enum Next {
@@ -49,28 +56,40 @@ enum Next {
 /// Serves a connection until it ends. After `shut_down` it ends as soon as no request is being answered.
 pub(super) async fn serve(
     mut stream: PeekedStream,
-    service: ConnectionService,
+    service: &ConnectionService,
     shut_down: &CancellationToken,
 ) -> Result<(), BoxError> {
     if let Some(hits) = &service.served().endpoints.hits
-        && !serve_plain(&mut stream, &service, &**hits, shut_down).await?
+        && !serve_plain(&mut stream, service, &**hits, shut_down).await?
     {
         // Tells a TLS client that nothing was truncated. Best effort: the client may be gone or not reading.
         drop(stream.shutdown().now_or_never());
         return Ok(());
     }
-    let http = http1::Builder::new()
-        .timer(TokioTimer::new())
-        .header_read_timeout(HEAD_TIMEOUT)
-        .max_buf_size(MAX_HEAD_BYTES as usize)
-        .serve_connection(TokioIo::new(stream), service);
-    let mut http = Box::pin(http);
+    let Some(_buffers) = service.served().connection.unsent.budget().try_charge(Purpose::Client, HYPER_BYTES)
+    else {
+        return Ok(refuse(&mut stream).await?);
+    };
+    let mut http = Box::pin(
+        http1::Builder::new()
+            .timer(TokioTimer::new())
+            .header_read_timeout(HEAD_TIMEOUT)
+            .max_buf_size(MAX_HEAD_BYTES as usize)
+            .serve_connection(TokioIo::new(stream), service.clone()),
+    );
+    let closing = poll_on_wake(shut_down.run_until_cancelled(service.idle_in_shortage()).map(drop));
     tokio::select! {
         biased;
         result = http.as_mut() => return Ok(result?),
-        () = poll_on_wake(shut_down.cancelled()) => http.as_mut().graceful_shutdown(),
+        () = closing => http.as_mut().graceful_shutdown(),
     }
     Ok(http.await?)
+}
+
+async fn refuse(stream: &mut PeekedStream) -> io::Result<()> {
+    stream.consume(stream.peeked().len());
+    stream.free_buffer();
+    refusal::send(stream, &refusal::message(Protocol::Http1)).await
 }
 
 /// Serves plain requests. Returns true if the connection must switch to hyper.
@@ -81,7 +100,9 @@ async fn serve_plain(
     shut_down: &CancellationToken,
 ) -> Result<bool, BoxError> {
     let served = service.served();
+    let budget = served.connection.unsent.budget();
     let mut responses = Responses::default();
+    let mut spare = SpareBuffers::new(budget);
     // One timer for all requests, because setting one per request costs as much as a key lookup.
     let mut idle = pin!(poll_on_wake(async {
         shut_down.run_until_cancelled(served.last_use.wait_until_idle(HEAD_TIMEOUT)).await;
@@ -89,11 +110,16 @@ async fn serve_plain(
     loop {
         let next = tokio::select! {
             biased;
-            next = serve_hits(stream, served, hits, &mut responses) => next?,
+            next = serve_hits(stream, served, hits, &mut responses, &mut spare) => next?,
             () = &mut idle => Next::End,
         };
         let Next::Fallback { bytes, extensions } = next else {
             return Ok(matches!(next, Next::SwitchToHyper));
+        };
+        responses.text = BytesMut::new();
+        let Some(_buffers) = budget.try_charge(Purpose::Call, HYPER_BYTES + 2 * bytes) else {
+            refuse(stream).await?;
+            return Ok(false);
         };
         if !Box::pin(hyper_fallback::answer(stream, bytes, extensions, service.clone())).await? {
             stream.shutdown().await?;
@@ -110,7 +136,9 @@ async fn serve_hits(
     served: &Served,
     hits: &dyn Hits,
     responses: &mut Responses,
+    spare: &mut SpareBuffers,
 ) -> io::Result<Next> {
+    let mut incomplete = served.connection.unsent.budget().charge(Purpose::Call);
     loop {
         let next = answer_arrived(stream, served, hits, responses);
         if !responses.text.is_empty() {
@@ -119,10 +147,28 @@ async fn serve_hits(
             responses.text.clear();
         }
         match next {
-            Next::Send => {}
-            Next::Read if poll_fn(|cx| stream.poll_peek(cx)).await? > 0 => {}
-            Next::Read => return Ok(Next::End),
+            Next::Send => continue,
+            Next::Read => {}
             next => return Ok(next),
+        }
+        // The buffer of an incomplete head grows by doubling.
+        let received = stream.peeked().len();
+        if !incomplete.try_resize(if received == 0 { 0 } else { 2 * received + SMALL_BYTES }) {
+            refuse(stream).await?;
+            return Ok(Next::End);
+        }
+        let read = poll_fn(|cx| {
+            let read = stream.poll_peek(cx);
+            if read.is_pending()
+                && spare.poll_expired(stream.buffer_bytes() + responses.text.capacity(), cx).is_ready()
+            {
+                stream.free_buffer();
+                responses.text = BytesMut::new();
+            }
+            read
+        });
+        if read.await? == 0 {
+            return Ok(Next::End);
         }
     }
 }

@@ -2,7 +2,9 @@
 //!
 //! This crate is internal to the project and has no stable API.
 //!
-//! * [`port`]: an open port. [`listener`]: accepts connections and bounds the cost of hostile ones.
+//! * [`port`]: an open port. [`listener`]: runs its connections and bounds the cost of hostile ones.
+//! * [`admission`]: accepts connections within the [`connection_budget`]. [`refusal`]: what the others are told.
+//! * [`spare_buffers`]: makes idle connections free their buffers.
 //! * [`accepting`], [`dialing`] and [`io`]: the transport abstraction over TCP, TLS and simulated networks.
 //! * [`secured`]: mutual TLS on the cluster port.
 //! * [`shared_port`]: a cluster port that is shared with an application.
@@ -14,9 +16,11 @@
 //! * [`byte_budget`]: bounds the bytes in flight. [`metrics`]: counts connections.
 
 pub mod accepting;
+pub mod admission;
 pub mod byte_budget;
 mod call_tasks;
 pub mod connection;
+pub mod connection_budget;
 pub mod deadlines;
 pub mod dialing;
 pub mod frames;
@@ -31,7 +35,9 @@ pub mod peeked_body;
 pub mod poll_on_wake;
 pub mod port;
 mod preface;
+pub mod refusal;
 pub mod secured;
 pub mod serving;
 pub mod shared_port;
+pub mod spare_buffers;
 mod write_coalescing;

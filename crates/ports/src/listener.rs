@@ -1,4 +1,4 @@
-//! Accepts the connections of one port, and bounds the cost of hostile clients.
+//! Serves the connections of one port, and bounds the cost of hostile clients.
 //!
 //! A client that sends nothing, sends garbage or exceeds the connection limit loses only its own connection.
 
@@ -11,21 +11,23 @@ use std::time::Duration;
 use futures::FutureExt;
 use hyper::server::conn::http2;
 use hyper_util::rt::{TokioIo, TokioTimer};
-use tokio::sync::Semaphore;
 use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
-use tokio_util::task::TaskTracker;
 
 use crate::accepting::{Accepted, Acceptor, Opening};
+use crate::admission::Admission;
+pub use crate::admission::PortShutdown;
 use crate::call_tasks::CallTasks;
 use crate::connection::Connection;
+use crate::connection_budget::{Charge, Purpose};
 use crate::http1_connection;
 use crate::http2_connection::Http2Connection;
 use crate::metrics::ConnectionMetrics;
 use crate::outgoing::{Outgoing, UnsentResponses};
 use crate::poll_on_wake::poll_on_wake;
-use crate::preface::{self, Protocol};
-use crate::serving::{ConnectionService, Endpoints, LastUse, MAX_HEAD_BYTES, Served};
+use crate::preface::{self, PeekedStream, Protocol};
+use crate::refusal;
+use crate::serving::{ConnectionService, Endpoints, FramedCalls, LastUse, MAX_HEAD_BYTES, Served};
 use crate::write_coalescing::CoalescingStream;
 
 /// How long a new connection may take to open and to send the bytes that identify its protocol.
@@ -38,8 +40,8 @@ const IDLE_BEFORE_CLOSE: Duration = Duration::from_secs(10);
 /// How long a new connection may still take to send its first bytes once the port closes; they may be in transit.
 const CLOSING_FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(1);
 
-/// Backoff after a failed accept, so that running out of file descriptors does not cause a busy loop.
-const ACCEPT_PAUSE: Duration = Duration::from_millis(50);
+/// The buffers and tables of an HTTP/2 connection or a peer stream. The HTTP/2 library never frees them.
+const MULTIPLEXED_BYTES: usize = 32 << 10;
 
 /// Time between HTTP/2 pings.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
@@ -73,15 +75,6 @@ pub struct Limits {
     pub spread: Duration,
 }
 
-/// Signals that end a port.
-#[derive(Clone, Debug, Default)]
-pub struct PortShutdown {
-    /// Stops accepting connections, and closes open ones once their calls have finished.
-    pub close: CancellationToken,
-    /// Aborts all connections.
-    pub abort: CancellationToken,
-}
-
 /// Serves a port until it is closed, and returns when its last connection has ended.
 pub async fn serve(
     acceptor: Box<dyn Acceptor>,
@@ -91,82 +84,30 @@ pub async fn serve(
     outgoing: Outgoing,
     metrics: ConnectionMetrics,
 ) {
-    let ending = end.clone();
-    let counts = metrics.clone();
-    let served = move |opening: Opening| {
-        let endpoints = endpoints.clone();
-        let end = ending.clone();
-        let metrics = counts.clone();
-        let outgoing = outgoing.clone();
-        async move { serve_connection(opening, endpoints, limits, end, &outgoing, &metrics).await }
+    let admission = Admission {
+        port: limits.port,
+        max_connections: limits.max_connections,
+        budget: outgoing.connections().clone(),
+        purpose: if endpoints.framed.is_some() { Purpose::Peer } else { Purpose::Client },
+        refuse: refusal::refuse_http,
+        metrics: metrics.clone(),
     };
-    accept_all(acceptor, limits, end, metrics, served).await;
+    let port = Arc::new(OpenPort { endpoints, limits, end: end.clone(), outgoing, metrics });
+    let served = move |opening, charge| serve_connection(opening, charge, Arc::clone(&port));
+    admission.accept_all(acceptor, end, served).await;
 }
 
-/// Runs `connection` for each accepted connection, within the limit on their number, until the port is closed and all
-/// have ended.
-pub async fn accept_all<F>(
-    mut acceptor: Box<dyn Acceptor>,
-    limits: Limits,
-    end: PortShutdown,
-    metrics: ConnectionMetrics,
-    connection: impl Fn(Opening) -> F,
-) where
-    F: Future<Output = ()> + Send + 'static,
-{
-    let permits = Arc::new(Semaphore::new(limits.max_connections));
-    let connections = TaskTracker::new();
-    let start = |opening: Opening| {
-        let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
-            metrics.refused.with([limits.port]).inc();
-            return;
-        };
-        metrics.opened.with([limits.port]).inc();
-        // Boxed, because the task would otherwise store it twice: before and after it moves into the `select!`.
-        let served = Box::pin(connection(opening));
-        let abort = end.abort.clone();
-        connections.spawn(async move {
-            tokio::select! {
-                biased;
-                () = served => {}
-                // The calls of the connection are lost, which is what an abort means.
-                () = poll_on_wake(abort.cancelled()) => {}
-            }
-            drop(permit);
-        });
-    };
-    loop {
-        // Cancellation-safe: connections that were not accepted stay in the kernel's backlog.
-        let accepted = tokio::select! {
-            biased;
-            () = end.close.cancelled() => break,
-            accepted = acceptor.accept() => accepted,
-        };
-        match accepted {
-            Ok(opening) => start(opening),
-            Err(error) => {
-                tracing::warn!(port = limits.port, %error, "a connection could not be accepted");
-                tokio::time::sleep(ACCEPT_PAUSE).await;
-            }
-        }
-    }
-    // Serve the connections already in the backlog, which the kernel would reset when the port closes.
-    while let Some(Ok(opening)) = acceptor.accept().now_or_never() {
-        start(opening);
-    }
-    drop(acceptor);
-    connections.close();
-    connections.wait().await;
-}
-
-async fn serve_connection(
-    opening: Opening,
+/// What the connections of a port share.
+struct OpenPort {
     endpoints: Endpoints,
     limits: Limits,
     end: PortShutdown,
-    outgoing: &Outgoing,
-    metrics: &ConnectionMetrics,
-) {
+    outgoing: Outgoing,
+    metrics: ConnectionMetrics,
+}
+
+async fn serve_connection(opening: Opening, mut charge: Charge, port: Arc<OpenPort>) {
+    let OpenPort { endpoints, limits, end, outgoing, metrics } = &*port;
     let open = async {
         let Accepted { io, caller } = opening.await?;
         Ok::<_, io::Error>((preface::detect(io).await?, caller))
@@ -176,54 +117,82 @@ async fn serve_connection(
         // The client has not sent a request.
         () = async { end.close.cancelled().await; sleep(CLOSING_FIRST_BYTES_TIMEOUT).await } => return,
     };
-    let Ok(Ok(((protocol, stream), caller))) = opened else {
-        metrics.refused.with([limits.port]).inc();
-        return;
+    let Ok(Ok(((protocol, mut stream), caller))) = opened else {
+        return metrics.count_refused(limits.port);
     };
-    let unsent = UnsentResponses::new(outgoing);
-    let ending = CancellationToken::new();
-    let connection = Connection { unsent: unsent.clone(), ending: ending.clone(), caller };
-    let last_use = LastUse::now();
-    let tasks = CallTasks::new(unsent.clone());
-    let stalled = unsent.stalled();
-    if protocol == Protocol::Frames
-        && let Some(framed) = endpoints.framed
-    {
-        let served = framed.serve(stream.into_inner(), connection);
-        // There is nothing to shut down: `ending` alone tells the running calls.
-        let driven = run_until(served, |_| (), limits, wait_for_close(limits, &end), &ending);
-        run_unless_stalled(pin!(driven), stalled, limits).await;
+    if protocol != Protocol::Http1 && !charge.try_grow(MULTIPLEXED_BYTES) {
+        metrics.count_refused(limits.port);
+        refusal::send(&mut stream, &refusal::message(protocol)).await.ok();
         return;
     }
-    let served = Served { endpoints, connection, last_use: last_use.clone(), tasks: tasks.clone() };
-    let service = ConnectionService::new(served);
-    match protocol {
+    let unsent = UnsentResponses::new(outgoing);
+    let connection = Connection { unsent: unsent.clone(), ending: CancellationToken::new(), caller };
+    // Boxed, so that a connection has the state of its own protocol only.
+    let mut served = match (protocol, &endpoints.framed) {
+        (Protocol::Frames, Some(framed)) => serve_frames(stream, connection, &**framed, &port).boxed(),
         // Without `framed` a caller that does not use HTTP gets an HTTP error.
-        Protocol::Http1 | Protocol::Frames => {
-            let shut_down = CancellationToken::new();
-            let http = http1_connection::serve(stream, service, &shut_down);
-            let until = async {
-                wait_for_close(limits, &end).await;
-                // From now on each response contains `Connection: close`. Otherwise the connection could end just as
-                // the client sends its next request.
-                ending.cancel();
-                end.close.cancelled().await;
-                last_use.wait_until_idle(IDLE_BEFORE_CLOSE).await;
-            };
-            let driven = run_until(http, |_| shut_down.cancel(), limits, until, &ending);
-            run_unless_stalled(pin!(driven), stalled, limits).await;
+        (Protocol::Http1 | Protocol::Frames, _) => {
+            serve_http1(stream, http_service(connection, &port), &port).boxed()
         }
-        Protocol::Http2 => {
-            let stream = CoalescingStream::new(stream, unsent.clone());
-            let mut http = http2::Builder::new(tasks.clone());
-            limit_http2(&mut http, limits);
-            let http = http.serve_connection(TokioIo::new(stream.clone()), service);
-            let http = Http2Connection::new(http, stream, tasks);
-            let until = wait_for_close(limits, &end);
-            let driven = run_until(http, Http2Connection::shut_down, limits, until, &ending);
-            run_unless_stalled(pin!(driven), stalled, limits).await;
+        (Protocol::Http2, _) => serve_http2(stream, http_service(connection, &port), &port).boxed(),
+    };
+    run_unless_stalled(Pin::new(&mut served), unsent.stalled(), limits).await;
+}
+
+fn http_service(connection: Connection, port: &OpenPort) -> ConnectionService {
+    let tasks = CallTasks::new(connection.unsent.clone());
+    ConnectionService::new(Served {
+        endpoints: port.endpoints.clone(),
+        connection,
+        last_use: LastUse::now(),
+        tasks,
+    })
+}
+
+async fn serve_frames(
+    stream: PeekedStream,
+    connection: Connection,
+    framed: &dyn FramedCalls,
+    port: &OpenPort,
+) {
+    let ending = connection.ending.clone();
+    let served = pin!(framed.serve(stream.into_inner(), connection));
+    // There is nothing to shut down: `ending` alone tells the running calls.
+    run_until(served, |_| (), &port.limits, poll_on_wake(wait_for_close(port)), &ending).await;
+}
+
+async fn serve_http1(stream: PeekedStream, service: ConnectionService, port: &OpenPort) {
+    let Served { connection, last_use, .. } = service.served();
+    let shut_down = CancellationToken::new();
+    let http = pin!(http1_connection::serve(stream, &service, &shut_down));
+    let until = poll_on_wake(async {
+        wait_for_close(port).await;
+        // From now on each response contains `Connection: close`. Otherwise the connection could end just as the
+        // client sends its next request.
+        connection.ending.cancel();
+        port.end.close.cancelled().await;
+        last_use.wait_until_idle(IDLE_BEFORE_CLOSE).await;
+    });
+    run_until(http, |_| shut_down.cancel(), &port.limits, until, &connection.ending).await;
+}
+
+async fn serve_http2(stream: PeekedStream, service: ConnectionService, port: &OpenPort) {
+    let Served { connection, tasks, .. } = service.served();
+    let http = pin!({
+        let stream = CoalescingStream::new(stream, connection.unsent.clone());
+        let mut http = http2::Builder::new(tasks.clone());
+        limit_http2(&mut http, port.limits);
+        let http = http.serve_connection(TokioIo::new(stream.clone()), service.clone());
+        Http2Connection::new(http, stream, tasks.clone())
+    });
+    let until = poll_on_wake(async {
+        tokio::select! {
+            biased;
+            () = wait_for_close(port) => {}
+            () = service.idle_in_shortage() => {}
         }
-    }
+    });
+    run_until(http, Http2Connection::shut_down, &port.limits, until, &connection.ending).await;
 }
 
 fn limit_http2(http: &mut http2::Builder<CallTasks>, limits: Limits) {
@@ -241,7 +210,7 @@ fn limit_http2(http: &mut http2::Builder<CallTasks>, limits: Limits) {
 pub async fn run_unless_stalled(
     connection: Pin<&mut impl Future<Output = ()>>,
     stalled: impl Future<Output = ()>,
-    limits: Limits,
+    limits: &Limits,
 ) {
     tokio::select! {
         biased;
@@ -255,19 +224,18 @@ pub async fn run_unless_stalled(
 
 /// Runs a connection until it ends, or shuts it down when `until` is ready.
 async fn run_until<C, E: std::fmt::Display>(
-    connection: C,
+    mut connection: Pin<&mut C>,
     shut_down: impl FnOnce(Pin<&mut C>),
-    limits: Limits,
+    limits: &Limits,
     until: impl Future<Output = ()>,
     ending: &CancellationToken,
 ) where
     C: Future<Output = Result<(), E>>,
 {
-    let mut connection = pin!(connection);
     let result = tokio::select! {
         biased;
         result = connection.as_mut() => Some(result),
-        () = poll_on_wake(until) => None,
+        () = until => None,
     };
     let result = match result {
         Some(result) => result,
@@ -285,7 +253,8 @@ async fn run_until<C, E: std::fmt::Display>(
 }
 
 /// Waits until the connection should be closed.
-async fn wait_for_close(limits: Limits, end: &PortShutdown) {
+async fn wait_for_close(port: &OpenPort) {
+    let OpenPort { limits, end, .. } = port;
     let aged = async {
         match limits.max_age {
             // 10% jitter, so that connections opened together do not close together.

@@ -17,6 +17,7 @@ use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use crate::byte_budget::ByteBudget;
+use crate::connection_budget::{Charge, ConnectionBudget, Purpose};
 use crate::outgoing::body::TrackedBody;
 use crate::outgoing::buffer_budget::BufferBudget;
 use crate::outgoing::calls::RunningCall;
@@ -65,6 +66,7 @@ pub struct Outgoing {
     buffered: BufferBudget,
     /// For calls in progress.
     running: ByteBudget,
+    connections: ConnectionBudget,
     share: u64,
     rejected: Arc<AtomicU64>,
 }
@@ -77,9 +79,16 @@ impl Outgoing {
             budget: Scheduler::new(bytes),
             buffered: BufferBudget::new(bytes),
             running: ByteBudget::new(bytes),
+            connections: ConnectionBudget::unlimited(),
             share: bytes / SHARES,
             rejected: Arc::default(),
         }
+    }
+
+    /// The budget for connections. It has no limit until one is set.
+    #[must_use]
+    pub fn connections(&self) -> &ConnectionBudget {
+        &self.connections
     }
 
     /// Bytes of the responses that are being sent now.
@@ -214,6 +223,24 @@ impl UnsentResponses {
         }
     }
 
+    /// The budget for this and all other connections.
+    #[must_use]
+    pub fn budget(&self) -> &ConnectionBudget {
+        &self.shared.outgoing.connections
+    }
+
+    /// Charges for the part of some encoded responses that their permits do not cover.
+    fn charge_output(&self, bytes: usize, permits: &[SendPermit]) -> Option<Charge> {
+        let permitted: usize = permits.iter().map(|permit| permit.bytes).sum();
+        if permitted > 0 && bytes < permitted + SMALL_BYTES {
+            return None;
+        }
+        let mut charge = self.budget().charge(Purpose::Output);
+        // Their buffer has grown by doubling.
+        charge.resize((bytes - permitted).next_power_of_two());
+        Some(charge)
+    }
+
     /// Tracks a response until its last byte is sent.
     pub(super) fn track(&self, mut response: Response<Body>, call: Option<RunningCall>) -> Response<Body> {
         let attached = response.extensions_mut().remove::<AttachedPermits>();
@@ -225,7 +252,16 @@ impl UnsentResponses {
         };
         let unsent = self.clone();
         response.map(|inner| {
-            Body::new(TrackedBody { inner, unsent, progress, attached, call, rest: Bytes::new() })
+            Body::new(TrackedBody {
+                inner,
+                unsent,
+                progress,
+                attached,
+                call,
+                rest: Bytes::new(),
+                charge: None,
+                pause: None,
+            })
         })
     }
 
@@ -253,8 +289,12 @@ impl UnsentResponses {
     ) -> Result<Option<SendPermit>, PermitError> {
         match self.try_reserve(group, bytes) {
             Some(permit) => Ok(permit),
-            // Boxed, so that the future of a call that does not wait is small.
-            None => Box::pin(self.wait(GroupId::of(group), bytes, deadline, IfLate::Reject)).await,
+            None => {
+                let if_late =
+                    if self.budget().allows_backlog() { IfLate::Reject } else { IfLate::RejectUnlessFirst };
+                // Boxed, so that the future of a call that does not wait is small.
+                Box::pin(self.wait(GroupId::of(group), bytes, deadline, if_late)).await
+            }
         }
     }
 
@@ -286,7 +326,9 @@ impl UnsentResponses {
         let count = |error: &PermitError| {
             outgoing.rejected.fetch_add((*error == PermitError::Overloaded).into(), Ordering::Relaxed);
         };
-        let share = share.reserve(group, bytes as u64, deadline, if_late).await.inspect_err(count)?;
+        // The calls of one connection are bounded already, so they may queue behind each other.
+        let in_share = if if_late == IfLate::Wait { IfLate::Wait } else { IfLate::Reject };
+        let share = share.reserve(group, bytes as u64, deadline, in_share).await.inspect_err(count)?;
         let budget =
             outgoing.budget.reserve(group, bytes as u64, deadline, if_late).await.inspect_err(count)?;
         Ok(Some(SendPermit { bytes, _share: share, _budget: budget }))
@@ -302,7 +344,9 @@ impl UnsentResponses {
             }
             let outgoing = &self.shared.outgoing;
             let is_under_pressure = outgoing.budget.has_waiting();
-            let is_exhausted = outgoing.is_call_budget_exhausted();
+            let is_exhausted = outgoing.is_call_budget_exhausted()
+                || outgoing.connections.is_low()
+                || outgoing.connections.is_congested();
             // Small responses have no permits, but hold their calls' reservations.
             let is_stalled = |progress: &Arc<SendProgress>| {
                 progress.is_stalled(is_under_pressure || (is_exhausted && progress.permits.is_empty()))

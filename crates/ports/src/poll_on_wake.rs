@@ -20,10 +20,11 @@ impl Wake for Signal {
 
 /// Polls a future only when its own waker fires. In a plain `select!` with a connection, it would be polled for every
 /// request. `FuturesUnordered` does the same, but writes to shared memory each time.
-pub async fn poll_on_wake(future: impl Future<Output = ()>) {
+pub fn poll_on_wake(future: impl Future<Output = ()>) -> impl Future<Output = ()> {
+    // Not an `async fn`, which would keep the space of its argument beside the box.
     let mut future = Box::pin(future);
     let mut signal = None::<Arc<Signal>>;
-    poll_fn(|cx| {
+    poll_fn(move |cx| {
         let signal = match &signal {
             Some(signal) if signal.task.will_wake(cx.waker()) => {
                 if !signal.is_woken.load(Ordering::Relaxed) {
@@ -39,7 +40,6 @@ pub async fn poll_on_wake(future: impl Future<Output = ()>) {
         };
         future.as_mut().poll(&mut Context::from_waker(&Waker::from(Arc::clone(signal))))
     })
-    .await;
 }
 
 #[cfg(test)]

@@ -3,11 +3,15 @@
 use std::net::SocketAddr;
 
 use anyhow::Context;
+use socket2::SockRef;
 use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
-use crate::listener::PortShutdown;
+use crate::admission::PortShutdown;
+
+/// The listen backlog. With the default of 128, a burst of new clients waits a second for retransmissions.
+const BACKLOG: i32 = 1024;
 
 /// An open port with its server task. Dropping it closes the port and its connections.
 #[derive(Debug)]
@@ -58,5 +62,8 @@ impl Drop for Port {
 /// # Errors
 /// If the address is in use; the message contains the name `port`.
 pub async fn bind(address: SocketAddr, port: &str) -> anyhow::Result<TcpListener> {
-    TcpListener::bind(address).await.with_context(|| format!("binding the {port} port to {address}"))
+    let listener =
+        TcpListener::bind(address).await.with_context(|| format!("binding the {port} port to {address}"))?;
+    SockRef::from(&listener).listen(BACKLOG)?;
+    Ok(listener)
 }

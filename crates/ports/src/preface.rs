@@ -73,6 +73,18 @@ impl PeekedStream {
         pin!(self.stream.read_buf(&mut self.peeked)).poll(cx)
     }
 
+    /// The approximate size of the peek buffer.
+    pub(super) fn buffer_bytes(&self) -> usize {
+        self.peeked.capacity().next_multiple_of(PEEK_BYTES)
+    }
+
+    /// Frees the peek buffer if it is empty.
+    pub(super) fn free_buffer(&mut self) {
+        if self.peeked.is_empty() {
+            self.peeked = BytesMut::new();
+        }
+    }
+
     /// The connection without the bytes that were already read.
     pub(super) fn into_inner(self) -> BoxedIo {
         self.stream
@@ -89,6 +101,7 @@ impl AsyncRead for PeekedStream {
             let count = self.peeked.len().min(buf.remaining());
             buf.put_slice(&self.peeked[..count]);
             self.peeked.advance(count);
+            self.free_buffer();
             return Poll::Ready(Ok(()));
         }
         Pin::new(&mut self.stream).poll_read(cx, buf)

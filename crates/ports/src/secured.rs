@@ -6,7 +6,7 @@ use futures::future::BoxFuture;
 use groupcache_tls::handshake::{accept, connect};
 use groupcache_tls::reloader::Reloader;
 
-use crate::accepting::{Accepted, Acceptor, Opening};
+use crate::accepting::{Accepted, Acceptor, Opening, TLS_BYTES};
 use crate::dialing::Dialer;
 use crate::io::BoxedIo;
 
@@ -41,6 +41,10 @@ impl<A: Acceptor> Acceptor for Secured<A> {
             };
             Ok(Box::pin(secured) as Opening)
         })
+    }
+
+    fn transport_bytes(&self) -> usize {
+        TLS_BYTES
     }
 }
 

@@ -19,11 +19,11 @@ use http_body_util::Either as EitherBody;
 use hyper::body::Incoming;
 use hyper::service::Service;
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep_until};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::call_tasks::CallTasks;
 use crate::connection::Connection;
-use crate::deadlines::{self, Refuse};
+use crate::deadlines::{self, Refusal, Refuse};
 use crate::http1_messages::{PlainRequest, Responses};
 use crate::http2_connection::MESSAGE_TIMEOUT;
 use crate::io::BoxedIo;
@@ -32,6 +32,12 @@ use crate::peeked_body::PeekedBody;
 
 /// Maximum size of a request head.
 pub(super) const MAX_HEAD_BYTES: u32 = 16 << 10;
+
+/// While memory is short, a connection that cannot free its buffers is closed after this much idle time.
+const IDLE_IN_SHORTAGE: Duration = Duration::from_secs(10);
+
+/// Such a connection checks at most this often whether it is idle, however many others are refused.
+const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The fast path: serves requests whose responses are ready, bypassing the router.
 pub trait Hits: Send + Sync + 'static {
@@ -174,6 +180,7 @@ impl Service<Request<Incoming>> for ConnectionService {
                 Ok(call) => {
                     Either::Right(Box::pin(self.clone().route(request.map(Body::new), arrived, Some(call))))
                 }
+                Err(_) if is_http1 => Either::Left(ready(Ok(self.exhausted(request.headers())))),
                 Err(refused) => {
                     self.0.tasks.start_next_here();
                     Either::Left(ready(Err(refused)))
@@ -195,8 +202,31 @@ impl ConnectionService {
     /// Routes a request that is known not to be a small hit.
     pub(super) fn call_router(&self, request: Request<Incoming>) -> BoxFuture<'static, ServiceResult> {
         let arrived = self.0.last_use.touch();
-        let call = self.0.connection.unsent.begin_call();
-        Box::pin(self.clone().route(request.map(Body::new), arrived, call))
+        match self.0.connection.unsent.begin_call() {
+            Some(call) => Box::pin(self.clone().route(request.map(Body::new), arrived, Some(call))),
+            None => Box::pin(ready(Ok(self.exhausted(request.headers())))),
+        }
+    }
+
+    /// Waits until this is an idle connection of a client whose memory others need.
+    pub(super) async fn idle_in_shortage(&self) {
+        let Served { endpoints, connection, last_use, .. } = &*self.0;
+        if endpoints.framed.is_some() {
+            return std::future::pending().await;
+        }
+        loop {
+            connection.unsent.budget().shortage().await;
+            if !connection.unsent.has_calls() && last_use.0.lock().elapsed() >= IDLE_IN_SHORTAGE {
+                return;
+            }
+            sleep(IDLE_CHECK_INTERVAL).await;
+        }
+    }
+
+    /// The response to an HTTP/1.1 request for which there is no memory.
+    fn exhausted(&self, request: &HeaderMap) -> Response<EitherBody<SmallBody, Body>> {
+        let response = (self.0.endpoints.refuse)(deadlines::is_grpc(request), Refusal::BudgetExhausted);
+        with_connection_close(response.map(EitherBody::Right), true)
     }
 
     /// Waits inline for the message of a Get. If that takes too long or the Get is not a hit, the router handles it in
@@ -221,7 +251,7 @@ impl ConnectionService {
     }
 
     /// Starts a call that needs memory, or rejects it. HTTP/2 clients know that a `REFUSED_STREAM` call never started,
-    /// and retry it. HTTP/1.1 calls are never rejected, because a connection runs only one at a time.
+    /// and retry it.
     fn begin_call(&self) -> Result<RunningCall, h2::Error> {
         self.0.connection.unsent.begin_call().ok_or_else(|| h2::Reason::REFUSED_STREAM.into())
     }

@@ -45,6 +45,9 @@ const CLOSING_GRACE: Duration = Duration::from_secs(1);
 /// Maximum request body size. Only the request that sets the log filter has a body.
 const MAX_BODY_BYTES: usize = 4096;
 
+/// Maximum size of a request head. With hyper's default, slow clients could take 26 MB.
+const MAX_BUFFER_BYTES: usize = 32 << 10;
+
 /// The address of the client.
 #[derive(Clone, Copy, Debug)]
 struct Caller(SocketAddr);
@@ -156,6 +159,7 @@ fn serve_connection(
     // One request per connection, so that the timeout applies to each request.
     let connection = hyper::server::conn::http1::Builder::new()
         .keep_alive(false)
+        .max_buf_size(MAX_BUFFER_BYTES)
         .serve_connection(TokioIo::new(stream), service);
     let connection = graceful.watch(connection);
     async move {

@@ -137,6 +137,7 @@ impl From<Refusal> for CallError {
     fn from(refusal: Refusal) -> Self {
         match refusal {
             Refusal::InvalidTimeout(_) => CallError::Invalid(refusal.to_string()),
+            Refusal::BudgetExhausted => BudgetExhausted.into(),
             Refusal::DeadlineExceeded => GetError::DeadlineExceeded.into(),
         }
     }

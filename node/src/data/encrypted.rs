@@ -4,7 +4,7 @@ use std::io;
 
 use anyhow::Context;
 use futures::future::BoxFuture;
-use groupcache_ports::accepting::{Accepted, Acceptor, Opening};
+use groupcache_ports::accepting::{Accepted, Acceptor, Opening, TLS_BYTES};
 use groupcache_tls::reloader::{Reloader, Renewable};
 use groupcache_tls::server_certificate::{ServerCertificate, accept};
 use tokio::net::TcpListener;
@@ -40,6 +40,10 @@ impl Acceptor for Encrypted {
             };
             Ok(Box::pin(encrypted) as Opening)
         })
+    }
+
+    fn transport_bytes(&self) -> usize {
+        TLS_BYTES
     }
 }
 

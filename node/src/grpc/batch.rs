@@ -18,6 +18,7 @@ use futures::{FutureExt, Stream, StreamExt};
 use groupcache_group::group::{Group, Origin};
 use groupcache_member::cluster::MAX_KEYS;
 use groupcache_ports::connection::Connection;
+use groupcache_ports::connection_budget::{Charge, Purpose};
 use groupcache_ports::deadlines;
 use groupcache_ports::outgoing::{AttachedPermits, SMALL_BYTES, SendPermit};
 use groupcache_proto::cache::batch_answer::Answer;
@@ -29,8 +30,8 @@ use tokio_util::sync::WaitForCancellationFutureOwned;
 use tonic::{Status, Streaming};
 
 use crate::calls::CallError;
-use crate::calls::incoming::Reservation;
-use crate::calls::responses::{failure, get_response, key_result as result_of, response_metadata};
+use crate::calls::incoming::{BudgetExhausted, Reservation};
+use crate::calls::responses::{failure, get_response, key_result as result_of, response_metadata, status};
 use crate::grpc::batch::answer_parts::{AnswerParts, PART_BYTES};
 use crate::grpc::stream::StreamContext;
 
@@ -75,6 +76,10 @@ pub(crate) struct Batch {
     /// Memory for the keys of all calls in progress.
     reservation: Reservation,
     key_bytes: usize,
+    /// The memory of the calls that are in progress or waiting to be sent.
+    charge: Charge,
+    /// The memory of the decoded message, until all of its calls are handled.
+    request_charge: Charge,
     /// Answers that are sent one after the other, large ones in parts.
     to_send: VecDeque<AnswerParts>,
     owners: BoxStream<'static, wire::Owners>,
@@ -121,6 +126,8 @@ impl Batch {
             abort_handles: HashMap::new(),
             reservation: context.calls.incoming().reservation(),
             key_bytes: 0,
+            charge: connection.unsent.budget().charge(Purpose::Call),
+            request_charge: connection.unsent.budget().charge(Purpose::Call),
             to_send: VecDeque::new(),
             owners: owners::follow(context.calls.groups()),
             ending: Some(Box::pin(connection.ending.clone().cancelled_owned())),
@@ -146,7 +153,7 @@ impl Batch {
     fn handle_calls(&mut self, message: &mut Message, cx: &mut Context<'_>) -> bool {
         let before = self.in_progress.len();
         let now = self.context.calls.now();
-        while !message.is_full() && self.in_progress.len() + self.to_send.len() < MAX_CONCURRENT_CALLS {
+        while !message.is_full() && self.admits_call() {
             let Some(current) = &mut self.current_group else {
                 if self.next_group(cx) { continue } else { break }
             };
@@ -159,6 +166,11 @@ impl Batch {
         self.in_progress.len() > before
     }
 
+    fn admits_call(&mut self) -> bool {
+        let calls = self.in_progress.len() + self.to_send.len();
+        self.charge.admits_after(calls) && calls < MAX_CONCURRENT_CALLS
+    }
+
     /// Continues with the next group of the message, or with the next message. False if none has arrived.
     fn next_group(&mut self, cx: &mut Context<'_>) -> bool {
         if let Some(wire::GroupCalls { group, calls }) = self.groups.next() {
@@ -167,9 +179,17 @@ impl Batch {
                 Some(CurrentGroup { name: group.into(), group: readable, calls: calls.into_iter() });
             return true;
         }
+        self.request_charge.resize(0);
         let Some(requests) = &mut self.requests else { return false };
         match requests.poll_next_unpin(cx) {
             Poll::Ready(Some(Ok(request))) => {
+                let bytes = decoded_bytes(&request);
+                // The charge for the stream itself covers a small message.
+                if bytes >= SMALL_BYTES && !self.request_charge.try_resize(bytes) {
+                    self.request_error = Some(status(&BudgetExhausted.into()));
+                    self.requests = None;
+                    return false;
+                }
                 for id in request.withdrawn {
                     if let Some(handle) = self.abort_handles.remove(&id) {
                         handle.abort();
@@ -364,6 +384,17 @@ impl CachedAnswers {
         let packed = (!self.packed.is_empty()).then(|| self.packed.pack());
         AnswerParts::get_many(id, packed, self.results, permit)
     }
+}
+
+/// The memory of a message.
+fn decoded_bytes(request: &wire::BatchRequest) -> usize {
+    let key_bytes = |call: &wire::BatchCall| match &call.wanted {
+        Some(Wanted::Key(key)) => key.len(),
+        Some(Wanted::Keys(many)) => many.keys.iter().map(|key| size_of::<Bytes>() + key.len()).sum(),
+        None => 0,
+    };
+    let calls = request.groups.iter().flat_map(|group| &group.calls);
+    size_of_val(&request.groups[..]) + calls.map(|call| size_of_val(call) + key_bytes(call)).sum::<usize>()
 }
 
 fn response_of(response: wire::GetResponse) -> wire::KeyResult {

@@ -3,10 +3,13 @@
 
 use std::future::ready;
 use std::sync::{Arc, OnceLock};
+use std::task::Poll;
 use std::time::Duration;
 
+use futures::stream::FuturesUnordered;
 use futures::{Stream, StreamExt, stream};
 use groupcache_ports::connection::Connection;
+use groupcache_ports::connection_budget::{Charge, Purpose};
 use groupcache_ports::deadlines;
 use groupcache_ports::outgoing::{AttachedPermits, SendPermit, UnsentResponses};
 use groupcache_proto::cache::{self as wire, stream_request::Call, stream_response::Answer};
@@ -49,17 +52,36 @@ pub(crate) fn answers(
             drop(end.set(Status::unavailable(ENDING)));
         }
     };
-    requests
+    let charge = unsent.budget().charge(Purpose::Call);
+    let calls = requests
         .take_until(closing)
         .scan(Arc::clone(&end), |end, request| ready(request.map_err(|status| drop(end.set(status))).ok()))
-        .map(move |request| answer_with_id(context.clone(), unsent.clone(), request))
-        .buffer_unordered(MAX_CONCURRENT_CALLS)
+        .map(move |request| answer_with_id(context.clone(), unsent.clone(), request));
+    run_concurrently(calls, charge)
         .map(move |(response, permit)| {
             permits.add(permit);
             Ok(response)
         })
         // Tells a client that is still connected why the stream ends.
         .chain(stream::once(async move { end.get().cloned() }).filter_map(|status| ready(status.map(Err))))
+}
+
+/// Runs as many calls at a time as the memory budget allows, and yields their results as they complete.
+fn run_concurrently<F: Future>(
+    calls: impl Stream<Item = F>,
+    mut charge: Charge,
+) -> impl Stream<Item = F::Output> {
+    let mut calls = Box::pin(calls.fuse());
+    let mut running = FuturesUnordered::new();
+    stream::poll_fn(move |cx| {
+        while charge.admits_after(running.len())
+            && running.len() < MAX_CONCURRENT_CALLS
+            && let Poll::Ready(Some(call)) = calls.poll_next_unpin(cx)
+        {
+            running.push(call);
+        }
+        if running.is_empty() && !calls.is_done() { Poll::Pending } else { running.poll_next_unpin(cx) }
+    })
 }
 
 /// Answers one call, with the permit to send the answer.

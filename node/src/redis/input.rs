@@ -2,10 +2,12 @@
 
 use std::future::poll_fn;
 use std::io;
-use std::pin::pin;
 use std::task::Poll;
 use std::time::Duration;
 
+use groupcache_ports::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_ports::outgoing::SMALL_BYTES;
+use groupcache_ports::spare_buffers::SpareBuffers;
 use tokio::io::{AsyncRead, ReadHalf};
 use tokio::time::{Instant, timeout};
 
@@ -23,6 +25,9 @@ pub(super) const IDLE_TIMEOUT: Duration = Duration::from_millis(100);
 pub(super) struct Input<I> {
     io: ReadHalf<I>,
     received: ReceiveBuffer,
+    /// The memory of that buffer while input waits in it.
+    charge: Charge,
+    spare: SpareBuffers,
     reservation: Reservation,
     reserved: usize,
     /// True if the received input exceeds the memory budget. Reading pauses until a command has been consumed.
@@ -40,10 +45,12 @@ pub(super) struct Input<I> {
 }
 
 impl<I: AsyncRead> Input<I> {
-    pub(super) fn new(io: ReadHalf<I>, reservation: Reservation) -> Self {
+    pub(super) fn new(io: ReadHalf<I>, reservation: Reservation, budget: &ConnectionBudget) -> Self {
         Input {
             io,
             received: ReceiveBuffer::default(),
+            charge: budget.charge(Purpose::Call),
+            spare: SpareBuffers::new(budget),
             reservation,
             reserved: 0,
             is_full: false,
@@ -61,21 +68,28 @@ impl<I: AsyncRead> Input<I> {
             std::future::pending::<()>().await;
         }
         let received = self.received.len();
-        let has_more = {
-            let mut read = pin!(self.received.read(&mut self.io));
-            let read_noting_idle = poll_fn(|cx| {
-                if let Poll::Ready(has_more) = read.as_mut().poll(cx) {
-                    return Poll::Ready(Ok(has_more));
-                }
-                self.idle_since.get_or_insert_with(Instant::now);
-                if self.is_incomplete {
-                    self.reservation.poll_timeout(received, cx).map(Err)
-                } else {
-                    Poll::Pending
-                }
-            });
-            read_noting_idle.await
-        };
+        let has_more = poll_fn(|cx| {
+            if let Poll::Ready(has_more) = self.received.poll_read(&mut self.io, cx) {
+                return Poll::Ready(Ok(has_more));
+            }
+            self.idle_since.get_or_insert_with(Instant::now);
+            self.charge.resize(if received == 0 { 0 } else { self.received.buffer_bytes() });
+            if received == 0 && self.spare.poll_expired(self.received.buffer_bytes(), cx).is_ready() {
+                self.received = ReceiveBuffer::default();
+            }
+            if self.is_incomplete {
+                self.reservation.poll_timeout(received, cx).map(Err)
+            } else {
+                Poll::Pending
+            }
+        })
+        .await;
+        if self.received.len() >= SMALL_BYTES {
+            self.charge.resize(self.received.buffer_bytes());
+            if !self.charge.budget().allows_backlog() {
+                self.received.read_less();
+            }
+        }
         match has_more {
             Ok(has_more) => self.has_ended = !has_more?,
             Err(receive_error) => {

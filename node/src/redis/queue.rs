@@ -11,7 +11,7 @@ use std::time::Duration;
 use ahash::RandomState;
 use futures::future::BoxFuture;
 use futures::stream::{FuturesUnordered, StreamExt};
-use groupcache_member::memory::{ByteBudget, Reserved};
+use groupcache_ports::connection_budget::{Charge, ConnectionBudget, MULTIPLEXED_CALL_BYTES, Purpose};
 use groupcache_ports::outgoing::SMALL_BYTES;
 use tokio::time::Instant;
 
@@ -27,18 +27,14 @@ const MAX_COMMANDS: usize = 1024;
 /// them, because it admits one request of any size.
 const MAX_RUNNING_BYTES: usize = 2 << 20;
 
-/// The overhead of a running command in addition to its words: its future and its queue entry.
-const COMMAND_BYTES: u64 = 4 << 10;
-
-/// Commands that each client may run outside the shared budget, so that a few busy clients cannot starve the others.
-const FREE_COMMANDS: usize = 4;
+/// The memory of a command in the queue, and of its key in the table.
+const ENTRY_BYTES: usize = size_of::<InProgress>() + size_of::<(u64, Uses)>();
 
 /// Maximum number of bytes of small values that wait for the results of earlier commands. Large ones have memory of
 /// their own.
 const MAX_WAITING_BYTES: usize = 128 * SMALL_BYTES;
 
 /// The commands of a connection that are not answered yet.
-#[derive(Default)]
 pub(super) struct Queue {
     commands: VecDeque<InProgress>,
     /// The number of the first command.
@@ -51,8 +47,8 @@ pub(super) struct Queue {
     /// The size of the running commands.
     pub(super) running_bytes: usize,
     waiting_bytes: usize,
-    /// One reservation for each running command beyond the free ones.
-    reservations: Vec<Reserved>,
+    /// The memory of the commands and their small results.
+    charge: Charge,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -94,6 +90,19 @@ impl Future for Numbered {
 }
 
 impl Queue {
+    pub(super) fn new(budget: &ConnectionBudget) -> Self {
+        Queue {
+            commands: VecDeque::new(),
+            first: 0,
+            running: FuturesUnordered::new(),
+            keys: HashMap::default(),
+            writes: 0,
+            running_bytes: 0,
+            waiting_bytes: 0,
+            charge: budget.charge(Purpose::Call),
+        }
+    }
+
     pub(super) fn is_empty(&self) -> bool {
         self.commands.is_empty()
     }
@@ -108,18 +117,30 @@ impl Queue {
         self.commands.len() >= MAX_COMMANDS
             || self.running_bytes >= MAX_RUNNING_BYTES
             || self.waiting_bytes >= MAX_WAITING_BYTES
+            || !(self.is_empty() || self.charge.budget().allows_backlog())
     }
 
-    /// Reserves memory for one more running command. False if it must wait for another one to finish.
-    pub(super) fn try_reserve(&mut self, budget: &ByteBudget) -> bool {
-        if self.running.len() >= FREE_COMMANDS + self.reservations.len() {
-            let mut reservation = Reserved::default();
-            if !budget.grow(&mut reservation, COMMAND_BYTES) {
-                return false;
-            }
-            self.reservations.push(reservation);
+    /// Reserves memory for one more running command. False if there is none.
+    pub(super) fn try_reserve(&mut self) -> bool {
+        self.charge.try_resize(self.memory() + MULTIPLEXED_CALL_BYTES)
+    }
+
+    fn memory(&self) -> usize {
+        let finished = self.commands.len() - self.running.len();
+        self.running.len() * MULTIPLEXED_CALL_BYTES + finished * ENTRY_BYTES + self.waiting_bytes
+    }
+
+    /// The memory that [`Self::free_buffers`] would free.
+    pub(super) fn spare_bytes(&self) -> usize {
+        if self.is_empty() { self.commands.capacity() * ENTRY_BYTES } else { 0 }
+    }
+
+    /// Frees the memory of an empty queue.
+    pub(super) fn free_buffers(&mut self) {
+        if self.is_empty() {
+            self.commands.shrink_to_fit();
+            self.keys.shrink_to_fit();
         }
-        true
     }
 
     /// True if an earlier command must end first.
@@ -155,6 +176,7 @@ impl Queue {
     pub(super) fn push_result(&mut self, result: CallResult) {
         self.waiting_bytes += small_bytes(&result);
         self.commands.push_back(InProgress { result: Some(result), run: None, began: None });
+        self.charge.resize(self.memory());
     }
 
     /// Adds a command that is running.
@@ -167,6 +189,7 @@ impl Queue {
         self.running_bytes += command.bytes;
         self.running.push(Numbered { number: self.next_number(), result });
         self.commands.push_back(InProgress { result: None, run: Some(command), began: Some(Instant::now()) });
+        self.charge.resize(self.memory());
     }
 
     /// Waits until a running command has a result; forever if none is running.
@@ -174,7 +197,6 @@ impl Queue {
         // Polling even an empty set would register a waker, on every command.
         let next = if self.running.is_empty() { None } else { self.running.next().await };
         let Some((number, result)) = next else { return std::future::pending().await };
-        self.reservations.truncate(self.running.len().saturating_sub(FREE_COMMANDS));
         self.waiting_bytes += small_bytes(&result);
         let Some(command) = self.commands.get_mut((number - self.first) as usize) else { return };
         command.result = Some(result);
@@ -198,6 +220,7 @@ impl Queue {
         }
         let result = command.result?;
         self.waiting_bytes -= small_bytes(&result);
+        self.charge.resize(self.memory());
         Some((result, command.run))
     }
 

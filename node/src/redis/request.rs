@@ -1,8 +1,11 @@
 //! Parses commands. Invalid ones are rejected with the messages of Redis, which clients and their users know.
 
+use std::future::poll_fn;
 use std::io;
 use std::ops::Range;
+use std::pin::pin;
 use std::sync::Arc;
+use std::task::{Context, Poll, ready};
 
 use bytes::{Bytes, BytesMut};
 use tokio::io::{AsyncRead, AsyncReadExt};
@@ -15,7 +18,7 @@ const MAX_INLINE_BYTES: usize = 64 << 10;
 /// Largest command: the largest value, and space for a list of a thousand long keys.
 pub(super) const MAX_COMMAND_BYTES: usize = (8 << 20) + (2 << 20);
 
-/// The range of read sizes. Reads grow only for busy clients, because idle connections keep their buffer.
+/// The range of read sizes. Reads grow only for busy clients.
 const READ_BYTES: Range<usize> = 4 << 10..64 << 10;
 
 /// Maximum number of words of a command, each of which takes more memory than its bytes.
@@ -65,6 +68,14 @@ pub struct ReceiveBuffer {
 impl ReceiveBuffer {
     /// Reads more input. Returns false at its end.
     pub async fn read(&mut self, io: &mut (impl AsyncRead + Unpin)) -> io::Result<bool> {
+        poll_fn(|cx| self.poll_read(io, cx)).await
+    }
+
+    pub(super) fn poll_read(
+        &mut self,
+        io: &mut (impl AsyncRead + Unpin),
+        cx: &mut Context<'_>,
+    ) -> Poll<io::Result<bool>> {
         let wanted = (2 * self.last_read).clamp(READ_BYTES.start, READ_BYTES.end);
         // Reuse a small, unshared buffer from its start, which is still in the CPU cache.
         let fits = self.bytes.is_empty() && self.bytes.try_reclaim(wanted);
@@ -74,9 +85,19 @@ impl ReceiveBuffer {
             self.bytes.reserve(if is_announced { missing + READ_BYTES.start } else { wanted });
             self.block_bytes = self.block_bytes.max(self.bytes.capacity());
         }
-        self.last_read = io.read_buf(&mut self.bytes).await?;
+        self.last_read = ready!(pin!(io.read_buf(&mut self.bytes)).poll(cx))?;
         self.is_large |= self.bytes.len() > READ_BYTES.end;
-        Ok(self.last_read > 0)
+        Poll::Ready(Ok(self.last_read > 0))
+    }
+
+    /// The memory for reading, without that of a large command.
+    pub(super) fn buffer_bytes(&self) -> usize {
+        self.block_bytes.min(READ_BYTES.end) + self.words.capacity() * size_of::<Range<usize>>()
+    }
+
+    /// Makes the next buffer a small one.
+    pub(super) fn read_less(&mut self) {
+        self.last_read = 0;
     }
 
     /// Releases the memory of large commands.

@@ -1,5 +1,6 @@
 //! One connection: starts commands as they arrive, and writes the replies in the order of the commands.
 
+use std::future::poll_fn;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
@@ -10,10 +11,12 @@ use futures::future::Either;
 use groupcache_ports::deadlines;
 use groupcache_ports::outgoing::{SMALL_BYTES, SendPermit, UnsentResponses};
 use groupcache_ports::poll_on_wake::poll_on_wake;
+use groupcache_ports::spare_buffers::SpareBuffers;
 use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, WriteHalf};
 use tokio::task::coop::consume_budget;
 use tokio_util::sync::CancellationToken;
 
+use crate::calls::incoming::BudgetExhausted;
 use crate::redis::RedisServer;
 use crate::redis::call::{Call, CallResult, CommandResult, Connection};
 use crate::redis::client::Client;
@@ -21,7 +24,7 @@ use crate::redis::commands::{Action, Command, RunTransaction};
 use crate::redis::input::Input;
 use crate::redis::keys::{EVERYTHING, Keys};
 use crate::redis::output::Output;
-use crate::redis::queue::{Started, lacked_memory};
+use crate::redis::queue::{Queue, Started, lacked_memory};
 use crate::redis::reply::Reply;
 use crate::redis::request::{Words, bytes_of};
 use crate::redis::suspensions::DisconnectCheck;
@@ -44,6 +47,8 @@ pub(super) struct Session<I> {
     uncounted: u64,
     /// Replies that are not written yet.
     replies: Output,
+    /// For the buffers of the replies and of the queue.
+    spare: SpareBuffers,
     transaction_reply: Option<TransactionReply>,
     output: WriteHalf<I>,
 }
@@ -51,17 +56,20 @@ pub(super) struct Session<I> {
 impl<I: AsyncRead + AsyncWrite> Session<I> {
     pub(super) fn new(server: RedisServer, unsent: UnsentResponses, io: I) -> Self {
         let (input, output) = tokio::io::split(io);
-        let input = Input::new(input, server.calls.incoming().reservation());
+        let input = Input::new(input, server.calls.incoming().reservation(), unsent.budget());
+        let queue = Queue::new(unsent.budget());
+        let spare = SpareBuffers::new(unsent.budget());
         let disconnect_check = DisconnectCheck::new(server.suspensions.clone());
         Session {
             connection: Arc::new(Connection { server, unsent, noloop_id: None }),
             client: Client::new(),
-            work: Work::new(input, disconnect_check),
+            work: Work::new(input, queue, disconnect_check),
             postponed: None,
             end: None,
             last_message: None,
             uncounted: 0,
             replies: Output::default(),
+            spare,
             transaction_reply: None,
             output,
         }
@@ -91,7 +99,12 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
                 }
             }
             let delivery = self.client.tracking.as_ref().map(|_| self.delivery());
+            let spare_bytes = self.replies.text.capacity() + self.work.queue.spare_bytes();
             tokio::select! {
+                () = poll_fn(|cx| self.spare.poll_expired(spare_bytes, cx)) => {
+                    self.replies = Output::default();
+                    self.work.queue.free_buffers();
+                }
                 progress = self.work.progress() => progress?,
                 push = next_push(&mut self.client, delivery), if delivery.is_some() => match push {
                     Push::Ahead(message) => message.write(self.client.version, &mut self.replies),
@@ -163,7 +176,6 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             Ok(command) => command,
             Err(refused) => return self.finish(Err(refused.into())).await,
         };
-        let fits = self.work.queue.try_reserve(&self.connection.server.running);
         let queue = &self.work.queue;
         let (run, is_write) = match command.action {
             Action::Read(run) => (run, false),
@@ -176,13 +188,13 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
                 self.follow_client().await;
                 return self.finish(Ok(reply.into())).await;
             }
-            Action::Transaction(run) => return self.start_transaction(run, words).await,
+            Action::Transaction(run) => return Box::pin(self.start_transaction(run, words)).await,
         };
         let call = self.call(words);
         // Most commands are answered immediately while no other one runs, and need no hashes.
         let keys =
             (queue.uses_keys() || command.keys == Keys::Everything).then(|| call.key_hashes(command.keys));
-        if !fits || keys.as_ref().is_some_and(|keys| queue.blocks(keys, is_write)) {
+        if keys.as_ref().is_some_and(|keys| queue.blocks(keys, is_write)) {
             return self.postpone(call.words);
         }
         if let Some(tracking) = self.client.tracking.as_ref().filter(|_| !is_write) {
@@ -202,6 +214,10 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         }
         match running {
             Either::Left(result) => self.finish(result).await,
+            // A write may have begun, so only a read can be rejected.
+            Either::Right(_) if !is_write && !self.work.queue.try_reserve() => {
+                self.finish(Err(BudgetExhausted.into())).await
+            }
             Either::Right(result) => {
                 let keys = keys.unwrap_or_else(|| call.key_hashes(command.keys));
                 let read = (!is_write).then_some(run);
@@ -312,8 +328,9 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         let CommandResult { mut reply, bytes, buffers, mut permit, copies } =
             result.unwrap_or_else(|failure| Reply::from(failure).into());
         if bytes >= SMALL_BYTES {
-            let reserved =
-                self.connection.unsent.reserve_buffered(&buffers, bytes, deadlines::deadline(None));
+            let deadline = deadlines::deadline(None);
+            // Boxed, because every connection would otherwise have space for this wait.
+            let reserved = Box::pin(self.connection.unsent.reserve_buffered(&buffers, bytes, deadline));
             match self.work.meanwhile(reserved).await? {
                 Ok(reserved) => permit = reserved,
                 Err(timeout) => reply = Reply::failure(&timeout.into()),
@@ -335,7 +352,9 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         }
         self.uncounted += 1;
         drop((reply, buffers));
-        if self.replies.is_full() || permit.is_some() {
+        let must_stay_small =
+            self.replies.text.len() >= SMALL_BYTES && self.connection.unsent.budget().is_low();
+        if self.replies.is_full() || must_stay_small || permit.is_some() {
             self.write(permit).await?;
         }
         Ok(())
@@ -358,7 +377,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             }
         };
         if let Err(error) = self.work.meanwhile(written).await?
-            && !self.work.wants_no_replies().await?
+            && !Box::pin(self.work.wants_no_replies()).await?
         {
             return Err(error);
         }

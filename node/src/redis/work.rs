@@ -25,10 +25,10 @@ pub(super) struct Work<I> {
 }
 
 impl<I: AsyncRead> Work<I> {
-    pub(super) fn new(input: Input<I>, disconnect_check: DisconnectCheck) -> Self {
+    pub(super) fn new(input: Input<I>, queue: Queue, disconnect_check: DisconnectCheck) -> Self {
         Work {
             input,
-            queue: Queue::default(),
+            queue,
             disconnect_check,
             transaction_bytes: 0,
             has_progress: false,
@@ -80,7 +80,7 @@ impl<I: AsyncRead> Work<I> {
             // Check for a disconnect before the client's writes continue.
             biased;
             () = must_check => {
-                input.read_all(in_use).await?;
+                Box::pin(input.read_all(in_use)).await?;
                 disconnect_check.note(input.has_ended)?;
             }
             () = queue.next_result() => {}

@@ -43,7 +43,7 @@ async fn connections_without_a_request_are_closed() {
 }
 
 #[tokio::test]
-async fn connections_over_the_limit_are_closed_until_others_end() {
+async fn connections_over_the_limit_are_refused_until_others_end() {
     let node = start(Config { max_connections: 2, ..config("a") }).await;
     let mut connections = Vec::new();
     for _ in 0..2 {
@@ -54,9 +54,10 @@ async fn connections_over_the_limit_are_closed_until_others_end() {
         assert_eq!(&first, b"HTTP/1.1 404");
         connections.push(stream);
     }
-    assert_eq!(http(node.data, "GET", "/", "").await, "");
+    let refusal = http(node.data, "GET", "/", "").await;
+    assert!(refusal.starts_with("HTTP/1.1 503 ") && refusal.contains("--max-connections"), "{refusal}");
     connections.clear();
-    while http(node.data, "GET", "/", "").await.is_empty() {
+    while !http(node.data, "GET", "/", "").await.starts_with("HTTP/1.1 404 ") {
         tokio::task::yield_now().await;
     }
 }

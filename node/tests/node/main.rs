@@ -10,6 +10,7 @@ mod clocks;
 mod cluster;
 mod cluster_tls;
 mod compression;
+mod connection_memory;
 mod content_types;
 mod data_tls;
 mod dev;

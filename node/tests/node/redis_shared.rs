@@ -7,7 +7,8 @@ use tokio::time::{sleep, timeout};
 
 use crate::incoming::start_nodes;
 use crate::redis::Client;
-use crate::support::{Cluster, Source, users};
+use crate::support::{Cluster, Source, metric, users};
+use crate::unread::start_with_memory;
 
 /// Fails if a command waits for an earlier one with other keys, or overtakes one with the same key.
 #[tokio::test]
@@ -35,8 +36,9 @@ async fn commands_start_while_earlier_ones_wait_and_are_answered_in_order() {
 #[tokio::test]
 async fn commands_wait_for_memory_while_those_of_all_clients_fill_it() {
     let source = Source::start().await;
-    // Enough memory for 1,536 commands, in addition to four per client.
-    let cluster = start_nodes(1, &source, 192 << 20).await;
+    let cluster = start_with_memory(&source, 32 << 20).await;
+    // Commands of 8 KiB may take half of the budget. The connections and their input buffers take a little of that.
+    let fitting = metric(&cluster.nodes[0], "groupcache_connections_budget_bytes").await / 2 / (8 << 10);
     let mut clients = Vec::new();
     for _ in 0..3 {
         let mut client = Client::connect(&cluster, 0).await;
@@ -44,12 +46,13 @@ async fn commands_wait_for_memory_while_those_of_all_clients_fill_it() {
         clients.push(client);
     }
     let begun = async || cluster.nodes[0].groups().get("users").unwrap().stats().gets;
-    while begun().await < 1_548 {
+    while begun().await < fitting - 32 {
         sleep(Duration::from_millis(2)).await;
     }
     let mut other = Client::connect(&cluster, 0).await;
     other.call("GET a", "$1\r\na\r\n").await;
-    assert_eq!(begun().await, 1_549);
+    // Each client may always run one command.
+    assert!(begun().await <= fitting + 4, "{} of {fitting}", begun().await);
     source.release_slow_loads(1);
     for mut client in clients {
         client.expect(&"$6\r\nslow-1\r\n".repeat(1000)).await;

@@ -24,6 +24,7 @@ use crate::cluster::pending_answer::{PendingAnswer, Progress};
 use crate::cluster::permits::with_permit;
 use crate::wire::{LARGE_BYTES, RequestMessage, StreamMessage, error_status, requested_group};
 use groupcache_ports::connection::Connection;
+use groupcache_ports::connection_budget::{Charge, MULTIPLEXED_CALL_BYTES, Purpose};
 use groupcache_ports::outgoing::buffered::Sendable;
 use groupcache_ports::outgoing::{AttachedPermits, SMALL_BYTES, SendPermit};
 use groupcache_ports::poll_on_wake::poll_on_wake;
@@ -62,6 +63,8 @@ pub(crate) struct Exchange {
     /// `None` once the caller sends no more.
     requests: Option<BoxStream<'static, Option<wire::ExchangeRequest>>>,
     in_progress: FuturesUnordered<BoxFuture<'static, (u64, CallEvent)>>,
+    /// The memory of those calls. They are not refused, because their callers would load the keys themselves.
+    charge: Charge,
     /// Handles for aborting calls that the caller cancels, by call id.
     abort_handles: BTreeMap<u64, AbortHandle>,
     /// `None` once the caller was told that the connection is being closed.
@@ -81,6 +84,7 @@ impl Exchange {
             // Nobody is left to report a broken stream's error to.
             requests: Some(requests.map(Result::ok).boxed()),
             in_progress: FuturesUnordered::new(),
+            charge: connection.unsent.budget().charge(Purpose::Call),
             abort_handles: BTreeMap::new(),
             ending: Some(Box::pin(poll_on_wake(connection.ending.clone().cancelled_owned()))),
             connection,
@@ -226,6 +230,7 @@ impl Exchange {
     }
 
     fn next_request(&mut self, cx: &mut Context<'_>) -> Poll<Option<wire::ExchangeRequest>> {
+        self.charge.resize(self.in_progress.len() * MULTIPLEXED_CALL_BYTES);
         let Some(requests) = &mut self.requests else { return Poll::Ready(None) };
         if self.in_progress.len() >= MAX_CONCURRENT_CALLS {
             // The next response wakes this task.

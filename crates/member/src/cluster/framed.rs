@@ -1,5 +1,6 @@
 //! Serves a peer's calls over a framed connection without HTTP. One task reads calls and writes responses.
 
+use std::future::poll_fn;
 use std::io;
 
 use bytes::BytesMut;
@@ -16,12 +17,10 @@ use groupcache_ports::frames::{self, Frames, HELLO};
 use groupcache_ports::io::BoxedIo;
 use groupcache_ports::outgoing::AttachedPermits;
 use groupcache_ports::serving::FramedCalls;
+use groupcache_ports::spare_buffers::SpareBuffers;
 
 /// A write takes no further responses once it has this size.
 const MAX_BATCH_BYTES: usize = 32 << 10;
-
-/// Maximum capacity of the write buffer that is kept for reuse.
-const MAX_KEPT_BYTES: usize = 64 << 10;
 
 impl FramedCalls for ClusterServer {
     fn serve(&self, io: BoxedIo, connection: Connection) -> BoxFuture<'static, io::Result<()>> {
@@ -42,7 +41,15 @@ async fn serve_framed(server: ClusterServer, io: BoxedIo, connection: Connection
     let permits = AttachedPermits::default();
     let mut answers = Exchange::new(server, connection, permits.clone(), requests).fuse();
     let mut bytes = BytesMut::new();
-    while let Some(first) = answers.next().await {
+    let mut spare = SpareBuffers::new(unsent.budget());
+    loop {
+        let next = poll_fn(|cx| {
+            if spare.poll_expired(bytes.capacity(), cx).is_ready() {
+                bytes = BytesMut::new();
+            }
+            answers.poll_next_unpin(cx)
+        });
+        let Some(first) = next.await else { break };
         frames::put(&first, &mut bytes);
         while bytes.len() < MAX_BATCH_BYTES
             && let Some(Some(answer)) = answers.next().now_or_never()
@@ -51,9 +58,6 @@ async fn serve_framed(server: ClusterServer, io: BoxedIo, connection: Connection
         }
         unsent.write(&mut to, &bytes, permits.take()).await?;
         bytes.clear();
-        if bytes.capacity() > MAX_KEPT_BYTES {
-            bytes = BytesMut::new();
-        }
     }
     to.shutdown().await
 }

@@ -135,6 +135,9 @@ impl Writer {
                 frames::put(&call, &mut self.unwritten);
             }
             if self.unwritten.is_empty() {
+                if self.unwritten.try_reclaim(frames::MAX_KEPT_BYTES + 1) {
+                    self.unwritten = BytesMut::new();
+                }
                 return Pin::new(&mut self.stream).poll_flush(cx);
             }
             match Pin::new(&mut self.stream).poll_write(cx, &self.unwritten) {

@@ -3,14 +3,20 @@
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
 use http_body::{Frame, SizeHint};
+use tokio::time::{Sleep, sleep};
 
+use crate::connection_budget::Charge;
 use crate::outgoing::calls::RunningCall;
-use crate::outgoing::{AttachedPermits, CHUNK_BYTES, SMALL_BYTES, SendProgress, UnsentResponses};
+use crate::outgoing::{AttachedPermits, CHUNK_BYTES, SMALL_BYTES, SendPermit, SendProgress, UnsentResponses};
 use crate::peeked_body::size_after;
+
+/// How often a paused stream checks whether it may continue.
+const PAUSE: Duration = Duration::from_millis(20);
 
 /// A response body that is sent in pieces, each of which reports when it was sent.
 pub(super) struct TrackedBody {
@@ -22,6 +28,9 @@ pub(super) struct TrackedBody {
     pub(super) call: Option<RunningCall>,
     /// The rest of the frame that is being sent.
     pub(super) rest: Bytes,
+    /// The memory of that frame, as far as no permit covers it.
+    pub(super) charge: Option<Charge>,
+    pub(super) pause: Option<Pin<Box<Sleep>>>,
 }
 
 impl TrackedBody {
@@ -29,7 +38,33 @@ impl TrackedBody {
         let bytes = self.rest.split_to(self.rest.len().min(CHUNK_BYTES));
         let unsent = &self.unsent;
         let progress = self.progress.get_or_insert_with(|| unsent.start_sending(Vec::new())).clone();
-        Frame::data(Bytes::from_owner(Chunk { bytes, progress }))
+        let charge = self.charge.take_if(|_| self.rest.is_empty());
+        if self.rest.is_empty() {
+            // Even an empty slice can keep the frame in memory.
+            self.rest = Bytes::new();
+        }
+        Frame::data(Bytes::from_owner(Chunk { bytes, progress, _charge: charge }))
+    }
+
+    /// The permits of the response that is being sent.
+    fn permits(&self) -> &[SendPermit] {
+        self.progress.as_ref().map_or(&[], |progress| &progress.permits)
+    }
+
+    /// Whether this is a client's stream, and its next responses may have no permit.
+    fn is_stream_without_permit(&self) -> bool {
+        self.attached.is_some() && self.call.is_some() && self.permits().is_empty()
+    }
+
+    /// Pauses a stream while too much output is unsent. Clients that do not read lose their connections meanwhile.
+    fn poll_uncongested(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        while self.is_stream_without_permit() && self.unsent.budget().is_congested() {
+            // The client is not to blame for this wait.
+            self.progress = None;
+            ready!(self.pause.get_or_insert_with(|| Box::pin(sleep(PAUSE))).as_mut().poll(cx));
+            self.pause = None;
+        }
+        Poll::Ready(())
     }
 
     /// The data of a small frame.
@@ -60,6 +95,7 @@ impl http_body::Body for TrackedBody {
         if !self.rest.is_empty() {
             return Poll::Ready(Some(Ok(self.chunk())));
         }
+        ready!(self.poll_uncongested(cx));
         let polled = Pin::new(&mut self.inner).poll_frame(cx);
         if polled.is_pending() {
             // An idle stream is not stalled. Pieces that are still being sent keep their own reference.
@@ -75,7 +111,11 @@ impl http_body::Body for TrackedBody {
             self.progress = Some(self.unsent.start_sending(permits));
         }
         Poll::Ready(Some(Ok(match frame.into_data() {
-            Ok(data) if data.len() >= SMALL_BYTES => {
+            Ok(data)
+                if data.len() >= SMALL_BYTES
+                    || (self.is_stream_without_permit() && self.unsent.is_behind()) =>
+            {
+                self.charge = self.unsent.charge_output(data.len(), self.permits());
                 self.rest = data;
                 self.chunk()
             }
@@ -97,6 +137,8 @@ impl http_body::Body for TrackedBody {
 struct Chunk {
     bytes: Bytes,
     progress: Arc<SendProgress>,
+    /// The last piece has the charge for the whole frame.
+    _charge: Option<Charge>,
 }
 
 impl AsRef<[u8]> for Chunk {

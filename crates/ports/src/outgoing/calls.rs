@@ -1,8 +1,8 @@
 //! Memory accounting for calls in progress, and for small responses that the client has not read.
 //!
-//! Each takes little memory, but hundreds of clients can each have more than a hundred. A connection may therefore
-//! always have a few calls in progress, and more only within a shared budget. Other calls are rejected before any work
-//! is done, so the client can safely retry them.
+//! Each takes little memory, but hundreds of clients can each have more than a hundred. All calls count against the
+//! budget for connections, and those beyond the first few of a connection also against a smaller one. Other calls are
+//! rejected before any work is done, so the client can safely retry them.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
@@ -10,6 +10,7 @@ use std::sync::atomic::Ordering;
 use bytes::Bytes;
 
 use crate::byte_budget::Reserved;
+use crate::connection_budget::{Charge, Purpose};
 use crate::outgoing::{Outgoing, SendProgress, UnsentResponses};
 
 /// The memory charged per call: its stream, task, request and a small response.
@@ -23,6 +24,7 @@ const FREE_CALLS: usize = 2;
 pub(crate) struct RunningCall {
     unsent: UnsentResponses,
     reservation: Reserved,
+    _charge: Charge,
 }
 
 impl RunningCall {
@@ -81,17 +83,25 @@ impl Outgoing {
 impl UnsentResponses {
     /// Starts a call; `None` if the memory budget is exhausted.
     pub(crate) fn begin_call(&self) -> Option<RunningCall> {
+        let charge = self.budget().try_charge(Purpose::Call, CALL_BYTES as usize)?;
         let before = self.shared.running.fetch_add(1, Ordering::Relaxed);
-        let mut call = RunningCall { unsent: self.clone(), reservation: Reserved::default() };
-        let fits =
-            before < FREE_CALLS || self.shared.outgoing.running.grow(&mut call.reservation, CALL_BYTES);
+        let mut call =
+            RunningCall { unsent: self.clone(), reservation: Reserved::default(), _charge: charge };
+        let fits = before < FREE_CALLS
+            || (!self.budget().is_low()
+                && self.shared.outgoing.running.grow(&mut call.reservation, CALL_BYTES));
         fits.then_some(call)
     }
 
-    /// Whether more than half of the budget for calls is in use.
+    /// Whether the connection has a call in progress.
+    pub(crate) fn has_calls(&self) -> bool {
+        self.shared.running.load(Ordering::Relaxed) > 0
+    }
+
+    /// Whether more than half of the budget for calls is in use, or nearly all of that for connections.
     pub(crate) fn is_call_budget_low(&self) -> bool {
         let running = &self.shared.outgoing.running;
-        running.taken() > running.free()
+        running.taken() > running.free() || self.budget().is_low()
     }
 
     /// True while the client has not read enough to be sent another answer.

@@ -49,6 +49,8 @@ pub enum PermitError {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum IfLate {
     Reject,
+    /// It is rejected even if it would be in time, unless its queue is empty: waiting calls take too much memory.
+    RejectUnlessFirst,
     Wait,
 }
 
@@ -279,7 +281,12 @@ impl State {
         match &mut queue.backlog {
             Some(backlog) if !queue.waiting.is_empty() => {
                 let ahead = queue.queued + demand.cost;
-                if if_late == IfLate::Reject && !backlog.admits(ahead, queue.held, now, deadline) {
+                let is_admitted = match if_late {
+                    IfLate::Reject => backlog.admits(ahead, queue.held, now, deadline),
+                    IfLate::RejectUnlessFirst => false,
+                    IfLate::Wait => true,
+                };
+                if !is_admitted {
                     return Err(PermitError::Overloaded);
                 }
             }

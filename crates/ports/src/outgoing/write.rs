@@ -19,6 +19,7 @@ impl UnsentResponses {
             io.write_all(answers).await?;
             return io.flush().await;
         }
+        let _charge = self.charge_output(answers.len(), &permits);
         let progress = self.start_sending(permits);
         for chunk in answers.chunks(CHUNK_BYTES) {
             io.write_all(chunk).await?;
@@ -34,6 +35,7 @@ impl UnsentResponses {
         mut parts: &mut [IoSlice<'_>],
         permits: Vec<SendPermit>,
     ) -> io::Result<()> {
+        let _charge = self.charge_output(parts.iter().map(|part| part.len()).sum(), &permits);
         let progress = self.start_sending(permits);
         while !parts.is_empty() {
             match io.write_vectored(parts).await? {

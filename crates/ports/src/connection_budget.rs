@@ -1,0 +1,225 @@
+//! The memory budget for the connections of all ports, their buffers, and their calls in progress.
+//!
+//! Nothing queues for it. As it fills, optional uses stop first, then new clients are refused, and then new calls.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+
+use tokio::sync::Notify;
+
+/// New connections of clients leave 1/16 of the budget to the calls of those that are open.
+const RESERVE_DIVISOR: usize = 16;
+
+/// Other nodes may exceed the budget by 1/8, so that clients cannot cut a node off from its cluster.
+const PEER_OVERDRAFT_DIVISOR: usize = 8;
+
+/// Empty buffers may take 1/8 of the budget.
+const SPARE_DIVISOR: usize = 8;
+
+/// What memory is used for, which decides how much of it is available.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Purpose {
+    /// The connection of an application.
+    Client,
+    /// The connection of another node, or of the operator.
+    Peer,
+    /// A call in progress, or an incomplete request.
+    Call,
+    /// Encoded responses that have no send permit.
+    Output,
+    /// Empty buffers that are kept for reuse. They are freed within a second, so they do not count against other uses.
+    Spare,
+}
+
+/// The budget. Cheap to clone; clones share it.
+#[derive(Clone, Debug)]
+pub struct ConnectionBudget(Arc<Counters>);
+
+#[derive(Debug, Default)]
+struct Counters {
+    limit: AtomicUsize,
+    connections: AtomicUsize,
+    calls: AtomicUsize,
+    output: AtomicUsize,
+    spare: AtomicUsize,
+    shortage: Notify,
+}
+
+impl ConnectionBudget {
+    /// A budget that refuses nothing until it is given a limit.
+    pub(crate) fn unlimited() -> Self {
+        ConnectionBudget(Arc::new(Counters { limit: AtomicUsize::new(usize::MAX), ..Counters::default() }))
+    }
+
+    /// Changes the limit. What is already charged stays.
+    pub fn set_limit(&self, bytes: u64) {
+        self.0.limit.store(usize::try_from(bytes).unwrap_or(usize::MAX), Ordering::Relaxed);
+        if self.is_low() {
+            self.0.shortage.notify_waiters();
+        }
+    }
+
+    /// The limit, in bytes.
+    #[must_use]
+    pub fn limit(&self) -> usize {
+        self.0.limit.load(Ordering::Relaxed)
+    }
+
+    /// The bytes that count against the limit.
+    #[must_use]
+    pub fn taken(&self) -> usize {
+        self.used_for(Purpose::Client) + self.used_for(Purpose::Call) + self.used_for(Purpose::Output)
+    }
+
+    /// A charge of no bytes yet.
+    #[must_use]
+    pub fn charge(&self, purpose: Purpose) -> Charge {
+        Charge { budget: self.clone(), purpose, bytes: 0 }
+    }
+
+    /// A charge of `bytes`, if they are available.
+    #[must_use]
+    pub fn try_charge(&self, purpose: Purpose, bytes: usize) -> Option<Charge> {
+        let mut charge = self.charge(purpose);
+        charge.try_resize(bytes).then_some(charge)
+    }
+
+    /// Whether at most the reserve for calls is free.
+    #[must_use]
+    pub fn is_low(&self) -> bool {
+        self.free() < self.limit() / RESERVE_DIVISOR
+    }
+
+    /// Whether calls take less than half of what the other uses leave. Beyond that, no client may add to a backlog, so
+    /// that the others are still served.
+    #[must_use]
+    pub fn allows_backlog(&self) -> bool {
+        self.used_for(Purpose::Call) < self.free()
+    }
+
+    /// Whether so much output is unsent that streams must pause.
+    pub(crate) fn is_congested(&self) -> bool {
+        self.used_for(Purpose::Output) > self.free().max(self.limit() / RESERVE_DIVISOR)
+    }
+
+    /// Waits until a connection or a call is refused.
+    pub(crate) async fn shortage(&self) {
+        self.0.shortage.notified().await;
+    }
+
+    fn free(&self) -> usize {
+        self.limit().saturating_sub(self.taken())
+    }
+
+    fn used_for(&self, purpose: Purpose) -> usize {
+        self.counter(purpose).load(Ordering::Relaxed)
+    }
+
+    fn counter(&self, purpose: Purpose) -> &AtomicUsize {
+        match purpose {
+            Purpose::Client | Purpose::Peer => &self.0.connections,
+            Purpose::Call => &self.0.calls,
+            Purpose::Output => &self.0.output,
+            Purpose::Spare => &self.0.spare,
+        }
+    }
+
+    fn is_exceeded_for(&self, purpose: Purpose) -> bool {
+        let limit = self.limit();
+        match purpose {
+            Purpose::Client => self.is_low(),
+            Purpose::Peer => self.taken() > limit.saturating_add(limit / PEER_OVERDRAFT_DIVISOR),
+            Purpose::Call | Purpose::Output => self.taken() > limit,
+            Purpose::Spare => self.taken() > limit / 2 || self.used_for(purpose) > limit / SPARE_DIVISOR,
+        }
+    }
+}
+
+/// Memory that counts against the budget until this is dropped.
+#[derive(Debug)]
+pub struct Charge {
+    budget: ConnectionBudget,
+    purpose: Purpose,
+    bytes: usize,
+}
+
+impl Charge {
+    /// The budget that it counts against.
+    #[must_use]
+    pub fn budget(&self) -> &ConnectionBudget {
+        &self.budget
+    }
+
+    /// Changes the size, even beyond the limit: for memory that is already in use.
+    pub fn resize(&mut self, bytes: usize) {
+        if bytes > self.bytes {
+            self.budget.counter(self.purpose).fetch_add(bytes - self.bytes, Ordering::Relaxed);
+        } else if bytes < self.bytes {
+            self.budget.counter(self.purpose).fetch_sub(self.bytes - bytes, Ordering::Relaxed);
+        }
+        self.bytes = bytes;
+    }
+
+    /// Changes the size if the memory is available; otherwise returns false.
+    #[must_use]
+    pub fn try_resize(&mut self, bytes: usize) -> bool {
+        let before = self.bytes;
+        // Counted before the check, so that two threads cannot both take the last bytes.
+        self.resize(bytes);
+        if bytes <= before || !self.budget.is_exceeded_for(self.purpose) {
+            return true;
+        }
+        self.resize(before);
+        if self.purpose != Purpose::Spare {
+            self.budget.0.shortage.notify_waiters();
+        }
+        false
+    }
+
+    /// Like [`Self::try_resize`], by `more` bytes.
+    #[must_use]
+    pub(crate) fn try_grow(&mut self, more: usize) -> bool {
+        self.try_resize(self.bytes + more)
+    }
+
+    /// Charges for this many multiplexed calls of one connection, and returns whether it may start another. It may
+    /// always run one, whose end is also its signal to ask again.
+    pub fn admits_after(&mut self, calls: usize) -> bool {
+        self.resize(calls * MULTIPLEXED_CALL_BYTES);
+        calls == 0 || self.budget.allows_backlog()
+    }
+}
+
+/// The memory of a call on a stream, or of a Redis command: its future, and a small result.
+pub const MULTIPLEXED_CALL_BYTES: usize = 8 << 10;
+
+impl Drop for Charge {
+    fn drop(&mut self) {
+        self.resize(0);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn clients_leave_memory_for_calls_and_neither_locks_out_a_peer() {
+        let budget = ConnectionBudget::unlimited();
+        budget.set_limit(160);
+        let fill = |purpose| std::iter::from_fn(|| budget.try_charge(purpose, 1)).collect::<Vec<_>>();
+        let charges = [Purpose::Spare, Purpose::Client, Purpose::Call, Purpose::Peer].map(fill);
+        assert_eq!(charges.each_ref().map(Vec::len), [20, 150, 10, 20]);
+        drop(charges);
+        assert_eq!(budget.taken(), 0);
+    }
+
+    #[test]
+    fn one_stream_takes_half_of_the_budget_and_another_still_runs_a_call() {
+        let budget = ConnectionBudget::unlimited();
+        budget.set_limit(100 * MULTIPLEXED_CALL_BYTES as u64);
+        let mut streams = [Purpose::Call; 2].map(|purpose| budget.charge(purpose));
+        let started = streams.each_mut().map(|stream| (0..100).find(|calls| !stream.admits_after(*calls)));
+        assert_eq!(started, [Some(50), Some(1)]);
+    }
+}

@@ -1,0 +1,105 @@
+//! Connections share a memory budget: idle ones are small, and those that do not fit are told so.
+
+use std::time::Duration;
+
+use groupcache_member::memory::Memory;
+use groupcache_node::node::Node;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::TcpStream;
+use tokio::runtime::Builder;
+use tokio::task::JoinHandle;
+use tokio::time::{sleep, timeout};
+
+use crate::support::{Source, changed, http, metric, send_raw, start, value};
+use crate::unread::{connect, over_http, start_with_memory};
+
+const LIMIT: Duration = Duration::from_secs(60);
+
+/// Opens HTTP/2 connections until one is refused. Returns the others, and the error.
+async fn fill(node: &Node) -> (Vec<(impl Sized + use<>, JoinHandle<()>)>, hyper::Error) {
+    let mut open = Vec::new();
+    while open.len() < 400 {
+        let (mut sender, ended) = connect(node.data).await;
+        match sender.send_request(over_http("k")).await {
+            Ok(_) => open.push((sender, ended)),
+            Err(error) => return (open, error),
+        }
+    }
+    panic!("no connection is refused");
+}
+
+async fn start_small() -> Node {
+    start(changed("a", |member| member.memory = Memory::detect(Some(32 << 20), 75))).await
+}
+
+#[tokio::test]
+async fn clients_that_do_not_fit_are_refused_in_their_protocol_and_peers_are_not() {
+    let node = start_small().await;
+    let (open, error) = fill(&node).await;
+    // 15/16 of 8 MiB, at 40 KiB each. The last call may not have been released yet.
+    assert!((191..=192).contains(&open.len()), "{}: {error:?}", open.len());
+    let refusal = send_raw(node.data, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await;
+    assert!(String::from_utf8_lossy(&refusal).contains("memory budget for connections"));
+    let mut redis = Vec::new();
+    let refusal = loop {
+        let mut stream = TcpStream::connect(node.redis.unwrap()).await.unwrap();
+        stream.write_all(b"PING\r\n").await.unwrap();
+        if stream.read_u8().await.unwrap() == b'-' {
+            let mut error = String::new();
+            stream.read_to_string(&mut error).await.unwrap();
+            break error;
+        }
+        redis.push(stream);
+    };
+    assert_eq!(refusal, "ERR max number of clients reached\r\n");
+    assert!(http(node.data, "GET", "/", "").await.contains("retry-after: 1\r\n"));
+    assert!(connect(node.cluster).await.0.send_request(over_http("k")).await.is_ok());
+
+    drop((open, redis));
+    let released = async { while metric(&node, "groupcache_connections_bytes").await > 0 {} };
+    timeout(LIMIT, released).await.expect("memory is still charged");
+}
+
+#[tokio::test]
+async fn idle_http2_connections_make_room_for_a_client_that_retries() {
+    let node = start_small().await;
+    let (_open, _) = fill(&node).await;
+    tokio::time::pause();
+    sleep(Duration::from_secs(11)).await;
+    tokio::time::resume();
+    let retry = async { while connect(node.data).await.0.send_request(over_http("k")).await.is_err() {} };
+    timeout(LIMIT, retry).await.expect("idle connections keep their memory");
+}
+
+/// Fails if a connection keeps a buffer, or its state outgrows what it is charged.
+#[test]
+fn an_idle_connection_takes_no_more_than_its_charge() {
+    const CONNECTIONS: i64 = 100;
+    // The node runs on this thread, whose allocations are counted.
+    let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+    let source = runtime.block_on(Source::start());
+    source.put("k", &"v".repeat(3_900));
+    let cluster = runtime.block_on(start_with_memory(&source, 1 << 30));
+    let node = &cluster.nodes[0];
+    runtime.block_on(value(node, "k"));
+    let mut open = Vec::new();
+    let requests = [
+        (node.data, "GET /v1/groups/users/keys/k HTTP/1.1\r\nhost: x\r\n\r\n"),
+        (node.redis.unwrap(), "GET k\r\n"),
+    ];
+    let sizes = requests.map(|(port, request)| {
+        let connect_all = async {
+            for _ in 0..CONNECTIONS {
+                let mut stream = TcpStream::connect(port).await.unwrap();
+                stream.write_all(request.repeat(10).as_bytes()).await.unwrap();
+                stream.read_exact(&mut vec![0; 39_000]).await.unwrap();
+                open.push(stream);
+            }
+            tokio::time::pause();
+            sleep(Duration::from_secs(2)).await;
+            tokio::time::resume();
+        };
+        allocation_counter::measure(|| runtime.block_on(connect_all)).bytes_current / CONNECTIONS
+    });
+    assert!(sizes.iter().all(|bytes| *bytes < 8 << 10), "{sizes:?}");
+}
