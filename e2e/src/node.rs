@@ -10,6 +10,7 @@ use anyhow::{Context, Result, ensure};
 use groupcache_proxy::Proxy;
 use serde_json::{Value, json};
 
+use crate::cgroup::MemoryCgroup;
 use crate::child_process::ChildProcess;
 use crate::http;
 use crate::lan::LanHost;
@@ -105,6 +106,38 @@ impl Nodes {
     /// # Errors
     /// When one does not get ready; the error names its log.
     pub fn start_as(flags: &[&str], scenario: &str, count: usize, configuration: &Value) -> Result<Self> {
+        Self::start_on_loopback(&current_binary()?, flags, scenario, count, configuration)
+    }
+
+    /// Starts one node with this many worker threads in a cgroup, from which it takes its memory limit.
+    ///
+    /// # Errors
+    /// When it does not get ready; the error names its log.
+    pub fn start_in(
+        cgroup: &MemoryCgroup,
+        workers: usize,
+        scenario: &str,
+        configuration: &Value,
+    ) -> Result<Self> {
+        let script = format!(r#"echo $$ > "$0" && TOKIO_WORKER_THREADS={workers} exec "$@""#);
+        let [members, binary] =
+            [cgroup.members_file(), current_binary()?].map(|path| path.display().to_string());
+        Self::start_on_loopback(
+            Path::new("sh"),
+            &["-c", &script, &members, &binary],
+            scenario,
+            1,
+            configuration,
+        )
+    }
+
+    fn start_on_loopback(
+        binary: &Path,
+        flags: &[&str],
+        scenario: &str,
+        count: usize,
+        configuration: &Value,
+    ) -> Result<Self> {
         let ports = ports::free(4 * u16::try_from(count)?)?;
         let mut nodes: Vec<Node> = Vec::new();
         for (ports, name) in ports.chunks(4).zip('a'..) {
@@ -112,7 +145,7 @@ impl Nodes {
             let proxy = Some(Proxy::to(ports.cluster)?);
             nodes.push(Node { name: name.to_string(), proxy, host: None, ports, process: None });
         }
-        Self::launch_all(&current_binary()?, flags, scenario, nodes, configuration, Discovery::List)
+        Self::launch_all(binary, flags, scenario, nodes, configuration, Discovery::List)
     }
 
     /// Like [`Nodes::start_with`], with each node in one of these network namespaces, at its own address.
@@ -261,8 +294,8 @@ impl Nodes {
         let listen =
             |at: SocketAddr| if at.is_ipv6() { format!("0.0.0.0:{}", at.port()) } else { at.to_string() };
         command
-            .args(["--name", &node.name, "--drain-delay", DRAIN])
             .args(&self.flags)
+            .args(["--name", &node.name, "--drain-delay", DRAIN])
             .args(["--redis-address", &listen(node.ports.redis)])
             .args(["--data-address", &listen(node.ports.data)])
             .args(["--cluster-address", &listen(node.ports.cluster)])

@@ -20,6 +20,7 @@ mod key_value;
 mod linearizable;
 mod loader_fails;
 mod memory;
+mod memory_limit;
 mod metrics;
 mod outages;
 mod own_loader;

@@ -144,6 +144,8 @@ const PROCESS: &[Entry] = &[
         Guarantee,
         "P6: the same for a minute at full load, with values of 1 byte to 8 MiB",
     ),
+    always("memory_limit", Guarantee, "P6: the kernel does not kill a full node with thousands of clients"),
+    with_all("memory_limit::long", Guarantee, "P6: the same through seven turnovers of the cache"),
     always("metrics", Behavior, "Prometheus accepts a node's metrics").waits(),
     always(
         "outages",

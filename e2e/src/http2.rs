@@ -1,0 +1,67 @@
+//! The bytes of minimal gRPC clients. They never enlarge a flow-control window, as if they read no response.
+
+/// The frames that a client sends, and their flags.
+const DATA: u8 = 0;
+const HEADERS: u8 = 1;
+const SETTINGS: u8 = 4;
+const PING: u8 = 6;
+const END_STREAM: u8 = 1;
+const END_HEADERS: u8 = 4;
+
+/// The content of a ping, which the node sends back.
+pub const ALL_SENT: &[u8; 8] = b"all sent";
+
+/// All bytes of a client: `count` calls of a method of the cache, each with this message, and a ping.
+#[must_use]
+pub fn calls(method: &str, message: &[u8], count: u32) -> Vec<u8> {
+    // POST, http and the names of further fields by their index in the table of RFC 7541.
+    let headers = [
+        &[0x83, 0x86, 0x04][..],
+        &with_length(format!("/groupcache.v1.CacheService/{method}")),
+        &[0x01],
+        &with_length("node"),
+        &[0x0f, 0x10],
+        &with_length("application/grpc"),
+        &[0x00],
+        &with_length("te"),
+        &with_length("trailers"),
+    ]
+    .concat();
+    let length = u32::try_from(message.len()).expect("a message is short").to_be_bytes();
+    let message = [&[0], &length[..], message].concat();
+    let call = |n| {
+        let stream = 2 * n + 1;
+        [frame(HEADERS, END_HEADERS, stream, &headers), frame(DATA, END_STREAM, stream, &message)].concat()
+    };
+    let start = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(), frame(SETTINGS, 0, 0, &[])];
+    let calls = start.into_iter().chain((0..count).map(call)).chain([frame(PING, 0, 0, ALL_SENT)]);
+    calls.collect::<Vec<_>>().concat()
+}
+
+/// A `GetRequest`.
+#[must_use]
+pub fn get(group: &str, key: &str) -> Vec<u8> {
+    [field(1, group), field(2, key)].concat()
+}
+
+/// A `BatchRequest` with `count` Gets of one key.
+#[must_use]
+pub fn batch(group: &str, key: &str, count: usize) -> Vec<u8> {
+    field(1, [field(1, group), field(2, field(3, key))].concat()).repeat(count)
+}
+
+/// A length-delimited field of a protobuf message.
+fn field(number: u8, content: impl AsRef<[u8]>) -> Vec<u8> {
+    [vec![(number << 3) | 2], with_length(content)].concat()
+}
+
+fn with_length(content: impl AsRef<[u8]>) -> Vec<u8> {
+    let content = content.as_ref();
+    assert!(content.len() < 127, "the length needs more than one byte");
+    [&[content.len() as u8], content].concat()
+}
+
+fn frame(kind: u8, flags: u8, stream: u32, payload: &[u8]) -> Vec<u8> {
+    let length = u32::try_from(payload.len()).expect("a payload is short").to_be_bytes();
+    [&length[1..], &[kind, flags], &stream.to_be_bytes(), payload].concat()
+}

@@ -1,0 +1,271 @@
+//! A full node under a limit that the kernel enforces: the size of its values shifts, and every port
+//! has idle, slow and waiting clients.
+
+mod long;
+
+use std::fs;
+use std::io::{self, Read, Write};
+use std::net::{SocketAddr, TcpStream};
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use groupcache_e2e::cgroup::MemoryCgroup;
+use groupcache_e2e::node::{Node, Nodes};
+use groupcache_e2e::redis::Connection;
+use groupcache_e2e::scenario::Scenario;
+use groupcache_e2e::sized::{self, SLOW_PREFIX};
+use groupcache_e2e::{http, http2, wait};
+use serde_json::json;
+
+const LIMIT_MIB: u64 = 256;
+/// 70% of the limit, the default of a CacheCluster.
+const CACHE_BYTES: usize = 179 << 20;
+/// One worker for each core of a large host, and the most that a node with this limit starts by default.
+const MANY_WORKERS: usize = 64;
+const DEFAULT_WORKERS: usize = 8;
+/// The default of `--max-connections`.
+const CONNECTIONS: usize = 4096;
+const WRITERS: usize = 8;
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// A value that is just too small to need a send permit.
+const SMALL_KEY: &str = "3900-small";
+const SMALL_BYTES: usize = 3_900;
+
+/// Clients that each send the same bytes, and read nothing.
+struct Crowd {
+    name: &'static str,
+    port: SocketAddr,
+    clients: usize,
+    bytes: Vec<u8>,
+}
+
+struct LimitedNode {
+    nodes: Nodes,
+    next_key: AtomicUsize,
+    _cgroup: MemoryCgroup,
+}
+
+impl LimitedNode {
+    fn start(scenario: &str, workers: usize) -> Result<Self> {
+        let source = sized::start()?;
+        let configuration = json!({
+            "groups": [{"name": "g", "loader": "sized", "maxBytes": CACHE_BYTES.to_string()}],
+            "loaders": [{"name": "sized", "http": {"url": format!("http://{source}/{{key}}")}, "timeout": "30s"}],
+        });
+        let cgroup = MemoryCgroup::create(scenario, LIMIT_MIB << 20)?;
+        let nodes = Nodes::start_in(&cgroup, workers, scenario, &configuration)?;
+        nodes.wait_serving()?;
+        Ok(LimitedNode { nodes, next_key: AtomicUsize::new(0), _cgroup: cgroup })
+    }
+
+    fn node(&self) -> &Node {
+        &self.nodes.nodes[0]
+    }
+
+    /// Writes as much as the cache holds, in values of about this size.
+    fn turn_over(&mut self, bytes: usize) -> Result<()> {
+        let write =
+            || self.write(&mut Connection::open(self.node().redis(), TIMEOUT)?, bytes, CACHE_BYTES / WRITERS);
+        let written = thread::scope(|scope| {
+            [(); WRITERS]
+                .map(|()| scope.spawn(write))
+                .into_iter()
+                .try_for_each(|writer| writer.join().expect("a writer has panicked"))
+        });
+        self.survived(&format!("values of {bytes} bytes"), written)?;
+        let cached = self.node().metric(r#"groupcache_cache_bytes{group="g",cache="main"}"#)?;
+        ensure!(cached > Some(0.85 * CACHE_BYTES as f64), "the cache is not full: {cached:?} bytes");
+        Ok(())
+    }
+
+    /// Writes new keys. It also reads some, which therefore outlive their neighbors.
+    fn write(&self, redis: &mut Connection, bytes: usize, total: usize) -> Result<()> {
+        let text = "v".repeat(2 * bytes);
+        for _ in 0..total / bytes {
+            let number = self.next_key.fetch_add(1, Ordering::Relaxed);
+            let key = format!("{bytes}-{number}");
+            let value = &text[..bytes / 2 + number * 7_919 % bytes];
+            let reply = redis.call(&["SET", &key, value])?;
+            ensure!(reply == "+OK", "SET {key}: {reply}");
+            if number.is_multiple_of(16) {
+                let reply = redis.call(&["GET", &key])?;
+                ensure!(reply.strip_prefix('=') == Some(value), "GET {key}: {reply:.200}");
+            }
+        }
+        Ok(())
+    }
+
+    /// Opens the default number of connections. Each is served once, and stays open.
+    fn serve_idle_pools(&mut self) -> Result<()> {
+        self.wait_until_recovered()?;
+        let many = format!("MGET{}\r\n", format!(" {SMALL_KEY}").repeat(13));
+        let connect = |number: usize| {
+            let (port, request, values) = match number % 2 {
+                0 => (self.node().redis(), many.clone(), 13),
+                _ => (self.node().addresses()[0], http_get(SMALL_KEY), 1),
+            };
+            let mut stream = TcpStream::connect(port)?;
+            stream.set_read_timeout(Some(TIMEOUT))?;
+            stream.write_all(request.as_bytes())?;
+            let mut response = vec![0; values * SMALL_BYTES];
+            stream.read_exact(&mut response).with_context(|| format!("connection {number} is not served"))?;
+            Ok(stream)
+        };
+        let pool: Result<Vec<_>> = (0..CONNECTIONS).map(connect).collect();
+        self.survived("idle connections", pool).map(drop)
+    }
+
+    fn crowds(&self) -> Vec<Crowd> {
+        let [data, cluster, admin] = self.node().addresses();
+        let redis = self.node().redis();
+        let slow_key = || format!("{SLOW_PREFIX}100-{}", self.next_key.fetch_add(1, Ordering::Relaxed));
+        let grpc_gets = |key: &str, count| http2::calls("Get", &http2::get("g", key), count);
+        let half_head = format!("GET / HTTP/1.1\r\nx: {}", "y".repeat(15_000));
+        let half_command = format!("*2\r\n$3\r\nGET\r\n$4000\r\n{}", "k".repeat(3_000));
+        let crowd = |name, port, clients, bytes| Crowd { name, port, clients, bytes };
+        vec![
+            crowd("idle gRPC clients", data, CONNECTIONS, grpc_gets(SMALL_KEY, 1)),
+            crowd("waiting HTTP clients", data, CONNECTIONS, http_get(&slow_key()).into()),
+            crowd(
+                "waiting Redis clients",
+                redis,
+                CONNECTIONS,
+                format!("GET {}\r\n", slow_key()).repeat(8).into(),
+            ),
+            crowd("waiting gRPC clients", data, 1_000, grpc_gets(&slow_key(), 8)),
+            crowd(
+                "waiting streams",
+                data,
+                200,
+                http2::calls("Batch", &http2::batch("g", &slow_key(), 256), 2),
+            ),
+            crowd("unread streams", data, 400, http2::calls("Batch", &http2::batch("g", SMALL_KEY, 64), 4)),
+            crowd("unread gRPC responses", data, 400, grpc_gets("1000000-large", 2)),
+            crowd("unread HTTP responses", data, 8, http_get("1000000-large").repeat(8).into()),
+            crowd("unread Redis replies", redis, 8, format!("GET {SMALL_KEY}\r\n").repeat(2_000).into()),
+            crowd("slow HTTP senders", data, CONNECTIONS, half_head.clone().into()),
+            crowd("slow Redis senders", redis, CONNECTIONS, half_command.into()),
+            crowd("idle peers", cluster, CONNECTIONS, grpc_gets(SMALL_KEY, 0)),
+            crowd("slow probes", admin, 200, half_head.into()),
+        ]
+    }
+
+    /// Lets each kind of client take all that it can, and then all kinds together, while values of this size are written.
+    fn serve_crowds(&mut self, bytes: usize) -> Result<()> {
+        for crowd in self.crowds() {
+            self.wait_until_recovered()?;
+            let clients = crowd.connect(crowd.clients);
+            self.survived(crowd.name, clients)?;
+        }
+        self.wait_until_recovered()?;
+        let mut redis = Connection::open(self.node().redis(), TIMEOUT)?;
+        redis.call(&["PING"])?;
+        let mut together = || {
+            let crowds = self.crowds();
+            let mut clients = Vec::new();
+            for crowd in crowds.iter().cycle().take(4 * crowds.len()) {
+                clients.push(crowd.connect(crowd.clients.div_ceil(32))?);
+                let key = self.next_key.fetch_add(1, Ordering::Relaxed).to_string();
+                let reply = redis.call(&["SET", &key, &"v".repeat(bytes)])?;
+                ensure!(reply == "+OK", "an open connection is not served: {reply}");
+            }
+            Ok(clients)
+        };
+        let clients = together();
+        self.survived("all kinds of clients", clients).map(drop)
+    }
+
+    /// Waits until the node has released the memory of closed connections, and serves a new one.
+    fn wait_until_recovered(&self) -> Result<()> {
+        wait::until("the node to recover", TIMEOUT, || {
+            let charged = self.node().metric("groupcache_connections_bytes")?;
+            ensure!(charged < Some(100_000.0), "{charged:?} bytes are charged");
+            let response =
+                http::send("GET", self.node().addresses()[0], &format!("/v1/groups/g/keys/{SMALL_KEY}"))?;
+            ensure!(response.body.len() == SMALL_BYTES, "{response:?}");
+            Ok(())
+        })
+    }
+
+    /// Passes on the result of a step once the node's memory has stopped growing, unless the node was killed.
+    fn survived<T>(&mut self, step: &str, result: Result<T>) -> Result<T> {
+        let mut last = 0;
+        wait::until("the memory to stop growing", TIMEOUT, || {
+            let now = self.mebibytes("RssAnon:").unwrap_or_default();
+            ensure!(now <= std::mem::replace(&mut last, now), "{now} MiB");
+            Ok(())
+        })?;
+        // A process that is being killed has no memory.
+        ensure!(last > 0, "the node was killed with {step}");
+        result.with_context(|| format!("with {step}"))
+    }
+
+    fn mebibytes(&mut self, field: &str) -> Result<u64> {
+        let status = fs::read_to_string(format!("/proc/{}/status", self.nodes.nodes[0].process()?.id()))?;
+        let line = status.lines().find_map(|line| line.strip_prefix(field)).context("the node has exited")?;
+        Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? / 1024)
+    }
+
+    /// Flushes the group, and waits until its memory is returned. Returns the summary of the scenario.
+    fn flush(&mut self) -> Result<String> {
+        self.wait_until_recovered()?;
+        let response = http::send("DELETE", self.node().addresses()[0], "/v1/groups/g/keys")?;
+        ensure!(response.status == 204, "{response:?}");
+        let flushed = wait::until("memory to be returned", TIMEOUT, || {
+            let used = self.mebibytes("RssAnon:")?;
+            ensure!(used < LIMIT_MIB / 3, "{used} MiB");
+            Ok(used)
+        })?;
+        let peak = self.mebibytes("VmHWM:")? - self.mebibytes("RssFile:")?;
+        Ok(format!(
+            "not killed at {LIMIT_MIB} MiB: at most {peak} MiB without code, {flushed} MiB after a Flush"
+        ))
+    }
+}
+
+impl Crowd {
+    fn connect(&self, clients: usize) -> Result<Vec<TcpStream>> {
+        let connect = |_| {
+            let mut stream = connect_eagerly(self.port)?;
+            stream.set_write_timeout(Some(TIMEOUT))?;
+            // The node may have refused this client already.
+            stream.write_all(&self.bytes).ok();
+            Ok(stream)
+        };
+        (0..clients).map(connect).collect()
+    }
+}
+
+/// Connects. If the node's listen backlog is full, it retries sooner than the kernel would.
+fn connect_eagerly(port: SocketAddr) -> io::Result<TcpStream> {
+    let start = Instant::now();
+    loop {
+        match TcpStream::connect_timeout(&port, Duration::from_millis(10)) {
+            Err(error) if error.kind() == io::ErrorKind::TimedOut && start.elapsed() < TIMEOUT => {}
+            result => return result,
+        }
+    }
+}
+
+fn http_get(key: &str) -> String {
+    format!("GET /v1/groups/g/keys/{key} HTTP/1.1\r\nhost: node\r\n\r\n")
+}
+
+/// Catches: buffers and calls in no budget, and an allocator that keeps freed memory.
+#[test]
+fn a_full_node_is_not_killed_at_its_memory_limit() {
+    let scenario = Scenario::begin("memory_limit");
+    let mut node = LimitedNode::start("memory_limit", DEFAULT_WORKERS).unwrap();
+    node.turn_over(400_000).unwrap();
+    node.serve_idle_pools().unwrap();
+    drop(node);
+
+    let mut node = LimitedNode::start("memory_limit", MANY_WORKERS).unwrap();
+    for bytes in [24_000, 400_000] {
+        node.turn_over(bytes).unwrap();
+    }
+    node.serve_crowds(32_000).unwrap();
+    scenario.end(&node.flush().unwrap());
+}
