@@ -176,9 +176,11 @@ fn installer(
         peers.agreement().set_membership(&view, &configuration);
         let bounds = (configuration.staleness_bound, configuration.longest_bound);
         groups.pool().prepare(configuration.pool.clone());
+        let has_pooled_groups = !configuration.pool.groups.is_empty();
         let configured = program.configure(configuration, &view);
         groups.leases().set_bounds(bounds.0, bounds.1);
-        let group_bytes = configured.iter().map(|(group, _)| group.max_bytes).fold(0, u64::saturating_add);
+        let budgets = configured.iter().map(|(group, _)| group.max_bytes).fold(0, u64::saturating_add);
+        let group_bytes = if has_pooled_groups { memory.groups } else { budgets };
         connections.set_limit(memory.connections(group_bytes, workers));
         program.install(configured, &groups);
         peers.members(view.snapshot().members());
