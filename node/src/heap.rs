@@ -7,7 +7,7 @@ use std::os::unix::process::CommandExt;
 use std::process::Command;
 
 /// * `narenas`: the default is four per core of the host, each with partly used slabs.
-/// * `dirty_decay_ms`: free pages are returned immediately. When the size of values shifts, new entries do not fit where
+/// * `dirty_decay_ms`: free pages are returned immediately. When value sizes shift, new entries do not fit where
 ///   the evicted ones were, so any delay adds all that is loaded in that time.
 /// * `thp`: a transparent huge page would make the free pages around a block resident again.
 /// * `tcache_ncached_max`: bounds the free blocks that each thread keeps, by their size.

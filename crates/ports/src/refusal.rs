@@ -47,7 +47,7 @@ pub async fn send(io: &mut impl Io, message: &[u8]) -> io::Result<()> {
     Box::pin(timeout(TIMEOUT, sent)).await?
 }
 
-/// The refusal in a protocol. It is encoded here, because hyper would allocate the buffers for which there is no memory.
+/// The refusal in a protocol. It is encoded here, because hyper would allocate buffers that do not fit.
 pub(super) fn message(protocol: Protocol) -> Vec<u8> {
     match protocol {
         Protocol::Http1 => service_unavailable(),

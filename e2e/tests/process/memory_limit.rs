@@ -152,7 +152,7 @@ impl LimitedNode {
         ]
     }
 
-    /// Lets each kind of client take all that it can, and then all kinds together, while values of this size are written.
+    /// Lets each kind of client take all that it can, and then all kinds together, beside writes of this size.
     fn serve_crowds(&mut self, bytes: usize) -> Result<()> {
         for crowd in self.crowds() {
             self.wait_until_recovered()?;
