@@ -5,6 +5,7 @@ use groupcache_group::loader::SourceAnswer;
 use groupcache_group::value::Key;
 
 use crate::loaders::failure::{Failure, UNIMPLEMENTED};
+use crate::loaders::health::Health;
 use crate::loaders::source::KeyResults;
 use crate::loaders::verdict::{Cause, Verdict};
 
@@ -12,10 +13,14 @@ use crate::loaders::verdict::{Cause, Verdict};
 const MIN_SAMPLE_KEYS: usize = 3;
 
 /// True if single calls may succeed where a batch has failed in this way.
-pub(crate) fn may_help(failure: &Failure) -> bool {
+pub(crate) fn may_help(failure: &Failure, health: &Health) -> bool {
     match failure.verdict {
         Verdict::Answered | Verdict::Unknown => false,
         Verdict::KeyRefused | Verdict::KeyInvalid | Verdict::KeyFailed => true,
+        // A loader may pass this on from the backend of one key. In an outage, the first single calls end its health.
+        Verdict::SourceFailed(Cause::Unavailable) => {
+            *health == Health::Answers && failure.status.retry_after.is_none()
+        }
         Verdict::AddressFailed(cause) | Verdict::SourceFailed(cause) => {
             matches!(cause, Cause::Timeout | Cause::Error) || failure.code() == Some(UNIMPLEMENTED)
         }

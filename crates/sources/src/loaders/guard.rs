@@ -398,7 +398,7 @@ impl Guard {
                 }
                 Ok(results)
             }
-            Err(failure) if batch_split::may_help(&failure) => {
+            Err(failure) if batch_split::may_help(&failure, &self.health()) => {
                 // The single loads show what is at fault, and are recorded in place of the batch.
                 drop(ticket);
                 route.release();

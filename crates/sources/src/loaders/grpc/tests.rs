@@ -168,7 +168,8 @@ async fn a_batch_that_is_too_large_or_too_slow_is_split_and_later_ones_shrink() 
 
 #[tokio::test]
 async fn a_key_that_fails_its_batch_fails_alone() {
-    for failure in [Some(Reply::trailers("grpc-status: 2")), Some(Reply::trailers("grpc-status: 3")), None] {
+    let status = |code: u8| Some(Reply::trailers(&format!("grpc-status: {code}")));
+    for failure in [status(2), status(3), status(14), None] {
         assert_eq!(load_forty(failure, |keys| keys.contains(&"3".into())).await, (vec![3], 256));
     }
 }
