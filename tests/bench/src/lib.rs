@@ -5,6 +5,7 @@
 //! * [`compare`]: compares this cache with others. Each runs in its own [`driver`] process, with the same [`keys`].
 //! * [`trace`]: hit ratios of the stores for a recorded trace.
 //! * [`predictions`]: predicted against real hit ratios for a recorded trace.
+//! * [`pauses`]: the longest pause of a call in a large cache.
 //! * [`copy`]: how long a new node takes to sync a key-value group.
 //! * [`tags`]: what removal by tag and by key prefix costs.
 
@@ -13,5 +14,6 @@ pub mod copy;
 pub mod driver;
 pub mod keys;
 pub mod predictions;
+pub mod pauses;
 pub mod tags;
 pub mod trace;

@@ -8,7 +8,7 @@ use groupcache_bench::compare::goodput::Goodput;
 use groupcache_bench::copy::CopyResult;
 use groupcache_bench::driver::{self, Role};
 use groupcache_bench::trace::{HitRatios, PERCENT};
-use groupcache_bench::{copy, predictions, tags, trace};
+use groupcache_bench::{copy, pauses, predictions, tags, trace};
 
 /// Benchmarks of the cache. Build with --release; tests/bench/README.md explains the results.
 #[derive(Debug, Parser)]
@@ -35,6 +35,12 @@ enum Bench {
         /// Number of entries, with values of 100 bytes.
         #[arg(long, default_value_t = 1_000_000)]
         entries: usize,
+    },
+    /// Measure the longest pause of a Get, load or Remove in a large cache.
+    Pauses {
+        /// Number of entries, with values of 40 bytes.
+        #[arg(long, default_value_t = 5_000_000, value_parser = clap::value_parser!(u64).range(1_000..=100_000_000))]
+        entries: u64,
     },
     /// Measure removal by tag and by key prefix, and its effect on the Gets of other keys.
     Tags {
@@ -82,6 +88,17 @@ fn main() -> anyhow::Result<()> {
                 Output::Text => print_copy(&result),
             }
             anyhow::ensure!(result.wrong == 0, "{} entries are wrong after the sync", result.wrong);
+        }
+        Bench::Pauses { entries } => {
+            let phases = pauses::run(*entries)?;
+            match args.output {
+                Output::Json => println!("{}", serde_json::to_string(&phases)?),
+                Output::Text => {
+                    for pauses::Phase { name, entries, longest_millis } in phases {
+                        println!("the cache {name}: {longest_millis:.1} ms, {entries} entries at the end");
+                    }
+                }
+            }
         }
         Bench::Tags { entries } => {
             let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;
