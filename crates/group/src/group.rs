@@ -598,7 +598,7 @@ impl Group {
     /// Replaces the settings and the loader, effective from the next Get and load. The group's name and mode do not
     /// change.
     ///
-    /// Entries are retained with their expiry. Under lower limits, the least used ones are evicted in the background.
+    /// Entries are retained as far as they fit into the new limits. The least used ones go first.
     pub fn configure(&self, settings: Settings, loader: Arc<dyn Loader>) {
         match &self.kind {
             Kind::ReadThrough(group) => group.configure(settings, loader),

@@ -162,7 +162,7 @@ async fn missing_keys_are_cached_only_with_a_negative_ttl() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn new_settings_and_loaders_apply_immediately_and_only_a_new_budget_empties_the_cache() {
+async fn new_settings_and_loaders_apply_immediately_and_keep_the_entries() {
     let cluster = Cluster::start(1).await;
     let group = cluster.group(0);
     cluster.get(0, &key("old")).await.unwrap();
@@ -177,8 +177,8 @@ async fn new_settings_and_loaders_apply_immediately_and_only_a_new_budget_emptie
     assert!(new.remaining(Instant::now()).unwrap() <= MINUTE);
 
     cluster.nodes[0].configure(vec![(Settings { max_bytes: 1 << 20, ..changed }, other)]);
-    assert_eq!(group.sizes().main_entries, 0);
-    assert_eq!(source_of(&cluster, 0, &key("old")).await, Source::Loader);
+    assert_eq!(group.sizes().main_entries, 2);
+    assert_eq!(source_of(&cluster, 0, &key("old")).await, Source::Main);
     cluster.nodes[0].configure(Vec::new());
     assert!(cluster.nodes[0].get(GROUP).is_none());
 }

@@ -18,6 +18,7 @@ mod handoff;
 mod hits;
 mod inspect;
 mod lag;
+mod limit_changes;
 mod links;
 mod many;
 mod membership;

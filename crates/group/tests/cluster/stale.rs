@@ -219,7 +219,7 @@ async fn a_hot_copy_is_returned_if_the_owner_has_lost_the_value_and_cannot_load_
     let cluster = Cluster::with_settings(2, stale(Duration::ZERO, MINUTE)).await;
     let key = cluster.key_owned_by(&[1]);
     fill_all_nodes(&cluster, &key).await;
-    let smaller = Settings { max_bytes: 4 << 20, ..stale(Duration::ZERO, MINUTE) };
+    let smaller = Settings { max_bytes: 1, ..stale(Duration::ZERO, MINUTE) };
     cluster.nodes[1].configure(vec![(smaller, cluster.source.clone())]);
     advance_in_steps(MINUTE).await;
     cluster.source.respond_with(Response::Failure);

@@ -272,7 +272,9 @@ async fn a_sweep_frees_every_removed_entry_of_a_large_cache() {
         group.get(key, Origin::Client, default_deadline()).await.unwrap();
     }
     group.remove_matching(prefix("0/"), default_deadline()).await.unwrap();
-    sleep(Duration::from_millis(600)).await;
+    while group.sizes().main_entries > 36_000 {
+        sleep(Duration::from_millis(1)).await;
+    }
     assert!((30_001..40_000).contains(&group.sizes().main_entries), "the first sweep is under way");
     group.remove_matching(prefix("1/"), default_deadline()).await.unwrap();
     sleep(Duration::from_secs(10)).await;
