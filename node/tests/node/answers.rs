@@ -17,6 +17,7 @@ use hyper_util::rt::TokioExecutor;
 use tonic::{Code, Request};
 use tonic_types::StatusExt;
 
+use crate::edit_settings::EditSettings;
 use crate::support::{Cluster, Source, channel, client, config, get, http, remove, set, start, text, users};
 
 #[tokio::test]
@@ -92,9 +93,9 @@ async fn a_call_ends_at_its_deadline_and_does_not_delay_others() {
 async fn loads_that_exceed_concurrency_and_queue_are_rejected_immediately() {
     let source = Source::start().await;
     let mut configuration = users(source.address);
-    configuration.loaders[0].max_in_flight = 1;
-    configuration.loaders[0].max_queued = 1;
-    configuration.loaders[0].queue_timeout_ms = 5_000;
+    configuration.set_loader("concurrency.maxInFlightPerNode", 1);
+    configuration.set_loader("concurrency.maxQueued", 1);
+    configuration.set_loader("concurrency.queueTimeoutMilliseconds", 5_000);
     let cluster = Cluster::start(1, configuration).await;
     let client = client(&cluster.nodes[0]).await;
     let spawn_get = |key: &'static str| {

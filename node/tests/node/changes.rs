@@ -9,6 +9,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tonic::{Code, Request};
 
+use crate::edit_settings::EditSettings;
 use crate::support::{
     Cluster, Source, apply, client, config, failed_nodes, get, http, http_put, metric, remove, set, snapshot,
     start, users, value, wait_until_serving,
@@ -259,7 +260,7 @@ async fn keys_that_exceed_a_lowered_limit_can_still_be_removed() {
             assert_eq!(value(node, key).await, "old");
         }
     }
-    cluster.configuration.groups[0].max_key_bytes = 100;
+    cluster.configuration.set_group("maxKeyBytes", 100);
     for node in &cluster.nodes {
         let answer = apply(node, cluster.snapshot(Version::new(1, 2))).await;
         assert_eq!(answer.faults, Vec::<String>::new());
@@ -283,7 +284,7 @@ async fn keys_that_exceed_a_lowered_limit_can_still_be_removed() {
         let refused = client(node).await.get(get(key.clone())).await.unwrap_err();
         assert_eq!(refused.code(), Code::InvalidArgument, "{refused:?}");
     }
-    cluster.configuration.groups[0].max_key_bytes = 0;
+    cluster.configuration.set_group("maxKeyBytes", 1_024);
     for node in &cluster.nodes {
         apply(node, cluster.snapshot(Version::new(1, 3))).await;
     }

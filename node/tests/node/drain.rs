@@ -28,6 +28,7 @@ use tokio::time::timeout;
 use tonic::transport::Endpoint;
 use tonic::{Code, Status};
 
+use crate::edit_settings::EditSettings;
 use crate::support::{
     Cluster, Source, apply, client, cluster_client, config, get, http, metric, remove, snapshot, text, users,
 };
@@ -207,7 +208,7 @@ async fn a_draining_node_waits_less_than_25_seconds_for_a_slow_call() {
     let node = Node::start(config("a"), shutdown.clone(), None).await.unwrap();
     let members = vec![Member::active("a", node.cluster.to_string())];
     let mut slow_loader = users(source.address);
-    slow_loader.loaders[0].timeout_ms = 60_000;
+    slow_loader.set_loader("timeoutMilliseconds", 60_000);
     apply(&node, snapshot(Version::new(1, 1), members, slow_loader)).await;
     let mut client = client(&node).await;
     let slow = tokio::spawn(async move { client.get(get("slow")).await });

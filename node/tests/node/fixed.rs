@@ -10,6 +10,7 @@ use groupcache_ring::{Member, Snapshot, Version};
 use tokio::time::{sleep, timeout};
 use tonic::Code;
 
+use crate::edit_settings::EditSettings;
 use crate::fixtures::free_port;
 use crate::support::{
     Cluster, Source, changed, client, cluster_client, failed_nodes, get, remove, start, users, value,
@@ -42,7 +43,7 @@ async fn a_node_with_another_list_of_members_is_rejected_and_not_ready() {
     let all = [("a", free_port()), ("b", free_port()), ("c", free_port())];
     // The order of the list and a node's own settings may differ.
     let mut other_ttl = users(source.address);
-    other_ttl.groups[0].ttl_ms = 60_000;
+    other_ttl.set_group("ttlSeconds", 60);
     let a = start_fixed(all[0], fixed_snapshot(&[all[0], all[1]], users(source.address))).await;
     let b = start_fixed(all[1], fixed_snapshot(&[all[1], all[0]], other_ttl)).await;
     a.readiness().ready().await;

@@ -20,6 +20,7 @@ use prost::Message;
 use tokio::net::TcpListener;
 use tonic::Code;
 
+use crate::edit_settings::EditSettings;
 use crate::go_peers::with_go_peers;
 use crate::support::{Cluster, Source, client, get, http, http_put, metric, remove, set, text, users};
 
@@ -98,8 +99,8 @@ async fn respond(State(process): State<Process>, request: Request) -> Response {
 /// Starts a node that shares its ring with a Go process. Also returns a key that the process owns.
 async fn start_beside(library: Library, process: &Process, source: SocketAddr) -> (Cluster, String) {
     let mut configuration = users(source);
-    configuration.loaders[0].timeout_ms = 1_000;
-    configuration.groups[0].ttl_ms = 3_600_000;
+    configuration.set_loader("timeoutMilliseconds", 1_000);
+    configuration.set_group("ttlSeconds", 3600);
     let cluster = Cluster::start(1, with_go_peers(library, vec![process.url.clone()], &configuration)).await;
     let view = cluster.nodes[0].groups().view().unwrap();
     let is_theirs = |key: &String| match view.owner(key.as_bytes()) {

@@ -3,6 +3,7 @@
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 
+use crate::edit_settings::EditSettings;
 use crate::redis_commands::start_key_value;
 use crate::support::{Cluster, Source, http, http_put, users, value};
 
@@ -72,8 +73,8 @@ async fn each_invalid_request_gets_its_problem_type() {
 async fn a_load_that_exceeds_the_concurrency_gets_retry_after() {
     let source = Source::start().await;
     let mut configuration = users(source.address);
-    configuration.loaders[0].max_in_flight = 1;
-    configuration.loaders[0].queue_timeout_ms = 20;
+    configuration.set_loader("concurrency.maxInFlightPerNode", 1);
+    configuration.set_loader("concurrency.queueTimeoutMilliseconds", 20);
     let cluster = Cluster::start(1, configuration).await;
     let address = cluster.nodes[0].data;
     let first = tokio::spawn(async move { http(address, "GET", "/v1/groups/users/keys/slow-1", "").await });
@@ -147,7 +148,7 @@ async fn responses_have_the_headers_for_conditional_requests() {
 async fn a_value_over_the_limit_is_rejected_with_or_without_a_content_length() {
     let source = Source::start().await;
     let mut configuration = users(source.address);
-    configuration.groups[0].max_value_bytes = 1000;
+    configuration.set_group("maxValueBytes", 1000);
     let cluster = Cluster::start(1, configuration).await;
     let address = cluster.nodes[0].data;
     let path = "/v1/groups/users/keys/k";

@@ -6,7 +6,6 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 use groupcache_member::memory::Memory;
 use groupcache_proto::cache::{GetRequest, get_response};
-use groupcache_proto::cluster::{HttpLoader, loader::Kind};
 use parking_lot::Mutex;
 use proptest::prelude::*;
 use proptest::test_runner::{Config as Cases, TestRunner};
@@ -14,7 +13,8 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tonic::Code;
 
-use crate::support::{Cluster, changed, client, configuration, get, start};
+use crate::edit_settings::EditSettings;
+use crate::support::{Cluster, changed, client, get, start, with_http_loader};
 
 /// An HTTP server whose values are the decoded keys. Keys with `!` get special responses.
 struct WebServer {
@@ -91,9 +91,6 @@ fn response(target: &str) -> Vec<u8> {
 }
 
 /// A configuration with an HTTP loader.
-fn with_http_loader(url: &str) -> groupcache_proto::cluster::Configuration {
-    configuration(Kind::Http(HttpLoader { url: url.to_owned() }))
-}
 
 #[tokio::test]
 async fn each_response_of_the_loader_gets_its_result() {
@@ -206,7 +203,7 @@ fn keys_of_any_bytes_reach_the_loader_unchanged() {
 async fn the_age_of_a_loaded_value_is_subtracted_from_its_ttl() {
     let web = start_web_server().await;
     let mut configuration = with_http_loader(&web.url);
-    configuration.groups[0].ttl_ms = 60_000;
+    configuration.set_group("ttlSeconds", 60);
     let cluster = Cluster::start(1, configuration).await;
     let mut client = client(&cluster.nodes[0]).await;
     for (key, max_ttl) in [("new", 60_000), ("!aged", 10_000)] {

@@ -19,6 +19,7 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tonic::Code;
 
+use crate::edit_settings::EditSettings;
 use crate::support::{
     Cluster, Source, apply, changed, client, get, http_put, metric, set, start, users, value,
 };
@@ -28,8 +29,8 @@ const MAX_VALUE_BYTES: usize = 8 << 20;
 
 fn large_values(source: &Source) -> Configuration {
     let mut configuration = users(source.address);
-    configuration.groups[0].max_value_bytes = u32::try_from(MAX_VALUE_BYTES).unwrap();
-    configuration.groups[0].max_bytes = 128 << 20;
+    configuration.set_group("maxValueBytes", MAX_VALUE_BYTES);
+    configuration.set_group("maxBytes", 128 << 20);
     configuration
 }
 

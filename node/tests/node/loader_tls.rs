@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use axum::extract::Path;
 use axum::routing;
-use groupcache_proto::cluster::loader::Kind;
-use groupcache_proto::cluster::{ApplyResponse, GrpcLoader, HttpLoader, LoaderTls};
+use groupcache_proto::cluster::ApplyResponse;
 use groupcache_proto::loader::loader_service_server::LoaderServiceServer;
 use groupcache_ring::Version;
+use groupcache_settings::loader::LoaderTls;
 use http::{HeaderMap, StatusCode, Uri};
 use hyper_util::rt::{TokioExecutor, TokioIo};
 use hyper_util::server::conn::auto;
@@ -20,11 +20,13 @@ use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 use rustls::server::WebPkiClientVerifier;
 use rustls::server::danger::ClientCertVerifier;
 use rustls::{RootCertStore, ServerConfig};
+use serde_json::{Value, json};
 use tokio::net::TcpListener;
 use tokio_rustls::TlsAcceptor;
 use tonic::service::Routes;
 use tower::util::MapRequestLayer;
 
+use crate::edit_settings::EditSettings;
 use crate::support::{Cluster, Source, apply, client, configuration, get, text, users};
 
 /// A server name that only occurs in certificates, not in DNS.
@@ -156,16 +158,17 @@ impl TlsLoader {
         TlsLoader { address, server_config, calls }
     }
 
-    fn grpc(&self) -> Kind {
+    fn grpc(&self) -> Value {
         self.grpc_for("")
     }
 
-    fn grpc_for(&self, authority: &str) -> Kind {
-        Kind::Grpc(GrpcLoader { target: self.address.to_string(), authority: authority.to_owned() })
+    fn grpc_for(&self, authority: &str) -> Value {
+        let authority = (!authority.is_empty()).then_some(authority);
+        json!({"grpc": {"target": self.address, "authority": authority}})
     }
 
-    fn http(&self) -> Kind {
-        Kind::Http(HttpLoader { url: format!("https://{}/users/{{key}}", self.address) })
+    fn http(&self) -> Value {
+        json!({"http": {"url": format!("https://{}/users/{{key}}", self.address)}})
     }
 }
 
@@ -191,10 +194,10 @@ impl TestNode {
     }
 
     /// Replaces the loader.
-    async fn set_loader(&mut self, kind: Kind, tls: Option<LoaderTls>) -> ApplyResponse {
+    async fn set_loader(&mut self, kind: Value, tls: Option<LoaderTls>) -> ApplyResponse {
         self.sequence += 1;
         self.cluster.configuration = configuration(kind);
-        self.cluster.configuration.loaders[0].tls = tls;
+        self.cluster.configuration.set_loader("tls", json!(tls));
         apply(&self.cluster.nodes[0], self.cluster.snapshot(Version::new(1, self.sequence))).await
     }
 
@@ -208,7 +211,7 @@ impl TestNode {
     }
 
     /// Replaces the loader, and gets a key from it.
-    async fn get_from(&mut self, kind: Kind, tls: Option<LoaderTls>) -> Result<(), String> {
+    async fn get_from(&mut self, kind: Value, tls: Option<LoaderTls>) -> Result<(), String> {
         let answer = self.set_loader(kind, tls).await;
         assert_eq!(answer.faults, Vec::<String>::new());
         self.get_new_key().await
@@ -228,7 +231,7 @@ async fn loaders_with_a_valid_certificate_are_called() {
     assert_eq!(node.get_from(by_name.grpc_for("users.example:443"), ours.trusted(None)).await, Ok(()));
     // The bundle may have several CAs.
     let several = format!("{}# and ours\n{}", Authority::new("theirs").pem, ours.pem);
-    let several = LoaderTls { ca_bundle: Some(several), server_name: None };
+    let several = LoaderTls { ca_bundle: Some(several), ..LoaderTls::default() };
     assert_eq!(node.get_from(by_address.grpc(), Some(several)).await, Ok(()));
 
     let calls: Vec<String> = by_name.calls.lock().iter().map(|call| call.uri.to_string()).collect();
@@ -277,7 +280,7 @@ async fn a_loader_with_tls_settings_is_never_called_without_tls() {
     let plain = Source::start().await;
     let mut node = TestNode::start().await;
     let target = plain.address.to_string();
-    let grpc = Kind::Grpc(GrpcLoader { target, authority: String::new() });
+    let grpc = json!({"grpc": {"target": target}});
     let failure = node.get_from(grpc, ours.trusted(None)).await.unwrap_err();
     assert!(failure.contains("InvalidContentType"), "{failure}");
     assert_eq!(plain.loads_of("key-2"), 0);
@@ -306,7 +309,7 @@ async fn certificate_authorities_can_be_replaced_while_the_node_runs() {
         // The open connection was trusted under the old settings, and is no longer used.
         let failure = node.get_from(kind.clone(), new.trusted(None)).await.unwrap_err();
         assert!(failure.contains("UnknownIssuer"), "{failure}");
-        let both = LoaderTls { ca_bundle: Some(format!("{}{}", old.pem, new.pem)), server_name: None };
+        let both = LoaderTls { ca_bundle: Some(format!("{}{}", old.pem, new.pem)), ..LoaderTls::default() };
         assert_eq!(node.get_from(kind.clone(), Some(both)).await, Ok(()));
         *loader.server_config.lock() = Arc::new(new.server_config("127.0.0.1", 2100));
         assert_eq!(node.get_from(kind, new.trusted(None)).await, Ok(()));
@@ -320,7 +323,7 @@ async fn a_snapshot_with_an_invalid_ca_bundle_is_rejected() {
     let mut node = TestNode::start().await;
     assert_eq!(node.get_from(loader.grpc(), ours.trusted(None)).await, Ok(()));
     let truncated =
-        LoaderTls { ca_bundle: Some(ours.pem[..ours.pem.len() / 2].to_owned()), server_name: None };
+        LoaderTls { ca_bundle: Some(ours.pem[..ours.pem.len() / 2].to_owned()), ..LoaderTls::default() };
     let answer = node.set_loader(loader.grpc(), Some(truncated)).await;
     let fault = "loaders[source].tls.caBundle cannot be read as PEM text: the line -----END CERTIFICATE----- is missing";
     assert!(answer.faults.len() == 1 && answer.faults[0].contains(fault), "{:?}", answer.faults);

@@ -15,6 +15,7 @@ mod content_types;
 mod data_tls;
 mod dev;
 mod drain;
+mod edit_settings;
 mod fills;
 mod fixed;
 mod fixtures;

@@ -13,6 +13,7 @@ use prost::Message;
 use tokio::time::{sleep, timeout};
 use tonic::Code;
 
+use crate::edit_settings::EditSettings;
 use crate::support::{
     Cluster, Source, apply, changed, client, cluster_client, config, metric, remove, snapshot, start, users,
     value,
@@ -164,7 +165,7 @@ async fn a_node_with_an_older_snapshot_fetches_the_newer_one_from_a_peer() {
     let cluster = Cluster::start(3, users(source.address)).await;
     let [a, b, c] = &cluster.nodes[..] else { panic!("three nodes") };
     let mut newer = cluster.snapshot(Version::new(1, 2));
-    newer.configuration.as_mut().unwrap().groups[0].ttl_ms = 60_000;
+    newer.configuration.as_mut().unwrap().set_group("ttlSeconds", 60);
     apply(a, newer).await;
     // Node b learns of the newer version from a's request.
     value(a, &cluster.key_of(1, "key")).await;
@@ -187,11 +188,7 @@ async fn a_node_fetches_a_newer_snapshot_before_it_answers_unknown_group() {
     let source = Source::start().await;
     let cluster = Cluster::start(2, users(source.address)).await;
     let mut newer = cluster.snapshot(Version::new(1, 2));
-    let groups = &mut newer.configuration.as_mut().unwrap().groups;
-    let mut new_group = groups[0].clone();
-    new_group.name = "new".into();
-    new_group.aliases.clear();
-    groups.push(new_group);
+    newer.configuration.as_mut().unwrap().add_group("new");
     apply(&cluster.nodes[0], newer).await;
     let key = cluster.key_of(1, "key");
     let mut client = crate::support::client(&cluster.nodes[0]).await;

@@ -9,6 +9,7 @@ use tokio::time::{Duration, sleep};
 use tonic::Code;
 
 use crate::content_types::header;
+use crate::edit_settings::EditSettings;
 use crate::support::{Cluster, Source, client, get, http, send_raw, text, users};
 
 const ONLY_IF_CACHED: &str = "cache-control: max-age=60, Only-If-Cached\r\n";
@@ -62,10 +63,9 @@ async fn every_node_and_protocol_looks_at_the_owner_without_loading() {
 async fn an_expired_value_is_neither_served_nor_refreshed() {
     let source = Source::start().await;
     let mut configuration = users(source.address);
-    let group = &mut configuration.groups[0];
-    group.ttl_ms = 200;
-    group.negative_ttl_ms = 0;
-    group.stale_while_revalidate_ms = 600_000;
+    configuration.set_group("ttlSeconds", 0.2);
+    configuration.set_group("negativeTtlSeconds", ());
+    configuration.set_group("staleWhileRevalidateSeconds", 600);
     let cluster = Cluster::start(1, configuration).await;
     let node = &cluster.nodes[0];
     let path = "/v1/groups/users/keys/k";

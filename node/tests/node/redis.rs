@@ -2,12 +2,12 @@
 
 use std::time::Duration;
 
-use groupcache_proto::cluster::Group;
 use groupcache_ring::Version;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
+use crate::edit_settings::EditSettings;
 use crate::incoming::start_nodes;
 use crate::support::{Cluster, Source, apply, client, get, http_put, metric, users};
 use crate::tokens::{READER, start_with_tokens};
@@ -271,8 +271,7 @@ async fn a_pipeline_can_exceed_the_memory_for_responses() {
     source.put("medium", &medium);
     // One connection may have 1 MiB of unsent responses.
     let mut cluster = start_with_memory(&source, 256 << 20).await;
-    let others = Group { name: "others".into(), aliases: vec![], ..cluster.configuration.groups[0].clone() };
-    cluster.configuration.groups.push(others);
+    cluster.configuration.add_group("others");
     apply(&cluster.nodes[0], cluster.snapshot(Version::new(1, 2))).await;
     let mut client = Client::connect(&cluster, 0).await;
     let large = format!("$614400\r\n{large}\r\n");
@@ -318,7 +317,7 @@ async fn with_a_single_group_a_token_allows_keys_with_a_colon() {
         client.call(refused, "-NOPERM ").await;
         client.read_line().await;
     }
-    cluster.configuration.groups.truncate(1);
+    cluster.configuration.edit(|settings| settings["groups"].as_array_mut().unwrap().truncate(1));
     apply(&cluster.nodes[0], cluster.snapshot(Version::new(1, 2))).await;
     client.call("GET a:b", "$3\r\na:b\r\n").await;
     client.call("MGET a:b users:c", "*2\r\n$3\r\na:b\r\n$1\r\nc\r\n").await;

@@ -2,9 +2,9 @@
 
 use std::time::Duration;
 
-use groupcache_proto::cluster::Group;
 use tokio::time::timeout;
 
+use crate::edit_settings::EditSettings;
 use crate::redis::Client;
 use crate::support::{Cluster, Source, http, users};
 
@@ -66,11 +66,7 @@ async fn no_invalidation_is_sent_inside_a_reply_that_has_begun() {
 async fn a_removal_by_tag_does_not_affect_the_clients_of_another_group() {
     let source = Source::start().await;
     let mut configuration = users(source.address);
-    configuration.groups.push(Group {
-        name: "pages".into(),
-        aliases: vec![],
-        ..configuration.groups[0].clone()
-    });
+    configuration.add_group("pages");
     let cluster = Cluster::start(1, configuration).await;
     let mut reader = Client::connect_tracking(&cluster, 0).await;
     reader.call("GET users:a", "$1\r\na\r\n").await;

@@ -3,7 +3,6 @@
 use axum::Router;
 use bytes::Bytes;
 use groupcache_client::client::Client;
-use groupcache_proto::cluster::{HttpLoader, loader::Kind};
 use http::{StatusCode, Uri};
 use tokio::net::TcpListener;
 use tokio::time::Duration;
@@ -11,7 +10,7 @@ use tonic::Code;
 use tonic_types::StatusExt;
 
 use crate::content_types::header;
-use crate::support::{Cluster, client, configuration, get, http};
+use crate::support::{Cluster, client, get, http, with_http_loader};
 
 /// Two nodes, and a source that answers the status with which the key begins.
 async fn start() -> Cluster {
@@ -29,7 +28,7 @@ async fn start() -> Cluster {
         (status, [header], if status == StatusCode::NO_CONTENT { "" } else { "{}" })
     };
     tokio::spawn(async move { axum::serve(listener, Router::new().fallback(answer)).await });
-    Cluster::start(2, configuration(Kind::Http(HttpLoader { url }))).await
+    Cluster::start(2, with_http_loader(&url)).await
 }
 
 #[tokio::test]

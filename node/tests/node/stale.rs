@@ -2,14 +2,14 @@
 
 use groupcache_proto::cache::Source as AnswerSource;
 
+use crate::edit_settings::EditSettings;
 use crate::support::{Cluster, Source, client, get, http, text, users};
 
 /// Starts nodes with a group whose values are stale after 1 ms, and may be returned for another minute.
 async fn start_with_stale_values(nodes: usize, source: &Source) -> Cluster {
     let mut configuration = users(source.address);
-    let group = &mut configuration.groups[0];
-    group.ttl_ms = 1;
-    group.stale_while_revalidate_ms = 60_000;
+    configuration.set_group("ttlSeconds", 0.001);
+    configuration.set_group("staleWhileRevalidateSeconds", 60);
     Cluster::start(nodes, configuration).await
 }
 

@@ -23,6 +23,7 @@ use groupcache_proto::loader::{self, LoadManyRequest, LoadManyResponse, LoadRequ
 use groupcache_ring::{Member, Snapshot, State, Version};
 use parking_lot::Mutex;
 use prost::Message;
+use serde_json::json;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::Semaphore;
@@ -116,38 +117,32 @@ impl LoaderService for Source {
 
 /// A configuration with the group `users` and a gRPC loader at `address`.
 pub(crate) fn users(address: SocketAddr) -> Configuration {
-    let kind = cluster::loader::Kind::Grpc(cluster::GrpcLoader {
-        target: address.to_string(),
-        authority: String::new(),
-    });
-    configuration(kind)
+    configuration(json!({"grpc": {"target": address}}))
+}
+
+/// A configuration with the group `users` and an HTTP loader.
+pub(crate) fn with_http_loader(url: &str) -> Configuration {
+    configuration(json!({"http": {"url": url}}))
 }
 
 /// A configuration with the group `users` and this loader.
-pub(crate) fn configuration(kind: cluster::loader::Kind) -> Configuration {
+pub(crate) fn configuration(mut loader: serde_json::Value) -> Configuration {
+    loader["name"] = json!("source");
+    loader["timeoutMilliseconds"] = json!(10_000);
+    let group = json!({
+        "name": "users",
+        "aliases": ["old/users"],
+        "loaderName": "source",
+        "maxBytes": "16Mi",
+        "negativeTtlSeconds": 60,
+    });
     Configuration {
-        groups: vec![cluster::Group {
-            name: "users".into(),
-            aliases: vec!["old/users".into()],
-            loader: "source".into(),
-            max_bytes: 16 << 20,
-            hot_percent: 11,
-            negative_ttl_ms: 60_000,
-            ..Default::default()
-        }],
-        loaders: vec![cluster::Loader {
-            name: "source".into(),
-            kind: Some(kind),
-            timeout_ms: 10_000,
-            ..Default::default()
-        }],
+        settings: json!({"groups": [group], "loaders": [loader]}).to_string(),
         // Short, because a new node has no read lease until this time has passed, but long enough for heartbeats on a
         // busy host.
         staleness_bound_ms: 2_000,
         purge_timeout_ms: 1_000,
-        longest_staleness_bound_ms: 0,
-        settings: String::new(),
-        access: None,
+        ..Configuration::default()
     }
 }
 

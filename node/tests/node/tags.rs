@@ -8,7 +8,6 @@ use axum::Router;
 use groupcache_client::client::{Client, SetOptions};
 use groupcache_control::configuration::to_wire;
 use groupcache_proto::cache::{RemoveMatchingRequest, SetRequest};
-use groupcache_proto::cluster::{HttpLoader, loader::Kind};
 use groupcache_proto::inspect::inspect_service_client::InspectServiceClient;
 use groupcache_proto::inspect::{ExplainRequest, StatusRequest};
 use groupcache_ring::Version;
@@ -19,7 +18,7 @@ use tonic::Code;
 
 use crate::redis_commands::start_key_value;
 use crate::support::{
-    Cluster, Source, apply, channel, client, configuration, http, http_put, set, snapshot, users, value,
+    Cluster, Source, apply, channel, client, http, http_put, set, snapshot, users, value, with_http_loader,
 };
 use crate::tokens::{READER, WRITER, authorized, start_with_tokens};
 
@@ -38,7 +37,7 @@ async fn start_shop() -> Cluster {
         (status, [header], responses.fetch_add(1, Ordering::Relaxed).to_string())
     };
     tokio::spawn(async move { axum::serve(listener, Router::new().fallback(answer)).await });
-    Cluster::start(3, configuration(Kind::Http(HttpLoader { url }))).await
+    Cluster::start(3, with_http_loader(&url)).await
 }
 
 fn by_tag(group: &str, tag: &str) -> RemoveMatchingRequest {

@@ -11,7 +11,7 @@ use groupcache_proto::cache::{
     stream_request, stream_response,
 };
 use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
-use groupcache_proto::cluster::{self, Access, Configuration, DescribeRequest, TokenRule, Verb};
+use groupcache_proto::cluster::{Access, Configuration, DescribeRequest, TokenRule, Verb};
 use groupcache_proto::family;
 use groupcache_proto::family::group_cache_client::GroupCacheClient;
 use groupcache_ring::Version;
@@ -22,6 +22,7 @@ use tonic::{Code, Request, Status};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 
+use crate::edit_settings::EditSettings;
 use crate::support::{
     Cluster, Source, apply, channel, client, config, get, http, http_put, metric, remove, send_raw, set,
     text, users,
@@ -42,8 +43,7 @@ pub(crate) fn rule(name: &str, groups: &[&str], verbs: &[Verb]) -> TokenRule {
 /// A configuration with the groups `users` and `orders`, and these rules.
 fn with_rules(source: &Source, tokens: Vec<TokenRule>) -> Configuration {
     let mut configuration = users(source.address);
-    let orders = cluster::Group { name: "orders".into(), aliases: vec![], ..configuration.groups[0].clone() };
-    configuration.groups.push(orders);
+    configuration.add_group("orders");
     configuration.access = Some(Access { open: false, tokens });
     configuration
 }

@@ -22,6 +22,7 @@ use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout};
 use tonic::Code;
 
+use crate::edit_settings::EditSettings;
 use crate::support::{Cluster, Source, changed, client, get, metric, start, users, value};
 
 /// Makes a request for a key.
@@ -124,7 +125,8 @@ pub(crate) async fn start_with_memory(source: &Source, memory: u64) -> Cluster {
     let node = start(changed("a", |member| member.memory = Memory::detect(Some(memory), 75))).await;
     let mut configuration = users(source.address);
     // On a busy host many loads at once wait longer than the default allows, and delay the heartbeats.
-    (configuration.loaders[0].queue_timeout_ms, configuration.staleness_bound_ms) = (10_000, 8_000);
+    configuration.set_loader("concurrency.queueTimeoutMilliseconds", 10_000);
+    configuration.staleness_bound_ms = 8_000;
     let cluster = Cluster { nodes: vec![node], configuration };
     let pushed = cluster.snapshot(groupcache_ring::Version::new(1, 1));
     assert_eq!(crate::support::apply(&cluster.nodes[0], pushed).await.faults, Vec::<String>::new());
