@@ -129,7 +129,7 @@ impl Cache {
         read: impl FnOnce(&Record<'_>) -> T,
     ) -> Option<(Hit, T)> {
         self.store.read_hashed(hash, key, |entry| {
-            if self.hiding.hides(*entry) {
+            if self.hiding.hides(entry) {
                 return None;
             }
             entry.header.counter.note(second);
@@ -140,7 +140,7 @@ impl Cache {
     /// Returns what `visit` reads of the key's entry, unless that is [hidden](Caches::hide).
     #[inline]
     fn read<T>(&self, key: &[u8], visit: impl FnOnce(&Record<'_>) -> Option<T>) -> Option<T> {
-        self.store.read(key, |entry| if self.hiding.hides(*entry) { None } else { visit(entry) })
+        self.store.read(key, |entry| if self.hiding.hides(entry) { None } else { visit(entry) })
     }
 
     /// The key's value if it has validators, however long ago it expired. This does not count as a use of the entry.
@@ -198,8 +198,8 @@ impl Cache {
     /// Frees the hidden entries in one step of a [scan](Cache::scan). Returns their keys, and the next position.
     pub fn sweep(&self, from: Position) -> (Vec<Key>, Option<Position>) {
         let mut keys = Vec::new();
-        let next = self.scan(from, &mut |entry| keys.extend(self.hiding.hides(*entry).then(|| entry.key())));
-        keys.retain(|key| self.store.remove_if(key.as_bytes(), |entry| self.hiding.hides(*entry)));
+        let next = self.scan(from, &mut |entry| keys.extend(self.hiding.hides(entry).then(|| entry.key())));
+        keys.retain(|key| self.store.remove_if(key.as_bytes(), |entry| self.hiding.hides(entry)));
         (keys, next)
     }
 
@@ -405,7 +405,7 @@ impl Caches {
 
     /// True if the key has a hidden entry.
     pub fn is_hidden(&self, key: &[u8]) -> bool {
-        self.both().any(|cache| cache.store.matches(key, |entry| cache.hiding.hides(*entry)))
+        self.both().any(|cache| cache.store.matches(key, |entry| cache.hiding.hides(entry)))
     }
 
     /// The times of the invalidations whose entries have not been swept.

@@ -9,7 +9,7 @@ use crate::cache::place::MAX_CELLS;
 /// The largest cell. Longer records fill whole pages of the operating system, which the allocator can return.
 const MAX_CELL_BYTES: usize = 16 << 10;
 
-/// Copying up to this many bytes costs about as much as updating the reference count of a shared buffer.
+/// Copying up to this many bytes costs about as much as the cache miss on the way to a separate buffer.
 const CHEAP_COPY_BYTES: usize = 256;
 
 /// The limit for the cells of one page together.
@@ -35,7 +35,9 @@ const BUFFER_CELL_BYTES: usize = 24;
 /// `Bytes` allocates its reference count separately.
 const REFERENCE_COUNT_BYTES: usize = 32;
 
-const OS_PAGE_BYTES: usize = 4 << 10;
+/// The page size for which the node's allocator is built.
+const OS_PAGE_BYTES: usize =
+    if cfg!(all(target_os = "linux", target_arch = "aarch64")) { 64 << 10 } else { 4 << 10 };
 
 const PACKED_CLASSES: usize = class_number(MAX_CELL_BYTES) + 1;
 
@@ -78,11 +80,12 @@ impl Class {
 
     /// The class for a record of this length.
     pub(super) fn of(bytes: usize) -> Class {
-        if bytes < MAX_PACKED_BYTES.load(Ordering::Relaxed) {
-            Class(class_number(bytes) as u8)
-        } else {
-            Class::BUFFERED
-        }
+        if bytes < MAX_PACKED_BYTES.load(Ordering::Relaxed) { Class::packed(bytes) } else { Class::BUFFERED }
+    }
+
+    /// The class with the smallest cell for this length.
+    pub(super) fn packed(bytes: usize) -> Class {
+        Class(class_number(bytes) as u8)
     }
 
     pub(super) fn number(self) -> usize {
@@ -179,7 +182,7 @@ mod tests {
     #[test]
     fn each_length_gets_the_smallest_cell_that_holds_it_and_little_overhead() {
         for bytes in 1..=MAX_CELL_BYTES {
-            let class = Class(class_number(bytes) as u8);
+            let class = Class::packed(bytes);
             assert!(class.cell_bytes() >= bytes, "{bytes}");
             assert!(class.0 == 0 || Class(class.0 - 1).cell_bytes() < bytes, "{bytes}");
             assert!(class.charge(bytes) as usize <= bytes + bytes / 10 + 56, "{bytes}");
@@ -188,7 +191,7 @@ mod tests {
 
     #[test]
     fn blocks_are_rounded_as_jemalloc_rounds_them() {
-        let sizes = [0, 9, 128, 129, 1_025, 14_337, 16_385, 51_220].map(allocated_size);
-        assert_eq!(sizes, [0, 16, 128, 160, 1_280, 16_384, 20_480, 53_248]);
+        let sizes = [0, 9, 128, 129, 1_025, 14_337, 16_385, 12 * OS_PAGE_BYTES + 1].map(allocated_size);
+        assert_eq!(sizes, [0, 16, 128, 160, 1_280, 16_384, 20_480, 13 * OS_PAGE_BYTES]);
     }
 }

@@ -50,7 +50,6 @@ impl Page {
             header: &self.headers[cell],
             cell: &self.cells[cell * self.cell_bytes..][..self.cell_bytes],
             buffer: self.buffers.get(cell),
-            class: self.class,
         }
     }
 

@@ -89,7 +89,6 @@ pub struct Record<'a> {
     pub(super) header: &'a Header,
     pub(super) cell: &'a [u8],
     pub(super) buffer: Option<&'a Buffer>,
-    pub(super) class: Class,
 }
 
 impl<'a> Record<'a> {
@@ -104,7 +103,7 @@ impl<'a> Record<'a> {
 
     /// The bytes that the entry is charged with.
     pub fn charge(&self) -> u64 {
-        self.field(HAS_CHARGE).unwrap_or_else(|| self.class.charge(self.size()))
+        self.field(HAS_CHARGE).unwrap_or_else(|| self.class().charge(self.size()))
     }
 
     /// The key's bytes.
@@ -174,6 +173,10 @@ impl<'a> Record<'a> {
     #[inline(always)]
     pub fn source_version(&self) -> Option<u64> {
         self.field(HAS_VERSION)
+    }
+
+    pub(super) fn class(&self) -> Class {
+        if self.buffer.is_some() { Class::BUFFERED } else { Class::packed(self.cell.len()) }
     }
 
     /// See [`Age`].

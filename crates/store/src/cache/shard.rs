@@ -65,13 +65,12 @@ impl Shard {
     /// The key's record, and where it is.
     #[inline(always)]
     pub(super) fn find(&self, hash: u64, key: &[u8]) -> Option<(Place, Record<'_>)> {
-        for place in self.index.table(hash).iter_hash(hash) {
-            let record = self.pages.record(*place);
-            if record.key_bytes() == key {
-                return Some((*place, record));
-            }
-        }
-        None
+        let mut found = None;
+        let place = self
+            .index
+            .table(hash)
+            .find(hash, |place| found.insert(self.pages.record(*place)).key_bytes() == key)?;
+        Some((*place, found?))
     }
 
     /// A record that probably has this hash, without a look at it.

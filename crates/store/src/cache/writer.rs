@@ -81,7 +81,7 @@ impl Writer<'_> {
             let queue = former.header.queue();
             // That the key was loaded or Set again is a use.
             uses = former.header.counter.uses() + 1;
-            if former.class == class {
+            if former.class() == class {
                 self.books.queues.remove(place, queue, former.charge());
                 reused = Some(place);
             } else {
@@ -176,7 +176,7 @@ impl Writer<'_> {
 
     fn remove_at(&mut self, shard: &mut Shard, hash: u64, place: Place) {
         let record = shard.pages.record(place);
-        let class = record.class;
+        let class = record.class();
         self.books.queues.remove(place, record.header.queue(), record.charge());
         self.books.allocated -= shard.allocated();
         let freed = shard.remove(hash, place, &self.shards.hasher);
