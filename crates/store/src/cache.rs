@@ -181,8 +181,8 @@ impl Cache {
     /// One step of a scan, which visits up to about 1,000 entries, hidden ones too. Returns the position of the next
     /// step; `None` at the end. `visit` runs under a lock, and must not use the cache.
     ///
-    /// A scan from the default position visits each key exactly once that has an entry all the while, and others at most
-    /// once.
+    /// A scan from the default position visits each key exactly once that has an entry all the while, and others at
+    /// most once.
     pub fn scan(&self, from: Position, visit: &mut dyn FnMut(&Record<'_>)) -> Option<Position> {
         self.store.scan(from, visit)
     }

@@ -13,7 +13,7 @@ pub mod compare;
 pub mod copy;
 pub mod driver;
 pub mod keys;
-pub mod predictions;
 pub mod pauses;
+pub mod predictions;
 pub mod tags;
 pub mod trace;

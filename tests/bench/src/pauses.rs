@@ -1,7 +1,7 @@
 //! The longest pause of a Get, a load and a Remove while a large cache grows, turns over and shrinks.
 //!
-//! One group runs on one thread, so a pause includes the steps of its background tasks. Pauses are measured in CPU time,
-//! which other processes do not affect.
+//! One group runs on one thread, so a pause includes the steps of its background tasks. Pauses are measured in CPU
+//! time, which other processes do not affect.
 
 use std::sync::Arc;
 use std::time::Duration;

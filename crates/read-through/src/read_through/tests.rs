@@ -229,16 +229,12 @@ impl Peers for SilentPeers {
     }
 }
 
-/// Otherwise a slow source and changing budgets would keep several caches in memory at the same time.
+/// Otherwise a slow source and repeated flushes would keep several caches in memory at the same time.
 #[tokio::test(start_paused = true)]
 async fn running_flights_do_not_keep_a_replaced_cache_in_memory() {
     let loader = Arc::new(FnLoader::new("slow", |_| std::future::pending()));
-    let group = ReadThrough::new(
-        Settings::new("g", 8 << 20),
-        loader.clone(),
-        Arc::new(SilentPeers),
-        Leases::standalone(),
-    );
+    let group =
+        ReadThrough::new(Settings::new("g", 8 << 20), loader, Arc::new(SilentPeers), Leases::standalone());
     let version = Version::new(1, 1);
     let members = vec![Member::active("a", "h:1"), Member::active("b", "h:2")];
     let snapshot = groupcache_ring::Snapshot::new("u", version, version, Vec::new(), members).unwrap();
@@ -258,7 +254,7 @@ async fn running_flights_do_not_keep_a_replaced_cache_in_memory() {
         "some loads and some fetches"
     );
     let former = Arc::downgrade(&group.cache.state.load().caches);
-    group.configure(Settings::new("g", 4 << 20), loader);
+    group.cache.on_lease_expiry();
     while former.strong_count() > 0 {
         assert!(
             !gets.iter().any(tokio::task::JoinHandle::is_finished),
@@ -287,15 +283,14 @@ async fn a_time_that_the_clock_cannot_count_is_no_limit() {
 
 /// Monitoring would take a counter that goes back for a restart.
 #[test]
-fn the_count_of_evictions_never_goes_back_while_budgets_change() {
+fn the_count_of_evictions_never_goes_back_while_caches_are_replaced() {
     let loader = Arc::new(FnLoader::new("none", |_| async { Ok(Loaded::not_found()) }));
-    let small = |n: u64| Settings { hot_percent: 0, ..Settings::new("g", 4_096 + n % 2) };
-    let group = ReadThrough::alone(small(0), loader.clone());
+    let group = ReadThrough::alone(Settings { hot_percent: 0, ..Settings::new("g", 512) }, loader);
     let done = std::sync::atomic::AtomicBool::new(false);
     std::thread::scope(|scope| {
         scope.spawn(|| {
-            for round in 1..3_000 {
-                for n in 0..40 {
+            for _ in 1..3_000 {
+                for n in 0..12 {
                     let purge_state = group.cache.generations.purge_state(n.into(), Instant::now());
                     let outcome = Outcome::NotFound;
                     let loaded = Instant::now();
@@ -308,7 +303,7 @@ fn the_count_of_evictions_never_goes_back_while_budgets_change() {
                         Asked::Source(purge_state),
                     );
                 }
-                group.configure(small(round), loader.clone());
+                group.cache.on_lease_expiry();
             }
             done.store(true, Ordering::Relaxed);
         });
