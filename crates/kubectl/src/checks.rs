@@ -67,7 +67,9 @@ pub(crate) async fn of_installation(client: &Client) -> anyhow::Result<Vec<Check
         operator.status.as_ref().and_then(|status| status.available_replicas).unwrap_or(0) == 0
     };
     let name = ["the operator is running", "no running operator was found"];
-    let operator = match operators(client).await {
+    let operators = operators(client).await;
+    let unfinished: Vec<String> = operators.iter().flatten().filter_map(unfinished_rollout).collect();
+    let operator = match operators {
         Ok(operators) if operators.is_empty() => Check::new(
             name,
             Failed,
@@ -93,7 +95,24 @@ pub(crate) async fn of_installation(client: &Client) -> anyhow::Result<Vec<Check
         version,
         Check::new(["CacheClusters are defined", "CacheClusters are not defined"], Failed, unknown, remedy),
         operator,
+        Check::new(
+            ["no rollout of the operator is pending", "the operator's rollout has not finished"],
+            Warning,
+            unfinished,
+            "wait if it was just upgraded; otherwise see `kubectl describe pods` in its namespace, or roll back",
+        ),
     ])
+}
+
+/// Describes a rollout that has not replaced all pods. The old ones keep running, so nothing else shows it.
+fn unfinished_rollout(operator: &Deployment) -> Option<String> {
+    let status = operator.status.as_ref()?;
+    let old = status.replicas? - status.updated_replicas.unwrap_or(0);
+    let causes = status.conditions.iter().flatten().filter(|condition| condition.type_ != "Available");
+    let causes: Vec<&str> = causes.filter_map(|condition| condition.message.as_deref()).collect();
+    (old > 0).then(|| {
+        format!("{} has pods with an old template ({old}): {}", full_name(operator), causes.join(" "))
+    })
 }
 
 /// Checks one cluster. `waiting` lists the pods that are not running, with their states.
@@ -181,6 +200,18 @@ mod tests {
         let [_, problems, _] = super::of_cluster(&cluster, Vec::new());
 
         assert!(format!("{problems:?}").contains("the Secret nope"), "{problems:?}");
+    }
+
+    #[test]
+    fn a_stuck_rollout_of_the_operator_is_reported_with_its_cause() {
+        let finding = |updated: u32| {
+            let condition =
+                json!({"type": "Progressing", "status": "False", "message": "timed out progressing"});
+            let status = json!({"replicas": 3, "updatedReplicas": updated, "conditions": [condition]});
+            super::unfinished_rollout(&serde_json::from_value(json!({"status": status})).unwrap())
+        };
+        assert!(finding(1).unwrap().ends_with("(2): timed out progressing"));
+        assert_eq!(finding(3), None);
     }
 
     #[test]

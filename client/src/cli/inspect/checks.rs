@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use groupcache_proto::inspect::{FeedStatus, GroupStatus, StatusResponse};
 use groupcache_proto::inspection::printable;
+use groupcache_ring::snapshot::MAX_VOTERS;
 
 use crate::cli::check_list::Check;
 use crate::cli::check_list::Verdict::{Failed, Warning};
@@ -49,7 +50,7 @@ pub(super) fn of(nodes: &NodeResponses<StatusResponse>) -> Vec<Check> {
             nodes.unasked(),
             remedy,
         ));
-        checks.extend(of_ring(&nodes.answers));
+        checks.extend(of_ring(&nodes.answers, failures(false).count()));
         checks.extend(of_groups(&nodes.answers));
         checks.extend(of_queries(&nodes.answers));
         checks.extend(of_feeds(&nodes.answers));
@@ -57,11 +58,10 @@ pub(super) fn of(nodes: &NodeResponses<StatusResponse>) -> Vec<Check> {
     checks
 }
 
-fn of_ring(nodes: &[StatusResponse]) -> [Check; 5] {
+fn of_ring(nodes: &[StatusResponse], silent: usize) -> [Check; 5] {
     let each = |finding: fn(&StatusResponse) -> Option<String>| {
         nodes.iter().filter_map(move |node| Some(format!("{}: {}", node.node, finding(node)?)))
     };
-    let members = nodes.iter().map(|node| node.members.len()).max().unwrap_or_default();
     [
         Check::new(
             ["every node is ready", "a node is not ready"],
@@ -87,8 +87,8 @@ fn of_ring(nodes: &[StatusResponse]) -> [Check; 5] {
         Check::new(
             ["the ring can lose a node", "the ring cannot lose a node"],
             Warning,
-            (members < 3).then(|| format!("it has only {members} of 3 members")),
-            "run three nodes or more",
+            no_spare_node(nodes, silent),
+            "run three nodes or more, and restore those that are down",
         ),
         Check::new(
             ["every node has memory to spare", "a node is close to its memory limit"],
@@ -102,6 +102,21 @@ fn of_ring(nodes: &[StatusResponse]) -> [Check; 5] {
             "raise the memory limit, or lower the groups' maxBytes",
         ),
     ]
+}
+
+/// Why one more failure could leave the voters without a majority. `silent` addresses did not answer.
+fn no_spare_node(nodes: &[StatusResponse], silent: usize) -> Option<String> {
+    let members = nodes.iter().map(|node| &node.members).max_by_key(|members| members.len())?;
+    let active: Vec<_> = members.iter().filter(|member| member.state == "Active").collect();
+    if active.len() < 3 {
+        return Some(format!("it has only {} of 3 active members", active.len()));
+    }
+    let answers = || active.iter().filter_map(|member| nodes.iter().find(|node| node.node == member.name));
+    // A member that was not asked may be healthy. Any that is down may be a voter.
+    let down =
+        (active.len() - answers().count()).min(silent) + answers().filter(|node| !node.serves_copies).count();
+    let tolerated = (active.len().min(MAX_VOTERS) - 1) / 2;
+    (down >= tolerated).then(|| format!("it has already lost {down} of {} members", active.len()))
 }
 
 fn of_groups(nodes: &[StatusResponse]) -> [Check; 3] {
@@ -212,4 +227,32 @@ fn differences(nodes: &[StatusResponse], property: impl Fn(&StatusResponse) -> S
         format!("{}: {value}", names.collect::<Vec<_>>().join(", "))
     };
     if values.len() > 1 { values.iter().map(finding).collect() } else { Vec::new() }
+}
+
+#[cfg(test)]
+mod tests {
+    use groupcache_proto::inspect::Member;
+
+    use super::*;
+
+    #[test]
+    fn members_that_are_down_count_against_the_failures_that_a_ring_tolerates() {
+        let can_lose_one = |states: &[&str], answering: usize, silent: usize| {
+            let member =
+                |(at, state): (usize, &&str)| Member { name: at.to_string(), state: (*state).to_owned() };
+            let status = |at: usize| StatusResponse {
+                node: at.to_string(),
+                members: states.iter().enumerate().map(member).collect(),
+                serves_copies: true,
+                ..StatusResponse::default()
+            };
+            no_spare_node(&(0..answering).map(status).collect::<Vec<_>>(), silent).is_none()
+        };
+        assert!(can_lose_one(&["Active"; 3], 3, 0));
+        assert!(can_lose_one(&["Active"; 3], 1, 0), "the others were not asked");
+        assert!(!can_lose_one(&["Active"; 3], 2, 1));
+        assert!(!can_lose_one(&["Active", "Active", "Joining"], 2, 0));
+        assert!(!can_lose_one(&["Active"; 4], 3, 1), "three of them vote");
+        assert!(can_lose_one(&["Active"; 5], 4, 1));
+    }
 }
