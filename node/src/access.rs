@@ -35,6 +35,8 @@ pub struct Access {
     has_warned: Arc<AtomicBool>,
     /// The names of the groups that no caller may flush.
     flush_forbidden: Arc<ArcSwap<Vec<String>>>,
+    /// The names of the groups that no caller can use yet, because they wait for a Secret.
+    pending_groups: Arc<ArcSwap<Vec<String>>>,
 }
 
 #[derive(Debug)]
@@ -101,7 +103,12 @@ impl Access {
     /// Requires no token.
     #[must_use]
     pub fn open() -> Self {
-        Access { token_check: None, has_warned: Arc::default(), flush_forbidden: Arc::default() }
+        Access {
+            token_check: None,
+            has_warned: Arc::default(),
+            flush_forbidden: Arc::default(),
+            pending_groups: Arc::default(),
+        }
     }
 
     /// Requires a token of the directory for each call. Until the rules are known, all calls are rejected.
@@ -141,6 +148,16 @@ impl Access {
     /// Whether no caller may flush the group with this canonical name.
     pub(crate) fn forbids_flush(&self, group: &str) -> bool {
         self.flush_forbidden.load().iter().any(|name| name == group)
+    }
+
+    /// Replaces the names of the groups that wait for a Secret.
+    pub(crate) fn set_pending_groups(&self, groups: Vec<String>) {
+        self.pending_groups.store(Arc::new(groups));
+    }
+
+    /// Whether the group with this name waits for a Secret.
+    pub(crate) fn is_pending(&self, group: &str) -> bool {
+        self.pending_groups.load().iter().any(|name| name == group)
     }
 
     /// Reloads the tokens whenever the directory changes.

@@ -325,6 +325,9 @@ impl CallerCalls<'_> {
             // Without a membership this node does not know its groups yet.
             return Err(GetError::NotReady.into());
         }
+        if self.calls.access.is_pending(name) {
+            return Err(CallError::PendingGroup(name.to_owned()));
+        }
         if is_group_name(name) {
             return Err(CallError::UnknownGroup(name.to_owned()));
         }

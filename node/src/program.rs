@@ -98,6 +98,7 @@ impl Program for NodeProgram {
     fn configure(&self, configuration: ValidConfiguration, view: &View) -> Groups {
         // Apply the rules before the groups, so that no group ever serves an unauthorized caller.
         self.access.set_rules(configuration.access);
+        self.access.set_pending_groups(configuration.pending_groups);
         self.access.forbid_flush(configuration.flush_forbidden);
         self.go.update(configuration.go_peers, view);
         self.redis_group.set(configuration.redis);

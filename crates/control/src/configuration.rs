@@ -20,6 +20,7 @@ use serde_json::{Value, json};
 mod access;
 pub mod held_back;
 mod legacy;
+pub mod pending;
 pub(crate) mod pool;
 
 /// The default staleness bound: a node's read lease expires this long after its last heartbeat.
@@ -132,7 +133,7 @@ pub fn is_equivalent(one: &cluster::Configuration, other: &cluster::Configuratio
         let written = settings(wire).map_or_else(|_| wire.clone(), |settings| to_wire(&settings));
         cluster::Configuration { access: wire.access.clone(), longest_staleness_bound_ms: 0, ..written }
     };
-    one == other || normalized(one) == normalized(other)
+    one == other || (normalized(one) == normalized(other) && pending::groups(one) == pending::groups(other))
 }
 
 /// Converts a configuration of any release back into settings, without checking them.

@@ -46,6 +46,8 @@ pub struct ValidConfiguration {
     pub access: AccessPolicy,
     /// The names of the groups that clients may not flush.
     pub flush_forbidden: Vec<String>,
+    /// The names of the groups that are in the spec, but wait for a Secret.
+    pub pending_groups: Vec<String>,
     /// The change feeds that invalidate entries, each with its database.
     pub change_feeds: Vec<(Database, ChangeFeed)>,
     /// Settings for Go processes that are peers of this node.
@@ -192,6 +194,7 @@ pub fn check(wire: &cluster::Configuration, group_bytes: u64) -> Result<ValidCon
             cache_memory: group_bytes,
             groups: pooled.map(|group| group.name.clone()).collect(),
         },
+        pending_groups: configuration::pending::groups(wire),
         flush_forbidden: protected.map(|group| group.name.clone()).collect(),
         groups: groups.collect(),
         staleness_bound,

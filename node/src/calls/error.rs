@@ -36,6 +36,11 @@ pub enum CallError {
     /// The configuration has no such group.
     #[error("there is no group {0:?} in this cluster; groups are defined in spec.groups")]
     UnknownGroup(String),
+    /// The group is in the spec, but not in effect yet.
+    #[error(
+        "the group {0:?} is waiting for a Secret; the CacheCluster's condition ConfigurationApplied says why"
+    )]
+    PendingGroup(String),
     /// The Get failed.
     #[error(transparent)]
     Get(#[from] GetError),

@@ -10,7 +10,7 @@
 
 use std::collections::{HashMap, HashSet};
 
-use groupcache_control::configuration::{configuration_within, held_back, settings};
+use groupcache_control::configuration::{configuration_within, held_back, pending, settings};
 use groupcache_control::ledger::Ledger;
 use groupcache_control::report::Report;
 use groupcache_crds::CacheCluster;
@@ -72,9 +72,9 @@ impl SpecConfiguration {
                 let current = settings(&ledger.configuration).ok()?;
                 let is_missing = |file: &str| self.missing_files.contains(file);
                 let part = held_back::without_missing(&self.settings, &current, is_missing);
-                configuration_within(&part, self.cache_memory)
-                    .ok()
-                    .filter(|_| self.cache_memory.is_none_or(|most| part.budgets() <= most))
+                let fits = self.cache_memory.is_none_or(|most| part.budgets() <= most);
+                let wire = configuration_within(&part, self.cache_memory).ok().filter(|_| fits)?;
+                Some(pending::with_groups(wire, &self.settings, &part))
             }
             (Some(_), Some(_)) => None,
         }
