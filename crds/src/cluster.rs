@@ -17,6 +17,7 @@ use serde_json::{Map, Value};
 
 use crate::management::{ManagementState, Monitoring, NetworkPolicy, PodDisruptionBudget};
 use crate::metadata::OwnMetadata;
+use crate::rollout::Rollout;
 use crate::scheduling::Scheduling;
 use crate::service::BalancedService;
 use crate::status::CacheClusterStatus;
@@ -237,6 +238,10 @@ pub struct CacheClusterSpec {
     #[serde(default = "default_drain_seconds")]
     #[schemars(range(min = 0, max = 600))]
     pub drain_seconds: i32,
+
+    /// How pods are replaced in a rolling update.
+    #[serde(default)]
+    pub rollout: Rollout,
 
     /// Pod scheduling constraints. Changing them triggers a rolling update.
     #[serde(default)]

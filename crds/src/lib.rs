@@ -6,7 +6,7 @@
 //!   `groupcache-settings`.
 //! * [`tls`]: certificates of the cluster port and the data port.
 //! * [`scheduling`]: pod scheduling; [`metadata`]: user-defined labels and annotations.
-//! * [`service`]: the load-balanced Service.
+//! * [`service`]: the load-balanced Service; [`rollout`]: rolling updates.
 //! * [`management`]: the management state, and optional resources such as the PodDisruptionBudget.
 //! * [`status`]: the status subresource.
 //! * [`manifest`]: the CRD as plain YAML and as a chart template; [`mod@reference`]: the API reference page.
@@ -28,6 +28,7 @@ pub mod management;
 pub mod manifest;
 pub mod metadata;
 pub mod reference;
+pub mod rollout;
 pub mod scheduling;
 pub mod schema;
 pub mod service;

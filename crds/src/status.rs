@@ -14,7 +14,7 @@ pub struct CacheClusterStatus {
     #[serde(skip_serializing_if = "Option::is_none")]
     pub observed_generation: Option<i64>,
 
-    /// Total number of pods.
+    /// Total number of pods, including the surge pod of a rolling update.
     pub replicas: i32,
 
     /// Number of ready pods.

@@ -6,6 +6,7 @@ mod checks;
 mod clients;
 mod compatibility;
 pub(crate) mod compiled;
+mod empty_objects;
 mod examples;
 mod go_client;
 mod instructions;

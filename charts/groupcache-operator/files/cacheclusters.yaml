@@ -84,7 +84,6 @@ spec:
             properties:
               access:
                 description: Bearer token authentication for the data port. If unset, any client that can reach the port has full access.
-                nullable: true
                 properties:
                   secretName:
                     description: |-
@@ -389,6 +388,7 @@ spec:
                           pattern: ^[A-Za-z0-9._:-]+$
                           type: string
                       type: object
+                      x-kubernetes-map-type: atomic
                       x-kubernetes-validations:
                       - fieldPath: .caBundle
                         message: caBundle must be PEM text with at least one certificate (-----BEGIN CERTIFICATE-----)
@@ -872,6 +872,7 @@ spec:
                           - key
                           - secretName
                           type: object
+                          x-kubernetes-map-type: atomic
                         clientCertificate:
                           description: Client certificate that nodes present to the loader (mutual TLS).
                           nullable: true
@@ -887,6 +888,7 @@ spec:
                           required:
                           - secretName
                           type: object
+                          x-kubernetes-map-type: atomic
                         headers:
                           description: Headers added to every request. A gRPC loader receives them as metadata.
                           items:
@@ -1144,6 +1146,7 @@ spec:
                           pattern: ^[A-Za-z0-9._:-]+$
                           type: string
                       type: object
+                      x-kubernetes-map-type: atomic
                       x-kubernetes-validations:
                       - fieldPath: .caBundle
                         message: caBundle must be PEM text with at least one certificate (-----BEGIN CERTIFICATE-----)
@@ -1674,6 +1677,7 @@ spec:
                     nullable: true
                     type: string
                 type: object
+                x-kubernetes-map-type: atomic
               replicas:
                 default: 3
                 description: Number of cache nodes. Can be set by `kubectl scale` and autoscalers. 0 stops all nodes.
@@ -1703,6 +1707,21 @@ spec:
                     description: Resources reserved for each node.
                     maxProperties: 8
                     type: object
+                type: object
+              rollout:
+                default:
+                  maxSurge: 1
+                description: How pods are replaced in a rolling update.
+                properties:
+                  maxSurge:
+                    default: 1
+                    description: |-
+                      Number of extra pods during a rolling update. With 1, the cluster keeps its capacity while a pod is replaced.
+                      With 0, or if there is no room for that pod, the entries that do not fit into the other nodes are lost.
+                    format: int32
+                    maximum: 1.0
+                    minimum: 0.0
+                    type: integer
                 type: object
               scheduling:
                 default:
@@ -2588,6 +2607,7 @@ spec:
                     required:
                     - secretName
                     type: object
+                    x-kubernetes-map-type: atomic
                   peer:
                     default:
                       certificateDays: 90
@@ -2843,7 +2863,7 @@ spec:
                 type: integer
               replicas:
                 default: 0
-                description: Total number of pods.
+                description: Total number of pods, including the surge pod of a rolling update.
                 format: int32
                 type: integer
               selector:

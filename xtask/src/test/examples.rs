@@ -13,7 +13,7 @@ use groupcache_local_kubernetes::tools::{host, run};
 use walkdir::WalkDir;
 
 use crate::quickstart;
-use crate::test::refusals;
+use crate::test::{empty_objects, refusals};
 use crate::tidy::quotes;
 
 /// The CacheCluster CRD, relative to the repository root.
@@ -43,6 +43,7 @@ pub(crate) fn run(server: &ApiServer, namespace: &str, node: &Path, progress: &P
     for file in GOLDEN {
         progress.step(&format!("the API server accepts: {file}"), || check_golden(server, file))?;
     }
+    progress.step("an empty object turns no feature off", || empty_objects::run(server, namespace))?;
     refusals::run(server, namespace, node, progress)
 }
 
