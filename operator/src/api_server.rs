@@ -116,6 +116,13 @@ impl ServerState {
                 self.evicted.push((*name).to_owned());
                 (StatusCode::CREATED, json!({"kind": "Status", "status": "Success"}))
             }
+            (&Method::PATCH, ["pods", _]) => {
+                let mut pod = self.objects[&path].clone();
+                let labels = pod["metadata"]["labels"].as_object_mut().expect("labels");
+                labels.extend(body["metadata"]["labels"].as_object().expect("a patch of labels").clone());
+                labels.retain(|_, value| !value.is_null());
+                (StatusCode::OK, self.store(&path, pod))
+            }
             (&Method::POST, [kind]) => {
                 let path = format!("{kind}/{}", body["metadata"]["name"].as_str().unwrap_or("unnamed"));
                 if self.objects.contains_key(&path) {

@@ -9,6 +9,7 @@ pub mod monitors;
 pub mod mounted;
 pub mod node_secrets;
 pub mod orphans;
+pub mod surge_label;
 
 use groupcache_crds::CacheCluster;
 use groupcache_crds::status::CacheClusterStatus;

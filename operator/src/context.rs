@@ -21,9 +21,9 @@ use tokio_util::sync::CancellationToken;
 use crate::apply::applied::{AppliedPlan, Children};
 use crate::apply::monitors;
 use crate::certificates::{self, OperatorCredentials};
+use crate::decide::capacity::Capacity;
 use crate::decide::pinned::PinnedDefaults;
 use crate::decide::plan::Defaults;
-use crate::decide::room::Room;
 use crate::lease::Claim;
 use crate::names::Key;
 use crate::observe::pods::{self, Problem};
@@ -98,8 +98,8 @@ pub struct ReconcileState {
     pub pinned: Option<PinnedDefaults>,
     /// The scale-down in progress, while excess pods hand off their keys.
     pub scale_down: ScaleDown,
-    /// The pods for which a rollout is making room.
-    pub room: Room,
+    /// The surge pod of a rollout, and the pods for which it is making room.
+    pub capacity: Capacity,
     /// When pods were first found to be missing.
     pub missing_since: Option<Instant>,
     /// The object's generation, and when reconciles began polling for something that triggers no event.

@@ -4,11 +4,13 @@
 //! Membership decisions are in `groupcache-control`, which all control planes share.
 
 pub mod canary;
+pub mod capacity;
 pub mod deferred;
 pub mod pinned;
 pub mod plan;
 pub mod roll;
 pub mod room;
+pub mod surge;
 
 #[cfg(test)]
 mod tests;

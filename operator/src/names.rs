@@ -27,6 +27,8 @@ pub const CLUSTER_LABEL: &str = "groupcache.dev/cluster";
 pub const SERVICE_LABEL: &str = "groupcache.dev/service";
 /// Value of [`SERVICE_LABEL`] on the Service that the operator watches.
 pub const MEMBERS: &str = "members";
+/// Label of the extra pod of a rollout.
+pub const SURGE_LABEL: &str = "groupcache.dev/surge";
 /// Label of all objects that this operator has created.
 pub const MANAGED_BY_LABEL: &str = "app.kubernetes.io/managed-by";
 /// Value of [`MANAGED_BY_LABEL`].

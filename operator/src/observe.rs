@@ -134,7 +134,9 @@ fn partition_pods(
 ) -> (Vec<Pod>, HashMap<String, String>) {
     let is_own = |pod: &Pod| ownership::is_pod_of(&pod.metadata, base, statefulset_uid);
     let (mut own, foreign): (Vec<Pod>, Vec<Pod>) = pods.into_iter().partition(is_own);
-    own.retain(|pod| !has_ended(pod));
+    // A pod that a finalizer holds keeps its name, so it cannot be replaced.
+    let is_held = |pod: &Pod| pod.metadata.deletion_timestamp.is_some() && !pod.finalizers().is_empty();
+    own.retain(|pod| !has_ended(pod) || is_held(pod));
     (own, foreign.into_iter().filter_map(|pod| Some((pod.uid()?, pod.name_any()))).collect())
 }
 

@@ -22,14 +22,14 @@ use tokio::time::Instant;
 use crate::apply::StatusWrite;
 use crate::apply::children::ChildrenState;
 use crate::apply::first_error::FirstError;
-use crate::apply::{children, evict};
+use crate::apply::{children, evict, surge_label};
 use crate::certificates::OperatorCredentials;
 use crate::context::{Context, Error, ReconcileState};
 use crate::decide::deferred::SpecConfiguration;
 use crate::decide::pinned::PinnedDefaults;
-use crate::decide::plan;
 use crate::decide::plan::mounts::Mounts;
 use crate::decide::roll::Rollout;
+use crate::decide::{plan, room, surge};
 use crate::ledger::{recovery, signature, store};
 use crate::names::Key;
 use crate::observe::pods::{NAME_TAKEN, Problem};
@@ -37,7 +37,7 @@ use crate::observe::rejected_pods;
 use crate::observe::{ClusterState, observe, version_in};
 use crate::push::{Target, VersionedSnapshot};
 use crate::report::status::Facts;
-use crate::report::{events, status};
+use crate::report::{events, security, status};
 use crate::{apply, certificates};
 
 /// The resync interval, because watches can miss events.
@@ -75,7 +75,7 @@ pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Acti
         problems.push(Problem { reason: NAME_TAKEN, text: text.clone() });
         return without_ledger(cluster, context, &problems, now).await;
     }
-    problems.extend(missing_pods(cluster, context, &statefulset, &observed, &mut state, &mut errors).await);
+    let missing = missing_pods(cluster, context, &statefulset, &observed, &mut state, &mut errors).await;
     let reports = context.push.reports(&key).all();
     let nodes = certificates::nodes(&observed.endpoints, &reports);
     let updated = certificates::update(&context.client, cluster, Some(&nodes), &mut state.credentials).await;
@@ -83,16 +83,21 @@ pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Acti
     problems.extend(errors.error().and_then(|error| context.lasting_problem(&key, error)));
 
     let spec = SpecConfiguration::of(cluster, &observed.pods, &reports);
+    let replicas = surge::effective_replicas(cluster, &statefulset);
     let RingState { ledger, roster, settlement } =
-        update_ring(cluster, context, &observed, (&certificates, &reports), &spec, &mut state).await?;
+        update_ring(cluster, context, &observed, (&certificates, &reports), &spec, replicas, &mut state)
+            .await?;
 
     errors.keep_error(store::update_metadata(&context.client, cluster, &observed.ledger, &ledger).await);
 
     let pinned = state.pinned.as_ref();
     let waits = pinned.and_then(PinnedDefaults::pods_wait);
-    let rollout = Rollout::of(cluster, &observed.pods, &statefulset, (&ledger, &reports), waits);
-    state.room.update(&rollout, &statefulset, &problems);
-    let rollout = Rollout { without_room: state.room.pods_without(), ..rollout };
+    let mut rollout = Rollout::of(cluster, &observed.pods, &statefulset, (&ledger, &reports), waits);
+    let surge_timer =
+        state.capacity.update(cluster, &statefulset, &mut rollout, missing.as_slice(), Instant::now());
+    // A quota that only leaves no room for a surge pod needs no action.
+    let has_all_pods = usize::try_from(cluster.spec.replicas).is_ok_and(|all| observed.pods.len() >= all);
+    problems.extend(missing.filter(|problem| !(has_all_pods && room::is_over_quota(problem))));
     let blocked = evict_next(cluster, context, &rollout, &mut errors).await;
     let facts = Facts {
         cluster,
@@ -121,7 +126,8 @@ pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Acti
     let waited = state.update_waiting(!facts.is_done(), cluster.metadata.generation, Instant::now());
     let handover = state.scale_down.update(&ledger, &reports, Instant::now());
     context.save_state(&key, state);
-    let ring_timer = [roster.recheck_after, settlement.recheck_after(), handover].into_iter().flatten().min();
+    let ring_timer =
+        [roster.recheck_after, settlement.recheck_after(), handover, surge_timer].into_iter().flatten().min();
     errors.into_result(ring_timer)?;
     Ok(next_reconcile(cluster, waited, ring_timer, written))
 }
@@ -143,6 +149,7 @@ async fn evict_next(
     if cluster.spec.is_paused() {
         return None;
     }
+    errors.keep_error(surge_label::update(&context.client, cluster, rollout).await)?;
     errors.keep_error(evict::next(cluster, context, rollout).await).flatten()
 }
 
@@ -248,6 +255,7 @@ async fn update_ring(
     observed: &ClusterState,
     (certificates, reports): (&certificates::CertificateState, &HashMap<String, Report>),
     spec: &SpecConfiguration,
+    replicas: usize,
     state: &mut ReconcileState,
 ) -> Result<RingState, Error> {
     let uid = cluster.uid().unwrap_or_default();
@@ -267,7 +275,6 @@ async fn update_ring(
     let ledger = recovered.as_ref().or(ledger);
     // Read only now, because waiting for the nodes takes time.
     let now = Instant::now();
-    let replicas = usize::try_from(cluster.spec.replicas).unwrap_or(0);
     let seen = StepInput {
         now,
         cluster_uid: uid,
@@ -294,6 +301,9 @@ async fn update_ring(
         (Some(next), _) => {
             let next = sign(next, state.credentials.as_ref())?;
             write(cluster, context, observed, &next).await?;
+            if let Some(before) = ledger {
+                security::compare_ledgers(&context.recorder, cluster, before, &next).await;
+            }
             state.written = Some(next.version());
             next
         }

@@ -3,4 +3,5 @@
 pub mod conditions;
 pub mod events;
 pub mod metrics;
+pub mod security;
 pub mod status;

@@ -51,10 +51,10 @@ rules:
   - apiGroups: [""]
     resources: [secrets]
     verbs: [get, create, update]
-  # Used to discover members and to report why a pod does not start.
+  # Used to discover members and to report why a pod does not start. `patch` labels the surge pod of a rolling update.
   - apiGroups: [""]
     resources: [pods]
-    verbs: [list, watch]
+    verbs: [list, watch, patch]
   - apiGroups: [discovery.k8s.io]
     resources: [endpointslices]
     verbs: [list, watch]

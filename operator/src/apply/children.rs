@@ -14,7 +14,9 @@ use crate::apply::mounted::{self, SecretCheck};
 use crate::apply::{self, defaults, monitors, node_secrets, orphans};
 use crate::context::{Context, Error, ReconcileState};
 use crate::decide::plan;
+use crate::decide::surge::Surge;
 use crate::observe::pods::{self, OBJECT_REFUSED, Problem};
+use crate::report::{events, security};
 use crate::{names, user_metadata};
 
 /// The state of the children after an update.
@@ -39,7 +41,7 @@ pub async fn update(
     errors: &mut FirstError,
 ) -> Result<ChildrenState, Error> {
     let checked = check_secrets(cluster, context, state, errors).await;
-    let mut children = apply_changes(cluster, context, state, errors, checked).await?;
+    let mut children = Box::pin(apply_changes(cluster, context, state, errors, checked)).await?;
     children.pending.extend(state.secret_errors.iter().cloned());
     let (_, invalid) = user_metadata::valid(&cluster.spec.common_metadata);
     if !invalid.is_empty() {
@@ -90,15 +92,19 @@ async fn apply_changes(
     state.pending.clone_from(&pending);
     let present = present_statefulset(cluster, context).await?;
     let choice = defaults::choose(cluster, context, present.as_ref());
-    let mut wanted = plan::children(cluster, &choice.defaults, &mounts);
+    let surge = state.capacity.surge(present.as_ref());
+    let mut effective = cluster.clone();
+    effective.spec.replicas = surge.replicas(cluster);
+    let mut wanted = plan::children(&effective, &choice.defaults, &mounts);
     if let Ok(set) = &mut wanted.statefulset {
-        let present = present.and_then(|set| set.spec?.replicas).unwrap_or(0);
-        let replicas = state.scale_down.replicas(cluster.spec.replicas, present, Instant::now());
+        let present = present.as_ref().and_then(|set| set.spec.as_ref()?.replicas).unwrap_or(0);
+        let replicas = state.scale_down.replicas(effective.spec.replicas, present, Instant::now());
         set.spec.get_or_insert_default().replicas = Some(replicas);
         set.annotations_mut().extend(choice.annotations);
+        surge.record(set);
     }
     if let Some(budget) = &mut wanted.budget {
-        plan::disruption::do_without(budget, state.room.pods_without());
+        plan::disruption::do_without(budget, state.capacity.room.pods_without());
     }
     state.pinned = choice.pinned;
     errors.keep_error(orphans::remove(client, cluster, &wanted, &context.children).await);
@@ -113,12 +119,26 @@ async fn apply_changes(
         state.applied = AppliedPlan::new(&wanted, result.fingerprints);
         context.save_state(&key, state.clone());
     }
+    if let Some((before, now)) = present.as_ref().zip(result.statefulset.as_ref()) {
+        report_changes(cluster, context, before, now).await;
+    }
     let statefulset = match result.statefulset {
         None => apply::present_statefulset(client, cluster).await?.unwrap_or_default(),
         Some(statefulset) => statefulset,
     };
     problems.splice(0..0, result.problems);
     Ok(ChildrenState { statefulset, problems, pending })
+}
+
+/// Warns of changes to the StatefulSet that the user may not expect.
+async fn report_changes(cluster: &CacheCluster, context: &Context, before: &StatefulSet, now: &StatefulSet) {
+    security::compare_templates(&context.recorder, cluster, before, now).await;
+    if Surge::of(before) == Surge::Added
+        && let Surge::Skipped { cause, .. } = Surge::of(now)
+    {
+        let note = format!("the rollout continues without a surge pod, and may lose entries: {cause}");
+        events::warn(&context.recorder, cluster, "SurgeSkipped", &note).await;
+    }
 }
 
 /// The current StatefulSet. Falls back to the API server if the watch has not delivered it yet; otherwise pods could

@@ -6,10 +6,12 @@ use groupcache_control::endpoint;
 use groupcache_control::ledger::Ledger;
 use groupcache_control::quiescence::is_quiescent;
 use groupcache_control::report::Report;
+use groupcache_control::roster::is_excess;
 use groupcache_crds::CacheCluster;
 use k8s_openapi::api::apps::v1::StatefulSet;
 
-use crate::observe::pods::PodFacts;
+use crate::decide::surge;
+use crate::observe::pods::{IMAGE_PULL_FAILED, PodFacts, UNSCHEDULABLE};
 
 /// The state of a rollout.
 #[derive(Clone, Debug)]
@@ -18,16 +20,20 @@ pub struct Rollout<'a> {
     pub pods: &'a [PodFacts],
     /// The revision of the newest template; `None` if the StatefulSet controller has not processed it yet.
     pub update_revision: Option<&'a str>,
-    /// The desired number of pods.
+    /// The desired number of pods, including a surge pod.
     pub replicas: usize,
     /// Whether all nodes agree on the ring, and none is joining, leaving or in a handoff.
     pub at_rest: bool,
     /// The uids of nodes that reject the current membership.
     pub rejecting: HashSet<&'a str>,
+    /// The uids of nodes that answer the operator, ready or not.
+    pub running: HashSet<&'a str>,
     /// Why ready pods must not be replaced yet: a canary is testing new operator defaults.
     pub waits: Option<&'a str>,
     /// How many pods cannot run until others are replaced; see [`Room`](crate::decide::room::Room).
     pub without_room: usize,
+    /// Whether the surge pod is about to be added or removed.
+    pub is_resizing: bool,
 }
 
 impl<'a> Rollout<'a> {
@@ -45,14 +51,20 @@ impl<'a> Rollout<'a> {
         Rollout {
             pods,
             update_revision: update_revision(statefulset),
-            replicas: usize::try_from(cluster.spec.replicas).unwrap_or(0),
+            replicas: surge::effective_replicas(cluster, statefulset),
             at_rest: is_quiescent(ledger, reports),
             rejecting: reports
                 .iter()
                 .filter(|(_, report)| rejects(report))
                 .map(|(uid, _)| uid.as_str())
                 .collect(),
+            running: reports
+                .iter()
+                .filter(|(_, report)| report.applied.is_some() && report.unreachable.is_none())
+                .map(|(uid, _)| uid.as_str())
+                .collect(),
             waits,
+            is_resizing: false,
             without_room: 0,
         }
     }
@@ -75,17 +87,11 @@ impl<'a> Rollout<'a> {
     /// either. Otherwise the pod with the highest ordinal is replaced, as StatefulSets do.
     #[must_use]
     pub fn next(&self) -> Option<&PodFacts> {
-        if self.pods.iter().any(|pod| pod.terminating) {
-            return None;
-        }
-        // If a pod with the newest template is missing or not ready, no other pod gets this template.
-        let is_missing = self.pods.len() < self.replicas;
-        if !is_missing
-            && self.updated().all(|pod| pod.ready)
-            && let Some(broken) =
-                self.outdated().find(|pod| !pod.ready && (pod.stuck || pod.problem.is_some()))
-        {
+        if let Some(broken) = self.next_broken() {
             return Some(broken);
+        }
+        if self.is_resizing || self.pods.iter().any(|pod| pod.terminating) {
+            return None;
         }
         let ready = self.pods.iter().filter(|pod| pod.ready).count();
         let everyone_ready = self.pods.len() <= self.replicas && ready + self.without_room >= self.replicas;
@@ -100,6 +106,36 @@ impl<'a> Rollout<'a> {
         }
         if self.at_rest { self.outdated().max_by_key(ordinal) } else { None }
     }
+
+    /// An outdated pod that does not serve, if it is safe to replace.
+    ///
+    /// Such a pod may recover, so it must not get a template that does not work. But waiting for the updated pods to be
+    /// ready is not enough: with a key-value group they need a majority, and so they may be waiting for this pod.
+    fn next_broken(&self) -> Option<&PodFacts> {
+        let broken = || {
+            let staying = self.outdated().filter(|pod| !is_excess(&pod.name, self.replicas));
+            staying.filter(|pod| !pod.ready && (pod.stuck || pod.problem.is_some()))
+        };
+        if let Some(pod) = broken().find(|pod| has_never_started(pod)) {
+            return Some(pod);
+        }
+        let runs = |pod: &PodFacts| self.running.contains(pod.uid.as_str());
+        let none_serves = self.pods.iter().all(|pod| !pod.ready);
+        let template_starts = self.updated().any(|pod| runs(pod) && pod.problem.is_none());
+        if (template_starts || none_serves)
+            && let Some(pod) = broken().find(|pod| pod.stuck && !runs(pod))
+        {
+            return Some(pod);
+        }
+        // The remaining pods may have entries, so they go one at a time.
+        let is_complete = self.pods.len() >= self.replicas && self.pods.iter().all(|pod| !pod.terminating);
+        let is_proven = |pod: &PodFacts| pod.ready || (none_serves && pod.stuck && runs(pod));
+        broken().min_by_key(|pod| runs(pod)).filter(|_| is_complete && self.updated().all(is_proven))
+    }
+}
+
+fn has_never_started(pod: &PodFacts) -> bool {
+    pod.problem.as_ref().is_some_and(|problem| [IMAGE_PULL_FAILED, UNSCHEDULABLE].contains(&problem.reason))
 }
 
 fn update_revision(statefulset: &StatefulSet) -> Option<&str> {
@@ -111,7 +147,7 @@ fn update_revision(statefulset: &StatefulSet) -> Option<&str> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::observe::pods::{IMAGE_PULL_FAILED, Problem};
+    use crate::observe::pods::{OUT_OF_MEMORY, Problem};
 
     fn pod(name: &str) -> PodFacts {
         PodFacts {
@@ -122,6 +158,7 @@ mod tests {
             stuck: false,
             terminating: false,
             stray: false,
+            has_surge_label: false,
             cache_memory: None,
             resources: [].into(),
             problem: None,
@@ -137,6 +174,8 @@ mod tests {
             replicas: pods.len(),
             at_rest: false,
             rejecting,
+            running: HashSet::new(),
+            is_resizing: false,
             waits: None,
             without_room: 0,
         }
@@ -157,7 +196,7 @@ mod tests {
             PodFacts { ready: false, ..self }
         }
         fn broken(self) -> Self {
-            let problem = Problem { reason: IMAGE_PULL_FAILED, text: String::new() };
+            let problem = Problem { reason: OUT_OF_MEMORY, text: String::new() };
             PodFacts { ready: false, problem: Some(problem), ..self }
         }
         fn terminating(self) -> Self {

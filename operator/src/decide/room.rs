@@ -51,12 +51,18 @@ impl Room {
             shortage.pods = shortage.pods.min(unready);
             return;
         }
-        let is_over_quota = problems.iter().any(|problem| problem.text.contains(OVER_QUOTA));
+        let is_over_quota = problems.iter().any(is_over_quota);
         let missing = if is_over_quota { rollout.replicas.saturating_sub(rollout.pods.len()) } else { 0 };
         let pending = rollout.pods.iter().filter(|pod| finds_no_host(pod)).count();
         let pods = missing + pending;
         self.0 = (pods > 0 && pods == unready).then_some(Shortage { target, pods });
     }
+}
+
+/// Whether a ResourceQuota causes this problem. Kubernetes reports that only as text.
+#[must_use]
+pub fn is_over_quota(problem: &Problem) -> bool {
+    problem.text.contains(OVER_QUOTA)
 }
 
 fn finds_no_host(pod: &PodFacts) -> bool {

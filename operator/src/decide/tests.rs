@@ -22,16 +22,33 @@ use tokio::time::Instant;
 use crate::context::ReconcileState;
 use crate::decide::plan::disruption;
 use crate::decide::roll::Rollout;
-use crate::observe::pods::{OBJECT_REFUSED, PodFacts, Problem, UNSCHEDULABLE};
+use crate::decide::surge::Surge;
+use crate::observe::pods::{CRASHING, IMAGE_PULL_FAILED, OBJECT_REFUSED, PodFacts, Problem, UNSCHEDULABLE};
 
 /// The seconds from an eviction until the pod is gone.
 const TERMINATION: u64 = 5;
+
+/// What the pods of a template do.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Image {
+    #[default]
+    Good,
+    Missing,
+    Crashing,
+    /// The node answers the operator, but reaches no peer.
+    Isolated,
+}
+
+const BAD_IMAGES: [Image; 3] = [Image::Missing, Image::Crashing, Image::Isolated];
 
 #[derive(Default)]
 struct Pod {
     uid: String,
     revision: u32,
     memory: u64,
+    image: Image,
+    /// When it was created or last ready.
+    last_ready: u64,
     is_pending: bool,
     /// When its process starts.
     starts: u64,
@@ -47,6 +64,7 @@ struct World {
     cluster: CacheCluster,
     revision: u32,
     memory: u64,
+    image: Image,
     /// The memory for all pods together.
     room: u64,
     /// Whether the scheduler enforces `room`, instead of a quota.
@@ -55,6 +73,8 @@ struct World {
     copy_time: u64,
     /// The replicas of the StatefulSet.
     present: i32,
+    /// What the StatefulSet records.
+    surge: Surge,
     pods: BTreeMap<usize, Pod>,
     ledger: Option<Ledger>,
     reports: HashMap<String, Report>,
@@ -74,6 +94,8 @@ impl World {
             hosts_are_full: false,
             copy_time,
             present: 0,
+            surge: Surge::Idle,
+            image: Image::Good,
             pods: BTreeMap::new(),
             ledger: None,
             reports: HashMap::new(),
@@ -84,7 +106,7 @@ impl World {
     }
 
     fn replicas(&self) -> usize {
-        usize::try_from(self.cluster.spec.replicas).expect("a count")
+        usize::try_from(self.surge.replicas(&self.cluster)).expect("a count")
     }
 
     fn ready(&self) -> usize {
@@ -92,7 +114,7 @@ impl World {
     }
 
     fn runs(&self, pod: &Pod) -> bool {
-        !pod.is_pending && pod.starts <= self.now
+        !pod.is_pending && pod.starts <= self.now && matches!(pod.image, Image::Good | Image::Isolated)
     }
 
     fn resize(&mut self, memory: u64) {
@@ -103,9 +125,10 @@ impl World {
     fn heals_within(&mut self, seconds: u64) -> bool {
         (0..seconds).any(|_| {
             self.tick();
-            self.ready() == self.replicas()
+            self.surge == Surge::Idle
+                && self.ready() == self.replicas()
                 && self.pods.len() == self.replicas()
-                && self.pods.values().all(|pod| pod.revision == self.revision)
+                && self.pods.values().all(|pod| pod.revision == self.revision && pod.image == self.image)
                 && self.ledger.as_ref().is_some_and(|ledger| is_quiescent(ledger, &self.reports))
         })
     }
@@ -114,6 +137,9 @@ impl World {
         self.now += 1;
         let problems = self.run_kubernetes();
         self.run_nodes();
+        let mut recorded = StatefulSet::default();
+        self.surge.record(&mut recorded);
+        self.surge = self.state.capacity.surge(Some(&recorded));
         self.update_ring();
         self.roll(&problems);
     }
@@ -136,7 +162,15 @@ impl World {
                     .push(Problem { reason: OBJECT_REFUSED, text: "forbidden: exceeded quota: q".into() });
                 continue;
             }
-            let new = Pod { uid, revision, memory, is_pending: true, ..Pod::default() };
+            let new = Pod {
+                uid,
+                revision,
+                memory,
+                image: self.image,
+                last_ready: now,
+                is_pending: true,
+                ..Pod::default()
+            };
             let pod = self.pods.entry(ordinal).or_insert(new);
             if pod.is_pending && used + pod.memory <= self.room {
                 pod.is_pending = false;
@@ -150,7 +184,10 @@ impl World {
         let Some(ledger) = &self.ledger else { return };
         let running: Vec<String> =
             self.pods.values().filter(|pod| self.runs(pod)).map(|pod| pod.uid.clone()).collect();
-        let members = || ledger.snapshot.members().iter().filter(|member| running.contains(&member.pod_uid));
+        let connected = self.pods.values().filter(|pod| self.runs(pod) && pod.image == Image::Good);
+        let connected: Vec<String> = connected.map(|pod| pod.uid.clone()).collect();
+        let members =
+            || ledger.snapshot.members().iter().filter(|member| connected.contains(&member.pod_uid));
         let voters = ledger.snapshot.voters();
         let has_lease = members().filter(|member| voters.contains(&member.name)).count() * 2 > voters.len();
         self.reports.retain(|uid, _| self.pods.values().any(|pod| pod.uid == *uid));
@@ -158,6 +195,9 @@ impl World {
             let has_keys =
                 members().any(|member| member.pod_uid == pod.uid && member.state != State::Joining);
             pod.copied = if has_keys && has_lease { pod.copied + 1 } else { 0 };
+            if pod.copied >= self.copy_time {
+                pod.last_ready = self.now;
+            }
             let report = self.reports.entry(pod.uid.clone()).or_default();
             report.unreachable = (!running.contains(&pod.uid)).then(|| "refused".to_owned());
             if report.unreachable.is_none() {
@@ -172,14 +212,20 @@ impl World {
         let facts = |(ordinal, pod): (&usize, &Pod)| PodFacts {
             name: format!("c-{ordinal}"),
             uid: pod.uid.clone(),
-            revision: pod.revision.to_string(),
+            revision: format!("{} {:?}", pod.revision, pod.image),
             ready: pod.copied >= self.copy_time,
-            stuck: false,
+            stuck: self.now >= pod.last_ready + 60,
             terminating: pod.ends.is_some(),
             stray: false,
+            has_surge_label: false,
             cache_memory: None,
             resources: [("limits.memory".to_owned(), pod.memory * 1000)].into(),
-            problem: pod.is_pending.then(no_host),
+            problem: match pod.image {
+                _ if pod.is_pending => Some(no_host()),
+                Image::Missing => Some(Problem { reason: IMAGE_PULL_FAILED, text: String::new() }),
+                Image::Crashing => Some(Problem { reason: CRASHING, text: String::new() }),
+                Image::Good | Image::Isolated => None,
+            },
         };
         self.pods.iter().map(facts).collect()
     }
@@ -195,8 +241,8 @@ impl World {
             serving: pod.ready,
             terminating: pod.terminating,
         };
-        let endpoints: Vec<Endpoint> =
-            pods.iter().filter(|pod| pod.problem.is_none()).map(endpoint).collect();
+        let has_address = |pod: &&PodFacts| pod.problem.as_ref().is_none_or(|it| it.reason != UNSCHEDULABLE);
+        let endpoints: Vec<Endpoint> = pods.iter().filter(has_address).map(endpoint).collect();
         let reported = report::highest(&self.reports);
         let written = self.state.written;
         let input = StepInput {
@@ -218,22 +264,28 @@ impl World {
             self.state.written = Some(next.version());
             self.ledger = Some(next);
         }
-        self.present = self.state.scale_down.replicas(self.cluster.spec.replicas, self.present, now);
+        self.present = self.state.scale_down.replicas(self.surge.replicas(&self.cluster), self.present, now);
         self.state.scale_down.update(self.ledger.as_ref().expect("a ledger"), &self.reports, now);
     }
 
-    fn roll(&mut self, problems: &[Problem]) {
+    fn statefulset(&self) -> StatefulSet {
         let cache = json!({"name": "cache", "resources": {"limits": {"memory": self.memory.to_string()}}});
-        let statefulset: StatefulSet = serde_json::from_value(json!({
+        let mut statefulset: StatefulSet = serde_json::from_value(json!({
             "spec": {"selector": {}, "template": {"spec": {"containers": [cache]}}},
-            "status": {"replicas": 0, "updateRevision": self.revision.to_string()},
+            "status": {"replicas": 0, "updateRevision": format!("{} {:?}", self.revision, self.image)},
         }))
         .expect("a StatefulSet");
+        self.surge.record(&mut statefulset);
+        statefulset
+    }
+
+    fn roll(&mut self, problems: &[Problem]) {
+        let statefulset = self.statefulset();
         let pods = self.facts();
         let ledger = self.ledger.as_ref().expect("a ledger");
-        let rollout = Rollout::of(&self.cluster, &pods, &statefulset, (ledger, &self.reports), None);
-        self.state.room.update(&rollout, &statefulset, problems);
-        let rollout = Rollout { without_room: self.state.room.pods_without(), ..rollout };
+        let mut rollout = Rollout::of(&self.cluster, &pods, &statefulset, (ledger, &self.reports), None);
+        let now = self.began + Duration::from_secs(self.now);
+        self.state.capacity.update(&self.cluster, &statefulset, &mut rollout, problems, now);
         let Some(next) = rollout.next().filter(|next| !next.ready || self.budget_allows()) else { return };
         let uid = next.uid.clone();
         self.pods.values_mut().find(|pod| pod.uid == uid).expect("the pod").ends =
@@ -242,20 +294,29 @@ impl World {
 
     fn budget_allows(&self) -> bool {
         let Some(mut budget) = disruption::budget(&self.cluster) else { return true };
-        disruption::do_without(&mut budget, self.state.room.pods_without());
+        disruption::do_without(&mut budget, self.state.capacity.room.pods_without());
         let allowed = json!(budget)["spec"]["maxUnavailable"].as_u64().expect("a number");
         self.replicas().saturating_sub(self.ready()) < usize::try_from(allowed).expect("a count")
+    }
+
+    fn lose_pods(&mut self, count: usize) {
+        self.pods.retain(|ordinal, _| *ordinal >= count);
     }
 
     fn inject_fault(&mut self, random: &mut StdRng, with_rollouts: bool) {
         let now = self.now;
         let pod = self.pods.get_mut(&random.random_range(0..5));
-        match (random.random_range(0..7), pod) {
+        match (random.random_range(0..if with_rollouts { 12 } else { 7 }), pod) {
             (0..=2, Some(pod)) => pod.starts = now + random.random_range(1..70),
             (3, Some(pod)) => pod.ends = pod.ends.or(Some(now + TERMINATION)),
             (4, _) => self.cluster.spec.replicas = random.random_range(0..6),
             (5, _) => self.state = ReconcileState::default(),
             (6, _) if with_rollouts => self.resize(random.random_range(50..200)),
+            (7, _) => self.image = BAD_IMAGES[random.random_range(0..BAD_IMAGES.len())],
+            (8, _) => self.image = Image::Good,
+            (9, _) => self.lose_pods(random.random_range(2..5)),
+            (10, _) => self.cluster.spec.rollout.max_surge = random.random_range(0..2),
+            (11, _) => self.room = random.random_range(300..1200),
             _ => {}
         }
     }
@@ -266,17 +327,21 @@ impl World {
 async fn a_cluster_heals_after_any_series_of_faults() {
     for seed in 0..40 {
         let mut random = StdRng::seed_from_u64(seed);
-        let with_rollouts = seed % 2 == 1;
-        let mut world = World::new(2);
+        let with_rollouts = seed % 4 != 0;
+        let mut world = World { hosts_are_full: random.random(), ..World::new(2) };
         for _ in 0..30 {
             world.inject_fault(&mut random, with_rollouts);
             (0..random.random_range(0..20)).for_each(|_| world.tick());
         }
+        world.image = Image::Good;
+        // Enough for the pods of the spec, but not always for a surge pod.
+        let largest = world.pods.values().map(|pod| pod.memory).fold(world.memory, u64::max);
+        world.room = world.room.max(largest * u64::from(world.cluster.spec.replicas.unsigned_abs()));
         while world.pods.values().any(|pod| pod.starts > world.now) {
             world.tick();
         }
-        // A rollout needs some 20 s for each pod.
-        let limit = if with_rollouts { 240 } else { 120 };
+        // A rollout needs some 20 s for each pod, or a minute for one that is stuck, and may wait for its surge pod.
+        let limit = if with_rollouts { 480 } else { 120 };
         assert!(world.heals_within(limit), "seed {seed}: {:#?}\n{:#?}", world.facts(), world.ledger);
     }
 }
@@ -297,9 +362,9 @@ fn short_of_room(hosts_are_full: bool) -> World {
     world
 }
 
-/// The fewest ready pods during the next ten minutes.
+/// The fewest ready pods during the next five minutes.
 fn fewest_ready(world: &mut World) -> usize {
-    let ready = (0..600).map(|_| {
+    let ready = (0..300).map(|_| {
         world.tick();
         world.ready()
     });
@@ -313,7 +378,7 @@ async fn smaller_pods_make_room_for_the_missing_ones_one_at_a_time() {
         world.resize(60);
         assert_eq!(fewest_ready(&mut world), 2);
         assert!(world.heals_within(1), "{:#?}", world.facts());
-        assert_eq!(world.state.room.pods_without(), 0);
+        assert_eq!(world.state.capacity.room.pods_without(), 0);
     }
 }
 
@@ -327,4 +392,89 @@ async fn running_pods_are_not_given_up_for_pods_that_do_not_fit() {
         world.resize(60);
         assert_eq!(fewest_ready(&mut world), 2, "the first replacement does not start");
     }
+}
+
+#[tokio::test]
+async fn a_bad_image_that_has_reached_all_pods_can_be_reverted() {
+    for image in BAD_IMAGES {
+        for max_surge in [0, 1] {
+            let mut world = World { image, ..World::new(2) };
+            world.cluster.spec.rollout.max_surge = max_surge;
+            assert!(!world.heals_within(30));
+            world.lose_pods(3);
+            assert!(!world.heals_within(15));
+            world.image = Image::Good;
+            assert!(world.heals_within(300), "{image:?}, {max_surge}: {:#?}", world.facts());
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_bad_image_reaches_only_the_surge_pod() {
+    for image in BAD_IMAGES {
+        let mut world = World { image, ..World::new(2) };
+        assert_eq!(fewest_ready(&mut world), 3, "{image:?}");
+        world.image = Image::Good;
+        assert_eq!(fewest_ready(&mut world), 3, "{image:?}");
+        assert!(world.heals_within(1));
+    }
+}
+
+#[tokio::test]
+async fn a_rollout_keeps_its_capacity_through_an_interruption_at_any_step() {
+    let interruptions: [fn(&mut World); 4] = [
+        |world| world.state = ReconcileState::default(),
+        |world| world.resize(120),
+        |world| world.cluster.spec.replicas += 1,
+        // A revert.
+        |world| world.revision = 0,
+    ];
+    for replicas in [1, 3] {
+        for (kind, interrupt) in interruptions.iter().enumerate() {
+            for step in (0..20 * (replicas + 1)).skip(kind).step_by(interruptions.len()) {
+                let mut world = World::new(2);
+                world.cluster.spec.replicas = replicas;
+                assert!(world.heals_within(60));
+                let capacity = world.ready();
+                world.resize(100);
+                for second in 0.. {
+                    if second == step {
+                        interrupt(&mut world);
+                    }
+                    let is_done = world.heals_within(1);
+                    assert!(
+                        world.ready() >= capacity && second < 300,
+                        "{kind} at {step}: {:#?}",
+                        world.facts()
+                    );
+                    if is_done && second >= step {
+                        break;
+                    }
+                }
+            }
+        }
+    }
+}
+
+/// With room for 450, the surge pod starts, and takes the room of the first replacement.
+#[tokio::test]
+async fn a_rollout_gives_up_its_surge_pod_if_there_is_no_room() {
+    for hosts_are_full in [false, true] {
+        for (room, memory) in [(300, 100), (450, 150)] {
+            let mut world = World { room, hosts_are_full, ..World::new(2) };
+            world.resize(memory);
+            assert_eq!(fewest_ready(&mut world), 2);
+            assert!(world.heals_within(1), "{:#?}", world.facts());
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_rollout_waits_for_an_autoscaler_to_add_a_host() {
+    let mut world = World { room: 300, hosts_are_full: true, ..World::new(2) };
+    world.resize(100);
+    assert!(!world.heals_within(100));
+    world.room = 400;
+    assert_eq!(fewest_ready(&mut world), 3);
+    assert!(world.heals_within(1));
 }

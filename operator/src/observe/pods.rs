@@ -39,6 +39,8 @@ pub struct PodFacts {
     pub terminating: bool,
     /// Whether it belongs to a deleted CacheCluster of the same name. Such a pod rejects the memberships of this one.
     pub stray: bool,
+    /// Whether it has the label of a surge pod.
+    pub has_surge_label: bool,
     /// The memory available for the groups' budgets in this pod, in bytes. `None` if its flags do not give the limit,
     /// or if the pod is overdue to terminate, because its host may be lost.
     pub cache_memory: Option<u64>,
@@ -69,6 +71,8 @@ pub const UNSCHEDULABLE: &str = "Unschedulable";
 pub const CONTAINER_FAILED: &str = "ContainerFailed";
 /// The pod has not been ready for a while, without a known cause.
 pub const NOT_READY: &str = "NotReady";
+/// The pod still exists a while after its grace period.
+pub const STUCK_TERMINATING: &str = "StuckTerminating";
 /// An object with a name that the cluster needs belongs to something else.
 pub const NAME_TAKEN: &str = "NameTaken";
 /// The API server rejects one of the cluster's objects.
@@ -85,6 +89,7 @@ pub fn facts(pod: &Pod, cluster_uid: &str, now: Timestamp) -> PodFacts {
         stuck: is_stuck(pod, now),
         terminating: pod.metadata.deletion_timestamp.is_some(),
         stray: is_stray(pod, cluster_uid),
+        has_surge_label: pod.labels().contains_key(names::SURGE_LABEL),
         cache_memory: cache_memory(pod)
             .filter(|_| pod.metadata.deletion_timestamp.as_ref().is_none_or(|end| end.0 > now)),
         resources: pod.spec.as_ref().map(resources).unwrap_or_default(),
@@ -156,6 +161,10 @@ fn condition<'a>(pod: &'a Pod, type_: &str) -> Option<(&'a str, &'a str, &'a str
 }
 
 fn problem(pod: &Pod, now: Timestamp) -> Option<Problem> {
+    // The deletion timestamp is the end of the grace period.
+    if pod.metadata.deletion_timestamp.as_ref().is_some_and(|end| now.duration_since(end.0) >= STUCK_AFTER) {
+        return Some(stuck_terminating(pod));
+    }
     if let Some(("False", "Unschedulable", message)) = condition(pod, "PodScheduled") {
         let labels = if message.contains(LABEL_MISSING) { required_labels(pod) } else { String::new() };
         return Some(Problem { reason: UNSCHEDULABLE, text: truncate(&format!("{labels}{message}")) });
@@ -163,6 +172,17 @@ fn problem(pod: &Pod, now: Timestamp) -> Option<Problem> {
     let status = pod.status.as_ref()?;
     let containers = [&status.init_container_statuses, &status.container_statuses].into_iter().flatten();
     containers.flatten().find_map(|status| container_problem(status, now))
+}
+
+fn stuck_terminating(pod: &Pod) -> Problem {
+    let cause = if pod.finalizers().is_empty() {
+        let host = pod.spec.as_ref().and_then(|spec| spec.node_name.as_deref()).unwrap_or("its host");
+        format!("the kubelet of {host} has not confirmed that it has stopped")
+    } else {
+        format!("it has the finalizers {}", pod.finalizers().join(", "))
+    };
+    let text = format!("is stuck in Terminating, which blocks its replacement and rollouts: {cause}");
+    Problem { reason: STUCK_TERMINATING, text: truncate(&text) }
 }
 
 /// A message prefix with the node labels that the pod's spread constraints require, which the scheduler does not name.
@@ -271,6 +291,19 @@ mod tests {
             let problem = read(&status).problem;
             assert_eq!(problem.as_ref().map(|p| (p.reason, p.text.as_str())), expected, "{status}");
         }
+    }
+
+    #[test]
+    fn a_pod_that_outlasts_its_grace_period_is_reported_with_its_host_or_finalizer() {
+        let text = |end: &str, finalizers: &[&str]| {
+            let metadata = json!({"deletionTimestamp": end, "finalizers": finalizers});
+            let pod = json!({"metadata": metadata, "spec": {"containers": [], "nodeName": "host-7"}});
+            let now = "2026-01-01T00:10:00Z".parse().unwrap();
+            problem(&serde_json::from_value(pod).unwrap(), now).map(|problem| problem.text)
+        };
+        assert_eq!(text("2026-01-01T00:09:30Z", &[]), None);
+        assert!(text("2026-01-01T00:09:00Z", &[]).unwrap().contains("the kubelet of host-7"));
+        assert!(text("2026-01-01T00:09:00Z", &["a.example/b"]).unwrap().contains("finalizers a.example/b"));
     }
 
     #[test]

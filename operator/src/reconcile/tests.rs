@@ -127,7 +127,10 @@ async fn a_cluster_with_a_pod_that_is_not_ready_is_reconciled_again_soon() {
 async fn a_rollout_continues_soon_after_the_lease_could_not_be_read_once() {
     let mut world = World::new(&spec("256Mi", 70, "64Mi")).await;
     world.until("created", is_done).await;
-    world.change(&spec("512Mi", 70, "64Mi"));
+    let mut larger = spec("512Mi", 70, "64Mi");
+    // The next reconcile but one must evict a pod.
+    larger["rollout"] = json!({"maxSurge": 0});
+    world.change(&larger);
     world.step().await;
     world.server.hang("leases");
     assert!(world.reconcile().await.is_err());
@@ -300,4 +303,52 @@ async fn common_metadata_reaches_the_ledger_and_the_secrets_of_a_running_cluster
         assert_eq!(metadata["labels"].get("a b"), None, "{object}");
     }
     assert!(world.has_condition("Degraded=True/ObjectRefused"));
+}
+
+/// Catches: a surge that only the operator's memory records; a permanent pod that the scheduler does not count.
+#[tokio::test(start_paused = true)]
+async fn a_surge_pod_outlasts_its_operator_and_becomes_permanent_with_a_scale_up() {
+    let mut world = World::new(&spec("256Mi", 70, "64Mi")).await;
+    world.until("created", is_done).await;
+    let metadata = |world: &World, pod: &str| world.server.get(pod).unwrap_or_default()["metadata"].clone();
+    let is_surge =
+        |world: &World, pod: &str| metadata(world, pod)["labels"][crate::names::SURGE_LABEL] == "true";
+    let mut larger = spec("512Mi", 70, "64Mi");
+    world.change(&larger);
+    world.until("a surge pod", |world| is_surge(world, "pods/c-3")).await;
+    let uid = metadata(&world, "pods/c-3")["uid"].clone();
+    world.replace_operator().await;
+    world.step().await;
+    assert!(world.has_condition("Progressing=True/RollingOut"));
+
+    larger["replicas"] = json!(4);
+    world.change(&larger);
+    world.until("another surge pod", |world| is_surge(world, "pods/c-4")).await;
+    world.until("rolled out", is_done).await;
+    assert!(!is_surge(&world, "pods/c-3"));
+    assert_eq!(metadata(&world, "pods/c-3")["uid"], uid);
+    assert_eq!(world.server.get("pods/c-4"), None);
+}
+
+#[tokio::test(start_paused = true)]
+async fn nodes_are_told_which_groups_wait_for_a_secret() {
+    let mut spec = spec("256Mi", 70, "64Mi");
+    spec["groups"][0]["loaderName"] = json!("people");
+    let mut world = World::new(&spec).await;
+    world.until("created", is_done).await;
+    let pending = |world: &World| {
+        let wire = convert::open(&world.ledger()).unwrap().configuration.unwrap();
+        groupcache_control::configuration::pending::groups(&wire)
+    };
+    let credentials = json!({"bearerToken": {"secretName": "login", "key": "token"}});
+    let loader = json!({"name": "shop", "http": {"url": "https://shop/{key}"}, "credentials": credentials});
+    spec["loaders"].as_array_mut().unwrap().push(loader);
+    spec["groups"]
+        .as_array_mut()
+        .unwrap()
+        .push(json!({"name": "orders", "maxBytes": "8Mi", "loaderName": "shop"}));
+    world.change(&spec);
+    world.until("listed", |world| pending(world) == ["orders"]).await;
+    world.server.put("secrets/login", json!({"data": {"token": "c2VjcmV0"}}));
+    world.until("applied", |world| is_done(world) && pending(world).is_empty()).await;
 }

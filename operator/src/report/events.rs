@@ -1,9 +1,10 @@
 //! Emits events for significant condition transitions, rather than for every reconcile.
 
 use groupcache_crds::CacheCluster;
+use groupcache_ring::hash::xxh64;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::Condition;
-use kube::Resource;
 use kube::runtime::events::{Event, EventType, Recorder};
+use kube::{Resource, ResourceExt};
 
 use crate::report::conditions::ConditionStatus::{self, False, True};
 use crate::report::conditions::{
@@ -27,6 +28,20 @@ pub async fn publish_changes(recorder: &Recorder, cluster: &CacheCluster, now: &
         };
         publish(recorder, cluster, &event).await;
     }
+}
+
+/// Logs a warning about a cluster, and writes it as an event.
+pub async fn warn(recorder: &Recorder, cluster: &CacheCluster, reason: &str, note: &str) {
+    tracing::warn!(cluster = %cluster.name_any(), namespace = ?cluster.namespace(), "{note}");
+    let event = Event {
+        type_: EventType::Warning,
+        reason: reason.to_owned(),
+        note: Some(truncate(note).to_owned()),
+        // The recorder merges events that differ only in their notes, and keeps the first note.
+        action: format!("Apply/{:016x}", xxh64(note.as_bytes())),
+        secondary: None,
+    };
+    publish(recorder, cluster, &event).await;
 }
 
 /// Writes one event. If that fails, the error is only logged.

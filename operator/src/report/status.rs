@@ -14,6 +14,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 
 use crate::certificates;
 use crate::decide::deferred::Deferral;
+use crate::decide::surge;
 use crate::names;
 use crate::observe::pods::{NAME_TAKEN, PodFacts, Problem};
 use crate::report::conditions::ConditionStatus::{False, True, Unknown};
@@ -266,11 +267,14 @@ impl Facts<'_> {
     pub fn is_done(&self) -> bool {
         let is_complete =
             self.problems.is_empty() && self.pending.is_empty() && self.certificates.is_steady();
-        is_complete && self.pods.iter().all(|pod| pod.ready) && self.blocked.is_none() && self.waits.is_none()
+        is_complete
+            && self.pods.iter().all(|pod| pod.ready && !pod.terminating)
+            && self.blocked.is_none()
+            && self.waits.is_none()
     }
 
     fn replicas(&self) -> usize {
-        usize::try_from(self.cluster.spec.replicas).unwrap_or(0)
+        surge::effective_replicas(self.cluster, self.statefulset)
     }
 
     fn members(&self) -> impl Iterator<Item = &Member> {

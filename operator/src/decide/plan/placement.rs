@@ -6,7 +6,9 @@ use groupcache_crds::scheduling::{Scheduling, Spread};
 use k8s_openapi::api::core::v1::{
     Affinity, PodAffinityTerm, PodSpec, Toleration, TopologySpreadConstraint, WeightedPodAffinityTerm,
 };
-use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::{LabelSelector, LabelSelectorRequirement};
+
+use crate::names;
 
 /// The node label of the only operating system that the image supports.
 const SYSTEM: (&str, &str) = ("kubernetes.io/os", "linux");
@@ -19,6 +21,13 @@ const ZONE_WEIGHT: i32 = 50;
 
 /// The pods with these scheduling rules.
 pub(super) fn with_scheduling(pods: PodSpec, scheduling: &Scheduling, selector: &LabelSelector) -> PodSpec {
+    // The pods must still be spread when the surge pod of a rollout is gone.
+    let permanent = LabelSelectorRequirement {
+        key: names::SURGE_LABEL.to_owned(),
+        operator: "DoesNotExist".to_owned(),
+        values: None,
+    };
+    let selector = &LabelSelector { match_expressions: Some(vec![permanent]), ..selector.clone() };
     PodSpec {
         topology_spread_constraints: spread(scheduling, selector),
         affinity: affinity(scheduling, selector),
@@ -51,6 +60,8 @@ fn spread(scheduling: &Scheduling, selector: &LabelSelector) -> Option<Vec<Topol
         topology_key: key.to_owned(),
         when_unsatisfiable: when_unsatisfiable.to_owned(),
         label_selector: Some(selector.clone()),
+        // Otherwise a drained or tainted host counts as an empty one, and no other host may get a second pod.
+        node_taints_policy: Some("Honor".to_owned()),
         ..TopologySpreadConstraint::default()
     };
     Some(labels.iter().map(|label| constraint(label)).collect())

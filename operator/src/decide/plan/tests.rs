@@ -132,7 +132,10 @@ fn the_users_spread_constraints_replace_ours_and_get_a_selector_if_they_have_non
     let keys: Vec<&str> = constraints.iter().map(|one| one.topology_key.as_str()).collect();
     assert_eq!(keys, ["rack", "zone"]);
     assert_eq!((constraints[0].max_skew, constraints[0].min_domains), (2, Some(3)));
-    assert_eq!(constraints[0].label_selector.as_ref(), Some(&statefulset.selector));
+    assert_eq!(
+        constraints[0].label_selector.as_ref().unwrap().match_labels,
+        statefulset.selector.match_labels
+    );
     assert_eq!(constraints[1].label_selector.as_ref().unwrap().match_labels.as_ref().unwrap()["app"], "any");
 }
 

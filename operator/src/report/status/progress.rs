@@ -3,6 +3,9 @@
 use groupcache_ring::{Member, State};
 
 use super::Facts;
+use crate::decide::capacity::SURGE_TIMEOUT;
+use crate::decide::surge::Surge;
+use crate::observe::pods::UNSCHEDULABLE;
 use crate::report::conditions::ConditionStatus::{False, True};
 use crate::report::conditions::{Finding, PROGRESSING, reason};
 
@@ -29,19 +32,32 @@ impl Facts<'_> {
                 "the StatefulSet controller has not processed the change yet".to_owned(),
             );
         }
-        if let Some((_, text)) = self.first_problem().filter(|_| ready < replicas) {
+        let surge = Surge::of(self.statefulset);
+        if let Some((cause, text)) = self.first_problem().filter(|_| ready < replicas) {
+            if cause == UNSCHEDULABLE && surge == Surge::Added {
+                let seconds = SURGE_TIMEOUT.as_secs();
+                let message =
+                    format!("waiting up to {seconds} s for room before the surge pod is given up: {text}");
+                return finding(True, reason::ROLLING_OUT, message);
+            }
             return finding(False, reason::STALLED, text);
         }
         let taking_over = self.taking_over().map(|names| format!("; handoff in progress: {names}"));
         let taking_over = taking_over.unwrap_or_default() + &self.left_behind();
-        if self.pods.len() != replicas {
+        if self.pods.len() != replicas && surge == Surge::Idle {
             let leftover = self.waits_for_leftover().map(|why| format!("; {why}")).unwrap_or_default();
             let message = format!("{present} pods exist, {replicas} are desired{taking_over}{leftover}");
             return finding(True, reason::SCALING, message);
         }
-        if self.outdated > 0 {
+        if self.outdated > 0 || surge != Surge::Idle {
+            let surge = match surge {
+                Surge::Idle => String::new(),
+                Surge::Added => "; with a surge pod".to_owned(),
+                Surge::Skipped { cause, .. } => format!("; without a surge pod: {cause}"),
+            };
             let blocked = self.blocked.map(|why| format!("; {why}")).unwrap_or_default();
-            let message = format!("pods with an old template: {}{taking_over}{blocked}", self.outdated);
+            let message =
+                format!("pods with an old template: {}{taking_over}{blocked}{surge}", self.outdated);
             return finding(True, reason::ROLLING_OUT, message);
         }
         if ready < replicas {

@@ -164,6 +164,7 @@ fn pod(name: &str) -> PodFacts {
         stuck: false,
         terminating: false,
         stray: false,
+        has_surge_label: false,
         cache_memory: None,
         resources: [].into(),
         problem: None,

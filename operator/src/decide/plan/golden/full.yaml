@@ -307,17 +307,25 @@ spec:
         value: memory
       topologySpreadConstraints:
       - labelSelector:
+          matchExpressions:
+          - key: groupcache.dev/surge
+            operator: DoesNotExist
           matchLabels:
             app.kubernetes.io/name: groupcache
             groupcache.dev/cluster: full
         maxSkew: 1
+        nodeTaintsPolicy: Honor
         topologyKey: topology.kubernetes.io/zone
         whenUnsatisfiable: DoNotSchedule
       - labelSelector:
+          matchExpressions:
+          - key: groupcache.dev/surge
+            operator: DoesNotExist
           matchLabels:
             app.kubernetes.io/name: groupcache
             groupcache.dev/cluster: full
         maxSkew: 1
+        nodeTaintsPolicy: Honor
         topologyKey: kubernetes.io/hostname
         whenUnsatisfiable: DoNotSchedule
       volumes:

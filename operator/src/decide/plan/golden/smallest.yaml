@@ -138,6 +138,9 @@ spec:
           preferredDuringSchedulingIgnoredDuringExecution:
           - podAffinityTerm:
               labelSelector:
+                matchExpressions:
+                - key: groupcache.dev/surge
+                  operator: DoesNotExist
                 matchLabels:
                   app.kubernetes.io/name: groupcache
                   groupcache.dev/cluster: quick
@@ -248,10 +251,14 @@ spec:
       terminationGracePeriodSeconds: 120
       topologySpreadConstraints:
       - labelSelector:
+          matchExpressions:
+          - key: groupcache.dev/surge
+            operator: DoesNotExist
           matchLabels:
             app.kubernetes.io/name: groupcache
             groupcache.dev/cluster: quick
         maxSkew: 1
+        nodeTaintsPolicy: Honor
         topologyKey: kubernetes.io/hostname
         whenUnsatisfiable: ScheduleAnyway
       volumes:
