@@ -58,6 +58,7 @@ mod rights;
 mod same_name;
 mod silence;
 mod source_answers;
+mod spec_edits;
 mod stale;
 mod streams;
 mod support;

@@ -95,4 +95,6 @@ pub fn children(cluster: &CacheCluster, defaults: &Defaults, mounts: &Mounts) ->
 }
 
 #[cfg(test)]
+mod edit_tests;
+#[cfg(test)]
 mod tests;
