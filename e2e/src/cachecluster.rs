@@ -155,6 +155,16 @@ impl<'a> CacheCluster<'a> {
         self.kubectl.wait(("cc", NAME), &what, LIMIT, reached, |cc| cc["status"].to_string()).map(drop)
     }
 
+    /// Like [`CacheCluster::wait_converged`], and waits until excess pods, such as a surge pod, are gone.
+    ///
+    /// # Errors
+    /// With the last status.
+    pub fn wait_complete(&self, nodes: u32) -> Result<()> {
+        self.wait_converged(nodes)?;
+        self.wait_condition("Progressing", "False", "Complete")?;
+        self.wait_converged(nodes)
+    }
+
     /// Waits until a condition has a status and a reason; returns its message.
     ///
     /// # Errors

@@ -22,6 +22,7 @@ pub mod fault;
 pub mod fixture;
 pub mod fleet;
 pub mod forward;
+pub mod full_cache;
 pub mod go_fleet;
 pub mod histories;
 pub mod http;

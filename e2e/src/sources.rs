@@ -108,7 +108,9 @@ impl Sources {
             "--group unicode --keys {keys} --gets {keys} --in-turn --batch 32 --callers 10 --deadline 20s"
         );
         let arguments: Vec<&str> = line.split(' ').collect();
-        let load = load::start_inside(&self.network, "fill", &nodes.join(","), &arguments)?;
+        // Scenarios that run at the same time need logs of their own.
+        let name = format!("fill-{}", nodes[0].replace(':', "-"));
+        let load = load::start_inside(&self.network, &name, &nodes.join(","), &arguments)?;
         load::finish_within(load, FILL_LIMIT)?.ensure_no_errors("while the cache was filled")
     }
 }

@@ -208,6 +208,11 @@ const PROCESS: &[Entry] = &[
 const KUBERNETES: &[Entry] = &[
     with_all("alone::api_server_down", Guarantee, "P8: a minute without an API server"),
     with_all(
+        "alone::full_cache",
+        Guarantee,
+        "P1, P12: a full cache stays warm through rollouts, scaling and a short notice",
+    ),
+    with_all(
         "alone::heals",
         Guarantee,
         "P1, and a cluster recovers from 30 random faults within two minutes",
@@ -261,7 +266,7 @@ const KUBERNETES: &[Entry] = &[
     with_all(
         "alone::wrong_image",
         Behavior,
-        "a wrong image in the operator's chart affects one node of the canary cluster",
+        "a wrong image in the operator's chart affects only the surge pod of the canary cluster",
     ),
     always("together::bad_input", Behavior, "invalid requests through Kubernetes get the documented errors"),
     with_all(
@@ -291,6 +296,12 @@ const KUBERNETES: &[Entry] = &[
     ),
     always("together::ready", Behavior, "`helm --wait` waits until a CacheCluster is ready"),
     always("together::refused_objects", Behavior, "the API server rejects invalid CacheClusters"),
+    with_all("together::reverted", Behavior, "a cluster recovers when a bad image on all pods is reverted"),
+    always(
+        "together::full_single_node",
+        Guarantee,
+        "P1, P12: a full single node is replaced without an outage, and stays warm",
+    ),
     with_all(
         "together::secrets",
         Behavior,

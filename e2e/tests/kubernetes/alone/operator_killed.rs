@@ -20,7 +20,7 @@ use groupcache_e2e::watch::Watch;
 use serde_json::Value;
 
 /// The number of nodes that must always be ready.
-const MIN_READY: u64 = 2;
+const MIN_READY: u64 = 3;
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// Catches: an operator that, after a restart, does not know which pods are left or how far the ring has settled, and
@@ -48,12 +48,13 @@ fn a_rollout_continues_after_its_operator_was_killed() {
         let least = ready.numbers().into_iter().min();
         ensure!(
             least == Some(MIN_READY),
-            "one node may be missing at a time, and {MIN_READY} must be ready; the fewest were {least:?}"
+            "the surge pod stands in for the missing node, so {MIN_READY} must be ready; the fewest were {least:?}"
         );
         let after = cluster.pods()?;
         // Compares by UID: an old pod that is still terminating is not ready any more.
         let contains = |pods: &[Pod], pod: &Pod| pods.iter().any(|other| other.uid == pod.uid);
-        let twice = pods.iter().find(|pod| !contains(&before, pod) && !contains(&after, pod));
+        let mut permanent = pods.iter().filter(|pod| before.iter().any(|old| old.name == pod.name));
+        let twice = permanent.find(|pod| !contains(&before, pod) && !contains(&after, pod));
         ensure!(twice.is_none(), "{twice:?} was replaced twice: {after:?}");
         Ok(format!(
             "killed {description}: the rest of the rollout converged in {}; {}",

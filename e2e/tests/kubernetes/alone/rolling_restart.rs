@@ -22,7 +22,7 @@ use groupcache_e2e::watch::Watch;
 
 const NODES: u32 = 5;
 /// The number of nodes that must always be ready.
-const MIN_READY: u64 = 4;
+const MIN_READY: u64 = 5;
 const KEYS: u64 = 10_000;
 /// The maximum number of loads that a restart of all nodes may add, as a fraction of the keys. It allows for a busy
 /// machine; without handoff there would be more than one load per key.
@@ -73,11 +73,12 @@ fn a_rolling_restart_fails_no_get_and_adds_few_loads() {
         let least = ready.numbers().into_iter().min();
         ensure!(
             least == Some(MIN_READY),
-            "one node may be missing at a time, and {MIN_READY} must be ready; the fewest were {least:?}"
+            "the surge pod stands in for the missing node, so {MIN_READY} must be ready; the fewest were {least:?}"
         );
         let causes = LoadCauses::of(&scraper);
         let rate = report.per_second();
-        // Each node's keys move to the others when it leaves, and back when it returns.
+        // Each node's keys move to the others when it leaves, and back when it returns. With the surge pod there
+        // is one node more, and each has fewer keys.
         let handed_off = causes.handed_off_since(&causes_before) as f64 / (2 * keys) as f64;
         let fraction = added as f64 / keys as f64;
         let line = format!(

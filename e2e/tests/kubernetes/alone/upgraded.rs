@@ -63,7 +63,7 @@ fn a_cluster_is_upgraded_from_the_previous_release_and_rolled_back_under_load() 
                 for pod in before.iter().rev() {
                     cluster.wait_replaced(pod)?;
                 }
-                cluster.wait_converged(3)?;
+                cluster.wait_complete(3)?;
                 Ok(())
             };
             background::during(

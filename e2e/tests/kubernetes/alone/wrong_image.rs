@@ -1,4 +1,4 @@
-//! A wrong node image tag in the operator's chart affects only one node of the canary, out of ten clusters.
+//! A wrong node image tag in the operator's chart affects only the surge pod of the canary, out of ten clusters.
 
 use std::thread;
 use std::time::{Duration, Instant};
@@ -23,7 +23,7 @@ const PODS: &str = "app.kubernetes.io/name=groupcache";
 /// Catches: clusters that all try an image that does not run; a new operator, or a pod that is replaced for another
 /// reason, that spreads it.
 #[test]
-fn a_broken_image_affects_one_node_of_the_canary_cluster() {
+fn a_broken_image_affects_only_the_surge_pod_of_the_canary_cluster() {
     scenario("wrong_image", |kubectl| -> Result<String> {
         let spec = ClusterSpec {
             replicas: 2,
@@ -57,11 +57,11 @@ fn a_broken_image_affects_one_node_of_the_canary_cluster() {
         Operator::kill()?;
         kubectl.run(&["delete", "pod", &format!("{}-0", waiting[0])])?;
         thread::sleep(ROLLOUT_TIME);
-        wait::until("one node without an image, and no more", LIMIT, || {
+        wait::until("one surge pod without an image, and no more", LIMIT, || {
             let pods = kubectl.list("pods", PODS)?;
             let ready = pods.iter().filter(|pod| condition(pod, "Ready")["status"] == "True").count();
-            let is_one_lost = pods.len() == 2 * CLUSTERS && ready == 2 * CLUSTERS - 1;
-            ensure!(is_one_lost, "{ready} of {} are ready", pods.len());
+            let is_none_lost = pods.len() == 2 * CLUSTERS + 1 && ready == 2 * CLUSTERS;
+            ensure!(is_none_lost, "{ready} of {} are ready", pods.len());
             Ok(())
         })?;
 
@@ -69,7 +69,7 @@ fn a_broken_image_affects_one_node_of_the_canary_cluster() {
         Release::current()?.install()?;
         wait_ready(kubectl)?;
         Ok(format!(
-            "one of {} nodes lost; all ready {} after the correction",
+            "none of {} nodes lost; all ready {} after the correction",
             2 * CLUSTERS,
             format_time(started.elapsed())
         ))

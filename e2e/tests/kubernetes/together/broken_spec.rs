@@ -70,10 +70,7 @@ fn a_broken_spec_stops_at_most_one_node_and_fails_no_get() {
             ("Crashing", "exit code 2", crashes),
         ] {
             let took = break_and_correct(&cluster, &good, &broken, (reason, why))?;
-            summaries.push(format!(
-                "{reason}: one node touched, converged {} after the correction",
-                format_time(took)
-            ));
+            summaries.push(format!("{reason}: converged {} after the correction", format_time(took)));
         }
         let report = load.stop()?;
         let verdict = check.end();
@@ -99,13 +96,21 @@ fn break_and_correct(
     cluster.apply(broken)?;
     let message = cluster.wait_condition("Degraded", "True", reason)?;
     ensure!(message.contains(why), "the message of {reason} does not name {why:?}: {message}");
+    if let Some(first) = before.last().filter(|_| reason == "Unschedulable") {
+        wait::until("the rollout to go on without its surge pod", 4 * LIMIT, || {
+            ensure!(!cluster.pods()?.contains(first), "{first:?} is unchanged");
+            Ok(())
+        })?;
+    }
     cluster.wait_condition("Progressing", "False", "Stalled")?;
     cluster.wait_condition("Available", "True", "Serving")?;
     // Waits long enough for a rollout that does not stop.
     thread::sleep(ROLLOUT_TIME);
     let during = cluster.pods()?;
     let untouched: Vec<_> = before.iter().filter(|pod| during.contains(pod)).cloned().collect();
-    ensure!(untouched.len() + 1 == before.len(), "{reason}: before {before:?}, during {during:?}");
+    // A surge pod that fails stops the rollout. One that finds no host is given up, and the first replacement stops it.
+    let touched = usize::from(reason == "Unschedulable");
+    ensure!(untouched.len() + touched == before.len(), "{reason}: before {before:?}, during {during:?}");
 
     let started = Instant::now();
     cluster.apply(good)?;

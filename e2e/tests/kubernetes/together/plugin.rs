@@ -61,7 +61,7 @@ fn the_plugin_finds_the_nodes_and_their_values_survive_a_rollout() {
         let before = cluster.pods()?;
         kubectl.apply(&objects("{name: OTEL_EXPORTER_OTLP_ENDPOINT, value: 'http://127.0.0.1:4318'}"))?;
         cluster.wait_all_replaced(&before)?;
-        cluster.wait_converged(3)?;
+        cluster.wait_complete(3)?;
 
         for key in &keys {
             let value = plugin(kubectl, &["get", "sessions", key])?;

@@ -100,7 +100,7 @@ fn check_blocking_budget(kubectl: &Kubectl, cluster: &CacheCluster<'_>) -> Resul
     })?;
     kubectl.run(&["delete", "pdb", "mine"])?;
     cluster.wait_all_replaced(&before)?;
-    cluster.wait_converged(2)?;
+    cluster.wait_complete(2)?;
     for pod in kubectl.list("pods", &format!("{LABEL}={NAME}"))? {
         let variables = pod["spec"]["containers"][0]["env"].as_array().into_iter().flatten();
         let names: Vec<&str> = variables.filter_map(|one| one["name"].as_str()).collect();
