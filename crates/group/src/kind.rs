@@ -44,13 +44,6 @@ impl Kind {
         }
     }
 
-    pub(crate) fn read_through(&self) -> Option<&Arc<ReadThrough>> {
-        match self {
-            Kind::ReadThrough(group) => Some(group),
-            Kind::KeyValue(_) => None,
-        }
-    }
-
     pub(crate) fn engine(&self) -> Option<&Engine> {
         self.key_value().map(|group| &group.engine)
     }
