@@ -193,7 +193,7 @@ mod tests {
             grantors: Vec::new(),
             members: members(states),
         };
-        let previous_memberships = vec![previous(1, &[B]), previous(2, &[C, B]), previous(3, &[A, B, C])];
+        let previous_memberships = vec![previous(1, &[B]), previous(2, &[B, C]), previous(3, &[A, B, C])];
         let view = view(4, &[A, B, C, ("d", State::Joining)], previous_memberships);
         let rings = PreviousRings::default().after_adopting(None, &view, Instant::now()).unwrap();
         assert_eq!(rings.0.len(), 1);

@@ -206,8 +206,8 @@ async fn a_flight_looks_up_the_cache_again_before_it_loads_or_fetches() {
     let key = key(0);
     let hash = group.cache.hasher.hash_one(&key);
     let purge_state = group.cache.generations.purge_state(hash, Instant::now());
-    let entry =
-        Entry { outcome: Outcome::NotFound, loaded: Instant::now(), expires: None, source_version: None };
+    let outcome = Outcome::Value("v".into());
+    let entry = Entry { outcome, loaded: Instant::now(), expires: None, source_version: None };
     assert!(group.cache.keep(CacheKind::Main, &key, hash, &entry.into(), Asked::Source(purge_state)));
     let state = group.cache.state.load_full();
     let in_a_second = Instant::now() + Duration::from_secs(1);
@@ -292,7 +292,7 @@ fn the_count_of_evictions_never_goes_back_while_caches_are_replaced() {
             for _ in 1..3_000 {
                 for n in 0..12 {
                     let purge_state = group.cache.generations.purge_state(n.into(), Instant::now());
-                    let outcome = Outcome::NotFound;
+                    let outcome = Outcome::Value("v".into());
                     let loaded = Instant::now();
                     let entry = Entry { outcome, loaded, expires: None, source_version: None };
                     group.cache.keep(
