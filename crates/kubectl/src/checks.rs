@@ -68,7 +68,7 @@ pub(crate) async fn of_installation(client: &Client) -> anyhow::Result<Vec<Check
     };
     let name = ["the operator is running", "no running operator was found"];
     let operators = operators(client).await;
-    let unfinished: Vec<String> = operators.iter().flatten().filter_map(unfinished_rollout).collect();
+    let rollout = operators.as_deref().ok().filter(|operators| !operators.is_empty()).map(of_rollouts);
     let operator = match operators {
         Ok(operators) if operators.is_empty() => Check::new(
             name,
@@ -91,17 +91,23 @@ pub(crate) async fn of_installation(client: &Client) -> anyhow::Result<Vec<Check
         ),
     };
     let remedy = "install the chart groupcache-operator; `check --pre` tells whether you can";
-    Ok(vec![
+    let mut checks = vec![
         version,
         Check::new(["CacheClusters are defined", "CacheClusters are not defined"], Failed, unknown, remedy),
         operator,
-        Check::new(
-            ["no rollout of the operator is pending", "the operator's rollout has not finished"],
-            Warning,
-            unfinished,
-            "wait if it was just upgraded; otherwise see `kubectl describe pods` in its namespace, or roll back",
-        ),
-    ])
+    ];
+    checks.extend(rollout);
+    Ok(checks)
+}
+
+fn of_rollouts(operators: &[Deployment]) -> Check {
+    let unfinished: Vec<String> = operators.iter().filter_map(unfinished_rollout).collect();
+    Check::new(
+        ["no rollout of the operator is pending", "the operator's rollout has not finished"],
+        Warning,
+        unfinished,
+        "wait if it was just upgraded; otherwise see `kubectl describe pods` in its namespace, or roll back",
+    )
 }
 
 /// Describes a rollout that has not replaced all pods. The old ones keep running, so nothing else shows it.
