@@ -23,8 +23,8 @@ use serde_json::json;
 const LIMIT: &str = "256Mi";
 /// Nine tenths of the limit, in KiB.
 const MAX_KIB: u64 = 256 * 1024 * 9 / 10;
-/// A release build maps no more code than its image has.
-const RELEASE_CODE_KIB: u64 = 32 * 1024;
+/// A release build has about 18 MiB of its code in memory.
+const RELEASE_CODE_KIB: u64 = 20 * 1024;
 const MIB: usize = 1 << 20;
 const GET_TIMEOUT: Duration = Duration::from_secs(10);
 /// How `groupcachectl` reports the two rejections of a GetMany: a memory budget is exhausted, or the values exceed the
