@@ -19,8 +19,11 @@ use crate::wait;
 const GROUP: [&str; 1] = ["{name: unicode, maxBytes: 4Mi, maxValueBytes: 16Ki, loaderName: names}"];
 const MAX_BYTES: u64 = 4 << 20;
 const LABEL: &str = "group=\"unicode\"";
-const VALUE_BYTES: usize = 3000;
-/// These keys fill half of a node. Their size tells how many fit.
+/// A membership change costs some loads whatever the size of the cache, so a limit of 1 % needs many entries. The
+/// single node runs in CI, with debug binaries.
+const VALUE_BYTES: usize = 500;
+const SINGLE_NODE_VALUE_BYTES: usize = 3000;
+/// These keys fill at most half of a node. Their size tells how many fit.
 const SAMPLE_KEYS: u64 = 700;
 const LIMIT: Duration = Duration::from_secs(120);
 
@@ -78,8 +81,9 @@ impl<'a> FullCache<'a> {
 
     /// Repeats if keys are missing, because a node on a busy machine may not have its read lease yet.
     fn fill(&self) -> Result<()> {
+        let value_bytes = if self.replicas == 1 { SINGLE_NODE_VALUE_BYTES } else { VALUE_BYTES };
         wait::until("the keys to be cached", LIMIT, || {
-            self.sources.fill_in_batches(&self.fleet, self.keys, VALUE_BYTES)?;
+            self.sources.fill_in_batches(&self.fleet, self.keys, value_bytes)?;
             let cached = self.scrape()?.sum("groupcache_cache_entries", &[LABEL]);
             ensure!(cached * 100 >= self.keys * 95, "{cached} of {} are", self.keys);
             Ok(())
