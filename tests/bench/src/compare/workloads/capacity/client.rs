@@ -56,7 +56,15 @@ impl Client {
         let set =
             |key: &SizedKey| format!("set {key} 0 {TTL_SECONDS} {}\r\n{}\r\n", key.value_bytes, value(key));
         self.send(&keys.iter().map(set).collect::<String>())?;
-        keys.iter().try_for_each(|_| self.expect("STORED"))
+        for _ in keys {
+            let reply = self.line()?;
+            // A full memcached refuses a value if it can evict none of that size. The next read is then a miss.
+            ensure!(
+                matches!(&*reply, "STORED" | "SERVER_ERROR out of memory storing object"),
+                "the reply is {reply:?}"
+            );
+        }
+        Ok(())
     }
 
     /// Returns the keys that have no value.
