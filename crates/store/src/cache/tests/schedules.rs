@@ -35,7 +35,7 @@ fn a_key_that_changes_its_class_is_never_missing() {
     let test = || {
         let caches = filled();
         let writer = on_thread(&caches, |caches| {
-            [100, 20_000, 10].into_iter().for_each(|bytes| set(&caches.main, 0, bytes))
+            [100, 20_000, 10].into_iter().for_each(|bytes| set(&caches.main, 0, bytes));
         });
         (0..12).for_each(|_| assert_eq!(first_byte(&caches.main, 0), Some(0)));
         writer.join().unwrap();
