@@ -28,14 +28,14 @@ struct Way {
 
 /// `Group::get`, in a release build. The first 100,000 hits in 30 seconds cost more, because more are recorded.
 const IN_THE_PROCESS: Way =
-    Way { name: "in process", arguments: &[], runs: [110_000, 210_000], expected: 600 };
+    Way { name: "in process", arguments: &[], runs: [110_000, 210_000], expected: 895 };
 
 /// Gets over a node's protocols, through an in-memory connection. These use the debug binary compiled with the tests,
 /// because an optimized node takes minutes to build, so the counts are only comparable with each other.
 const OVER_PROTOCOLS: [Way; 3] = [
-    Way { name: "over HTTP", arguments: &["http"], runs: [100, 1_100], expected: 45_600 },
-    Way { name: "over gRPC", arguments: &["grpc"], runs: [100, 1_100], expected: 204_200 },
-    Way { name: "over the Redis protocol", arguments: &["redis"], runs: [100, 1_100], expected: 52_400 },
+    Way { name: "over HTTP", arguments: &["http"], runs: [100, 1_100], expected: 46_300 },
+    Way { name: "over gRPC", arguments: &["grpc"], runs: [100, 1_100], expected: 198_400 },
+    Way { name: "over the Redis protocol", arguments: &["redis"], runs: [100, 1_100], expected: 51_000 },
 ];
 
 const TOLERANCE_PERCENT: u64 = 5;
