@@ -126,6 +126,10 @@ pub enum Rule {
     RewriteDoubts,
     /// O7: a write whose outcome is unknown is not sent again.
     AtMostOnce,
+    /// E1 and E2: only a key's primary evicts it.
+    OrderEvictions,
+    /// E3: a key is not evicted between the read and the write of a command.
+    PinWhileDeciding,
     /// L1: a round waits for the leases of silent members to expire.
     FenceSilent,
     /// L2: a node whose lease has expired serves nothing until another round.

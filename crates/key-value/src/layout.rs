@@ -62,6 +62,35 @@ pub(crate) struct Layout {
     pub(crate) current: Vec<Slot>,
     /// The nodes to which they are being copied; empty if there is no migration.
     pub(crate) target: Vec<Slot>,
+    #[serde(skip)]
+    pub(crate) protocol: Protocol,
+    #[serde(skip)]
+    pub(crate) shortage: Option<Shortage>,
+}
+
+/// The messages and rules that all nodes of a layout know.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
+pub(crate) enum Protocol {
+    /// Those of release 0.2, in which each node evicts on its own.
+    #[default]
+    V1,
+    V2,
+}
+
+/// Why a layout keeps slots vacant: the other nodes have no memory for the missing copies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Shortage {
+    /// The number of nodes that last held all copies.
+    pub(crate) nodes: usize,
+    pub(crate) cause: Absence,
+}
+
+/// How nodes have left their slots.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Absence {
+    /// All have stopped gracefully.
+    Stop,
+    Failure,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -91,10 +120,16 @@ impl Layout {
         Layout {
             epoch,
             generation: epoch,
+            protocol: Protocol::V2,
             current: vec![Slot { name: name.clone(), ..Slot::default() }],
             participants: vec![Participant { name, instance, address: String::new(), listens: true }],
             ..Layout::default()
         }
+    }
+
+    /// True while some keys have fewer copies than configured, because more would not fit.
+    pub(crate) fn is_short_of_memory(&self) -> bool {
+        self.shortage.is_some()
     }
 
     /// The index of the participant with this name.

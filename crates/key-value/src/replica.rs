@@ -28,7 +28,7 @@ use crate::replica::state::ReplicaState;
 use crate::replication::log::Log;
 use crate::table::{Access, Found, Table};
 use crate::wire::command::CallId;
-use crate::wire::message::Status;
+use crate::wire::message::{MemoryStatus, Status};
 use crate::write::callers::Callers;
 use crate::write::router::Router;
 
@@ -127,6 +127,7 @@ impl Replica {
         let now = self.now();
         state.agreement.note_lease(covered_until);
         Status {
+            memory: Some(MemoryStatus::default()),
             has_transferred: state.has_transferred,
             is_drained: state.log.as_ref().is_none_or(Log::is_drained),
             entries: self.table.contents().caches.main.entries(),

@@ -3,3 +3,4 @@
 pub(crate) mod codec;
 pub(crate) mod command;
 pub(crate) mod message;
+mod trailer;

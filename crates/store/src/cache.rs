@@ -18,7 +18,6 @@ use crate::cache::hiding::Hiding;
 use crate::cache::limits::CacheLimit;
 use crate::cache::record::body_bytes;
 use crate::cache::store::Store;
-use crate::cache::writer::Size;
 use crate::freshness::{AgingPolicy, Freshness};
 use crate::metadata::Item;
 use crate::timestamp::Timestamp;
@@ -33,12 +32,15 @@ mod hiding;
 mod index;
 mod limits;
 mod links;
+mod manual;
 mod page;
 mod pages;
 mod place;
 mod queues;
+mod recency;
 mod record;
 mod shard;
+mod size;
 mod store;
 mod sync;
 mod usage;
@@ -48,7 +50,10 @@ pub use classes::pack_medium_entries;
 pub use entry::{Hit, StoredEntry};
 pub use hiding::Invalidations;
 pub use limits::Limits;
+pub use manual::ManualCache;
+pub use recency::Victim;
 pub use record::{PreparedEntry, Record};
+pub use size::Size;
 pub use store::Position;
 pub use usage::Usage;
 
@@ -134,6 +139,22 @@ impl Cache {
             }
             entry.header.counter.note(second);
             entry.freshness().is_plain_hit(&now).then(|| (entry.hit(), read(entry)))
+        })
+    }
+
+    /// Like [`Cache::get_with`] in a cache that hides no entries. Also returns when the entry was used before.
+    #[inline]
+    pub fn get_with_last_use<T>(
+        &self,
+        key: &[u8],
+        second: u32,
+        now: impl Fn() -> Timestamp,
+        read: impl FnOnce(&Record<'_>) -> T,
+    ) -> Option<((Hit, T), u32)> {
+        self.store.read(key, |entry| {
+            let used = entry.used();
+            entry.header.counter.note(second);
+            entry.freshness().is_plain_hit(&now).then(|| ((entry.hit(), read(entry)), used))
         })
     }
 
@@ -245,6 +266,9 @@ impl Cache {
     pub fn replace(&self, prepared: PreparedEntry<'_>, now: Instant) -> bool {
         let now = Timestamp::of(now);
         let before = self.bytes();
+        if self.takes_free_memory_only() && prepared.charge(prepared.class()) > self.capacity().bytes {
+            return false;
+        }
         let is_inserted = self.store.insert(&prepared, self.capacity(), now);
         if let Role::Hot { main, main_limit } = &self.role {
             main.make_room(self.bytes().saturating_sub(before), main_capacity(main_limit, &self.store), now);
@@ -305,8 +329,16 @@ impl Cache {
     fn capacity(&self) -> Size {
         match &self.role {
             Role::Main { hot } => main_capacity(&self.limit, hot),
+            Role::Hot { main, main_limit } if main_limit.is_manual() => {
+                let limit = self.limit.size();
+                Size { bytes: limit.bytes.min((main_limit.size() - main.size()).bytes), ..limit }
+            }
             Role::Hot { .. } => self.limit.size(),
         }
+    }
+
+    fn takes_free_memory_only(&self) -> bool {
+        matches!(&self.role, Role::Hot { main_limit, .. } if main_limit.is_manual())
     }
 
     fn maintain(&self, second: u32, now: Timestamp) -> bool {
@@ -316,6 +348,9 @@ impl Cache {
 
 /// What the hot cache leaves to the main cache.
 fn main_capacity(limit: &CacheLimit, hot: &Store) -> Size {
+    if limit.is_manual() {
+        return Size { bytes: u64::MAX, entries: u64::MAX };
+    }
     let limit = limit.size();
     Size { bytes: limit.bytes.saturating_sub(hot.size().bytes), ..limit }
 }
@@ -365,6 +400,18 @@ impl Caches {
     pub fn set_limits(&self, limits: Limits) {
         limits.divide(&self.main.limit, &self.hot.limit);
         self.changes.notify_one();
+    }
+
+    /// Sets whether the owner keeps the [main cache](Caches::manual) within its limit. That cache then frees only
+    /// expired entries by itself, and the hot cache has the memory that it leaves.
+    pub fn set_manual(&self, is_manual: bool) {
+        self.main.limit.set_manual(is_manual);
+    }
+
+    /// The main cache, for an owner that evicts its entries.
+    #[inline]
+    pub fn manual(&self) -> ManualCache<'_> {
+        ManualCache { main: &self.main.store, hot: &self.hot.store, limit: &self.main.limit }
     }
 
     /// Notifies one task when the limits have changed, or the caches were dropped.

@@ -9,7 +9,7 @@ use groupcache_cluster::view::View;
 use groupcache_ring::{Member, State};
 use tokio::time::Instant;
 
-use crate::layout::{Epoch, Layout};
+use crate::layout::{Epoch, Layout, Protocol};
 use crate::wire::message::{OldProtocol, Status};
 
 /// Two clocks may differ by 1/32 of the time that they measure.
@@ -74,6 +74,11 @@ impl ClusterStatus {
     /// The number of entries at a node, if it has answered.
     pub(crate) fn entries_at(&self, name: &str) -> Option<u64> {
         self.answers.get(name).map(|status| status.entries)
+    }
+
+    /// Every node that answers gets the next layout and reports it to others, so each must understand all of it.
+    pub(super) fn protocol(&self) -> Protocol {
+        if self.answers.values().all(|status| status.memory.is_some()) { Protocol::V2 } else { Protocol::V1 }
     }
 
     pub(super) fn has_entries(&self) -> bool {

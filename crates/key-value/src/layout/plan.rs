@@ -79,6 +79,8 @@ pub(super) fn next(
         participants: Vec::new(),
         current: before.current.clone(),
         target: Vec::new(),
+        protocol: cluster.protocol(),
+        shortage: None,
     };
     // This is the failover: the placement skips a failed slot, so its keys' backups become their primaries.
     for slot in &mut layout.current {
@@ -117,6 +119,8 @@ pub(super) fn is_needed(cluster: &ClusterStatus, base: Base<'_>, next: &Layout) 
     };
     base.current != next.current
         || base.target != next.target
+        || base.protocol != next.protocol
+        || base.is_short_of_memory() != next.is_short_of_memory()
         || base.participants != next.participants
         || (base.generation != next.generation && !next.current.is_empty())
         || base.roster.is_some() != next.roster.is_some()

@@ -9,6 +9,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use groupcache_cluster::operation::{Action, AddError, Condition, ETag, Effect, Expiry, Operation, Update};
 use groupcache_ring::Version;
+use groupcache_store::cache::Size;
 use groupcache_store::metadata::Metadata;
 use groupcache_store::value::Key;
 use serde::de::{DeserializeOwned, Error, Visitor};
@@ -101,6 +102,7 @@ encoded! {
         |metadata| Blob(Bytes::copy_from_slice(metadata.encoded())),
         |blob| Some(if blob.0.is_empty() { Metadata::NONE } else { Metadata::from_encoded(blob.0) });
     Version as (u64, u64): |version| (version.epoch, version.sequence), |wire| Some(Version::new(wire.0, wire.1));
+    Size as (u64, u64): |size| (size.bytes, size.entries), |(bytes, entries)| Some(Size { bytes, entries });
     ETag as String: ETag::to_string, |digits| digits.parse().ok();
     Condition as (u8, Vec<String>):
         |condition| match condition {

@@ -5,13 +5,15 @@ use std::time::Duration;
 use bytes::Bytes;
 use groupcache_cluster::operation::Update;
 use groupcache_ring::Version;
+use groupcache_store::cache::Size;
 use groupcache_store::value::Key;
 use serde::{Deserialize, Serialize};
 
-use crate::layout::{Epoch, Instance, Layout};
+use crate::layout::{Epoch, Instance, Layout, Protocol, Shortage};
 
 use crate::wire::codec::{self, UpdateFields};
 use crate::wire::command::{CallId, Command, Reply, Value};
+use crate::wire::trailer::{self, Extended};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Request {
@@ -21,7 +23,7 @@ pub(crate) enum Request {
     Wake,
     /// Starts a round: the receiver stops accepting writes, and answers with its [`Status`].
     Prepare(Epoch, Preparation),
-    Install(Layout),
+    Install(#[serde(with = "trailer")] Layout),
     /// All participants have installed the layout.
     Activate(Epoch),
     Abort(Epoch),
@@ -47,7 +49,7 @@ pub(crate) enum Request {
 pub(crate) enum Response {
     Yes,
     No,
-    Status(Box<Status>),
+    Status(#[serde(with = "trailer")] Box<Status>),
     Forwarded(Forwarded),
     Decision(#[serde(with = "UpdateFields")] Update),
     /// `is_lent`: the primary invalidates the copy before it commits the next write.
@@ -113,6 +115,67 @@ pub(crate) struct Status {
     pub(crate) machine: String,
     pub(crate) entries: u64,
     pub(crate) old_protocol: OldProtocol,
+    /// `None` from a node that lacks [`Protocol::V2`].
+    #[serde(skip)]
+    pub(crate) memory: Option<MemoryStatus>,
+}
+
+/// What planning needs to know about a node's memory.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct MemoryStatus {
+    #[serde(with = "codec")]
+    pub(crate) used: Size,
+    #[serde(with = "codec")]
+    pub(crate) limit: Size,
+    /// The group's number of copies; `None` if it is Replicated.
+    pub(crate) copies: Option<usize>,
+    pub(crate) may_evict: bool,
+    /// True if a target of the migration has had no memory for an entry of this node.
+    pub(crate) is_migration_stalled: bool,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct StatusTrailer {
+    memory: MemoryStatus,
+    layouts: Vec<Option<LayoutTrailer>>,
+}
+
+#[derive(Serialize, Deserialize)]
+pub(crate) struct LayoutTrailer {
+    shortage: Option<Shortage>,
+}
+
+impl Extended for Box<Status> {
+    type Trailer = StatusTrailer;
+
+    fn trailer(&self) -> Option<StatusTrailer> {
+        Some(StatusTrailer {
+            memory: self.memory?,
+            layouts: self.layouts.iter().map(Layout::trailer).collect(),
+        })
+    }
+
+    fn extend(&mut self, trailer: StatusTrailer) {
+        self.memory = Some(trailer.memory);
+        for (layout, trailer) in self.layouts.iter_mut().zip(trailer.layouts) {
+            if let Some(trailer) = trailer {
+                layout.extend(trailer);
+            }
+        }
+    }
+}
+
+impl Extended for Layout {
+    type Trailer = LayoutTrailer;
+
+    fn trailer(&self) -> Option<LayoutTrailer> {
+        (self.protocol == Protocol::V2).then_some(LayoutTrailer { shortage: self.shortage })
+    }
+
+    fn extend(&mut self, trailer: LayoutTrailer) {
+        self.protocol = Protocol::V2;
+        self.shortage = trailer.shortage;
+    }
 }
 
 impl Status {

@@ -5,8 +5,9 @@
 //! These evict the least used of a sample instead.
 
 use crate::cache::place::Place;
+use crate::cache::size::Size;
 use crate::cache::usage::{Queue, Usage};
-use crate::cache::writer::{Size, Writer};
+use crate::cache::writer::Writer;
 use crate::timestamp::Timestamp;
 
 /// How many used entries an insert may pass over for one eviction, and for all of them. Otherwise an insert into a
@@ -109,7 +110,7 @@ fn pass_or_evict(writer: &mut Writer<'_>, place: Place, may_pass: bool, now: Tim
     Turn::Evicted
 }
 
-fn evict_expired(writer: &mut Writer<'_>, now: Timestamp) -> bool {
+pub(super) fn evict_expired(writer: &mut Writer<'_>, now: Timestamp) -> bool {
     for _ in 0..MAX_SEARCHED_PAGES {
         let Some(page) = writer.books.expiring.due(now) else { break };
         let mut shard = writer.shards.of_page(page).write();

@@ -1,8 +1,8 @@
 //! The limits of a group's caches, and how they are divided between the main and the hot cache.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 
-use crate::cache::writer::Size;
+use crate::cache::size::Size;
 
 /// An entry may take up to an eighth of its cache, so that a single value does not push out all others.
 const MAX_ENTRY_SHARE: u64 = 8;
@@ -56,9 +56,12 @@ pub(super) struct CacheLimit {
     bytes: AtomicU64,
     entries: AtomicU64,
     entry_bytes: AtomicU64,
+    /// True if the owner keeps the cache within these limits.
+    is_manual: AtomicBool,
 }
 
 impl CacheLimit {
+    #[inline]
     pub(super) fn size(&self) -> Size {
         Size { bytes: self.bytes.load(Ordering::Relaxed), entries: self.entries.load(Ordering::Relaxed) }
     }
@@ -66,6 +69,14 @@ impl CacheLimit {
     /// The limit for the key and value of one entry.
     pub(super) fn entry_bytes(&self) -> usize {
         usize::try_from(self.entry_bytes.load(Ordering::Relaxed)).unwrap_or(usize::MAX)
+    }
+
+    pub(super) fn is_manual(&self) -> bool {
+        self.is_manual.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_manual(&self, is_manual: bool) {
+        self.is_manual.store(is_manual, Ordering::Relaxed);
     }
 
     fn set(&self, size: Size, entry_bytes: u64) {

@@ -10,7 +10,7 @@ use bytes::Bytes;
 
 use crate::cache::classes::{Buffer, Class, HEADER_BYTES};
 use crate::cache::entry::{Age, Hit, StoredEntry};
-use crate::cache::usage::{Queue, Usage, UseCounter};
+use crate::cache::usage::{Queue, Usage, UseCounter, idle_time};
 use crate::freshness::Freshness;
 use crate::metadata::{Item, Metadata, StoredTags, has_validators};
 use crate::timestamp::Timestamp;
@@ -20,7 +20,7 @@ use crate::value::{Entry, Key, Outcome};
 const HAS_VERSION: u16 = 1;
 const HAS_AGING: u16 = 1 << 1;
 const HAS_CHARGE: u16 = 1 << 2;
-const FIELD_BYTES: usize = size_of::<u64>();
+pub(super) const FIELD_BYTES: usize = size_of::<u64>();
 
 /// The source has no such key.
 const IS_ABSENT: u16 = 1 << 3;
@@ -160,6 +160,7 @@ impl<'a> Record<'a> {
     }
 
     /// When it was last used, in seconds since the process began.
+    #[inline]
     pub fn used(&self) -> u32 {
         self.header.counter.second()
     }
@@ -173,6 +174,10 @@ impl<'a> Record<'a> {
     #[inline(always)]
     pub fn source_version(&self) -> Option<u64> {
         self.field(HAS_VERSION)
+    }
+
+    pub(super) fn idle(&self, now: u32) -> u32 {
+        idle_time(self.used(), now)
     }
 
     pub(super) fn class(&self) -> Class {

@@ -17,9 +17,10 @@ use crate::cache::index::SUFFIX_BITS;
 use crate::cache::place::Place;
 use crate::cache::record::{PreparedEntry, Record};
 use crate::cache::shard::Shards;
+use crate::cache::size::Size;
 use crate::cache::sync::Mutex;
 use crate::cache::usage::{Queue, Usage, UseCounter};
-use crate::cache::writer::{Books, Size, Writer};
+use crate::cache::writer::{Books, Writer};
 use crate::freshness::Freshness;
 use crate::timestamp::Timestamp;
 
@@ -132,12 +133,8 @@ impl Store {
         let added = Size { bytes: entry.charge(class), entries: 1 };
         self.write(|writer| {
             let limit = approach(limit, writer.size(), added);
-            let size_with_entry = |writer: &Writer<'_>| {
-                let size = writer.size();
-                Size { bytes: size.bytes + added.bytes, entries: size.entries + 1 }
-            };
             while let Some(usage) = entry.usage
-                && size_with_entry(writer).exceeds(limit)
+                && (writer.size() + added).exceeds(limit)
             {
                 let may_evict = |other| other < usage || (other == usage && entry.wins_ties);
                 if !evict_least_used(writer, may_evict, entry.second, now) {
@@ -238,7 +235,7 @@ impl Store {
         });
     }
 
-    fn write<T>(&self, change: impl FnOnce(&mut Writer<'_>) -> T) -> T {
+    pub(super) fn write<T>(&self, change: impl FnOnce(&mut Writer<'_>) -> T) -> T {
         let mut books = self.books.lock();
         let mut writer = Writer { shards: &self.shards, books: &mut books };
         let result = change(&mut writer);
@@ -253,8 +250,5 @@ impl Store {
 
 /// The limit for one write. After the limit was lowered, each write comes only one step closer to it.
 fn approach(limit: Size, present: Size, step: Size) -> Size {
-    Size {
-        bytes: limit.bytes.max(present.bytes.saturating_sub(step.bytes)),
-        entries: limit.entries.max(present.entries.saturating_sub(step.entries)),
-    }
+    limit.max(present - step)
 }

@@ -45,6 +45,12 @@ impl From<Usage> for u8 {
     }
 }
 
+/// The time from a use until `now`. Times wrap around, and a concurrent hit may have noted one after `now`.
+pub(super) fn idle_time(used: u32, now: u32) -> u32 {
+    let idle = (now.wrapping_sub(used) << USES_BITS).cast_signed() >> USES_BITS;
+    idle.max(0).cast_unsigned()
+}
+
 /// An eviction queue.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Queue {
@@ -86,6 +92,7 @@ impl UseCounter {
         self.0.load(Ordering::Relaxed) & MAX_USES
     }
 
+    #[inline]
     pub(super) fn second(&self) -> u32 {
         self.0.load(Ordering::Relaxed) >> USES_BITS
     }

@@ -6,6 +6,7 @@ use crate::cache::place::Place;
 use crate::cache::queues::Queues;
 use crate::cache::record::{PreparedEntry, Record};
 use crate::cache::shard::{Shard, Shards};
+use crate::cache::size::Size;
 use crate::cache::usage::{Queue, UseCounter};
 use crate::timestamp::Timestamp;
 
@@ -19,6 +20,7 @@ pub(super) struct Books {
     pub(super) expiring: Deadlines,
     /// When entries are freed even if there is space.
     pub(super) useless: Deadlines,
+    pub(super) cutoff: Cutoff,
     pub(super) evictions: u64,
     pub(super) expirations: u64,
     /// The memory of all shards.
@@ -32,6 +34,7 @@ impl Books {
             queues: Queues::new(),
             expiring: Deadlines::default(),
             useless: Deadlines::default(),
+            cutoff: Cutoff::default(),
             evictions: 0,
             expirations: 0,
             allocated: 0,
@@ -40,17 +43,12 @@ impl Books {
     }
 }
 
-/// An amount of memory and a number of entries.
-#[derive(Clone, Copy, Debug)]
-pub(super) struct Size {
-    pub(super) bytes: u64,
-    pub(super) entries: u64,
-}
-
-impl Size {
-    pub(super) fn exceeds(self, limit: Size) -> bool {
-        self.bytes > limit.bytes || self.entries > limit.entries
-    }
+/// Which entries count as not recently used, according to the last sample.
+#[derive(Default)]
+pub(super) struct Cutoff {
+    /// Those that were last used at this time or earlier.
+    pub(super) used: u32,
+    pub(super) victims_left: usize,
 }
 
 /// Exclusive write access to a store. Only its holder moves records, so places stay valid between locks of a shard.

@@ -26,7 +26,7 @@ fn requests() -> Vec<Request> {
     let others = [
         Request::Replicate(Batch { epoch, sender: 2, first: 1, delivered: 3, records }),
         Request::Prepare(epoch, Preparation::Switch),
-        Request::Install(Layout::alone("a", epoch)),
+        Request::Install(Layout { protocol: Protocol::V1, ..Layout::alone("a", epoch) }),
         Request::Decide(id, Some(value), 7),
         Request::List(epoch, KeyRange { from: 1, limit: 2, prefixes: vec!["k".into()] }),
     ];
@@ -53,6 +53,22 @@ fn responses() -> Vec<Response> {
 fn messages_decode_to_what_was_encoded() {
     requests().into_iter().for_each(|request| assert_eq!(decode(&encode(&request)), Some(request)));
     responses().into_iter().for_each(|response| assert_eq!(decode(&encode(&response)), Some(response)));
+}
+
+#[test]
+fn newer_fields_follow_the_released_message() {
+    let shortage = Some(Shortage { nodes: 3, cause: crate::layout::Absence::Stop });
+    let new = Layout { shortage, ..Layout::alone("a", Epoch::default()) };
+    let old = Layout { protocol: Protocol::V1, shortage: None, ..new.clone() };
+    let install = Request::Install(new.clone());
+    assert!(encode(&install).starts_with(&encode(&Request::Install(old.clone()))));
+    assert_eq!(decode(&encode(&install)), Some(install));
+
+    let status =
+        |layouts, memory| Response::Status(Box::new(Status { layouts, memory, ..Status::default() }));
+    let newer = status(vec![old.clone(), new], Some(MemoryStatus::default()));
+    assert!(encode(&newer).starts_with(&encode(&status(vec![old.clone(), old], None))));
+    assert_eq!(decode(&encode(&newer)), Some(newer));
 }
 
 /// If this fails, nodes of neighboring releases no longer understand each other.

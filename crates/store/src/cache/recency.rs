@@ -1,0 +1,124 @@
+//! Finds entries that were not used recently, for a cache whose owner evicts them itself.
+//!
+//! Exact LRU would make every hit take the writers' lock, and could not place an entry that another node used a while
+//! ago. So hits only note the time. The entries take turns in the order of their queue, and one is chosen if a sample
+//! shows it to be among the least recently used.
+
+use crate::cache::place::Place;
+use crate::cache::record::Record;
+use crate::cache::size::Size;
+use crate::cache::usage::{Queue, idle_time};
+use crate::cache::writer::{Cutoff, Writer};
+use crate::value::Key;
+
+/// Victims come from the least recently used eighth.
+const OLDEST_SHARE: u64 = 8;
+
+const SAMPLE_SIZE: usize = 64;
+
+/// A sample is used until this share of the entries has been chosen.
+const RESAMPLED_SHARE: usize = 32;
+
+/// How many entries may pass their turn for one victim. Then the least recently used of a new sample is chosen.
+const MAX_PASSED: usize = 64;
+
+/// An entry that should be evicted.
+#[derive(Debug)]
+pub struct Victim {
+    /// Its key.
+    pub key: Key,
+    /// What its removal frees.
+    pub size: Size,
+    /// The time since its last use.
+    pub idle: u32,
+    /// Its version.
+    pub version: Option<u64>,
+}
+
+#[derive(Clone, Copy)]
+struct Candidate {
+    idle: u32,
+    place: Place,
+    /// How much of the cache it stands for: a sample picks a page first, and pages differ in size.
+    weight: Size,
+}
+
+/// One search for a victim.
+pub(super) struct Search<'s, 'w> {
+    pub(super) writer: &'s mut Writer<'w>,
+    pub(super) time: u32,
+    pub(super) is_eligible: &'s dyn Fn(&[u8]) -> bool,
+}
+
+impl Search<'_, '_> {
+    /// The victim stays in the cache, but moves to the end of the queue, so that the next search finds another one.
+    pub(super) fn run(mut self) -> Option<Victim> {
+        if self.writer.books.cutoff.victims_left == 0 {
+            self.resample();
+        }
+        let cutoff = &mut self.writer.books.cutoff;
+        cutoff.victims_left = cutoff.victims_left.saturating_sub(1);
+        let min_idle = idle_time(cutoff.used, self.time);
+        for _ in 0..MAX_PASSED.min(self.writer.books.queues.entries()) {
+            let queues = &self.writer.books.queues;
+            // The other queue has entries only if the cache has evicted by itself before.
+            let place = queues.first(Queue::Used).or_else(|| queues.first(Queue::New))?;
+            if let Some(victim) = self.take_turn(place, min_idle) {
+                return Some(victim);
+            }
+        }
+        let oldest = self.resample()?;
+        self.take_turn(oldest, 0)
+    }
+
+    fn take_turn(&mut self, place: Place, min_idle: u32) -> Option<Victim> {
+        let mut shard = self.writer.shards.of_page(place.page()).write();
+        self.writer.requeue(&mut shard, place, Queue::New);
+        let record = shard.pages.record(place);
+        let idle = record.idle(self.time);
+        (idle >= min_idle && (self.is_eligible)(record.key_bytes())).then(|| victim(&record, idle))
+    }
+
+    /// Sets the cutoff, and returns the least recently used entry of the sample.
+    fn resample(&mut self) -> Option<Place> {
+        let mut sample: Vec<Candidate> = (0..SAMPLE_SIZE).filter_map(|_| self.candidate()).collect();
+        sample.sort_unstable_by_key(|candidate| std::cmp::Reverse(candidate.idle));
+        let share = sample.iter().map(|candidate| candidate.weight).sum::<Size>() / OLDEST_SHARE;
+        let mut older = Size::ZERO;
+        let last = sample.iter().find(|candidate| {
+            older += candidate.weight;
+            older.exceeds(share)
+        });
+        self.writer.books.cutoff = Cutoff {
+            used: self.time.wrapping_sub(last.map_or(0, |candidate| candidate.idle)),
+            victims_left: if last.is_some() {
+                self.writer.books.queues.entries() / RESAMPLED_SHARE
+            } else {
+                0
+            },
+        };
+        sample.first().map(|candidate| candidate.place)
+    }
+
+    fn candidate(&mut self) -> Option<Candidate> {
+        let place = self.writer.sample()?;
+        let shard = self.writer.shards.of_page(place.page()).read();
+        let record = shard.pages.record(place);
+        let entries = shard.pages.headers(place.page()).len() as u64;
+        let weight = Size { bytes: entries * record.charge(), entries };
+        (self.is_eligible)(record.key_bytes()).then(|| Candidate {
+            idle: record.idle(self.time),
+            place,
+            weight,
+        })
+    }
+}
+
+fn victim(record: &Record<'_>, idle: u32) -> Victim {
+    Victim {
+        key: record.key(),
+        size: Size::of_entry(record.charge()),
+        idle,
+        version: record.source_version(),
+    }
+}
