@@ -12,9 +12,12 @@ use protox::prost::Message;
 /// The .proto files, relative to `proto/proto`.
 const FILES: &[&str] = &[
     "groupcache/v1/cache.proto",
+    "groupcache/v1/lending.proto",
+    "groupcache/v1/session.proto",
     "groupcache/cluster/v1/membership.proto",
     "groupcache/cluster/v1/cluster.proto",
     "groupcache/cluster/v1/handoff.proto",
+    "groupcache/cluster/v1/relay.proto",
     "groupcache/inspect/v1/inspect.proto",
     "groupcache/loader/v1/loader.proto",
     "groupcachepb/groupcache.proto",

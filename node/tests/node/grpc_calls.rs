@@ -119,7 +119,7 @@ fn requests(service: &str, method: &str, get: &wire::GetRequest) -> Vec<(Subject
         ("InspectService", "Status") | ("SizingService", "Predict") | ("ClusterService", "Describe") => {
             return vec![(Subject::AllGroups, Vec::new())];
         }
-        ("ClusterService" | "HandoffService" | "LoaderService", _) => {
+        ("ClusterService" | "HandoffService" | "RelayService" | "SessionService" | "LoaderService", _) => {
             return vec![(Subject::Nothing, Vec::new())];
         }
         _ => panic!("list the new method {service}/{method}"),

@@ -731,6 +731,7 @@ pub struct PurgeRequest {
     #[prost(uint64, tag = "5")]
     pub window_ms: u64,
     /// The round of the invalidation. 1: the initial purge. 2: repeated after a wait, because a node was unreachable.
+    /// 3, without keys: no purge, but asks whether clients still hold copies (PurgeResponse.holds).
     #[prost(uint32, tag = "6")]
     pub round: u32,
     /// A random id of the invalidation.
@@ -832,17 +833,22 @@ pub struct PurgeResponse {
     /// purge was of several keys, or a higher source version is known, so that a Store would be outdated.
     #[prost(uint64, tag = "4")]
     pub generation: u64,
-    /// True if the purge was rejected because the group's names differ at the receiver. This is not an acknowledgment.
+    /// True if the purge was rejected because the group's names differ at the receiver. This is not an acknowledgment,
+    /// unless `holds` is also set.
     #[prost(bool, tag = "5")]
     pub refused: bool,
     /// For a write: the highest write version that the receiver knows. 0: it did not apply the write, either because it
     /// cannot tell whether a later one exists or because of an atomic write.
+    /// For a purge: for how many milliseconds clients may still serve copies. Without `holds`, these are the clients of
+    /// the receiver's predecessor, and matter only if the caller knows that the group lends.
     #[prost(uint64, tag = "6")]
     pub highest: u64,
     /// True if the receiver's release supports atomic writes.
     #[prost(bool, tag = "7")]
     pub checks_basis: bool,
     /// For `store` in an Owned group: true if the receiver counts as a replica. Otherwise the caller tries the next node.
+    /// For a purge, with `refused`: the receiver has purged, but its clients still hold copies. A caller of a release
+    /// without lending sees only the refusal, so it does not succeed early.
     #[prost(bool, tag = "8")]
     pub holds: bool,
     /// For a write: true if the receiver applied it as the latest write to its keys. See Change.prevails. Absent: the same
@@ -3625,6 +3631,380 @@ pub mod handoff_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "groupcache.cluster.v1.HandoffService";
     impl<T> tonic::server::NamedService for HandoffServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// RelayRequest is a message to the owner: first the fetch, and then results.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RelayRequest {
+    #[prost(oneof = "relay_request::Message", tags = "1, 2")]
+    pub message: ::core::option::Option<relay_request::Message>,
+}
+/// Nested message and enum types in `RelayRequest`.
+pub mod relay_request {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Message {
+        #[prost(message, tag = "1")]
+        Fetch(super::FetchManyRequest),
+        #[prost(message, tag = "2")]
+        Result(super::RelayedResult),
+    }
+}
+/// RelayResponse is a message from the owner. No load follows the end of the fetch.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct RelayResponse {
+    #[prost(oneof = "relay_response::Message", tags = "1, 2, 3")]
+    pub message: ::core::option::Option<relay_response::Message>,
+}
+/// Nested message and enum types in `RelayResponse`.
+pub mod relay_response {
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
+    pub enum Message {
+        /// The next results of the fetch, or a keepalive.
+        #[prost(message, tag = "1")]
+        Fetched(super::FetchManyResponse),
+        #[prost(message, tag = "2")]
+        Load(super::RelayedLoad),
+        /// The fetch has no further results.
+        #[prost(message, tag = "3")]
+        End(super::EndOfFetch),
+    }
+}
+/// EndOfFetch follows the last result of a fetch.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct EndOfFetch {}
+/// RelayedLoad asks the sender of the fetch to have its clients load some of the keys.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RelayedLoad {
+    /// One for each key.
+    #[prost(uint64, repeated, tag = "1")]
+    pub attempt_ids: ::prost::alloc::vec::Vec<u64>,
+    #[prost(bytes = "bytes", repeated, tag = "2")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The rest of the load timeout, in milliseconds.
+    #[prost(uint64, tag = "3")]
+    pub timeout_ms: u64,
+}
+/// RelayedResult ends one attempt.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RelayedResult {
+    #[prost(uint64, tag = "1")]
+    pub attempt_id: u64,
+    /// What the getter has returned. Absent: no client loads the key.
+    #[prost(message, optional, tag = "2")]
+    pub result: ::core::option::Option<FetchResponse>,
+    /// The version of the value or of "not found". Absent: none.
+    #[prost(uint64, optional, tag = "3")]
+    pub source_version: ::core::option::Option<u64>,
+}
+/// Generated client implementations.
+pub mod relay_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// RelayService is used by the nodes of a cluster. Release 0.2 lacks it.
+    #[derive(Debug, Clone)]
+    pub struct RelayServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl RelayServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> RelayServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> RelayServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            RelayServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Relay is ClusterService.FetchMany for keys that the sender's clients can load. The owner ends the stream when the
+        /// fetch is answered and it waits for no attempt. If the sender ends it, its attempts pass to other callers.
+        pub async fn relay(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::RelayRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::RelayResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/groupcache.cluster.v1.RelayService/Relay",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("groupcache.cluster.v1.RelayService", "Relay"));
+            self.inner.streaming(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod relay_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with RelayServiceServer.
+    #[async_trait]
+    pub trait RelayService: std::marker::Send + std::marker::Sync + 'static {
+        /// Server streaming response type for the Relay method.
+        type RelayStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::RelayResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Relay is ClusterService.FetchMany for keys that the sender's clients can load. The owner ends the stream when the
+        /// fetch is answered and it waits for no attempt. If the sender ends it, its attempts pass to other callers.
+        async fn relay(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::RelayRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::RelayStream>, tonic::Status>;
+    }
+    /// RelayService is used by the nodes of a cluster. Release 0.2 lacks it.
+    #[derive(Debug)]
+    pub struct RelayServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> RelayServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for RelayServiceServer<T>
+    where
+        T: RelayService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/groupcache.cluster.v1.RelayService/Relay" => {
+                    #[allow(non_camel_case_types)]
+                    struct RelaySvc<T: RelayService>(pub Arc<T>);
+                    impl<
+                        T: RelayService,
+                    > tonic::server::StreamingService<super::RelayRequest>
+                    for RelaySvc<T> {
+                        type Response = super::RelayResponse;
+                        type ResponseStream = T::RelayStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::RelayRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RelayService>::relay(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RelaySvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for RelayServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "groupcache.cluster.v1.RelayService";
+    impl<T> tonic::server::NamedService for RelayServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

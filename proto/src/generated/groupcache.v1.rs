@@ -248,7 +248,8 @@ pub struct FillRequest {
     /// The TTL in milliseconds. Defaults to the group's TTL, and is capped at it.
     #[prost(uint64, optional, tag = "6")]
     pub ttl_ms: ::core::option::Option<u64>,
-    /// If true, extend the fill lock because the caller is still computing the value. `lapses_in_ms` restarts.
+    /// If true, extend the fill lock because the caller is still computing the value. `lapses_in_ms` restarts. It fails
+    /// with TOKEN_LAPSED once the lock has passed to another caller, or a write, Remove or Flush has ended it.
     #[prost(bool, tag = "7")]
     pub extend: bool,
     #[prost(oneof = "fill_request::Outcome", tags = "4, 5")]
@@ -266,7 +267,8 @@ pub mod fill_request {
         NotFound(super::NotFound),
     }
 }
-/// FillResponse means that every node has the value, if there was one.
+/// FillResponse means that the request was accepted. A value has then been stored as by Set, unless a write, Remove or
+/// Flush of the key has taken precedence since the token was issued.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FillResponse {}
 /// UpdateRequest is an atomic operation on one key.
@@ -412,8 +414,8 @@ pub mod stream_response {
         Failure(super::Failure),
     }
 }
-/// BatchRequest is one client message of at most 256 KiB. At most 256 calls per stream are in flight; beyond that, the
-/// node stops reading until some complete.
+/// BatchRequest is one client message of at most 256 KiB. The node runs up to 256 misses per stream and queues further
+/// ones, which does not delay hits. While that queue is full, it stops reading.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BatchRequest {
     /// The calls, sorted by group, so that the name of each group is sent once.
@@ -994,7 +996,8 @@ pub mod cache_service_client {
                 .insert(GrpcMethod::new("groupcache.v1.CacheService", "Stream"));
             self.inner.streaming(req, path, codec).await
         }
-        /// Batch carries many Gets per message, and reports key ownership for client-side routing. The Rust client uses it.
+        /// Batch carries many Gets per message, and reports key ownership for client-side routing. SessionService
+        /// extends it.
         pub async fn batch(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::BatchRequest>,
@@ -1116,7 +1119,8 @@ pub mod cache_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Batch carries many Gets per message, and reports key ownership for client-side routing. The Rust client uses it.
+        /// Batch carries many Gets per message, and reports key ownership for client-side routing. SessionService
+        /// extends it.
         async fn batch(
             &self,
             request: tonic::Request<tonic::Streaming<super::BatchRequest>>,
@@ -1743,6 +1747,576 @@ pub mod cache_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "groupcache.v1.CacheService";
     impl<T> tonic::server::NamedService for CacheServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// LeaseRequest is what a client says about its lease. The node handles it before the calls of the same message, so
+/// the first heartbeat can accompany the first call that asks for a loan.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LeaseRequest {
+    /// Asks for a lease, or for its renewal. Exactly one Renewal answers it; send no other heartbeat until then. A client
+    /// that holds no copies may stop sending heartbeats, and resume later.
+    #[prost(bool, tag = "1")]
+    pub heartbeat: bool,
+    /// The sequence of the last invalidation that was handled, which also acknowledges all earlier ones. 0: no news.
+    #[prost(uint64, tag = "2")]
+    pub acknowledged: u64,
+    /// Ends the lease for good (C7), so that no write waits for it. Send it before ending a stream, also after `closing`,
+    /// and let the node end its side before closing the connection. Ignore later renewals and loans.
+    #[prost(bool, tag = "3")]
+    pub release: bool,
+}
+/// LeaseResponse is what a node says about the lease and the copies of a stream.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LeaseResponse {
+    /// In the order of their sequences.
+    #[prost(message, repeated, tag = "1")]
+    pub invalidations: ::prost::alloc::vec::Vec<Invalidation>,
+    /// The answer to the last heartbeat. It never overtakes an invalidation.
+    #[prost(message, optional, tag = "2")]
+    pub renewal: ::core::option::Option<Renewal>,
+    /// The loans for the answers in this message or, if an answer is large or queued, in a later one: keep each with its
+    /// call until then. Ignore those of unknown calls.
+    #[prost(message, repeated, tag = "3")]
+    pub loans: ::prost::alloc::vec::Vec<Loan>,
+}
+/// Renewal grants, extends or refuses a lease.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Renewal {
+    /// The lease is valid for less than this many milliseconds after the heartbeat was sent (C2); at most 4,000. The node
+    /// has allowed for clock drift. A renewal never shortens a lease. 0: refused, for example because the node has no read
+    /// lease, no group lends, or an invalidation from before the previous Renewal is not acknowledged.
+    #[prost(uint32, tag = "1")]
+    pub lease_ms: u32,
+    /// When to send the next heartbeat, in milliseconds after the last one was sent. Never 0.
+    #[prost(uint32, tag = "2")]
+    pub next_heartbeat_ms: u32,
+}
+/// Loan allows a client to store the result for one key: a value or "not found". A call has to ask for loans. A node
+/// gives them only to a stream with a lease, in a group that lends, and for fresh entries that it has cached itself.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Loan {
+    /// BatchCall.id.
+    #[prost(uint64, tag = "1")]
+    pub call_id: u64,
+    /// The position of the key in that call, from 0.
+    #[prost(uint32, tag = "2")]
+    pub index: u32,
+    /// The loan's place among the invalidations: those with a higher sequence apply to it. Store it with the copy.
+    #[prost(uint64, tag = "3")]
+    pub sequence: u64,
+    /// The copy may be served for this many milliseconds after the call was sent. 0: it does not expire.
+    #[prost(uint64, tag = "4")]
+    pub ttl_ms: u64,
+    /// All tags of the entry.
+    #[prost(string, repeated, tag = "5")]
+    pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
+/// Invalidation covers the copies of this stream that match any of its fields. It need not cover those whose
+/// Loan.sequence is at least its own sequence. It must be acknowledged even if it covers nothing.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Invalidation {
+    /// Increases with each invalidation of a stream, with gaps. Never 0.
+    #[prost(uint64, tag = "1")]
+    pub sequence: u64,
+    /// The group of `keys`, `tags`, `prefixes` and `whole_group`, by the name or alias that the client's calls used.
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    /// The copies of these keys.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The copies with one of these tags.
+    #[prost(string, repeated, tag = "4")]
+    pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The copies whose keys start with one of these prefixes.
+    #[prost(bytes = "bytes", repeated, tag = "5")]
+    pub prefixes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// All copies of the group.
+    #[prost(bool, tag = "6")]
+    pub whole_group: bool,
+    /// A recall: the copies of all groups whose Loan.sequence is below this. Nodes recall their oldest loans regularly, and
+    /// all loans before they start a new lease. So do not scan: keep the highest value, and compare it on each hit.
+    #[prost(uint64, tag = "7")]
+    pub recall_below: u64,
+}
+/// SessionRequest is one client message of at most 256 KiB. The node handles `results` before `canceled`, and `groups`
+/// last.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SessionRequest {
+    /// New calls. A group may appear several times, with different options.
+    #[prost(message, repeated, tag = "1")]
+    pub groups: ::prost::alloc::vec::Vec<SessionCalls>,
+    /// The ids of calls in earlier messages to cancel. They get no further answer, except what is already in flight.
+    /// Their unfinished attempts pass to other callers.
+    #[prost(uint64, repeated, tag = "2")]
+    pub canceled: ::prost::alloc::vec::Vec<u64>,
+    /// The results of getters. Send them ahead of any calls that are queued in the client.
+    #[prost(message, repeated, tag = "3")]
+    pub results: ::prost::alloc::vec::Vec<GetterResult>,
+    /// Heartbeats and acknowledgements of a leased near cache.
+    #[prost(message, optional, tag = "4")]
+    pub lease: ::core::option::Option<LeaseRequest>,
+}
+/// SessionCalls are calls with the same group and options.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SessionCalls {
+    /// The name of the group, or one of its aliases.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// Never reuse an id on a stream.
+    #[prost(message, repeated, tag = "2")]
+    pub calls: ::prost::alloc::vec::Vec<BatchCall>,
+    /// True for GetOrLoad: the node may ask each call to load its own keys. In a group with the Caller loader, this
+    /// requires a token that also allows Set. A group with another loader ignores it, and a key-value group rejects it
+    /// (BAD_REQUEST).
+    ///
+    /// Without it, a Get of a missing key in a group with the Caller loader shares a running load, or gets `not_found`
+    /// with a TTL of 0.
+    #[prost(bool, tag = "3")]
+    pub has_getter: bool,
+    /// True to ask for loans: the permission to store the results in a leased near cache.
+    #[prost(bool, tag = "4")]
+    pub borrow: bool,
+    /// The W3C trace context of these calls. Only calls that miss the cache get a span. Empty: none.
+    #[prost(string, tag = "5")]
+    pub traceparent: ::prost::alloc::string::String,
+    #[prost(string, tag = "6")]
+    pub tracestate: ::prost::alloc::string::String,
+}
+/// SessionResponse is one message from the node. Handle `loads` before `canceled_attempts`, and `answers` last.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct SessionResponse {
+    /// The nodes that own keys: in the first message, which the node sends at once, and after each change.
+    #[prost(message, optional, tag = "1")]
+    pub owners: ::core::option::Option<Owners>,
+    /// All answers that are ready. A call that has run its getter is answered like any other, with the value.
+    #[prost(message, repeated, tag = "2")]
+    pub answers: ::prost::alloc::vec::Vec<BatchAnswer>,
+    /// The node is about to close the connection: send further calls on a new stream. End this one once its calls are
+    /// answered and its getters' results are sent.
+    #[prost(bool, tag = "3")]
+    pub closing: bool,
+    /// Requests to run getters.
+    #[prost(message, repeated, tag = "4")]
+    pub loads: ::prost::alloc::vec::Vec<GetterRequest>,
+    /// Attempts whose results are no longer needed, for example after the load timeout. Their getters may be canceled.
+    /// Their calls are still answered.
+    #[prost(uint64, repeated, tag = "5")]
+    pub canceled_attempts: ::prost::alloc::vec::Vec<u64>,
+    /// Invalidations, renewals and loans for a leased near cache.
+    #[prost(message, optional, tag = "6")]
+    pub lease: ::core::option::Option<LeaseResponse>,
+}
+/// GetterRequest asks a call to run its getter. The getter must read its source after this request has arrived;
+/// otherwise it could bring back a removed value.
+///
+/// A request never arrives in a later message than the last answer of its call. If a call is answered while its getter
+/// runs, it has hit a value that is stale or about to expire, and the load is a refresh. Return the answer at once, let
+/// the getter continue independently of the caller, and send its result. The request and such an answer may be in
+/// different messages.
+///
+/// A call can get several requests, even for the same key: for example if its keys have different owners, or an owner
+/// fails.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct GetterRequest {
+    /// BatchCall.id. If the client no longer knows the call, it declines the attempts.
+    #[prost(uint64, tag = "1")]
+    pub call_id: u64,
+    /// The keys to load, without duplicates. Keys of a GetMany that miss together are in one request.
+    #[prost(message, repeated, tag = "2")]
+    pub attempts: ::prost::alloc::vec::Vec<LoadAttempt>,
+    /// The rest of the group's load timeout, in milliseconds. After it, the load fails for all callers that wait for it.
+    #[prost(uint64, tag = "3")]
+    pub timeout_ms: u64,
+}
+/// LoadAttempt is one caller's attempt to load one key. It passes to another waiting caller at once if it is declined,
+/// its call is canceled or times out, or the client ends its side of the stream.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoadAttempt {
+    /// Unique on this stream, and never 0.
+    #[prost(uint64, tag = "1")]
+    pub id: u64,
+    /// One of the call's keys.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+}
+/// GetterResult ends one attempt, or carries a part of its value. Each key has its own result, and they may be in
+/// different messages. Results for unknown or superseded attempts are ignored.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetterResult {
+    /// LoadAttempt.id.
+    #[prost(uint64, tag = "1")]
+    pub attempt_id: u64,
+    /// The TTL in milliseconds. Defaults to the group's TTL, and is capped at it. 0: return the result without caching it.
+    #[prost(uint64, optional, tag = "7")]
+    pub ttl_ms: ::core::option::Option<u64>,
+    /// The value's version at the source, as in SetRequest. Absent: none.
+    #[prost(uint64, optional, tag = "8")]
+    pub source_version: ::core::option::Option<u64>,
+    /// The value's media type, as in SetRequest. An invalid one fails the load.
+    #[prost(string, tag = "9")]
+    pub content_type: ::prost::alloc::string::String,
+    /// The tags of the value or of `not_found`. A result over the limits in SetRequest is returned without caching it.
+    #[prost(string, repeated, tag = "10")]
+    pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Absent: as `declined`.
+    #[prost(oneof = "getter_result::Outcome", tags = "2, 3, 4, 5, 6")]
+    pub outcome: ::core::option::Option<getter_result::Outcome>,
+}
+/// Nested message and enum types in `GetterResult`.
+pub mod getter_result {
+    /// Absent: as `declined`.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Outcome {
+        /// The value, or its last part; may be empty. A value above the group's limit is returned to the waiting callers
+        /// without being cached. One above 8 MiB fails the load.
+        #[prost(bytes, tag = "2")]
+        Value(::prost::bytes::Bytes),
+        /// The key does not exist. This is cached for the group's negative TTL.
+        #[prost(message, tag = "3")]
+        NotFound(super::NotFound),
+        /// The getter has failed. All waiting callers get this error with the reason LOADER_FAILED, or a stale value if the
+        /// group allows that. It is not cached.
+        #[prost(message, tag = "4")]
+        Failure(super::GetterFailure),
+        /// This caller will not load the key, so another one is asked. Send this, or cancel the call, if the getter has
+        /// stopped because its own caller has left: a failure would reach the other callers. If nobody else loads the key,
+        /// this call's result for it is the failure UNAVAILABLE (NOT_CACHED).
+        #[prost(message, tag = "5")]
+        Declined(super::NoArguments),
+        /// The next part of a large value; 64 KiB is a good size. The fields below count only in the final result.
+        #[prost(bytes, tag = "6")]
+        Part(::prost::bytes::Bytes),
+    }
+}
+/// GetterFailure is the error of a getter.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetterFailure {
+    /// The gRPC status code for the waiting callers. OK, NOT_FOUND and undefined codes become UNKNOWN.
+    #[prost(int32, tag = "1")]
+    pub code: i32,
+    /// A human-readable message. The node keeps the first 1,024 bytes.
+    #[prost(string, tag = "2")]
+    pub message: ::prost::alloc::string::String,
+}
+/// Generated client implementations.
+pub mod session_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// SessionService is served on the data port, with the same tokens and errors as CacheService.
+    #[derive(Debug, Clone)]
+    pub struct SessionServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl SessionServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> SessionServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> SessionServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            SessionServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// Session extends CacheService.Batch. Its messages have all fields of Batch's, with the same numbers, so one codec
+        /// serves both. An older node fails the stream with UNIMPLEMENTED before any message, and has started no call: use
+        /// Batch on that connection. Batch ignores the additional fields, so do not send it calls that need their getter.
+        ///
+        /// The node keeps reading for as long as the client does, so slow loads never delay hits, load results or heartbeats.
+        /// It runs up to 4,096 misses per stream, fewer if memory is short, and queues further ones. A call that does not fit
+        /// into that queue fails with RESOURCE_EXHAUSTED (NO_ROOM).
+        pub async fn session(
+            &mut self,
+            request: impl tonic::IntoStreamingRequest<Message = super::SessionRequest>,
+        ) -> std::result::Result<
+            tonic::Response<tonic::codec::Streaming<super::SessionResponse>>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/groupcache.v1.SessionService/Session",
+            );
+            let mut req = request.into_streaming_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("groupcache.v1.SessionService", "Session"));
+            self.inner.streaming(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod session_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with SessionServiceServer.
+    #[async_trait]
+    pub trait SessionService: std::marker::Send + std::marker::Sync + 'static {
+        /// Server streaming response type for the Session method.
+        type SessionStream: tonic::codegen::tokio_stream::Stream<
+                Item = std::result::Result<super::SessionResponse, tonic::Status>,
+            >
+            + std::marker::Send
+            + 'static;
+        /// Session extends CacheService.Batch. Its messages have all fields of Batch's, with the same numbers, so one codec
+        /// serves both. An older node fails the stream with UNIMPLEMENTED before any message, and has started no call: use
+        /// Batch on that connection. Batch ignores the additional fields, so do not send it calls that need their getter.
+        ///
+        /// The node keeps reading for as long as the client does, so slow loads never delay hits, load results or heartbeats.
+        /// It runs up to 4,096 misses per stream, fewer if memory is short, and queues further ones. A call that does not fit
+        /// into that queue fails with RESOURCE_EXHAUSTED (NO_ROOM).
+        async fn session(
+            &self,
+            request: tonic::Request<tonic::Streaming<super::SessionRequest>>,
+        ) -> std::result::Result<tonic::Response<Self::SessionStream>, tonic::Status>;
+    }
+    /// SessionService is served on the data port, with the same tokens and errors as CacheService.
+    #[derive(Debug)]
+    pub struct SessionServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> SessionServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for SessionServiceServer<T>
+    where
+        T: SessionService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/groupcache.v1.SessionService/Session" => {
+                    #[allow(non_camel_case_types)]
+                    struct SessionSvc<T: SessionService>(pub Arc<T>);
+                    impl<
+                        T: SessionService,
+                    > tonic::server::StreamingService<super::SessionRequest>
+                    for SessionSvc<T> {
+                        type Response = super::SessionResponse;
+                        type ResponseStream = T::SessionStream;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::ResponseStream>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<
+                                tonic::Streaming<super::SessionRequest>,
+                            >,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as SessionService>::session(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = SessionSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for SessionServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "groupcache.v1.SessionService";
+    impl<T> tonic::server::NamedService for SessionServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }
