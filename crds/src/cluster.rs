@@ -121,7 +121,7 @@ pub const MAX_NAME_LENGTH: usize = 40;
 #[serde(rename_all = "camelCase")]
 #[x_kube(
     validation = Rule::new("self.groups.all(g, has(g.loaderName) ? self.loaders.exists(l, l.name == g.loaderName) : (g.mode == 'Replicated' || has(g.loader) || size(self.loaders) == 1))")
-        .message("groups[].loaderName must name an entry of loaders; it may be omitted only if there is exactly one loader, with loader: None, or if mode is Replicated")
+        .message("groups[].loaderName must name an entry of loaders; it may be omitted only if there is exactly one loader, with loader: None or Caller, or if mode is Replicated")
         .field_path(".groups"),
     validation = Rule::new("self.loaders.all(l, !has(l.sql) || (has(self.databases) && self.databases.exists(d, d.name == l.sql.database)))")
         .message("loaders[].sql.database must name an entry of databases")

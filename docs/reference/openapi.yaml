@@ -111,6 +111,9 @@ paths:
         "413":
           $ref: "#/components/responses/Problem"
           description: The value exceeds the group's limit
+        "507":
+          $ref: "#/components/responses/Problem"
+          description: The group is full and forbids eviction, and nothing has changed
         default: { $ref: "#/components/responses/Problem" }
     post:
       operationId: update
@@ -150,6 +153,9 @@ paths:
         "413":
           $ref: "#/components/responses/Problem"
           description: The value exceeds the group's limit
+        "507":
+          $ref: "#/components/responses/Problem"
+          description: The group is full and forbids eviction, and nothing has changed
         default: { $ref: "#/components/responses/Problem" }
     delete:
       operationId: remove

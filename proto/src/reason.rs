@@ -7,6 +7,10 @@ use crate::cache::SourceStatus;
 /// The domain of the reasons in an `ErrorInfo`.
 pub const DOMAIN: &str = "groupcache.dev";
 
+/// The group is full and forbids eviction; nothing was changed. It is not a [`Reason`], because a new variant would
+/// break applications that match all of them.
+pub const GROUP_FULL: &str = "GROUP_FULL";
+
 macro_rules! reasons {
     ($($(#[$doc:meta])* $name:ident = $text:literal,)*) => {
         /// Why a node failed a call.

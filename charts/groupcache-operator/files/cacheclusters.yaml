@@ -548,6 +548,13 @@ spec:
                       maximum: 50.0
                       minimum: 0.0
                       type: integer
+                    eviction:
+                      description: What a key-value group does when it is full. Defaults to `Allowed`.
+                      enum:
+                      - Allowed
+                      - Forbidden
+                      nullable: true
+                      type: string
                     flush:
                       description: Whether clients may flush a group, over HTTP, gRPC or the Redis port. Defaults to `Allowed`.
                       enum:
@@ -564,16 +571,24 @@ spec:
                       maximum: 50.0
                       minimum: 0.0
                       type: integer
+                    loadTimeoutMilliseconds:
+                      description: 'Timeout of a load with `loader: Caller`, in milliseconds. Defaults to 5000.'
+                      format: int32
+                      maximum: 60000.0
+                      minimum: 10.0
+                      nullable: true
+                      type: integer
                     loader:
-                      description: Set to `None` to declare a key-value group, which has no loader. Immutable.
+                      description: Where values come from, if not from an entry of `loaders`. It cannot change to or from `None`.
                       enum:
                       - None
+                      - Caller
                       nullable: true
                       type: string
                     loaderName:
                       description: |-
                         Name of the entry in `loaders` that loads this group's values. Optional if there is exactly one loader. A
-                        Replicated group that omits it is a key-value group.
+                        Replicated group that omits both it and `loader` is a key-value group.
                       maxLength: 63
                       minLength: 1
                       nullable: true
@@ -600,7 +615,7 @@ spec:
                     maxKeys:
                       description: |-
                         Maximum number of entries on each node. When this limit or the memory budget is reached, the least used entries
-                        are evicted. If unset, only the memory budget applies.
+                        are evicted, unless `eviction` forbids that. If unset, only the memory budget applies.
                       format: int64
                       maximum: 1099511627776.0
                       minimum: 1.0
@@ -627,6 +642,13 @@ spec:
                       maxLength: 63
                       minLength: 1
                       pattern: ^[A-Za-z0-9._-]+$
+                      type: string
+                    nearCache:
+                      description: Whether a read-through group lends values to the near caches of clients. Defaults to `Unleased`.
+                      enum:
+                      - Unleased
+                      - Leased
+                      nullable: true
                       type: string
                     negativeTtlSeconds:
                       description: How long a "not found" result is cached, in seconds. If unset, negative caching is disabled.
@@ -681,23 +703,32 @@ spec:
                   type: object
                   x-kubernetes-validations:
                   - fieldPath: .mode
-                    message: 'mode must not change, nor whether a Replicated group has a loaderName: its nodes would misread each other''s entries; remove the group, or add one with another name'
-                    rule: self.mode == oldSelf.mode && (self.mode != 'Replicated' || has(self.loaderName) == has(oldSelf.loaderName))
+                    message: 'mode must not change, nor whether a Replicated group has a loader: its nodes would misread each other''s entries; remove the group, or add one with another name'
+                    rule: 'self.mode == oldSelf.mode && (self.mode != ''Replicated'' || (has(self.loader) ? self.loader == ''None'' : self.mode == ''Replicated'' && !has(self.loaderName)) == (has(oldSelf.loader) ? oldSelf.loader == ''None'' : oldSelf.mode == ''Replicated'' && !has(oldSelf.loaderName)))'
                   - fieldPath: .loader
-                    message: 'loader and copies must not change: the nodes would misread each other''s entries; remove the group, or add one with another name'
-                    rule: 'self.mode != ''Owned'' || (has(self.loader) == has(oldSelf.loader) && (has(self.copies) ? self.copies : 1) == (has(oldSelf.copies) ? oldSelf.copies : 1))'
+                    message: 'loader: None and copies must not change: the nodes would misread each other''s entries; remove the group, or add one with another name'
+                    rule: 'self.mode != ''Owned'' || oldSelf.mode != ''Owned'' || ((has(self.loader) ? self.loader == ''None'' : self.mode == ''Replicated'' && !has(self.loaderName)) == (has(oldSelf.loader) ? oldSelf.loader == ''None'' : oldSelf.mode == ''Replicated'' && !has(oldSelf.loaderName)) && (has(self.copies) ? self.copies : 1) == (has(oldSelf.copies) ? oldSelf.copies : 1))'
                   - fieldPath: .loader
-                    message: 'a group with loader: None must have no loaderName'
+                    message: 'a group with loader: None or Caller must have no loaderName'
                     rule: '!has(self.loader) || !has(self.loaderName)'
                   - fieldPath: .maxBytes
                     message: 'a key-value group must have maxBytes: only groups that can reload their entries share memory'
-                    rule: has(self.maxBytes) || (self.mode != 'Replicated' && !has(self.loader)) || has(self.loaderName)
+                    rule: 'has(self.maxBytes) || !(has(self.loader) ? self.loader == ''None'' : self.mode == ''Replicated'' && !has(self.loaderName))'
                   - fieldPath: .copies
                     message: 'copies must be set only with mode: Owned and loader: None: other groups reload lost values or replicate them to every node'
-                    rule: '!has(self.copies) || (has(self.loader) && self.mode == ''Owned'')'
+                    rule: '!has(self.copies) || (has(self.loader) && self.loader == ''None'' && self.mode == ''Owned'')'
                   - fieldPath: .mode
                     message: 'a key-value group must have none of negativeTtlSeconds, staleWhileRevalidateSeconds, staleIfErrorSeconds, earlyRefreshPercent and sourceLagSeconds: they only affect loads'
-                    rule: (self.mode != 'Replicated' && !has(self.loader)) || has(self.loaderName) || (!has(self.staleWhileRevalidateSeconds) && !has(self.staleIfErrorSeconds) && !has(self.sourceLagSeconds) && !has(self.negativeTtlSeconds) && self.earlyRefreshPercent == 0)
+                    rule: '!(has(self.loader) ? self.loader == ''None'' : self.mode == ''Replicated'' && !has(self.loaderName)) || (!has(self.staleWhileRevalidateSeconds) && !has(self.staleIfErrorSeconds) && !has(self.sourceLagSeconds) && !has(self.negativeTtlSeconds) && self.earlyRefreshPercent == 0)'
+                  - fieldPath: .eviction
+                    message: 'eviction: Forbidden must be set only in a key-value group: other groups reload what they evict'
+                    rule: '!has(self.eviction) || self.eviction != ''Forbidden'' || (has(self.loader) ? self.loader == ''None'' : self.mode == ''Replicated'' && !has(self.loaderName))'
+                  - fieldPath: .nearCache
+                    message: 'nearCache: Leased must be set only in a read-through group: writes to a key-value group do not wait for clients'
+                    rule: '!has(self.nearCache) || self.nearCache != ''Leased'' || !(has(self.loader) ? self.loader == ''None'' : self.mode == ''Replicated'' && !has(self.loaderName))'
+                  - fieldPath: .loadTimeoutMilliseconds
+                    message: 'loadTimeoutMilliseconds must be set only with loader: Caller: an entry of loaders has its own timeoutMilliseconds'
+                    rule: '!has(self.loadTimeoutMilliseconds) || (has(self.loader) && self.loader == ''Caller'')'
                   - fieldPath: .negativeTtlSeconds
                     message: 'negativeTtlSeconds must not be greater than ttlSeconds: "no such key" must not outlive values'
                     rule: '!has(self.negativeTtlSeconds) || !has(self.ttlSeconds) || self.negativeTtlSeconds <= self.ttlSeconds'
@@ -2650,7 +2681,7 @@ spec:
             type: object
             x-kubernetes-validations:
             - fieldPath: .groups
-              message: 'groups[].loaderName must name an entry of loaders; it may be omitted only if there is exactly one loader, with loader: None, or if mode is Replicated'
+              message: 'groups[].loaderName must name an entry of loaders; it may be omitted only if there is exactly one loader, with loader: None or Caller, or if mode is Replicated'
               rule: 'self.groups.all(g, has(g.loaderName) ? self.loaders.exists(l, l.name == g.loaderName) : (g.mode == ''Replicated'' || has(g.loader) || size(self.loaders) == 1))'
             - fieldPath: .loaders
               message: loaders[].sql.database must name an entry of databases

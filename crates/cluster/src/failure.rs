@@ -25,8 +25,9 @@ pub struct NodeFailure {
 /// Why a Set failed. Entries that it has purged stay purged: the next Get loads the key.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum SetError {
-    /// The value is over the group's limit, or over half of its cache.
-    #[error("the value is {bytes} bytes long; a value of this group is at most {limit} bytes")]
+    /// The value is over the group's limit, or over half of its cache. If both numbers are 0, the group
+    /// [is full](SetError::is_full).
+    #[error("{}", too_large_message(*.bytes, *.limit))]
     TooLarge {
         /// The value's length.
         bytes: usize,
@@ -52,4 +53,26 @@ pub enum SetError {
     /// A node could not be reached.
     #[error(transparent)]
     Remove(#[from] RemoveError),
+}
+
+impl SetError {
+    /// The error of a write that needs more memory than a group that forbids eviction has left.
+    #[must_use]
+    pub const fn full() -> Self {
+        // A new variant would break applications that match all of them. No value that is too large has 0 bytes.
+        SetError::TooLarge { bytes: 0, limit: 0 }
+    }
+
+    /// True if the group is full and forbids eviction. Nothing was changed.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        *self == Self::full()
+    }
+}
+
+fn too_large_message(bytes: usize, limit: usize) -> String {
+    if (SetError::TooLarge { bytes, limit }).is_full() {
+        return "the group is full and forbids eviction; nothing was changed. Remove keys, or raise its maxBytes or maxKeys".to_owned();
+    }
+    format!("the value is {bytes} bytes long; a value of this group is at most {limit} bytes")
 }

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 /// Settings that have the same values in a `CacheCluster`.
-pub use groupcache_settings::group::{AbandonedLoads, Mode, OnQuorumLoss as QuorumLoss};
+pub use groupcache_settings::group::{AbandonedLoads, Eviction, Mode, NearCache, OnQuorumLoss as QuorumLoss};
 use groupcache_settings::group::{DEFAULT_HOT_CACHE_PERCENT, Group};
 use groupcache_settings::quantity::Quantity;
 use groupcache_settings::seconds::Seconds;
@@ -15,6 +15,39 @@ use crate::simulation::random_state;
 
 /// The hot cache's share of the memory in a Replicated group, where every node keeps copies of most keys.
 const REPLICATED_HOT_PERCENT: u32 = 50;
+
+/// What a group does when it is full, and whether it lends values. Unlike [`Settings`], this type can get more fields.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct Policies {
+    /// What a key-value group does when it is full. Read-through groups always evict.
+    pub eviction: Eviction,
+    /// Whether a read-through group lends values to near caches. Key-value groups never do.
+    pub near_cache: NearCache,
+}
+
+impl Policies {
+    /// The policies of a group in a `CacheCluster`.
+    #[must_use]
+    pub fn of(group: &Group) -> Self {
+        Policies {
+            eviction: group.eviction.unwrap_or_default(),
+            near_cache: group.near_cache.unwrap_or_default(),
+        }
+    }
+
+    /// Sets [`Policies::eviction`].
+    #[must_use]
+    pub fn with_eviction(self, eviction: Eviction) -> Self {
+        Policies { eviction, ..self }
+    }
+
+    /// Sets [`Policies::near_cache`].
+    #[must_use]
+    pub fn with_near_cache(self, near_cache: NearCache) -> Self {
+        Policies { near_cache, ..self }
+    }
+}
 
 /// The settings of a group. Sizes are in bytes.
 #[derive(Clone, Debug, PartialEq, Eq)]

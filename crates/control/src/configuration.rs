@@ -18,6 +18,7 @@ use groupcache_tls::expected::ServerRequirements;
 use serde_json::{Value, json};
 
 mod access;
+mod callers;
 pub mod held_back;
 mod legacy;
 pub mod pending;
@@ -72,6 +73,7 @@ pub fn to_wire(settings: &Settings) -> cluster::Configuration {
 fn to_wire_within(settings: &Settings, smallest_node: Option<u64>) -> cluster::Configuration {
     let cache_memory = settings.cache_memory().into_iter().chain(smallest_node).min();
     let mut written = settings_json(settings);
+    callers::write(settings, &mut written);
     pool::write(settings, cache_memory.unwrap_or_default(), &mut written);
     cluster::Configuration {
         groups: Vec::new(),
@@ -150,6 +152,7 @@ pub fn settings(wire: &cluster::Configuration) -> Result<Settings, Vec<String>> 
     };
     let written: Value = serde_json::from_str(&wire.settings).unwrap_or_default();
     settings.loaders.iter_mut().for_each(|loader| legacy::restore_kind(loader, &written[LOADER_URLS]));
+    callers::restore(&mut settings);
     pool::restore(&mut settings, &written);
     settings.databases.iter_mut().for_each(legacy::restore_address);
     settings.invalidation = legacy::invalidation(wire);

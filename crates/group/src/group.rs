@@ -31,7 +31,9 @@ pub use groupcache_cluster::answer::{Answer, GetError, Origin, ServeError, Serve
 pub use groupcache_cluster::budget::ValueBudget;
 pub use groupcache_cluster::failure::{NodeFailure, RemoveError, SetError};
 pub use groupcache_cluster::operation::{Expiry, Update};
-pub use groupcache_cluster::settings::{AbandonedLoads, Mode, QuorumLoss, Settings};
+pub use groupcache_cluster::settings::{
+    AbandonedLoads, Eviction, Mode, NearCache, Policies, QuorumLoss, Settings,
+};
 
 pub use groupcache_key_value::results::{FillError, FillLock, GetOrLock, UpdateError};
 
@@ -603,6 +605,14 @@ impl Group {
         match &self.kind {
             Kind::ReadThrough(group) => group.configure(settings, loader),
             Kind::KeyValue(group) => group.engine.configure(settings),
+        }
+    }
+
+    /// Replaces the policies. Give the group the same ones on every node.
+    pub fn set_policies(&self, policies: Policies) {
+        match &self.kind {
+            Kind::ReadThrough(group) => group.set_near_cache(policies.near_cache),
+            Kind::KeyValue(group) => group.engine.set_eviction(policies.eviction),
         }
     }
 

@@ -22,7 +22,7 @@ use parking_lot::Mutex;
 use tokio::sync::broadcast::Receiver;
 use tokio::time::Instant;
 
-use crate::group::{Answer, Group, Origin, Served, Settings};
+use crate::group::{Answer, Group, Origin, Policies, Served, Settings};
 use crate::pool::Pool;
 use crate::roles::Roles;
 
@@ -36,6 +36,8 @@ pub struct Groups {
     purges: PurgeNotifier,
     roles: Roles,
     pool: Arc<Pool>,
+    /// The policies for the groups that the next configuration creates, by name.
+    policies: Mutex<HashMap<Arc<str>, Policies>>,
     /// Held while the groups or their view change.
     update_lock: Mutex<()>,
 }
@@ -79,6 +81,7 @@ impl Groups {
             purges: PurgeNotifier::default(),
             roles: Roles::default(),
             pool: Arc::default(),
+            policies: Mutex::default(),
             update_lock: Mutex::new(()),
         }
     }
@@ -169,12 +172,26 @@ impl Groups {
         self.purges.subscribe()
     }
 
+    /// Sets the policies of these groups, including those that the next [`Groups::configure`] creates. Call this first,
+    /// so that a lower limit evicts nothing from a group that starts to forbid eviction.
+    pub fn set_policies(&self, groups: impl IntoIterator<Item = (impl Into<Arc<str>>, Policies)>) {
+        let _guard = self.update_lock.lock();
+        for (name, policies) in groups {
+            let name: Arc<str> = name.into();
+            if let Some(group) = self.table.load().all.get(&name) {
+                group.set_policies(policies);
+            }
+            self.policies.lock().insert(name, policies);
+        }
+    }
+
     /// Applies a configuration: creates new groups, changes existing ones, which keep their entries if possible (see
     /// [`Group::configure`]), and empties and drops the others.
     pub fn configure(&self, groups: Vec<(Settings, Arc<dyn Loader>)>) {
         let _guard = self.update_lock.lock();
         let previous = self.table.load_full();
         let mut table = GroupTable { view: previous.view.clone(), ..GroupTable::default() };
+        let policies = std::mem::take(&mut *self.policies.lock());
         let mut allocation = self.pool.lock();
         for (mut settings, loader) in groups {
             let name = settings.name.clone();
@@ -187,6 +204,7 @@ impl Groups {
             } else {
                 let group = Group::new(settings, loader, self.peers.clone(), self.leases.clone());
                 group.kind.read_through().inspect(|group| group.set_throttle(self.handoff_throttle.clone()));
+                group.set_policies(policies.get(&name).copied().unwrap_or_default());
                 group.kind.set_notifier(self.purges.clone());
                 group.kind.key_value().inspect(|group| self.roles.add(group));
                 if let Some(view) = &table.view {

@@ -19,7 +19,7 @@ use groupcache_cluster::operation::{AddError, Effect, Operation, Update};
 use groupcache_cluster::peer::{KeyValueAnswer, PeerError, Peers};
 use groupcache_cluster::purges::PurgeNotifier;
 use groupcache_cluster::replica::Filling;
-use groupcache_cluster::settings::Settings;
+use groupcache_cluster::settings::{Eviction, Settings};
 use groupcache_cluster::stats::{Count, Counters, Stats};
 use groupcache_cluster::view::View;
 use groupcache_ring::State;
@@ -123,6 +123,17 @@ impl Engine {
     /// Replaces the settings, except for the name, the mode and the number of copies.
     pub fn configure(&self, settings: Settings) {
         self.node.replica.configure(settings);
+    }
+
+    /// Sets what the group does when it is full.
+    pub fn set_eviction(&self, eviction: Eviction) {
+        self.node.table.set_eviction(eviction);
+    }
+
+    /// What the group is configured to do when it is full.
+    #[must_use]
+    pub fn eviction(&self) -> Eviction {
+        self.node.table.eviction()
     }
 
     /// Stops the group and frees its memory, even if a stuck call keeps the engine alive.

@@ -3,7 +3,7 @@
 //! Each stored entry gets the next *stamp* as its version. Entries that a new layout makes invalid are recognized by
 //! their stamps, so that they can be swept in the background. All changes are made under the lock of the replica.
 
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -16,7 +16,7 @@ use groupcache_cluster::maintenance::maintained;
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::peer::PurgeTarget;
 use groupcache_cluster::purges::{Purge, PurgeNotifier};
-use groupcache_cluster::settings::Settings;
+use groupcache_cluster::settings::{Eviction, Settings};
 use groupcache_cluster::simulation::{Rule, USES_BLOCKING_THREADS, is_off};
 use groupcache_cluster::stats::{Count, Counters, FreedEntries, Stats};
 use groupcache_ring::hash::xxh64;
@@ -35,6 +35,7 @@ pub(crate) struct Table {
     /// The number of the latest contents.
     published: AtomicU64,
     next_stamp: AtomicU64,
+    forbids_eviction: AtomicBool,
     freed: FreedEntries,
     leases: Arc<Leases>,
     pub(crate) counters: Arc<Counters>,
@@ -141,6 +142,7 @@ impl Table {
             contents: ArcSwap::from_pointee(contents),
             published: AtomicU64::new(0),
             next_stamp: AtomicU64::new(1),
+            forbids_eviction: AtomicBool::new(false),
             freed: FreedEntries::default(),
             leases,
             counters,
@@ -151,6 +153,14 @@ impl Table {
     #[inline]
     pub(crate) fn contents(&self) -> Guard<Arc<Contents>> {
         self.contents.load()
+    }
+
+    pub(crate) fn eviction(&self) -> Eviction {
+        if self.forbids_eviction.load(Ordering::Relaxed) { Eviction::Forbidden } else { Eviction::Allowed }
+    }
+
+    pub(crate) fn set_eviction(&self, eviction: Eviction) {
+        self.forbids_eviction.store(eviction == Eviction::Forbidden, Ordering::Relaxed);
     }
 
     /// The time for the lookups of one call; `None` if nothing may be served.

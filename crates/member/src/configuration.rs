@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_control::configuration;
-use groupcache_group::group::Settings;
+use groupcache_group::group::{Policies, Settings};
 use groupcache_group::pool::PoolSettings;
 use groupcache_proto::cluster;
 use groupcache_ring::SharedRing;
@@ -15,7 +15,7 @@ use groupcache_settings::change_feed::ChangeFeed;
 use groupcache_settings::credentials::Credentials;
 pub use groupcache_settings::database::Database;
 use groupcache_settings::go_peers::GoPeers;
-use groupcache_settings::group::Flush;
+use groupcache_settings::group::{DEFAULT_LOAD_TIMEOUT_MILLISECONDS, Flush, Group};
 pub use groupcache_settings::group::{MAX_KEY_BYTES, MAX_VALUE_BYTES, is_group_name};
 use groupcache_settings::intended::Intended;
 use groupcache_settings::invalidation::MAX_PURGE_TIMEOUT_MILLISECONDS;
@@ -36,6 +36,8 @@ const MAX_PREVIOUS_BOUND: Duration = Duration::from_secs(600);
 pub struct ValidConfiguration {
     /// The groups, each with its loader, if it has one.
     pub groups: Vec<(Settings, Option<LoaderSettings>)>,
+    /// The policies of each group, by name.
+    pub policies: Vec<(String, Policies)>,
     /// The groups that have no budget of their own, and the node's memory for all groups.
     pub pool: PoolSettings,
     /// The duration of a read lease.
@@ -132,6 +134,8 @@ pub enum LoaderKind {
         /// The findings about it that are not reported.
         intended: Intended,
     },
+    /// The function of an application that waits for the key.
+    Caller,
 }
 
 impl LoaderKind {
@@ -178,7 +182,11 @@ pub fn check(wire: &cluster::Configuration, group_bytes: u64) -> Result<ValidCon
         if group.is_key_value() {
             return Some((Settings { purge_timeout, ..Settings::of(group) }, None));
         }
-        let loader = loaders.get(&settings.loader_of(group)?.name)?.clone()?;
+        let loader = if group.is_loaded_by_callers() {
+            LoaderSettings::of_callers(group)
+        } else {
+            loaders.get(&settings.loader_of(group)?.name)?.clone()?
+        };
         // Refreshes and fetches from Go processes get this time, including their wait in a queue.
         let load_timeout = loader.timeout + loader.queue_timeout.unwrap_or_default();
         Some((Settings { load_timeout, purge_timeout, ..Settings::of(group) }, Some(loader)))
@@ -197,6 +205,7 @@ pub fn check(wire: &cluster::Configuration, group_bytes: u64) -> Result<ValidCon
         pending_groups: configuration::pending::groups(wire),
         flush_forbidden: protected.map(|group| group.name.clone()).collect(),
         groups: groups.collect(),
+        policies: settings.groups.iter().map(|group| (group.name.clone(), Policies::of(group))).collect(),
         staleness_bound,
         longest_bound: longest_bound.max(staleness_bound),
         access: match &settings.access {
@@ -211,7 +220,38 @@ pub fn check(wire: &cluster::Configuration, group_bytes: u64) -> Result<ValidCon
     })
 }
 
+impl BreakerSettings {
+    fn of(breaker: &loader::CircuitBreaker) -> Self {
+        let seconds = |seconds: i32| milliseconds(seconds) * 1000;
+        BreakerSettings {
+            failure_percent: breaker.failure_percent.unsigned_abs(),
+            window: seconds(breaker.window_seconds),
+            open: seconds(breaker.open_seconds),
+        }
+    }
+}
+
 impl LoaderSettings {
+    /// The settings for a group with `loader: Caller`: its timeout, and defaults for the rest.
+    fn of_callers(group: &Group) -> Self {
+        let concurrency = loader::Concurrency::default();
+        LoaderSettings {
+            name: "Caller".to_owned(),
+            kind: LoaderKind::Caller,
+            tls: None,
+            credentials: Credentials::default(),
+            tag_headers: None,
+            timeout: milliseconds(
+                group.load_timeout_milliseconds.unwrap_or(DEFAULT_LOAD_TIMEOUT_MILLISECONDS),
+            ),
+            max_in_flight: concurrency.max_in_flight_per_node.unsigned_abs() as usize,
+            max_queued: concurrency.max_queued.unsigned_abs() as usize,
+            queue_timeout: None,
+            max_attempts: 1,
+            breaker: BreakerSettings::of(&loader::CircuitBreaker::default()),
+        }
+    }
+
     /// Converts the settings of a loader; `None`: its address is invalid.
     fn of(
         loader: &loader::Loader,
@@ -233,8 +273,6 @@ impl LoaderSettings {
             (None, None, None) => return None,
         };
         let concurrency = &loader.concurrency;
-        let breaker = &loader.circuit_breaker;
-        let seconds = |seconds: i32| milliseconds(seconds) * 1000;
         Some(LoaderSettings {
             name: loader.name.clone(),
             kind,
@@ -246,11 +284,7 @@ impl LoaderSettings {
             max_queued: concurrency.max_queued.unsigned_abs() as usize,
             queue_timeout: concurrency.queue_timeout_milliseconds.map(milliseconds),
             max_attempts: loader.retry.max_attempts.unsigned_abs(),
-            breaker: BreakerSettings {
-                failure_percent: breaker.failure_percent.unsigned_abs(),
-                window: seconds(breaker.window_seconds),
-                open: seconds(breaker.open_seconds),
-            },
+            breaker: BreakerSettings::of(&loader.circuit_breaker),
         })
     }
 }

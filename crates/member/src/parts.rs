@@ -176,6 +176,7 @@ fn installer(
         peers.agreement().set_membership(&view, &configuration);
         let bounds = (configuration.staleness_bound, configuration.longest_bound);
         groups.pool().prepare(configuration.pool.clone());
+        groups.set_policies(configuration.policies.clone());
         let has_pooled_groups = !configuration.pool.groups.is_empty();
         let configured = program.configure(configuration, &view);
         groups.leases().set_bounds(bounds.0, bounds.1);

@@ -21,7 +21,7 @@ use groupcache_cluster::named::GroupName;
 use groupcache_cluster::peer::{Call, Peers, PurgeTarget};
 use groupcache_cluster::purges::{Purge, PurgeNotifier};
 use groupcache_cluster::rules;
-use groupcache_cluster::settings::{QuorumLoss, Settings};
+use groupcache_cluster::settings::{NearCache, QuorumLoss, Settings};
 use groupcache_cluster::simulation::{self, USES_BLOCKING_THREADS, watch};
 use groupcache_cluster::stats::{Count, FreedEntries, Sizes, Stats};
 use groupcache_cluster::view::View;
@@ -129,6 +129,7 @@ impl LocalCache {
                 leases: leases.clone(),
                 previous_rings: PreviousRings::default(),
                 cut_off: false,
+                near_cache: NearCache::default(),
             }),
             update_lock: Mutex::new(()),
             adopted: watch::Sender::new(Version::PROVISIONAL),
@@ -290,6 +291,11 @@ impl LocalCache {
             after(self.leases.clock().now(), LOADER_CHANGE_TIME)
         };
         self.replace(state, |state| GroupState { named, settings, loader, revalidates_since, ..state });
+    }
+
+    pub(crate) fn set_near_cache(&self, near_cache: NearCache) {
+        let _guard = self.update_lock.lock();
+        self.replace(self.state.load_full(), |state| GroupState { near_cache, ..state });
     }
 
     /// Changes only the memory budget.

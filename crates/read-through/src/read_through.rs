@@ -19,7 +19,7 @@ use groupcache_cluster::peer::{NoPeers, PeerError, Peers, PurgeTarget};
 use groupcache_cluster::prediction::Prediction;
 use groupcache_cluster::purges::PurgeNotifier;
 use groupcache_cluster::selector::{RemoveMatchingError, Selector};
-use groupcache_cluster::settings::Settings;
+use groupcache_cluster::settings::{NearCache, Settings};
 use groupcache_cluster::stats::{Count, Sizes, Stats};
 use groupcache_cluster::view::View;
 use groupcache_store::metadata::{Item, Metadata};
@@ -202,6 +202,17 @@ impl ReadThrough {
         if is_shorter {
             ttl_change::cap_entries(self.cache.clone());
         }
+    }
+
+    /// Sets whether the group lends values to near caches.
+    pub fn set_near_cache(&self, near_cache: NearCache) {
+        self.cache.set_near_cache(near_cache);
+    }
+
+    /// Whether the group is configured to lend values to near caches.
+    #[must_use]
+    pub fn near_cache(&self) -> NearCache {
+        self.cache.state.load().near_cache
     }
 
     /// Empties a group that was removed from the configuration, and stops caching.

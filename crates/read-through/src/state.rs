@@ -8,7 +8,7 @@ use groupcache_cluster::leases::Leases;
 use groupcache_cluster::loader::Loader;
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::rules;
-use groupcache_cluster::settings::{QuorumLoss, Settings};
+use groupcache_cluster::settings::{NearCache, QuorumLoss, Settings};
 use groupcache_cluster::view::View;
 use groupcache_store::cache::{Cache, Caches, Hit};
 use groupcache_store::freshness::AgingPolicy;
@@ -46,6 +46,7 @@ pub(crate) struct GroupState {
     /// True from lease expiry until the lease is regained, if the entries are retained to be served stale. Removes may
     /// have missed them.
     pub(crate) cut_off: bool,
+    pub(crate) near_cache: NearCache,
 }
 
 /// The time at which keys are looked up.

@@ -30,39 +30,65 @@ const MAX_COPIES: i32 = 2;
 /// worth less than an entry in the main cache.
 pub const DEFAULT_HOT_CACHE_PERCENT: i32 = 11;
 
+/// Default of [`Group::load_timeout_milliseconds`].
+pub const DEFAULT_LOAD_TIMEOUT_MILLISECONDS: i32 = 5000;
+/// Limits of [`Group::load_timeout_milliseconds`], the same as for a loader's timeout.
+const MIN_LOAD_TIMEOUT_MILLISECONDS: i32 = 10;
+const MAX_LOAD_TIMEOUT_MILLISECONDS: i32 = 60_000;
+
+/// [`Group::is_key_value`] in CEL, after and before an update.
+const IS_KEY_VALUE: &str =
+    "(has(self.loader) ? self.loader == 'None' : self.mode == 'Replicated' && !has(self.loaderName))";
+const WAS_KEY_VALUE: &str = "(has(oldSelf.loader) ? oldSelf.loader == 'None' : oldSelf.mode == 'Replicated' && !has(oldSelf.loaderName))";
+
 /// A named keyspace with its own loader, memory budget and TTL.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [
     {
-        "rule": "self.mode == oldSelf.mode && (self.mode != 'Replicated' || has(self.loaderName) == has(oldSelf.loaderName))",
-        "message": "mode must not change, nor whether a Replicated group has a loaderName: its nodes would misread each other's entries; remove the group, or add one with another name",
+        "rule": format!("self.mode == oldSelf.mode && (self.mode != 'Replicated' || {IS_KEY_VALUE} == {WAS_KEY_VALUE})"),
+        "message": "mode must not change, nor whether a Replicated group has a loader: its nodes would misread each other's entries; remove the group, or add one with another name",
         "fieldPath": ".mode",
     },
     {
-        "rule": "self.mode != 'Owned' || (has(self.loader) == has(oldSelf.loader) && (has(self.copies) ? self.copies : 1) == (has(oldSelf.copies) ? oldSelf.copies : 1))",
-        "message": "loader and copies must not change: the nodes would misread each other's entries; remove the group, or add one with another name",
+        "rule": format!("self.mode != 'Owned' || oldSelf.mode != 'Owned' || ({IS_KEY_VALUE} == {WAS_KEY_VALUE} && (has(self.copies) ? self.copies : 1) == (has(oldSelf.copies) ? oldSelf.copies : 1))"),
+        "message": "loader: None and copies must not change: the nodes would misread each other's entries; remove the group, or add one with another name",
         "fieldPath": ".loader",
     },
     {
         "rule": "!has(self.loader) || !has(self.loaderName)",
-        "message": "a group with loader: None must have no loaderName",
+        "message": "a group with loader: None or Caller must have no loaderName",
         "fieldPath": ".loader",
     },
     {
-        "rule": "has(self.maxBytes) || (self.mode != 'Replicated' && !has(self.loader)) || has(self.loaderName)",
+        "rule": format!("has(self.maxBytes) || !{IS_KEY_VALUE}"),
         "message": "a key-value group must have maxBytes: only groups that can reload their entries share memory",
         "fieldPath": ".maxBytes",
     },
     {
-        "rule": "!has(self.copies) || (has(self.loader) && self.mode == 'Owned')",
+        "rule": "!has(self.copies) || (has(self.loader) && self.loader == 'None' && self.mode == 'Owned')",
         "message": "copies must be set only with mode: Owned and loader: None: other groups reload lost values or replicate them to every node",
         "fieldPath": ".copies",
     },
     {
-        "rule": "(self.mode != 'Replicated' && !has(self.loader)) || has(self.loaderName) || (!has(self.staleWhileRevalidateSeconds) && !has(self.staleIfErrorSeconds) && !has(self.sourceLagSeconds) && !has(self.negativeTtlSeconds) && self.earlyRefreshPercent == 0)",
+        "rule": format!("!{IS_KEY_VALUE} || (!has(self.staleWhileRevalidateSeconds) && !has(self.staleIfErrorSeconds) && !has(self.sourceLagSeconds) && !has(self.negativeTtlSeconds) && self.earlyRefreshPercent == 0)"),
         "message": "a key-value group must have none of negativeTtlSeconds, staleWhileRevalidateSeconds, staleIfErrorSeconds, earlyRefreshPercent and sourceLagSeconds: they only affect loads",
         "fieldPath": ".mode",
+    },
+    {
+        "rule": format!("!has(self.eviction) || self.eviction != 'Forbidden' || {IS_KEY_VALUE}"),
+        "message": "eviction: Forbidden must be set only in a key-value group: other groups reload what they evict",
+        "fieldPath": ".eviction",
+    },
+    {
+        "rule": format!("!has(self.nearCache) || self.nearCache != 'Leased' || !{IS_KEY_VALUE}"),
+        "message": "nearCache: Leased must be set only in a read-through group: writes to a key-value group do not wait for clients",
+        "fieldPath": ".nearCache",
+    },
+    {
+        "rule": "!has(self.loadTimeoutMilliseconds) || (has(self.loader) && self.loader == 'Caller')",
+        "message": "loadTimeoutMilliseconds must be set only with loader: Caller: an entry of loaders has its own timeoutMilliseconds",
+        "fieldPath": ".loadTimeoutMilliseconds",
     },
     {
         "rule": "!has(self.negativeTtlSeconds) || !has(self.ttlSeconds) || self.negativeTtlSeconds <= self.ttlSeconds",
@@ -103,10 +129,14 @@ pub struct Group {
     pub max_bytes: Quantity,
 
     /// Maximum number of entries on each node. When this limit or the memory budget is reached, the least used entries
-    /// are evicted. If unset, only the memory budget applies.
+    /// are evicted, unless `eviction` forbids that. If unset, only the memory budget applies.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = MAX_KEYS))]
     pub max_keys: Option<i64>,
+
+    /// What a key-value group does when it is full. Defaults to `Allowed`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub eviction: Option<Eviction>,
 
     /// Maximum percentage of the group's memory for the hot cache, which holds copies of popular keys that other nodes
     /// own. The main cache uses what it leaves. 0 disables the hot cache. Ignored for Replicated groups.
@@ -163,14 +193,23 @@ pub struct Group {
     pub max_value_bytes: Quantity,
 
     /// Name of the entry in `loaders` that loads this group's values. Optional if there is exactly one loader. A
-    /// Replicated group that omits it is a key-value group.
+    /// Replicated group that omits both it and `loader` is a key-value group.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(length(min = 1, max = 63))]
     pub loader_name: Option<String>,
 
-    /// Set to `None` to declare a key-value group, which has no loader. Immutable.
+    /// Where values come from, if not from an entry of `loaders`. It cannot change to or from `None`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
-    pub loader: Option<WithoutLoader>,
+    pub loader: Option<GroupLoader>,
+
+    /// Timeout of a load with `loader: Caller`, in milliseconds. Defaults to 5000.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = MIN_LOAD_TIMEOUT_MILLISECONDS, max = MAX_LOAD_TIMEOUT_MILLISECONDS))]
+    pub load_timeout_milliseconds: Option<i32>,
+
+    /// Whether a read-through group lends values to the near caches of clients. Defaults to `Unleased`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub near_cache: Option<NearCache>,
 
     /// Replication factor of an Owned key-value group (`loader: None`). With 2, entries survive the loss of one node
     /// and use twice the memory. Defaults to 1. Immutable.
@@ -210,7 +249,35 @@ impl Group {
     /// Whether this is a key-value group: applications write the values, and there is no loader.
     #[must_use]
     pub fn is_key_value(&self) -> bool {
-        self.loader.is_some() || (self.mode == Mode::Replicated && self.loader_name.is_none())
+        match self.loader {
+            Some(GroupLoader::None) => true,
+            Some(GroupLoader::Caller) => false,
+            None => self.mode == Mode::Replicated && self.loader_name.is_none(),
+        }
+    }
+
+    /// Whether the applications that get a missing key also load it.
+    #[must_use]
+    pub fn is_loaded_by_callers(&self) -> bool {
+        self.loader == Some(GroupLoader::Caller)
+    }
+
+    /// Whether the values come from an entry of `loaders`.
+    #[must_use]
+    pub fn needs_named_loader(&self) -> bool {
+        !self.is_key_value() && !self.is_loaded_by_callers()
+    }
+
+    /// Whether the group rejects writes instead of evicting entries.
+    #[must_use]
+    pub fn forbids_eviction(&self) -> bool {
+        self.eviction == Some(Eviction::Forbidden)
+    }
+
+    /// Whether the group lends values to near caches.
+    #[must_use]
+    pub fn lends(&self) -> bool {
+        self.near_cache == Some(NearCache::Leased)
     }
 
     /// Whether the group has no `maxBytes`, and takes its memory from the pool that the other groups leave.
@@ -275,12 +342,7 @@ impl Group {
             (0, MAX_EARLY_REFRESH_PERCENT),
         );
         errors.require_range(path, "maxKeys", self.max_keys.unwrap_or(1), (1, MAX_KEYS));
-        errors.require(self.loader.is_none() || self.loader_name.is_none(), || {
-            format!("{path} has loader: None, so it must have no loaderName")
-        });
-        errors.require(self.copies.is_none() || (self.loader.is_some() && self.mode == Mode::Owned), || {
-            format!("{path}.copies must be set only with mode: Owned and loader: None")
-        });
+        self.check_kind(path, errors);
         errors.require_range(path, "copies", self.copies.unwrap_or(1), (1, MAX_COPIES));
         let lag = self.source_lag_seconds.unwrap_or_default();
         errors.require_range(
@@ -289,6 +351,31 @@ impl Group {
             lag,
             (Seconds::default(), MAX_SOURCE_LAG_SECONDS.into()),
         );
+    }
+
+    /// Validates the settings that only some kinds of group have.
+    fn check_kind(&self, path: &str, errors: &mut ValidationErrors) {
+        if let Some(loader) = self.loader {
+            errors.require(self.loader_name.is_none(), || {
+                format!("{path} has loader: {loader:?}, so it must have no loaderName")
+            });
+        }
+        errors.require(self.copies.is_none() || (self.is_key_value() && self.mode == Mode::Owned), || {
+            format!("{path}.copies must be set only with mode: Owned and loader: None")
+        });
+        errors.require(!self.forbids_eviction() || self.is_key_value(), || {
+            format!("{path}.eviction may be Forbidden only in a key-value group")
+        });
+        errors.require(!self.lends() || !self.is_key_value(), || {
+            format!("{path}.nearCache may be Leased only in a read-through group")
+        });
+        if let Some(timeout) = self.load_timeout_milliseconds {
+            errors.require(self.is_loaded_by_callers(), || {
+                format!("{path}.loadTimeoutMilliseconds must be set only with loader: Caller")
+            });
+            let range = (MIN_LOAD_TIMEOUT_MILLISECONDS, MAX_LOAD_TIMEOUT_MILLISECONDS);
+            errors.require_range(path, "loadTimeoutMilliseconds", timeout, range);
+        }
     }
 }
 
@@ -308,11 +395,38 @@ pub enum Mode {
     Replicated,
 }
 
-/// Set to `None` to declare a key-value group, which has no loader. Immutable.
+/// Where values come from, if not from an entry of `loaders`. It cannot change to or from `None`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
-pub enum WithoutLoader {
-    /// Applications write the values.
+pub enum GroupLoader {
+    /// A key-value group: applications write the values.
     None,
+    /// A read-through group: one of the applications that wait for a missing key loads it with its own function.
+    Caller,
+}
+
+/// The former name of [`GroupLoader`].
+#[deprecated(note = "renamed to `GroupLoader`")]
+#[doc(hidden)]
+pub type WithoutLoader = GroupLoader;
+
+/// What a key-value group does when it is full. Defaults to `Allowed`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum Eviction {
+    /// Evict the least used entries.
+    #[default]
+    Allowed,
+    /// Reject writes that need more memory, like `noeviction` in Redis. Recommended for locks and rate limits.
+    Forbidden,
+}
+
+/// Whether a read-through group lends values to the near caches of clients. Defaults to `Unleased`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum NearCache {
+    /// Nothing is lent, and a Remove waits for no client.
+    #[default]
+    Unleased,
+    /// Clients may keep values under a lease. A Remove waits until they have dropped the value, or their lease expires.
+    Leased,
 }
 
 /// How a node behaves while it has no read lease.

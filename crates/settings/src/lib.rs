@@ -89,10 +89,10 @@ pub struct Settings {
 }
 
 impl Settings {
-    /// The group's named loader, or else the only loader. `None` for a key-value group.
+    /// The group's named loader, or else the only loader. `None` for a key-value group, or if callers load.
     #[must_use]
     pub fn loader_of(&self, group: &Group) -> Option<&Loader> {
-        if group.is_key_value() {
+        if !group.needs_named_loader() {
             return None;
         }
         match (&group.loader_name, self.loaders.as_slice()) {
@@ -115,6 +115,11 @@ impl Settings {
         ] {
             errors.require(count <= max, || format!("{list} has {count} entries; at most {max} are allowed"));
         }
+        // Older releases get a placeholder for the callers, which counts as a loader there.
+        let has_callers = self.groups.iter().any(Group::is_loaded_by_callers);
+        errors.require(!has_callers || self.loaders.len() != MAX_LOADERS, || {
+            format!("loaders must have fewer than {MAX_LOADERS} entries if a group has loader: Caller")
+        });
         self.databases.iter().for_each(|database| database.check(&mut errors));
         for loader in &self.loaders {
             loader.check(&mut errors);
@@ -127,7 +132,7 @@ impl Settings {
         }
         for group in &self.groups {
             group.check(&mut errors);
-            errors.require(group.is_key_value() || self.loader_of(group).is_some(), || {
+            errors.require(!group.needs_named_loader() || self.loader_of(group).is_some(), || {
                 self.loader_error(group)
             });
         }

@@ -36,6 +36,7 @@ enum ValueFormat {
     Rows { database: String, query: Arc<str>, tag_column: Option<String> },
     Responses { path_and_query: String, tag_headers: BTreeSet<String> },
     Grpc,
+    Caller,
 }
 
 impl ValueFormat {
@@ -47,6 +48,7 @@ impl ValueFormat {
                 tag_column: tag_column.clone(),
             },
             LoaderKind::Grpc { .. } => ValueFormat::Grpc,
+            LoaderKind::Caller => ValueFormat::Caller,
             LoaderKind::Http(url) => ValueFormat::Responses {
                 path_and_query: url.path_and_query().to_owned(),
                 tag_headers: loader

@@ -17,7 +17,7 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_group::loader::Loader;
+use groupcache_group::loader::{FnLoader, LoadError, Loader};
 use groupcache_group::value::Key;
 use groupcache_member::configuration::{LoaderKind, LoaderSettings};
 use groupcache_postgres::query::Query;
@@ -117,8 +117,12 @@ impl Loaders {
         for (group, cache_limits, settings) in groups {
             let origin = (*cache_limits, settings.clone());
             let guard = match by_group.remove(group) {
-                Some((former, guard)) if former == origin => guard,
-                _ => Arc::new(self.guard(group, *cache_limits, settings)),
+                Some((former, guard)) if former == origin => Some(guard),
+                _ => self.guard(group, *cache_limits, settings).map(Arc::new),
+            };
+            let Some(guard) = guard else {
+                loaders.push(without_getter(settings));
+                continue;
             };
             self.metrics.begin(&[group]);
             loaders.push(Arc::clone(&guard) as Arc<dyn Loader>);
@@ -174,7 +178,8 @@ impl Loaders {
         states
     }
 
-    fn guard(&self, group: &Arc<str>, cache_limits: CacheLimits, settings: &LoaderSettings) -> Guard {
+    /// `None` if callers load the values: one caller's failures must not open a breaker for the others.
+    fn guard(&self, group: &Arc<str>, cache_limits: CacheLimits, settings: &LoaderSettings) -> Option<Guard> {
         let name = settings.name.clone();
         let budget = self.budget.group();
         let credentials = Credentials::new(settings.credentials.clone(), self.secrets.clone());
@@ -186,6 +191,7 @@ impl Loaders {
                 let calls = settings.max_in_flight;
                 Box::new(GrpcLoader::new(name, resolver, authority, dialer, calls, credentials, budget))
             }
+            LoaderKind::Caller => return None,
             LoaderKind::Http(template) => {
                 let resolver = Resolver::system(&template.target());
                 let template = template.clone();
@@ -197,8 +203,13 @@ impl Loaders {
             }
         };
         let max_queued = settings.max_queued.min(self.budget.max_queued_loads());
-        Guard::around(source, group, &LoaderSettings { max_queued, ..settings.clone() }, &self.metrics)
+        Some(Guard::around(source, group, &LoaderSettings { max_queued, ..settings.clone() }, &self.metrics))
     }
+}
+
+fn without_getter(settings: &LoaderSettings) -> Arc<dyn Loader> {
+    let fail = |_| std::future::ready(Err(LoadError::internal("no caller can load the key".to_owned())));
+    Arc::new(FnLoader::new(settings.name.clone(), fail))
 }
 
 fn state(group: &str, loader: &str, health: Health) -> LoaderState {

@@ -64,6 +64,9 @@ pub enum CallError {
         /// The group's limit.
         limit: usize,
     },
+    /// The write needs more memory, and the group is full and forbids eviction.
+    #[error("{}", SetError::full())]
+    GroupFull,
     /// The source version of a Set is lower than that of an earlier Set or Remove.
     #[error(transparent)]
     Outdated(SetError),
@@ -206,6 +209,7 @@ impl From<TagError> for CallError {
 impl From<SetError> for CallError {
     fn from(error: SetError) -> Self {
         match error {
+            _ if error.is_full() => CallError::GroupFull,
             SetError::TooLarge { bytes, limit } => {
                 CallError::ValueTooLarge { bytes: Some(bytes as u64), limit }
             }

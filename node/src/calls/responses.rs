@@ -8,7 +8,7 @@ use groupcache_group::loader::LoadError;
 use groupcache_group::value::Outcome;
 use groupcache_member::wire::millis;
 use groupcache_proto::cache::{self, get_response, key_result};
-use groupcache_proto::reason::{DOMAIN, Reason};
+use groupcache_proto::reason::{DOMAIN, GROUP_FULL, Reason};
 use http::StatusCode;
 use prost::Message;
 use tokio::time::Instant;
@@ -41,7 +41,7 @@ pub struct ErrorCodes {
     /// The HTTP status.
     pub status: StatusCode,
     /// The reason over gRPC. In lower case and with hyphens, it is the last part of the problem's type over HTTP.
-    pub reason: Reason,
+    pub reason: &'static str,
     /// A short title.
     pub title: &'static str,
 }
@@ -70,6 +70,14 @@ pub fn error_codes(error: &CallError) -> ErrorCodes {
         }
         CallError::ValueTooLarge { .. } => {
             (Code::InvalidArgument, 413, Reason::ValueTooLarge, "The value is too large")
+        }
+        CallError::GroupFull => {
+            return ErrorCodes {
+                code: Code::ResourceExhausted,
+                status: StatusCode::INSUFFICIENT_STORAGE,
+                reason: GROUP_FULL,
+                title: "The group is full",
+            };
         }
         CallError::Fill(FillError::Lapsed) => {
             (Code::FailedPrecondition, 409, Reason::TokenLapsed, "The fill token has expired")
@@ -104,7 +112,7 @@ pub fn error_codes(error: &CallError) -> ErrorCodes {
         CallError::NotCached => (Code::Unavailable, 504, Reason::NotCached, "The key is not cached"),
     };
     let status = StatusCode::from_u16(status).unwrap_or(StatusCode::INTERNAL_SERVER_ERROR);
-    ErrorCodes { code, status, reason, title }
+    ErrorCodes { code, status, reason: reason.as_str(), title }
 }
 
 /// The gRPC code, HTTP status, reason and title for a Get that failed.
@@ -174,11 +182,7 @@ pub fn status(error: &CallError) -> Status {
         return partial_status(&codes, error, failures);
     }
     let mut details = ErrorDetails::new();
-    details.set_error_info(
-        codes.reason.as_str(),
-        DOMAIN,
-        source_status(error).unwrap_or_default().into_metadata(),
-    );
+    details.set_error_info(codes.reason, DOMAIN, source_status(error).unwrap_or_default().into_metadata());
     if let Some(after) = retry_after(error) {
         details.set_retry_info(Some(after));
     }
@@ -217,7 +221,7 @@ fn partial_status(
         .collect();
     let nodes = cache::PartialDetail { failures }.encode_to_vec();
     let info = tonic_types::pb::ErrorInfo {
-        reason: codes.reason.as_str().into(),
+        reason: codes.reason.into(),
         domain: DOMAIN.into(),
         ..Default::default()
     };
@@ -236,7 +240,7 @@ pub fn failure(error: &CallError) -> cache::Failure {
     cache::Failure {
         code: codes.code.into(),
         message: error.to_string(),
-        reason: codes.reason.as_str().into(),
+        reason: codes.reason.into(),
         source_status: source_status(error),
         retry_after_ms: retry_after(error).map(millis),
     }

@@ -148,9 +148,9 @@ impl Output {
                 [first, last].map(local).map(|at| format!("redis-cli{tls} -h {} -p {}", at.ip(), at.port()));
             text += &format!("  {set} SET {0}:{key} hello\n  {get} GET {0}:{key}\n", group.name);
         }
-        text += &match group.is_key_value() {
-            true => format!("  curl -X PUT -d hello {here}\n  curl -i {there}    # from another node\n"),
-            false => {
+        text += &match group.needs_named_loader() {
+            false => format!("  curl -X PUT -d hello {here}\n  curl -i {there}    # from another node\n"),
+            true => {
                 format!("  curl {here}\n  curl -i {there}    # from another node, without another load\n")
             }
         };

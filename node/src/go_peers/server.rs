@@ -204,7 +204,9 @@ impl GoPeerServer {
 fn error_response(error: &CallError) -> Response {
     let status = match error {
         CallError::Get(GetError::Load(_)) | CallError::Source(_) => StatusCode::SERVICE_UNAVAILABLE,
-        CallError::Denied(_) | CallError::ValueTooLarge { .. } => error_codes(error).status,
+        CallError::Denied(_) | CallError::ValueTooLarge { .. } | CallError::GroupFull => {
+            error_codes(error).status
+        }
         CallError::Key(_) | CallError::Invalid(_) | CallError::Encoded(_) => StatusCode::BAD_REQUEST,
         _ => StatusCode::INTERNAL_SERVER_ERROR,
     };

@@ -17,7 +17,7 @@ const SOURCE_STATUS: HeaderName = HeaderName::from_static("groupcache-source-sta
 /// The response to a call that failed.
 pub(crate) fn error_response(error: &CallError) -> Response {
     let codes = error_codes(error);
-    let kind = codes.reason.as_str().to_lowercase().replace('_', "-");
+    let kind = codes.reason.to_lowercase().replace('_', "-");
     let mut document = document(codes.status, &kind, codes.title, &error.to_string());
     let (source_status, location) =
         error.source_status().map_or((None, None), |said| (said.http_status, said.location.as_deref()));

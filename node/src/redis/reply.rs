@@ -72,6 +72,8 @@ impl Reply {
             CallError::Add(AddError::Overflow) => {
                 return Reply::error("ERR increment or decrement would overflow");
             }
+            // Some client libraries recognize this error by the beginning of its text.
+            CallError::GroupFull => "OOM command not allowed when used memory > 'maxmemory':",
             _ => "ERR",
         };
         Reply::Error(format!("{kind} {}", message_of(error)))

@@ -177,7 +177,7 @@ mod tests {
         let copies =
             |copies| spec(json!({"name": "pages", "loader": "None", "copies": copies, "maxBytes": "64Mi"}));
         let errors = check(&copies(2), Some(&check(&copies(1), None).unwrap())).unwrap_err();
-        assert!(errors[0].contains("loader and copies must not change"), "{errors:?}");
+        assert!(errors[0].contains("loader: None and copies must not change"), "{errors:?}");
         let mut stale = group;
         (stale["ttlSeconds"], stale["staleIfErrorSeconds"]) = (json!(60), json!(60));
         let errors = check(&spec(stale), None).unwrap_err();

@@ -19,7 +19,7 @@ const MAX_NUMBER: u32 = i32::MAX.unsigned_abs();
 
 /// Placeholder address for a loader that older releases do not support. It never resolves, so loads on those nodes fail
 /// with a clear error. Without an address that they accept, they would reject the whole membership.
-const UNKNOWN_KIND: &str = "loader-of-a-later-release.invalid/{key}";
+pub(super) const UNKNOWN_KIND: &str = "loader-of-a-later-release.invalid/{key}";
 
 /// Returns the loader in a form that nodes of every release accept.
 pub(super) fn with_known_kind(loader: &Loader) -> Loader {

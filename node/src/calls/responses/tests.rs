@@ -86,7 +86,10 @@ fn http_callers_get_the_status_of_the_source_unless_it_would_mislead_them() {
         failed.status.retry_after = wait;
         let error = CallError::from(failed);
         let codes = error_codes(&error);
-        assert_eq!((codes.status.as_u16(), codes.code, codes.reason), (expected, code, Reason::LoaderFailed));
+        assert_eq!(
+            (codes.status.as_u16(), codes.code, codes.reason),
+            (expected, code, Reason::LoaderFailed.as_str())
+        );
         assert_eq!(retry_after(&error), wait);
     }
 }

@@ -93,7 +93,8 @@ const TOKEN: &[Field] =
 /// True for a file in the short form: its groups name a `loader`. In a `spec` that field can only be `None`, which is
 /// no valid name.
 pub(super) fn is_short(document: &Value) -> bool {
-    let is_spec = |group: &Value| group.get("loader").is_none_or(|loader| loader == "None");
+    let is_spec =
+        |group: &Value| group.get("loader").is_none_or(|loader| loader == "None" || loader == "Caller");
     document.get("kind").is_none()
         && document["loaders"].is_array()
         && document["groups"].as_array().is_some_and(|groups| !groups.iter().any(is_spec))

@@ -57,6 +57,9 @@ edits:
   groups[].abandonedLoads: { to: Cancel }
   groups[].onQuorumLoss: { to: ServeStale }
   groups[].flush: { to: Forbidden }
+  groups[].eviction: { given: { groups: [{ name: users, maxBytes: 16Mi, loader: None }] }, to: Forbidden }
+  groups[].nearCache: { to: Leased }
+  groups[].loadTimeoutMilliseconds: { given: { groups: [{ name: users, loader: Caller }] }, to: 3000 }
   groups[].aliases: { to: [people] }
   loaders[].name: { with: { "groups[].loaderName": other }, to: other }
   loaders[].http.url: { to: "http://SOURCE/v2/{key}" }

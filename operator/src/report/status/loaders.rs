@@ -24,7 +24,7 @@ impl Facts<'_> {
     pub(super) fn loaders_reachable(&self) -> Finding {
         let finding =
             |status, reason, message: String| Finding::new(LOADERS_REACHABLE, status, reason, message);
-        if self.cluster.spec.groups.iter().all(Group::is_key_value) {
+        if !self.cluster.spec.groups.iter().any(Group::needs_named_loader) {
             return finding(True, reason::NO_LOADERS, "no group has a loader".to_owned());
         }
         let mut failing: BTreeMap<&str, LoaderFailures<'_>> = BTreeMap::new();
