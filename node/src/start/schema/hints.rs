@@ -36,7 +36,13 @@ pub(super) fn unknown_field(name: &str, known: &Map<String, Value>, outer: &Valu
 pub(super) fn wrong_value(path: &str, value: &Value) -> Option<String> {
     let text = value.as_str()?;
     if path.ends_with("].loader") {
+        if let Some(meant) = ["None", "Caller"].into_iter().find(|choice| choice.eq_ignore_ascii_case(text)) {
+            return Some(format!("did you mean {meant}? Values are case-sensitive"));
+        }
         return Some(format!("to name the group's loader, write loaderName: {}", text.escape_debug()));
+    }
+    if path.ends_with("].eviction") && text == "noeviction" {
+        return Some("write Forbidden for what Redis calls noeviction".to_owned());
     }
     let unit = unit(path)?;
     let time = humantime::parse_duration(text).ok()?;
