@@ -104,7 +104,7 @@ impl Ring {
             data: node.data,
             admin: node.admin,
             redis: node.redis,
-            ready: node.is_ready() && owns(&node.name),
+            ready: node.is_ready() && node.has_lease() && owns(&node.name),
         };
         self.nodes.values().map(status).collect()
     }

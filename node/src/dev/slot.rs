@@ -165,6 +165,11 @@ impl Slot {
         self.node.as_ref().is_some_and(|node| node.readiness().is_ready())
     }
 
+    /// A ready node lacks its lease for a moment when the membership changes.
+    pub(super) fn has_lease(&self) -> bool {
+        self.node.as_ref().is_some_and(|node| node.groups().leases().serves_now())
+    }
+
     /// The maximum sum of the groups' budgets.
     pub(super) fn group_bytes(&self) -> u64 {
         self.memory.groups
