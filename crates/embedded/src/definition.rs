@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use groupcache_group::group::Settings;
+use groupcache_group::group::{Eviction, Policies, Settings};
 use groupcache_group::loader::{
     LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, NoLoader, SourceAnswer, SourceError,
 };
@@ -102,6 +102,7 @@ pub struct LoadMany {
 pub struct Definition<T, F = Json> {
     pub(crate) settings: Settings,
     pub(crate) loader: Arc<dyn Loader>,
+    pub(crate) policies: Policies,
     values: PhantomData<fn() -> (T, F)>,
 }
 
@@ -112,12 +113,24 @@ impl<T, F> fmt::Debug for Definition<T, F> {
 }
 
 impl<T, F> Definition<T, F> {
+    /// Sets what a key-value group does when it is full. With [`Eviction::Forbidden`], a write that needs more memory
+    /// fails with an error for which [`Error::is_full`](crate::Error::is_full) is true.
+    #[must_use]
+    pub fn eviction(self, eviction: Eviction) -> Self {
+        Definition { policies: self.policies.with_eviction(eviction), ..self }
+    }
+
     /// Defines a key-value group, which stores what the application writes and supports atomic operations.
     ///
     /// With [`Mode::Replicated`](crate::Mode::Replicated), every instance holds all entries. Otherwise, each entry is
     /// stored on [`Settings::copies`] instances.
     pub fn without_loader(settings: Settings, _format: F) -> Self {
-        Definition { settings, loader: Arc::new(NoLoader), values: PhantomData }
+        Definition {
+            settings,
+            loader: Arc::new(NoLoader),
+            policies: Policies::default(),
+            values: PhantomData,
+        }
     }
 }
 
@@ -151,7 +164,7 @@ impl<T, F: Format<T>> Definition<T, F> {
             }
         };
         let loader = Arc::new(EncodingLoader { name: Arc::clone(&settings.name), max_keys: 1, load });
-        Definition { settings, loader, values: PhantomData }
+        Definition { settings, loader, policies: Policies::default(), values: PhantomData }
     }
 
     /// Defines a read-through group with a batch loader.
@@ -191,7 +204,7 @@ impl<T, F: Format<T>> Definition<T, F> {
             }
         };
         let loader = Arc::new(EncodingLoader { name: Arc::clone(&settings.name), max_keys: MAX_KEYS, load });
-        Definition { settings, loader, values: PhantomData }
+        Definition { settings, loader, policies: Policies::default(), values: PhantomData }
     }
 }
 

@@ -41,6 +41,14 @@ pub enum Error {
     },
 }
 
+impl Error {
+    /// True if a write was rejected because the group is full and forbids eviction. Nothing was changed.
+    #[must_use]
+    pub fn is_full(&self) -> bool {
+        matches!(self, Error::Set(error) if error.is_full())
+    }
+}
+
 /// An error from an operation with tags or key prefixes.
 #[derive(Debug, Error)]
 #[non_exhaustive]

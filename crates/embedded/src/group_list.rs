@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::{Arc, OnceLock};
 
-use groupcache_group::group::Settings;
+use groupcache_group::group::{Policies, Settings};
 use groupcache_group::groups::Groups;
 use groupcache_group::loader::Loader;
 use groupcache_group::view::View;
@@ -14,28 +14,36 @@ use parking_lot::Mutex;
 /// The groups of a cache; empty until the cache is started.
 pub(crate) type RunningGroups = Arc<OnceLock<Arc<Groups>>>;
 
+/// A group's definition, without its types.
+pub(crate) struct ListedGroup {
+    pub(crate) settings: Settings,
+    pub(crate) policies: Policies,
+    pub(crate) loader: Arc<dyn Loader>,
+}
+
 /// The group definitions. They are applied while holding the lock, so that a concurrent membership change cannot
 /// restore an older list.
 #[derive(Default)]
-pub(crate) struct GroupList(Mutex<program::Groups>);
+pub(crate) struct GroupList(Mutex<Vec<ListedGroup>>);
 
 impl fmt::Debug for GroupList {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_list().entries(self.0.lock().iter().map(|(settings, _)| &settings.name)).finish()
+        f.debug_list().entries(self.0.lock().iter().map(|group| &group.settings.name)).finish()
     }
 }
 
 impl GroupList {
     /// Adds a group before the cache starts.
-    pub(crate) fn push(&self, settings: Settings, loader: Arc<dyn Loader>) {
-        self.0.lock().push((settings, loader));
+    pub(crate) fn push(&self, group: ListedGroup) {
+        self.0.lock().push(group);
     }
 
     /// Modifies the list and applies it to the `running` groups.
-    pub(crate) fn change<R>(&self, running: &Groups, change: impl FnOnce(&mut program::Groups) -> R) -> R {
+    pub(crate) fn change<R>(&self, running: &Groups, change: impl FnOnce(&mut Vec<ListedGroup>) -> R) -> R {
         let mut list = self.0.lock();
         let result = change(&mut list);
-        running.configure(list.clone());
+        running.set_policies(list.iter().map(|group| (group.settings.name.clone(), group.policies)));
+        running.configure(list.iter().map(|group| (group.settings.clone(), group.loader.clone())).collect());
         result
     }
 }

@@ -91,7 +91,7 @@ pub use error::{Error, MatchingError, UpdateError};
 pub use format::{Format, Json, Protobuf, Raw};
 pub use group::Group;
 /// Group configuration, such as the memory limit, TTL and replication mode.
-pub use groupcache_group::group::{Mode, Settings};
+pub use groupcache_group::group::{Eviction, Mode, Settings};
 pub use groupcache_group::operation::{AddError, ETag};
 pub use groupcache_group::selector::{RemoveMatchingError, SelectorError};
 pub use groupcache_group::stats::{Sizes, Stats};

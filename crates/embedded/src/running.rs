@@ -15,7 +15,7 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::definition::Definition;
 use crate::error::Error;
 use crate::group::Group;
-use crate::group_list::GroupList;
+use crate::group_list::{GroupList, ListedGroup};
 
 /// How long [`Running::ready`] waits to join a cluster. Joining takes about 12 s.
 const MAX_JOINING: Duration = Duration::from_secs(30);
@@ -91,14 +91,14 @@ impl Running {
     /// # Errors
     /// Returns [`Error::Start`] if the group's name or one of its aliases is already in use.
     pub fn add_group<T, F>(&self, definition: Definition<T, F>) -> Result<Group<T, F>, Error> {
-        let Definition { settings, loader, .. } = definition;
+        let Definition { settings, policies, loader, .. } = definition;
         let group = Group::new(&settings, Arc::new(Arc::clone(&self.groups).into()));
         self.list.change(&self.groups, |list| {
             let mut names = settings.aliases.iter().map(String::as_str).chain(once(&*settings.name));
             if let Some(name) = names.find(|name| self.groups.get(*name).is_some()) {
                 return Err(Error::Start(anyhow::anyhow!("there is a group with the name {name:?} already")));
             }
-            list.push((settings, loader));
+            list.push(ListedGroup { settings, policies, loader });
             Ok(group)
         })
     }
@@ -108,7 +108,7 @@ impl Running {
     /// Operations on the group's handles then fail with [`Error::NotStarted`].
     pub fn remove_group(&self, name: &str) -> bool {
         self.list.change(&self.groups, |list| {
-            list.extract_if(.., |(settings, _)| *settings.name == *name).count() > 0
+            list.extract_if(.., |group| *group.settings.name == *name).count() > 0
         })
     }
 
