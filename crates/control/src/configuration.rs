@@ -138,6 +138,30 @@ pub fn is_equivalent(one: &cluster::Configuration, other: &cluster::Configuratio
     one == other || (normalized(one) == normalized(other) && pending::groups(one) == pending::groups(other))
 }
 
+/// Says why `next` must not replace `current`: it changes an immutable field of a key-value group, which would empty
+/// the group. In Kubernetes, the API server rejects such a change.
+#[must_use]
+pub fn immutable_change(current: &cluster::Configuration, next: &cluster::Configuration) -> Option<String> {
+    let current = settings(current).ok()?;
+    let next = settings(next).ok()?;
+    current.groups.iter().filter(|group| group.is_key_value()).find_map(|old| {
+        let new = next.groups.iter().find(|group| group.name == old.name)?;
+        let field = if new.mode != old.mode {
+            "mode"
+        } else if !new.is_key_value() {
+            "loader"
+        } else if new.copies.unwrap_or(1) != old.copies.unwrap_or(1) {
+            "copies"
+        } else {
+            return None;
+        };
+        Some(format!(
+            "groups[{}].{field} must not change, because the group would lose its entries; restore it, or give the group another name",
+            old.name
+        ))
+    })
+}
+
 /// Converts a configuration of any release back into settings, without checking them.
 ///
 /// # Errors

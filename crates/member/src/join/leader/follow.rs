@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_control::configuration::is_equivalent;
+use groupcache_control::configuration::{immutable_change, is_equivalent};
 use groupcache_control::leader;
 use groupcache_proto::cluster::{FollowRequest, FollowResponse, SignedSnapshot};
 use groupcache_proto::convert;
@@ -149,14 +149,19 @@ impl Leader {
             taking_over: local_status.taking_over,
             draining: local_status.draining,
             configured: self.own_configuration.is_some(),
-            wanted: self.own_configuration.clone().filter(|own| !is_in_force(ring.as_ref(), own)),
+            wanted: self.own_configuration.clone().filter(|own| should_propose(ring.as_ref(), own)),
             faults,
         }
     }
 }
 
-fn is_in_force(ring: Option<&Arc<AdoptedSnapshot>>, own: &groupcache_proto::cluster::Configuration) -> bool {
-    ring.is_some_and(|ring| is_equivalent(ring.configuration(), own))
+/// A change of immutable fields is not proposed, because a leader of an older release would apply it.
+fn should_propose(
+    ring: Option<&Arc<AdoptedSnapshot>>,
+    own: &groupcache_proto::cluster::Configuration,
+) -> bool {
+    let current = ring.map(|ring| ring.configuration());
+    current.is_none_or(|current| !is_equivalent(current, own) && immutable_change(current, own).is_none())
 }
 
 fn parse(signed: &SignedSnapshot) -> Option<Snapshot> {

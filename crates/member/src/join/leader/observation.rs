@@ -4,6 +4,7 @@ use std::collections::{HashMap, HashSet};
 use std::time::Duration;
 
 use crate::join::gossip::process::Process;
+use groupcache_control::configuration::immutable_change;
 use groupcache_control::endpoint::Endpoint;
 use groupcache_control::ledger::Ledger;
 use groupcache_control::report::{Applied, Report};
@@ -126,16 +127,18 @@ pub(super) fn acting(ledger: Option<&Ledger>, alive: &[Process]) -> HashSet<Stri
 }
 
 /// The new configuration, if a majority of the processes with a configuration file agree on it. For the first
-/// membership, the most common one suffices.
-pub(super) fn configuration(is_first: bool, statuses: &Statuses) -> Option<Configuration> {
+/// membership, the most common one suffices. One that would empty a key-value group is refused.
+pub(super) fn configuration(ledger: Option<&Ledger>, statuses: &Statuses) -> Option<Configuration> {
     let with_file = statuses.values().filter(|status| status.configured).count();
     let mut wanted: HashMap<Vec<u8>, usize> = HashMap::new();
     for configuration in statuses.values().filter_map(|status| status.wanted.as_ref()) {
         *wanted.entry(configuration.encode_to_vec()).or_default() += 1;
     }
     let (bytes, count) = wanted.into_iter().max_by(|one, other| (one.1, &one.0).cmp(&(other.1, &other.0)))?;
-    let is_enough = is_first || count * 2 > with_file;
-    is_enough.then(|| Configuration::decode(&*bytes).ok()).flatten()
+    let next = Configuration::decode(&*bytes).ok()?;
+    let may_replace =
+        |ledger: &Ledger| count * 2 > with_file && immutable_change(&ledger.configuration, &next).is_none();
+    ledger.is_none_or(may_replace).then_some(next)
 }
 
 /// The lowest epoch in which all processes could follow this leader. It is above those of all memberships and other

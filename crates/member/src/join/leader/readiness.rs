@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use groupcache_control::configuration::immutable_change;
 use groupcache_control::leader::{missing_electors, tolerates_losses};
 use groupcache_process::readiness::Condition;
 use groupcache_ring::{Member, Snapshot, State};
@@ -65,6 +66,12 @@ impl Leader {
         let Some(ring) = self.membership.ring() else { return Some(self.missing_ring(&alive)) };
         if let Some(reason) = self.missing_majority() {
             return Some(reason);
+        }
+        // This stops a rolling restart at its first node.
+        if let Some(own) = &self.own_configuration
+            && let Some(change) = immutable_change(ring.configuration(), own)
+        {
+            return Some(format!("the ring refuses this node's --config: {change}"));
         }
         let snapshot = ring.view.snapshot();
         let is_alive = |member: &Member| is_alive(member, &alive);

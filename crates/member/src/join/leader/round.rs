@@ -191,7 +191,7 @@ impl Leader {
             replicas: usize::MAX,
             staying: usize::MAX,
             third_owner_early,
-            configuration: observation::configuration(ledger.is_none(), &state.statuses),
+            configuration: observation::configuration(ledger.as_ref(), &state.statuses),
             signer: Some(self.authority.fingerprint()),
             cluster_uid,
         };
