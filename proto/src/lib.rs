@@ -8,6 +8,7 @@
 //! * [`galaxy`]: `galaxycachepb`, the peer protocol of galaxycache.
 //! * [`convert`]: converts memberships between the wire format and the types of the ring.
 //! * [`handoff_status`]: the header in which a node reports its handoff.
+//! * [`replicas`]: the header in which a node reports its key-value groups, and the findings in it.
 //! * [`reason`]: why a node failed a call.
 //! * [`packed`]: packs many small answers into one message.
 //!
@@ -18,6 +19,7 @@ pub mod handoff_status;
 pub mod inspection;
 pub mod packed;
 pub mod reason;
+pub mod replicas;
 
 /// `groupcache.v1`: between applications and nodes.
 pub mod cache {

@@ -14,6 +14,7 @@ pub mod args;
 mod checks;
 mod explain;
 mod hot;
+mod replicas;
 mod responses;
 mod sizing;
 mod stats;
@@ -26,8 +27,9 @@ pub(crate) async fn run(shared: &SharedArgs, command: &InspectCommand) -> anyhow
     let output = shared.output;
     match command {
         InspectCommand::Status | InspectCommand::Check => {
-            let nodes = NodeResponses::statuses(&fanout).await;
-            let checks = [shared.found.checks.clone(), checks::of(&nodes)].concat();
+            let (nodes, of_replicas) =
+                tokio::join!(NodeResponses::statuses(&fanout), replicas::checks(&fanout));
+            let checks = [shared.found.checks.clone(), checks::of(&nodes), of_replicas].concat();
             Ok(match command {
                 InspectCommand::Check => check_list::print(&checks, output)?,
                 _ => status::print(&nodes, &checks, output)?,

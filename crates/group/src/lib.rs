@@ -54,6 +54,7 @@
 //! * [`view`]: a membership as seen from one node. [`leases`]: read leases and fencing. [`clock`]: their clock.
 //! * [`purges`]: purge notifications for client-side caches. [`roles`]: what key-value groups know of their process.
 //! * [`handoff`]: moves the entries of read-through groups after a ring change.
+//! * [`health`]: the replicas and the memory of key-value groups.
 //! * [`trace`]: OpenTelemetry spans. [`simulation`]: test hooks.
 //!
 //! # Implementation
@@ -72,6 +73,7 @@ mod dispatch;
 pub mod group;
 pub mod groups;
 pub mod handoff;
+pub mod health;
 mod key_value;
 mod kind;
 pub mod leases;

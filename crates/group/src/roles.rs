@@ -42,6 +42,12 @@ impl Roles {
         self.change(|state| state.role.machine = machine.into());
     }
 
+    /// The machine of this process; empty if it was not named.
+    #[must_use]
+    pub fn machine(&self) -> Arc<str> {
+        self.0.lock().role.machine.clone()
+    }
+
     /// Starts to hand the entries over, because this process is about to stop.
     pub fn leave(&self) {
         self.change(|state| state.role.is_leaving = true);

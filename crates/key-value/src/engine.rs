@@ -35,6 +35,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::fill;
 use crate::fill::{FillQueues, LockOutcome};
+use crate::health::{self, Health};
 use crate::layout::agreement::LeaseEnd;
 use crate::layout::flush;
 use crate::layout::local_status::{Progress, Role};
@@ -130,10 +131,10 @@ impl Engine {
         self.node.table.set_eviction(eviction);
     }
 
-    /// What the group is configured to do when it is full.
+    /// The state of the group's replicas and memory.
     #[must_use]
-    pub fn eviction(&self) -> Eviction {
-        self.node.table.eviction()
+    pub fn health(&self) -> Health {
+        health::of(&self.node)
     }
 
     /// Stops the group and frees its memory, even if a stuck call keeps the engine alive.

@@ -18,6 +18,7 @@ mod fence;
 pub(crate) mod fixtures;
 pub(crate) mod flush;
 mod grace_periods;
+pub(crate) mod history;
 pub(crate) mod local_status;
 pub(crate) mod monitor;
 pub(crate) mod obstacle;

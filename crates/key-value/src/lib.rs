@@ -12,12 +12,14 @@
 //! | `read`, `scan`, `fill` | Gets, lists of keys, and fill locks |
 //! | `replica` | The state that changes under the group's lock. No other module takes that lock |
 //! | `table` | The entries, which readers use without a lock |
+//! | `health` | What metrics, the operator and `groupcachectl check` report |
 //! | `node` | What the tasks of a group share |
 //! | `wire` | Messages and their encoding |
 
 mod engine;
 mod fill;
 mod fill_locks;
+pub mod health;
 mod layout;
 mod node;
 mod read;
@@ -32,4 +34,5 @@ mod write;
 
 pub use engine::Engine;
 pub use layout::agreement::LeaseEnd;
+pub use layout::history::LayoutChanges;
 pub use layout::local_status::Role;

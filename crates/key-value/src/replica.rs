@@ -21,6 +21,7 @@ use tokio::sync::futures::Notified;
 use tokio::time::Instant;
 
 use crate::layout::agreement::LeaseEnd;
+use crate::layout::history::History;
 use crate::layout::local_status::LocalStatus;
 use crate::layout::placement::Placement;
 use crate::layout::{Epoch, Instance, Layout};
@@ -51,6 +52,7 @@ pub(crate) struct Replica {
     changed: Notify,
     /// Notified when a stream has advanced.
     acknowledged: Notify,
+    pub(crate) history: History,
 }
 
 impl Replica {
@@ -71,6 +73,7 @@ impl Replica {
             active: watch::Sender::new(None),
             changed: Notify::new(),
             acknowledged: Notify::new(),
+            history: History::default(),
         }
     }
 
@@ -314,6 +317,7 @@ impl Replica {
             self.router.set_placement(placement.as_ref());
             if let Some(placement) = &placement {
                 self.callers.keep_clocks_of(&placement.layout);
+                self.history.record(placement);
             }
             self.local.note_change();
         }

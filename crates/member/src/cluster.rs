@@ -14,7 +14,7 @@ use groupcache_group::peer::{Ask, Call, PeerError, Process, Reply};
 use groupcache_group::trace::{Headers, Span};
 use groupcache_proto::cluster::cluster_service_server::ClusterService;
 use groupcache_proto::cluster::{self as wire, fetch_response};
-use groupcache_proto::{convert, handoff_status};
+use groupcache_proto::{convert, handoff_status, replicas};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -284,6 +284,8 @@ impl ClusterService for ClusterServer {
     ) -> Result<Response<wire::ApplyResponse>, Status> {
         let mut response = Response::new(self.control.apply(request.into_inner()).await);
         handoff_status::attach(&mut response, progress_to_wire(progress(&self.groups)));
+        let report = crate::replicas::report(self.control.name(), &self.groups, &self.groups.all());
+        replicas::attach(&mut response, &report);
         Ok(response)
     }
 

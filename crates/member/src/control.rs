@@ -27,6 +27,7 @@ use crate::long_poll;
 use crate::membership::{Membership, Outcome, ThisProcess};
 use crate::peers::{PeerVersion, TonicPeers};
 use crate::program::Program;
+use crate::replicas;
 use crate::wire::pages::progress_to_wire;
 
 mod processes;
@@ -232,9 +233,10 @@ impl NodeControl {
             draining: self.is_draining(),
             state: 0,
         };
-        // The progress is sent in a header, and ends a long poll like the rest of the state.
+        // These are sent in headers, and end a long poll like the rest of the state.
         let percent = progress_to_wire(handoff::progress(&self.groups)).percent;
-        ApplyResponse { state: long_poll::state_hash(&response).saturating_add(percent.into()), ..response }
+        let replicas = replicas::report(self.name(), &self.groups, &self.groups.all());
+        ApplyResponse { state: long_poll::state_hash(&response, (percent, replicas.groups)), ..response }
     }
 
     fn target_mismatch(&self, request: &ApplyRequest) -> Option<String> {

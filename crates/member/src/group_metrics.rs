@@ -5,6 +5,7 @@ use std::sync::Arc;
 
 use groupcache_group::group::Group;
 use groupcache_group::groups::Groups;
+use groupcache_group::health::{self, Health};
 use groupcache_group::prediction::MEMORY_FACTORS;
 use groupcache_group::stats;
 use groupcache_process::metrics::Metric;
@@ -17,6 +18,9 @@ pub type Series = (Vec<String>, u64);
 
 /// Reads one metric.
 type Reader = fn(&Groups) -> Vec<Series>;
+
+/// Reads one metric of a key-value group, if it is known.
+type HealthReader = fn(&Health) -> Option<u64>;
 
 /// Hashes are truncated to this many bits, so that Prometheus's floating-point samples represent them exactly.
 const EXACT_BITS: u32 = 52;
@@ -35,6 +39,49 @@ const PREDICTED_HIT_RATIO: Metric = Metric::read(
     &[("group", &[]), ("memory", &MEMORY)],
     "One minus predicted loads per Get that this node answered itself, averaged with a half-life of five minutes",
 );
+
+const KEY_VALUE_METRICS: &[(Metric, HealthReader)] = &[
+    (
+        Metric::read(
+            "groupcache_key_value_failovers_total",
+            &[("group", &[])],
+            "Nodes with entries of a key-value group that were declared failed. Every node counts each one",
+        ),
+        |health| Some(health.changes.failovers),
+    ),
+    (
+        Metric::read(
+            "groupcache_key_value_migrations_total",
+            &[("group", &[])],
+            "Completed migrations of a key-value group to a new set of nodes. Every node counts each one",
+        ),
+        |health| Some(health.changes.migrations),
+    ),
+    (
+        Metric::read(
+            "groupcache_key_value_resets_total",
+            &[("group", &[])],
+            "Times that a key-value group was emptied because too many nodes were lost. Every remaining node counts each one",
+        ),
+        |health| Some(health.changes.resets),
+    ),
+    (
+        Metric::read(
+            "groupcache_key_value_missing_replicas",
+            &[("group", &[])],
+            "Replicas that the least replicated entries of a key-value group lack; absent while this node is not in sync",
+        ),
+        |health| Some(health.replication?.missing_replicas as u64),
+    ),
+    (
+        Metric::read(
+            "groupcache_key_value_migrating",
+            &[("group", &[])],
+            "1 while the entries of a key-value group are copied to a new set of nodes, otherwise 0",
+        ),
+        |health| Some(health.replication?.is_migrating.into()),
+    ),
+];
 
 /// The metrics other than group counters, each with the function that reads it.
 const RING_METRICS: &[(Metric, Reader)] = &[
@@ -117,6 +164,7 @@ impl GroupMetrics {
         stats::metrics()
             .map(of_group)
             .chain([PREDICTED_LOADS, PREDICTED_HIT_RATIO])
+            .chain(KEY_VALUE_METRICS.iter().map(|(metric, _)| *metric))
             .chain(RING_METRICS.iter().map(|(metric, _)| *metric))
     }
 
@@ -138,7 +186,17 @@ impl GroupMetrics {
             of_group(metric).encode_read(to, series)?;
         }
         self.encode_predictions(to)?;
+        self.encode_key_value_groups(to)?;
         RING_METRICS.iter().try_for_each(|(metric, read)| metric.encode_read(to, read(&self.0)))
+    }
+
+    fn encode_key_value_groups(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let groups = health::of(&self.0.all());
+        for (metric, read) in KEY_VALUE_METRICS {
+            let series = |health: &Health| Some((vec![health.settings.name.to_string()], read(health)?));
+            metric.encode_read(to, groups.iter().filter_map(series))?;
+        }
+        Ok(())
     }
 
     fn encode_predictions(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {

@@ -15,6 +15,7 @@
 //! * [`cluster`]: the server for calls between members. [`peers`]: the client. [`mod@wire`]: message conversion.
 //! * [`mod@clock`]: a clock that keeps running during suspend. [`memory`]: limits and budgets.
 //! * [`metrics`]: the member's counters. [`group_metrics`]: values read from its groups at scrape time.
+//! * [`replicas`]: the report on its key-value groups.
 //! * `first_lease` and `key_value_readiness`: delay readiness until the node holds a read lease and its key-value
 //!   groups are in sync.
 //!
@@ -40,4 +41,5 @@ pub mod metrics;
 pub mod parts;
 pub mod peers;
 pub mod program;
+pub mod replicas;
 pub mod wire;

@@ -7,7 +7,7 @@
 //!
 //! [`rendezvous`] places keys in a cluster that has only nodes. [`continuum`] implements the rings of the Go libraries,
 //! for a [`fleet`] in which nodes and Go processes own keys together. [`etag`] is the hash by which values are
-//! compared.
+//! compared. [`shares`] predicts how evenly backups are spread.
 
 pub mod continuum;
 mod deprecated;
@@ -18,6 +18,7 @@ pub mod member;
 pub mod placement;
 pub mod previous;
 pub mod rendezvous;
+pub mod shares;
 pub mod snapshot;
 pub mod version;
 

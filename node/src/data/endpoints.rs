@@ -19,6 +19,7 @@ use groupcache_proto::cache::cache_service_server::{CacheServiceServer, SERVICE_
 use groupcache_proto::family::group_cache_server::{GroupCacheServer, SERVICE_NAME as FAMILY};
 use groupcache_proto::galaxy::galaxy_cache_server::GalaxyCacheServer;
 use groupcache_proto::inspect::inspect_service_server::SERVICE_NAME as INSPECT;
+use groupcache_proto::inspect::replication_service_server::SERVICE_NAME as REPLICATION;
 use groupcache_proto::inspect::sizing_service_server::SERVICE_NAME as SIZING;
 use tonic::service::Routes;
 use tonic_health::ServingStatus;
@@ -89,6 +90,7 @@ pub fn data(
             .with_service_name(FAMILY)
             .with_service_name(INSPECT)
             .with_service_name(SIZING)
+            .with_service_name(REPLICATION)
             .with_service_name("grpc.health.v1.Health")
     };
     // Older tools, grpcurl among them, know only v1alpha.

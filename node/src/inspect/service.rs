@@ -3,8 +3,12 @@
 use axum::Router;
 use axum::middleware::from_fn_with_state;
 use groupcache_group::value::Key;
+use groupcache_member::replicas;
 use groupcache_proto::inspect as wire;
 use groupcache_proto::inspect::inspect_service_server::{InspectService, InspectServiceServer, SERVICE_NAME};
+use groupcache_proto::inspect::replication_service_server::{
+    self, ReplicationService, ReplicationServiceServer,
+};
 use groupcache_proto::inspect::sizing_service_server::{self, SizingService, SizingServiceServer};
 use tonic::{Request, Response, Status};
 
@@ -19,10 +23,13 @@ pub(crate) fn routes(inspector: Inspector) -> Router {
     let incoming = inspector.calls.incoming().clone();
     let access = inspector.calls.access().clone();
     let sizing = SizingServiceServer::new(inspector.clone()).max_decoding_message_size(MAX_QUERY_BYTES);
+    let replication =
+        ReplicationServiceServer::new(inspector.clone()).max_decoding_message_size(MAX_QUERY_BYTES);
     let service = InspectServiceServer::new(inspector).max_decoding_message_size(MAX_QUERY_BYTES);
     Router::new()
         .route_service(&format!("/{SERVICE_NAME}/{{call}}"), service)
         .route_service(&format!("/{}/{{call}}", sizing_service_server::SERVICE_NAME), sizing)
+        .route_service(&format!("/{}/{{call}}", replication_service_server::SERVICE_NAME), replication)
         .route_layer(from_fn_with_state((incoming, MAX_QUERY_BYTES), stream_body::reserve_memory))
         .route_layer(from_fn_with_state(access, gate::authenticate))
 }
@@ -70,5 +77,16 @@ impl SizingService for Inspector {
     ) -> Result<Response<wire::PredictResponse>, Status> {
         let groups = self.predictions(&self.calls.of(caller_of(&request)).readable_groups());
         Ok(Response::new(wire::PredictResponse { node: self.control.name().to_owned(), groups }))
+    }
+}
+
+#[tonic::async_trait]
+impl ReplicationService for Inspector {
+    async fn replicas(
+        &self,
+        request: Request<wire::ReplicasRequest>,
+    ) -> Result<Response<wire::ReplicasResponse>, Status> {
+        let readable = self.calls.of(caller_of(&request)).readable_groups();
+        Ok(Response::new(replicas::report(self.control.name(), self.calls.groups(), &readable)))
     }
 }

@@ -116,7 +116,10 @@ fn requests(service: &str, method: &str, get: &wire::GetRequest) -> Vec<(Subject
         ("InspectService", "HotKeys") => {
             return vec![(Subject::OneGroup, plain), (Subject::AllGroups, Vec::new())];
         }
-        ("InspectService", "Status") | ("SizingService", "Predict") | ("ClusterService", "Describe") => {
+        ("InspectService", "Status")
+        | ("SizingService", "Predict")
+        | ("ReplicationService", "Replicas")
+        | ("ClusterService", "Describe") => {
             return vec![(Subject::AllGroups, Vec::new())];
         }
         ("ClusterService" | "HandoffService" | "RelayService" | "SessionService" | "LoaderService", _) => {

@@ -4,7 +4,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use groupcache_group::group::Group;
+use groupcache_group::group::{Eviction, Group};
+use groupcache_group::health;
 
 use crate::calls::CallerCalls;
 use crate::redis::RedisServer;
@@ -77,14 +78,16 @@ fn memory(server: &RedisServer, calls: CallerCalls<'_>) -> Vec<String> {
     let groups = calls.readable_groups();
     let used = groups.iter().map(|group| group.sizes()).map(|sizes| sizes.main_bytes + sizes.hot_bytes).sum();
     let most = groups.iter().map(|group| group.settings().max_bytes).sum();
+    let forbidding = health::of(&groups).iter().filter(|group| group.eviction == Eviction::Forbidden).count();
+    // The closest policy of Redis: unless all groups forbid it, any key may be evicted.
+    let policy = if forbidding > 0 && forbidding == groups.len() { "noeviction" } else { "allkeys-lru" };
     let human = |bytes: u64| format!("{:.2}M", bytes as f64 / f64::from(1 << 20));
     vec![
         format!("used_memory:{used}"),
         format!("used_memory_human:{}", human(used)),
         format!("maxmemory:{most}"),
         format!("maxmemory_human:{}", human(most)),
-        // The closest policy of Redis: any key may be evicted.
-        "maxmemory_policy:allkeys-lru".into(),
+        format!("maxmemory_policy:{policy}"),
         format!("number_of_cached_scripts:{}", server.scripts.len()),
     ]
 }
