@@ -22,6 +22,7 @@ use crate::apply::applied::{AppliedPlan, Children};
 use crate::apply::monitors;
 use crate::certificates::{self, OperatorCredentials};
 use crate::decide::capacity::Capacity;
+use crate::decide::hold::Hold;
 use crate::decide::pinned::PinnedDefaults;
 use crate::decide::plan::Defaults;
 use crate::lease::Claim;
@@ -98,6 +99,8 @@ pub struct ReconcileState {
     pub pinned: Option<PinnedDefaults>,
     /// The scale-down in progress, while excess pods hand off their keys.
     pub scale_down: ScaleDown,
+    /// Whether that scale-down must wait for a group that forbids eviction.
+    pub hold: Hold,
     /// The surge pod of a rollout, and the pods for which it is making room.
     pub capacity: Capacity,
     /// When pods were first found to be missing.

@@ -83,7 +83,8 @@ pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Acti
     problems.extend(errors.error().and_then(|error| context.lasting_problem(&key, error)));
 
     let spec = SpecConfiguration::of(cluster, &observed.pods, &reports);
-    let replicas = surge::effective_replicas(cluster, &statefulset);
+    let held = state.hold.members().and_then(|members| usize::try_from(members).ok());
+    let replicas = held.unwrap_or_else(|| surge::effective_replicas(cluster, &statefulset));
     let RingState { ledger, roster, settlement } =
         update_ring(cluster, context, &observed, (&certificates, &reports), &spec, replicas, &mut state)
             .await?;
@@ -98,7 +99,11 @@ pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Acti
     // A quota that only leaves no room for a surge pod needs no action.
     let has_all_pods = usize::try_from(cluster.spec.replicas).is_ok_and(|all| observed.pods.len() >= all);
     problems.extend(missing.filter(|problem| !(has_all_pods && room::is_over_quota(problem))));
-    let blocked = evict_next(cluster, context, &rollout, &mut errors).await;
+    let hold = state.hold.update(cluster, &rollout, &ledger, &reports);
+    // A broken pod is replaced even so, because the entries may fit once it serves again.
+    let is_held = hold.problem.is_some() && rollout.next().is_some_and(|pod| pod.ready);
+    let blocked = if is_held { None } else { evict_next(cluster, context, &rollout, &mut errors).await };
+    problems.extend(hold.problem);
     let facts = Facts {
         cluster,
         image: pinned.map_or_else(|| plan::image(cluster, &context.defaults), |pinned| &pinned.image),
@@ -126,8 +131,9 @@ pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Acti
     let waited = state.update_waiting(!facts.is_done(), cluster.metadata.generation, Instant::now());
     let handover = state.scale_down.update(&ledger, &reports, Instant::now());
     context.save_state(&key, state);
-    let ring_timer =
-        [roster.recheck_after, settlement.recheck_after(), handover, surge_timer].into_iter().flatten().min();
+    let timers =
+        [roster.recheck_after, settlement.recheck_after(), handover, surge_timer, hold.recheck_after];
+    let ring_timer = timers.into_iter().flatten().min();
     errors.into_result(ring_timer)?;
     Ok(next_reconcile(cluster, waited, ring_timer, written))
 }

@@ -16,6 +16,7 @@
 //! * [`leader`]: leader election for clusters without an operator.
 //! * [`handoff`]: how long a stopping node may hand off its entries.
 //! * [`quiescence`]: whether the ring is quiescent, so that a rollout may continue.
+//! * [`fit`]: whether the groups that forbid eviction fit into fewer nodes.
 //! * [`scale_down`]: when a StatefulSet may be scaled down.
 //!
 //! The operator applies these decisions to pods, and `groupcache-node dev` to in-process nodes.
@@ -24,6 +25,7 @@ pub mod configuration;
 pub mod endpoint;
 #[cfg(test)]
 mod examples;
+pub mod fit;
 pub mod handoff;
 pub mod leader;
 pub mod ledger;

@@ -4,6 +4,7 @@ use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
 use groupcache_proto::cluster::HandoffStatus;
+use groupcache_proto::inspect::KeyValueGroup;
 use groupcache_ring::Version;
 use parking_lot::Mutex;
 
@@ -22,6 +23,12 @@ pub struct Report {
     pub taking_over: bool,
     /// How far its latest handoff has come.
     pub handoff: HandoffStatus,
+    /// Whether its release lacks ordered eviction, caller loads and lending.
+    pub is_older_release: bool,
+    /// The machine that it runs on.
+    pub machine: String,
+    /// Its key-value groups.
+    pub key_value_groups: Vec<KeyValueGroup>,
     /// Whether its process is shutting down.
     pub draining: bool,
     /// The names of the Secret files that it has.
@@ -75,6 +82,12 @@ pub struct Refusal {
 }
 
 impl Report {
+    /// The key-value group of this name.
+    #[must_use]
+    pub fn key_value_group(&self, name: &str) -> Option<&KeyValueGroup> {
+        self.key_value_groups.iter().find(|group| group.name == name)
+    }
+
     /// Whether the node has reported this version or a later one.
     #[must_use]
     pub fn has(&self, version: Version) -> bool {

@@ -140,6 +140,7 @@ pub(crate) fn of_cluster(cluster: &CacheCluster, waiting: Vec<String>) -> [Check
         ("ConfigurationApplied", "False"),
         ("CertificatesReady", "False"),
         ("ChangesFollowed", "False"),
+        ("FeaturesActive", "False"),
         ("Paused", "True"),
     ];
     let describe = format!(

@@ -86,6 +86,9 @@ async fn apply_changes(
             // While paused, a leaving node returns to the ring, and hands off again afterwards.
             state.scale_down = ScaleDown::default();
         }
+        // The ring follows the spec even while the children are left unchanged.
+        let pods = statefulset.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(0);
+        state.hold.request(cluster, pods, Surge::of(&statefulset).replicas(cluster));
         let pending = if is_paused { Vec::new() } else { state.pending.clone() };
         return Ok(ChildrenState { statefulset, problems: Vec::new(), pending });
     };
@@ -94,12 +97,13 @@ async fn apply_changes(
     let choice = defaults::choose(cluster, context, present.as_ref());
     let surge = state.capacity.surge(present.as_ref());
     let mut effective = cluster.clone();
-    effective.spec.replicas = surge.replicas(cluster);
+    let pods = present.as_ref().and_then(|set| set.spec.as_ref()?.replicas).unwrap_or(0);
+    state.hold.request(cluster, pods, surge.replicas(cluster));
+    effective.spec.replicas = state.hold.members().unwrap_or_else(|| surge.replicas(cluster));
     let mut wanted = plan::children(&effective, &choice.defaults, &mounts);
     if let Ok(set) = &mut wanted.statefulset {
-        let present = present.as_ref().and_then(|set| set.spec.as_ref()?.replicas).unwrap_or(0);
-        let replicas = state.scale_down.replicas(effective.spec.replicas, present, Instant::now());
-        set.spec.get_or_insert_default().replicas = Some(replicas);
+        let replicas = state.scale_down.replicas(effective.spec.replicas, pods, Instant::now());
+        set.spec.get_or_insert_default().replicas = Some(state.hold.pods().unwrap_or(replicas));
         set.annotations_mut().extend(choice.annotations);
         surge.record(set);
     }

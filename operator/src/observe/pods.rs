@@ -73,6 +73,8 @@ pub const CONTAINER_FAILED: &str = "ContainerFailed";
 pub const NOT_READY: &str = "NotReady";
 /// The pod still exists a while after its grace period.
 pub const STUCK_TERMINATING: &str = "StuckTerminating";
+/// The other pods have no room for entries that must not be evicted.
+pub const DATA_DOES_NOT_FIT: &str = "DataDoesNotFit";
 /// An object with a name that the cluster needs belongs to something else.
 pub const NAME_TAKEN: &str = "NameTaken";
 /// The API server rejects one of the cluster's objects.

@@ -9,7 +9,7 @@ use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
 use groupcache_proto::cluster::{
     ApplyOutcome, ApplyRequest, ApplyResponse, FeedState, LoaderReach, LoaderState,
 };
-use groupcache_proto::{convert, handoff_status};
+use groupcache_proto::{convert, handoff_status, replicas};
 use groupcache_ring::Version;
 use tokio::sync::watch;
 use tokio::time::Instant;
@@ -193,6 +193,11 @@ fn update_report(
         }
     };
     report.handoff = handoff_status::read(&answer).unwrap_or_default();
+    let replicas = replicas::read(&answer);
+    report.is_older_release = replicas.is_none();
+    let replicas = replicas.unwrap_or_default();
+    report.machine = replicas.machine;
+    report.key_value_groups = replicas.groups;
     let answer = answer.into_inner();
     report.unreachable = None;
     report.applied = Some(Applied {

@@ -26,6 +26,10 @@ pub const CONFIGURATION_APPLIED: &str = "ConfigurationApplied";
 pub const PROMISES_HOLD: &str = "PromisesHold";
 /// Present only while nodes have findings about the query of a SQL loader.
 pub const QUERIES_VERIFIED: &str = "QueriesVerified";
+/// All entries of key-value groups have all of their replicas. Absent while no node reports such a group.
+pub const REPLICATED: &str = "Replicated";
+/// Present only while a feature of a group waits for nodes of an older release.
+pub const FEATURES_ACTIVE: &str = "FeaturesActive";
 
 /// The cluster matches its spec. A summary of the others, like the next two.
 pub const READY: &str = "Ready";
@@ -120,6 +124,20 @@ pub mod reason {
     pub const GO_PEERS: &str = "GoPeers";
     /// Degraded: the operator repeatedly fails to reconcile this cluster, or cannot read the object.
     pub const RECONCILE_FAILED: &str = "ReconcileFailed";
+    /// Replicated: no replica is missing.
+    pub const ALL_REPLICAS: &str = "AllReplicas";
+    /// Replicated: no replica is missing, but a node holds much more than others.
+    pub const UNBALANCED: &str = "Unbalanced";
+    /// Replicated: the replicas of a failed node have not been restored yet.
+    pub const NODE_FAILED: &str = "NodeFailed";
+    /// Replicated: there are fewer nodes than copies.
+    pub const TOO_FEW_NODES: &str = "TooFewNodes";
+    /// Replicated: all copies would not fit.
+    pub const SHORT_OF_MEMORY: &str = "ShortOfMemory";
+    /// Replicated: no node serves a group.
+    pub const NOT_IN_SYNC: &str = "NotInSync";
+    /// FeaturesActive, ConfigurationApplied: nodes of an older release lack a feature.
+    pub const OLDER_NODES: &str = "OlderNodes";
     /// Degraded: nothing is wrong.
     pub const AS_EXPECTED: &str = "AsExpected";
 }

@@ -9,7 +9,7 @@ use kube::{Resource, ResourceExt};
 use crate::report::conditions::ConditionStatus::{self, False, True};
 use crate::report::conditions::{
     AVAILABLE, CERTIFICATES_READY, CONFIGURATION_APPLIED, DEGRADED, LOADERS_REACHABLE, PAUSED, PROGRESSING,
-    reason,
+    REPLICATED, reason,
 };
 
 /// The longest note that the API server accepts, in bytes.
@@ -75,8 +75,8 @@ fn event_type(before: &[Condition], condition: &Condition) -> Option<EventType> 
         (AVAILABLE, False, reason::NO_NODE_SERVES) if was(True) => Some(EventType::Warning),
         (DEGRADED, True, _) => Some(EventType::Warning),
         (DEGRADED, False, _) if was(True) => Some(EventType::Normal),
-        (LOADERS_REACHABLE, False, _) => Some(EventType::Warning),
-        (LOADERS_REACHABLE, True, _) if was(False) => Some(EventType::Normal),
+        (LOADERS_REACHABLE | REPLICATED, False, _) => Some(EventType::Warning),
+        (LOADERS_REACHABLE | REPLICATED, True, _) if was(False) => Some(EventType::Normal),
         (CONFIGURATION_APPLIED, False, reason::INVALID | reason::REFUSED | reason::SECRET_PENDING)
         | (CERTIFICATES_READY, False, _) => Some(EventType::Warning),
         (CERTIFICATES_READY, True, _) if was(False) => Some(EventType::Normal),

@@ -84,6 +84,8 @@ pub fn status(facts: &Facts<'_>) -> CacheClusterStatus {
     findings.extend(facts.changes_followed());
     findings.extend(facts.queries_verified());
     findings.extend(facts.promises());
+    findings.extend(key_value::replicated(&facts.live_reports()));
+    findings.extend(features::active(&facts.cluster.spec.groups, &facts.live_reports()));
     findings.extend(readiness::readiness(&findings, before, facts.now));
     let selector = names::selector(facts.cluster);
     let selector: Vec<String> = selector.iter().map(|(key, value)| format!("{key}={value}")).collect();
@@ -290,6 +292,13 @@ impl Facts<'_> {
         self.endpoints.iter().filter(|endpoint| !endpoint.terminating)
     }
 
+    /// The names and reports of those that answer.
+    fn live_reports(&self) -> Vec<(&str, &Report)> {
+        let reports =
+            self.live().filter_map(|endpoint| Some((&*endpoint.name, self.reports.get(&endpoint.pod_uid)?)));
+        reports.filter(|(_, report)| report.unreachable.is_none()).collect()
+    }
+
     fn serves(&self, member: &Member) -> bool {
         let endpoint = self.endpoints.iter().find(|endpoint| endpoint.pod_uid == member.pod_uid);
         member.state == State::Active && endpoint.is_some_and(|endpoint| endpoint.serving)
@@ -348,7 +357,9 @@ fn count(number: usize) -> i32 {
 
 mod deferred;
 mod degraded;
+mod features;
 mod feeds;
+mod key_value;
 mod loaders;
 mod progress;
 mod readiness;
