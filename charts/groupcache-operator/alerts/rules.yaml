@@ -224,3 +224,11 @@ groups:
         annotations:
           summary: "more than 10% of Removes for group {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.cluster }} are failing"
           runbook_url: docs/operations/alerts.md#groupcacheremovesfail
+      # A failover or the restart of a node restores the replicas in less time.
+      - alert: GroupcacheReplicasMissing
+        expr: max by (namespace, cluster, group) (groupcache_key_value_missing_replicas) > 0
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "group {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.cluster }} lacks replicas: another failure can lose entries"
+          runbook_url: docs/operations/alerts.md#groupcachereplicasmissing

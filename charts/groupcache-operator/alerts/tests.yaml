@@ -442,3 +442,21 @@ tests:
             exp_annotations:
               summary: 20 reconciles failed in 10 minutes
               runbook_url: docs/operations/alerts.md#groupcachereconcilesfail
+
+  - name: missing replicas fire once per group, unless they are restored soon
+    interval: 1m
+    input_series:
+      - { series: 'groupcache_key_value_missing_replicas{namespace="shop", cluster="c", instance="a", group="locks"}', values: "1x20 0x10" }
+      - { series: 'groupcache_key_value_missing_replicas{namespace="shop", cluster="c", instance="b", group="locks"}', values: "1x20 0x10" }
+      - { series: 'groupcache_key_value_missing_replicas{namespace="shop", cluster="c", instance="a", group="restored"}', values: "1 1 1 0 1 1 1 0 1 1 1 0x20" }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: GroupcacheReplicasMissing
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: shop, cluster: c, group: locks }
+            exp_annotations:
+              summary: "group locks of shop/c lacks replicas: another failure can lose entries"
+              runbook_url: docs/operations/alerts.md#groupcachereplicasmissing
+      - eval_time: 22m
+        alertname: GroupcacheReplicasMissing
+        exp_alerts: []

@@ -20,7 +20,8 @@ const GRAFANA_VARIABLES: [(&str, &str); 2] = [("$__rate_interval", "5m"), ("$__r
 const METRIC_PREFIXES: [&str; 2] = ["groupcache_", "process_"];
 /// Words of an expression after which there is a list of labels.
 const LIST_KEYWORDS: [&str; 6] = [" by", " without", " on", " ignoring", " group_left", " group_right"];
-const ROWS: [&str; 6] = ["Traffic", "Loads", "Memory", "Invalidation", "Ring", "Operator"];
+const ROWS: [&str; 7] =
+    ["Traffic", "Loads", "Memory", "Invalidation", "Key-value groups", "Ring", "Operator"];
 
 fn dashboard() -> Value {
     serde_json::from_str(&page::file(DASHBOARD).expect("the dashboard")).expect("JSON")
