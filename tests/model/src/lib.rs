@@ -8,6 +8,7 @@ mod coordinator;
 mod explain;
 pub mod finding;
 pub mod key_value;
+pub mod lending;
 pub mod model;
 mod network;
 mod node;

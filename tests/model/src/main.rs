@@ -9,6 +9,7 @@ use clap::Parser;
 use groupcache_model::catalogue;
 use groupcache_model::finding::{BOUNDS, Finding, NEEDED, NO_COUNTEREXAMPLE, PAIRS};
 use groupcache_model::key_value;
+use groupcache_model::lending;
 use groupcache_model::model::Model;
 use groupcache_model::rules::{Rule, Rules};
 use groupcache_model::scenario::Scenario;
@@ -76,6 +77,9 @@ fn run(arguments: &Arguments) -> Result<bool> {
     if let Some(scenario) = key_value::catalogue::named(&arguments.scenario) {
         return search_key_value(scenario, arguments);
     }
+    if let Some(scenario) = lending::named(&arguments.scenario) {
+        return search_lending(scenario, arguments);
+    }
     let off = arguments.without.iter().map(|name| rule(name)).collect::<Result<Vec<_>>>()?;
     if arguments.list {
         list();
@@ -110,6 +114,17 @@ fn search_key_value(scenario: &key_value::catalogue::Scenario, arguments: &Argum
     let rule = |name: &String| {
         key_value::rules::Rule::named(name)
             .ok_or_else(|| anyhow!("unknown key-value rule {name:?}: --list shows the rules"))
+    };
+    let off = arguments.without.iter().map(rule).collect::<Result<Vec<_>>>()?;
+    let outcome = scenario.search(&off, arguments.states);
+    println!("{}: {outcome}", scenario.name);
+    Ok(outcome.violation.is_none())
+}
+
+fn search_lending(scenario: &lending::Scenario, arguments: &Arguments) -> Result<bool> {
+    let rule = |name: &String| {
+        lending::rules::Rule::named(name)
+            .ok_or_else(|| anyhow!("unknown near cache rule {name:?}: --list shows the rules"))
     };
     let off = arguments.without.iter().map(rule).collect::<Result<Vec<_>>>()?;
     let outcome = scenario.search(&off, arguments.states);
@@ -157,6 +172,14 @@ fn list() {
     println!("Rules:");
     for rule in Rule::ALL {
         println!("  {:<18} {}", rule.name(), rule.text());
+    }
+    println!("Near cache scenarios:");
+    for scenario in lending::ALL {
+        println!("  {:<18} {}", scenario.name, scenario.text);
+    }
+    println!("Near cache rules:");
+    for rule in lending::rules::Rule::ALL {
+        println!("  {:<18} {}", format!("{rule:?}"), rule.text());
     }
     println!("Key-value scenarios:");
     for scenario in key_value::catalogue::ALL {

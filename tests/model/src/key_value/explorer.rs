@@ -1,4 +1,4 @@
-//! Breadth-first search of any key-value model, for the shortest counterexample.
+//! Breadth-first search of any model of key-value writes or near caches, for the shortest counterexample.
 
 use std::fmt::{self, Debug, Display};
 use std::hash::Hash;
@@ -6,7 +6,7 @@ use std::hash::Hash;
 use crate::states::States;
 
 /// A state of a model.
-pub(super) trait Machine: Clone + Eq + Hash {
+pub(crate) trait Machine: Clone + Eq + Hash {
     /// The bounds of a search, and the rules that are enabled.
     type Setup;
     /// An event, as a counterexample shows it.
@@ -70,7 +70,7 @@ impl Display for Outcome {
 }
 
 /// Searches until all states are explored, `limit` states are found, or a guarantee is violated.
-pub(super) fn search<M: Machine>(setup: &M::Setup, limit: usize) -> Outcome {
+pub(crate) fn search<M: Machine>(setup: &M::Setup, limit: usize) -> Outcome {
     let mut seen = States::new();
     let mut outcome = Outcome::default();
     let mut expanded = 0;

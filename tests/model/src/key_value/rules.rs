@@ -29,6 +29,8 @@ macro_rules! rules {
     };
 }
 
+pub(crate) use rules;
+
 rules! {
     O1Backups: "A write commits only when its recipients have it",
     O1Borrowers: "A write commits only when the hot copies are invalidated",

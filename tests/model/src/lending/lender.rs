@@ -1,0 +1,135 @@
+//! The node's process in the model of near caches. A loan takes several steps, because it shares no lock with purges.
+
+use crate::lending::client::{LEASE, Loan, Message};
+use crate::lending::rules::Rule;
+
+/// An invalidation that is awaited, and the rest of the holder's lease at that time.
+#[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
+pub(super) struct Wait {
+    pub(super) sequence: u8,
+    pub(super) ticks: u8,
+}
+
+impl Wait {
+    pub(super) fn tick(&mut self) {
+        *self = if self.ticks > 1 { Wait { ticks: self.ticks - 1, ..*self } } else { Wait::default() };
+    }
+}
+
+/// The answer to a Get, on its way through the node.
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+pub(super) enum Answer {
+    Found(u8),
+    Numbered(Loan),
+    /// Recorded, but not checked; the reverse without [`Rule::N1RecordFirst`].
+    Halfway(Loan),
+    Lent(Loan),
+}
+
+#[derive(Clone, Default, PartialEq, Eq, Hash)]
+pub(super) struct Lender {
+    pub(super) cached: Option<u8>,
+    pub(super) answer: Option<Answer>,
+    pub(super) holder_lease: u8,
+    pub(super) predecessor_leases: u8,
+    pub(super) acknowledged: u8,
+    /// The recall of the old segment, until that is freed.
+    pub(super) recall: Option<Wait>,
+    /// The recall of a node that stops.
+    pub(super) stop: Option<Wait>,
+    pub(super) sequence: u8,
+    pub(super) in_new_segment: bool,
+    pub(super) in_old_segment: bool,
+    /// The invalidation that has taken the record from the directory.
+    pub(super) unacknowledged: Option<u8>,
+}
+
+impl Lender {
+    pub(super) fn tick(&mut self) {
+        self.holder_lease = self.holder_lease.saturating_sub(1);
+        self.predecessor_leases = self.predecessor_leases.saturating_sub(1);
+        self.recall.iter_mut().chain(&mut self.stop).for_each(Wait::tick);
+    }
+
+    pub(super) fn is_over(&self, wait: Wait) -> bool {
+        wait.ticks == 0 || self.acknowledged >= wait.sequence || self.holder_lease == 0
+    }
+
+    /// True while the stream's task is busy with a loan, and so handles no message.
+    pub(super) fn is_lending(&self) -> bool {
+        matches!(self.answer, Some(Answer::Numbered(_) | Answer::Halfway(_)))
+    }
+
+    pub(super) fn continue_loan(&mut self, stream: &mut Vec<Message>, off: &[Rule]) {
+        let records_first = Rule::N1RecordFirst.applies(off);
+        self.answer = self.answer.and_then(|answer| match answer {
+            Answer::Found(value) => Some(Answer::Numbered(Loan { value, sequence: self.sequence })),
+            Answer::Numbered(loan) if records_first => self.record(off).then_some(Answer::Halfway(loan)),
+            Answer::Numbered(loan) => self.check(loan, off).then_some(Answer::Halfway(loan)),
+            Answer::Halfway(loan) if records_first => self.check(loan, off).then_some(Answer::Lent(loan)),
+            Answer::Halfway(loan) => self.record(off).then_some(Answer::Lent(loan)),
+            Answer::Lent(loan) => {
+                stream.push(Message::Answer(loan));
+                None
+            }
+        });
+    }
+
+    fn record(&mut self, off: &[Rule]) -> bool {
+        let lends = self.holder_lease > 0 && (self.stop.is_none() || !Rule::N7NoLoans.applies(off));
+        self.in_new_segment |= lends;
+        lends
+    }
+
+    fn check(&self, loan: Loan, off: &[Rule]) -> bool {
+        self.cached == Some(loan.value) || !Rule::N1Cached.applies(off)
+    }
+
+    /// Takes the record for the invalidation with this sequence. Returns whether the client is a holder.
+    pub(super) fn take_record(&mut self, sequence: u8, off: &[Rule]) -> bool {
+        let is_recorded = std::mem::take(&mut self.in_new_segment) | std::mem::take(&mut self.in_old_segment);
+        if is_recorded && Rule::N3Unacknowledged.applies(off) {
+            self.unacknowledged = Some(sequence);
+        }
+        is_recorded || self.unacknowledged.is_some()
+    }
+
+    /// Sends an invalidation with the current sequence, unless the holder's lease has expired.
+    pub(super) fn invalidate(&self, stream: &mut Vec<Message>) -> Wait {
+        if self.holder_lease == 0 {
+            return Wait::default();
+        }
+        stream.push(Message::Invalidation(self.sequence));
+        Wait { sequence: self.sequence, ticks: self.holder_lease }
+    }
+
+    pub(super) fn recall_all(&mut self, stream: &mut Vec<Message>) -> Wait {
+        self.sequence += 1;
+        self.invalidate(stream)
+    }
+
+    pub(super) fn acknowledge(&mut self, sequence: u8, off: &[Rule]) {
+        self.acknowledged = sequence;
+        self.unacknowledged =
+            self.unacknowledged.filter(|last| *last > sequence && Rule::N3Latest.applies(off));
+    }
+
+    pub(super) fn renew(&mut self, own_lease: u8, stream: &mut Vec<Message>, off: &[Rule]) {
+        let length = match self.stop {
+            Some(_) => 0,
+            None if Rule::N5Nested.applies(off) => LEASE.min(own_lease),
+            None => LEASE,
+        };
+        let is_new = self.holder_lease == 0 && length > 0;
+        self.holder_lease = self.holder_lease.max(length);
+        if is_new {
+            // The records and the waits belong to the expired lease.
+            self.take_record(0, off);
+            self.unacknowledged = None;
+            if Rule::N6Recall.applies(off) {
+                self.recall_all(stream);
+            }
+        }
+        stream.insert(if Rule::N6Order.applies(off) { stream.len() } else { 0 }, Message::Renewal(length));
+    }
+}
