@@ -166,6 +166,66 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
         ),
         |node| one(node.parts.control.missing_processes() as u64),
     ),
+    (
+        Metric::read(
+            "groupcache_near_cache_leases",
+            &[],
+            "Client streams that hold a lease for their near cache",
+        ),
+        |node| one(node.parts.groups.lender().stats().leases),
+    ),
+    (
+        Metric::read(
+            "groupcache_near_cache_records",
+            &[],
+            "Copies on record, including those that clients have evicted",
+        ),
+        |node| one(node.parts.groups.lender().stats().records),
+    ),
+    (
+        Metric::read(
+            "groupcache_near_cache_max_records",
+            &[],
+            "Capacity of the directory of copies; 0 if no group lends",
+        ),
+        |node| one(node.parts.groups.lender().stats().max_records),
+    ),
+    (
+        Metric::read("groupcache_near_cache_loans_total", &[], "Answers that clients were allowed to keep"),
+        |node| one(node.parts.groups.lender().stats().loans),
+    ),
+    (
+        Metric::read(
+            "groupcache_near_cache_invalidations_total",
+            &[],
+            "Invalidations and recalls sent to clients",
+        ),
+        |node| one(node.parts.groups.lender().stats().invalidations),
+    ),
+    (
+        Metric::read(
+            "groupcache_near_cache_recalls_total",
+            &[],
+            "Recalls of the oldest eighth of the copies, because the directory was full",
+        ),
+        |node| one(node.parts.groups.lender().stats().recalls),
+    ),
+    (
+        Metric::read(
+            "groupcache_near_cache_overflows_total",
+            &[],
+            "Times that a client lost all its copies because its invalidations piled up",
+        ),
+        |node| one(node.parts.groups.lender().stats().overflows),
+    ),
+    (
+        Metric::read(
+            "groupcache_near_cache_timeouts_total",
+            &[],
+            "Client leases that expired with an unacknowledged invalidation, which delays writes",
+        ),
+        |node| one(node.parts.groups.lender().stats().timeouts),
+    ),
     (Metric::read("groupcache_ready", &[], "1 if applications should send Gets here, else 0"), |node| {
         one(node.readiness.is_ready().into())
     }),

@@ -176,7 +176,9 @@ impl Node {
         let now = Instant::now();
         // Client ports close first: meanwhile other nodes can still call this one.
         let client_ports = [&mut self.data_port].into_iter().chain(&mut self.redis_port);
-        let clients_done = join_all(client_ports.map(|port| port.close(now + CLIENT_CLOSE_TIMEOUT))).await;
+        let closed = join_all(client_ports.map(|port| port.close(now + CLIENT_CLOSE_TIMEOUT)));
+        // Leased copies are recalled while their streams are still open.
+        let ((), clients_done) = tokio::join!(self.member.groups().lender().stop(), closed);
         self.member.release_lease().await;
         let nodes_done = self.member.port.close(now + CLOSE_TIMEOUT).await;
         self.member.leave().await;

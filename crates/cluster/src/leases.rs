@@ -120,6 +120,21 @@ impl Leases {
         self.serves(self.clock.now())
     }
 
+    /// How long after `now` this node may serve copies without another renewal.
+    #[must_use]
+    pub fn remaining(&self, now: Instant) -> Duration {
+        Duration::from_nanos(self.serves_until.load(Ordering::Acquire).saturating_sub(self.nanos(now)))
+    }
+
+    /// How much longer the lease of an earlier process of this node could be valid.
+    #[must_use]
+    pub fn predecessor_lease(&self) -> Duration {
+        if self.is_standalone() {
+            return Duration::ZERO;
+        }
+        self.voter.lock().remaining_startup_delay(self.clock.now())
+    }
+
     /// True in a standalone process. It needs no lease, so a Get need not read the clock.
     #[must_use]
     #[inline]
@@ -319,7 +334,7 @@ impl Leases {
     /// As a voter: true while this process is too new to renew leases (G4).
     #[must_use]
     pub fn withholds_renewals(&self) -> bool {
-        !self.is_standalone() && !self.voter.lock().remaining_startup_delay(self.clock.now()).is_zero()
+        !self.predecessor_lease().is_zero()
     }
 
     /// As a voter: fences or unfences nodes for a Remove (R2, R4). Returns how long the last renewal to any of the

@@ -21,7 +21,7 @@ use crate::replica::{Change, Part, Reading, ReplicaAnswer, ReplicaQuestion, Step
 mod requests;
 
 pub use requests::{
-    BarRequest, FetchManyRequest, FetchOutcome, FetchRequest, HeartbeatOutcome, HeartbeatReply,
+    BarRequest, ClientCopies, FetchManyRequest, FetchOutcome, FetchRequest, HeartbeatOutcome, HeartbeatReply,
     HeartbeatRequest, KeyValueAnswer, KeyValueRequest, KeysRequest, PeekManyRequest, PeekRequest, PurgeAck,
     PurgeRequest, PurgeTarget, RemoveId, StoreRequest,
 };

@@ -142,6 +142,49 @@ pub enum Rule {
     SweepFormerReplicas,
 }
 
+/// A rule of leased near caches that the simulation can disable.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+#[non_exhaustive]
+pub enum LendingRule {
+    /// N1: a node lends only what it has cached itself.
+    LendOnlyCached,
+    /// N2: purges of tags, prefixes and groups go to all holders.
+    BroadcastTags,
+    /// N3: a holder stays recorded until it acknowledges an invalidation or recall.
+    KeepRecords,
+    /// N3: a holder stays recorded after its stream has closed.
+    OutliveStream,
+    /// N4: a Remove waits for the holders.
+    AwaitHolders,
+    /// N5: a client's lease ends before the node's own.
+    NestedLease,
+    /// N6: a new lease starts with a recall of all earlier loans.
+    RecallAfterExpiry,
+    /// N7: a node that stops waits for its holders before it releases its lease.
+    AwaitBeforeRelease,
+    /// N8: a process assumes that its predecessor's leases are still valid.
+    AwaitPredecessor,
+}
+
+impl LendingRule {
+    /// True if this thread has switched the rule off; never outside the simulation.
+    #[inline]
+    #[must_use]
+    pub fn is_off(self) -> bool {
+        #[cfg(feature = "simulation")]
+        if active::LENDING_OFF.get() & (1 << self as u32) != 0 {
+            return true;
+        }
+        false
+    }
+
+    /// Switches the rule off for this thread, until the next [`begin`].
+    #[cfg(feature = "simulation")]
+    pub fn switch_off(self) {
+        active::LENDING_OFF.set(active::LENDING_OFF.get() | 1 << self as u32);
+    }
+}
+
 /// A flight that calls the loader. The checkers use it to decide which Gets could have joined it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct FlightInfo {
@@ -197,6 +240,7 @@ mod active {
 
     thread_local! {
         static OFF: Cell<u64> = const { Cell::new(0) };
+        pub(super) static LENDING_OFF: Cell<u32> = const { Cell::new(0) };
         static SEED: Cell<u64> = const { Cell::new(0) };
         static LEADER: Cell<Option<Instant>> = const { Cell::new(None) };
         static FLYING: Cell<Option<FlightInfo>> = const { Cell::new(None) };
@@ -205,6 +249,7 @@ mod active {
     /// Switches rules off and seeds the randomness, for this thread from now on.
     pub fn begin(seed: u64, rules_off: &[Rule]) {
         SEED.set(seed);
+        LENDING_OFF.set(0);
         OFF.set(rules_off.iter().fold(0, |bits, rule| bits | 1 << *rule as u64));
     }
 

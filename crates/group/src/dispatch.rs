@@ -46,7 +46,7 @@ impl Groups {
                 Some(group) => Box::pin(answer_fetch_many(&group, keys, deadline, budget)).await?,
                 None => vec![FetchOutcome::UnknownGroup; keys.len()],
             }),
-            Request::Purge(request) => Answer::Purge(self.purge(&name, &request)),
+            Request::Purge(request) => Answer::Purge(self.purge(&name, &request).await),
             Request::Store(StoreRequest { key, entry, generation }) => Answer::Store(match group {
                 Some(group) => {
                     check_key(&group, &key)?;

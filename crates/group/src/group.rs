@@ -517,7 +517,7 @@ impl Group {
         store_follows: bool,
     ) -> u64 {
         match &self.kind {
-            Kind::ReadThrough(group) => group.purge(what, window, source_version, store_follows),
+            Kind::ReadThrough(group) => group.purge(what, window, source_version, store_follows).generation,
             Kind::KeyValue(group) => local::purge(group, what),
         }
     }

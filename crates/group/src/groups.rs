@@ -16,7 +16,7 @@ use groupcache_cluster::purges::{Purge, PurgeNotifier};
 use groupcache_cluster::simulation::watch;
 use groupcache_cluster::view::View;
 use groupcache_key_value::{Engine, LeaseEnd};
-use groupcache_read_through::Throttle;
+use groupcache_read_through::{Lender, Purged, Throttle};
 use groupcache_ring::Version;
 use parking_lot::Mutex;
 use tokio::sync::broadcast::Receiver;
@@ -30,6 +30,7 @@ use crate::roles::Roles;
 pub struct Groups {
     peers: Arc<dyn Peers>,
     leases: Arc<Leases>,
+    lender: Arc<Lender>,
     adopted: watch::Sender<Version>,
     table: ArcSwap<GroupTable>,
     handoff_throttle: Arc<Throttle>,
@@ -74,6 +75,7 @@ impl Groups {
         let adopted = watch::Sender::new(Version::PROVISIONAL);
         Groups {
             peers,
+            lender: Lender::new(leases.clone()),
             leases,
             adopted,
             table: ArcSwap::default(),
@@ -90,6 +92,12 @@ impl Groups {
     #[must_use]
     pub fn leases(&self) -> &Arc<Leases> {
         &self.leases
+    }
+
+    /// The leases and copies of clients.
+    #[must_use]
+    pub fn lender(&self) -> &Arc<Lender> {
+        &self.lender
     }
 
     /// The interface to the other nodes.
@@ -204,6 +212,7 @@ impl Groups {
             } else {
                 let group = Group::new(settings, loader, self.peers.clone(), self.leases.clone());
                 group.kind.read_through().inspect(|group| group.set_throttle(self.handoff_throttle.clone()));
+                group.kind.read_through().inspect(|group| group.set_lender(self.lender.clone()));
                 group.set_policies(policies.get(&name).copied().unwrap_or_default());
                 group.kind.set_notifier(self.purges.clone());
                 group.kind.key_value().inspect(|group| self.roles.add(group));
@@ -275,7 +284,7 @@ impl Groups {
         }
     }
 
-    /// Gives up the lease for good, and drops all copies (G7).
+    /// Gives up the lease for good, and drops all copies (G7). Call [`Lender::stop`] first.
     pub fn release_lease(&self) {
         self.leases.release(|| expire(&self.table.load(), LeaseEnd::Known));
     }
@@ -297,7 +306,10 @@ impl Groups {
     /// Purges keys for a Remove of another node. Rejects the purge if this node knows the group by other names or not
     /// at all, because its entries may still be found by the name that was removed. A node without any group holds
     /// nothing, so it acknowledges.
-    pub(crate) fn purge(&self, name: &GroupName, request: &PurgeRequest) -> PurgeAck {
+    pub(crate) async fn purge(&self, name: &GroupName, request: &PurgeRequest) -> PurgeAck {
+        if request.is_about_clients() {
+            return PurgeAck::default().with_client_copies(self.lender.report_again(request.id));
+        }
         let group = self.get(name);
         if group.is_none() && name.known_as() != 0 && !self.table.load().all.is_empty() {
             return PurgeAck { refused: true, ..PurgeAck::default() };
@@ -310,9 +322,17 @@ impl Groups {
             if !group.as_ref().is_some_and(serves) {
                 ack.highest = change.number;
             }
-        } else if let Some(group) = &group {
+        } else {
             let PurgeRequest { what, window, source_version, store_follows, .. } = request;
-            ack.generation = group.purge(what, *window, *source_version, *store_follows);
+            let mut purged = Purged::default();
+            if let Some(group) = &group {
+                match group.kind.read_through() {
+                    Some(group) => purged = group.purge(what, *window, *source_version, *store_follows),
+                    None => purged.generation = group.purge(what, *window, *source_version, *store_follows),
+                }
+            }
+            ack.generation = purged.generation;
+            ack = ack.with_client_copies(self.lender.report(request.id, purged.holders, *window).await);
         }
         let fenced = if request.round > 1 { self.leases.confirm_fences(request.id) } else { Vec::new() };
         PurgeAck { barred: fenced, checks_basis: true, knows_tags: true, ..ack }

@@ -55,6 +55,7 @@
 //! * [`purges`]: purge notifications for client-side caches. [`roles`]: what key-value groups know of their process.
 //! * [`handoff`]: moves the entries of read-through groups after a ring change.
 //! * [`health`]: the replicas and the memory of key-value groups.
+//! * [`lending`]: leased copies in the near caches of clients.
 //! * [`trace`]: OpenTelemetry spans. [`simulation`]: test hooks.
 //!
 //! # Implementation
@@ -77,6 +78,7 @@ pub mod health;
 mod key_value;
 mod kind;
 pub mod leases;
+pub mod lending;
 pub mod pool;
 pub mod roles;
 

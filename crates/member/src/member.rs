@@ -242,6 +242,7 @@ impl Member {
         let groups = Arc::clone(self.groups());
         let control = Arc::clone(&self.parts.control);
         async move {
+            groups.lender().stop().await;
             groups.release_lease();
             control.announce().await;
         }

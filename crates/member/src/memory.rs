@@ -84,6 +84,12 @@ impl Memory {
         left.max(self.limit / MIN_CONNECTIONS_DIVISOR).max(MIN_CONNECTIONS_BYTES)
     }
 
+    /// The part of the budget for `connections` that goes to the records of leased copies, if a group lends.
+    #[must_use]
+    pub fn lending(&self, connections: u64) -> u64 {
+        (connections / 4).min(self.limit / 16)
+    }
+
     fn of(
         configured: Option<u64>,
         container: Option<u64>,

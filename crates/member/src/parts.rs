@@ -4,6 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
+use groupcache_group::group::NearCache;
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::Leases;
 use groupcache_tls::reloader::Reloader;
@@ -178,11 +179,16 @@ fn installer(
         groups.pool().prepare(configuration.pool.clone());
         groups.set_policies(configuration.policies.clone());
         let has_pooled_groups = !configuration.pool.groups.is_empty();
+        let lends =
+            configuration.policies.iter().any(|(_, policies)| policies.near_cache == NearCache::Leased);
         let configured = program.configure(configuration, &view);
         groups.leases().set_bounds(bounds.0, bounds.1);
         let budgets = configured.iter().map(|(group, _)| group.max_bytes).fold(0, u64::saturating_add);
         let group_bytes = if has_pooled_groups { memory.groups } else { budgets };
-        connections.set_limit(memory.connections(group_bytes, workers));
+        let rest = memory.connections(group_bytes, workers);
+        let lending_bytes = if lends { memory.lending(rest) } else { 0 };
+        groups.lender().set_budget(lending_bytes);
+        connections.set_limit(rest - lending_bytes);
         program.install(configured, &groups);
         peers.members(view.snapshot().members());
         groups.adopt(view);

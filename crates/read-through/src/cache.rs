@@ -36,6 +36,8 @@ use tokio::time::Instant;
 use crate::flight::Flights;
 use crate::generation::{Generation, Generations, PurgeEffect, PurgeState};
 use crate::insert_meter::InsertMeter;
+use crate::lending::group_loans::GroupLoans;
+use crate::lending::pending::PendingHolders;
 use crate::owners::is_mine;
 use crate::predictor::{Cause, Predictor};
 use crate::previous_rings::{PREVIOUS_RING_LIFETIME, PreviousRings};
@@ -99,6 +101,7 @@ pub(crate) struct LocalCache {
     pub(crate) peers: Arc<dyn Peers>,
     pub(crate) leases: Arc<Leases>,
     pub(crate) hasher: RandomState,
+    pub(crate) loans: GroupLoans,
     /// Notifies purge listeners; unset in a standalone group.
     purge_notifier: OnceLock<PurgeNotifier>,
 }
@@ -144,6 +147,7 @@ impl LocalCache {
             leases,
             tombstones: Arc::new(Tombstones::new(hasher.clone())),
             hasher,
+            loans: GroupLoans::default(),
             purge_notifier: OnceLock::new(),
         })
     }
@@ -245,6 +249,7 @@ impl LocalCache {
         // Listeners must forget their copies even if this node keeps its own, because Removes may not reach this node
         // any more.
         self.notify_listeners(&PurgeTarget::Group, Duration::ZERO);
+        self.invalidate_loans(&PurgeTarget::Group);
     }
 
     /// Stops serving stale copies just before a new lease takes effect: drops them, and invalidates loads that started
@@ -290,12 +295,23 @@ impl LocalCache {
         } else {
             after(self.leases.clock().now(), LOADER_CHANGE_TIME)
         };
+        let loses_alias = self.loans.note_aliases(&state.settings, &settings, self.leases.clock().now());
         self.replace(state, |state| GroupState { named, settings, loader, revalidates_since, ..state });
+        if loses_alias {
+            self.invalidate_loans(&PurgeTarget::Group);
+        }
     }
 
     pub(crate) fn set_near_cache(&self, near_cache: NearCache) {
         let _guard = self.update_lock.lock();
-        self.replace(self.state.load_full(), |state| GroupState { near_cache, ..state });
+        let state = self.state.load_full();
+        let was_leased = state.near_cache == NearCache::Leased;
+        self.replace(state, |state| GroupState { near_cache, ..state });
+        if near_cache == NearCache::Leased {
+            self.loans.note_enabled();
+        } else if was_leased {
+            self.invalidate_loans(&PurgeTarget::Group);
+        }
     }
 
     /// Changes only the memory budget.
@@ -316,6 +332,7 @@ impl LocalCache {
         let settings = Arc::new(Settings { max_bytes: 0, ..Settings::clone(&state.settings) });
         self.replace(state, |state| GroupState { settings, ..state });
         self.drop_everything(Generations::raise_all);
+        self.invalidate_loans(&PurgeTarget::Group);
     }
 
     /// Replaces the state. Freeing a full cache is slow, so it runs on a blocking thread if there is a runtime.
@@ -336,6 +353,11 @@ impl LocalCache {
         self.predictor.note_emptied();
         self.freed.add_replaced(&state.caches);
         maintained(settings.new_caches(false), &self.leases)
+    }
+
+    /// Invalidates the leased copies in clients, after this node has dropped its own. Returns whom to wait for.
+    pub(crate) fn invalidate_loans(&self, what: &PurgeTarget) -> PendingHolders {
+        self.loans.invalidate(&self.state.load().settings, what)
     }
 
     /// Tells listeners of a purge, after this node has dropped its copies.

@@ -242,6 +242,15 @@ impl Generations {
         record.is_some_and(|record| record.outdates(version))
     }
 
+    /// True between the purge of a Set and the arrival of its value, but only while the window is open.
+    pub(crate) fn awaits_store(&self, hash: u64, now: Instant) -> bool {
+        let purges = self.stripe(hash).lock();
+        purges
+            .records
+            .iter()
+            .any(|record| record.hash == hash && record.awaits_store && now < record.open.window)
+    }
+
     /// True if the purge that returned `own` is certainly the key's only one after `since`.
     pub(crate) fn is_only_purge(&self, hash: u64, since: Generation, own: Generation) -> bool {
         let purges = self.stripe(hash).lock();

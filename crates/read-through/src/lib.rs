@@ -9,7 +9,9 @@
 //! * `set`, `remove`: coordinate an invalidation. `purge`: its step on each node. `sweep`: frees hidden entries.
 //! * `handoff`, `handoff_source`: move entries after a ring change. `inspect`: diagnostics.
 //! * `ttl_change`, `ttl`: apply a shorter TTL to existing entries. `steps`: splits up background work.
+//! * `loan`: whether a client may keep an answer.
 //! * `cache`: this node's entries. `predictor`: their hit ratio at other sizes. `insert_meter`: how fast they grow.
+//! * `lending`: the leases and copies of clients.
 //! * `state`: its view and settings. `recorder`: counters and activity.
 //! * [`flight`]: request coalescing (singleflight). [`generation`]: the check that orders loads against purges.
 //! * `tombstones`: the same check for purges of tags and prefixes.
@@ -24,7 +26,9 @@ mod handoff;
 mod handoff_source;
 mod insert_meter;
 mod inspect;
+mod lending;
 mod load;
+mod loan;
 mod many;
 mod miss;
 mod owners;
@@ -50,6 +54,12 @@ pub use generation::TooManyChanges;
 pub use handoff::throttle::Throttle;
 pub use handoff_source::{leading_items, most_recently_used};
 pub use insert_meter::InsertMeter;
+pub use lending::borrower::Borrower;
+pub use lending::lender::Lender;
+pub use lending::messages::{Copies, Invalidation, Loan, MAX_LEASE, Notices, Renewal};
+pub use lending::pending::PendingHolders;
+pub use lending::table::LendingStats;
+pub use purge::Purged;
 pub use read_through::ReadThrough;
 pub use recorder::{FlightResult, count_for_answer, count_for_result, miss_count};
 pub use remove::cancellation::check_for_cancellation;

@@ -14,26 +14,36 @@ use tokio::time::Instant;
 
 use crate::cache::LocalCache;
 use crate::generation::{Generation, Generations, PurgeEffect, TooManyChanges};
+use crate::lending::pending::PendingHolders;
 use crate::predictor::Cause;
 use crate::state::CacheKind;
 use crate::sweep::Sweeper;
 use crate::ttl::Ttls;
 
-/// Drops keys and opens their windows (K1, K2). Returns the generation for [`store`], or 0 if none may follow.
+/// The result of a purge on one node.
+#[derive(Debug, Default)]
+pub struct Purged {
+    /// The generation for the store of a Set; 0 if none may follow.
+    pub generation: u64,
+    /// The clients that may still serve copies.
+    pub holders: PendingHolders,
+}
+
+/// Drops keys, opens their windows (K1, K2), and invalidates the copies in clients (N2).
 pub(crate) fn purge(
     cache: &Arc<LocalCache>,
     what: &PurgeTarget,
     window: Duration,
     source_version: Option<u64>,
     store_follows: bool,
-) -> u64 {
+) -> Purged {
     let now = cache.leases.clock().now();
     let lag = cache.settings().source_lag;
     let at = if store_follows { cache.tombstones.checkpoint(now).at } else { Timestamp::MIN };
     let effect = PurgeEffect { window, lag, min_version: source_version, store_follows, at };
-    let answer = purge_here(cache, what, now, effect, source_version);
+    let generation = purge_here(cache, what, now, effect, source_version);
     cache.notify_listeners(what, window);
-    answer
+    Purged { generation, holders: cache.invalidate_loans(what) }
 }
 
 fn purge_here(
@@ -159,6 +169,10 @@ pub(crate) fn store(
         cache.note_insert(&state, CacheKind::Main, key, entry, Cause::Write);
         cache.load_flights.forget(key, hash);
         cache.fetch_flights.forget(key, hash);
+        // If the value has arrived after the window, the entry that it replaces may have been lent (N9).
+        if cache.loans.was_enabled() {
+            cache.invalidate_loans(&PurgeTarget::Keys(Arc::from([key.clone()])));
+        }
     }
     Ok(stored)
 }

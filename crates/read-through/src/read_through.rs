@@ -33,10 +33,14 @@ use crate::handoff::Handoff;
 use crate::handoff::throttle::Throttle;
 use crate::handoff_source::HandoffSource;
 use crate::insert_meter::InsertMeter;
+use crate::lending::borrower::Borrower;
+use crate::lending::lender::Lender;
+use crate::lending::messages::Loan;
 use crate::owners::is_mine;
+use crate::purge::Purged;
 use crate::remove::Removes;
 use crate::ttl::Ttls;
-use crate::{inspect, many, peek, purge, set, ttl_change};
+use crate::{inspect, loan, many, peek, purge, set, ttl_change};
 
 /// A read-through group on one node.
 pub struct ReadThrough {
@@ -209,10 +213,15 @@ impl ReadThrough {
         self.cache.set_near_cache(near_cache);
     }
 
-    /// Whether the group is configured to lend values to near caches.
+    /// Connects the group to its node's lender, before it serves.
+    pub fn set_lender(&self, lender: Arc<Lender>) {
+        self.cache.loans.set_lender(lender);
+    }
+
+    /// Allows a client to keep an answer that it has requested under the name or alias `group`, if that is still cached.
     #[must_use]
-    pub fn near_cache(&self) -> NearCache {
-        self.cache.state.load().near_cache
+    pub fn lend(&self, borrower: &Borrower, group: &str, key: &[u8], answer: &Served) -> Option<Loan> {
+        loan::lend(&self.cache, borrower, group, key, answer)
     }
 
     /// Empties a group that was removed from the configuration, and stops caching.
@@ -280,7 +289,7 @@ impl ReadThrough {
         window: Duration,
         source_version: Option<u64>,
         store_follows: bool,
-    ) -> u64 {
+    ) -> Purged {
         purge::purge(&self.cache, what, window, source_version, store_follows)
     }
 
@@ -387,7 +396,7 @@ impl ReadThrough {
     /// A node that does not own the key only drops it, because peers would neither fetch nor purge it here.
     pub fn set_here(&self, key: &Key, value: Bytes, ttl: Option<Duration>) -> bool {
         let what = PurgeTarget::Keys(Arc::from([key.clone()]));
-        let generation = self.purge(&what, self.settings().purge_timeout, None, true);
+        let generation = self.purge(&what, self.settings().purge_timeout, None, true).generation;
         let owns = self.cache.view().is_some_and(|view| is_mine(&view, key));
         owns && self.cache.fits(value.len()) && {
             let entry = self.cache.new_entry(key, value, ttl, None);

@@ -20,6 +20,7 @@ use crate::remove::scope::Scope;
 
 mod batches;
 pub(crate) mod cancellation;
+mod clients;
 mod fencing;
 pub(crate) mod removal;
 mod round;
@@ -74,19 +75,27 @@ impl Removes {
         if batch.is_none() {
             batch = self.batches.close().await;
         }
-        if let Some(Batch { keys, deadline, callers }) = batch {
-            let what = PurgeTarget::Keys(keys.into());
-            let result = match self.new_removal(what.clone(), None, false, deadline) {
-                Ok(mut removal) => {
-                    let result = self.coordinate(&mut removal, deadline).await;
-                    callers.iter().for_each(|_| self.cache.recorder.count_remove(&what, &result));
-                    result
-                }
-                Err(error) => Err(error),
-            };
-            callers.into_iter().for_each(|caller| drop(caller.send(result.clone())));
-        }
-        self.batches.end();
+        let Some(Batch { keys, deadline, mut callers }) = batch else { return self.batches.end() };
+        let what = PurgeTarget::Keys(keys.into());
+        let result = match self.new_removal(what.clone(), None, false, deadline) {
+            Ok(mut removal) => {
+                let purged = self.coordinate(&mut removal, deadline).await;
+                self.batches.end();
+                let abandoned = async {
+                    for caller in &mut callers {
+                        caller.closed().await;
+                    }
+                };
+                let result = finish(&mut removal, purged, abandoned).await;
+                callers.iter().for_each(|_| self.cache.recorder.count_remove(&what, &result));
+                result
+            }
+            Err(error) => {
+                self.batches.end();
+                Err(error)
+            }
+        };
+        callers.into_iter().for_each(|caller| drop(caller.send(result.clone())));
     }
 
     async fn coordinate(&self, removal: &mut Removal, deadline: Instant) -> Result<(), RemoveError> {
@@ -104,8 +113,10 @@ impl Removes {
     ) -> Result<Vec<String>, RemoveError> {
         let mut removal = self.new_removal(what.clone(), source_version, false, deadline)?;
         let removes = self.clone();
+        let (mut caller, _waiting) = oneshot::channel::<()>();
         let task = trace::spawn(async move {
-            let result = removes.coordinate(&mut removal, deadline).await;
+            let purged = removes.coordinate(&mut removal, deadline).await;
+            let result = finish(&mut removal, purged, caller.closed()).await;
             removes.cache.recorder.count_remove(&what, &result);
             result.map(|()| removal.older_nodes())
         });
@@ -151,5 +162,20 @@ impl Removes {
         let reason = reason.to_owned();
         let node = self.cache.view().map_or_else(|| "this node".to_owned(), |view| view.me().to_owned());
         RemoveError::Partial(vec![NodeFailure { node, reason }])
+    }
+}
+
+/// Waits for the clients after the nodes were `purged`. No permit limits such waits, so one ends when its callers have
+/// `abandoned` it: the invalidations are on their way regardless.
+async fn finish(
+    removal: &mut Removal,
+    purged: Result<(), RemoveError>,
+    abandoned: impl Future<Output = ()>,
+) -> Result<(), RemoveError> {
+    purged?;
+    tokio::select! {
+        biased;
+        result = removal.wait_for_clients() => result,
+        () = abandoned => Ok(()),
     }
 }

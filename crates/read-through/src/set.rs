@@ -20,10 +20,12 @@ use groupcache_store::timestamp::Timestamp;
 use groupcache_store::value::Key;
 use tokio::time::{Instant, timeout_at};
 
+use crate::cache::LocalCache;
 use crate::generation::Generation;
 use crate::purge;
 use crate::remove::Removes;
 use crate::remove::cancellation::check_for_cancellation;
+use crate::remove::removal::Removal;
 
 /// When a Set was called, and its key's generation at that time.
 #[derive(Clone, Copy)]
@@ -52,21 +54,35 @@ pub(crate) async fn set(
     called: Called,
     deadline: Instant,
 ) -> Result<(), SetError> {
-    let cache = &removes.cache;
     let what = PurgeTarget::Keys(Arc::from([key.clone()]));
-    let version = entry.source_version;
-    let mut removal = removes.new_removal(what, version, true, deadline)?;
+    let mut removal = removes.new_removal(what, entry.source_version, true, deadline)?;
     let started = Instant::now();
     let in_task = removes.clone();
-    let hash = cache.hasher.hash_one(&key);
-    let at_call = called.generation;
     let purge = trace::spawn(async move {
         let (_permit, was_queued) = in_task.wait_for_permit(deadline).await?;
         removal.coordinate().await?;
         Ok((removal, was_queued))
     });
-    let (removal, was_queued) = purge.await.unwrap_or_else(|_| Err(removes.task_failed_error()))?;
+    let (mut removal, was_queued) = purge.await.unwrap_or_else(|_| Err(removes.task_failed_error()))?;
     check_for_cancellation(started).await;
+    // The value comes first, because a slow client would make it late.
+    let stored = store(&removes.cache, &removal, (key, entry), called, was_queued, deadline).await;
+    removal.wait_for_clients().await?;
+    stored
+}
+
+/// Stores the entry on the key's owner, after the purges. `was_queued`: they had to wait for a permit.
+async fn store(
+    cache: &LocalCache,
+    removal: &Removal,
+    (key, entry): (Key, Item),
+    called: Called,
+    was_queued: bool,
+    deadline: Instant,
+) -> Result<(), SetError> {
+    let version = entry.source_version;
+    let hash = cache.hasher.hash_one(&key);
+    let at_call = called.generation;
     let view = removal.view().clone();
     let owner = view.owner(key.as_bytes());
     if let Some(Place::Peer(owner)) = owner

@@ -30,6 +30,7 @@ pub(crate) fn cap_entries(cache: Arc<LocalCache>) {
         }
         // The copies in clients have the former expiry.
         cache.notify_listeners(&PurgeTarget::Group, Duration::ZERO);
+        cache.invalidate_loans(&PurgeTarget::Group);
     };
     match Handle::try_current() {
         Ok(runtime) => drop(runtime.spawn(scans)),

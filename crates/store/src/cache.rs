@@ -160,7 +160,7 @@ impl Cache {
 
     /// Returns what `visit` reads of the key's entry, unless that is [hidden](Caches::hide).
     #[inline]
-    fn read<T>(&self, key: &[u8], visit: impl FnOnce(&Record<'_>) -> Option<T>) -> Option<T> {
+    pub fn read<T>(&self, key: &[u8], visit: impl FnOnce(&Record<'_>) -> Option<T>) -> Option<T> {
         self.store.read(key, |entry| if self.hiding.hides(entry) { None } else { visit(entry) })
     }
 

@@ -89,6 +89,11 @@ impl Freshness {
         self.expires == Timestamp::NEVER || now() < self.expires.min(self.refresh_at())
     }
 
+    /// When it expires or its refresh is due, whichever comes first.
+    pub fn plain_hits_end(&self) -> Timestamp {
+        if self.expires == Timestamp::NEVER { self.expires } else { self.expires.min(self.refresh_at()) }
+    }
+
     /// True if the entry may no longer be used as a fresh one.
     pub fn is_expired(&self, now: Instant) -> bool {
         self.expires <= Timestamp::of(now)

@@ -15,7 +15,7 @@ pub struct Timestamp(i64);
 
 impl Timestamp {
     /// Later than any other timestamp.
-    pub(crate) const NEVER: Self = Timestamp(i64::MAX);
+    pub const NEVER: Self = Timestamp(i64::MAX);
 
     /// Earlier than any other timestamp.
     pub const MIN: Self = Timestamp(i64::MIN);

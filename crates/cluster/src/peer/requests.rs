@@ -74,6 +74,31 @@ pub struct PurgeRequest {
     pub change: Option<Change>,
 }
 
+impl PurgeRequest {
+    /// The round that follows all purges.
+    const CLIENTS_ROUND: u32 = 3;
+
+    /// Purges nothing, but asks again about the [`ClientCopies`] of a Remove.
+    #[must_use]
+    pub fn about_clients(id: RemoveId) -> Self {
+        PurgeRequest {
+            what: PurgeTarget::Keys(Arc::default()),
+            window: Duration::ZERO,
+            source_version: None,
+            id,
+            round: Self::CLIENTS_ROUND,
+            store_follows: false,
+            change: None,
+        }
+    }
+
+    /// True for the result of [`PurgeRequest::about_clients`].
+    #[must_use]
+    pub fn is_about_clients(&self) -> bool {
+        self.round == Self::CLIENTS_ROUND && matches!(&self.what, PurgeTarget::Keys(keys) if keys.is_empty())
+    }
+}
+
 /// Identifies a Remove. It is random, so that nodes need not agree on a counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct RemoveId(pub u64);
@@ -89,7 +114,8 @@ pub struct PurgeAck {
     pub generation: u64,
     /// For a write ([`Change`]): the highest version that the peer knows; 0 if it did not apply the write.
     pub highest: u64,
-    /// True if the peer rejected the purge because it knows the group by other names. This is not an acknowledgement.
+    /// True if the peer rejected the purge because it knows the group by other names, or if its clients
+    /// [still hold copies](PurgeAck::with_client_copies).
     pub refused: bool,
     /// True if the peer's release supports atomic operations.
     pub checks_basis: bool,
@@ -99,6 +125,50 @@ pub struct PurgeAck {
     pub holds: bool,
     /// True if the peer applied the write as the latest one for its keys.
     pub is_latest: bool,
+}
+
+/// Whether the clients of a node may still serve leased copies of what it has purged.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum ClientCopies {
+    /// None does.
+    Dropped,
+    /// Some may, for at most this long.
+    Held(Duration),
+    /// If the group lends, those of the node's previous process may, for this long. The node cannot tell before it has
+    /// the configuration (N8).
+    OfPredecessor(Duration),
+}
+
+impl PurgeAck {
+    /// Adds the state of the clients, in fields that otherwise only the writes of release 0.1 use. A release without
+    /// lending takes held copies for a refusal, so its Remove tries again or fences the node, which covers the clients.
+    #[must_use]
+    pub fn with_client_copies(self, copies: ClientCopies) -> Self {
+        let millis = |time: Duration| u64::try_from(time.as_millis() + 1).unwrap_or(u64::MAX);
+        match copies {
+            ClientCopies::Dropped => self,
+            ClientCopies::Held(time) => {
+                PurgeAck { refused: true, holds: true, highest: millis(time), ..self }
+            }
+            ClientCopies::OfPredecessor(time) => PurgeAck { highest: millis(time), ..self },
+        }
+    }
+
+    /// The inverse of [`PurgeAck::with_client_copies`].
+    #[must_use]
+    pub fn client_copies(&self) -> ClientCopies {
+        match Duration::from_millis(self.highest) {
+            Duration::ZERO => ClientCopies::Dropped,
+            time if self.holds => ClientCopies::Held(time),
+            time => ClientCopies::OfPredecessor(time),
+        }
+    }
+
+    /// True if the peer has dropped its own copies, whatever its clients do.
+    #[must_use]
+    pub fn has_purged(&self) -> bool {
+        !self.refused || self.holds
+    }
 }
 
 /// See [`crate::peer::Request::Store`].

@@ -57,6 +57,15 @@ impl Removal {
         result.map_err(RemoveError::Partial)
     }
 
+    /// Waits until no client serves an old copy, after [`Removal::coordinate`] has succeeded. Hold no permit meanwhile,
+    /// or a frozen client would delay the Removes of other keys.
+    pub(crate) async fn wait_for_clients(&mut self) -> Result<(), RemoveError> {
+        if self.rounds.clients.is_empty() {
+            return Ok(());
+        }
+        Box::pin(self.rounds.clients.wait(&self.scope)).await
+    }
+
     /// Runs the Remove on the nodes, and at the Go processes that share the ring.
     ///
     /// Go processes have no generation check, so the order matters. The key's owner is purged first, so that what nodes

@@ -18,6 +18,7 @@ use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep, sleep_until, timeout_at};
 
 use crate::purge;
+use crate::remove::clients::PendingClients;
 use crate::remove::round_limit::{PAUSE, RoundLimit};
 use crate::remove::round_result::Round;
 use crate::remove::scope::Scope;
@@ -41,6 +42,8 @@ pub(super) struct Rounds {
     generations: HashMap<String, u64>,
     /// The nodes that have ignored a purge of tags or prefixes. They are healthy, so they are not fenced.
     pub(super) older_nodes: BTreeSet<String>,
+    /// The clients that the last round has left. Its purges have also found those of earlier rounds (N3).
+    pub(super) clients: PendingClients,
 }
 
 impl Rounds {
@@ -51,6 +54,7 @@ impl Rounds {
             store_follows,
             generations: HashMap::new(),
             older_nodes: BTreeSet::new(),
+            clients: PendingClients::default(),
         }
     }
 
@@ -154,10 +158,11 @@ impl Rounds {
     fn purge_here(&mut self, scope: &Scope, number: u32) -> Round {
         let me = scope.me().to_owned();
         let acknowledged = BTreeSet::from([me.clone()]);
-        let generation =
+        let purged =
             purge::purge(&scope.cache, &self.what, scope.window, self.source_version, self.store_follows);
         self.generations.clear();
-        self.note_generation(&me, generation);
+        self.note_generation(&me, purged.generation);
+        self.clients = PendingClients::new(purged.holders);
         let mut confirmed = BTreeMap::new();
         if number > 1 {
             confirmed.insert(me.clone(), scope.cache.leases.confirm_fences(scope.id));
@@ -201,7 +206,7 @@ impl Rounds {
                 if let Ok(ack) = &ack {
                     cache.leases.note_alive(Process { node: &member.name, boot: ack.answer.boot });
                 }
-                let is_refused = ack.as_ref().is_ok_and(|ack| ack.answer.refused);
+                let is_refused = ack.as_ref().is_ok_and(|ack| !ack.answer.has_purged());
                 let ack = if is_refused { Err(unknown_group_error()) } else { ack };
                 let retries = || limit.allows_retry(&cache, &member.name);
                 match ack {
@@ -230,6 +235,7 @@ impl Rounds {
             Ok(Reply { version, answer: ack }) => {
                 scope.note_version(&node, version);
                 self.note_generation(&node, ack.generation);
+                self.clients.note_report(scope, &node, ack.client_copies());
                 if !ack.knows_tags && matches!(self.what, PurgeTarget::Matching(_)) {
                     self.older_nodes.insert(node.clone());
                 }

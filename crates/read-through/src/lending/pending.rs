@@ -1,0 +1,107 @@
+//! The clients that a purge has to wait for (N4).
+
+use std::collections::BTreeMap;
+use std::sync::Arc;
+use std::time::Duration;
+
+use groupcache_cluster::clock::Clock;
+use groupcache_cluster::peer::RemoveId;
+use tokio::time::{Instant, sleep, timeout};
+
+use crate::lending::holder::Holder;
+
+/// The holders that have been sent an invalidation, and may not have handled it yet.
+#[derive(Debug, Default)]
+pub struct PendingHolders {
+    /// Each with the sequence that it has to acknowledge.
+    holders: Vec<(u64, Arc<Holder>)>,
+    /// The end of their leases at that time. Later renewals do not count, because they arrive after the invalidation.
+    leases_end: Option<Instant>,
+    /// The end of the leases that this process's predecessor may have granted (N8).
+    predecessor_end: Option<Instant>,
+}
+
+impl PendingHolders {
+    pub(super) fn add(&mut self, holder: &Arc<Holder>, sequence: u64) {
+        self.leases_end = self.leases_end.max(Some(holder.lease_end()));
+        self.holders.push((sequence, holder.clone()));
+    }
+
+    pub(super) fn add_predecessor(&mut self, leases_end: Instant) {
+        self.predecessor_end = Some(leases_end);
+    }
+
+    /// How much longer one of them may serve an invalidated copy.
+    pub(crate) fn remaining(&mut self, now: Instant) -> Duration {
+        self.holders.retain(|(sequence, holder)| holder.holds_until(*sequence).is_some_and(|end| now < end));
+        let end = self.leases_end.filter(|_| !self.holders.is_empty()).max(self.predecessor_end);
+        end.map_or(Duration::ZERO, |end| end.saturating_duration_since(now))
+    }
+
+    /// True if there is certainly nobody to wait for.
+    pub(crate) fn is_empty(&self) -> bool {
+        self.holders.is_empty() && self.predecessor_end.is_none()
+    }
+
+    /// Waits until each has acknowledged, or its lease has ended. It can be canceled and called again.
+    pub(crate) async fn wait(&mut self, clock: &Clock) {
+        let time_until = |end: Option<Instant>| {
+            end.map(|end| end.saturating_duration_since(clock.now())).filter(|time| !time.is_zero())
+        };
+        while let Some((sequence, holder)) = self.holders.last().cloned() {
+            let progress = holder.progress.notified();
+            match time_until(holder.holds_until(sequence).min(self.leases_end)) {
+                Some(time) => _ = timeout(time, progress).await,
+                None => _ = self.holders.pop(),
+            }
+        }
+        while let Some(time) = time_until(self.predecessor_end) {
+            sleep(time).await;
+        }
+    }
+
+    /// Its memory in a B-tree.
+    fn bytes(&self) -> usize {
+        2 * size_of::<Self>() + self.holders.capacity() * size_of::<(u64, Arc<Holder>)>()
+    }
+}
+
+/// The holders that the Removes of other nodes wait for. A Remove that is missing here waits for the whole lease.
+#[derive(Debug, Default)]
+pub(super) struct TrackedRemoves {
+    by_id: BTreeMap<RemoveId, PendingHolders>,
+    bytes: usize,
+}
+
+impl TrackedRemoves {
+    /// Adds to what earlier purges of the Remove have left: they may have arrived in any order.
+    pub(super) fn insert(&mut self, id: RemoveId, mut pending: PendingHolders, max_bytes: usize) {
+        if let Some(earlier) = self.remove(id) {
+            pending.holders.extend(earlier.holders);
+            pending.leases_end = pending.leases_end.max(earlier.leases_end);
+        }
+        pending.holders.shrink_to_fit();
+        if self.bytes + pending.bytes() <= max_bytes {
+            self.bytes += pending.bytes();
+            self.by_id.insert(id, pending);
+        }
+    }
+
+    /// See [`PendingHolders::remaining`]; `None` if the Remove is unknown.
+    pub(super) fn remaining(&mut self, id: RemoveId, now: Instant) -> Option<Duration> {
+        let remaining = self.by_id.get_mut(&id)?.remaining(now);
+        if remaining.is_zero() {
+            self.remove(id);
+        }
+        Some(remaining)
+    }
+
+    pub(super) fn forget_expired(&mut self, now: Instant) {
+        self.by_id.retain(|_, pending| pending.leases_end.max(pending.predecessor_end) > Some(now));
+        self.bytes = self.by_id.values().map(PendingHolders::bytes).sum();
+    }
+
+    fn remove(&mut self, id: RemoveId) -> Option<PendingHolders> {
+        self.by_id.remove(&id).inspect(|pending| self.bytes -= pending.bytes())
+    }
+}
