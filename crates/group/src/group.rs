@@ -19,6 +19,7 @@ use groupcache_cluster::selector::{RemoveMatchingError, Selector};
 use groupcache_cluster::stats::{Sizes, Stats};
 use groupcache_cluster::view::View;
 use groupcache_key_value::Engine;
+use groupcache_key_value::results::{Applied, Returning};
 use groupcache_read_through::{ReadThrough, TooManyChanges};
 use groupcache_store::metadata::Metadata;
 use groupcache_store::value::{Entry, IntoKey, Key};
@@ -363,7 +364,9 @@ impl Group {
         metadata: Option<Metadata>,
         deadline: Instant,
     ) -> Result<Result<Effect, AddError>, UpdateError> {
-        Ok(self.for_updates()?.apply(&key, operation, metadata, deadline).await?)
+        let applied =
+            self.for_updates()?.apply(&key, operation, metadata, Returning::Value, deadline).await?;
+        Ok(applied.map(Applied::into_effect))
     }
 
     /// Reads a key and replaces it. No other change of the key comes in between. `decide` gets the present entry, and
@@ -397,7 +400,7 @@ impl Group {
         Ok(self.for_updates()?.update(&key, Some(metadata), decide, deadline).await?)
     }
 
-    fn for_updates(&self) -> Result<&Engine, UpdateError> {
+    pub(crate) fn for_updates(&self) -> Result<&Engine, UpdateError> {
         self.kind.engine().ok_or_else(|| UpdateError::HasLoader(self.settings().name.clone()))
     }
 

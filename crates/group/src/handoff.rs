@@ -1,4 +1,4 @@
-//! The handoff of all read-through groups of a node.
+//! The handoff of all groups of a node.
 //!
 //! Internal: shared between this project's crates, with no stable API.
 
@@ -24,6 +24,14 @@ pub async fn list_page(groups: &Groups, receiver: &str, call: Call<PageRequest>)
         Some(group) => group.list_page(receiver, call.request).await,
         None => Ok(Page::default()),
     }
+}
+
+/// Waits for the key-value groups whose entries are still moving. Returns how many entries were not handed off, of
+/// which each group also warns.
+pub async fn finish_migrations(groups: &Groups, deadline: Instant) -> u64 {
+    let groups = groups.all();
+    let engines = groups.iter().filter_map(|group| group.kind.engine());
+    join_all(engines.map(|engine| engine.finish_handoff(deadline))).await.into_iter().sum()
 }
 
 /// How far the latest handoff to this node has come.

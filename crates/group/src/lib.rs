@@ -53,9 +53,10 @@
 //! * [`peer`]: the peer protocol. [`replica`]: fill locks, and the key-value messages of release 0.1.
 //! * [`view`]: a membership as seen from one node. [`leases`]: read leases and fencing. [`clock`]: their clock.
 //! * [`purges`]: purge notifications for client-side caches. [`roles`]: what key-value groups know of their process.
-//! * [`handoff`]: moves the entries of read-through groups after a ring change.
 //! * [`health`]: the replicas and the memory of key-value groups.
 //! * [`lending`]: leased copies in the near caches of clients.
+//! * [`handoff`]: moves the entries after a ring change.
+//! * [`primary`]: calls that leave a large value at its key's primary.
 //! * [`trace`]: OpenTelemetry spans. [`simulation`]: test hooks.
 //!
 //! # Implementation
@@ -80,6 +81,7 @@ mod kind;
 pub mod leases;
 pub mod lending;
 pub mod pool;
+pub mod primary;
 pub mod roles;
 
 pub use deprecated::*;

@@ -1,8 +1,9 @@
-//! What a process tells its key-value groups about itself: its machine, that it is leaving, and that it listens.
+//! What a process tells its key-value groups about itself: its machine, that it leaves, listens or runs programs.
 
 use std::sync::{Arc, Weak};
 
 use groupcache_key_value::Role;
+use groupcache_key_value::program::Interpreter;
 use parking_lot::Mutex;
 
 use crate::key_value::KeyValue;
@@ -17,6 +18,7 @@ pub struct Roles(Arc<Mutex<RolesState>>);
 struct RolesState {
     role: Role,
     listeners: usize,
+    interpreter: Option<Weak<dyn Interpreter>>,
     groups: Vec<Weak<KeyValue>>,
 }
 
@@ -33,6 +35,9 @@ impl Roles {
     pub(crate) fn add(&self, group: &Arc<KeyValue>) {
         let mut state = self.0.lock();
         group.engine.set_role(state.role.clone());
+        if let Some(interpreter) = &state.interpreter {
+            group.engine.set_interpreter(interpreter.clone());
+        }
         state.groups.retain(|group| group.strong_count() > 0);
         state.groups.push(Arc::downgrade(group));
     }
@@ -46,6 +51,13 @@ impl Roles {
     #[must_use]
     pub fn machine(&self) -> Arc<str> {
         self.0.lock().role.machine.clone()
+    }
+
+    /// Lets the groups run the programs of other nodes, for as long as the interpreter exists. Call it only once.
+    pub fn set_interpreter(&self, interpreter: &Arc<dyn Interpreter>) {
+        for group in self.change(|state| state.interpreter = Some(Arc::downgrade(interpreter))) {
+            group.engine.set_interpreter(Arc::downgrade(interpreter));
+        }
     }
 
     /// Starts to hand the entries over, because this process is about to stop.

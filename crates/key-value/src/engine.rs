@@ -1,6 +1,6 @@
 //! [`Engine`], the interface of this crate.
 
-use std::sync::Arc;
+use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -15,7 +15,7 @@ use groupcache_cluster::key_list::KeyList;
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::loader::{LoadError, Loaded};
 use groupcache_cluster::named::GroupName;
-use groupcache_cluster::operation::{AddError, Effect, Operation, Update};
+use groupcache_cluster::operation::{AddError, Operation, Update};
 use groupcache_cluster::peer::{KeyValueAnswer, PeerError, Peers};
 use groupcache_cluster::purges::PurgeNotifier;
 use groupcache_cluster::replica::Filling;
@@ -35,6 +35,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::fill;
 use crate::fill::{FillQueues, LockOutcome};
+use crate::handoff;
 use crate::health::{self, Health};
 use crate::layout::agreement::LeaseEnd;
 use crate::layout::flush;
@@ -42,23 +43,21 @@ use crate::layout::local_status::{Progress, Role};
 use crate::layout::monitor;
 use crate::layout::obstacle::Obstacle;
 use crate::node::Node;
+use crate::program::{Decided, Interpreter, Program};
 use crate::read;
 use crate::replication::workers;
-use crate::results::{FillError, GetOrLock};
+use crate::results::{Applied, FillError, Former, GetOrLock, Returning, Summary};
 use crate::scan;
 use crate::server;
+use crate::summary;
 use crate::table::{Access, Found};
 use crate::wire::codec::{decode, encode};
-use crate::wire::command::{Command, Reply, Value};
+use crate::wire::command::{Command, Hint, Reply, Value};
 use crate::wire::message::KeyRange;
-use crate::write::callers::Decider;
-use crate::write::forward;
+use crate::write::forward::{self, Extras};
 
 /// Commands of one call with many keys that are in flight at a time.
 const CONCURRENT_KEYS: usize = 64;
-
-/// How many staleness bounds a leaving node waits for a round to become possible. Restarted nodes need one for a lease.
-const HANDOVER_BOUNDS: u32 = 2;
 
 /// A key-value group on one node. `Group` documents the methods that it has too.
 pub struct Engine {
@@ -84,6 +83,11 @@ impl Engine {
     /// Sets the notifier for later writes. Only the first call has an effect.
     pub fn set_notifier(&self, notifier: PurgeNotifier) {
         let _ = self.node.table.notifier.set(notifier);
+    }
+
+    /// Lets this node run the programs of others while the interpreter exists. Only the first call has an effect.
+    pub fn set_interpreter(&self, interpreter: Weak<dyn Interpreter>) {
+        let _ = self.node.interpreter.set(interpreter);
     }
 
     /// Tells the other nodes about this process.
@@ -170,7 +174,7 @@ impl Engine {
         &self,
         asker: &str,
         group: &GroupName,
-        body: &[u8],
+        body: &Bytes,
         deadline: Instant,
     ) -> Result<KeyValueAnswer, PeerError> {
         if *group != self.node.address {
@@ -221,6 +225,14 @@ impl Engine {
         read::end(&self.node, get, read::get(&self.node, key, origin, deadline).await)
     }
 
+    /// A Get of only the length and the TTL of a value; `None` for a missing key.
+    ///
+    /// # Errors
+    /// See [`GetError`].
+    pub async fn summarize(&self, key: &Key, deadline: Instant) -> Result<Option<Summary>, GetError> {
+        summary::get(&self.node, key, Origin::Client, deadline).await
+    }
+
     /// Stores a value.
     ///
     /// # Errors
@@ -246,10 +258,16 @@ impl Engine {
         key: &Key,
         operation: Operation,
         metadata: Option<Metadata>,
+        returning: Returning,
         deadline: Instant,
-    ) -> Result<Result<Effect, AddError>, SetError> {
-        match self.write(key, &Command::Apply(operation, metadata), None, deadline).await? {
-            Reply::Effect(effect) => Ok(Ok(effect)),
+    ) -> Result<Result<Applied, AddError>, SetError> {
+        let extras =
+            Extras { decider: None, hint: (returning == Returning::ETag).then_some(Hint::OmitFormer) };
+        match self.write(key, &Command::Apply(operation, metadata), Some(&extras), deadline).await? {
+            Reply::Effect(effect) => Ok(Ok(effect.into())),
+            Reply::FormerOmitted { conditions_hold, former } => {
+                Ok(Ok(Applied { conditions_hold, former: Some(Former::Omitted(former)), sum: None }))
+            }
             Reply::AddFailed(error) => Ok(Err(error)),
             _ => Err(forward::Failure::Unknown.into_error(&self.node, key).into()),
         }
@@ -263,24 +281,45 @@ impl Engine {
         &self,
         key: &Key,
         metadata: Option<Metadata>,
-        mut decide: impl FnMut(Option<&Entry>) -> (Update, T),
+        decide: impl FnMut(Option<&Entry>) -> (Update, T),
         deadline: Instant,
     ) -> Result<T, SetError> {
+        match self.run(key, metadata, None, decide, deadline).await? {
+            Decided::Here(result) => Ok(result),
+            Decided::AtPrimary(_) => Err(forward::Failure::Unknown.into_error(&self.node, key).into()),
+        }
+    }
+
+    /// Like [`Engine::update`], but a primary on another node may run `program` instead of `decide`.
+    ///
+    /// # Errors
+    /// See [`SetError`].
+    pub async fn run<T>(
+        &self,
+        key: &Key,
+        metadata: Option<Metadata>,
+        program: Option<Program>,
+        mut decide: impl FnMut(Option<&Entry>) -> (Update, T),
+        deadline: Instant,
+    ) -> Result<Decided<T>, SetError> {
         let (decider, mut questions) = mpsc::channel(1);
+        let extras = Extras { decider: Some(decider), hint: program.map(Hint::Run) };
         let command = Command::Update(metadata);
-        let mut written = Box::pin(self.write(key, &command, Some(&decider), deadline));
+        let mut written = Box::pin(self.write(key, &command, Some(&extras), deadline));
         let mut result = None;
         loop {
             tokio::select! {
                 biased;
                 Some((present, decision)) = questions.recv() => {
                     let (update, latest) = decide(present.as_deref());
-                    result = Some(latest);
+                    result = Some(Decided::Here(latest));
                     // Otherwise the attempt has failed, and the next one asks again.
                     let _ = decision.send(update);
                 }
                 reply = &mut written => {
-                    reply?;
+                    if let Reply::Output(output) = reply? {
+                        return Ok(Decided::AtPrimary(output));
+                    }
                     return result.ok_or_else(|| forward::Failure::Unknown.into_error(&self.node, key).into());
                 }
             }
@@ -291,10 +330,10 @@ impl Engine {
         &self,
         key: &Key,
         command: &Command,
-        decider: Option<&Decider>,
+        extras: Option<&Extras>,
         deadline: Instant,
     ) -> Result<Reply, SetError> {
-        let result = match forward::run(&self.node, key, command, decider, deadline).await {
+        let result = match forward::run(&self.node, key, command, extras, deadline).await {
             Ok(Reply::TooLarge { bytes, limit }) => return Err(SetError::TooLarge { bytes, limit }),
             result => result.map_err(|failure| failure.into_error(&self.node, key).into()),
         };
@@ -538,31 +577,12 @@ impl Engine {
 
     /// Waits until this draining or leaving node has handed its entries over, or no node can take them.
     pub async fn wait_until_handed_over(&self) {
-        let node = &self.node;
-        if node.leases.is_standalone() {
-            return;
-        }
-        let max_time_stuck = node.leases.bound() * HANDOVER_BOUNDS;
-        let mut stuck_since = None;
-        let is_over = || match node.local.progress() {
-            _ if !self.has_share() => true,
-            Progress::Settled => true,
-            Progress::Changing => {
-                stuck_since = None;
-                false
-            }
-            Progress::Stuck(_) => {
-                let since = stuck_since.get_or_insert_with(Instant::now);
-                !node.local.last_poll().has_handoff_targets || since.elapsed() >= max_time_stuck
-            }
-        };
-        node.wait_until(is_over).await;
+        handoff::wait(&self.node).await;
     }
 
-    /// True if the active layout gives this node entries.
-    fn has_share(&self) -> bool {
-        let Some(view) = self.view() else { return false };
-        self.node.replica.placement().is_some_and(|placement| placement.layout.uses(view.me()))
+    /// Lets that handoff continue until the deadline. If it is incomplete, logs and returns the number of entries.
+    pub async fn finish_handoff(&self, deadline: Instant) -> u64 {
+        handoff::finish(&self.node, deadline).await
     }
 
     /// Waits briefly until the primaries tell this node of their writes, after its role has asked for that.

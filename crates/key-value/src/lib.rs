@@ -10,6 +10,8 @@
 //! | `replication` | Sends writes to the backups, commits them, and moves entries |
 //! | `layout` | Decides which nodes hold which keys: polling, recovery, planning and rounds |
 //! | `read`, `scan`, `fill` | Gets, lists of keys, and fill locks |
+//! | `summary`, `program` | Reads and updates that leave the value at its primary |
+//! | `handoff` | The waits of a node that stops |
 //! | `replica` | The state that changes under the group's lock. No other module takes that lock |
 //! | `table` | The entries, which readers use without a lock |
 //! | `health` | What metrics, the operator and `groupcachectl check` report |
@@ -19,15 +21,18 @@
 mod engine;
 mod fill;
 mod fill_locks;
+mod handoff;
 pub mod health;
 mod layout;
 mod node;
+pub mod program;
 mod read;
 mod replica;
 mod replication;
 pub mod results;
 mod scan;
 mod server;
+mod summary;
 mod table;
 mod wire;
 mod write;

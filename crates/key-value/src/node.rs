@@ -1,6 +1,6 @@
 //! What all tasks of a group on one node share, and how they reach other nodes and wait for each other.
 
-use std::sync::Arc;
+use std::sync::{Arc, OnceLock, Weak};
 use std::time::Duration;
 
 use groupcache_cluster::activity::Activity;
@@ -20,6 +20,7 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use crate::layout::Epoch;
 use crate::layout::local_status::LocalStatus;
 use crate::layout::obstacle::Obstacle;
+use crate::program::Interpreter;
 use crate::replica::Replica;
 use crate::replica::active_layout::ActiveLayout;
 use crate::table::Table;
@@ -43,6 +44,8 @@ pub(crate) struct Node {
     pub(crate) leases: Arc<Leases>,
     pub(crate) activity: Arc<Activity>,
     pub(crate) recent_keys: RecentKeys,
+    /// Weak, because it uses the groups.
+    pub(crate) interpreter: OnceLock<Weak<dyn Interpreter>>,
     /// Held during a poll and its round.
     pub(crate) coordinating: tokio::sync::Mutex<()>,
     /// Held while keys are listed, which visits all entries.
@@ -92,6 +95,7 @@ impl Node {
             leases,
             activity,
             recent_keys: RecentKeys::new(now),
+            interpreter: OnceLock::new(),
             coordinating: tokio::sync::Mutex::default(),
             listing: Semaphore::new(1),
         }

@@ -23,10 +23,18 @@ use crate::write::router::{Hop, Route};
 const MAX_INLINE_BYTES: usize = 4 << 10;
 
 /// The result of one attempt to read a key from its primary.
-enum Fetched {
+pub(crate) enum Fetched {
     Value(Item),
     Missing,
     Failed,
+}
+
+/// What a borrower does about a value that is too large for the primary's response.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(crate) enum LargeValue {
+    Fetch,
+    /// The attempt fails.
+    Leave,
 }
 
 /// The fast path. On `None` nothing is counted.
@@ -119,7 +127,7 @@ pub(crate) async fn get(node: &Node, key: &Key, origin: Origin, deadline: Instan
                     return Box::pin(forwarded(node, key, Source::Peer, deadline)).await;
                 }
                 let fetched = if hop.placement.me.is_some() && is_hot(node, hash) {
-                    Box::pin(borrow(node, &hop, key, deadline)).await
+                    Box::pin(borrow(node, &hop, key, LargeValue::Fetch, deadline)).await
                 } else {
                     fetch(node, &hop, key, deadline).await
                 };
@@ -135,7 +143,7 @@ pub(crate) async fn get(node: &Node, key: &Key, origin: Origin, deadline: Instan
     }
 }
 
-fn is_hot(node: &Node, hash: u64) -> bool {
+pub(crate) fn is_hot(node: &Node, hash: u64) -> bool {
     node.table.contents().caches.hot.is_enabled() && node.recent_keys.is_hot(hash, node.now())
 }
 
@@ -168,7 +176,13 @@ async fn fetch(node: &Node, hop: &Hop, key: &Key, deadline: Instant) -> Fetched 
 }
 
 /// Reads a key, and keeps a hot copy if the primary lends it (O3).
-async fn borrow(node: &Node, hop: &Hop, key: &Key, deadline: Instant) -> Fetched {
+pub(crate) async fn borrow(
+    node: &Node,
+    hop: &Hop,
+    key: &Key,
+    large: LargeValue,
+    deadline: Instant,
+) -> Fetched {
     let epoch = hop.placement.layout.epoch;
     let asked = node.now();
     let invalidations = node.in_layout(epoch).invalidations(key);
@@ -181,6 +195,7 @@ async fn borrow(node: &Node, hop: &Hop, key: &Key, deadline: Instant) -> Fetched
         // The TTL counts from the request, so that the copy does not outlive the entry.
         Borrowed::Value(value) => Fetched::Value(value.into_item(asked)),
         Borrowed::Missing => Fetched::Missing,
+        Borrowed::TooLarge if large == LargeValue::Leave => Fetched::Failed,
         Borrowed::TooLarge => fetch(node, hop, key, deadline).await,
     };
     if is_lent && let Fetched::Value(item) = &fetched {

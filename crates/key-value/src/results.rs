@@ -1,11 +1,17 @@
-//! The results and errors of fill locks and atomic operations.
+//! The results and errors of fill locks, summaries and atomic operations.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use bytes::Bytes;
 use groupcache_cluster::answer::Answer;
 use groupcache_cluster::failure::{RemoveError, SetError};
+use groupcache_cluster::operation::{ETag, Effect};
 use groupcache_cluster::replica::Turn;
+use groupcache_store::value::Entry;
+use serde::{Deserialize, Serialize};
 use thiserror::Error;
+use tokio::time::Instant;
 
 /// Why a value was not filled in.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -51,5 +57,86 @@ pub enum UpdateError {
 impl From<RemoveError> for UpdateError {
     fn from(error: RemoveError) -> Self {
         UpdateError::Set(error.into())
+    }
+}
+
+/// A value without its bytes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub struct Summary {
+    /// Its length.
+    pub bytes: usize,
+    /// The time until it expires.
+    pub ttl: Option<Duration>,
+}
+
+impl Summary {
+    /// `None` if the entry has no value.
+    #[must_use]
+    pub fn of(entry: &Entry, now: Instant) -> Option<Self> {
+        Some(Summary { bytes: entry.value()?.len(), ttl: entry.remaining(now) })
+    }
+}
+
+/// What the caller of an atomic operation needs of the former value.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Returning {
+    /// Its bytes.
+    Value,
+    /// At most its ETag.
+    ETag,
+}
+
+/// The value before an atomic operation.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum Former {
+    /// Its bytes.
+    Value(Bytes),
+    /// It has stayed at the primary, which only [`Returning::ETag`] allows.
+    Omitted(ETag),
+}
+
+impl Former {
+    /// The value's ETag.
+    #[must_use]
+    pub fn etag(&self) -> ETag {
+        match self {
+            Former::Value(value) => ETag::of(value),
+            Former::Omitted(etag) => *etag,
+        }
+    }
+
+    /// The value, unless it is omitted.
+    #[must_use]
+    pub fn into_value(self) -> Option<Bytes> {
+        match self {
+            Former::Value(value) => Some(value),
+            Former::Omitted(_) => None,
+        }
+    }
+}
+
+/// An [`Effect`] whose former value may be omitted.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct Applied {
+    /// See [`Effect::conditions_hold`].
+    pub conditions_hold: bool,
+    /// See [`Effect::former`].
+    pub former: Option<Former>,
+    /// See [`Effect::sum`].
+    pub sum: Option<i64>,
+}
+
+impl From<Effect> for Applied {
+    fn from(Effect { conditions_hold, former, sum }: Effect) -> Self {
+        Applied { conditions_hold, former: former.map(Former::Value), sum }
+    }
+}
+
+impl Applied {
+    /// The result of an operation with [`Returning::Value`].
+    #[must_use]
+    pub fn into_effect(self) -> Effect {
+        let former = self.former.and_then(Former::into_value);
+        Effect { conditions_hold: self.conditions_hold, former, sum: self.sum }
     }
 }

@@ -1,11 +1,15 @@
 //! Handles the requests of other nodes.
 
+use groupcache_cluster::answer::Origin;
 use tokio::time::Instant;
 
 use crate::layout::participant;
 use crate::node::Node;
 use crate::read;
+use crate::replication::inbox::Receipt;
 use crate::scan;
+use crate::summary;
+use crate::wire::command::Hint;
 use crate::wire::message::{Forward, Forwarded, Request, Response};
 use crate::write::evaluation::{Forwarder, Job};
 use crate::write::primary::{self, Executed};
@@ -13,13 +17,16 @@ use crate::write::primary::{self, Executed};
 pub(crate) async fn answer(node: &Node, asker: &str, request: Request, deadline: Instant) -> Response {
     let yes_if = |is_true| if is_true { Response::Yes } else { Response::No };
     match request {
-        Request::Forward(Forward { epoch, id, sent, key, command }) => {
-            let forwarder = Some(Forwarder { name: asker, sent });
-            let job = Job { epoch, key: &key, command: &command, id: Some(id), forwarder };
-            let Executed { reply, has_written } = primary::execute(node, job, deadline).await;
-            Response::Forwarded(Forwarded { reply, clock: node.callers.micros(node.now()), has_written })
-        }
-        Request::Replicate(batch) => yes_if(node.in_layout(batch.epoch).receive(batch).is_ok()),
+        Request::Forward(forward) => execute(node, asker, &forward, None, deadline).await,
+        Request::ForwardWith(forward, hint) => execute(node, asker, &forward, Some(&hint), deadline).await,
+        Request::Replicate(batch) => match node.in_layout(batch.epoch).receive(batch, deadline).await {
+            Some(Receipt::Applied) => Response::Yes,
+            Some(Receipt::LacksPrefix) => Response::LacksPrefix,
+            None => Response::No,
+        },
+        Request::Summarize(key) => Box::pin(summary::get(node, &key, Origin::Peer, deadline))
+            .await
+            .map_or(Response::No, Response::Summary),
         Request::Confirm(id) => {
             node.wait_for_cancellations().await;
             yes_if(node.callers.is_waiting(id))
@@ -65,4 +72,26 @@ pub(crate) async fn answer(node: &Node, asker: &str, request: Request, deadline:
             Response::Yes
         }
     }
+}
+
+async fn execute(
+    node: &Node,
+    asker: &str,
+    forward: &Forward,
+    hint: Option<&Hint>,
+    deadline: Instant,
+) -> Response {
+    let job = Job {
+        epoch: forward.epoch,
+        key: &forward.key,
+        command: &forward.command,
+        program: hint.and_then(Hint::program),
+        id: Some(forward.id),
+        forwarder: Some(Forwarder { name: asker, sent: forward.sent }),
+    };
+    let Executed { mut reply, has_written } = primary::execute(node, job, deadline).await;
+    if matches!(hint, Some(Hint::OmitFormer)) {
+        reply = reply.omit_former();
+    }
+    Response::Forwarded(Forwarded { reply, clock: node.callers.micros(node.now()), has_written })
 }

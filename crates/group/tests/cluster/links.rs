@@ -78,6 +78,9 @@ impl Peers for NetworkPeers {
                     answer: Answer::KeyValue(KeyValueAnswer::NotRunning),
                 });
             }
+            if let Request::KeyValue(request) = &call.request {
+                self.network.wire.carry(request.body.len()).await;
+            }
             self.deliver(request, &peer.name).await?;
             if let Some(rejection) = self.rejection(&peer.name, &call) {
                 return rejection;
@@ -89,6 +92,9 @@ impl Peers for NetworkPeers {
             let mut answer = node.answer(Process { node: &self.me, boot: self.boot }, call, usize::MAX).await;
             if let Ok(Reply { answer: Answer::Purge(ack), .. }) = &mut answer {
                 ack.boot = self.network.boot(&peer.name);
+            }
+            if let Ok(Reply { answer: Answer::KeyValue(KeyValueAnswer::Body(body)), .. }) = &answer {
+                self.network.wire.carry(body.len()).await;
             }
             if let Some(reply) = reply {
                 self.deliver(reply, &peer.name).await?;

@@ -7,6 +7,7 @@
 mod abandoned;
 mod batches;
 mod callers;
+mod distance;
 mod edits;
 mod failover;
 mod fill_locks;
@@ -58,3 +59,4 @@ mod upgrade;
 mod volume;
 mod waiting;
 mod warm;
+mod wire;

@@ -20,6 +20,7 @@ use tokio::time::{Instant, timeout};
 
 use crate::random::{random_below, random_pause};
 use crate::source::Source;
+use crate::wire::Wire;
 
 pub(crate) const GROUP: &str = "g";
 pub(crate) const WINDOW: Duration = Duration::from_secs(1);
@@ -80,6 +81,7 @@ pub(crate) struct Network {
     pub(crate) random_delays: AtomicBool,
     /// The longest additional delay for each kind of message, in milliseconds.
     max_delays: Mutex<HashMap<Message, u64>>,
+    pub(crate) wire: Wire,
     /// The clock of each node.
     clocks: Mutex<HashMap<String, Arc<PausableClock>>>,
     /// The maximum number of results that an owner returns for one call with several keys.
@@ -105,6 +107,7 @@ impl Default for Network {
             without_tags: Mutex::default(),
             without_pages: Mutex::default(),
             max_delays: Mutex::default(),
+            wire: Wire::default(),
             clocks: Mutex::default(),
         }
     }

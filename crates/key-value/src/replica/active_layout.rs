@@ -1,16 +1,18 @@
 //! The steps of replication, each of which takes effect only while its layout is active.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use groupcache_cluster::answer::Origin;
 use groupcache_cluster::simulation::{Rule, is_off};
 use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
 use tokio::sync::Notify;
+use tokio::time::{Instant, timeout_at};
 
 use crate::layout::{Epoch, LayoutChanged};
 use crate::replica::Replica;
-use crate::replication::inbox::Notice;
+use crate::replication::inbox::{Notice, Receipt};
 use crate::replication::log::{Log, Transfer};
 use crate::wire::message::Batch;
 
@@ -40,28 +42,30 @@ impl<'a> ActiveLayout<'a> {
         ActiveLayout { replica, epoch }
     }
 
-    /// Notified when the empty stream to a node gets a record.
+    /// Notified when a batch to a node becomes due.
     pub(crate) fn stream_signal(self, to: usize) -> Result<Arc<Notify>, LayoutChanged> {
         Ok(self.replica.state.lock().log_in(self.epoch)?.stream(to).signal())
     }
 
-    /// The first records that a node has not acknowledged. There may be none.
-    pub(crate) fn next_batch(self, to: usize) -> Result<Batch, LayoutChanged> {
+    /// Puts the next batch to a node in flight, if one is due.
+    pub(crate) fn next_batch(self, to: usize) -> Result<Option<Batch>, LayoutChanged> {
         let mut state = self.replica.state.lock();
         let sender = state.agreement.instance();
         let log = state.log_in(self.epoch)?;
-        let first = log.stream(to).unacknowledged().start;
-        let records = log.stream(to).batch(self.replica.now());
-        let delivered = if records.is_empty() { 0 } else { log.delivered() };
-        Ok(Batch { epoch: self.epoch, sender, first, delivered, records })
+        let Some((first, records)) = log.stream_mut(to).next_batch(|| self.replica.now()) else {
+            return Ok(None);
+        };
+        Ok(Some(Batch { epoch: self.epoch, sender, first, delivered: log.delivered(), records }))
     }
 
-    /// Records that a node has received a batch, and commits the writes that waited only for it.
-    pub(crate) fn acknowledge(self, to: usize, records: usize) -> Result<(), LayoutChanged> {
+    /// Records that a node has applied its stream up to `end`, and commits the writes that waited only for that.
+    pub(crate) fn acknowledge(self, to: usize, end: u64, round_trip: Duration) -> Result<(), LayoutChanged> {
         let mut state = self.replica.state.lock();
         let log = state.log_in(self.epoch)?;
         let was_blocked = log.stream(to).is_blocked();
-        log.acknowledge(to, records, self.replica.now());
+        let records = end - log.stream(to).unacknowledged().start;
+        log.acknowledge(to, records as usize, self.replica.now());
+        log.stream_mut(to).note_round_trip(round_trip);
         drop(state);
         if was_blocked {
             self.replica.wake_waiters();
@@ -81,17 +85,34 @@ impl<'a> ActiveLayout<'a> {
         Ok(())
     }
 
-    /// Applies a primary's batch at this node.
-    pub(crate) fn receive(self, batch: Batch) -> Result<(), LayoutChanged> {
+    /// O9: sends a node all that it has not acknowledged again, with complete values.
+    pub(crate) fn resend_complete_values(self, to: usize) -> Result<(), LayoutChanged> {
+        self.replica.state.lock().log_in(self.epoch)?.stream_mut(to).resend_complete_values();
+        Ok(())
+    }
+
+    /// Applies a primary's batch at this node, after those before it (O8). Returns `None` if the layout has changed,
+    /// or they have not arrived by the deadline.
+    pub(crate) async fn receive(self, batch: Batch, deadline: Instant) -> Option<Receipt> {
         let replica = self.replica;
-        let mut state = replica.lock_in(self.epoch);
-        state.log_in(self.epoch)?;
-        for Notice { key, call } in state.inboxes.receive(batch, &replica.table, replica.now()) {
+        let announce = |Notice { key, call }| {
             if call.is_none_or(|call| replica.callers.is_first_report(call)) {
                 replica.table.announce(key.as_ref());
             }
-        }
-        Ok(())
+        };
+        let receipt = loop {
+            let advanced = {
+                let mut state = replica.lock_in(self.epoch);
+                state.log_in(self.epoch).ok()?;
+                if !state.inboxes.is_early(&batch) {
+                    break state.inboxes.receive(batch, &replica.table, replica.now(), announce);
+                }
+                replica.acknowledged.notified()
+            };
+            Box::pin(timeout_at(deadline, advanced)).await.ok()?;
+        };
+        replica.acknowledged.notify_waiters();
+        Some(receipt)
     }
 
     /// Waits until all writes have committed.

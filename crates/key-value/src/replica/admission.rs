@@ -43,6 +43,7 @@ impl<T> Attempt<T> {
 /// Evaluates a command at once if nothing is in its way.
 pub(crate) fn admit<'a>(replica: &'a Replica, job: &'a Job<'a>) -> Admission<'a> {
     let hash = xxh64(job.key.as_bytes());
+    let hazard = job.command.hazard(job.program);
     let mut state = replica.lock_in(job.epoch);
     // Read under the lock, so that arrival times follow the order of arrival.
     let now = replica.now();
@@ -53,10 +54,10 @@ pub(crate) fn admit<'a>(replica: &'a Replica, job: &'a Job<'a>) -> Admission<'a>
 
     let arrived = replica.callers.micros(now);
     let sent = job.forwarder.map_or(arrived, |forwarder| forwarder.sent);
-    let mut arrival = state.key_queues.arrive(hash, job.command.hazard(), sent, arrived);
+    let mut arrival = state.key_queues.arrive(hash, hazard, sent, arrived);
     let is_update = matches!(job.command, Command::Update(_));
-    // A local caller that gives up drops its command, and the decision about an update shows that its caller waits.
-    if job.forwarder.is_none() || is_update || is_off(Rule::ConfirmLateWrites) {
+    // A local caller that gives up drops its command, and one that is asked for a decision shows that it waits.
+    if job.forwarder.is_none() || (is_update && job.program.is_none()) || is_off(Rule::ConfirmLateWrites) {
         arrival = Arrival::InOrder;
     }
 

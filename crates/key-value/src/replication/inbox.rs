@@ -2,14 +2,16 @@
 
 use std::collections::{BTreeMap, VecDeque};
 
+use groupcache_cluster::operation::value_of;
 use groupcache_cluster::stats::Count;
 use groupcache_ring::hash::xxh64;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::layout::{Epoch, Instance, Layout};
+use crate::replication::prefix;
 use crate::table::Table;
-use crate::wire::command::CallId;
+use crate::wire::command::{CallId, Value};
 use crate::wire::message::{Batch, Record};
 
 /// How many epochs the inbox of a failed primary is kept, for callers that ask what became of their writes.
@@ -45,6 +47,14 @@ pub(crate) struct Notice {
     pub(crate) call: Option<CallId>,
 }
 
+/// What has become of a batch at its receiver.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Receipt {
+    Applied,
+    /// It was applied up to a record that refers to a value which this node does not have (O9).
+    LacksPrefix,
+}
+
 impl Default for Inboxes {
     fn default() -> Self {
         Inboxes { senders: BTreeMap::new(), since: Epoch::default(), invalidations: Box::new([0; STRIPES]) }
@@ -52,15 +62,25 @@ impl Default for Inboxes {
 }
 
 impl Inboxes {
-    /// Applies the records that have not been applied yet, and returns the notices among them.
-    pub(crate) fn receive(&mut self, batch: Batch, table: &Table, now: Instant) -> Vec<Notice> {
+    /// True if the batch has overtaken an earlier one, and must wait for it (O8).
+    pub(crate) fn is_early(&self, batch: &Batch) -> bool {
+        batch.first > self.senders.get(&batch.sender).map_or(0, |inbox| inbox.next)
+    }
+
+    /// Applies the records that have not been applied yet, and passes the notices among them to `notify`.
+    pub(crate) fn receive(
+        &mut self,
+        batch: Batch,
+        table: &Table,
+        now: Instant,
+        notify: impl Fn(Notice),
+    ) -> Receipt {
         let inbox = self.senders.entry(batch.sender).or_default();
-        let mut notices = Vec::new();
         while inbox.in_doubt.pop_front_if(|(number, _)| *number < batch.delivered).is_some() {}
         // A batch that has timed out can arrive after its retry, and would then undo the writes that have followed.
         let repeated = usize::try_from(inbox.next.saturating_sub(batch.first)).unwrap_or(usize::MAX);
         for record in batch.records.into_iter().skip(repeated) {
-            inbox.next += 1;
+            let record = completed(record, table, now);
             if let Record::Write { key, .. } | Record::Invalidate(key) = &record {
                 let count = &mut self.invalidations[stripe(key)];
                 *count = count.wrapping_add(1);
@@ -80,10 +100,12 @@ impl Inboxes {
                     table.counters.add(Count::TakenOver);
                 }
                 Record::Invalidate(key) => table.write_copy(&key, None, now),
-                Record::Notice(key, call) => notices.push(Notice { key, call }),
+                Record::Notice(key, call) => notify(Notice { key, call }),
+                Record::Amend { .. } => return Receipt::LacksPrefix,
             }
+            inbox.next += 1;
         }
-        notices
+        Receipt::Applied
     }
 
     /// A number that changes when the key's hot copy is invalidated.
@@ -105,6 +127,10 @@ impl Inboxes {
 
     /// Continues under the next layout. Returns the keys that failed primaries may have replicated only partly (O6).
     pub(crate) fn advance(&mut self, before: &Layout, next: &Layout) -> Vec<Key> {
+        // A Flush commits writes that this node has not received (O10).
+        if before.generation != next.generation {
+            self.note_gap(next.epoch);
+        }
         let mut in_doubt = Vec::new();
         for instance in before.participants.iter().map(|participant| participant.instance) {
             let inbox = self.senders.entry(instance).or_default();
@@ -121,6 +147,18 @@ impl Inboxes {
         });
         in_doubt
     }
+}
+
+/// Turns [`Record::Amend`] into the write that it stands for, if this node has its prefix.
+fn completed(record: Record, table: &Table, now: Instant) -> Record {
+    if let Record::Amend { key, prefix, suffix, call, shared } = &record
+        && let Some(former) = value_of(table.get(key.as_bytes(), now).as_deref())
+        && let Some(bytes) = prefix::complete(*prefix, former, &suffix.bytes)
+    {
+        let value = Some(Value { bytes, ..suffix.clone() });
+        return Record::Write { key: key.clone(), value, call: *call, shared: *shared };
+    }
+    record
 }
 
 fn stripe(key: &Key) -> usize {

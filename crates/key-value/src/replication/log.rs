@@ -5,6 +5,7 @@
 
 use std::collections::{HashMap, VecDeque};
 use std::sync::Arc;
+use std::time::Duration;
 
 use ahash::RandomState;
 use groupcache_cluster::simulation::{Rule, is_off, random_state};
@@ -14,14 +15,26 @@ use groupcache_store::value::Key;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
 
+use crate::layout::Protocol;
 use crate::layout::placement::{Nodes, Placement};
 use crate::replication::hot_copies::HotCopyDirectory;
+use crate::replication::prefix;
 use crate::replication::stream::{Draft, Queued, Stream, Ttl};
+use crate::replication::window::Window;
 use crate::table::Table;
 use crate::wire::command::CallId;
+use crate::wire::message::Prefix;
 
 /// The directory of hot copies may take this fraction of the group's memory.
 const DIRECTORY_SHARE: u64 = 32;
+
+/// O5: a backup starts a TTL when it gets the write. It gets the write again if the commit is later than usual by this
+/// fraction of the TTL, and by at least this time.
+const LATE_TTL_SHARE: u32 = 16;
+const MIN_LATENESS: Duration = Duration::from_millis(50);
+
+/// How often that may happen to one write, so that it commits even if a backup stays slow.
+const MAX_TTL_RESTARTS: u8 = 2;
 
 #[derive(Clone, Debug)]
 pub(crate) enum Change {
@@ -53,8 +66,22 @@ struct PendingWrite {
     number: u64,
     change: Change,
     call: Option<CallId>,
+    /// The number of the records that it waits for: its own, or that of a restart of its TTL.
+    awaited: u64,
     missing_acks: usize,
+    /// When it was last queued for its recipients.
+    sent: Instant,
+    ttl_restarts: u8,
     done: oneshot::Sender<()>,
+}
+
+impl PendingWrite {
+    /// True if a notable part of its TTL may have passed at a backup.
+    fn is_late(&self, round_trip: Duration, now: Instant) -> bool {
+        let Change::Write(Some(Draft { ttl: Ttl::Own(ttl), .. })) = self.change else { return false };
+        let tolerance = round_trip * 2 + MIN_LATENESS.max(ttl / LATE_TTL_SHARE);
+        now.saturating_duration_since(self.sent) > tolerance
+    }
 }
 
 pub(crate) struct Log {
@@ -69,10 +96,15 @@ pub(crate) struct Log {
 
 impl Log {
     pub(crate) fn new(table: Arc<Table>, placement: Arc<Placement>) -> Self {
+        let others = placement.layout.participants.len().saturating_sub(1);
+        let window = match placement.layout.protocol {
+            Protocol::V1 => Window::one_batch(),
+            Protocol::V2 => Window::sliding(table.contents().settings.max_bytes, others),
+        };
         Log {
             table,
             pending: HashMap::with_hasher(random_state()),
-            streams: placement.layout.participants.iter().map(|_| Stream::default()).collect(),
+            streams: placement.layout.participants.iter().map(|_| Stream::new(window.clone())).collect(),
             placement,
             hot_copies: HotCopyDirectory::default(),
             next_number: 1,
@@ -85,6 +117,10 @@ impl Log {
 
     pub(crate) fn stream(&self, node: usize) -> &Stream {
         &self.streams[node]
+    }
+
+    pub(crate) fn stream_mut(&mut self, node: usize) -> &mut Stream {
+        &mut self.streams[node]
     }
 
     /// The key's value after all pending writes.
@@ -122,7 +158,7 @@ impl Log {
     pub(crate) fn append(&mut self, key: &Key, change: Change, call: Option<CallId>, now: Instant) -> Commit {
         let number = self.next_number;
         self.next_number += 1;
-        let missing_acks = self.send(key, &change, call, number);
+        let missing_acks = self.send(key, &change, call, number, now);
         if missing_acks == 0 && !self.is_pending(key) {
             self.commit(key, change, call, now);
             return Commit::Done;
@@ -133,13 +169,22 @@ impl Log {
             self.table.write(key, draft.clone().map(|draft| draft.into_item(now)), now);
         }
         let (done, commit) = oneshot::channel();
-        let write = PendingWrite { number, change, call, missing_acks, done };
+        let write = PendingWrite {
+            number,
+            change,
+            call,
+            awaited: number,
+            missing_acks,
+            sent: now,
+            ttl_restarts: 0,
+            done,
+        };
         self.pending.entry(key.clone()).or_insert_with(|| VecDeque::with_capacity(1)).push_back(write);
         Commit::Pending(commit)
     }
 
     /// Queues the records of a change, and returns how many must be acknowledged.
-    fn send(&mut self, key: &Key, change: &Change, call: Option<CallId>, number: u64) -> usize {
+    fn send(&mut self, key: &Key, change: &Change, call: Option<CallId>, number: u64, now: Instant) -> usize {
         if matches!(change, Change::Keep) || self.streams.len() == 1 {
             return 0;
         }
@@ -148,8 +193,13 @@ impl Log {
         if let Change::Write(draft) = change {
             recipients = self.placement.recipients(hash);
             let is_shared = recipients.len() > 1;
+            let sent = draft.as_ref().filter(|_| !recipients.is_empty());
+            let prefix = sent.and_then(|draft| self.known_prefix(key, draft, now));
             for node in &recipients {
-                let write = Queued::Write { key: key.clone(), draft: draft.clone(), call, number, is_shared };
+                // The migration may not have copied the entry yet.
+                let prefix = prefix.filter(|_| !self.placement.newcomers(hash).contains(node));
+                let write =
+                    Queued::Write { key: key.clone(), draft: draft.clone(), call, number, is_shared, prefix };
                 self.streams[*node].push(write);
             }
         }
@@ -162,16 +212,47 @@ impl Log {
         if is_off(Rule::AwaitBackups) { 0 } else { recipients.len() + borrowers.len() }
     }
 
+    /// O9: the part of a new value that the backups should have.
+    fn known_prefix(&self, key: &Key, draft: &Draft, now: Instant) -> Option<Prefix> {
+        let new = draft.item.value()?;
+        if new.len() < prefix::MIN_BYTES || self.placement.layout.protocol == Protocol::V1 {
+            return None;
+        }
+        prefix::find(self.latest(key, now)?.item.value()?, new)
+    }
+
     /// Records that a node has received the first `count` records of its stream.
     pub(crate) fn acknowledge(&mut self, node: usize, count: usize, now: Instant) {
         for _ in 0..count {
             let Some(record) = self.streams[node].pop() else { return };
             let Some((key, number)) = record.write() else { continue };
             let Some(writes) = self.pending.get_mut(key) else { continue };
-            if let Ok(at) = writes.binary_search_by_key(&number, |write| write.number) {
-                writes[at].missing_acks -= 1;
+            let first = writes.partition_point(|write| write.awaited < number);
+            for write in writes.range_mut(first..).take_while(|write| write.awaited == number) {
+                write.missing_acks -= 1;
+            }
+            let round_trip = self.streams[node].round_trip();
+            let mut ready = writes.iter().take_while(|write| write.missing_acks == 0);
+            if ready.any(|write| write.is_late(round_trip, now)) && writes[0].ttl_restarts < MAX_TTL_RESTARTS
+            {
+                self.restart_ttl(key, now);
             }
             self.commit_ready(key, now);
+        }
+    }
+
+    /// O5: sends the key's last write again, which is the one that its backups hold, and lets all its pending writes
+    /// wait for that. Streams are ordered, so that acknowledgement covers the ones that they still lack.
+    fn restart_ttl(&mut self, key: &Key, now: Instant) {
+        let Some(last) = self.last_write(key).cloned() else { return };
+        let number = self.next_number;
+        self.next_number += 1;
+        let missing_acks = self.send(key, &last, None, number, now);
+        for write in self.pending.get_mut(key).into_iter().flatten() {
+            write.awaited = number;
+            write.missing_acks = missing_acks;
+            write.sent = now;
+            write.ttl_restarts += 1;
         }
     }
 
@@ -264,6 +345,13 @@ impl Log {
                 stream.into_notices().for_each(|notice| self.streams[node].push(notice));
             }
         }
+        // O10. A backup of release 0.2 could still tell an origin that it may send such a write again.
+        if !keeps_entries && before.placement.layout.protocol == Protocol::V2 {
+            for write in before.pending.into_values().flatten() {
+                let _ = write.done.send(());
+            }
+            return;
+        }
         let stays = |key: &Key| keeps_entries && self.placement.is_primary(xxh64(key.as_bytes()));
         let kept = before.pending.into_iter().filter(|(key, _)| stays(key));
         let mut writes: Vec<(Key, PendingWrite)> = kept
@@ -273,7 +361,9 @@ impl Log {
         writes.sort_unstable_by_key(|(_, write)| write.number);
         let keys: Vec<Key> = writes.iter().map(|(key, _)| key.clone()).collect();
         for (key, mut write) in writes {
-            write.missing_acks = self.send(&key, &write.change, write.call, write.number);
+            write.awaited = write.number;
+            write.sent = now;
+            write.missing_acks = self.send(&key, &write.change, write.call, write.number, now);
             self.pending.entry(key).or_default().push_back(write);
         }
         for key in &keys {

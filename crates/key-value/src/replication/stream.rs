@@ -10,14 +10,12 @@ use groupcache_store::value::Key;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
+use crate::replication::window::{InFlight, Window};
 use crate::wire::command::{CallId, Value};
-use crate::wire::message::Record;
+use crate::wire::message::{Prefix, Record};
 
-/// With this many bytes queued, writes that need the stream wait before they are evaluated.
+/// With this many bytes queued beyond the window, writes that need the stream wait before they are evaluated.
 const MAX_BYTES: usize = 4 << 20;
-
-/// The size of a batch, unless one record is larger. It is small enough to share a connection with heartbeats.
-const BATCH_BYTES: usize = 48 << 10;
 
 /// What a record costs apart from its key and value.
 const RECORD_BYTES: usize = 128;
@@ -64,6 +62,8 @@ pub(crate) enum Queued {
         call: Option<CallId>,
         number: u64,
         is_shared: bool,
+        /// The part of the value that is not sent.
+        prefix: Option<Prefix>,
     },
     Copy(Key, Item),
     /// With the number of the write that waits for it.
@@ -90,14 +90,28 @@ impl Queued {
         RECORD_BYTES + key.map_or(0, |key| key.as_bytes().len()) + item.map_or(0, Item::bytes)
     }
 
+    /// What the record takes of the window.
+    fn sent_bytes(&self) -> usize {
+        match self {
+            Queued::Write { prefix: Some(prefix), .. } => self.bytes() - prefix.bytes,
+            _ => self.bytes(),
+        }
+    }
+
     fn record(&self, now: Instant) -> Record {
         match self {
-            Queued::Write { key, draft, call, number, is_shared } => Record::Write {
-                key: key.clone(),
-                value: draft.clone().map(|draft| Value::of(&draft.into_item(now), now)),
-                call: *call,
-                shared: is_shared.then_some(*number),
-            },
+            Queued::Write { key, draft, call, number, is_shared, prefix } => {
+                let key = key.clone();
+                let value = draft.clone().map(|draft| Value::of(&draft.into_item(now), now));
+                let shared = is_shared.then_some(*number);
+                match (value, *prefix) {
+                    (Some(value), Some(prefix)) => {
+                        let suffix = Value { bytes: value.bytes.slice(prefix.bytes..), ..value };
+                        Record::Amend { key, prefix, suffix, call: *call, shared }
+                    }
+                    (value, _) => Record::Write { key, value, call: *call, shared },
+                }
+            }
             Queued::Copy(key, item) => Record::Copy(key.clone(), Value::of(item, now)),
             Queued::Invalidate(key, _) => Record::Invalidate(key.clone()),
             Queued::Notice(key, call) => Record::Notice(key.clone(), *call),
@@ -105,12 +119,21 @@ impl Queued {
     }
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Stream {
     /// The records that are not acknowledged.
     queue: VecDeque<Queued>,
     bytes: usize,
     acknowledged: u64,
+    /// The numbers of the writes that wait for these records.
+    writes: VecDeque<u64>,
+    window: Window,
+    /// The position after each batch in flight.
+    batch_ends: VecDeque<u64>,
+    in_flight_bytes: usize,
+    unsent_bytes: usize,
+    /// What has been acknowledged since the window was last adapted.
+    acknowledged_bytes: usize,
     /// True while the last attempt to send has failed.
     is_failing: bool,
     /// True if notices were dropped because the queue was full.
@@ -120,57 +143,136 @@ pub(crate) struct Stream {
 }
 
 impl Stream {
-    /// Notified when the empty stream gets a record.
+    pub(super) fn new(window: Window) -> Self {
+        Stream {
+            queue: VecDeque::new(),
+            bytes: 0,
+            acknowledged: 0,
+            writes: VecDeque::new(),
+            window,
+            batch_ends: VecDeque::new(),
+            in_flight_bytes: 0,
+            unsent_bytes: 0,
+            acknowledged_bytes: 0,
+            is_failing: false,
+            has_dropped_notices: false,
+            wake: Arc::default(),
+        }
+    }
+
+    /// Notified when a new record makes a batch due.
     pub(crate) fn signal(&self) -> Arc<Notify> {
         self.wake.clone()
     }
 
     pub(crate) fn push(&mut self, record: Queued) {
-        if matches!(record, Queued::Notice(..)) && self.bytes >= MAX_BYTES {
+        if matches!(record, Queued::Notice(..)) && self.is_full() {
             self.has_dropped_notices = true;
             return;
         }
-        if self.queue.is_empty() {
+        let was_due = self.is_batch_due();
+        self.bytes += record.bytes();
+        self.unsent_bytes += record.sent_bytes();
+        self.writes.extend(record.write().map(|(_, number)| number));
+        self.queue.push_back(record);
+        if !was_due && self.is_batch_due() {
             self.wake.notify_one();
         }
-        self.bytes += record.bytes();
-        self.queue.push_back(record);
     }
 
-    /// As many of the records that are not acknowledged as fit into a batch.
-    pub(crate) fn batch(&self, now: Instant) -> Vec<Record> {
+    fn is_batch_due(&self) -> bool {
+        let in_flight = InFlight { batches: self.batch_ends.len(), bytes: self.in_flight_bytes };
+        self.unsent_bytes > 0 && self.window.admits(in_flight, self.unsent_bytes)
+    }
+
+    /// Puts the next batch in flight, if one is due. Returns the position of its first record, and the records.
+    pub(crate) fn next_batch(&mut self, now: impl FnOnce() -> Instant) -> Option<(u64, Vec<Record>)> {
+        if !self.is_batch_due() {
+            return None;
+        }
+        let now = now();
+        let first = self.batch_ends.back().copied().unwrap_or(self.acknowledged);
+        let mut records = Vec::new();
         let mut bytes = 0;
-        let fits = |record: &&Queued| {
-            let is_first = bytes == 0;
-            bytes += record.bytes();
-            is_first || bytes <= BATCH_BYTES
-        };
-        self.queue.iter().take_while(fits).map(|record| record.record(now)).collect()
+        for record in self.queue.range((first - self.acknowledged) as usize..) {
+            if bytes > 0 && bytes + record.sent_bytes() > self.window.batch_bytes() {
+                break;
+            }
+            bytes += record.sent_bytes();
+            records.push(record.record(now));
+        }
+        self.batch_ends.push_back(first + records.len() as u64);
+        self.unsent_bytes -= bytes;
+        self.in_flight_bytes += bytes;
+        Some((first, records))
     }
 
     /// Removes the first record, which the receiver has acknowledged.
     pub(crate) fn pop(&mut self) -> Option<Queued> {
         let record = self.queue.pop_front()?;
         self.bytes -= record.bytes();
+        if self.batch_ends.is_empty() {
+            self.unsent_bytes -= record.sent_bytes();
+        } else {
+            self.in_flight_bytes -= record.sent_bytes();
+        }
+        self.acknowledged_bytes += record.sent_bytes();
         self.acknowledged += 1;
+        self.batch_ends.pop_front_if(|end| *end == self.acknowledged);
+        if record.write().is_some() {
+            self.writes.pop_front();
+        }
         self.is_failing = false;
-        if self.bytes < MAX_BYTES && std::mem::take(&mut self.has_dropped_notices) {
+        if !self.is_full() && std::mem::take(&mut self.has_dropped_notices) {
             self.push(Queued::Notice(None, None));
         }
         Some(record)
     }
 
+    /// Records how long the acknowledgement of the records that were just removed has taken.
+    pub(crate) fn note_round_trip(&mut self, time: Duration) {
+        let bytes = std::mem::take(&mut self.acknowledged_bytes);
+        self.window.note_acknowledged(bytes, self.in_flight_bytes + self.unsent_bytes, time);
+    }
+
+    /// The round trip of the idle link; zero until it is known.
+    pub(crate) fn round_trip(&self) -> Duration {
+        self.window.round_trip()
+    }
+
+    /// Starts again from the first record that is not acknowledged.
     pub(crate) fn note_failure(&mut self) {
         self.is_failing = true;
+        self.window.note_failure();
+        self.rewind();
+    }
+
+    /// O9: the same with complete values, because the receiver lacks the prefix of one.
+    pub(crate) fn resend_complete_values(&mut self) {
+        for record in &mut self.queue {
+            if let Queued::Write { prefix, .. } = record {
+                self.unsent_bytes += prefix.take().map_or(0, |prefix| prefix.bytes);
+            }
+        }
+        self.rewind();
+    }
+
+    fn rewind(&mut self) {
+        self.batch_ends.clear();
+        self.unsent_bytes += std::mem::take(&mut self.in_flight_bytes);
+    }
+
+    fn is_full(&self) -> bool {
+        self.bytes >= self.window.bytes() + MAX_BYTES
     }
 
     pub(crate) fn is_blocked(&self) -> bool {
-        self.is_failing || self.bytes >= MAX_BYTES
+        self.is_failing || self.is_full()
     }
 
     /// True if a migration should wait, so that writes do not queue behind its entries.
     pub(crate) fn is_busy(&self) -> bool {
-        self.bytes >= 2 * BATCH_BYTES
+        self.bytes >= self.window.bytes() + self.window.batch_bytes()
     }
 
     /// The positions of the records that are not acknowledged.
@@ -180,7 +282,7 @@ impl Stream {
 
     /// The number of the oldest write that the receiver may lack.
     pub(crate) fn oldest_write(&self) -> Option<u64> {
-        self.queue.iter().find_map(Queued::write).map(|(_, number)| number)
+        self.writes.front().copied()
     }
 
     /// The notices that the receiver may lack.

@@ -3,6 +3,7 @@
 //! postcard writes no field names, so a released message may only gain enum variants, at the end. Any other change
 //! needs a new [`FORMAT`].
 
+use std::cell::RefCell;
 use std::fmt;
 use std::time::Duration;
 
@@ -12,6 +13,7 @@ use groupcache_ring::Version;
 use groupcache_store::cache::Size;
 use groupcache_store::metadata::Metadata;
 use groupcache_store::value::Key;
+use postcard::ser_flavors::Flavor;
 use serde::de::{DeserializeOwned, Error, Visitor};
 use serde::{Deserialize, Deserializer, Serialize, Serializer};
 
@@ -21,16 +23,61 @@ const FORMAT: u8 = 1;
 /// Enough for a write of a short value.
 const INITIAL_CAPACITY: usize = 256;
 
+/// A decoded value of this size shares the buffer of its message.
+const SHARED_BYTES: usize = 4 << 10;
+
+thread_local! {
+    /// The message that is being decoded, if it is large. serde has no other way to pass it to a [`Blob`].
+    static MESSAGE: RefCell<Bytes> = const { RefCell::new(Bytes::new()) };
+}
+
 pub(crate) fn encode(message: &impl Serialize) -> Bytes {
+    let buffer = Buffer(Vec::with_capacity(INITIAL_CAPACITY));
     // Only a sequence of unknown length cannot be encoded, and no message has one.
-    postcard::to_extend(&(FORMAT, message), Vec::with_capacity(INITIAL_CAPACITY)).unwrap_or_default().into()
+    postcard::serialize_with_flavor(&(FORMAT, message), buffer).unwrap_or_default()
 }
 
-pub(crate) fn decode<T: DeserializeOwned>(bytes: &[u8]) -> Option<T> {
-    postcard::from_bytes(bytes.strip_prefix(&[FORMAT])?).ok()
+pub(crate) fn decode<T: DeserializeOwned>(message: &Bytes) -> Option<T> {
+    let fields = message.strip_prefix(&[FORMAT])?;
+    let is_large = message.len() >= SHARED_BYTES;
+    if is_large {
+        MESSAGE.set(message.clone());
+    }
+    let decoded = postcard::from_bytes(fields).ok();
+    if is_large {
+        MESSAGE.take();
+    }
+    decoded
 }
 
-/// Bytes that are encoded in one piece. Decoding copies them, so that they do not keep the message in memory.
+/// Leaves room after a large value, so that the fields after it do not make the buffer move.
+struct Buffer(Vec<u8>);
+
+impl Flavor for Buffer {
+    type Output = Bytes;
+
+    #[inline]
+    fn try_extend(&mut self, bytes: &[u8]) -> postcard::Result<()> {
+        if bytes.len() >= INITIAL_CAPACITY {
+            self.0.reserve(bytes.len() + INITIAL_CAPACITY);
+        }
+        self.0.extend_from_slice(bytes);
+        Ok(())
+    }
+
+    #[inline]
+    fn try_push(&mut self, byte: u8) -> postcard::Result<()> {
+        self.0.push(byte);
+        Ok(())
+    }
+
+    fn finalize(self) -> postcard::Result<Bytes> {
+        Ok(self.0.into())
+    }
+}
+
+/// Bytes that are encoded in one piece. Decoding copies short ones, so that they do not keep the message in memory.
+/// The store copies what it keeps.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(crate) struct Blob(pub(crate) Bytes);
 
@@ -56,7 +103,13 @@ impl Visitor<'_> for BlobVisitor {
     }
 
     fn visit_bytes<E>(self, bytes: &[u8]) -> Result<Blob, E> {
-        Ok(Blob(Bytes::copy_from_slice(bytes)))
+        if bytes.len() < SHARED_BYTES {
+            return Ok(Blob(Bytes::copy_from_slice(bytes)));
+        }
+        MESSAGE.with_borrow(|message| {
+            let is_part = message.as_ptr_range().contains(&bytes.as_ptr());
+            Ok(Blob(if is_part { message.slice_ref(bytes) } else { Bytes::copy_from_slice(bytes) }))
+        })
     }
 }
 
@@ -97,7 +150,9 @@ macro_rules! encoded {
 
 encoded! {
     Bytes as Blob: |bytes| Blob(bytes.clone()), |blob| Some(blob.0);
-    Key as Blob: |key| Blob(key.to_bytes()), |blob| Key::new(blob.0, usize::MAX).ok();
+    Key as Blob:
+        |key| Blob(key.to_bytes()),
+        |Blob(bytes)| Key::new(if bytes.len() < SHARED_BYTES { bytes } else { bytes.to_vec().into() }, usize::MAX).ok();
     Metadata as Blob:
         |metadata| Blob(Bytes::copy_from_slice(metadata.encoded())),
         |blob| Some(if blob.0.is_empty() { Metadata::NONE } else { Metadata::from_encoded(blob.0) });

@@ -4,14 +4,19 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_cluster::expiry::after;
-use groupcache_cluster::operation::{Action, AddError, Effect, Operation};
+use groupcache_cluster::operation::{Action, AddError, ETag, Effect, Operation};
+use groupcache_ring::hash::xxh64;
 use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::value::{Entry, Outcome};
 use serde::{Deserialize, Serialize};
 use tokio::time::Instant;
 
 use crate::layout::Instance;
+use crate::program::Program;
 use crate::wire::codec::{self, AddErrorFields, EffectFields, OperationFields};
+
+/// A shorter value costs less to send than its ETag.
+const MIN_OMITTED_BYTES: usize = 256;
 
 /// Identifies one attempt at a command. Each instance numbers its attempts in ascending order.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -40,6 +45,24 @@ pub(crate) enum Command {
     Fill(u64, Option<Value>),
 }
 
+/// Saves a command traffic. It has the same effect at a primary of release 0.2, which gets no hint.
+#[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) enum Hint {
+    /// For [`Command::Apply`]: the ETag of the former value is enough.
+    OmitFormer,
+    /// For [`Command::Update`]: this program decides as the caller would.
+    Run(Program),
+}
+
+impl Hint {
+    pub(crate) fn program(&self) -> Option<&Program> {
+        match self {
+            Hint::OmitFormer => None,
+            Hint::Run(program) => Some(program),
+        }
+    }
+}
+
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) enum Reply {
     Done,
@@ -61,19 +84,47 @@ pub(crate) enum Reply {
     NotApplied,
     /// The primary has lost its role, and the write may or may not have survived.
     Unknown,
+    /// In place of [`Reply::Effect`] after [`Hint::OmitFormer`].
+    FormerOmitted {
+        conditions_hold: bool,
+        #[serde(with = "codec")]
+        former: ETag,
+    },
+    /// The output of [`Hint::Run`].
+    Output(#[serde(with = "codec")] Bytes),
+}
+
+impl Reply {
+    /// Follows [`Hint::OmitFormer`].
+    pub(crate) fn omit_former(self) -> Self {
+        match self {
+            Reply::Effect(Effect { conditions_hold, former: Some(former), sum: None })
+                if former.len() >= MIN_OMITTED_BYTES =>
+            {
+                Reply::FormerOmitted { conditions_hold, former: ETag::of(&former) }
+            }
+            reply => reply,
+        }
+    }
 }
 
 /// How a command that arrives late could harm the writes that have overtaken it (O4).
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Hazard {
+    #[default]
     None,
     /// Additions commute with each other, so only other writes matter.
     Adds,
+    /// So do runs of the program with this hash: either order leaves the same value.
+    Runs(u64),
     Replaces,
 }
 
 impl Command {
-    pub(crate) fn hazard(&self) -> Hazard {
+    pub(crate) fn hazard(&self, program: Option<&Program>) -> Hazard {
+        if let Some(Program { code, is_read_only }) = program {
+            return if *is_read_only { Hazard::None } else { Hazard::Runs(xxh64(code)) };
+        }
         match self {
             Command::Apply(Operation { action: Action::Read, .. }, _) => Hazard::None,
             Command::Apply(Operation { action: Action::Add { .. }, conditions }, _)
@@ -88,8 +139,8 @@ impl Command {
     }
 
     /// True if the command may be sent again although it may have been carried out.
-    pub(crate) fn is_repeatable(&self) -> bool {
-        self.hazard() == Hazard::None && !matches!(self, Command::Fill(..))
+    pub(crate) fn is_repeatable(&self, program: Option<&Program>) -> bool {
+        self.hazard(program) == Hazard::None && !matches!(self, Command::Fill(..))
     }
 }
 

@@ -11,8 +11,9 @@ use serde::{Deserialize, Serialize};
 
 use crate::layout::{Epoch, Instance, Layout, Protocol, Shortage};
 
+use crate::results::Summary;
 use crate::wire::codec::{self, UpdateFields};
-use crate::wire::command::{CallId, Command, Reply, Value};
+use crate::wire::command::{CallId, Command, Hint, Reply, Value};
 use crate::wire::trailer::{self, Extended};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -43,6 +44,10 @@ pub(crate) enum Request {
     /// Reads a key, and asks to keep a hot copy.
     Borrow(Epoch, #[serde(with = "codec")] Key),
     List(Epoch, KeyRange),
+    /// Since protocol 2.
+    ForwardWith(Forward, Hint),
+    /// Reads a key without its value. Since protocol 2.
+    Summarize(#[serde(with = "codec")] Key),
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -58,12 +63,22 @@ pub(crate) enum Response {
         is_lent: bool,
     },
     Listed(KeyPage),
+    /// The receiver of a batch cannot apply a [`Record::Amend`].
+    LacksPrefix,
+    Summary(Option<Summary>),
 }
 
 impl Request {
     /// True if other calls wait for this one, so that it must not queue behind them.
     pub(crate) fn is_urgent(&self) -> bool {
-        !matches!(self, Request::Forward(_) | Request::Borrow(..) | Request::List(..))
+        !matches!(
+            self,
+            Request::Forward(_)
+                | Request::ForwardWith(..)
+                | Request::Summarize(_)
+                | Request::Borrow(..)
+                | Request::List(..)
+        )
     }
 }
 
@@ -251,6 +266,23 @@ pub(crate) enum Record {
     Invalidate(#[serde(with = "codec")] Key),
     /// Tells a listener of a committed write. `None`: it has missed some.
     Notice(#[serde(with = "codec")] Option<Key>, Option<CallId>),
+    /// A [`Record::Write`] whose value starts with the key's former one (O9). Since protocol 2.
+    Amend {
+        #[serde(with = "codec")]
+        key: Key,
+        prefix: Prefix,
+        /// The new value without that part.
+        suffix: Value,
+        call: Option<CallId>,
+        shared: Option<u64>,
+    },
+}
+
+/// Identifies a value that the receiver should have.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize)]
+pub(crate) struct Prefix {
+    pub(crate) bytes: usize,
+    pub(crate) hash: u64,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]

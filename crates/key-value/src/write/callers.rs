@@ -63,7 +63,7 @@ pub(crate) struct Waiting<'a> {
 }
 
 impl Waiting<'_> {
-    /// Ends the wait. Returns true if this is an update that cannot have been applied, because no decision was made.
+    /// Ends the wait. Returns true if this is an update whose caller has made no decision.
     pub(crate) fn cancel_undecided(self) -> bool {
         self.callers.state.lock().waiting.remove(&self.id.number).flatten().is_some()
     }

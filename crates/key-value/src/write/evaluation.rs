@@ -10,6 +10,7 @@ use tokio::time::Instant;
 
 use crate::fill_locks::{Acquisition, Contention, FillLocks, FillResult, LockState};
 use crate::layout::Epoch;
+use crate::program::Program;
 use crate::replication::log::{Change, Commit, Log};
 use crate::replication::stream::{Draft, Ttl};
 use crate::table::{Contents, TooLarge};
@@ -21,6 +22,8 @@ pub(crate) struct Job<'a> {
     pub(crate) epoch: Epoch,
     pub(crate) key: &'a Key,
     pub(crate) command: &'a Command,
+    /// Decides an update as its caller would.
+    pub(crate) program: Option<&'a Program>,
     /// `None` for a caller on this node that is asked nothing.
     pub(crate) id: Option<CallId>,
     /// `None` for a caller on this node.

@@ -10,13 +10,21 @@ use groupcache_store::value::Key;
 use tokio::sync::futures::Notified;
 use tokio::time::{Instant, timeout_at};
 
+use crate::layout::Protocol;
 use crate::node::{Node, SendError};
-use crate::wire::command::{CallId, Command, Hazard, Reply};
+use crate::wire::command::{CallId, Command, Hazard, Hint, Reply};
 use crate::wire::message::{Forward, Forwarded, Request, Response};
 use crate::write::callers::Decider;
 use crate::write::evaluation::Job;
 use crate::write::primary;
 use crate::write::router::{Hop, Route};
+
+/// What an atomic operation brings along with its command.
+pub(crate) struct Extras {
+    /// For [`Command::Update`].
+    pub(crate) decider: Option<Decider>,
+    pub(crate) hint: Option<Hint>,
+}
 
 /// Why a command has no reply.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -77,13 +85,16 @@ pub(crate) async fn run(
     node: &Node,
     key: &Key,
     command: &Command,
-    decider: Option<&Decider>,
+    extras: Option<&Extras>,
     deadline: Instant,
 ) -> Result<Reply, Failure> {
     let hash = xxh64(key.as_bytes());
+    let decider = extras.and_then(|extras| extras.decider.as_ref());
+    let hint = extras.and_then(|extras| extras.hint.as_ref());
+    let program = hint.and_then(Hint::program);
     let mut retries = Retries::new(node, deadline);
     loop {
-        if command.hazard() != Hazard::None {
+        if command.hazard(program) != Hazard::None {
             node.wait_for_cancellations().await;
         }
         let changed = node.replica.changed();
@@ -91,13 +102,15 @@ pub(crate) async fn run(
             Route::Local(epoch) => {
                 let waiting = decider.map(|decider| node.callers.register(Some(decider)));
                 let id = waiting.as_ref().map(|waiting| waiting.id);
-                primary::execute(node, Job { epoch, key, command, id, forwarder: None }, deadline).await.reply
+                primary::execute(node, Job { epoch, key, command, program, id, forwarder: None }, deadline)
+                    .await
+                    .reply
             }
-            Route::Remote(hop) => Box::pin(send(node, hop, key, command, decider, deadline)).await,
+            Route::Remote(hop) => Box::pin(send(node, hop, key, command, decider, hint, deadline)).await,
             Route::None => Reply::NotApplied,
         };
         match reply {
-            Reply::Unknown if !command.is_repeatable() && !is_off(Rule::AtMostOnce) => {
+            Reply::Unknown if !command.is_repeatable(program) && !is_off(Rule::AtMostOnce) => {
                 return Err(Failure::Unknown);
             }
             Reply::NotApplied | Reply::Unknown => {}
@@ -114,6 +127,7 @@ async fn send(
     key: &Key,
     command: &Command,
     decider: Option<&Decider>,
+    hint: Option<&Hint>,
     deadline: Instant,
 ) -> Reply {
     let waiting = node.callers.register(decider);
@@ -121,7 +135,12 @@ async fn send(
     let id = waiting.id;
     let epoch = hop.placement.layout.epoch;
     let sent = node.callers.clock_of(primary, node.now());
-    let request = Request::Forward(Forward { epoch, id, sent, key: key.clone(), command: command.clone() });
+    let hint = hint.filter(|_| hop.placement.layout.protocol != Protocol::V1);
+    let forward = Forward { epoch, id, sent, key: key.clone(), command: command.clone() };
+    let request = match hint {
+        Some(hint) => Request::ForwardWith(forward, hint.clone()),
+        None => Request::Forward(forward),
+    };
     let mut response = pin!(node.send(hop.member(), &request, deadline));
     let stalled = deadline.min(Instant::now() + node.timeout() * 3 / 4);
     let response = match timeout_at(stalled, &mut response).await {
@@ -140,7 +159,9 @@ async fn send(
             if response == Err(SendError::Lost) {
                 node.suspect(&hop.member().name);
             }
-            if waiting.cancel_undecided() || command.is_repeatable() {
+            // With a program, the primary may have decided without this node.
+            let program = hint.and_then(Hint::program);
+            if (waiting.cancel_undecided() && program.is_none()) || command.is_repeatable(program) {
                 return Reply::NotApplied;
             }
             match Box::pin(timeout_at(deadline, resolve_lost_write(node, &hop, key, command, id))).await {

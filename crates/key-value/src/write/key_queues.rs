@@ -25,8 +25,10 @@ pub(crate) struct KeyQueues {
 #[derive(Clone, Copy, Default)]
 struct LastArrivals {
     any: u64,
-    /// Of the writes other than additions.
-    replacing: u64,
+    /// The hazard of that write.
+    hazard: Hazard,
+    /// Of the writes that do not commute with it.
+    conflicting: u64,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,11 +46,9 @@ impl KeyQueues {
         }
         self.arrivals.resize(STRIPES, LastArrivals::default());
         let last = &mut self.arrivals[hash as usize % STRIPES];
-        let conflicting = if hazard == Hazard::Adds { last.replacing } else { last.any };
-        last.any = now;
-        if hazard == Hazard::Replaces {
-            last.replacing = now;
-        }
+        let commutes = hazard == last.hazard && hazard != Hazard::Replaces;
+        let conflicting = if commutes { last.conflicting } else { last.any };
+        *last = LastArrivals { any: now, hazard, conflicting };
         // A time in the future means that this node's clock was paused.
         if conflicting >= sent || sent > now { Arrival::Overtaken } else { Arrival::InOrder }
     }
@@ -75,6 +75,33 @@ impl KeyQueues {
             None => drop(self.queues.remove(&hash)),
             Some(next) if at == 0 => next.notify_one(),
             Some(_) => {}
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::Arrival::{InOrder, Overtaken};
+    use super::*;
+    use crate::wire::command::Hazard::{Adds, Replaces, Runs};
+
+    #[test]
+    fn o4_a_write_is_overtaken_by_any_that_does_not_commute_with_it() {
+        let cases: &[(&[Hazard], Hazard, Arrival)] = &[
+            (&[Adds, Adds], Adds, InOrder),
+            (&[Runs(1), Hazard::None], Runs(1), InOrder),
+            (&[Runs(2)], Runs(1), Overtaken),
+            (&[Runs(1)], Adds, Overtaken),
+            (&[Replaces], Replaces, Overtaken),
+            (&[Replaces, Runs(1), Runs(1)], Runs(1), Overtaken),
+        ];
+        for (since_it_was_sent, late, expected) in cases {
+            let mut queues = KeyQueues::default();
+            queues.arrive(0, Replaces, 1, 1);
+            for hazard in *since_it_was_sent {
+                queues.arrive(0, *hazard, 3, 3);
+            }
+            assert_eq!(queues.arrive(0, *late, 2, 4), *expected, "{late:?} after {since_it_was_sent:?}");
         }
     }
 }

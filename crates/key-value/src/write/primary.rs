@@ -1,6 +1,9 @@
 //! The steps of a command at its key's primary: admission, evaluation, and the wait for its commit.
 
+use bytes::Bytes;
+use groupcache_cluster::operation::Update;
 use groupcache_cluster::simulation::random_state;
+use groupcache_store::metadata::Item;
 use tokio::time::{Instant, timeout_at};
 
 use crate::fill_locks::{Contention, LockState};
@@ -55,12 +58,25 @@ async fn evaluate_queued(
     }
     place.reach_front().await;
     let mut decision = None;
+    let mut output = None;
     if let Command::Update(_) = job.command {
         // The command stays at the front meanwhile, so no write comes between the read and the decision.
         let latest = when_unblocked(node, || place.try_read()).await?;
-        decision = Some(ask_for_decision(node, job, latest).await?);
+        let present = versioned(&latest, node.now());
+        let update = match run_program(node, job, present.as_ref()) {
+            Some((update, bytes)) => {
+                output = Some(bytes);
+                update
+            }
+            None => ask_for_decision(node, job, present).await?,
+        };
+        decision = Some(Decision { update, shown: latest.draft });
     }
-    when_unblocked(node, || place.try_evaluate(&mut decision)).await
+    let mut evaluated = when_unblocked(node, || place.try_evaluate(&mut decision)).await?;
+    if let Some(output) = output.filter(|_| evaluated.reply == Reply::Done) {
+        evaluated.reply = Reply::Output(output);
+    }
+    Ok(evaluated)
 }
 
 /// O4: the write that has overtaken this one may be from the same caller, who has timed out and written a newer value
@@ -74,31 +90,36 @@ async fn confirm_caller(node: &Node, job: &Job<'_>) -> Result<(), NotApplied> {
     }
 }
 
-/// Shows the key's value to the caller of an update.
-async fn ask_for_decision(node: &Node, job: &Job<'_>, latest: Latest) -> Result<Decision, NotApplied> {
-    let id = job.id.ok_or(NotApplied)?;
-    let now = node.now();
-    let mut item = latest.draft.clone().map(|draft| draft.into_item(now));
-    // The version tells an entry from an equal one that was stored later. Stamps are local to the primary, and a write
-    // that has not committed has none.
-    let version = match item.as_ref().and_then(|item| item.source_version) {
+/// The entry that an update is shown. Its version tells it from an equal one that was stored later.
+fn versioned(latest: &Latest, now: Instant) -> Option<Item> {
+    let mut item = latest.draft.clone()?.into_item(now);
+    // Stamps are local to the primary, and a write that has not committed has none.
+    item.source_version = Some(match item.source_version {
         Some(stamp) => stamp ^ latest.primary,
         None => random_state().hash_one(0u8),
+    });
+    Some(item)
+}
+
+/// Decides another node's update here, if this process can. Returns the decision and the program's output.
+fn run_program(node: &Node, job: &Job<'_>, present: Option<&Item>) -> Option<(Update, Bytes)> {
+    let program = job.forwarder.and(job.program)?;
+    let interpreter = node.interpreter.get()?.upgrade()?;
+    interpreter.run(&program.code, &node.address, job.key, present.map(|item| &item.entry))
+}
+
+/// Shows the key's value to the caller of an update.
+async fn ask_for_decision(node: &Node, job: &Job<'_>, present: Option<Item>) -> Result<Update, NotApplied> {
+    let id = job.id.ok_or(NotApplied)?;
+    let Some(forwarder) = job.forwarder else {
+        return node.callers.decide(id, present).await.ok_or(NotApplied);
     };
-    if let Some(item) = &mut item {
-        item.source_version = Some(version);
+    let version = present.as_ref().and_then(|item| item.source_version).unwrap_or_default();
+    let request = Request::Decide(id, present.map(|item| Value::of(&item, node.now())), version);
+    match ask_origin(node, forwarder, request).await? {
+        Response::Decision(update) => Ok(update),
+        _ => Err(NotApplied),
     }
-    let update = match job.forwarder {
-        None => node.callers.decide(id, item).await.ok_or(NotApplied)?,
-        Some(forwarder) => {
-            let request = Request::Decide(id, item.map(|item| Value::of(&item, now)), version);
-            match ask_origin(node, forwarder, request).await? {
-                Response::Decision(update) => update,
-                _ => return Err(NotApplied),
-            }
-        }
-    };
-    Ok(Decision { update, shown: latest.draft })
 }
 
 /// Other commands of the key wait for this answer, so a node that has failed to give one is not asked again.

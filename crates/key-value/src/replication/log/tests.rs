@@ -10,6 +10,7 @@ use super::*;
 use crate::layout::Layout;
 use crate::layout::fixtures::{SECOND, instance, layout, slots};
 use crate::wire::command::Value;
+use crate::wire::message::Record;
 
 use Fate::{Abandoned, Committed, Pending};
 use Step::*;
@@ -56,7 +57,7 @@ fn settings() -> Settings {
 }
 
 fn placement(number: u64, edit: fn(&mut Layout)) -> Arc<Placement> {
-    let mut layout = Layout { current: slots("ab"), ..layout(number, "abcd") };
+    let mut layout = Layout { current: slots("ab"), protocol: Protocol::V2, ..layout(number, "abcd") };
     edit(&mut layout);
     Arc::new(Placement::new(layout, instance('a'), &settings()))
 }
@@ -179,15 +180,49 @@ fn o5_a_ttl_starts_when_its_write_commits() {
     let inherited = SetWith(Ttl::Inherited(SECOND * 10));
     let ack = Ack(BACKUP);
     let cases: &[(&str, &[Step], f64)] = &[
-        ("a slow backup", &[own, WaitSeconds(60), ack], 10.0),
-        ("a new TTL", &[own, own, ack, WaitSeconds(3), ack], 10.0),
-        ("the TTL of an earlier write", &[own, inherited, WaitSeconds(60), ack, WaitSeconds(3), ack], 7.0),
+        ("a slow backup", &[own, WaitSeconds(60), ack, ack], 10.0),
+        ("a new TTL", &[own, own, ack, WaitSeconds(3), ack, ack], 10.0),
+        ("the TTL of an earlier write", &[own, inherited, ack, WaitSeconds(3), ack], 7.0),
+        ("the same with a slow backup", &[own, inherited, WaitSeconds(60), ack, ack, ack], 10.0),
     ];
     for (case, steps, seconds) in cases {
         let primary = Primary::after(steps);
         let remaining = primary.visible().unwrap().remaining(primary.now).unwrap();
         assert_eq!(remaining.as_secs_f64().round(), *seconds, "{case}");
     }
+}
+
+#[test]
+fn o5_a_backup_gets_a_write_again_if_much_of_its_ttl_has_passed_there() {
+    let own = SetWith(Ttl::Own(SECOND * 10));
+    let wait = WaitSeconds(3);
+    let ack = Ack(BACKUP);
+    assert_commits(&[
+        ("late", &[own, wait, ack], &[Pending], ""),
+        ("sent again", &[own, wait, ack, ack], &[Committed], "value"),
+        ("a long TTL", &[SetWith(Ttl::Own(SECOND * 3600)), wait, ack], &[Committed], "value"),
+        ("always late", &[own, wait, ack, wait, ack, wait, ack], &[Committed], "value"),
+        ("a later write", &[own, Set("2"), wait, ack, ack, ack], &[Committed, Committed], "2"),
+        (
+            "a new layout",
+            &[own, Set("2"), wait, ack, NextLayout(SAME_NODES), ack],
+            &[Committed, Pending],
+            "value",
+        ),
+    ]);
+}
+
+#[test]
+fn o9_o10_nodes_of_release_0_2_get_complete_values_and_no_write_commits_with_a_flush() {
+    let large = Set("x".repeat(prefix::MIN_BYTES).leak());
+    let old = NextLayout(|layout| layout.protocol = Protocol::V1);
+    for (layout, is_amended) in [(NextLayout(SAME_NODES), true), (old, false)] {
+        let mut primary = Primary::after(&[layout, large, Ack(BACKUP), large]);
+        let (_, records) = primary.log.stream_mut(BACKUP).next_batch(Instant::now).unwrap();
+        assert_eq!(matches!(records[..], [Record::Amend { .. }]), is_amended);
+    }
+    let flush = NextLayout(|layout| layout.generation = layout.epoch);
+    assert_commits(&[("the group is flushed", &[old, Set("1"), flush], &[Abandoned], "")]);
 }
 
 #[test]
@@ -202,7 +237,7 @@ fn a_pending_write_outlasts_its_layout_if_its_primary_and_the_entries_do() {
         ("a new replica lacks it", &[Set("1"), migration, Ack(BACKUP)], &[Pending], ""),
         ("a new replica has it", &[Set("1"), migration, Ack(BACKUP), Ack(NEWCOMER)], &[Committed], "1"),
         ("the primary is replaced", &[Set("1"), primary_fails], &[Abandoned], ""),
-        ("the group is flushed", &[Set("1"), flush], &[Abandoned], ""),
+        ("it is ordered before a Flush", &[Set("1"), flush], &[Committed], ""),
     ]);
 }
 
@@ -216,7 +251,7 @@ fn l4_a_copied_entry_never_follows_a_newer_write() {
     ];
     for (case, steps, records) in cases {
         let primary = Primary::after(&[&[Set("1"), Ack(BACKUP), NextLayout(MIGRATION)], *steps].concat());
-        assert_eq!(primary.log.stream(NEWCOMER).batch(primary.now).len(), *records, "{case}");
+        assert_eq!(primary.log.stream(NEWCOMER).unacknowledged().count(), *records, "{case}");
     }
 }
 

@@ -81,10 +81,19 @@ fn the_encoding_is_that_of_format_1() {
 fn truncated_messages_are_rejected_and_damaged_ones_cause_no_panic() {
     for bytes in requests().iter().map(encode) {
         for at in 0..bytes.len() {
-            assert_eq!(decode::<Request>(&bytes[..at]), None);
+            assert_eq!(decode::<Request>(&bytes.slice(..at)), None);
             let mut damaged = bytes.to_vec();
             damaged[at] = !damaged[at];
-            assert_ne!(decode::<Request>(&damaged), decode(&bytes));
+            assert_ne!(decode::<Request>(&damaged.into()), decode(&bytes));
         }
     }
+}
+
+#[test]
+fn a_large_value_is_decoded_without_a_copy() {
+    let message = encode(&Value::new(vec![7; 1 << 20].into(), Metadata::NONE, None));
+    let value: Value = decode(&message).unwrap();
+    assert!(message.as_ptr_range().contains(&value.bytes.as_ptr()));
+    drop(value);
+    assert!(message.is_unique(), "the decoder has kept the message");
 }
