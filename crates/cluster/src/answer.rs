@@ -1,8 +1,9 @@
 //! The origin, result and errors of a Get.
 
 use groupcache_store::metadata::{Item, Metadata};
-use groupcache_store::value::Entry;
+use groupcache_store::value::{Entry, Outcome};
 use thiserror::Error;
+use tokio::time::Instant;
 
 use crate::loader::{LoadError, SourceError, SourceStatus};
 
@@ -55,13 +56,15 @@ pub struct Served {
     pub metadata: Metadata,
     /// True if the entry came from a cache, on this node or another. Owners of older releases do not report their hits.
     pub is_hit: bool,
+    /// True if "no such key" only means that the key is not cached, and that no caller has loaded it.
+    pub lacks_getter: bool,
 }
 
 impl Served {
     /// An answer with this item. It is a hit unless it comes from the loader.
     #[must_use]
     pub fn new(Item { entry, metadata }: Item, source: Source, keep: bool) -> Self {
-        Served { entry, source, keep, metadata, is_hit: source != Source::Loader }
+        Served { entry, source, keep, metadata, is_hit: source != Source::Loader, lacks_getter: false }
     }
 
     /// An answer with this item from a cache.
@@ -69,7 +72,16 @@ impl Served {
     #[inline(always)]
     #[must_use]
     pub fn hit(Item { entry, metadata }: Item, source: Source, keep: bool) -> Self {
-        Served { entry, source, keep, metadata, is_hit: true }
+        Served { entry, source, keep, metadata, is_hit: true, lacks_getter: false }
+    }
+
+    /// The answer for a key that no caller has loaded. It has expired, so that nobody caches it.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn without_getter(now: Instant) -> Self {
+        let entry =
+            Entry { outcome: Outcome::NotFound, loaded: now, expires: Some(now), source_version: None };
+        Served { lacks_getter: true, ..Served::new(entry.into(), Source::Loader, false) }
     }
 
     /// Bytes of the value and the metadata.
@@ -90,7 +102,7 @@ impl Served {
 impl From<Answer> for Served {
     fn from(Answer { entry, source, keep }: Answer) -> Self {
         let is_hit = !matches!(source, Source::Peer | Source::Loader);
-        Served { entry, source, keep, metadata: Metadata::NONE, is_hit }
+        Served { entry, source, keep, metadata: Metadata::NONE, is_hit, lacks_getter: false }
     }
 }
 

@@ -8,6 +8,7 @@
 //! * [`replica`]: fill locks, and the key-value messages of release 0.1.
 //! * [`settings`], [`answer`], [`failure`], [`budget`], [`loader`], [`operation`], [`stats`], [`explanation`],
 //!   [`prediction`], [`selector`]: the types in the interface of a group.
+//! * [`caller`]: the loader that asks waiting applications.
 //! * [`hot`]: which keys get a hot copy. [`expiry`]: TTLs. [`purges`]: purge notifications for client-side caches.
 //! * [`maintenance`]: frees a group's expired entries in the background.
 //! * [`hit`], [`key_list`]: the results and the keys of the fast path. [`activity`]: hot keys and recent loads.
@@ -17,6 +18,7 @@
 pub mod activity;
 pub mod answer;
 pub mod budget;
+pub mod caller;
 pub mod clock;
 mod deprecated;
 pub mod expiry;

@@ -25,6 +25,12 @@ pub trait Loader: Send + Sync + 'static {
         true
     }
 
+    /// Lets this project's crates recognize their own loaders. A wrapper passes the call on.
+    #[doc(hidden)]
+    fn as_any(&self) -> Option<&dyn std::any::Any> {
+        None
+    }
+
     /// Admission control: waits until the load may be sent. Until then the load is cancelled with its last waiter,
     /// without reaching the source. Only loaders that limit their concurrency need to implement this. The future is
     /// dropped when no Get waits any more: by `request.deadline`, unless a Get with a later deadline joins.

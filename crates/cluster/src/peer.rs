@@ -23,7 +23,7 @@ mod requests;
 pub use requests::{
     BarRequest, ClientCopies, FetchManyRequest, FetchOutcome, FetchRequest, HeartbeatOutcome, HeartbeatReply,
     HeartbeatRequest, KeyValueAnswer, KeyValueRequest, KeysRequest, PeekManyRequest, PeekRequest, PurgeAck,
-    PurgeRequest, PurgeTarget, RemoveId, StoreRequest,
+    PurgeRequest, PurgeTarget, RelayRequest, RemoveId, StoreRequest,
 };
 
 /// Declares each request with the type of its answer, and its name in metrics.
@@ -214,6 +214,17 @@ pub trait Peers: Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<Page, PageError>> {
         let _ = (peer, call);
         Box::pin(std::future::ready(Err(PageError::Unsupported)))
+    }
+
+    /// Like [`Request::FetchMany`], but `peer` may have this node's clients load the keys.
+    fn relay<'a>(
+        &'a self,
+        peer: &'a Member,
+        call: Call<RelayRequest>,
+    ) -> BoxFuture<'a, Result<Vec<FetchOutcome>, PeerError>> {
+        let _ = call;
+        let why = format!("this process cannot relay loads of {}", peer.name);
+        Box::pin(std::future::ready(Err(PeerError::Refused(why.into()))))
     }
 }
 

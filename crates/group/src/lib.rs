@@ -49,7 +49,7 @@
 //! API, and neither do the methods of `Group` that take or return their types.
 //!
 //! * [`groups`]: all groups of a node. [`pool`]: the memory that they share.
-//! * [`named`]: how peer requests identify a group.
+//! * [`named`]: how peer requests identify a group. [`caller`]: loads by the applications that ask for a key.
 //! * [`peer`]: the peer protocol. [`replica`]: fill locks, and the key-value messages of release 0.1.
 //! * [`view`]: a membership as seen from one node. [`leases`]: read leases and fencing. [`clock`]: their clock.
 //! * [`purges`]: purge notifications for client-side caches. [`roles`]: what key-value groups know of their process.
@@ -70,6 +70,7 @@
 //!
 //! The library does no I/O, and knows nothing of Kubernetes, environment variables or wire formats.
 
+pub mod caller;
 mod deprecated;
 mod dispatch;
 pub mod group;

@@ -39,6 +39,7 @@ mod many;
 mod parked;
 mod pending_answer;
 mod permits;
+mod relay;
 mod roles;
 
 /// Maximum number of keys in one GetMany or RemoveMany.

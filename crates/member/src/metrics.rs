@@ -13,7 +13,7 @@ groupcache_process::metrics! {
                     "call",
                     &[
                         "fetch", "fetch_many", "purge", "store", "peek", "peek_many", "key_value", "ask", "keys_of", "beat", "bar",
-                        "snapshot", "announce", "follow", "describe", "list_page",
+                        "snapshot", "announce", "follow", "describe", "list_page", "relay",
                     ],
                 ),
                 ("code", &["ok", "unreachable", "refused", "deadline"]),

@@ -10,7 +10,9 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use groupcache_group::clock::Clock;
 use groupcache_group::handoff::{Page, PageError, PageRequest};
-use groupcache_group::peer::{Answer, Call, KeyValueAnswer, PeerError, Peers, Reply, Request};
+use groupcache_group::peer::{
+    Answer, Call, FetchOutcome, KeyValueAnswer, PeerError, Peers, RelayRequest, Reply, Request,
+};
 use groupcache_group::trace::{self, Headers, KeyValue, Span, SpanKind};
 use groupcache_ports::dialing::Dialer;
 use groupcache_proto::cluster::{self as wire, SignedSnapshot};
@@ -37,6 +39,7 @@ mod key_value;
 mod lane;
 mod links;
 mod many;
+mod relay;
 mod requests;
 mod stream_calls;
 mod stream_error;
@@ -138,7 +141,8 @@ impl TonicPeers {
         self.links.with_process(member, see)
     }
 
-    fn start_call<'a>(&'a self, peer: &'a Member, call: Call) -> BoxFuture<'a, Result<Reply, PeerError>> {
+    /// Splits a call into its destination and its request.
+    fn target<'a, R>(&'a self, peer: &'a Member, call: Call<R>) -> (Target<'a>, R) {
         let Call { group, version, deadline, request } = call;
         let link = self.links.with_process(peer, |boot, address| self.links.to(boot, address));
         let to = Target {
@@ -150,6 +154,11 @@ impl TonicPeers {
             deadline,
             trace: Headers::current(),
         };
+        (to, request)
+    }
+
+    fn start_call<'a>(&'a self, peer: &'a Member, call: Call) -> BoxFuture<'a, Result<Reply, PeerError>> {
+        let (to, request) = self.target(peer, call);
         match request {
             // Fetches are most of the calls, so they get their own small future.
             Request::Fetch(request) => Box::pin(async move {
@@ -284,6 +293,15 @@ impl Peers for TonicPeers {
             span.note_result(&reply);
             reply
         })
+    }
+
+    fn relay<'a>(
+        &'a self,
+        peer: &'a Member,
+        call: Call<RelayRequest>,
+    ) -> BoxFuture<'a, Result<Vec<FetchOutcome>, PeerError>> {
+        let (to, request) = self.target(peer, call);
+        Box::pin(async move { relay::fetch_or_relay(&to, request).await })
     }
 
     fn list_page<'a>(

@@ -1,7 +1,7 @@
 //! Converts calls between nodes, and their responses, to and from wire messages.
 //!
 //! * `fetches`, `invalidation`, `handoff` and `key_value`: requests with a dedicated message.
-//! * `pages`: the messages of the handoff service.
+//! * `pages`: the messages of the handoff service. `relay`: those of the relay service.
 //! * `metadata`: what the source says about an entry or a load, as a part of those messages.
 
 use std::time::Duration;
@@ -28,6 +28,7 @@ mod invalidation;
 mod key_value;
 mod metadata;
 pub(crate) mod pages;
+pub(crate) mod relay;
 
 /// Larger values use a separate call on another connection, so that they do not delay small responses.
 pub(crate) const LARGE_BYTES: usize = 64 << 10;

@@ -11,7 +11,7 @@ use futures::future::join_all;
 use groupcache_cluster::answer::{GetError, Origin, Served, Source};
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::hot::RecentKeys;
-use groupcache_cluster::peer::{FetchManyRequest, FetchOutcome, FetchRequest, PeerError};
+use groupcache_cluster::peer::{FetchManyRequest, FetchOutcome, FetchRequest, PeerError, RelayRequest};
 use groupcache_cluster::rules;
 use groupcache_cluster::stats::Count;
 use groupcache_cluster::view::{Place, View};
@@ -254,14 +254,24 @@ impl Fetches {
         deadline: Instant,
     ) -> Result<Vec<FetchOutcome>, PeerError> {
         let version = context.view.version();
-        if let [alone] = misses {
+        let loader = self.cache.state.load().caller_loader().cloned();
+        let loader = loader.filter(|loader| misses.iter().any(|miss| loader.has_getter(&miss.request.key)));
+        if let ([alone], None) = (misses, &loader) {
             let call =
                 self.cache.call_to_peer(version, deadline, FetchRequest { key: alone.request.key.clone() });
             return Ok(vec![self.cache.peers.ask(owner, call).await?.answer]);
         }
-        let keys = misses.iter().map(|miss| miss.request.key.clone()).collect();
-        let call = self.cache.call_to_peer(version, deadline, FetchManyRequest { keys });
-        let outcomes = self.cache.peers.ask(owner, call).await?.answer;
+        let fetch = FetchManyRequest { keys: misses.iter().map(|miss| miss.request.key.clone()).collect() };
+        let outcomes = match loader {
+            Some(loader) => {
+                let early_refresh_percent = self.cache.settings().early_refresh_percent;
+                let request = RelayRequest { fetch, loader, early_refresh_percent };
+                self.cache.peers.relay(owner, self.cache.call_to_peer(version, deadline, request)).await?
+            }
+            None => {
+                self.cache.peers.ask(owner, self.cache.call_to_peer(version, deadline, fetch)).await?.answer
+            }
+        };
         let keys = misses.len();
         if (1..=keys).contains(&outcomes.len()) {
             return Ok(outcomes);

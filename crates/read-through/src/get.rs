@@ -12,10 +12,13 @@ use tokio::time::Instant;
 use crate::cache::LocalCache;
 use crate::fetch::{FetchContext, Fetches};
 use crate::load::Loads;
-use crate::miss::{KeyRequest, PendingGet, answer_rejected, is_outdated, key_requests, wait};
+use crate::miss::{KeyRequest, PendingGet, answer_rejected, is_outdated, key_requests, lacks_getter, wait};
 use crate::owners::is_mine;
 use crate::recorder::{FlightResult, count_for_answer};
 use crate::refresh::Refreshes;
+
+/// How often a Get starts over for a getter. Once is normally enough; the limit is for an owner that ignores getters.
+const MAX_GETTER_RESTARTS: usize = 8;
 
 /// Decides whether a key is served stale, loaded or fetched.
 pub(crate) struct Gets {
@@ -68,6 +71,8 @@ impl Gets {
 
     /// Waits for a Get's flight, and starts over if a purge of a tag or prefix has outdated its result. The next flight
     /// starts after the Get, so further purges cannot starve it.
+    ///
+    /// It also starts over if the flight has found no getter, and one has been offered since.
     pub(crate) async fn wait(
         &self,
         mut pending: PendingGet,
@@ -75,9 +80,24 @@ impl Gets {
         deadline: Instant,
     ) -> (FlightResult, Count) {
         let started = pending.waiter().map(|waiter| waiter.checkpoint).unwrap_or_default();
+        let key = pending.waiter().map(|waiter| waiter.key().clone());
+        let mut getter_restarts = 0;
         loop {
             let late_join = pending.waiter().and_then(|waiter| waiter.late_join(started));
             let (result, end) = wait(&self.cache, pending, deadline).await;
+            if let Some(key) = &key
+                && lacks_getter(&self.cache, &result)
+            {
+                if getter_restarts < MAX_GETTER_RESTARTS && self.cache.state.load().has_getter(key) {
+                    getter_restarts += 1;
+                    pending = self.join_flight(key.clone(), origin, deadline);
+                    continue;
+                }
+                let miss = Served::without_getter(self.cache.leases.clock().now());
+                let end = count_for_answer(&miss);
+                // A peer needs the error, because it may have a getter.
+                return (if origin == Origin::Client { Ok(miss) } else { result }, end);
+            }
             match late_join.filter(|join| is_outdated(&self.cache, join, &result)) {
                 Some(join) => pending = self.join_flight(join.key, origin, deadline),
                 None => return (result, end),

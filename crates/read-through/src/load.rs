@@ -238,6 +238,9 @@ impl Loads {
                 let (answer, not_kept) = self.keep_loaded(&miss.request, &sent, loaded, metadata);
                 (Ok(answer), not_kept)
             }
+            Err(error) if self.cache.state.load().is_no_getter(&error.error) => {
+                return finish_miss(&self.cache, miss, Err(error.into()));
+            }
             Err(error) => {
                 let shed = matches!(error.error, LoadError::Overloaded { .. });
                 self.cache.count(if shed { Count::LoadsShed } else { Count::LoadFailures });

@@ -160,6 +160,11 @@ pub(crate) fn is_outdated(cache: &LocalCache, join: &LateJoin, result: &FlightRe
     })
 }
 
+/// True if a flight has ended because no caller has loaded its key.
+pub(crate) fn lacks_getter(cache: &LocalCache, result: &FlightResult) -> bool {
+    matches!(result, Err(ServeError { error: GetError::Load(error), .. }) if cache.state.load().is_no_getter(error))
+}
+
 /// The error for a flight that would exceed the limit. Counts it.
 pub(crate) fn overloaded(cache: &LocalCache, what: &str) -> GetError {
     cache.count(Count::LoadsShed);
@@ -185,6 +190,10 @@ pub(crate) fn finish_miss(
     Miss { request, flight, stale, .. }: Miss,
     result: FlightResult,
 ) {
+    // A stale entry would keep a Get that has just joined from running its getter.
+    if lacks_getter(cache, &result) {
+        return flight.finish(result);
+    }
     let now = || cache.leases.clock().now();
     flight.finish(result.or_else(|error| {
         if !error.status.is_about_key {

@@ -7,6 +7,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use groupcache_cluster::answer::{Answer, GetError, Origin, ServeError, Served};
 use groupcache_cluster::budget::ValueBudget;
+use groupcache_cluster::caller::CallerLoader;
 use groupcache_cluster::explanation::{Explanation, FailedRemove, HotKey};
 use groupcache_cluster::failure::{RemoveError, SetError};
 use groupcache_cluster::handoff::{Page, PageRequest, Progress};
@@ -177,6 +178,12 @@ impl ReadThrough {
     #[must_use]
     pub fn settings(&self) -> Arc<Settings> {
         self.cache.settings()
+    }
+
+    /// The loader, if the group's callers load its values.
+    #[must_use]
+    pub fn caller_loader(&self) -> Option<CallerLoader> {
+        self.cache.state.load().caller_loader().cloned()
     }
 
     /// The current view.

@@ -7,11 +7,13 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::FutureExt;
 use groupcache_cluster::answer::{Origin, Served, Source};
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::stats::Count;
 use groupcache_store::value::Key;
 use tokio::sync::Semaphore;
+use tokio::task::coop::unconstrained;
 use tokio::time::Instant;
 
 use crate::cache::LocalCache;
@@ -72,8 +74,9 @@ impl Refreshes {
             }
             return Some(found.answer(now));
         }
-        // A stale entry in main is not used if another node owns the key now: that node refreshes it.
-        let usable = is_mine || !main;
+        // A stale entry in main is not used if another node owns the key now: that node refreshes it. A Get with a
+        // getter has to reach the owner, which answers at once and needs the getter for its refresh.
+        let usable = is_mine || (!main && !state.has_getter(key));
         let limit = stale_while_revalidate(&state.settings, &found.entry.metadata());
         if usable && found.entry.freshness.is_stale_within(limit, now) {
             self.refresh(key, &found, now);
@@ -84,6 +87,11 @@ impl Refreshes {
 
     /// Starts a refresh of a cached entry if one is due.
     fn refresh(self: &Arc<Self>, key: &Key, found: &FoundEntry, now: Instant) {
+        let mine = self.cache.view().is_some_and(|view| is_mine(&view, key));
+        // A refresh that must fail would postpone that of the next caller with a getter.
+        if mine && self.cache.state.load().caller_loader().is_some_and(|loader| !loader.has_getter(key)) {
+            return;
+        }
         let time = self.cache.settings().load_timeout.saturating_add(FETCH_MARGIN);
         if !self.cache.state.load().cache_of(found).claim_refresh(&found.entry, time, now) {
             return;
@@ -93,7 +101,6 @@ impl Refreshes {
             self.postpone_refresh(found, SOURCE_RETRY_PAUSE, now);
             return;
         };
-        let mine = self.cache.view().is_some_and(|view| is_mine(&view, key));
         let pause = if mine { SOURCE_RETRY_PAUSE } else { OWNER_RETRY_PAUSE };
         let deadline = after(Instant::now(), time);
         let Some(waiter) = self.start_refresh(key, found, mine, now, deadline) else {
@@ -147,7 +154,15 @@ impl Refreshes {
                 self.loads.join_or_start_load(&request, &state, Origin::Client, older).ok()?;
             waiter.extend_deadline(deadline);
             // Previous owners are not asked, because their copies may be older than this node's own.
-            miss.into_iter().for_each(|miss| spawn_flights(self.loads.clone().load(vec![miss])));
+            if let Some(miss) = miss {
+                let mut load = Box::pin(self.loads.clone().load(vec![miss]));
+                // A getter is on offer only until this Get returns, so the load takes its first step here.
+                let has_ended =
+                    state.caller_loader().is_some() && unconstrained(&mut load).now_or_never().is_some();
+                if !has_ended {
+                    spawn_flights(load);
+                }
+            }
             return Some(waiter);
         }
         // No Get may join this fetch: it does not fall back to a load, which a Get needs.

@@ -3,9 +3,10 @@
 use std::sync::Arc;
 
 use groupcache_cluster::answer::{Origin, Source};
+use groupcache_cluster::caller::{self, CallerLoader};
 use groupcache_cluster::hit::FromHit;
 use groupcache_cluster::leases::Leases;
-use groupcache_cluster::loader::Loader;
+use groupcache_cluster::loader::{LoadError, Loader};
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::rules;
 use groupcache_cluster::settings::{NearCache, QuorumLoss, Settings};
@@ -60,6 +61,21 @@ pub(crate) struct LookupTime {
 impl GroupState {
     pub(crate) fn view(&self) -> Option<&View> {
         self.view.as_deref()
+    }
+
+    /// The loader, if the group's callers load its values.
+    pub(crate) fn caller_loader(&self) -> Option<&CallerLoader> {
+        caller::downcast(&*self.loader)
+    }
+
+    /// True if a caller at this node offers to load the key.
+    pub(crate) fn has_getter(&self, key: &Key) -> bool {
+        self.caller_loader().is_some_and(|loader| loader.has_getter(key))
+    }
+
+    /// True if the error only says that no caller has loaded the key, which is a miss and not a failure.
+    pub(crate) fn is_no_getter(&self, error: &LoadError) -> bool {
+        caller::is_no_getter(error) && self.caller_loader().is_some()
     }
 
     /// True if this node may keep and answer copies at `now` (G1, K3, G6).

@@ -17,7 +17,8 @@ use std::collections::HashMap;
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_group::loader::{FnLoader, LoadError, Loader};
+use groupcache_group::caller::CallerLoader;
+use groupcache_group::loader::Loader;
 use groupcache_group::value::Key;
 use groupcache_member::configuration::{LoaderKind, LoaderSettings};
 use groupcache_postgres::query::Query;
@@ -97,6 +98,8 @@ pub struct Loaders {
     secrets: Secrets,
     databases: Databases,
     by_group: Mutex<HashMap<Arc<str>, LoaderEntry>>,
+    /// These outlast every change of their groups, because waiting calls have offered their getters to them.
+    callers: Mutex<HashMap<Arc<str>, Arc<CallerLoader>>>,
 }
 
 impl Loaders {
@@ -105,13 +108,15 @@ impl Loaders {
     #[must_use]
     pub fn new(budget: MemoryBudget, metrics: LoadMetrics, secrets: Secrets) -> Self {
         let databases = Databases::new(secrets.clone());
-        Loaders { budget, metrics, secrets, databases, by_group: Mutex::default() }
+        Loaders { budget, metrics, secrets, databases, by_group: Mutex::default(), callers: Mutex::default() }
     }
 
     /// Returns the loader of each group, in the given order. Loaders of other groups are dropped.
     pub fn make(&self, groups: &[(Arc<str>, CacheLimits, LoaderSettings)]) -> Vec<Arc<dyn Loader>> {
         // Creating loaders does not block, so the lock is held only briefly.
         let mut by_group = self.by_group.lock();
+        let mut callers = self.callers.lock();
+        callers.retain(|name, _| groups.iter().any(|(group, ..)| group == name));
         let mut updated = HashMap::new();
         let mut loaders: Vec<Arc<dyn Loader>> = Vec::new();
         for (group, cache_limits, settings) in groups {
@@ -121,7 +126,7 @@ impl Loaders {
                 _ => self.guard(group, *cache_limits, settings).map(Arc::new),
             };
             let Some(guard) = guard else {
-                loaders.push(without_getter(settings));
+                loaders.push(callers.entry(Arc::clone(group)).or_default().clone());
                 continue;
             };
             self.metrics.begin(&[group]);
@@ -205,11 +210,6 @@ impl Loaders {
         let max_queued = settings.max_queued.min(self.budget.max_queued_loads());
         Some(Guard::around(source, group, &LoaderSettings { max_queued, ..settings.clone() }, &self.metrics))
     }
-}
-
-fn without_getter(settings: &LoaderSettings) -> Arc<dyn Loader> {
-    let fail = |_| std::future::ready(Err(LoadError::internal("no caller can load the key".to_owned())));
-    Arc::new(FnLoader::new(settings.name.clone(), fail))
 }
 
 fn state(group: &str, loader: &str, health: Health) -> LoaderState {

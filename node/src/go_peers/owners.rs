@@ -11,7 +11,7 @@ use groupcache_group::clock::Clock;
 use groupcache_group::handoff::{Page, PageError, PageRequest};
 use groupcache_group::peer::{
     Answer, Call, FetchManyRequest, FetchOutcome, FetchRequest, PeerError, Peers, PurgeAck, PurgeTarget,
-    Reply, Request, StoreRequest,
+    RelayRequest, Reply, Request, StoreRequest,
 };
 use groupcache_group::value::{Key, Outcome};
 use groupcache_member::peers::{TonicPeers, code};
@@ -173,6 +173,21 @@ fn no_response(time_limit: Duration) -> PeerError {
 }
 
 impl Peers for NodesAndGoProcesses {
+    fn relay<'a>(
+        &'a self,
+        peer: &'a Member,
+        call: Call<RelayRequest>,
+    ) -> BoxFuture<'a, Result<Vec<FetchOutcome>, PeerError>> {
+        if !peer.is_go_process() {
+            return self.nodes.relay(peer, call);
+        }
+        // A Go process loads with its own getter.
+        let Call { group, deadline, request, .. } = call;
+        Box::pin(async move {
+            self.fetch_many_from_process(&peer.address, &group, request.fetch.keys, deadline).await
+        })
+    }
+
     fn list_page<'a>(
         &'a self,
         peer: &'a Member,

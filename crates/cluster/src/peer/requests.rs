@@ -6,8 +6,10 @@ use std::time::Duration;
 use bytes::Bytes;
 use groupcache_store::metadata::Item;
 use groupcache_store::value::{Entry, Key};
+use tokio::time::Instant;
 
 use crate::answer::Served;
+use crate::caller::{CallerLoader, is_no_getter};
 use crate::loader::SourceError;
 use crate::replica::Change;
 use crate::selector::Selector;
@@ -42,6 +44,34 @@ impl FetchOutcome {
 pub struct FetchManyRequest {
     /// The keys, without duplicates.
     pub keys: Vec<Key>,
+}
+
+/// See [`crate::peer::Peers::relay`].
+#[derive(Clone, Debug)]
+pub struct RelayRequest {
+    /// The keys.
+    pub fetch: FetchManyRequest,
+    /// The getters of this node's clients.
+    pub loader: CallerLoader,
+    /// The group's setting.
+    pub early_refresh_percent: u32,
+}
+
+impl RelayRequest {
+    /// True if an owner that has answered a plain fetch in this way would load or refresh the key with a getter.
+    #[must_use]
+    pub fn needs_getter(&self, outcome: &FetchOutcome, now: Instant) -> bool {
+        match outcome {
+            FetchOutcome::Found(Served { entry, keep: true, .. }) => {
+                entry.remaining(now).is_some_and(|left| {
+                    let ttl = left + now.saturating_duration_since(entry.loaded);
+                    left <= ttl / 100 * self.early_refresh_percent
+                })
+            }
+            FetchOutcome::LoadError(failed) => is_no_getter(&failed.error),
+            FetchOutcome::Found(_) | FetchOutcome::UnknownGroup => false,
+        }
+    }
 }
 
 /// What a purge drops.

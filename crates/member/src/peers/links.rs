@@ -7,6 +7,7 @@ use std::sync::atomic::AtomicBool;
 use groupcache_ports::dialing::{CONNECT_TIMEOUT, Dialer, uri};
 use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
 use groupcache_proto::cluster::handoff_service_client::HandoffServiceClient;
+use groupcache_proto::cluster::relay_service_client::RelayServiceClient;
 use groupcache_ring::Member;
 use hyper_util::rt::TokioIo;
 use parking_lot::Mutex;
@@ -50,6 +51,10 @@ pub(super) struct Link {
     pub(super) bulk: ClusterServiceClient<Channel>,
     /// It shares the connection of `client`.
     pub(super) handoff: HandoffServiceClient<Channel>,
+    /// It shares the connection of `bulk`.
+    pub(super) relay: RelayServiceClient<Channel>,
+    /// True once the process has accepted a relay, which older releases do not.
+    pub(super) has_relayed: AtomicBool,
     pub(super) exchange: Exchange,
     pub(super) breaker: Arc<Breaker>,
     pub(super) call_permits: Semaphore,
@@ -110,6 +115,7 @@ impl Links {
 impl Link {
     fn new(me: u64, boot: u64, address: &str, dialer: &Dialer, metrics: &PeerMetrics) -> Self {
         let channel = connect(address, dialer);
+        let bulk = connect(address, dialer);
         let breaker = Arc::new(Breaker::new(me.rotate_left(32) ^ boot, metrics.clone()));
         Link {
             boot,
@@ -117,7 +123,9 @@ impl Link {
             client: cluster_client(channel.clone()),
             handoff: HandoffServiceClient::new(channel),
             has_answered_many: AtomicBool::new(false),
-            bulk: cluster_client(connect(address, dialer)),
+            bulk: cluster_client(bulk.clone()),
+            relay: RelayServiceClient::new(bulk).max_decoding_message_size(MAX_MESSAGE_BYTES),
+            has_relayed: AtomicBool::new(false),
             breaker,
             call_permits: Semaphore::new(MAX_CONCURRENT_CALLS),
             purge_permits: Semaphore::new(MAX_CONCURRENT_PURGES),

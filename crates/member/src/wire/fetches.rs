@@ -76,7 +76,7 @@ impl RequestMessage for wire::FetchManyRequest {
 }
 
 /// Converts the outcome of a fetch.
-fn response(version: Option<Version>, outcome: FetchOutcome, now: Instant) -> wire::FetchResponse {
+pub(super) fn response(version: Option<Version>, outcome: FetchOutcome, now: Instant) -> wire::FetchResponse {
     use fetch_response::Outcome as Wire;
     let hit = matches!(&outcome, FetchOutcome::Found(answer) if answer.is_hit);
     let outcome = match outcome {

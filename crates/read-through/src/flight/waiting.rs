@@ -41,6 +41,10 @@ impl<T: Clone + Send + Sync + 'static> Waiter<T> {
         Waiter { flights, flight, result, joined, checkpoint }
     }
 
+    pub(crate) fn key(&self) -> &Key {
+        &self.flight.key
+    }
+
     /// `None` unless the flight started before `get`, the start of the Get.
     pub(crate) fn late_join(&self, get: Checkpoint) -> Option<LateJoin> {
         let flight = self.flight.checkpoint;

@@ -43,6 +43,10 @@ impl Loader for TtlCappingLoader {
         self.loader.knows_values()
     }
 
+    fn as_any(&self) -> Option<&dyn std::any::Any> {
+        self.loader.as_any()
+    }
+
     fn admit<'a>(&'a self, request: &'a LoadRequest) -> BoxFuture<'a, Result<Admission, LoadError>> {
         self.loader.admit(request)
     }

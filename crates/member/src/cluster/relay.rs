@@ -1,0 +1,106 @@
+//! Serves, as the owner, fetches whose keys the sender's clients can load.
+
+use std::collections::VecDeque;
+use std::pin::Pin;
+use std::task::{Context, Poll};
+
+use futures::{Stream, StreamExt};
+use groupcache_group::caller::{self, Attempts, Offer};
+use groupcache_group::peer::{self, Call};
+use groupcache_ports::connection::Connection;
+use groupcache_proto::cluster::relay_service_server::RelayService;
+use groupcache_proto::cluster::{self as wire, relay_request, relay_response};
+use tonic::{Request, Response, Status, Streaming};
+
+use crate::cluster::many::answer_fetch_many;
+use crate::cluster::{Answers, ClusterServer};
+use crate::wire::relay::{load_to_wire, result_from_wire};
+
+#[tonic::async_trait]
+impl RelayService for ClusterServer {
+    type RelayStream = Answers<wire::RelayResponse>;
+
+    async fn relay(
+        &self,
+        request: Request<Streaming<wire::RelayRequest>>,
+    ) -> Result<Response<Self::RelayStream>, Status> {
+        let unsent = Connection::of(request.extensions()).unsent;
+        let mut requests = request.into_inner();
+        let first = requests.message().await?.and_then(|request| request.message);
+        let Some(relay_request::Message::Fetch(fetch)) = first else {
+            return Err(Status::invalid_argument("the first message of a relay must be its fetch"));
+        };
+        let (caller, call) = self.receive(fetch)?;
+        let attempts = Attempts::default();
+        let offer = offer(self, &call, &attempts);
+        let fetch = Some(answer_fetch_many(self.clone(), caller, call, unsent));
+        Ok(Response::new(Box::pin(Relay { offer, attempts, fetch, requests, to_send: VecDeque::new() })))
+    }
+}
+
+/// Offers the sender as a getter, unless the group has another loader here.
+fn offer(server: &ClusterServer, call: &Call, attempts: &Attempts) -> Option<Offer> {
+    let peer::Request::FetchMany(request) = &call.request else { return None };
+    let group = server.groups.get(&call.group)?;
+    let getter = attempts.getter(0, group.settings().name.clone());
+    Some(caller::loader_of(&group)?.offer(&getter, request.keys.clone()))
+}
+
+/// The responses of one relay. It outlives its fetch during a refresh.
+struct Relay {
+    offer: Option<Offer>,
+    attempts: Attempts,
+    /// `None` once it is answered.
+    fetch: Option<Answers<wire::FetchManyResponse>>,
+    requests: Streaming<wire::RelayRequest>,
+    to_send: VecDeque<relay_response::Message>,
+}
+
+impl Relay {
+    /// Passes on the results that have arrived. Ready when the sender has left.
+    fn poll_results(&mut self, cx: &mut Context<'_>) -> Poll<()> {
+        while let Some(Ok(request)) = std::task::ready!(self.requests.poll_next_unpin(cx)) {
+            let Some(relay_request::Message::Result(relayed)) = request.message else { continue };
+            let id = relayed.attempt_id;
+            match result_from_wire(relayed) {
+                Some(answer) => self.attempts.finish(id, answer.into()),
+                None => self.attempts.decline(id),
+            }
+        }
+        Poll::Ready(())
+    }
+
+    /// Queues the next message of the fetch, behind the loads that it has caused.
+    fn queue_messages(&mut self, cx: &mut Context<'_>) -> Result<(), Status> {
+        let next = match self.fetch.as_mut().map_or(Poll::Pending, |fetch| fetch.poll_next_unpin(cx)) {
+            Poll::Pending => None,
+            Poll::Ready(Some(part)) => Some(relay_response::Message::Fetched(part?)),
+            Poll::Ready(None) => {
+                self.fetch = None;
+                self.offer = None;
+                Some(relay_response::Message::End(wire::EndOfFetch {}))
+            }
+        };
+        let loads = self.attempts.take_events(cx).requests;
+        self.to_send.extend(loads.iter().map(load_to_wire).map(relay_response::Message::Load).chain(next));
+        Ok(())
+    }
+}
+
+impl Stream for Relay {
+    type Item = Result<wire::RelayResponse, Status>;
+
+    fn poll_next(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Option<Self::Item>> {
+        if self.poll_results(cx).is_ready() {
+            return Poll::Ready(None);
+        }
+        if self.to_send.is_empty() {
+            self.queue_messages(cx)?;
+        }
+        match self.to_send.pop_front() {
+            Some(message) => Poll::Ready(Some(Ok(wire::RelayResponse { message: Some(message) }))),
+            None if self.fetch.is_none() && self.attempts.is_empty() => Poll::Ready(None),
+            None => Poll::Pending,
+        }
+    }
+}

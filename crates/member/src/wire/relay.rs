@@ -1,0 +1,60 @@
+//! The messages for loads that a node relays between the owner and its own clients.
+
+use groupcache_group::caller::GetterRequest;
+use groupcache_group::group::{Served, Source};
+use groupcache_group::loader::{LoadError, Loaded, SourceAnswer};
+use groupcache_group::metadata::Item;
+use groupcache_group::peer::FetchOutcome;
+use groupcache_group::value::{Entry, Key};
+use groupcache_proto::cluster as wire;
+use tokio::time::Instant;
+use tonic::Status;
+
+use crate::wire::fetches::{fetched, response};
+use crate::wire::handoff::keys;
+use crate::wire::{after_millis, millis};
+
+pub(crate) fn load_to_wire(request: &GetterRequest) -> wire::RelayedLoad {
+    let (attempt_ids, keys) = request.attempts.iter().map(|(id, key)| (*id, key.to_bytes())).unzip();
+    let timeout_ms = millis(request.deadline.saturating_duration_since(Instant::now()));
+    wire::RelayedLoad { attempt_ids, keys, timeout_ms }
+}
+
+/// The keys and the deadline of a load.
+pub(crate) fn load_from_wire(load: &wire::RelayedLoad) -> Result<(Vec<Key>, Instant), Status> {
+    Ok((keys(load.keys.clone())?, after_millis(Instant::now(), load.timeout_ms)))
+}
+
+/// Converts what a getter has returned.
+pub(crate) fn result_to_wire(
+    attempt_id: u64,
+    answer: Result<SourceAnswer, LoadError>,
+) -> wire::RelayedResult {
+    let now = Instant::now();
+    let source_version = answer.as_ref().ok().and_then(|answer| answer.version);
+    let found = answer.and_then(|mut answer| {
+        let metadata = std::mem::take(&mut answer.metadata);
+        let Loaded { outcome, ttl, .. } = answer.into_loaded()?;
+        // Invalid tags arrive as unknown ones, which would not keep the value from being cached.
+        let ttl_ms = if metadata.has_invalid_tags() { Some(0) } else { ttl.map(millis) };
+        let expires = ttl_ms.map(|ms| after_millis(now, ms));
+        let entry = Entry { outcome, loaded: now, expires, source_version: None };
+        Ok(FetchOutcome::Found(Served::new(Item { entry, metadata }, Source::Loader, true)))
+    });
+    let outcome = found.unwrap_or_else(|error| FetchOutcome::LoadError(error.into()));
+    wire::RelayedResult { attempt_id, result: Some(response(None, outcome, now)), source_version }
+}
+
+/// `None` if the attempt is declined.
+pub(crate) fn result_from_wire(relayed: wire::RelayedResult) -> Option<Result<SourceAnswer, LoadError>> {
+    let now = Instant::now();
+    match fetched(relayed.result?, now)?.answer {
+        FetchOutcome::Found(Served { entry, metadata, .. }) => {
+            let ttl = entry.remaining(now);
+            let loaded = Loaded { outcome: entry.outcome, ttl, version: relayed.source_version };
+            Some(Ok(SourceAnswer::new(loaded, metadata)))
+        }
+        FetchOutcome::LoadError(failed) => Some(Err(failed.error)),
+        FetchOutcome::UnknownGroup => None,
+    }
+}
