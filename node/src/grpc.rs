@@ -1,6 +1,8 @@
 //! The gRPC interface for applications: `groupcache.v1`.
 //!
-//! * [`server`]: the service. `batch` and `stream` answer many Gets on one stream, `update` atomic operations.
+//! * [`server`]: the service. `stream` answers many calls on one stream, `update` atomic operations.
+//! * `session`: the stream of client libraries. `batch`: its older form. `framing`: its messages as bytes.
+//!   `lending`: its lease and loans.
 //! * `unary_body` and `stream_body`: the memory for requests while they arrive. `compression`: gzip.
 //! * `describe`: the one call of the cluster port that applications may make. `draining`: ends health watches.
 
@@ -8,7 +10,10 @@ mod batch;
 mod compression;
 pub(crate) mod describe;
 pub(crate) mod draining;
+mod framing;
+mod lending;
 pub mod server;
+pub(crate) mod session;
 mod stream;
 pub(crate) mod stream_body;
 pub(crate) mod unary_body;

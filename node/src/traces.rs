@@ -98,6 +98,17 @@ pub(crate) async fn follow(request: Request<Body>, next: Next) -> Response {
     response
 }
 
+/// Starts the span of a call on a session, which has a trace context of its own.
+pub(crate) fn session_call(headers: &Headers) -> Span {
+    if !PROPAGATES.load(Ordering::Relaxed) {
+        return Span::default();
+    }
+    let call = Call::Grpc("groupcache.v1.SessionService/Session");
+    let span = Span::serve(&Headers { parent: &headers.parent, state: &headers.state }, None, || call.name());
+    span.note(|| call.attributes());
+    span
+}
+
 /// Adds the group of a Get to the current span, and where its answer was found.
 pub(crate) fn note_get(group: &str, answer: Option<&Served>) {
     trace::note(|| get_attributes(group, answer));

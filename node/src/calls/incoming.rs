@@ -99,9 +99,11 @@ impl Incoming {
 impl Reservation {
     /// Grows the reservation to `bytes`.
     pub(crate) fn grow_to(&mut self, bytes: u64) -> Result<(), BudgetExhausted> {
-        if bytes <= SMALL_BYTES {
-            return Ok(());
-        }
+        if bytes <= SMALL_BYTES { Ok(()) } else { self.grow_exactly_to(bytes) }
+    }
+
+    /// The same without the exemption for small requests.
+    pub(crate) fn grow_exactly_to(&mut self, bytes: u64) -> Result<(), BudgetExhausted> {
         let Incoming { budget, large, large_threshold, rejections } = &self.incoming;
         let fits = if bytes <= *large_threshold {
             budget.grow(&mut self.reserved, bytes)

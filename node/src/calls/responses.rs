@@ -159,7 +159,7 @@ fn source_status(error: &CallError) -> Option<cache::SourceStatus> {
 }
 
 /// Retry delay after the budget was exhausted. Clients that are making progress have finished sending by then.
-const EXHAUSTED_RETRY_AFTER: Duration = Duration::from_secs(1);
+pub(crate) const EXHAUSTED_RETRY_AFTER: Duration = Duration::from_secs(1);
 
 /// When a client should retry, if that is known.
 #[must_use]

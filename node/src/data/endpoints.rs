@@ -16,6 +16,7 @@ use groupcache_ports::deadlines::Refusal;
 use groupcache_ports::serving::{Endpoints, Hits};
 use groupcache_process::readiness::Readiness;
 use groupcache_proto::cache::cache_service_server::{CacheServiceServer, SERVICE_NAME as CACHE};
+use groupcache_proto::cache::session_service_server::SERVICE_NAME as SESSIONS;
 use groupcache_proto::family::group_cache_server::{GroupCacheServer, SERVICE_NAME as FAMILY};
 use groupcache_proto::galaxy::galaxy_cache_server::GalaxyCacheServer;
 use groupcache_proto::inspect::inspect_service_server::SERVICE_NAME as INSPECT;
@@ -34,7 +35,7 @@ use crate::go_peers::GoPeers;
 use crate::go_peers::family::FamilyServer;
 use crate::go_peers::server::{self, GoPeerServer};
 use crate::grpc::server::DataServer;
-use crate::grpc::{MAX_QUERY_BYTES, SizeLimits, describe, draining, stream_body, unary_body};
+use crate::grpc::{MAX_QUERY_BYTES, SizeLimits, describe, draining, session, stream_body, unary_body};
 use crate::http;
 use crate::http::problem::error_response;
 
@@ -56,9 +57,7 @@ const CALLS_WITH_VALUE: [&str; 3] = [
 /// The paths of the streaming calls.
 const STREAM: &str = "/groupcache.v1.CacheService/Stream";
 const BATCH: &str = "/groupcache.v1.CacheService/Batch";
-
-/// Largest message of a Batch. It contains no value, and all its keys are decoded before the first one is looked up.
-const MAX_BATCH_BYTES: usize = 256 << 10;
+const SESSION: &str = "/groupcache.v1.SessionService/Session";
 
 /// The only cluster port call that the data port also serves. It is read-only, so users without a certificate may call
 /// it.
@@ -87,6 +86,7 @@ pub fn data(
             // Tools need these to decode the details of errors.
             .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)
             .with_service_name(CACHE)
+            .with_service_name(SESSIONS)
             .with_service_name(FAMILY)
             .with_service_name(INSPECT)
             .with_service_name(SIZING)
@@ -110,8 +110,10 @@ pub fn data(
     // A stream may never end, so memory is reserved for each of its messages.
     let streams =
         Router::new().route_service(STREAM, cache(MAX_REQUEST_BYTES)).layer(streaming(MAX_REQUEST_BYTES));
-    let batches =
-        Router::new().route_service(BATCH, cache(MAX_BATCH_BYTES)).layer(streaming(MAX_BATCH_BYTES));
+    let batches = Router::new()
+        .route_service(BATCH, cache(session::MAX_MESSAGE_BYTES))
+        .route(SESSION, any(session::serve).with_state(calls.clone()))
+        .layer(streaming(session::MAX_MESSAGE_BYTES));
     let cluster = ClusterServer::new(Arc::clone(calls.groups()), control);
     let describe = any(describe::serve).with_state((calls.clone(), cluster));
     let describe_route = Router::new().route(DESCRIBE, describe).layer(streaming(MAX_QUERY_BYTES));
@@ -145,7 +147,7 @@ pub async fn report(reporter: HealthReporter, readiness: Readiness) {
     let mut changes = readiness.follow();
     while let Some(missing) = changes.next().await {
         let status = if missing.is_empty() { ServingStatus::Serving } else { ServingStatus::NotServing };
-        for service in ["", CACHE, FAMILY] {
+        for service in ["", CACHE, SESSIONS, FAMILY] {
             reporter.set_service_status(service, status).await;
         }
     }

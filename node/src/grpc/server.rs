@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::access::Caller;
 use crate::calls::responses::{get_response, key_result, status};
 use crate::calls::{CallError, Calls, messages};
-use crate::grpc::batch::Batch;
+use crate::grpc::batch;
 use crate::grpc::stream::{self, StreamContext};
 use crate::grpc::update;
 use crate::owner_headers;
@@ -172,7 +172,7 @@ impl CacheService for DataServer {
         let connection = Connection::of(request.extensions());
         let permits = AttachedPermits::default();
         let context = StreamContext { calls: self.calls.clone(), caller: caller_of(&request) };
-        let answers = Batch::new(context, connection, permits.clone(), request.into_inner());
+        let answers = batch::responses(context, connection, permits.clone(), request.into_inner());
         let mut response: Response<Self::BatchStream> = Response::new(Box::pin(answers));
         response.extensions_mut().insert(permits);
         Ok(response)

@@ -98,7 +98,8 @@ fn requests(service: &str, method: &str, get: &wire::GetRequest) -> Vec<(Subject
                 .map(request)
                 .collect()
         }
-        ("CacheService", "Batch") => {
+        // The messages of a session extend those of a batch.
+        ("CacheService", "Batch") | ("SessionService", "Session") => {
             assert_eq!(
                 fields("BatchCall"),
                 ["id", "deadline_ms", "key", "keys"],
@@ -122,7 +123,7 @@ fn requests(service: &str, method: &str, get: &wire::GetRequest) -> Vec<(Subject
         | ("ClusterService", "Describe") => {
             return vec![(Subject::AllGroups, Vec::new())];
         }
-        ("ClusterService" | "HandoffService" | "RelayService" | "SessionService" | "LoaderService", _) => {
+        ("ClusterService" | "HandoffService" | "RelayService" | "LoaderService", _) => {
             return vec![(Subject::Nothing, Vec::new())];
         }
         _ => panic!("list the new method {service}/{method}"),
@@ -197,7 +198,7 @@ fn failure(path: &str, message: &[u8]) -> Option<wire::Failure> {
     {
         return Some(failure);
     }
-    if path.ends_with("/Batch")
+    if (path.ends_with("/Batch") || path.ends_with("/Session"))
         && let wire::batch_answer::Answer::Failure(failure) =
             wire::BatchResponse::decode(message).unwrap().answers.pop()?.answer?
     {

@@ -1,4 +1,4 @@
-//! The response to one call of a batch. Large responses are sent in parts.
+//! The response to one call of a session. Large responses are sent in parts.
 
 use std::collections::VecDeque;
 
@@ -97,6 +97,16 @@ impl AnswerParts {
     pub(super) fn is_over(&self) -> bool {
         self.packed.is_none() && self.results.is_empty()
     }
+}
+
+/// The size of the error messages in a part of a GetMany. When a getter fails, each key has one.
+pub(super) fn failure_bytes(part: &wire::BatchAnswer) -> usize {
+    let Some(Answer::GetMany(many)) = &part.answer else { return 0 };
+    let bytes = |result: &wire::KeyResult| match &result.result {
+        Some(key_result::Result::Failure(failure)) => failure.message.len(),
+        _ => 0,
+    };
+    many.results.iter().map(bytes).sum()
 }
 
 /// The answer to a Get.

@@ -1,0 +1,141 @@
+//! A call of a session that the cache cannot answer at once.
+
+use std::sync::Arc;
+
+use bytes::Bytes;
+use groupcache_group::caller::{CallerLoader, Getter, Offer};
+use groupcache_group::group::{Group, Served};
+use groupcache_group::trace::Headers;
+use groupcache_group::value::Key;
+use groupcache_member::configuration::MAX_KEY_BYTES;
+use groupcache_ports::outgoing::UnsentResponses;
+use groupcache_proto::cache::{self as wire, key_result};
+use tokio::time::Instant;
+
+use crate::calls::CallError;
+use crate::calls::responses::{failure, key_result as result_of};
+use crate::grpc::lending::StreamLease;
+use crate::grpc::session::answer_parts::AnswerParts;
+use crate::grpc::stream::StreamContext;
+use crate::traces;
+
+/// The memory for a key's offer and attempt.
+const OFFER_BYTES: usize = 256;
+
+/// What the calls of one `SessionCalls` share.
+pub(super) struct CallOptions {
+    /// The name or alias that the client has used.
+    pub(super) name: String,
+    pub(super) group: Arc<Group>,
+    /// Set if the calls have getters, and the group uses them.
+    pub(super) loader: Option<CallerLoader>,
+    /// Set if the calls ask for loans.
+    pub(super) lease: Option<StreamLease>,
+    pub(super) trace: Headers,
+}
+
+impl CallOptions {
+    /// Lends the answer for the key at `index` of a call, if that is wanted and possible.
+    pub(super) fn lend(&self, key: &[u8], answer: &Served, call: u64, index: usize) {
+        if let Some(lease) = &self.lease {
+            lease.lend(&self.group, &self.name, key, answer, call, index);
+        }
+    }
+}
+
+/// The keys that are still to be answered. They are copies, because slices would keep their message in memory.
+pub(super) enum MissingKeys {
+    Get(Bytes),
+    /// The keys after the first `answered` ones.
+    GetMany {
+        answered: usize,
+        keys: Vec<Bytes>,
+    },
+}
+
+/// A call that has to wait for a load, a fetch or memory.
+pub(super) struct SlowCall {
+    pub(super) id: u64,
+    pub(super) deadline: Instant,
+    pub(super) options: Arc<CallOptions>,
+    pub(super) getter: Option<Getter>,
+    pub(super) missing: MissingKeys,
+}
+
+impl SlowCall {
+    fn keys(&self) -> &[Bytes] {
+        match &self.missing {
+            MissingKeys::Get(key) => std::slice::from_ref(key),
+            MissingKeys::GetMany { keys, .. } => keys,
+        }
+    }
+
+    /// Its memory while it is queued.
+    pub(super) fn queued_bytes(&self) -> usize {
+        let CallOptions { name, trace, .. } = &*self.options;
+        let options = size_of::<CallOptions>() + name.len() + trace.parent.len() + trace.state.len();
+        size_of::<Self>()
+            + options
+            + self.keys().iter().map(|key| size_of::<Bytes>() + key.len()).sum::<usize>()
+    }
+
+    /// The memory for its keys while it runs.
+    pub(super) fn key_bytes(&self) -> usize {
+        let overhead = if self.getter.is_some() { OFFER_BYTES } else { 0 };
+        self.keys().iter().map(|key| key.len() + overhead).sum()
+    }
+
+    /// The answer if it fails. For a GetMany, it follows the cached results and applies to all remaining keys.
+    pub(super) fn failed(&self, error: &CallError) -> AnswerParts {
+        let result = wire::KeyResult { result: Some(key_result::Result::Failure(failure(error))) };
+        match self.missing {
+            MissingKeys::Get(_) => AnswerParts::get(self.id, result, None),
+            MissingKeys::GetMany { .. } => AnswerParts::rest_failed(self.id, result),
+        }
+    }
+
+    pub(super) async fn run(self, context: StreamContext, unsent: UnsentResponses) -> AnswerParts {
+        let _offer = self.offer();
+        let span = traces::session_call(&self.options.trace);
+        let answer = std::pin::pin!(self.answer(&context, &unsent));
+        span.around(answer).await.unwrap_or_else(|error| self.failed(&error))
+    }
+
+    fn offer(&self) -> Option<Offer> {
+        let keys = self.keys().iter().filter_map(|key| Key::new(key.clone(), MAX_KEY_BYTES as usize).ok());
+        Some(self.options.loader.as_ref()?.offer(self.getter.as_ref()?, keys.collect()))
+    }
+
+    async fn answer(
+        &self,
+        context: &StreamContext,
+        unsent: &UnsentResponses,
+    ) -> Result<AnswerParts, CallError> {
+        let calls = context.calls.of(context.caller);
+        let name = &self.options.name;
+        match &self.missing {
+            MissingKeys::Get(key) => {
+                let (answer, permit) = calls.get(name, key.clone(), self.deadline, unsent).await?;
+                let result = result_of(self.accept(key, 0, answer), context.calls.now());
+                Ok(AnswerParts::get(self.id, result, permit))
+            }
+            MissingKeys::GetMany { answered, keys } => {
+                let (results, permit) = calls.get_many(name, keys.clone(), self.deadline, unsent).await?;
+                let now = context.calls.now();
+                let results = results.into_iter().zip(keys).zip(*answered..).map(|((result, key), index)| {
+                    result_of(result.and_then(|answer| self.accept(key, index, answer)), now)
+                });
+                Ok(AnswerParts::get_many(self.id, None, results.collect(), permit))
+            }
+        }
+    }
+
+    /// Lends an answer. A caller with a getter trusts "not found", so it gets an error if nobody has loaded the key.
+    fn accept(&self, key: &[u8], index: usize, answer: Served) -> Result<Served, CallError> {
+        if answer.lacks_getter && self.getter.is_some() {
+            return Err(CallError::NotCached);
+        }
+        self.options.lend(key, &answer, self.id, index);
+        Ok(answer)
+    }
+}
