@@ -61,8 +61,8 @@ impl Borrower {
             || self.acknowledged < self.due
             || current.is_some_and(|holder| holder.has_group(is_forbidden));
         let length = if is_refused { Duration::ZERO } else { self.lender.renew(&mut self.lease) };
-        // At 2/5, the next heartbeat or its answer can be more than two seconds late.
-        let next_heartbeat = if length.is_zero() { self.retry } else { (length * 2 / 5).max(MIN_RETRY) };
+        // Heartbeats are all that idle clients cost. After half of the lease, one can still be two seconds late.
+        let next_heartbeat = if length.is_zero() { self.retry } else { (length / 2).max(MIN_RETRY) };
         self.retry = if length.is_zero() { (self.retry * 2).min(MAX_RETRY) } else { MIN_RETRY };
         self.renewal = Some(Renewal { lease: length - length / DRIFT_SHARE, next_heartbeat });
     }
