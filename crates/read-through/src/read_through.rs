@@ -225,7 +225,7 @@ impl ReadThrough {
         self.cache.loans.set_lender(lender);
     }
 
-    /// Allows a client to keep an answer that it has requested under the name or alias `group`, if that is still cached.
+    /// Lends an answer that a client has requested under the name or alias `group`, if it is still cached.
     #[must_use]
     pub fn lend(&self, borrower: &Borrower, group: &str, key: &[u8], answer: &Served) -> Option<Loan> {
         loan::lend(&self.cache, borrower, group, key, answer)

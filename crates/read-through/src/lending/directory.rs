@@ -1,4 +1,4 @@
-//! The directory: which holder may have a copy of which key. It is independent of the cache, so eviction forgets nobody.
+//! The directory: which holder may have a copy of which key. Evicting an entry does not change it.
 //!
 //! Records are added to the newest segment of a ring. The oldest segment is recalled and freed as a whole, so a record
 //! needs neither its key nor an age, and clients need not report what they evict.

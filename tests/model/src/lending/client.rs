@@ -1,6 +1,6 @@
 //! The client in the model of near caches. Times are remaining ticks, and a value is the number of earlier Removes.
 
-use crate::lending::rules::Rule;
+use crate::lending::rules::{Rule, applies};
 
 /// The longest lease of a client.
 pub(super) const LEASE: u8 = 2;
@@ -38,8 +38,8 @@ impl Client {
     }
 
     pub(super) fn may_serve(&self, off: &[Rule]) -> bool {
-        let has_stopped = self.has_released && Rule::C7Release.applies(off);
-        !has_stopped && (self.lease > 0 || !Rule::C1Lease.applies(off))
+        let has_stopped = self.has_released && applies(Rule::C7Release, off);
+        !has_stopped && (self.lease > 0 || !applies(Rule::C1Lease, off))
     }
 
     pub(super) fn tick(&mut self) {
@@ -54,15 +54,15 @@ impl Client {
                 self.copy = self.copy.filter(|copy| copy.sequence >= sequence);
             }
             Message::Renewal(length) => {
-                if self.lease == 0 && Rule::C6Expiry.applies(off) {
+                if self.lease == 0 && applies(Rule::C6Expiry, off) {
                     self.copy = None;
                     self.has_found_old = false;
                 }
-                let age = self.heartbeat.take().filter(|_| Rule::C2Sending.applies(off)).unwrap_or(0);
+                let age = self.heartbeat.take().filter(|_| applies(Rule::C2Sending, off)).unwrap_or(0);
                 self.lease = self.lease.max(length.saturating_sub(age));
             }
             Message::Answer(loan) => {
-                let is_overtaken = self.handled > loan.sequence && Rule::C5Overtaken.applies(off);
+                let is_overtaken = self.handled > loan.sequence && applies(Rule::C5Overtaken, off);
                 if self.lease > 0 && !is_overtaken {
                     self.copy = Some(loan);
                 }

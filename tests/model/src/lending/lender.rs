@@ -1,7 +1,7 @@
 //! The node's process in the model of near caches. A loan takes several steps, because it shares no lock with purges.
 
 use crate::lending::client::{LEASE, Loan, Message};
-use crate::lending::rules::Rule;
+use crate::lending::rules::{Rule, applies};
 
 /// An invalidation that is awaited, and the rest of the holder's lease at that time.
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
@@ -61,7 +61,7 @@ impl Lender {
     }
 
     pub(super) fn continue_loan(&mut self, stream: &mut Vec<Message>, off: &[Rule]) {
-        let records_first = Rule::N1RecordFirst.applies(off);
+        let records_first = applies(Rule::N1RecordFirst, off);
         self.answer = self.answer.and_then(|answer| match answer {
             Answer::Found(value) => Some(Answer::Numbered(Loan { value, sequence: self.sequence })),
             Answer::Numbered(loan) if records_first => self.record(off).then_some(Answer::Halfway(loan)),
@@ -76,19 +76,19 @@ impl Lender {
     }
 
     fn record(&mut self, off: &[Rule]) -> bool {
-        let lends = self.holder_lease > 0 && (self.stop.is_none() || !Rule::N7NoLoans.applies(off));
+        let lends = self.holder_lease > 0 && (self.stop.is_none() || !applies(Rule::N7NoLoans, off));
         self.in_new_segment |= lends;
         lends
     }
 
     fn check(&self, loan: Loan, off: &[Rule]) -> bool {
-        self.cached == Some(loan.value) || !Rule::N1Cached.applies(off)
+        self.cached == Some(loan.value) || !applies(Rule::N1Cached, off)
     }
 
     /// Takes the record for the invalidation with this sequence. Returns whether the client is a holder.
     pub(super) fn take_record(&mut self, sequence: u8, off: &[Rule]) -> bool {
         let is_recorded = std::mem::take(&mut self.in_new_segment) | std::mem::take(&mut self.in_old_segment);
-        if is_recorded && Rule::N3Unacknowledged.applies(off) {
+        if is_recorded && applies(Rule::N3Unacknowledged, off) {
             self.unacknowledged = Some(sequence);
         }
         is_recorded || self.unacknowledged.is_some()
@@ -111,13 +111,13 @@ impl Lender {
     pub(super) fn acknowledge(&mut self, sequence: u8, off: &[Rule]) {
         self.acknowledged = sequence;
         self.unacknowledged =
-            self.unacknowledged.filter(|last| *last > sequence && Rule::N3Latest.applies(off));
+            self.unacknowledged.filter(|last| *last > sequence && applies(Rule::N3Latest, off));
     }
 
     pub(super) fn renew(&mut self, own_lease: u8, stream: &mut Vec<Message>, off: &[Rule]) {
         let length = match self.stop {
             Some(_) => 0,
-            None if Rule::N5Nested.applies(off) => LEASE.min(own_lease),
+            None if applies(Rule::N5Nested, off) => LEASE.min(own_lease),
             None => LEASE,
         };
         let is_new = self.holder_lease == 0 && length > 0;
@@ -126,10 +126,10 @@ impl Lender {
             // The records and the waits belong to the expired lease.
             self.take_record(0, off);
             self.unacknowledged = None;
-            if Rule::N6Recall.applies(off) {
+            if applies(Rule::N6Recall, off) {
                 self.recall_all(stream);
             }
         }
-        stream.insert(if Rule::N6Order.applies(off) { stream.len() } else { 0 }, Message::Renewal(length));
+        stream.insert(if applies(Rule::N6Order, off) { stream.len() } else { 0 }, Message::Renewal(length));
     }
 }

@@ -30,8 +30,6 @@ rules! {
     C8Sharing: "A Get does not share a call that was sent before it started",
 }
 
-impl Rule {
-    pub(super) fn applies(self, off: &[Rule]) -> bool {
-        !off.contains(&self)
-    }
+pub(super) fn applies(rule: Rule, off: &[Rule]) -> bool {
+    !off.contains(&rule)
 }

@@ -3,7 +3,7 @@
 use crate::key_value::explorer::{Machine, Violation};
 use crate::lending::client::{Client, LEASE, Message};
 use crate::lending::lender::{Answer, Lender, Wait};
-use crate::lending::rules::Rule;
+use crate::lending::rules::{Rule, applies};
 
 /// Something that can happen once in a run.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -103,7 +103,7 @@ impl System {
 
     fn may_continue(&self, remove: Remove, off: &[Rule]) -> bool {
         match remove {
-            Remove::Waiting(wait) => self.node.is_over(wait) || !Rule::N4Wait.applies(off),
+            Remove::Waiting(wait) => self.node.is_over(wait) || !applies(Rule::N4Wait, off),
             Remove::WaitingOut(wait) => wait.ticks == 0,
             Remove::Fencing => self.own_lease.max(self.previous_lease) == 0,
             Remove::Done => false,
@@ -115,11 +115,11 @@ impl System {
         let node = &mut self.node;
         let is_holder = match self.removes[at] {
             Remove::Called => {
-                node.cached.take_if(|_| Rule::N2DropFirst.applies(off));
+                node.cached.take_if(|_| applies(Rule::N2DropFirst, off));
                 return Remove::Dropped;
             }
-            Remove::Dropped if target == Target::Tag => return Remove::Searched(Rule::N2Tags.applies(off)),
-            Remove::Dropped if Rule::N2Sequence.applies(off) => {
+            Remove::Dropped if target == Target::Tag => return Remove::Searched(applies(Rule::N2Tags, off)),
+            Remove::Dropped if applies(Rule::N2Sequence, off) => {
                 return Remove::Searched(node.take_record(node.sequence + 1, off));
             }
             Remove::Dropped => {
@@ -136,7 +136,7 @@ impl System {
                 return Remove::Done;
             }
         };
-        node.cached.take_if(|_| !Rule::N2DropFirst.applies(off));
+        node.cached.take_if(|_| !applies(Rule::N2DropFirst, off));
         match node.predecessor_leases {
             0 if is_holder => Remove::Waiting(node.invalidate(&mut self.stream)),
             ticks => Remove::WaitingOut(Wait { sequence: 0, ticks }),
@@ -149,7 +149,7 @@ impl System {
         match fault {
             Fault::Evict => {
                 node.cached = None;
-                node.in_new_segment &= Rule::N1Eviction.applies(off);
+                node.in_new_segment &= applies(Rule::N1Eviction, off);
             }
             Fault::Recall => {
                 node.in_old_segment = std::mem::take(&mut node.in_new_segment);
@@ -159,13 +159,13 @@ impl System {
                 self.removes.pop();
                 self.removes.push(Remove::Fencing);
             }
-            Fault::Disconnect if Rule::N3Stream.applies(off) => {}
+            Fault::Disconnect if applies(Rule::N3Stream, off) => {}
             Fault::Disconnect => node.holder_lease = 0,
             Fault::Release => self.client.has_released = true,
             Fault::Stop => node.stop = Some(node.recall_all(&mut self.stream)),
             Fault::Restart => {
                 self.previous_lease = std::mem::take(&mut self.own_lease);
-                let predecessor_leases = if Rule::N8Predecessor.applies(off) { LEASE } else { 0 };
+                let predecessor_leases = if applies(Rule::N8Predecessor, off) { LEASE } else { 0 };
                 *node = Lender { predecessor_leases, ..Lender::default() };
                 for remove in &mut self.removes {
                     if let Remove::Waiting(wait) = *remove {
@@ -191,7 +191,7 @@ impl System {
     /// The last sequence that the client has acknowledged.
     fn last_acknowledgement(&self, off: &[Rule]) -> u8 {
         match self.stream.first() {
-            Some(Message::Invalidation(next)) if !Rule::C4Handled.applies(off) => *next,
+            Some(Message::Invalidation(next)) if !applies(Rule::C4Handled, off) => *next,
             _ => self.client.handled,
         }
     }
@@ -222,14 +222,14 @@ impl Machine for System {
         offer(bounds.heartbeats > 0, Event::Tick);
         offer(node.stop.is_none() && !self.removes.contains(&Remove::Fencing), Event::RenewOwnLease);
         let is_over = |wait: Option<Wait>, rule: Rule| {
-            wait.is_some_and(|wait| node.is_over(wait) || !rule.applies(off))
+            wait.is_some_and(|wait| node.is_over(wait) || !applies(rule, off))
         };
         offer(is_over(node.stop, Rule::N7Wait), Event::ReleaseOwnLease);
         offer(is_over(node.recall, Rule::N3Recall), Event::FreeSegment);
         offer(client.heartbeat.is_none() && self.heartbeats < bounds.heartbeats, Event::SendHeartbeat);
         offer(client.copy.is_some_and(|copy| copy.value < self.floor), Event::FindOldCopy);
         for at in 0..self.stream.len() {
-            offer(at == 0 || !Rule::C3Order.applies(off), Event::Deliver(at));
+            offer(at == 0 || !applies(Rule::C3Order, off), Event::Deliver(at));
         }
         if self.is_connected() && !node.is_lending() {
             offer(self.is_heartbeat_in_transit, Event::Renew);
@@ -290,7 +290,7 @@ impl Machine for System {
 
     fn violation(&self, Setup { off, .. }: &Setup) -> Option<Violation> {
         let is_old = |message: &Message| matches!(message, Message::Answer(loan) if loan.value < self.floor);
-        let shares_old = !Rule::C8Sharing.applies(off) && self.stream.iter().any(is_old);
+        let shares_old = !applies(Rule::C8Sharing, off) && self.stream.iter().any(is_old);
         (shares_old || (self.client.has_found_old && self.client.may_serve(off)))
             .then_some(Violation::OldValue)
     }
