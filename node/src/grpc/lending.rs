@@ -51,7 +51,15 @@ impl StreamLease {
     }
 
     /// Lends the answer for the key at `index` of a call, if possible. `name` is what the client calls the group.
-    pub(crate) fn lend(&self, group: &Group, name: &str, key: &[u8], answer: &Served, call_id: u64, index: usize) {
+    pub(crate) fn lend(
+        &self,
+        group: &Group,
+        name: &str,
+        key: &[u8],
+        answer: &Served,
+        call_id: u64,
+        index: usize,
+    ) {
         let mut state = self.0.lock();
         let tag_bytes: usize = answer.metadata.tags().map(|tag| size_of::<String>() + tag.len()).sum();
         if state.tag_bytes + tag_bytes > MAX_TAG_BYTES {

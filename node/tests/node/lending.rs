@@ -1,0 +1,164 @@
+//! Leased copies over real connections: between nodes, at a graceful stop, and after a token is revoked.
+
+use std::time::Duration;
+
+use futures::channel::mpsc;
+use groupcache_node::node::Node;
+use groupcache_process::shutdown::Shutdown;
+use groupcache_proto::cache::batch_call::Wanted;
+use groupcache_proto::cache::session_service_client::SessionServiceClient;
+use groupcache_proto::cache::{
+    BatchCall, Invalidation, Keys, LeaseRequest, LeaseResponse, Loan, SessionCalls, SessionRequest,
+    SessionResponse, SetRequest,
+};
+use groupcache_proto::cluster::{Access, Configuration, Verb};
+use groupcache_ring::Version;
+use serde_json::{Value, json};
+use tokio::time::{Instant, sleep, timeout};
+use tonic::Streaming;
+
+use crate::session_stub::TIMEOUT;
+use crate::support::{Cluster, Source, apply, channel, client, config, metric, remove, set, users};
+use crate::tokens::{READER, authorized, rule, start_without_snapshot};
+
+fn lending(source: &Source) -> Configuration {
+    let plain = users(source.address);
+    let mut settings: Value = serde_json::from_str(&plain.settings).unwrap();
+    settings["groups"][0]["nearCache"] = json!("Leased");
+    // Long, so that a lease outlasts each step on a busy host.
+    Configuration { settings: settings.to_string(), staleness_bound_ms: 4_000, ..plain }
+}
+
+struct Holder {
+    requests: mpsc::UnboundedSender<SessionRequest>,
+    responses: Streaming<SessionResponse>,
+}
+
+impl Holder {
+    async fn open(node: &Node, token: &str) -> Self {
+        let (requests, sent) = mpsc::unbounded();
+        let responses =
+            SessionServiceClient::new(channel(node.data).await).session(authorized(token, sent)).await;
+        Holder { requests, responses: responses.unwrap().into_inner() }
+    }
+
+    fn send(&self, lease: LeaseRequest) {
+        self.requests.unbounded_send(SessionRequest { lease: Some(lease), ..Default::default() }).unwrap();
+    }
+
+    async fn receive(&mut self) -> LeaseResponse {
+        loop {
+            let response = timeout(TIMEOUT, self.responses.message()).await.unwrap().unwrap().unwrap();
+            if let Some(lease) = response.lease {
+                return lease;
+            }
+        }
+    }
+
+    /// Returns the end of the lease; `None` if it is refused.
+    async fn renew(&mut self) -> Option<Instant> {
+        let sent = Instant::now();
+        self.send(LeaseRequest { heartbeat: true, ..Default::default() });
+        let lease = self.receive().await.renewal.unwrap().lease_ms;
+        (lease > 0).then(|| sent + Duration::from_millis(lease.into()))
+    }
+
+    async fn borrow(&mut self, keys: &[&str]) -> Vec<Loan> {
+        let wanted = Keys { keys: keys.iter().map(|key| (*key).to_owned().into()).collect(), packed: true };
+        let calls = vec![BatchCall { id: 7, deadline_ms: 0, wanted: Some(Wanted::Keys(wanted)) }];
+        let groups = vec![SessionCalls { group: "users".into(), calls, borrow: true, ..Default::default() }];
+        self.requests.unbounded_send(SessionRequest { groups, ..Default::default() }).unwrap();
+        let mut loans = Vec::new();
+        while loans.len() < keys.len() {
+            loans.extend(self.receive().await.loans);
+        }
+        loans
+    }
+
+    async fn invalidation(&mut self) -> Invalidation {
+        self.receive().await.invalidations.remove(0)
+    }
+}
+
+#[tokio::test]
+async fn a_remove_at_another_node_waits_for_the_acknowledgement_or_the_lease() {
+    let source = Source::start().await;
+    let cluster = Cluster::start(2, lending(&source)).await;
+    let [hit, miss] = ["hit", "miss"].map(|name| cluster.key_of(0, name));
+    source.put(&miss, "loaded");
+    let mut writer = client(&cluster.nodes[1]).await;
+    writer
+        .set(SetRequest { tags: vec!["t".into()], ttl_ms: Some(60_000), ..set(&hit, "set") })
+        .await
+        .unwrap();
+    let mut holder = Holder::open(&cluster.nodes[0], "").await;
+    holder.renew().await.unwrap();
+    let loans = holder.borrow(&[&hit, &miss]).await;
+    assert_eq!((loans[0].call_id, loans[0].index, loans[1].index), (7, 0, 1));
+    assert!(loans[0].tags == ["t"] && (1..=60_000).contains(&loans[0].ttl_ms), "{loans:?}");
+
+    let lease_end = holder.renew().await.unwrap();
+    let slow_holder = async {
+        let invalidation = holder.invalidation().await;
+        assert!(invalidation.group == "users" && invalidation.keys == [hit.as_bytes()], "{invalidation:?}");
+        assert!(invalidation.sequence > loans[0].sequence);
+        sleep(Duration::from_millis(100)).await;
+        holder.send(LeaseRequest { acknowledged: invalidation.sequence, ..Default::default() });
+        Instant::now()
+    };
+    let removal = async { writer.remove(remove(&hit)).await.map(|_| Instant::now()).unwrap() };
+    let (acknowledged, removed) = tokio::join!(slow_holder, removal);
+    assert!((acknowledged..lease_end).contains(&removed));
+
+    let lease_end = holder.renew().await.unwrap();
+    drop(holder);
+    writer.remove(remove(&miss)).await.unwrap();
+    assert!(Instant::now() >= lease_end, "a broken stream releases nothing");
+    assert_eq!(cluster.nodes[1].groups().get("users").unwrap().stats().removes_barred, 0);
+    assert_eq!(metric(&cluster.nodes[0], "groupcache_near_cache_loans_total").await, 2);
+}
+
+#[tokio::test]
+async fn a_node_that_stops_keeps_its_own_lease_until_those_of_its_clients_have_ended() {
+    let source = Source::start().await;
+    source.put("k", "v");
+    let shutdown = Shutdown::new();
+    let node = Node::start(config("a"), shutdown.clone(), None).await.unwrap();
+    let mut cluster = Cluster { nodes: vec![node], configuration: lending(&source) };
+    apply(&cluster.nodes[0], cluster.snapshot(Version::new(1, 1))).await;
+    cluster.wait_until_serving().await;
+    let mut holder = Holder::open(&cluster.nodes[0], "").await;
+    holder.renew().await.unwrap();
+    let loans = holder.borrow(&["k"]).await;
+    let lease_end = holder.renew().await.unwrap();
+    let leases = cluster.nodes[0].groups().leases().clone();
+    shutdown.drain();
+    let cut_off = async {
+        assert!(holder.invalidation().await.recall_below > loans[0].sequence);
+        drop(holder);
+        while !leases.is_released() {
+            sleep(Duration::from_millis(10)).await;
+        }
+        assert!(Instant::now() >= lease_end);
+    };
+    tokio::join!(Box::pin(cluster.nodes.remove(0).run()), cut_off);
+}
+
+#[tokio::test]
+async fn a_lease_is_not_renewed_after_its_token_has_lost_the_group() {
+    let source = Source::start().await;
+    source.put("k", "v");
+    let (node, _tokens) = start_without_snapshot().await;
+    let mut cluster = Cluster { nodes: vec![node], configuration: lending(&source) };
+    let access = |verb| Some(Access { open: false, tokens: vec![rule("reader", &[], &[verb])] });
+    cluster.configuration.access = access(Verb::Get);
+    apply(&cluster.nodes[0], cluster.snapshot(Version::new(1, 1))).await;
+    cluster.wait_until_serving().await;
+    let mut holder = Holder::open(&cluster.nodes[0], READER).await;
+    holder.renew().await.unwrap();
+    holder.borrow(&["k"]).await;
+    holder.renew().await.unwrap();
+    cluster.configuration.access = access(Verb::Remove);
+    apply(&cluster.nodes[0], cluster.snapshot(Version::new(1, 2))).await;
+    assert_eq!(holder.renew().await, None);
+}
