@@ -162,7 +162,7 @@ impl CallerLoader {
         }
     }
 
-    /// Starts attempts for the keys at `indexes`. The lock is held throughout, so none starts after its offer has ended.
+    /// Starts attempts for the keys at `indexes`. It holds the lock, so none starts after its offer has ended.
     fn assign(
         &self,
         keys: &[Key],
