@@ -143,3 +143,6 @@ fn total_percent(usages: impl Iterator<Item = (u64, u64)>, in_spec: Option<u64>)
     let limited = usages.filter(|(_, limit)| *limit > 0);
     limited.map(|(used, limit)| 100.0 * used as f64 / limit.min(in_spec.unwrap_or(limit)) as f64).sum()
 }
+
+#[cfg(test)]
+mod tests;

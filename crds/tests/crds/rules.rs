@@ -1,5 +1,6 @@
 //! Evaluates the definition's rules as an API server does: valid objects are accepted, others rejected with a message.
 
+mod group_kinds;
 mod loaders;
 
 use kube::core::cel;

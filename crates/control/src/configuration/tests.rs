@@ -362,3 +362,21 @@ fn a_pooled_group_needs_a_loader_and_memory_for_its_largest_value() {
     assert!(with("groups: [{ name: a, loader: None }, ").contains("groups[a].maxBytes must be set"));
     assert!(with("groups: [{ name: a }, { name: b, maxBytes: 115Mi }, ").contains("with its maxValueBytes"));
 }
+
+#[test]
+fn older_releases_see_a_group_that_callers_load_as_one_with_a_named_loader() {
+    for mode in ["Owned", "Replicated"] {
+        let spec = parse(
+            &VALID.replace("groups: [", &format!("groups: [{{ name: own, mode: {mode}, loader: Caller }}, ")),
+        );
+        let wire = configuration(&spec).unwrap();
+        let as_written: Settings = serde_json::from_str(&wire.settings).unwrap();
+        assert_eq!(as_written.faults(), [""; 0]);
+        assert!(as_written.groups.iter().all(|group| group.loader.is_none() && !group.is_key_value()));
+
+        let read = settings(&wire).unwrap();
+        assert_eq!((read.faults(), &read.loaders), (vec![], &spec.loaders));
+        assert!(read.groups[0].is_loaded_by_callers() && read.groups[0].is_pooled());
+        assert_eq!(read.groups[1].loader_name.as_deref(), Some("people"));
+    }
+}

@@ -10,7 +10,9 @@ use groupcache_control::report::{Applied, Refusal};
 use groupcache_crds::CacheCluster;
 use groupcache_proto::cluster::SignedSnapshot;
 use groupcache_proto::convert;
-use groupcache_ring::Ring;
+use groupcache_proto::inspect::{GroupUsage, KeyValueGroup, Redundancy};
+use groupcache_ring::{Ring, Snapshot, State};
+use groupcache_settings::group::Group;
 use jiff::Timestamp;
 use k8s_openapi::api::core::v1::ConfigMap;
 use kube::runtime::controller::Action;
@@ -40,6 +42,12 @@ pub(super) struct World {
     pub(super) first: Option<SocketAddr>,
     /// Kubelets do not update mounted Secrets.
     pub(super) secrets_are_late: bool,
+    /// The size of all entries and copies in the groups that forbid eviction.
+    pub(super) stored_bytes: u64,
+    /// Draining nodes cannot hand off those entries.
+    pub(super) migration_is_stuck: bool,
+    /// The nodes run an older release.
+    pub(super) nodes_are_older: bool,
 }
 
 impl World {
@@ -59,6 +67,9 @@ impl World {
             refusals: Vec::new(),
             first: None,
             secrets_are_late: false,
+            stored_bytes: 0,
+            migration_is_stuck: false,
+            nodes_are_older: false,
         }
     }
 
@@ -184,12 +195,28 @@ impl World {
         SignedSnapshot::decode(&map.binary_data.expect("data")["snapshot"].0[..]).expect("a snapshot")
     }
 
+    /// What a node reports about a group that is spread evenly over the Active members.
+    fn state_of(&self, group: &Group, membership: &Snapshot, node: &str) -> KeyValueGroup {
+        let active = || membership.members().iter().filter(|member| member.state == State::Active);
+        let is_active = active().any(|member| member.name == node);
+        let bytes = if is_active { self.stored_bytes / active().count() as u64 } else { 0 };
+        KeyValueGroup {
+            name: group.name.clone(),
+            redundancy: Redundancy::Complete.into(),
+            is_replica: is_active || self.migration_is_stuck,
+            usage: Some(GroupUsage { bytes, max_bytes: group.required_bytes(), ..GroupUsage::default() }),
+            ..KeyValueGroup::default()
+        }
+    }
+
     /// Each node adopts the ledger, unless the groups' budgets exceed its memory.
     fn update_nodes(&mut self) {
         let snapshot = convert::open(&self.ledger()).expect("a snapshot");
         let version = convert::version(snapshot.version.as_ref());
-        let ring_hash = Ring::new(convert::membership(&snapshot).expect("sound").members()).hash();
-        let budgets = settings(&snapshot.configuration.unwrap_or_default()).expect("sound").budgets();
+        let membership = convert::membership(&snapshot).expect("sound");
+        let ring_hash = Ring::new(membership.members()).hash();
+        let settings = settings(&snapshot.configuration.unwrap_or_default()).expect("sound");
+        let budgets = settings.budgets();
         let secrets = self.server.get("secrets/c-node-secrets").expect("it exists before the pods");
         let secrets = secrets["data"].as_object().into_iter().flatten().map(|(file, _)| file.clone());
         let secrets: Vec<String> = secrets.collect();
@@ -207,6 +234,10 @@ impl World {
                     report.applied = Some(Applied { version, ring_hash, boot: 1 });
                     report.refusal = None;
                 }
+                report.is_older_release = self.nodes_are_older;
+                let groups = settings.groups.iter().filter(|group| group.forbids_eviction());
+                report.key_value_groups =
+                    groups.map(|group| self.state_of(group, &membership, &format!("c-{ordinal}"))).collect();
                 if !self.secrets_are_late {
                     report.secrets.clone_from(&secrets);
                 }

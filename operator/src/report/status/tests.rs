@@ -2,6 +2,7 @@
 
 mod deferred;
 mod feeds;
+mod key_value;
 mod loaders;
 mod pending;
 mod problems;
