@@ -1,6 +1,5 @@
 //! Formats table cells: the type, constraints and default of a field, and the descriptions of enum values.
 
-use std::collections::BTreeMap;
 use std::sync::LazyLock;
 
 use schemars::schema_for;
@@ -89,19 +88,18 @@ pub(crate) fn default(schema: &Value) -> String {
 /// The CRD contains only the values, so the descriptions are looked up in the doc comments of the Rust variants.
 pub(crate) fn meanings(schema: &Value) -> String {
     let Some(values) = schema["enum"].as_array() else { return String::new() };
-    let Some(meanings) = MEANINGS.get(&values.iter().map(text).collect::<Vec<_>>()) else {
-        return String::new();
-    };
-    values.iter().zip(meanings).map(|(value, meaning)| format!(" `{}`: {meaning}", text(value))).collect()
+    let types = RUST_SCHEMA["$defs"].as_object().into_iter().flatten().map(|(_, rust_type)| rust_type);
+    let candidates =
+        types.filter(|rust_type| variants(rust_type).map(|variant| &variant["const"]).eq(values));
+    // Several enums may have the same values.
+    let found = candidates.max_by_key(|rust_type| rust_type["description"] == schema["description"]);
+    let describe =
+        |variant: &Value| format!(" `{}`: {}", text(&variant["const"]), text(&variant["description"]));
+    found.into_iter().flat_map(variants).map(describe).collect()
 }
 
-static MEANINGS: LazyLock<BTreeMap<Vec<String>, Vec<String>>> = LazyLock::new(|| {
-    let schema = schema_for!(CacheClusterSpec).to_value();
-    let kinds = schema["$defs"].as_object().into_iter().flatten();
-    let enumerations = kinds.filter_map(|(_, kind)| kind["oneOf"].as_array());
-    let meanings = enumerations.map(|variants| {
-        let column = |name: &str| variants.iter().map(|variant| text(&variant[name])).collect();
-        (column("const"), column("description"))
-    });
-    meanings.collect()
-});
+fn variants(rust_type: &Value) -> impl Iterator<Item = &Value> {
+    rust_type["oneOf"].as_array().into_iter().flatten()
+}
+
+static RUST_SCHEMA: LazyLock<Value> = LazyLock::new(|| schema_for!(CacheClusterSpec).to_value());
