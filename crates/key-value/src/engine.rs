@@ -42,6 +42,7 @@ use crate::layout::flush;
 use crate::layout::local_status::{Progress, Role};
 use crate::layout::monitor;
 use crate::layout::obstacle::Obstacle;
+use crate::memory;
 use crate::node::Node;
 use crate::program::{Decided, Interpreter, Program};
 use crate::read;
@@ -113,15 +114,18 @@ impl Engine {
             if node.table.contents().placement.is_none() {
                 node.replica.start_alone(view.me());
             }
-            return;
+        } else {
+            node.local.note_change();
         }
-        node.local.note_change();
         if tasks.is_empty()
             && let Ok(runtime) = Handle::try_current()
         {
-            let spawned =
-                [runtime.spawn(monitor::run(node.clone())), runtime.spawn(workers::run(node.clone()))];
-            tasks.extend(spawned.map(AbortOnDropHandle::new));
+            tasks.push(AbortOnDropHandle::new(runtime.spawn(memory::worker::run(node.clone()))));
+            if !node.leases.is_standalone() {
+                let spawned =
+                    [runtime.spawn(monitor::run(node.clone())), runtime.spawn(workers::run(node.clone()))];
+                tasks.extend(spawned.map(AbortOnDropHandle::new));
+            }
         }
     }
 
@@ -335,6 +339,7 @@ impl Engine {
     ) -> Result<Reply, SetError> {
         let result = match forward::run(&self.node, key, command, extras, deadline).await {
             Ok(Reply::TooLarge { bytes, limit }) => return Err(SetError::TooLarge { bytes, limit }),
+            Ok(Reply::Full) => Err(SetError::full()),
             result => result.map_err(|failure| failure.into_error(&self.node, key).into()),
         };
         self.node.table.counters.add(if result.is_ok() { Count::Sets } else { Count::SetsFailed });
@@ -558,7 +563,14 @@ impl Engine {
         if is_holder || !should_be_holder || node.leases.is_standalone() {
             None
         } else if placement.layout.uses(view.me()) {
-            Some("its share of the entries from the other nodes")
+            let caches = self.caches();
+            let is_full = node.table.eviction() == Eviction::Forbidden
+                && caches.manual().size().exceeds(caches.manual().limit());
+            Some(if is_full {
+                "memory for its share of the entries: raise maxBytes or delete entries"
+            } else {
+                "its share of the entries from the other nodes"
+            })
         } else {
             Some("connections to and from all other nodes")
         }

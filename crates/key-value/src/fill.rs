@@ -182,7 +182,11 @@ pub(crate) async fn fill(node: &Node, filling: Filling, deadline: Instant) -> Re
         Some(Outcome::NotFound) => Command::Fill(id, None),
         None => Command::Unlock(id),
     };
-    send(node, &key, command, deadline).await
+    let result = send(node, &key, command, deadline).await;
+    if matches!(&result, Err(FillError::Set(error)) if error.is_full()) {
+        send(node, &key, Command::Unlock(id), deadline).await?;
+    }
+    result
 }
 
 pub(crate) async fn extend(node: &Node, key: &Key, token: &[u8], deadline: Instant) -> Result<(), FillError> {
@@ -193,6 +197,7 @@ async fn send(node: &Node, key: &Key, command: Command, deadline: Instant) -> Re
     match forward::run(node, key, &command, None, deadline).await {
         Ok(Reply::Done) => Ok(()),
         Ok(Reply::TooLarge { bytes, limit }) => Err(SetError::TooLarge { bytes, limit }.into()),
+        Ok(Reply::Full) => Err(SetError::full().into()),
         Ok(_) => Err(FillError::Lapsed),
         Err(failure) => Err(SetError::Remove(failure.into_error(node, key)).into()),
     }

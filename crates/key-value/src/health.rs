@@ -5,6 +5,7 @@ use std::sync::Arc;
 use groupcache_cluster::settings::{Eviction, Settings};
 use groupcache_ring::shares::{self, Location};
 
+use crate::layout::domains::reported;
 use crate::layout::history::LayoutChanges;
 use crate::layout::placement::Placement;
 use crate::layout::{Layout, Protocol};
@@ -107,13 +108,8 @@ fn share_percent(layout: &Layout, name: &str, settings: &Settings) -> Option<u32
     let locations = layout
         .current
         .iter()
-        .map(|slot| Location { zone: domain(&slot.zone), machine: domain(&slot.machine) });
+        .map(|slot| Location { zone: reported(&slot.zone), machine: reported(&slot.machine) });
     let shares = shares::with_backups(&locations.collect::<Vec<_>>());
     let even = shares.iter().sum::<f64>() / shares.len() as f64;
     Some((shares[at] / even * 100.0).round() as u32)
-}
-
-/// A zone or machine without the suffix that lets its nodes back each other up.
-fn domain(name: &str) -> &str {
-    name.split_once('\0').map_or(name, |(domain, _)| domain)
 }

@@ -2,7 +2,8 @@
 //!
 //! The `monitor` has the steps. A `poll` gives it the `cluster_status`. From that, `recovery` finds the latest layout
 //! or an `obstacle`, and `plan` the next one; `grace_periods` delays what would cost entries. A `round` puts it into
-//! effect, after a `fence` if a node is silent. A `flush` is a round, too.
+//! effect, after a `fence` if a node is silent. A `flush` is a round, too. The `target` of a migration depends on the
+//! nodes' memory and failure `domains`.
 //!
 //! Each node answers as a `participant`, from its `agreement` and `local_status`. `placement` finds a key's replicas.
 
@@ -13,6 +14,7 @@ use crate::wire::codec;
 
 pub(crate) mod agreement;
 pub(crate) mod cluster_status;
+pub(crate) mod domains;
 mod fence;
 #[cfg(test)]
 pub(crate) mod fixtures;
@@ -28,6 +30,7 @@ mod plan;
 pub(crate) mod poll;
 mod recovery;
 mod round;
+pub(crate) mod target;
 
 /// Identifies a group's state in one process. It is random, and changes whenever that state is lost.
 pub(crate) type Instance = u64;
@@ -110,6 +113,7 @@ pub(crate) struct Slot {
     pub(crate) name: String,
     pub(crate) zone: String,
     pub(crate) machine: String,
+    /// Also set for a slot that stays vacant after its node has stopped.
     pub(crate) has_failed: bool,
 }
 
@@ -149,7 +153,8 @@ impl Layout {
 
     /// True if the node has or receives entries.
     pub(crate) fn uses(&self, name: &str) -> bool {
-        self.holders().any(|holder| holder == name) || self.target.iter().any(|slot| slot.name == name)
+        self.holders().any(|holder| holder == name)
+            || self.target.iter().any(|slot| slot.name == name && !slot.has_failed)
     }
 
     /// True if the writes that this instance has not committed are abandoned.

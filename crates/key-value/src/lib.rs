@@ -9,6 +9,7 @@
 //! | `write` | Takes a command to its key's primary, and evaluates it there |
 //! | `replication` | Sends writes to the backups, commits them, and moves entries |
 //! | `layout` | Decides which nodes hold which keys: polling, recovery, planning and rounds |
+//! | `memory`, `recency` | Reserves memory for writes, and evicts the least recently used entries |
 //! | `read`, `scan`, `fill` | Gets, lists of keys, and fill locks |
 //! | `summary`, `program` | Reads and updates that leave the value at its primary |
 //! | `handoff` | The waits of a node that stops |
@@ -24,9 +25,11 @@ mod fill_locks;
 mod handoff;
 pub mod health;
 mod layout;
+mod memory;
 mod node;
 pub mod program;
 mod read;
+mod recency;
 mod replica;
 mod replication;
 pub mod results;

@@ -10,7 +10,7 @@ use std::time::Duration;
 use groupcache_cluster::answer::Origin;
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::leases::Leases;
-use groupcache_cluster::settings::Settings;
+use groupcache_cluster::settings::{Eviction, Settings};
 use groupcache_cluster::simulation::watch;
 use groupcache_cluster::stats::Stats;
 use groupcache_store::metadata::Item;
@@ -25,6 +25,8 @@ use crate::layout::history::History;
 use crate::layout::local_status::LocalStatus;
 use crate::layout::placement::Placement;
 use crate::layout::{Epoch, Instance, Layout};
+use crate::memory::context::Context;
+use crate::memory::manager::MemoryManager;
 use crate::replica::state::ReplicaState;
 use crate::replication::log::Log;
 use crate::table::{Access, Found, Table};
@@ -130,12 +132,28 @@ impl Replica {
         let now = self.now();
         state.agreement.note_lease(covered_until);
         Status {
-            memory: Some(MemoryStatus::default()),
+            memory: Some(self.memory_status(&state)),
             has_transferred: state.has_transferred,
             is_drained: state.log.as_ref().is_none_or(Log::is_drained),
             entries: self.table.contents().caches.main.entries(),
             ..state.agreement.status(known, self.leases.serves(now), now)
         }
+    }
+
+    fn memory_status(&self, state: &ReplicaState) -> MemoryStatus {
+        let contents = self.table.contents();
+        MemoryStatus {
+            used: contents.caches.manual().size(),
+            limit: contents.caches.manual().limit(),
+            copies: (!contents.settings.is_replicated()).then_some(contents.settings.copies),
+            may_evict: self.table.eviction() == Eviction::Allowed,
+            is_migration_stalled: state.memory.as_ref().is_some_and(MemoryManager::is_migration_stalled),
+        }
+    }
+
+    /// Reports uses, and continues evictions.
+    pub(crate) fn maintain_memory(&self) {
+        self.with_memory(&mut self.state.lock(), MemoryManager::maintain);
     }
 
     /// Joins a round for at most `time`, and stops accepting writes. Returns false if this node may not join it.
@@ -277,8 +295,9 @@ impl Replica {
 
     /// Replaces or drops an entry outside the protocol.
     pub(crate) fn write_here(&self, key: &Key, item: Option<Item>) {
-        let _state = self.state.lock();
+        let mut state = self.state.lock();
         self.table.write(key, item, self.now());
+        self.with_memory(&mut state, MemoryManager::settle);
         self.table.announce(Some(key));
     }
 
@@ -291,8 +310,9 @@ impl Replica {
 
     pub(crate) fn configure(&self, settings: Settings) {
         // Two changes of the table must not overlap, or one would be lost.
-        let _state = self.state.lock();
+        let mut state = self.state.lock();
         self.table.configure(settings);
+        self.with_memory(&mut state, MemoryManager::settle);
     }
 
     pub(crate) fn stats(&self) -> Stats {
@@ -303,6 +323,30 @@ impl Replica {
 
     fn now(&self) -> Instant {
         self.leases.clock().now()
+    }
+
+    /// Takes a step of memory management, if the active layout orders evictions.
+    fn with_memory<T>(
+        &self,
+        state: &mut ReplicaState,
+        step: impl FnOnce(&mut MemoryManager, &mut Context<'_>) -> T,
+    ) -> Option<T> {
+        let now = self.now();
+        let memory = state.memory.as_mut()?;
+        let mut context = Context {
+            log: state.log.as_mut()?,
+            table: &self.table,
+            contents: &self.table.contents(),
+            key_queues: &state.key_queues,
+            current: None,
+            may_write: state.agreement.may_write() && self.leases.serves(now),
+            now,
+        };
+        let result = step(memory, &mut context);
+        if memory.take_answers() {
+            self.wake_waiters();
+        }
+        Some(result)
     }
 
     /// Changes the agreement or the layout, and tells all who depend on them.

@@ -12,6 +12,7 @@ use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::layout::Epoch;
+use crate::layout::placement::sample_replicas;
 use crate::layout::poll;
 use crate::node::Node;
 use crate::wire::message::{KeyPage, KeyRange, Request, Response};
@@ -41,6 +42,13 @@ pub(crate) async fn count(node: &Node) -> u64 {
     };
     let cluster = poll::collect(node, view.clone()).await;
     let counts: Vec<u64> = placement.layout.holders().filter_map(|name| cluster.entries_at(name)).collect();
+    if let Some(copies) = placement.copies().filter(|_| placement.layout.is_short_of_memory()) {
+        // Some keys have fewer copies, so this is an estimate.
+        let sample = sample_replicas(&placement.layout.current, copies);
+        let keys = sample.len() as u64;
+        let replicas: u64 = sample.map(|replicas| replicas.len() as u64).sum();
+        return (counts.iter().sum::<u64>() * keys).div_ceil(replicas.max(1));
+    }
     let copies = if contents.settings.is_replicated() { counts.len() } else { contents.settings.copies };
     counts.iter().sum::<u64>().div_ceil(copies.min(counts.len()).max(1) as u64)
 }

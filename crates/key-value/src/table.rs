@@ -29,6 +29,7 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::layout::placement::Placement;
+use crate::recency::{Recency, is_new_period};
 
 pub(crate) struct Table {
     contents: ArcSwap<Contents>,
@@ -37,6 +38,9 @@ pub(crate) struct Table {
     next_stamp: AtomicU64,
     forbids_eviction: AtomicBool,
     freed: FreedEntries,
+    /// The evictions that this node has ordered as a primary.
+    evictions: AtomicU64,
+    pub(crate) recency: Recency,
     leases: Arc<Leases>,
     pub(crate) counters: Arc<Counters>,
     pub(crate) notifier: OnceLock<PurgeNotifier>,
@@ -71,7 +75,7 @@ pub(crate) enum Access {
 #[derive(Clone, Copy)]
 pub(crate) struct LookupTime {
     now: Option<Timestamp>,
-    second: u32,
+    tick: u32,
 }
 
 /// A value or its absence, and where it was found.
@@ -105,6 +109,10 @@ impl Contents {
     #[inline]
     pub(crate) fn is_valid_copy(&self, stamp: Option<u64>) -> bool {
         stamp >= Some(self.opened)
+    }
+
+    fn orders_evictions(&self) -> bool {
+        self.placement.as_ref().is_some_and(|placement| placement.orders_evictions())
     }
 
     pub(crate) fn needs_sweep(&self) -> bool {
@@ -144,6 +152,8 @@ impl Table {
             next_stamp: AtomicU64::new(1),
             forbids_eviction: AtomicBool::new(false),
             freed: FreedEntries::default(),
+            evictions: AtomicU64::new(0),
+            recency: Recency::default(),
             leases,
             counters,
             notifier: OnceLock::new(),
@@ -166,8 +176,9 @@ impl Table {
     /// The time for the lookups of one call; `None` if nothing may be served.
     #[inline]
     pub(crate) fn lookup_time(&self, contents: &Contents, origin: Origin) -> Option<LookupTime> {
+        let tick = self.recency.tick();
         if self.leases.is_standalone() {
-            return Some(LookupTime { now: None, second: 0 });
+            return Some(LookupTime { now: None, tick });
         }
         let now = self.leases.clock().now();
         let may_serve = match contents.access {
@@ -175,7 +186,7 @@ impl Table {
             Access::Stale => origin == Origin::Client,
             Access::Closed => false,
         };
-        may_serve.then(|| LookupTime { now: Some(Timestamp::of(now)), second: self.leases.second(now) })
+        may_serve.then(|| LookupTime { now: Some(Timestamp::of(now)), tick })
     }
 
     /// The key's entry if this node may answer with it, and where it was found.
@@ -188,21 +199,59 @@ impl Table {
         at: LookupTime,
     ) -> Option<((Hit, A::Extra), Source)> {
         let now = || at.now.unwrap_or_else(|| Timestamp::of(self.leases.clock().now()));
-        let found = match contents.caches.main.get_with(key, at.second, now, A::extra) {
-            Some(found)
-                if (contents.answers(key) || contents.access == Access::Stale)
-                    && contents.is_valid(key, found.0.source_version) =>
-            {
-                (found, Source::Main)
-            }
-            _ => {
-                let hot = (origin == Origin::Client).then_some(&contents.caches.hot)?;
-                let found = hot.get_with(key, at.second, now, A::extra)?;
-                contents.is_valid_copy(found.0.source_version).then_some((found, Source::Hot))?
-            }
-        };
+        let (found, last_use, source) =
+            match contents.caches.main.get_with_last_use(key, at.tick, now, A::extra) {
+                Some((found, last_use))
+                    if (contents.answers(key) || contents.access == Access::Stale)
+                        && contents.is_valid(key, found.0.source_version) =>
+                {
+                    (found, last_use, Source::Main)
+                }
+                _ => {
+                    let hot = (origin == Origin::Client).then_some(&contents.caches.hot)?;
+                    let (found, last_use) = hot.get_with_last_use(key, at.tick, now, A::extra)?;
+                    contents.is_valid_copy(found.0.source_version).then_some((
+                        found,
+                        last_use,
+                        Source::Hot,
+                    ))?
+                }
+            };
+        if is_new_period(last_use, at.tick) {
+            self.report_use(contents, key);
+        }
         // This node may have become a backup during the lookup, and then has values that are not committed.
-        (self.published.load(Ordering::Acquire) == contents.number).then_some(found)
+        (self.published.load(Ordering::Acquire) == contents.number).then_some((found, source))
+    }
+
+    /// Records a use of the key's entry that is neither a hit nor a write.
+    pub(crate) fn note_use(&self, contents: &Contents, key: &[u8]) {
+        let tick = self.recency.tick();
+        if contents
+            .caches
+            .manual()
+            .note_use(key, 0, tick)
+            .is_some_and(|last_use| is_new_period(last_use, tick))
+        {
+            self.report_use(contents, key);
+        }
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn report_use(&self, contents: &Contents, key: &[u8]) {
+        let Some(placement) = contents.placement.as_ref().filter(|placement| placement.orders_evictions())
+        else {
+            return;
+        };
+        let hash = xxh64(key);
+        if !placement.is_primary(hash) || !placement.recipients(hash).is_empty() {
+            self.recency.note_use(key);
+        }
+    }
+
+    pub(crate) fn count_eviction(&self) {
+        self.evictions.fetch_add(1, Ordering::Relaxed);
     }
 
     /// The key's entry in the main cache, whether or not this node answers reads of it.
@@ -214,9 +263,34 @@ impl Table {
     /// Replaces or removes the key's entry, and drops its hot copy.
     pub(crate) fn write(&self, key: &Key, item: Option<Item>, now: Instant) {
         let contents = self.contents();
+        let before = contents.caches.manual().size();
+        self.store(&contents, key, item, 0, now);
+        let main = contents.caches.manual();
+        self.recency.note_growth(main.size() - before, main.limit());
+    }
+
+    /// Stores an entry of a migration, which was last used `idle` ticks ago.
+    pub(crate) fn write_migrated(&self, key: &Key, item: Item, idle: u32, now: Instant) {
+        self.store(&self.contents(), key, Some(item), idle, now);
+        self.counters.add(Count::TakenOver);
+    }
+
+    fn store(&self, contents: &Contents, key: &Key, item: Option<Item>, idle: u32, now: Instant) {
         let Caches { main, hot, .. } = &*contents.caches;
-        if !item.is_some_and(|item| self.insert(main, key, item, now)) {
-            main.remove(key.as_bytes());
+        match item {
+            Some(item) if contents.orders_evictions() => {
+                contents.caches.manual().insert(
+                    key,
+                    &self.stamped(item),
+                    self.recency.tick().wrapping_sub(idle),
+                    now,
+                );
+            }
+            item => {
+                if !item.is_some_and(|item| self.insert(main, key, item, now)) {
+                    main.remove(key.as_bytes());
+                }
+            }
         }
         if hot.entries() > 0 {
             hot.remove(key.as_bytes());
@@ -231,9 +305,15 @@ impl Table {
         }
     }
 
-    fn insert(&self, cache: &Cache, key: &Key, mut item: Item, now: Instant) -> bool {
+    fn stamped(&self, mut item: Item) -> Item {
         item.source_version = Some(self.next_stamp.fetch_add(1, Ordering::Relaxed));
-        let prepared = cache.prepare(key, &item, AgingPolicy::default(), self.leases.second(now), now);
+        item
+    }
+
+    /// Inserts into a cache that evicts by itself.
+    fn insert(&self, cache: &Cache, key: &Key, item: Item, now: Instant) -> bool {
+        let item = self.stamped(item);
+        let prepared = cache.prepare(key, &item, AgingPolicy::default(), self.recency.tick(), now);
         let Some(prepared) = prepared else {
             self.counters.add(Count::NoRoom);
             return false;
@@ -299,6 +379,7 @@ impl Table {
     pub(crate) fn stats(&self) -> Stats {
         let mut stats = self.counters.read();
         self.freed.fill_in(&self.contents().caches, &mut stats);
+        stats.evictions += self.evictions.load(Ordering::Relaxed);
         stats
     }
 
@@ -322,6 +403,7 @@ impl Table {
         let former = self.contents.load_full();
         let mut next = Contents::clone(&former);
         change(&mut next);
+        next.caches.set_manual(next.orders_evictions());
         next.number = self.published.fetch_add(1, Ordering::AcqRel) + 1;
         let replaces_caches = !Arc::ptr_eq(&former.caches, &next.caches);
         self.contents.store(Arc::new(next));

@@ -2,5 +2,6 @@
 
 pub(crate) mod codec;
 pub(crate) mod command;
+pub(crate) mod memory;
 pub(crate) mod message;
 mod trailer;

@@ -15,7 +15,7 @@ use crate::replicated::{replicated, wait_until_in_sync};
 
 impl Cluster {
     /// Stops a node as SIGTERM does.
-    async fn stop_gracefully(&self, at: usize) {
+    pub(crate) async fn stop_gracefully(&self, at: usize) {
         let name = format!("n{at}");
         self.nodes[at].roles().leave();
         self.group(at).wait_until_handed_over().await;
@@ -30,7 +30,7 @@ impl Cluster {
         self.network.isolate(&name);
     }
 
-    fn start_again(&mut self, at: usize, settings: &Settings) {
+    pub(crate) fn start_again(&mut self, at: usize, settings: &Settings) {
         self.replace_process(at, 1, settings);
         self.network.rejoin(&format!("n{at}"));
     }

@@ -11,6 +11,7 @@ mod distance;
 mod edits;
 mod failover;
 mod fill_locks;
+mod full_groups;
 mod full_rollout;
 mod full_sync;
 mod gets;

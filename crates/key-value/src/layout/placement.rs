@@ -1,10 +1,14 @@
 //! Computes the primary and the backups of a key from a layout.
 
 use groupcache_cluster::settings::Settings;
+use groupcache_cluster::simulation::{Rule, is_off};
 use groupcache_ring::hash::{avalanche, xxh64};
 use smallvec::SmallVec;
 
-use crate::layout::{Instance, Layout, Slot};
+use crate::layout::{Instance, Layout, Protocol, Slot};
+
+/// The number of keys from which the nodes' shares are estimated.
+const SAMPLES: u32 = 2048;
 
 /// Indexes of [`Layout::participants`].
 pub(crate) type Nodes = SmallVec<[usize; 4]>;
@@ -43,6 +47,15 @@ struct Rank {
 }
 
 impl Site {
+    fn new(slot: &Slot, node: Option<usize>) -> Self {
+        Site {
+            name: xxh64(slot.name.as_bytes()),
+            zone: xxh64(slot.zone.as_bytes()),
+            machine: xxh64(slot.machine.as_bytes()),
+            node: node.filter(|_| !slot.has_failed),
+        }
+    }
+
     /// The same score as in the ring, so that clients which route by it reach the primary.
     #[inline]
     fn score(&self, key: u64) -> u64 {
@@ -52,12 +65,7 @@ impl Site {
 
 impl Placement {
     pub(crate) fn new(layout: Layout, me: Instance, settings: &Settings) -> Self {
-        let site = |slot: &Slot| Site {
-            name: xxh64(slot.name.as_bytes()),
-            zone: xxh64(slot.zone.as_bytes()),
-            machine: xxh64(slot.machine.as_bytes()),
-            node: layout.index_of(&slot.name).filter(|_| !slot.has_failed),
-        };
+        let site = |slot: &Slot| Site::new(slot, layout.index_of(&slot.name));
         let current: Vec<Site> = layout.current.iter().map(site).collect();
         let me = layout.participants.iter().position(|participant| participant.instance == me);
         let copies = (!settings.is_replicated()).then_some(settings.copies.max(1));
@@ -96,7 +104,7 @@ impl Placement {
 
     /// The primary, followed by the backups.
     pub(crate) fn replicas(&self, key: u64) -> Nodes {
-        self.choose(&self.current, key)
+        choose(&self.current, self.copies, key)
     }
 
     /// The names of the primary and the first backup.
@@ -106,7 +114,7 @@ impl Placement {
 
     /// The nodes that become replicas when the migration completes.
     pub(crate) fn newcomers(&self, key: u64) -> Nodes {
-        let mut nodes = self.choose(&self.target, key);
+        let mut nodes = choose(&self.target, self.copies, key);
         if !nodes.is_empty() {
             let replicas = self.replicas(key);
             nodes.retain(|node| !replicas.contains(node));
@@ -122,29 +130,44 @@ impl Placement {
         self.replicas(key).into_iter().skip(1).chain(self.newcomers(key)).collect()
     }
 
-    fn choose(&self, sites: &[Site], key: u64) -> Nodes {
-        let best_alive =
-            || sites.iter().filter(|site| site.node.is_some()).max_by_key(|site| site.score(key));
-        let Some(copies) = self.copies else {
-            let primary = best_alive().and_then(|site| site.node);
-            let others = sites.iter().filter_map(|site| site.node).filter(|node| Some(*node) != primary);
-            return primary.into_iter().chain(others).collect();
-        };
-        let mut chosen: SmallVec<[&Site; 2]> = SmallVec::new();
-        for _ in 0..copies.min(sites.len()) {
-            let rank = |site: &&Site| Rank {
-                has_own_zone: chosen.iter().all(|other| other.zone != site.zone),
-                has_own_machine: chosen.iter().all(|other| other.machine != site.machine),
-                score: site.score(key),
-            };
-            let is_free = |site: &&Site| chosen.iter().all(|other| !std::ptr::eq(*other, *site));
-            let next = sites.iter().filter(is_free).max_by_key(rank);
-            chosen.extend(next);
-        }
-        let nodes: Nodes = chosen.iter().filter_map(|site| site.node).collect();
-        // If all replicas have failed, the entry is lost, and the next node starts without it.
-        if nodes.is_empty() { best_alive().and_then(|site| site.node).into_iter().collect() } else { nodes }
+    /// `None` in a Replicated group.
+    pub(crate) fn copies(&self) -> Option<usize> {
+        self.copies
     }
+
+    /// True if only primaries evict (E1).
+    pub(crate) fn orders_evictions(&self) -> bool {
+        self.layout.protocol >= Protocol::V2 && !is_off(Rule::OrderEvictions)
+    }
+}
+
+/// The replicas of a sample of keys, as indexes of these slots.
+pub(crate) fn sample_replicas(slots: &[Slot], copies: usize) -> impl ExactSizeIterator<Item = Nodes> {
+    let sites: Vec<Site> = slots.iter().enumerate().map(|(at, slot)| Site::new(slot, Some(at))).collect();
+    (0..SAMPLES).map(move |key| choose(&sites, Some(copies), avalanche(key.into())))
+}
+
+fn choose(sites: &[Site], copies: Option<usize>, key: u64) -> Nodes {
+    let best_alive = || sites.iter().filter(|site| site.node.is_some()).max_by_key(|site| site.score(key));
+    let Some(copies) = copies else {
+        let primary = best_alive().and_then(|site| site.node);
+        let others = sites.iter().filter_map(|site| site.node).filter(|node| Some(*node) != primary);
+        return primary.into_iter().chain(others).collect();
+    };
+    let mut chosen: SmallVec<[&Site; 2]> = SmallVec::new();
+    for _ in 0..copies.min(sites.len()) {
+        let rank = |site: &&Site| Rank {
+            has_own_zone: chosen.iter().all(|other| other.zone != site.zone),
+            has_own_machine: chosen.iter().all(|other| other.machine != site.machine),
+            score: site.score(key),
+        };
+        let is_free = |site: &&Site| chosen.iter().all(|other| !std::ptr::eq(*other, *site));
+        let next = sites.iter().filter(is_free).max_by_key(rank);
+        chosen.extend(next);
+    }
+    let nodes: Nodes = chosen.iter().filter_map(|site| site.node).collect();
+    // If all replicas have failed, the entry is lost, and the next node starts without it.
+    if nodes.is_empty() { best_alive().and_then(|site| site.node).into_iter().collect() } else { nodes }
 }
 
 #[cfg(test)]

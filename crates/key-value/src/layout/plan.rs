@@ -7,7 +7,8 @@ use groupcache_ring::State;
 
 use crate::layout::cluster_status::ClusterStatus;
 use crate::layout::recovery::{Base, held_by};
-use crate::layout::{Epoch, Instance, Layout, Participant, Slot};
+use crate::layout::target::{Target, TargetChoice};
+use crate::layout::{Epoch, Instance, Layout, Participant, Protocol, Slot};
 use crate::wire::message::{OldProtocol, Status};
 
 /// What a round is for. Each also follows the membership.
@@ -15,6 +16,8 @@ use crate::wire::message::{OldProtocol, Status};
 pub(super) enum Intent {
     FollowMembership,
     Flush,
+    /// Stops waiting for the nodes that have stopped gracefully.
+    ScaleDown,
     /// Excludes one end of this link, even at the cost of its entries (L6).
     Resolve(BrokenLink),
 }
@@ -98,10 +101,18 @@ pub(super) fn next(
         if !desired.is_empty() {
             layout.current = desired;
         }
-    } else if candidates.has_migrated_to(&desired, writes) {
-        layout.current = desired;
-    } else if layout.current != desired {
-        layout.target = desired;
+    } else {
+        let is_scaled_down = intent == Intent::ScaleDown;
+        let choice = TargetChoice { cluster, before, current: &layout.current, is_scaled_down };
+        let Target { slots, shortage } = choice.choose(desired);
+        layout.shortage = shortage;
+        if candidates.has_migrated_to(&slots, writes) {
+            layout.current = slots;
+        } else if layout.current != slots {
+            // The missing copies are restored only when the migration completes.
+            layout.shortage = shortage.or(before.shortage).filter(|_| layout.protocol == Protocol::V2);
+            layout.target = slots;
+        }
     }
 
     let participants =
@@ -177,7 +188,7 @@ impl Candidates<'_> {
         };
         !desired.is_empty()
             && self.before.target == desired
-            && desired.iter().all(|slot| self.intact(&slot.name).is_some())
+            && desired.iter().all(|slot| slot.has_failed || self.intact(&slot.name).is_some())
             && self.before.holders().all(|name| self.intact(name).is_some_and(is_done))
     }
 }

@@ -172,7 +172,11 @@ impl<'a> Round<'a> {
         let holders: Vec<_> = layout.holders().collect();
         let failed: Vec<_> =
             layout.current.iter().filter(|slot| slot.has_failed).map(|slot| &slot.name).collect();
-        let target: Vec<_> = layout.target.iter().map(|slot| &slot.name).collect();
+        let target: Vec<_> =
+            layout.target.iter().filter(|slot| !slot.has_failed).map(|slot| &slot.name).collect();
         tracing::info!(group, epoch, ?holders, ?failed, moving_to = ?target, "activated a layout");
+        if layout.is_short_of_memory() && layout.target.is_empty() {
+            tracing::warn!(group, absent = ?failed, "some keys have one copy: the other nodes have no memory for a second");
+        }
     }
 }

@@ -8,13 +8,18 @@ use groupcache_cluster::simulation::{Rule, is_off};
 use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
 use tokio::sync::Notify;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, sleep, timeout_at};
 
 use crate::layout::{Epoch, LayoutChanged};
+use crate::memory::manager::MemoryManager;
+use crate::memory::reservations::{NoMemory, RequestCount};
 use crate::replica::Replica;
 use crate::replication::inbox::{Notice, Receipt};
 use crate::replication::log::{Log, Transfer};
 use crate::wire::message::Batch;
+
+/// How long a migration waits before it asks a full node again.
+const REFUSAL_PAUSE: Duration = Duration::from_millis(250);
 
 /// The replica under one layout. Nodes are named by their index among its participants.
 ///
@@ -35,6 +40,13 @@ pub(crate) enum Lending {
     Missing,
     /// This node may not answer reads of the key.
     Rejected,
+}
+
+enum TransferAttempt {
+    Done,
+    /// It waits for a stream or for a grant.
+    Blocked,
+    Refused,
 }
 
 impl<'a> ActiveLayout<'a> {
@@ -66,6 +78,9 @@ impl<'a> ActiveLayout<'a> {
         let records = end - log.stream(to).unacknowledged().start;
         log.acknowledge(to, records as usize, self.replica.now());
         log.stream_mut(to).note_round_trip(round_trip);
+        if state.memory.as_ref().is_some_and(MemoryManager::awaits_commits) {
+            self.replica.with_memory(&mut state, MemoryManager::settle);
+        }
         drop(state);
         if was_blocked {
             self.replica.wake_waiters();
@@ -105,7 +120,16 @@ impl<'a> ActiveLayout<'a> {
                 let mut state = replica.lock_in(self.epoch);
                 state.log_in(self.epoch).ok()?;
                 if !state.inboxes.is_early(&batch) {
-                    break state.inboxes.receive(batch, &replica.table, replica.now(), announce);
+                    let sender = batch.sender;
+                    let mut messages = Vec::new();
+                    let receipt =
+                        state.inboxes.receive(batch, &replica.table, replica.now(), announce, &mut messages);
+                    if !messages.is_empty() {
+                        replica.with_memory(&mut state, |memory, context| {
+                            memory.receive(context, sender, messages);
+                        });
+                    }
+                    break receipt;
                 }
                 replica.acknowledged.notified()
             };
@@ -120,9 +144,42 @@ impl<'a> ActiveLayout<'a> {
         self.wait_until(|log| log.is_drained()).await
     }
 
-    /// Queues an entry for the nodes that become its replicas, as soon as their streams have room.
+    /// Queues an entry for the nodes that become its replicas, as soon as their streams and their memory have room.
     pub(crate) async fn transfer(self, key: &Key) -> Result<(), LayoutChanged> {
-        self.wait_until(|log| log.transfer(key, self.replica.now()) == Transfer::Done).await
+        let requests = || self.replica.state.lock().requests();
+        let mut arrival = requests();
+        loop {
+            // Grants arrive in batches, which notify this too.
+            let advanced = self.replica.acknowledged.notified();
+            match self.try_transfer(key, arrival)? {
+                TransferAttempt::Done => return Ok(()),
+                TransferAttempt::Blocked => advanced.await,
+                TransferAttempt::Refused => {
+                    sleep(REFUSAL_PAUSE).await;
+                    arrival = requests();
+                }
+            }
+        }
+    }
+
+    fn try_transfer(self, key: &Key, arrival: RequestCount) -> Result<TransferAttempt, LayoutChanged> {
+        let replica = self.replica;
+        let mut state = replica.state.lock();
+        let log = state.log_in(self.epoch)?;
+        match log.transfer_state(key) {
+            Transfer::Unneeded => return Ok(TransferAttempt::Done),
+            Transfer::StreamsBusy => return Ok(TransferAttempt::Blocked),
+            Transfer::Due => {}
+        }
+        Ok(match replica.with_memory(&mut state, |memory, context| memory.transfer(context, key, arrival)) {
+            Some(Ok(())) => TransferAttempt::Done,
+            Some(Err(NoMemory::Awaited)) => TransferAttempt::Blocked,
+            Some(Err(NoMemory::Refused)) => TransferAttempt::Refused,
+            None => {
+                state.log_in(self.epoch)?.transfer(key, replica.now());
+                TransferAttempt::Done
+            }
+        })
     }
 
     /// Waits until a node has acknowledged all that is queued for it now.

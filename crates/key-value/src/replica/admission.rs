@@ -5,17 +5,20 @@ use groupcache_ring::hash::xxh64;
 use tokio::time::Instant;
 
 use crate::layout::Instance;
+use crate::memory::context::Context;
+use crate::memory::manager::MemoryManager;
+use crate::memory::reservations::RequestCount;
 use crate::replica::Replica;
 use crate::replica::state::ReplicaState;
 use crate::replication::stream::Draft;
 use crate::wire::command::Command;
-use crate::write::evaluation::{Decision, Evaluated, Evaluator, Job};
+use crate::write::evaluation::{AwaitsMemory, Decision, Evaluated, Evaluator, Job};
 use crate::write::key_queues::{Arrival, Ticket};
 
 /// What has become of a command on its arrival at the primary.
 pub(crate) enum Admission<'a> {
     Evaluated(Evaluated),
-    /// It waits for earlier commands of its key, for its caller, for a round or for a stream.
+    /// It waits for earlier commands of its key, for its caller, for a round, for a stream or for memory.
     Queued(QueuePlace<'a>, Arrival),
     /// This node is not the key's primary under the command's layout (O2).
     Rejected,
@@ -24,7 +27,8 @@ pub(crate) enum Admission<'a> {
 /// The result of a step that needs the primary to accept commands.
 pub(crate) enum Attempt<T> {
     Ready(T),
-    /// A round is open, the lease is suspended, or a stream that the key needs is full or failing.
+    /// A round is open, the lease is suspended, a stream that the key needs is full or failing, or memory is not
+    /// reserved yet.
     Blocked,
     /// As [`Admission::Rejected`].
     Rejected,
@@ -62,11 +66,13 @@ pub(crate) fn admit<'a>(replica: &'a Replica, job: &'a Job<'a>) -> Admission<'a>
     }
 
     let needs_caller = is_update || arrival == Arrival::Overtaken;
-    if matches!(readiness, Attempt::Blocked) || needs_caller || !state.key_queues.is_empty(hash) {
-        let ticket = state.key_queues.enter(hash);
-        return Admission::Queued(QueuePlace { replica, job, hash, ticket }, arrival);
+    let requests = state.requests();
+    let must_wait = matches!(readiness, Attempt::Blocked) || needs_caller || !state.key_queues.is_empty(hash);
+    if !must_wait && let Ok(evaluated) = evaluate(replica, &mut state, job, None, requests, now) {
+        return Admission::Evaluated(evaluated);
     }
-    Admission::Evaluated(evaluate(replica, &mut state, job, None, now))
+    let ticket = state.key_queues.enter(hash);
+    Admission::Queued(QueuePlace { replica, job, hash, ticket, requests }, arrival)
 }
 
 fn readiness(
@@ -96,12 +102,27 @@ fn evaluate(
     replica: &Replica,
     state: &mut ReplicaState,
     job: &Job<'_>,
-    decision: Option<Decision>,
+    decision: Option<&Decision>,
+    requests: RequestCount,
     now: Instant,
-) -> Evaluated {
-    let Some(log) = &mut state.log else { return Evaluated::not_applied() };
-    let contents = replica.table.contents();
-    Evaluator { log, fill_locks: &mut state.fill_locks, contents: &contents, now }.evaluate(job, decision)
+) -> Result<Evaluated, AwaitsMemory> {
+    let Some(log) = &mut state.log else { return Ok(Evaluated::not_applied()) };
+    let context = Context {
+        log,
+        table: &replica.table,
+        contents: &replica.table.contents(),
+        key_queues: &state.key_queues,
+        current: Some(job.key),
+        may_write: state.agreement.may_write(),
+        now,
+    };
+    let evaluator =
+        Evaluator { context, memory: state.memory.as_mut(), requests, fill_locks: &mut state.fill_locks };
+    let result = evaluator.evaluate(job, decision);
+    if state.memory.as_mut().is_some_and(MemoryManager::take_answers) {
+        replica.wake_waiters();
+    }
+    result
 }
 
 /// A command's place in the queue of its key. Dropping it lets the next command continue.
@@ -110,6 +131,8 @@ pub(crate) struct QueuePlace<'a> {
     job: &'a Job<'a>,
     hash: u64,
     ticket: Ticket,
+    /// The requests for memory before the command arrived.
+    requests: RequestCount,
 }
 
 /// A key's value after all pending writes.
@@ -127,18 +150,22 @@ impl QueuePlace<'_> {
     pub(crate) fn try_read(&self) -> Attempt<Latest> {
         let mut state = self.replica.state.lock();
         let now = self.replica.now();
+        state.key_queues.pin(self.hash);
         readiness(self.replica, &mut state, self.job, self.hash, now).map(|()| Latest {
             draft: state.log.as_ref().and_then(|log| log.latest(self.job.key, now)),
             primary: state.agreement.instance(),
         })
     }
 
-    /// Takes the `decision` only if the command is evaluated.
-    pub(crate) fn try_evaluate(&self, decision: &mut Option<Decision>) -> Attempt<Evaluated> {
+    pub(crate) fn try_evaluate(&self, decision: Option<&Decision>) -> Attempt<Evaluated> {
         let mut state = self.replica.state.lock();
         let now = self.replica.now();
-        readiness(self.replica, &mut state, self.job, self.hash, now)
-            .map(|()| evaluate(self.replica, &mut state, self.job, decision.take(), now))
+        match readiness(self.replica, &mut state, self.job, self.hash, now) {
+            Attempt::Ready(()) => evaluate(self.replica, &mut state, self.job, decision, self.requests, now)
+                .map_or(Attempt::Blocked, Attempt::Ready),
+            Attempt::Blocked => Attempt::Blocked,
+            Attempt::Rejected => Attempt::Rejected,
+        }
     }
 }
 

@@ -16,6 +16,8 @@ use crate::fill_locks::FillLocks;
 use crate::layout::agreement::{Agreement, LeaseEnd};
 use crate::layout::placement::Placement;
 use crate::layout::{Epoch, Layout, LayoutChanged};
+use crate::memory::manager::MemoryManager;
+use crate::memory::reservations::RequestCount;
 use crate::replication::inbox::Inboxes;
 use crate::replication::log::{Change, Log};
 use crate::table::{Access, Found, Table};
@@ -26,6 +28,8 @@ pub(super) struct ReplicaState {
     pub(super) agreement: Agreement,
     /// The log of the active layout.
     pub(super) log: Option<Log>,
+    /// `None` unless that layout orders evictions.
+    pub(super) memory: Option<MemoryManager>,
     pub(super) inboxes: Inboxes,
     pub(super) key_queues: KeyQueues,
     pub(super) fill_locks: FillLocks,
@@ -43,6 +47,7 @@ impl ReplicaState {
             table,
             agreement: Agreement::new(),
             log: None,
+            memory: None,
             inboxes: Inboxes::default(),
             key_queues: KeyQueues::default(),
             fill_locks: FillLocks::default(),
@@ -62,6 +67,11 @@ impl ReplicaState {
         self.log.as_mut().filter(|log| log.placement().layout.epoch == epoch).ok_or(LayoutChanged)
     }
 
+    /// See [`MemoryManager::requests`].
+    pub(super) fn requests(&self) -> RequestCount {
+        self.memory.as_ref().map(MemoryManager::requests).unwrap_or_default()
+    }
+
     /// Answers a read from this node's entries, if it may.
     pub(super) fn read(&self, key: &Key, origin: Origin) -> Option<Found> {
         let contents = self.table.contents();
@@ -73,7 +83,7 @@ impl ReplicaState {
         }
         // A missing entry proves nothing while a write is pending: it may be an in-doubt write that the failed primary
         // had committed, and that callers have seen (O6).
-        let is_pending = self.log.as_ref().is_none_or(|log| log.is_pending(key));
+        let is_pending = self.log.as_ref().is_none_or(|log| log.is_pending(key.as_bytes()));
         let is_missing = contents.answers(key.as_bytes()) && !is_pending;
         is_missing.then_some(Found { item: None, source: Source::Main })
     }
@@ -134,6 +144,9 @@ impl ReplicaState {
             Some(log) => log.advance(next.clone(), now),
             None => self.log = Some(Log::new(self.table.clone(), next.clone())),
         }
+        let may_differ = keeps_entries && self.memory.as_ref().is_none_or(MemoryManager::is_repairing);
+        self.memory = MemoryManager::new(next, &self.table.recency, may_differ);
+        self.table.recency.has_work.notify_one();
         self.rewrite_own_in_doubt_keys(now);
 
         let listens_late = next.is_listener() && std::mem::take(&mut self.has_missed_notices);
@@ -158,7 +171,7 @@ impl ReplicaState {
                 continue;
             }
             // A pending write replaces the value everywhere anyway.
-            if !log.is_pending(&key) {
+            if !log.is_pending(key.as_bytes()) {
                 let latest = log.latest(&key, now);
                 self.table.write(&key, None, now);
                 log.append(&key, Change::Write(latest), None, now);
@@ -192,6 +205,7 @@ impl ReplicaState {
         self.table.reset();
         self.agreement.discard_active();
         self.log = None;
+        self.memory = None;
         self.inboxes = Inboxes::default();
         self.fill_locks = FillLocks::default();
         self.in_doubt.clear();
@@ -201,7 +215,8 @@ impl ReplicaState {
 /// True if a node with entries has failed between these layouts.
 fn has_lost_holder(before: &Layout, next: &Layout) -> bool {
     // A migration completes only when all writes have committed, so the nodes that it drops have nothing outstanding.
-    if before.target == next.current {
+    // With a vacant slot, the failure of its node leads to the same slots.
+    if before.target == next.current && next.current.iter().all(|slot| !slot.has_failed) {
         return false;
     }
     let mut holders = before.participants.iter().filter(|participant| before.uses(&participant.name));

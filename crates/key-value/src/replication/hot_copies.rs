@@ -33,9 +33,13 @@ impl HotCopyDirectory {
         self.keys.get(&hash).map_or(&[], |(_, borrowers)| borrowers)
     }
 
+    pub(crate) fn is_lent(&self, hash: u64, key: &Key) -> bool {
+        self.keys.get(&hash).is_some_and(|(lent, _)| lent == key)
+    }
+
     /// Forgets the borrowers of a key. The caller must invalidate their copies.
     pub(crate) fn take(&mut self, hash: u64, key: &Key) -> Nodes {
-        if self.keys.get(&hash).is_none_or(|(lent, _)| lent != key) {
+        if !self.is_lent(hash, key) {
             return Nodes::new();
         }
         self.bytes -= bytes(key);

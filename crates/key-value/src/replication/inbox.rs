@@ -12,6 +12,7 @@ use crate::layout::{Epoch, Instance, Layout};
 use crate::replication::prefix;
 use crate::table::Table;
 use crate::wire::command::{CallId, Value};
+use crate::wire::memory::MemoryMessage;
 use crate::wire::message::{Batch, Record};
 
 /// How many epochs the inbox of a failed primary is kept, for callers that ask what became of their writes.
@@ -67,13 +68,15 @@ impl Inboxes {
         batch.first > self.senders.get(&batch.sender).map_or(0, |inbox| inbox.next)
     }
 
-    /// Applies the records that have not been applied yet, and passes the notices among them to `notify`.
+    /// Applies the records that have not been applied yet, and passes the notices among them to `notify`. Those about
+    /// memory are added to `messages`.
     pub(crate) fn receive(
         &mut self,
         batch: Batch,
         table: &Table,
         now: Instant,
         notify: impl Fn(Notice),
+        messages: &mut Vec<MemoryMessage>,
     ) -> Receipt {
         let inbox = self.senders.entry(batch.sender).or_default();
         while inbox.in_doubt.pop_front_if(|(number, _)| *number < batch.delivered).is_some() {}
@@ -95,10 +98,11 @@ impl Inboxes {
                         *highest = number.max(*highest);
                     }
                 }
-                Record::Copy(key, value) => {
-                    table.write(&key, Some(value.into_item(now)), now);
-                    table.counters.add(Count::TakenOver);
+                Record::Copy(key, value) => table.write_migrated(&key, value.into_item(now), 0, now),
+                Record::CopyWithUse(key, value, idle) => {
+                    table.write_migrated(&key, value.into_item(now), idle, now);
                 }
+                Record::Memory(message) => messages.push(message),
                 Record::Invalidate(key) => table.write_copy(&key, None, now),
                 Record::Notice(key, call) => notify(Notice { key, call }),
                 Record::Amend { .. } => return Receipt::LacksPrefix,

@@ -11,6 +11,7 @@ use ahash::RandomState;
 use groupcache_cluster::simulation::{Rule, is_off, random_state};
 use groupcache_cluster::stats::Count;
 use groupcache_ring::hash::xxh64;
+use groupcache_store::cache::Size;
 use groupcache_store::value::Key;
 use tokio::sync::oneshot;
 use tokio::time::Instant;
@@ -23,6 +24,7 @@ use crate::replication::stream::{Draft, Queued, Stream, Ttl};
 use crate::replication::window::Window;
 use crate::table::Table;
 use crate::wire::command::CallId;
+use crate::wire::memory::MemoryMessage;
 use crate::wire::message::Prefix;
 
 /// The directory of hot copies may take this fraction of the group's memory.
@@ -54,11 +56,11 @@ pub(crate) enum Commit {
     Pending(oneshot::Receiver<()>),
 }
 
-/// The result of [`Log::transfer`].
+/// Whether a migration must send an entry.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Transfer {
-    /// The entry is queued, or need not be sent.
-    Done,
+    Unneeded,
+    Due,
     StreamsBusy,
 }
 
@@ -72,6 +74,8 @@ struct PendingWrite {
     /// When it was last queued for its recipients.
     sent: Instant,
     ttl_restarts: u8,
+    /// What its commit adds to this node's entries.
+    growth: Size,
     done: oneshot::Sender<()>,
 }
 
@@ -92,6 +96,8 @@ pub(crate) struct Log {
     streams: Vec<Stream>,
     hot_copies: HotCopyDirectory,
     next_number: u64,
+    /// The sum for all pending writes.
+    growth: Size,
 }
 
 impl Log {
@@ -108,6 +114,7 @@ impl Log {
             placement,
             hot_copies: HotCopyDirectory::default(),
             next_number: 1,
+            growth: Size::ZERO,
         }
     }
 
@@ -131,13 +138,44 @@ impl Log {
         }
     }
 
+    /// What the key's entry takes after all pending writes.
+    pub(crate) fn latest_size(&self, key: &Key, now: Instant) -> Option<Size> {
+        match self.last_write(key) {
+            Some(Change::Write(draft)) => draft.as_ref().map(|draft| draft.size(key)),
+            _ => self.table.contents().caches.manual().size_of(key.as_bytes(), now),
+        }
+    }
+
+    /// What the pending writes will add to this node's entries.
+    pub(crate) fn growth(&self) -> Size {
+        self.growth
+    }
+
+    /// Records what the write that was just appended adds, if it is pending.
+    pub(crate) fn note_growth(&mut self, key: &Key, growth: Size) {
+        if growth != Size::ZERO
+            && let Some(write) = self.pending.get_mut(key).and_then(VecDeque::back_mut)
+        {
+            write.growth = growth;
+            self.growth += growth;
+        }
+    }
+
+    pub(crate) fn tell(&mut self, node: usize, message: MemoryMessage) {
+        self.streams[node].push(Queued::Memory(message));
+    }
+
+    pub(crate) fn is_lent(&self, hash: u64, key: &Key) -> bool {
+        self.hot_copies.is_lent(hash, key)
+    }
+
     /// The key's last pending [`Change::Write`].
     fn last_write(&self, key: &Key) -> Option<&Change> {
         let mut changes = self.pending.get(key)?.iter().map(|write| &write.change);
         changes.rfind(|change| matches!(change, Change::Write(_)))
     }
 
-    pub(crate) fn is_pending(&self, key: &Key) -> bool {
+    pub(crate) fn is_pending(&self, key: &[u8]) -> bool {
         self.pending.contains_key(key)
     }
 
@@ -159,7 +197,7 @@ impl Log {
         let number = self.next_number;
         self.next_number += 1;
         let missing_acks = self.send(key, &change, call, number, now);
-        if missing_acks == 0 && !self.is_pending(key) {
+        if missing_acks == 0 && !self.is_pending(key.as_bytes()) {
             self.commit(key, change, call, now);
             return Commit::Done;
         }
@@ -177,6 +215,7 @@ impl Log {
             missing_acks,
             sent: now,
             ttl_restarts: 0,
+            growth: Size::ZERO,
             done,
         };
         self.pending.entry(key.clone()).or_insert_with(|| VecDeque::with_capacity(1)).push_back(write);
@@ -272,6 +311,7 @@ impl Log {
             if writes.is_empty() {
                 self.pending.remove(key);
             }
+            self.growth -= write.growth;
             self.commit(key, write.change, write.call, now);
             // The caller may have given up.
             let _ = write.done.send(());
@@ -301,7 +341,7 @@ impl Log {
     pub(crate) fn lend(&mut self, key: &Key, node: usize, now: Instant) -> bool {
         let hash = xxh64(key.as_bytes());
         // O3: the pending write has sent its invalidations already, and would commit without one for this copy.
-        if self.is_pending(key) {
+        if self.is_pending(key.as_bytes()) {
             return false;
         }
         let max_bytes = self.table.contents().settings.max_bytes / DIRECTORY_SHARE;
@@ -314,23 +354,27 @@ impl Log {
         self.hot_copies.lend(hash, key, node)
     }
 
-    /// Sends an entry to the nodes that become its replicas.
-    pub(crate) fn transfer(&mut self, key: &Key, now: Instant) -> Transfer {
+    pub(crate) fn transfer_state(&self, key: &Key) -> Transfer {
         let hash = xxh64(key.as_bytes());
-        // A pending write is on its way to them, and this older value must not follow it.
+        // A pending write is on its way to the new replicas, and this older value must not follow it.
         if !self.placement.is_primary(hash) || self.last_write(key).is_some() {
-            return Transfer::Done;
+            return Transfer::Unneeded;
         }
-        let newcomers = self.placement.newcomers(hash);
-        if newcomers.iter().any(|node| self.streams[*node].is_busy()) {
-            return Transfer::StreamsBusy;
+        match &self.placement.newcomers(hash)[..] {
+            [] => Transfer::Unneeded,
+            newcomers if newcomers.iter().any(|node| self.streams[*node].is_busy()) => Transfer::StreamsBusy,
+            _ => Transfer::Due,
         }
-        for node in newcomers {
-            if let Some(item) = self.table.get(key.as_bytes(), now) {
-                self.streams[node].push(Queued::Copy(key.clone(), item));
-            }
+    }
+
+    /// Sends an entry whose transfer is due to the nodes that become its replicas.
+    pub(crate) fn transfer(&mut self, key: &Key, now: Instant) {
+        let Some(item) = self.table.get(key.as_bytes(), now) else { return };
+        let idle = self.table.contents().caches.manual().idle(key.as_bytes(), self.table.recency.tick());
+        let idle = idle.filter(|_| self.placement.orders_evictions());
+        for node in self.placement.newcomers(xxh64(key.as_bytes())) {
+            self.streams[node].push(Queued::Copy(key.clone(), item.clone(), idle));
         }
-        Transfer::Done
     }
 
     /// Continues under the next layout. Unless that empties the group, the pending writes of keys that keep their
@@ -361,6 +405,7 @@ impl Log {
         writes.sort_unstable_by_key(|(_, write)| write.number);
         let keys: Vec<Key> = writes.iter().map(|(key, _)| key.clone()).collect();
         for (key, mut write) in writes {
+            self.growth += write.growth;
             write.awaited = write.number;
             write.sent = now;
             write.missing_acks = self.send(&key, &write.change, write.call, write.number, now);

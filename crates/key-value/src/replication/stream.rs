@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_cluster::expiry::after;
+use groupcache_store::cache::{ManualCache, Size};
 use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
 use tokio::sync::Notify;
@@ -12,6 +13,7 @@ use tokio::time::Instant;
 
 use crate::replication::window::{InFlight, Window};
 use crate::wire::command::{CallId, Value};
+use crate::wire::memory::MemoryMessage;
 use crate::wire::message::{Prefix, Record};
 
 /// With this many bytes queued beyond the window, writes that need the stream wait before they are evaluated.
@@ -44,6 +46,11 @@ impl Draft {
         self.ttl == Ttl::Running && self.item.is_expired(now)
     }
 
+    /// What its entry takes under this key.
+    pub(crate) fn size(&self, key: &Key) -> Size {
+        ManualCache::entry_size(key.as_bytes().len(), self.item.metadata.len(), self.item.value_bytes())
+    }
+
     /// The item as it would be if it were committed now.
     pub(crate) fn into_item(mut self, now: Instant) -> Item {
         if let Ttl::Own(ttl) | Ttl::Inherited(ttl) = self.ttl {
@@ -65,7 +72,9 @@ pub(crate) enum Queued {
         /// The part of the value that is not sent.
         prefix: Option<Prefix>,
     },
-    Copy(Key, Item),
+    /// With the ticks since its last use, if the receiver understands them.
+    Copy(Key, Item, Option<u32>),
+    Memory(MemoryMessage),
     /// With the number of the write that waits for it.
     Invalidate(Key, u64),
     Notice(Option<Key>, Option<CallId>),
@@ -76,14 +85,15 @@ impl Queued {
     pub(crate) fn write(&self) -> Option<(&Key, u64)> {
         match self {
             Queued::Write { key, number, .. } | Queued::Invalidate(key, number) => Some((key, *number)),
-            Queued::Copy(..) | Queued::Notice(..) => None,
+            Queued::Copy(..) | Queued::Memory(_) | Queued::Notice(..) => None,
         }
     }
 
     fn bytes(&self) -> usize {
         let (key, item) = match self {
             Queued::Write { key, draft, .. } => (Some(key), draft.as_ref().map(|draft| &draft.item)),
-            Queued::Copy(key, item) => (Some(key), Some(item)),
+            Queued::Copy(key, item, _) => (Some(key), Some(item)),
+            Queued::Memory(message) => return RECORD_BYTES + message.bytes(),
             Queued::Invalidate(key, _) => (Some(key), None),
             Queued::Notice(key, _) => (key.as_ref(), None),
         };
@@ -112,7 +122,11 @@ impl Queued {
                     (value, _) => Record::Write { key, value, call: *call, shared },
                 }
             }
-            Queued::Copy(key, item) => Record::Copy(key.clone(), Value::of(item, now)),
+            Queued::Memory(message) => Record::Memory(message.clone()),
+            Queued::Copy(key, item, Some(idle)) => {
+                Record::CopyWithUse(key.clone(), Value::of(item, now), *idle)
+            }
+            Queued::Copy(key, item, None) => Record::Copy(key.clone(), Value::of(item, now)),
             Queued::Invalidate(key, _) => Record::Invalidate(key.clone()),
             Queued::Notice(key, call) => Record::Notice(key.clone(), *call),
         }
@@ -264,6 +278,10 @@ impl Stream {
 
     fn is_full(&self) -> bool {
         self.bytes >= self.window.bytes() + MAX_BYTES
+    }
+
+    pub(crate) fn is_failing(&self) -> bool {
+        self.is_failing
     }
 
     pub(crate) fn is_blocked(&self) -> bool {

@@ -92,6 +92,8 @@ pub(crate) enum Reply {
     },
     /// The output of [`Hint::Run`].
     Output(#[serde(with = "codec")] Bytes),
+    /// A replica has no memory for the write, so nothing was changed.
+    Full,
 }
 
 impl Reply {

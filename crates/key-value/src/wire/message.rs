@@ -14,6 +14,7 @@ use crate::layout::{Epoch, Instance, Layout, Protocol, Shortage};
 use crate::results::Summary;
 use crate::wire::codec::{self, UpdateFields};
 use crate::wire::command::{CallId, Command, Hint, Reply, Value};
+use crate::wire::memory::MemoryMessage;
 use crate::wire::trailer::{self, Extended};
 
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -276,6 +277,9 @@ pub(crate) enum Record {
         call: Option<CallId>,
         shared: Option<u64>,
     },
+    /// [`Record::Copy`] with the ticks since the last use.
+    CopyWithUse(#[serde(with = "codec")] Key, Value, u32),
+    Memory(MemoryMessage),
 }
 
 /// Identifies a value that the receiver should have.

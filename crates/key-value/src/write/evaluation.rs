@@ -4,16 +4,20 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_cluster::operation::{Expiry, Update};
+use groupcache_store::cache::{ManualCache, Size};
 use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::Instant;
 
 use crate::fill_locks::{Acquisition, Contention, FillLocks, FillResult, LockState};
 use crate::layout::Epoch;
+use crate::memory::context::Context;
+use crate::memory::manager::MemoryManager;
+use crate::memory::reservations::{NoMemory, RequestCount};
 use crate::program::Program;
-use crate::replication::log::{Change, Commit, Log};
+use crate::replication::log::{Change, Commit};
 use crate::replication::stream::{Draft, Ttl};
-use crate::table::{Contents, TooLarge};
+use crate::table::TooLarge;
 use crate::wire::command::{CallId, Command, Reply, Value};
 
 /// A command at its primary.
@@ -61,6 +65,9 @@ impl Evaluated {
     }
 }
 
+/// A command has changed nothing, and must be evaluated again when its memory is reserved (E4).
+pub(crate) struct AwaitsMemory;
+
 /// What a command does to its key, and what it answers.
 struct CommandEffect<'a> {
     update: Update,
@@ -87,26 +94,50 @@ impl<'a> CommandEffect<'a> {
 
 /// The parts of the locked replica that a command works on.
 pub(crate) struct Evaluator<'a> {
-    pub(crate) log: &'a mut Log,
+    pub(crate) context: Context<'a>,
+    pub(crate) memory: Option<&'a mut MemoryManager>,
+    /// The requests for memory before the command arrived.
+    pub(crate) requests: RequestCount,
     pub(crate) fill_locks: &'a mut FillLocks,
-    pub(crate) contents: &'a Contents,
-    pub(crate) now: Instant,
 }
 
 impl Evaluator<'_> {
-    pub(crate) fn evaluate(mut self, job: &Job<'_>, mut decision: Option<Decision>) -> Evaluated {
-        let shown = decision.as_mut().and_then(|decision| decision.shown.take());
+    pub(crate) fn evaluate(
+        mut self,
+        job: &Job<'_>,
+        decision: Option<&Decision>,
+    ) -> Result<Evaluated, AwaitsMemory> {
+        let result = match self.order(job, decision) {
+            Ok(evaluated) => Ok(evaluated),
+            Err(NoMemory::Awaited) => Err(AwaitsMemory),
+            Err(NoMemory::Refused) => Ok(Evaluated { reply: Reply::Full, ..Evaluated::not_applied() }),
+        };
+        if let Some(memory) = self.memory {
+            memory.send_requests(&mut self.context);
+        }
+        result
+    }
+
+    fn order(&mut self, job: &Job<'_>, decision: Option<&Decision>) -> Result<Evaluated, NoMemory> {
+        let mut growth = Size::ZERO;
+        // A fill ends its lock, so it could not be evaluated a second time.
+        if let Command::Fill(_, Some(value)) = job.command {
+            let size =
+                ManualCache::entry_size(job.key.as_bytes().len(), value.metadata.len(), value.bytes.len());
+            growth = self.reserve(job.key, size)?;
+        }
+        let shown = decision.and_then(|decision| decision.shown.clone());
         let present = match job.command {
             Command::Set(_) => None,
             // A value that has expired since it was shown still passes its expiry on.
-            _ => self.log.latest(job.key, self.now).or(shown),
+            _ => self.context.log.latest(job.key, self.context.now).or(shown),
         };
-        let item = present.clone().map(|draft| draft.into_item(self.now));
+        let item = present.clone().map(|draft| draft.into_item(self.context.now));
         let CommandEffect { update, metadata, mut reply, contention } = self.effect(job, item, decision);
         let change = match update {
             Update::Keep => Change::Keep,
             Update::Remove => Change::Write(None),
-            Update::Store(bytes, expiry) => match self.contents.check_size(job.key, bytes.len()) {
+            Update::Store(bytes, expiry) => match self.context.contents.check_size(job.key, bytes.len()) {
                 Ok(()) => Change::Write(Some(self.draft(bytes, expiry, metadata, present))),
                 Err(TooLarge { bytes, limit }) => {
                     reply = Reply::TooLarge { bytes, limit };
@@ -114,6 +145,12 @@ impl Evaluator<'_> {
                 }
             },
         };
+        match (&change, job.command) {
+            // O6 must not fail for lack of memory.
+            (_, Command::Fill(..) | Command::Rewrite) | (Change::Write(None) | Change::Recall, _) => {}
+            (Change::Write(Some(draft)), _) => growth = self.reserve(job.key, draft.size(job.key))?,
+            (Change::Keep, _) => self.context.table.note_use(self.context.contents, job.key.as_bytes()),
+        }
         let has_written = matches!(change, Change::Write(_));
         if has_written && *job.command != Command::Rewrite {
             self.fill_locks.note_write(job.key);
@@ -121,22 +158,30 @@ impl Evaluator<'_> {
         // Backups record only forwarded calls: a local caller does not outlive this primary to ask them (O7).
         let call = job.forwarder.and(job.id);
         // A read is appended, too, because it may have seen a write that has not committed.
-        let commit = self.log.append(job.key, change, call, self.now);
-        Evaluated { reply, has_written, commit, contention }
+        let commit = self.context.log.append(job.key, change, call, self.context.now);
+        self.context.log.note_growth(job.key, growth);
+        Ok(Evaluated { reply, has_written, commit, contention })
+    }
+
+    fn reserve(&mut self, key: &Key, size: Size) -> Result<Size, NoMemory> {
+        match &mut self.memory {
+            Some(memory) => memory.reserve_write(&mut self.context, key, size, self.requests),
+            None => Ok(Size::ZERO),
+        }
     }
 
     fn effect<'j>(
         &mut self,
         job: &Job<'j>,
         item: Option<Item>,
-        decision: Option<Decision>,
+        decision: Option<&Decision>,
     ) -> CommandEffect<'j> {
-        let lock_time = self.contents.settings.load_timeout;
+        let lock_time = self.context.contents.settings.load_timeout;
         let done_if = |is_known| CommandEffect::keep(if is_known { Reply::Done } else { Reply::Lapsed });
         match job.command {
             Command::Lock(id) if item.is_none() => self.lock(job.key, *id, lock_time),
             Command::Get | Command::Lock(_) => {
-                CommandEffect::keep(Reply::Found(item.map(|item| Value::of(&item, self.now))))
+                CommandEffect::keep(Reply::Found(item.map(|item| Value::of(&item, self.context.now))))
             }
             Command::Exists => CommandEffect::keep(Reply::Existed(item.is_some())),
             Command::Set(value) => CommandEffect::store(value),
@@ -150,12 +195,12 @@ impl Evaluator<'_> {
                 )
             }
             Command::Update(metadata) => match decision {
-                Some(decision) => CommandEffect::new(decision.update, metadata.as_ref(), Reply::Done),
+                Some(decision) => CommandEffect::new(decision.update.clone(), metadata.as_ref(), Reply::Done),
                 None => CommandEffect::keep(Reply::NotApplied),
             },
             Command::Rewrite => {
                 let update = match item {
-                    Some(item) => Update::Store(Value::of(&item, self.now).bytes, Expiry::Keep),
+                    Some(item) => Update::Store(Value::of(&item, self.context.now).bytes, Expiry::Keep),
                     None => Update::Remove,
                 };
                 CommandEffect::new(update, None, Reply::Done)
@@ -206,14 +251,15 @@ impl Evaluator<'_> {
                 }
             },
         };
-        let entry = Entry { outcome: Outcome::Value(bytes), loaded: self.now, expires, source_version: None };
+        let entry =
+            Entry { outcome: Outcome::Value(bytes), loaded: self.context.now, expires, source_version: None };
         Draft { item: Item { entry, metadata }, ttl }
     }
 
     /// The shorter of this TTL and the group's. It has no jitter: without a loader, expiry causes no stampede.
     fn new_ttl(&self, requested: Option<Duration>) -> Ttl {
-        match requested.into_iter().chain(self.contents.settings.ttl).min() {
-            Some(ttl) if self.now.checked_add(ttl).is_some() => Ttl::Own(ttl),
+        match requested.into_iter().chain(self.context.contents.settings.ttl).min() {
+            Some(ttl) if self.context.now.checked_add(ttl).is_some() => Ttl::Own(ttl),
             _ => Ttl::Running,
         }
     }

@@ -1,8 +1,9 @@
 //! Keeps the commands of a key in the order of their arrival at the primary, and detects those that are late (O4).
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 use std::sync::Arc;
 
+use groupcache_ring::hash::xxh64;
 use tokio::sync::Notify;
 
 use crate::wire::command::Hazard;
@@ -17,6 +18,8 @@ pub(crate) type Ticket = Arc<Notify>;
 pub(crate) struct KeyQueues {
     /// The commands that have arrived and are not evaluated yet, by the hash of their key.
     queues: BTreeMap<u64, VecDeque<Ticket>>,
+    /// The queues whose first command has read its key, and has not written it yet (E3).
+    pinned: BTreeSet<u64>,
     /// By the hash of the key. Allocated on first use.
     arrivals: Vec<LastArrivals>,
 }
@@ -57,6 +60,15 @@ impl KeyQueues {
         !self.queues.contains_key(&hash)
     }
 
+    /// Keeps a key from being evicted until the first command of its queue leaves.
+    pub(crate) fn pin(&mut self, hash: u64) {
+        self.pinned.insert(hash);
+    }
+
+    pub(crate) fn is_pinned(&self, key: &[u8]) -> bool {
+        !self.pinned.is_empty() && self.pinned.contains(&xxh64(key))
+    }
+
     pub(crate) fn enter(&mut self, hash: u64) -> Ticket {
         let ticket = Ticket::default();
         let queue = self.queues.entry(hash).or_default();
@@ -71,6 +83,9 @@ impl KeyQueues {
         let Some(queue) = self.queues.get_mut(&hash) else { return };
         let Some(at) = queue.iter().position(|other| Arc::ptr_eq(other, ticket)) else { return };
         queue.remove(at);
+        if at == 0 {
+            self.pinned.remove(&hash);
+        }
         match queue.front() {
             None => drop(self.queues.remove(&hash)),
             Some(next) if at == 0 => next.notify_one(),

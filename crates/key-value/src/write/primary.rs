@@ -72,7 +72,7 @@ async fn evaluate_queued(
         };
         decision = Some(Decision { update, shown: latest.draft });
     }
-    let mut evaluated = when_unblocked(node, || place.try_evaluate(&mut decision)).await?;
+    let mut evaluated = when_unblocked(node, || place.try_evaluate(decision.as_ref())).await?;
     if let Some(output) = output.filter(|_| evaluated.reply == Reply::Done) {
         evaluated.reply = Reply::Output(output);
     }

@@ -10,6 +10,7 @@ use crate::metadata::Metadata;
 
 mod evictions;
 mod full;
+mod manual;
 mod model;
 #[cfg(feature = "shuttle")]
 mod schedules;

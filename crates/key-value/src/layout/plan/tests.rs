@@ -1,9 +1,12 @@
 //! A table of cases for each rule of planning.
 
+use groupcache_store::cache::Size;
+
 use super::*;
 use crate::layout::fixtures::Event::{self, *};
 use crate::layout::fixtures::{SECOND, epoch, instance, layout, poll, slots};
-use crate::layout::recovery;
+use crate::layout::{Absence, Shortage, recovery};
+use crate::wire::message::MemoryStatus;
 
 const LEAVING: fn(&mut Status) = |status| status.is_leaving = true;
 const TRANSFERRED: fn(&mut Status) = |status| status.has_transferred = true;
@@ -192,4 +195,51 @@ fn the_coordinator_serves_holds_entries_and_reaches_the_most_others() {
     for (case, events, expected) in cases {
         assert_eq!(coordinator(&poll("abc", events)), *expected, "{case}");
     }
+}
+
+/// A group with two copies, whose nodes are full to this percentage.
+fn filled<const PERCENT: u64>(status: &mut Status) {
+    status.memory = Some(MemoryStatus {
+        used: Size { bytes: PERCENT << 20, entries: 1 },
+        limit: Size { bytes: 100 << 20, entries: 1 << 30 },
+        copies: Some(2),
+        may_evict: true,
+        is_migration_stalled: false,
+    });
+}
+
+#[test]
+fn e5_a_slot_stays_vacant_while_its_copies_do_not_fit() {
+    let half = Reports("abcd", filled::<50>);
+    let full = Reports("abcd", filled::<90>);
+    let survivors = |report| Reports("abc", report);
+    let is_restoring = LaidOut(|before| {
+        before.current[3].has_failed = true;
+        before.target = slots("abc");
+    });
+    let stalled = survivors(|status| status.memory.as_mut().unwrap().is_migration_stalled = true);
+    let has_replacement =
+        LaidOut(|before| before.shortage = Some(Shortage { nodes: 3, cause: Absence::Failure }));
+    assert_plans(
+        Intent::FollowMembership,
+        &[
+            ("they fit", &[half, Silent("d")], "abc(d) -> abc"),
+            ("a crash", &[full, Silent("d")], "abc(d)"),
+            ("a stop", &[full, Reports("d", LEAVING)], "abcd -> abc(d)"),
+            ("it is back", &[Restarted("d", 1), full], "abc(d) -> abcd"),
+            ("beside 0.2", &[Reports("ab", filled::<90>), Silent("d")], "abc(d) -> abc"),
+            ("the copies arrive", &[full, is_restoring, Silent("d")], "abc(d) -> abc"),
+            ("the estimate was wrong", &[full, is_restoring, stalled, Silent("d")], "abc(d)"),
+            ("a new node first", &[full, D_IS_NEW, Silent("c")], "ab(c) -> ab(c)d"),
+            ("then the vacancy", &[full, has_replacement, Silent("c")], "ab(c)d -> abd"),
+        ],
+    );
+    let forbids = survivors(|status| status.memory.as_mut().unwrap().may_evict = false);
+    assert_plans(
+        Intent::ScaleDown,
+        &[
+            ("it may evict", &[full, Stopped("d")], "abc(d) -> abc"),
+            ("it may not", &[full, forbids, Stopped("d")], "abc(d)"),
+        ],
+    );
 }

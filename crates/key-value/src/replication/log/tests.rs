@@ -93,7 +93,10 @@ impl Primary {
             Ack(node) => self.log.acknowledge(node, 1, now),
             Fail(node) => self.log.note_failure(node),
             Lend => assert!(self.log.lend(&self.key, BORROWER, now)),
-            Migrate => assert_eq!(self.log.transfer(&self.key, now), Transfer::Done),
+            Migrate => match self.log.transfer_state(&self.key) {
+                Transfer::Due => self.log.transfer(&self.key, now),
+                state => assert_eq!(state, Transfer::Unneeded),
+            },
             NextLayout(edit) => self.log.advance(placement(2, edit), now),
             WaitSeconds(seconds) => self.now += SECOND * seconds,
         }

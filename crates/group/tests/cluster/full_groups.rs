@@ -1,0 +1,314 @@
+//! Key-value groups that are full: which entries stay, and that the replicas agree on it.
+
+use std::ops::Range;
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::future::join_all;
+use groupcache_group::group::{Eviction, Policies, SetError, Settings};
+use groupcache_group::leases::DEFAULT_BOUND;
+use groupcache_group::loader::NoLoader;
+use groupcache_group::value::Key;
+use groupcache_ring::State;
+use tokio::time::{Instant, sleep};
+
+use crate::network::{Cluster, Message, default_deadline, key, member};
+use crate::partitioned::owned;
+use crate::replicated::replicated;
+
+const LIMIT: u64 = 256 << 10;
+
+/// A node holds about 230 of these.
+static PAGE: [u8; 1_000] = [7; 1_000];
+
+const HOUR: Duration = Duration::from_secs(3600);
+
+fn small(settings: Settings) -> Settings {
+    Settings { max_bytes: LIMIT, ..settings }
+}
+
+fn all_modes() -> [Settings; 3] {
+    [owned(1), owned(2), replicated()].map(small)
+}
+
+fn named(name: &str, numbers: Range<usize>) -> Vec<Key> {
+    numbers.map(|n| key(&format!("{name}-{n:05}"))).collect()
+}
+
+async fn set_page(cluster: &Cluster, key: &Key, ttl: Option<Duration>) -> Result<(), SetError> {
+    let result =
+        cluster.group(0).set(key.clone(), Bytes::from_static(&PAGE), ttl, None, default_deadline()).await;
+    result.map(drop)
+}
+
+async fn set_pages(cluster: &Cluster, keys: &[Key]) {
+    for result in join_all(keys.iter().map(|key| set_page(cluster, key, None))).await {
+        result.unwrap();
+    }
+}
+
+/// Tries 1,000 keys, many at a time, and returns those that were accepted.
+async fn fill_up(cluster: &Cluster, name: &str) -> Vec<Key> {
+    let mut stored = Vec::new();
+    for keys in named(name, 0..1_000).chunks(50) {
+        for (key, result) in
+            keys.iter().zip(join_all(keys.iter().map(|key| set_page(cluster, key, None))).await)
+        {
+            match result {
+                Ok(()) => stored.push(key.clone()),
+                Err(error) => assert!(error.is_full(), "{error}"),
+            }
+        }
+    }
+    stored
+}
+
+/// The number of these nodes that store the key. This is no use of it.
+fn copies(cluster: &Cluster, nodes: &[usize], key: &Key) -> usize {
+    let explanations = nodes.iter().map(|at| cluster.group(*at).explain(key));
+    explanations.filter(|explanation| explanation.copy.is_some() && !explanation.is_hot).count()
+}
+
+fn with_copies(cluster: &Cluster, nodes: &[usize], keys: &[Key], count: usize) -> usize {
+    keys.iter().filter(|key| copies(cluster, nodes, key) == count).count()
+}
+
+async fn missing(cluster: &Cluster, at: usize, keys: &[Key]) -> usize {
+    join_all(keys.iter().map(|key| cluster.value(at, key)))
+        .await
+        .iter()
+        .filter(|value| value.is_none())
+        .count()
+}
+
+fn most_bytes(cluster: &Cluster) -> u64 {
+    let sizes = (0..cluster.nodes.len()).map(|at| cluster.group(at).sizes());
+    sizes.map(|sizes| sizes.main_bytes + sizes.hot_bytes).max().unwrap()
+}
+
+fn forbid_eviction(cluster: &Cluster) {
+    for node in &cluster.nodes {
+        node.set_policies([("g", Policies::default().with_eviction(Eviction::Forbidden))]);
+    }
+}
+
+fn set_limit(cluster: &Cluster, settings: &Settings, max_bytes: u64) {
+    for node in &cluster.nodes {
+        node.configure(vec![(Settings { max_bytes, ..settings.clone() }, Arc::new(NoLoader))]);
+    }
+}
+
+async fn crash(cluster: &Cluster, at: usize) {
+    cluster.network.isolate(&format!("n{at}"));
+    sleep(DEFAULT_BOUND * 3).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn replicas_evict_the_same_entries_and_keep_those_that_are_used_anywhere() {
+    for (settings, replicas) in all_modes().into_iter().zip([1, 2, 3]) {
+        let cluster = Cluster::key_value_cluster(3, settings).await;
+        cluster.network.delay_up_to(Message::KeyValue, 3);
+        let read = cluster.keys_owned_by(&[1, 2], 10);
+        let locks = named("lock", 0..10);
+        let pages = named("page", 0..2_000);
+        cluster.put_all(&[&read[..], &locks].concat(), "value").await;
+        for some in pages.chunks(40) {
+            set_pages(&cluster, some).await;
+            assert_eq!(missing(&cluster, 0, &read).await, 0);
+            for lock in &locks {
+                assert!(!cluster.lock(0, lock, HOUR).await, "{lock:?} has a second holder");
+            }
+            assert!(most_bytes(&cluster) <= LIMIT);
+        }
+        sleep(DEFAULT_BOUND).await;
+        let kept = with_copies(&cluster, &[0, 1, 2], &pages, replicas);
+        assert!(kept * replicas > 600, "{kept} pages with {replicas} copies");
+        assert_eq!(with_copies(&cluster, &[0, 1, 2], &pages, 0), pages.len() - kept);
+        let evictions: u64 = (0..3).map(|at| cluster.group(at).stats().evictions).sum();
+        let of_hot_copies = evictions as usize - (pages.len() - kept);
+        assert!(of_hot_copies < 100, "{evictions} evictions");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn new_entries_outlast_older_idle_ones_whichever_primary_has_them() {
+    let cluster = Cluster::key_value_cluster(3, small(owned(2))).await;
+    let old = cluster.keys_owned_by(&[0, 1], 200);
+    set_pages(&cluster, &old).await;
+    assert_eq!(missing(&cluster, 0, &old).await, 0);
+    let new = cluster.keys_owned_by(&[2, 1], 150);
+    for some in new.chunks(10) {
+        set_pages(&cluster, some).await;
+    }
+    assert_eq!(missing(&cluster, 2, &new).await, 0);
+    assert!((100..150).contains(&missing(&cluster, 0, &old).await));
+}
+
+#[tokio::test(start_paused = true)]
+async fn one_primary_can_use_all_the_space_of_its_backups() {
+    let cluster = Cluster::key_value_cluster(3, Settings { max_keys: Some(100), ..replicated() }).await;
+    cluster.network.delay_up_to(Message::KeyValue, 3);
+    let keys = cluster.keys_owned_by(&[1], 100);
+    set_pages(&cluster, &keys).await;
+    sleep(DEFAULT_BOUND).await;
+    assert_eq!(cluster.entries(), [100; 3]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn usage_survives_a_failover_and_a_migration() {
+    for (copies, is_graceful) in [(2, false), (2, true), (1, true)] {
+        let cluster = Cluster::key_value_cluster(3, small(owned(copies))).await;
+        let used = cluster.keys_owned_by(&[2], 20);
+        set_pages(&cluster, &used).await;
+        for some in named("old", 0..540 / copies).chunks(10) {
+            set_pages(&cluster, some).await;
+        }
+        assert_eq!(missing(&cluster, 2, &used).await, 0);
+        sleep(Duration::from_secs(1)).await;
+        if is_graceful {
+            cluster.stop_gracefully(2).await;
+        } else {
+            crash(&cluster, 2).await;
+        }
+        let new = named("new", 0..200);
+        for some in new.chunks(10) {
+            set_pages(&cluster, some).await;
+        }
+        assert_eq!(missing(&cluster, 0, &[used, new].concat()).await, 0, "{copies} {is_graceful}");
+        let oldest = named("old", 0..60);
+        assert!(missing(&cluster, 0, &oldest).await >= 55, "{copies} {is_graceful}");
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn copies_are_restored_after_a_crash_only_when_they_fit() {
+    for (pages, fits) in [(150, true), (260, false)] {
+        let settings = small(owned(2));
+        let mut cluster = Cluster::key_value_cluster(3, settings.clone()).await;
+        let keys = named("page", 0..pages);
+        set_pages(&cluster, &keys).await;
+        crash(&cluster, 2).await;
+        sleep(Duration::from_secs(130)).await;
+        assert_eq!(missing(&cluster, 0, &keys).await, 0);
+        assert_eq!(with_copies(&cluster, &[0, 1], &keys, 2) == pages, fits);
+        assert!(cluster.group(0).count_entries().await.abs_diff(pages as u64) < 15);
+        cluster.start_again(2, &settings);
+        cluster.wait_for_partitions().await;
+        assert_eq!(with_copies(&cluster, &[0, 1, 2], &keys, 2), pages);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_rolling_restart_evicts_nothing_and_a_scale_down_evicts_for_the_copies() {
+    let settings = small(owned(2));
+    let mut cluster = Cluster::key_value_cluster(3, settings.clone()).await;
+    let keys = named("page", 0..300);
+    set_pages(&cluster, &keys).await;
+    for at in 0..3 {
+        cluster.stop_gracefully(at).await;
+        sleep(DEFAULT_BOUND * 2).await;
+        cluster.start_again(at, &settings);
+        cluster.wait_for_partitions().await;
+        assert_eq!(with_copies(&cluster, &[0, 1, 2], &keys, 2), keys.len());
+        sleep(DEFAULT_BOUND * 2).await;
+    }
+    assert_eq!(missing(&cluster, 0, &keys[..50]).await, 0);
+    cluster.stop_gracefully(2).await;
+    sleep(Duration::from_secs(130)).await;
+    assert_eq!(with_copies(&cluster, &[0, 1], &keys, 1), 0);
+    assert!(with_copies(&cluster, &[0, 1], &keys, 2) > 200);
+    assert_eq!(missing(&cluster, 0, &keys[..50]).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_group_serves_the_keys_that_a_frozen_node_does_not_hold() {
+    let cluster = Cluster::key_value_cluster(3, small(owned(2))).await;
+    fill_up(&cluster, "page").await;
+    cluster.network.hold(Message::KeyValue, "n2");
+    let began = Instant::now();
+    for some in cluster.keys_owned_by(&[0, 1], 300).chunks(10) {
+        set_pages(&cluster, some).await;
+    }
+    assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_group_that_forbids_eviction_refuses_only_growth() {
+    for settings in all_modes() {
+        let cluster = Cluster::key_value_cluster(3, settings.clone()).await;
+        forbid_eviction(&cluster);
+        cluster.network.delay_up_to(Message::KeyValue, 3);
+        let stored = fill_up(&cluster, "page").await;
+        assert!((LIMIT - 2_500..=LIMIT).contains(&most_bytes(&cluster)), "{}", most_bytes(&cluster));
+        assert_eq!(missing(&cluster, 1, &named("page", 0..1_000)).await, 1_000 - stored.len());
+        for key in &stored[..20] {
+            cluster.remove(1, key).await.unwrap();
+            set_page(&cluster, key, None).await.unwrap();
+        }
+
+        set_limit(&cluster, &settings, LIMIT / 2);
+        sleep(DEFAULT_BOUND).await;
+        assert!(!cluster.put(0, &key("short"), "").await);
+        assert_eq!(missing(&cluster, 1, &stored).await, 0);
+        for key in &stored {
+            set_page(&cluster, key, Some(DEFAULT_BOUND)).await.unwrap();
+        }
+        sleep(DEFAULT_BOUND).await;
+        set_pages(&cluster, &named("late", 0..100)).await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_full_group_that_forbids_eviction_survives_a_crash_and_a_replacement() {
+    let settings = small(owned(2));
+    let mut cluster = Cluster::key_value_cluster(3, settings.clone()).await;
+    forbid_eviction(&cluster);
+    let mut stored = fill_up(&cluster, "page").await;
+    crash(&cluster, 2).await;
+    stored.extend(fill_up(&cluster, "more").await);
+    assert!(most_bytes(&cluster) <= LIMIT);
+    cluster.start_again(2, &settings);
+    forbid_eviction(&cluster);
+    cluster.wait_for_partitions().await;
+    assert_eq!(with_copies(&cluster, &[0, 1, 2], &stored, 2), stored.len());
+
+    sleep(DEFAULT_BOUND * 2).await;
+    crash(&cluster, 1).await;
+    let node = cluster.start_process(3, &settings, DEFAULT_BOUND);
+    cluster.nodes.push(node);
+    forbid_eviction(&cluster);
+    cluster.adopt(2, [0, 2, 3].map(|at| member(at, State::Active)).into());
+    sleep(DEFAULT_BOUND * 4).await;
+    assert_eq!(with_copies(&cluster, &[0, 2, 3], &stored, 2), stored.len());
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_lower_limit_evicts_the_least_recently_used_at_all_replicas() {
+    let settings = small(owned(2));
+    let cluster = Cluster::key_value_cluster(3, settings.clone()).await;
+    let keys = named("page", 0..300);
+    set_pages(&cluster, &keys).await;
+    sleep(DEFAULT_BOUND).await;
+    assert_eq!(missing(&cluster, 0, &keys[..50]).await, 0);
+    set_limit(&cluster, &settings, LIMIT / 2);
+    sleep(DEFAULT_BOUND).await;
+    assert!((LIMIT * 2 / 5..=LIMIT / 2).contains(&most_bytes(&cluster)), "{}", most_bytes(&cluster));
+    assert_eq!(with_copies(&cluster, &[0, 1, 2], &keys, 1), 0);
+    assert_eq!(missing(&cluster, 0, &keys[..50]).await, 0);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_alone_on_its_machine_does_not_limit_the_group() {
+    let cluster = Cluster::key_value_cluster(5, small(owned(2))).await;
+    for (at, node) in cluster.nodes.iter().enumerate() {
+        node.roles().set_machine(if at < 4 { "one" } else { "other" });
+    }
+    cluster.wait_for_partitions().await;
+    let keys = named("page", 0..450);
+    for some in keys.chunks(10) {
+        set_pages(&cluster, some).await;
+    }
+    cluster.wait_for_partitions().await;
+    assert_eq!(with_copies(&cluster, &[0, 1, 2, 3, 4], &keys, 2), keys.len());
+}

@@ -1,0 +1,185 @@
+//! How a node grants its free memory to the primaries, and how much it must evict for them (E4).
+
+use std::collections::VecDeque;
+
+use groupcache_store::cache::Size;
+
+use crate::wire::memory::MemoryMessage;
+
+/// A full node keeps this fraction of its limit free, so that writes do not wait for evictions at other nodes.
+const HEADROOM_SHARE: u64 = 32;
+
+/// It is no longer full when this fraction is free.
+const FREE_SHARE: u64 = 8;
+
+/// Messages for participants, which may include this node.
+pub(super) type Outbox = VecDeque<(usize, MemoryMessage)>;
+
+/// A node's memory at one moment.
+#[derive(Clone, Copy, Debug, Default)]
+pub(super) struct Occupancy {
+    /// The entries, and what this node's pending writes will add.
+    pub(super) used: Size,
+    pub(super) hot_bytes: u64,
+    pub(super) limit: Size,
+    /// What other primaries may reserve beyond the limit, so that a migration can complete.
+    pub(super) overdraft: Size,
+    pub(super) may_evict: bool,
+}
+
+pub(super) struct Budget {
+    me: usize,
+    /// One for each participant.
+    accounts: Vec<Account>,
+    waiting: VecDeque<Request>,
+    /// The limit under which the grants were made.
+    limit: Size,
+    /// True while the node evicts to keep its headroom.
+    is_full: bool,
+}
+
+#[derive(Clone, Copy, Default)]
+struct Account {
+    /// It includes what the primary has spent but not reported, which so counts twice for a while.
+    granted: Size,
+    unanswered_recalls: usize,
+}
+
+#[derive(Clone, Copy)]
+struct Request {
+    from: usize,
+    needed: Size,
+    has_recalled: bool,
+}
+
+impl Budget {
+    pub(super) fn new(me: usize, participants: usize) -> Self {
+        let accounts = vec![Account::default(); participants];
+        Budget { me, accounts, waiting: VecDeque::new(), limit: Size::ZERO, is_full: false }
+    }
+
+    pub(super) fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    pub(super) fn has_requests(&self) -> bool {
+        !self.waiting.is_empty()
+    }
+
+    pub(super) fn note_request(&mut self, from: usize, needed: Size, released: Size) {
+        self.accounts[from].granted -= released;
+        self.waiting.push_back(Request { from, needed, has_recalled: false });
+    }
+
+    pub(super) fn note_release(&mut self, from: usize, released: Size) {
+        let account = &mut self.accounts[from];
+        account.granted -= released;
+        account.unanswered_recalls = account.unanswered_recalls.saturating_sub(1);
+    }
+
+    /// True if the node would have to recall, evict or refuse.
+    pub(super) fn lacks_memory(&self, occupancy: &Occupancy) -> bool {
+        self.needed().exceeds(occupancy.limit - self.used(occupancy) - self.granted())
+            || self.shortfall(occupancy) != Size::ZERO
+    }
+
+    /// How much must be freed.
+    pub(super) fn shortfall(&self, occupancy: &Occupancy) -> Size {
+        let mut wanted = self.needed();
+        if self.is_full && self.has_requests() {
+            // A grant that is being recalled may be large, and is no reason to evict.
+            let settled = self.accounts.iter().filter(|account| account.unanswered_recalls == 0);
+            wanted += settled.map(|account| account.granted).sum();
+        }
+        if self.is_full && self.accounts.len() > 1 {
+            wanted = wanted.max(occupancy.limit / HEADROOM_SHARE);
+        }
+        self.used(occupancy) + wanted - occupancy.limit
+    }
+
+    /// Answers requests in order, until one has to wait for a recall or an eviction.
+    pub(super) fn answer(&mut self, occupancy: &Occupancy, outbox: &mut Outbox) {
+        if std::mem::replace(&mut self.limit, occupancy.limit) != occupancy.limit {
+            self.is_full = false;
+            self.recall(outbox);
+        }
+        let has_space = !(self.used(occupancy) + occupancy.limit / FREE_SHARE).exceeds(occupancy.limit);
+        if !occupancy.may_evict || (has_space && !self.has_requests()) {
+            self.is_full = false;
+        } else if occupancy.used.exceeds(occupancy.limit) {
+            self.become_full(outbox);
+        }
+        while let Some(request) = self.waiting.front().copied()
+            && let Some(answer) = self.decide(request, occupancy, outbox)
+        {
+            self.waiting.pop_front();
+            outbox.push_back((request.from, answer));
+        }
+    }
+
+    fn decide(
+        &mut self,
+        request: Request,
+        occupancy: &Occupancy,
+        outbox: &mut Outbox,
+    ) -> Option<MemoryMessage> {
+        let Request { from, needed, has_recalled } = request;
+        let limit = if from == self.me { occupancy.limit } else { occupancy.limit + occupancy.overdraft };
+        let free = limit - self.used(occupancy);
+        let available = free - self.granted();
+        if !needed.exceeds(available) {
+            let granted = self.accounts[from].granted;
+            let share = (available - self.needed() + granted) / self.accounts.len() as u64;
+            let grant = needed + (share - granted);
+            self.accounts[from].granted += grant;
+            return Some(MemoryMessage::Grant(grant));
+        }
+        if needed.exceeds(limit) {
+            return Some(MemoryMessage::Full(limit));
+        }
+
+        let is_only_reserved = !needed.exceeds(free);
+        if is_only_reserved && !self.is_full {
+            if !has_recalled {
+                self.waiting[0].has_recalled = true;
+                self.recall(outbox);
+            }
+            if self.accounts.iter().any(|account| account.unanswered_recalls > 0) {
+                return None;
+            }
+        }
+        if occupancy.may_evict {
+            self.become_full(outbox);
+            return None;
+        }
+        Some(MemoryMessage::Full(if is_only_reserved { available } else { free }))
+    }
+
+    fn become_full(&mut self, outbox: &mut Outbox) {
+        if !std::mem::replace(&mut self.is_full, true) {
+            self.recall(outbox);
+        }
+    }
+
+    fn recall(&mut self, outbox: &mut Outbox) {
+        for (node, account) in self.accounts.iter_mut().enumerate() {
+            if account.granted != Size::ZERO {
+                account.unanswered_recalls += 1;
+                outbox.push_back((node, MemoryMessage::Recall));
+            }
+        }
+    }
+
+    fn granted(&self) -> Size {
+        self.accounts.iter().map(|account| account.granted).sum()
+    }
+
+    fn needed(&self) -> Size {
+        self.waiting.iter().map(|request| request.needed).sum()
+    }
+
+    /// Hot copies give way to entries, unless entries are being evicted anyway.
+    fn used(&self, occupancy: &Occupancy) -> Size {
+        occupancy.used + Size { bytes: if self.is_full { occupancy.hot_bytes } else { 0 }, entries: 0 }
+    }
+}

@@ -1,0 +1,71 @@
+//! The parts of the locked replica that reservations and evictions work on.
+
+use std::collections::BTreeMap;
+
+use groupcache_cluster::settings::Eviction;
+use groupcache_cluster::simulation::{Rule, is_off};
+use groupcache_ring::hash::xxh64;
+use groupcache_store::cache::ManualCache;
+use groupcache_store::value::Key;
+use tokio::time::Instant;
+
+use crate::replication::log::Log;
+use crate::table::{Contents, Table};
+use crate::wire::memory::{LastUse, MemoryMessage};
+use crate::write::key_queues::KeyQueues;
+
+pub(crate) struct Context<'a> {
+    pub(crate) log: &'a mut Log,
+    pub(crate) table: &'a Table,
+    pub(crate) contents: &'a Contents,
+    pub(crate) key_queues: &'a KeyQueues,
+    /// The key of the command that is being evaluated.
+    pub(crate) current: Option<&'a Key>,
+    /// False during a round, and without a lease.
+    pub(crate) may_write: bool,
+    pub(crate) now: Instant,
+}
+
+impl<'a> Context<'a> {
+    pub(super) fn cache(&self) -> ManualCache<'a> {
+        self.contents.caches.manual()
+    }
+
+    pub(super) fn tick(&self) -> u32 {
+        self.table.recency.tick()
+    }
+
+    pub(super) fn may_evict(&self) -> bool {
+        self.table.eviction() == Eviction::Allowed
+    }
+
+    /// E3: true if a command has read the key, and may still write a value that depends on it.
+    pub(super) fn is_pinned(&self, key: &[u8]) -> bool {
+        let is_current = self.current.is_some_and(|current| current.as_bytes() == key);
+        (is_current || self.key_queues.is_pinned(key)) && !is_off(Rule::PinWhileDeciding)
+    }
+
+    /// Records uses at other nodes.
+    pub(super) fn note_uses(&self, uses: &[LastUse]) {
+        for LastUse { key, idle } in uses {
+            self.cache().note_use(key.as_bytes(), *idle, self.tick());
+        }
+    }
+
+    /// Tells the other replicas of the uses at this node.
+    pub(super) fn report_uses(&mut self) {
+        let placement = self.log.placement();
+        let mut reports: BTreeMap<usize, Vec<LastUse>> = BTreeMap::new();
+        for key in self.table.recency.take_uses() {
+            let hash = xxh64(key.as_bytes());
+            for node in placement.primary(hash).into_iter().chain(placement.recipients(hash)) {
+                if Some(node) != placement.me && !self.log.stream(node).is_failing() {
+                    reports.entry(node).or_default().push(LastUse { key: key.clone(), idle: 0 });
+                }
+            }
+        }
+        for (node, uses) in reports {
+            self.log.tell(node, MemoryMessage::Used(uses));
+        }
+    }
+}
