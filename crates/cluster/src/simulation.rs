@@ -241,7 +241,8 @@ mod active {
     thread_local! {
         static OFF: Cell<u64> = const { Cell::new(0) };
         pub(super) static LENDING_OFF: Cell<u32> = const { Cell::new(0) };
-        static SEED: Cell<u64> = const { Cell::new(0) };
+        // Random until `begin`, so that real nodes that are built with this feature do not get the same ids.
+        static SEED: Cell<u64> = Cell::new(RandomState::new().hash_one(0u8));
         static LEADER: Cell<Option<Instant>> = const { Cell::new(None) };
         static FLYING: Cell<Option<FlightInfo>> = const { Cell::new(None) };
     }
