@@ -5,7 +5,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use serde_json::json;
+use serde_json::{Value, json};
 
 use crate::caller::Address;
 use crate::counting::CountingSource;
@@ -23,6 +23,74 @@ pub const READ_THROUGH_GROUP: &str = "loaded";
 /// How long all nodes must be healthy. Right after a fault, they may not have noticed it yet.
 const HEALTHY_FOR: Duration = Duration::from_secs(1);
 const HEALING_LIMIT: Duration = Duration::from_secs(90);
+
+/// Which nodes hold an entry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Copies {
+    /// Its owner.
+    One,
+    /// Its owner and a backup.
+    Two,
+    /// All nodes.
+    All,
+}
+
+/// The state of a group's memory during a scenario.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Fullness {
+    /// All entries fit.
+    Free,
+    /// It is full, and evicts.
+    Evicting,
+    /// It is full, and forbids eviction.
+    Refusing,
+}
+
+/// A key-value group of a scenario.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Group {
+    /// Its name.
+    pub name: &'static str,
+    /// Its mode.
+    pub copies: Copies,
+    /// The state of its memory.
+    pub fullness: Fullness,
+}
+
+impl Group {
+    /// The [`GROUPS`] of every [`Setup`].
+    pub const WITH_FREE_MEMORY: [Group; 3] = [
+        Group { name: GROUPS[0], copies: Copies::One, fullness: Fullness::Free },
+        Group { name: GROUPS[1], copies: Copies::Two, fullness: Fullness::Free },
+        Group { name: GROUPS[2], copies: Copies::All, fullness: Fullness::Free },
+    ];
+
+    /// Its entry in the configuration.
+    #[must_use]
+    pub fn configuration(self, max_bytes: usize) -> Value {
+        let mut group = match self.copies {
+            Copies::One => json!({"loader": "None"}),
+            Copies::Two => json!({"loader": "None", "copies": 2}),
+            Copies::All => json!({"mode": "Replicated"}),
+        };
+        group["name"] = self.name.into();
+        group["maxBytes"] = max_bytes.to_string().into();
+        group["maxValueBytes"] = "64Ki".into();
+        if self.fullness == Fullness::Refusing {
+            group["eviction"] = "Forbidden".into();
+        }
+        group
+    }
+
+    /// The evictions that these nodes have counted since they started.
+    ///
+    /// # Errors
+    /// When a node does not respond.
+    pub fn evictions(self, nodes: &[Node]) -> Result<u64> {
+        let name = format!("groupcache_evictions_total{{group=\"{}\"}}", self.name);
+        nodes.iter().map(|node| Ok(node.metric(&name)?.unwrap_or_default() as u64)).sum()
+    }
+}
 
 /// The cluster of a scenario.
 #[derive(Clone, Copy, Debug)]
@@ -45,6 +113,25 @@ impl Setup {
         name: &'static str,
         steps: impl FnOnce(&Lan, &mut Nodes) -> Result<String> + Send + 'static,
     ) {
+        self.run_with(name, Vec::new(), steps);
+    }
+
+    /// Like [`Setup::run`], with these groups in addition.
+    ///
+    /// # Panics
+    /// When the scenario fails.
+    pub fn run_with(
+        self,
+        name: &'static str,
+        mut groups: Vec<Value>,
+        steps: impl FnOnce(&Lan, &mut Nodes) -> Result<String> + Send + 'static,
+    ) {
+        groups.extend([
+            json!({"name": GROUPS[0], "loader": "None", "maxBytes": "16Mi"}),
+            json!({"name": GROUPS[1], "loader": "None", "copies": 2, "maxBytes": "16Mi"}),
+            json!({"name": GROUPS[2], "mode": "Replicated", "maxBytes": "16Mi"}),
+            json!({"name": READ_THROUGH_GROUP, "loaderName": "source", "maxBytes": "16Mi"}),
+        ]);
         let scenario = Scenario::begin(name);
         // Runs on its own thread, because a thread cannot leave a network namespace that it has entered.
         let thread = thread::spawn(move || {
@@ -53,12 +140,7 @@ impl Setup {
             let source = CountingSource::start_at(lan.clients.address, Duration::ZERO)?;
             let configuration = json!({
                 "resources": {"limits": {"memory": "512Mi"}},
-                "groups": [
-                    {"name": GROUPS[0], "loader": "None", "maxBytes": "16Mi"},
-                    {"name": GROUPS[1], "loader": "None", "copies": 2, "maxBytes": "16Mi"},
-                    {"name": GROUPS[2], "mode": "Replicated", "maxBytes": "16Mi"},
-                    {"name": READ_THROUGH_GROUP, "loaderName": "source", "maxBytes": "16Mi"},
-                ],
+                "groups": groups,
                 "loaders": [{"name": "source", "http": {"url": source.url()}}],
                 "invalidation": {"stalenessBoundSeconds": self.bound.as_secs(), "purgeTimeoutMilliseconds": 1000},
             });

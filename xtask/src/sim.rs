@@ -23,6 +23,12 @@ pub(crate) const OWNED: &str = "--owned";
 /// The flag for the linearizability of key-value groups.
 pub(crate) const LINEARIZABLE: &str = "--linearizable";
 
+/// The same in groups that evict all the time.
+pub(crate) const EVICTING: &str = "--evicting";
+
+/// The same in full groups that forbid eviction.
+pub(crate) const NO_EVICTION: &str = "--no-eviction";
+
 /// The options of `cargo xtask sim`.
 #[derive(Args)]
 pub(crate) struct SimCommand {

@@ -4,15 +4,16 @@
 
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 use groupcache_e2e::entries::Entries;
 use groupcache_e2e::fault::Fault;
 use groupcache_e2e::histories::Histories;
-use groupcache_e2e::key_value::{GROUPS, Setup, data_ports, redis_ports, wait_until_healed};
+use groupcache_e2e::key_value::{Fullness, GROUPS, Group, Setup, data_ports, redis_ports, wait_until_healed};
 use groupcache_e2e::lan::Lan;
 use groupcache_e2e::node::{Discovery, Nodes};
-use groupcache_e2e::{background, settings};
+use groupcache_e2e::{background, settings, wait};
 
+mod full;
 mod last_writes;
 mod long;
 
@@ -23,6 +24,7 @@ const BRIEF: Duration = Duration::from_millis(700);
 const SHORT: Duration = Duration::from_millis(1500);
 /// Longer than a lease.
 const LONG: Duration = Duration::from_secs(3);
+const FILLING_LIMIT: Duration = Duration::from_secs(120);
 
 #[derive(Clone, Copy, Debug)]
 enum Disruption {
@@ -63,18 +65,44 @@ impl Disruption {
     }
 }
 
+fn wait_until_full(groups: &[Group], nodes: &Nodes, histories: &Histories) -> Result<()> {
+    wait::until("the groups to fill", FILLING_LIMIT, || {
+        for group in groups {
+            match group.fullness {
+                Fullness::Free => {}
+                Fullness::Evicting => {
+                    ensure!(group.evictions(&nodes.nodes)? > 0, "{} has not evicted", group.name)
+                }
+                Fullness::Refusing => {
+                    ensure!(histories.has_refused(*group), "{} has not refused a write", group.name)
+                }
+            }
+        }
+        Ok(())
+    })
+}
+
 /// Injects each disruption, and repeats them until `duration` has passed. The environment can set another duration.
-fn run(name: &'static str, setup: Setup, disruptions: Vec<Disruption>, duration: Duration) {
+fn run(
+    name: &'static str,
+    setup: Setup,
+    groups: &'static [Group],
+    disruptions: Vec<Disruption>,
+    duration: Duration,
+) {
     let duration = settings::number("SECONDS").map_or(duration, Duration::from_secs);
-    setup.run(name, move |lan, nodes| {
+    let full = groups.iter().filter(|group| group.fullness != Fullness::Free);
+    let full = full.map(|group| group.configuration(Histories::FULL_BYTES)).collect();
+    setup.run_with(name, full, move |lan, nodes| {
         let data = nodes.data();
         let mut entries = Entries::of_groups(&GROUPS[1..]);
         entries.write_batch(&data_ports(&nodes.nodes))?;
-        let histories = Histories::new(redis_ports(&nodes.nodes));
+        let histories = Histories::of_groups(redis_ports(&nodes.nodes), groups);
         let mut node_losses = Vec::new();
         let mut all_last_writes = Vec::new();
         let mut round = 0;
         histories.record(|| {
+            wait_until_full(groups, nodes, &histories)?;
             while round < disruptions.len() || histories.now() < duration {
                 let step = round % disruptions.len();
                 let disruption = disruptions[step];
@@ -118,5 +146,5 @@ fn run(name: &'static str, setup: Setup, disruptions: Vec<Disruption>, duration:
 #[test]
 fn histories_are_linearizable_with_a_static_member_list() {
     let setup = Setup { nodes: 3, discovery: Discovery::List, bound: BOUND };
-    run("linearizable_static", setup, BASIC.into(), Duration::ZERO);
+    run("linearizable_static", setup, &Group::WITH_FREE_MEMORY, BASIC.into(), Duration::ZERO);
 }

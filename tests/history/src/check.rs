@@ -18,6 +18,8 @@ pub enum Anomaly {
     Writes,
     /// They have one, but none that explains the reads.
     Reads,
+    /// A call was refused for lack of memory, although it needs none or the group may evict.
+    Refusal,
     /// The search took too many steps, so a violation cannot be ruled out.
     Undecided,
 }
@@ -38,6 +40,12 @@ pub struct Violation {
 /// # Errors
 /// If they violate the guarantee.
 pub fn check(operations: &[Operation], guarantee: &Guarantee) -> Result<(), Violation> {
+    let may_be_refused = |call: Call| call.may_need_memory() && guarantee.eviction.is_none();
+    if let Some(refused) =
+        operations.iter().find(|it| it.outcome == Outcome::Refused && !may_be_refused(it.call))
+    {
+        return Err(Violation { anomaly: Anomaly::Refusal, at: refused.ended, operations: vec![*refused] });
+    }
     let is_relevant = |operation: &Operation| operation.may_write() || operation.reply().is_some();
     let mut operations: Vec<Operation> = operations.iter().copied().filter(is_relevant).collect();
     operations.sort_by_key(|operation| operation.called);
@@ -111,6 +119,7 @@ impl fmt::Display for Violation {
         f.write_str(match self.anomaly {
             Anomaly::Writes => "writes are not linearizable",
             Anomaly::Reads => "reads contradict the order of writes",
+            Anomaly::Refusal => "a call must not be refused",
             Anomaly::Undecided => "the history is too complex to check",
         })?;
         let (earlier, last) = self.operations.split_at(self.operations.len().saturating_sub(SHOWN));

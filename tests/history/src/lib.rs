@@ -8,6 +8,9 @@
 //! * A failed write takes effect at most once, and not after a Set or Delete that was called after it failed.
 //! * A TTL starts no earlier than its call. Around its end, nodes may disagree on whether the entry has expired.
 //! * An entry may go missing only in the periods that the test names. An overwritten or deleted value never returns.
+//! * In a group that evicts, an eviction is a delete that nobody has called. Once an operation has found an entry
+//!   missing, no later one finds it. Only reads in a Replicated group may, while the eviction is being replicated.
+//! * A write that a full group has refused changes nothing.
 
 pub mod check;
 pub mod guarantee;

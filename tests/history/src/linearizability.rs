@@ -9,7 +9,7 @@ use todc_utils::linearizability::history::{Action, History};
 use todc_utils::specifications::Specification;
 
 use crate::guarantee::Guarantee;
-use crate::operation::{Change, Operation, Value};
+use crate::operation::{Call, Change, Operation, Value};
 
 /// The search ends after this many steps, which take seconds. The problem is NP-complete.
 const MAX_STEPS: u64 = 3_000_000;
@@ -48,6 +48,9 @@ struct Entry {
     /// Its earliest and latest expiry.
     expiry: (Duration, Duration),
     earliest_loss: Duration,
+    earliest_eviction: Duration,
+    /// Set once a replica has shown its eviction. Only reads find it then, and only until this time.
+    evicted_by: Option<Duration>,
 }
 
 /// The state of the key after some operations.
@@ -68,29 +71,78 @@ struct Step<'a> {
     steps_left: &'a Cell<u64>,
 }
 
+/// One possible result of looking a key up.
+#[derive(Clone, Copy)]
+struct Lookup {
+    found: Option<Entry>,
+    /// What later operations may find, unless this one writes.
+    left: Option<Entry>,
+}
+
+/// An operation's reply does not fit a lookup.
+struct Contradiction;
+
 impl Step<'_> {
-    /// What the operation may find if the key holds `stored`: the entry, or nothing if it may be expired or lost.
-    fn may_find(&self, stored: Option<Entry>) -> impl Iterator<Item = Option<Entry>> {
-        let is_gone = |entry: Entry| {
-            let earliest = entry.expiry.0.min(entry.earliest_loss);
-            earliest < Duration::MAX && earliest <= self.effective_by
+    /// What the operation may find if the key holds `stored`.
+    fn lookups(&self, stored: Option<Entry>) -> impl Iterator<Item = Lookup> {
+        let hit =
+            stored.filter(|entry| self.may_find(*entry)).map(|_| Lookup { found: stored, left: stored });
+        let has_come = |time: Duration| time < Duration::MAX && time <= self.effective_by;
+        let miss = |left| Some(Lookup { found: None, left });
+        let miss = match stored {
+            None => miss(None),
+            // Nodes may disagree on these, so a later operation may still find the entry.
+            Some(entry) if has_come(entry.expiry.0) => miss(stored),
+            Some(entry) if has_come(entry.earliest_loss) && !self.is_loss_final() => miss(stored),
+            Some(entry) if has_come(entry.earliest_loss.min(entry.earliest_eviction)) => {
+                miss(self.after_eviction(entry))
+            }
+            Some(_) => None,
         };
-        let alive = stored.filter(|entry| self.operation.called <= entry.expiry.1);
-        alive.map(Some).into_iter().chain(stored.is_none_or(is_gone).then_some(None))
+        hit.into_iter().chain(miss)
     }
 
-    /// What the key holds afterwards; `None` if the reply contradicts `found`.
-    fn result(&self, stored: Option<Entry>, found: Option<Entry>) -> Option<Option<Entry>> {
+    /// Once a group that evicts has healed, a lost entry counts as evicted. Otherwise one failure would excuse any later
+    /// disagreement about the entries from before it.
+    fn is_loss_final(&self) -> bool {
+        let Guarantee { eviction, losses, .. } = self.guarantee;
+        eviction.is_some()
+            && losses.iter().all(|loss| loss.end < self.operation.called || self.effective_by < loss.start)
+    }
+
+    fn may_find(&self, entry: Entry) -> bool {
+        let Operation { call, called, .. } = *self.operation;
+        called <= entry.expiry.1 && entry.evicted_by.is_none_or(|end| call == Call::Get && called <= end)
+    }
+
+    /// What is left of an entry that the operation has found evicted. A read in a Replicated group may see an eviction
+    /// before it commits.
+    fn after_eviction(&self, entry: Entry) -> Option<Entry> {
+        let Operation { call, called, ended, .. } = *self.operation;
+        if !self.guarantee.is_replicated || call != Call::Get {
+            return None;
+        }
+        let replicated_by = self.guarantee.eviction.as_ref()?.replicated_by(called..ended);
+        Some(Entry { evicted_by: entry.evicted_by.into_iter().chain(replicated_by).min(), ..entry })
+    }
+
+    /// What the key holds afterwards.
+    fn result(&self, Lookup { found, left }: Lookup) -> Result<Option<Entry>, Contradiction> {
         let Operation { call, called, .. } = *self.operation;
         let (reply, change) = call.apply(found.map(|entry| entry.value));
         if self.operation.reply().is_some_and(|actual| actual != reply) {
-            return None;
+            return Err(Contradiction);
         }
         let expiry = |ttl| self.guarantee.expiry(called..self.effective_by, ttl);
-        let entry =
-            |value, expiry| Entry { value, expiry, earliest_loss: self.guarantee.earliest_loss(called) };
-        Some(match change {
-            Change::Keep => stored,
+        let entry = |value, expiry| Entry {
+            value,
+            expiry,
+            earliest_loss: self.guarantee.earliest_loss(called),
+            earliest_eviction: self.guarantee.earliest_eviction(called),
+            evicted_by: None,
+        };
+        Ok(match change {
+            Change::Keep => left,
             Change::Store(value, ttl) => Some(entry(value, expiry(ttl))),
             Change::Update(value) => Some(entry(value, found.map_or(expiry(None), |found| found.expiry))),
             Change::Remove => None,
@@ -117,7 +169,7 @@ impl<'a> Specification for Register<'a> {
         let mut possible = if operation.reply().is_none() { state.possible.clone() } else { Vec::new() };
         if !operation.is_cancelled_by(state.barrier) {
             for &stored in &state.possible {
-                possible.extend(step.may_find(stored).filter_map(|found| step.result(stored, found)));
+                possible.extend(step.lookups(stored).filter_map(|lookup| step.result(lookup).ok()));
             }
         }
         possible.sort_unstable();

@@ -15,8 +15,12 @@ pub enum Call {
     Set(Value, Option<Duration>),
     /// Stores a value if the key is missing; replies whether it did.
     SetIfAbsent(Value, Option<Duration>),
+    /// Stores a value without a TTL if the key has one; replies whether it did.
+    SetIfPresent(Value),
     /// Replaces the first value by the second, without a TTL; replies whether it did.
     CompareAndSet(Value, Value),
+    /// Deletes the key if it has this value; replies whether it did.
+    CompareAndDelete(Value),
     /// Adds to the value and keeps its TTL; replies with the sum. A missing key counts as 0.
     Increment(Value),
     /// Deletes the key.
@@ -45,6 +49,8 @@ pub enum Reply {
 pub enum Outcome {
     /// It succeeded.
     Replied(Reply),
+    /// The group is full and forbids eviction, so it has no effect.
+    Refused,
     /// It failed, or its node knows that the caller has given up. It may have taken effect, or still do so.
     Failed,
     /// There is no reply, and the node may still be working on it.
@@ -62,6 +68,19 @@ pub(crate) enum Change {
 }
 
 impl Call {
+    /// False for reads and deletes, which a full group must not refuse.
+    #[must_use]
+    pub fn may_need_memory(self) -> bool {
+        matches!(
+            self,
+            Call::Set(..)
+                | Call::SetIfAbsent(..)
+                | Call::SetIfPresent(_)
+                | Call::CompareAndSet(..)
+                | Call::Increment(_)
+        )
+    }
+
     /// The sequential specification: the reply and the change if the key has this value.
     pub(crate) fn apply(self, present: Option<Value>) -> (Reply, Change) {
         let store_if = |holds: bool, value, ttl| {
@@ -72,6 +91,11 @@ impl Call {
             Call::Set(value, ttl) => (Reply::Done, Change::Store(value, ttl)),
             Call::SetIfAbsent(value, ttl) => store_if(present.is_none(), value, ttl),
             Call::CompareAndSet(expected, value) => store_if(present == Some(expected), value, None),
+            Call::SetIfPresent(value) => store_if(present.is_some(), value, None),
+            Call::CompareAndDelete(expected) if present == Some(expected) => {
+                (Reply::Flag(true), Change::Remove)
+            }
+            Call::CompareAndDelete(_) => (Reply::Flag(false), Change::Keep),
             Call::Increment(amount) => {
                 let sum = present.unwrap_or(0) + amount;
                 (Reply::Value(Some(sum)), Change::Update(sum))
@@ -109,7 +133,11 @@ impl Operation {
     pub(crate) fn may_write(&self) -> bool {
         match self.call {
             Call::Get => false,
-            Call::SetIfAbsent(..) | Call::CompareAndSet(..) => self.reply() != Some(Reply::Flag(false)),
+            _ if self.outcome == Outcome::Refused => false,
+            Call::SetIfAbsent(..)
+            | Call::SetIfPresent(_)
+            | Call::CompareAndSet(..)
+            | Call::CompareAndDelete(_) => self.reply() != Some(Reply::Flag(false)),
             _ => true,
         }
     }
@@ -138,9 +166,13 @@ impl Operation {
     pub(crate) fn value(&self) -> Option<Value> {
         match (self.call, self.reply()) {
             (_, Some(Reply::Value(value))) => value,
-            (Call::Set(value, _) | Call::SetIfAbsent(value, _) | Call::CompareAndSet(_, value), _) => {
-                self.may_write().then_some(value)
-            }
+            (
+                Call::Set(value, _)
+                | Call::SetIfAbsent(value, _)
+                | Call::SetIfPresent(value)
+                | Call::CompareAndSet(_, value),
+                _,
+            ) => self.may_write().then_some(value),
             _ => None,
         }
     }
@@ -154,6 +186,8 @@ impl fmt::Display for Call {
             Call::Set(value, time) => write!(f, "set {value}{}", ttl(time)),
             Call::SetIfAbsent(value, time) => write!(f, "set-if-absent {value}{}", ttl(time)),
             Call::CompareAndSet(expected, value) => write!(f, "compare-and-set {expected} to {value}"),
+            Call::SetIfPresent(value) => write!(f, "set-if-present {value}"),
+            Call::CompareAndDelete(expected) => write!(f, "compare-and-delete {expected}"),
             Call::Increment(amount) => write!(f, "increment by {amount}"),
             Call::Delete => write!(f, "delete"),
             Call::DeleteAndCount => write!(f, "delete-and-count"),
@@ -171,6 +205,7 @@ impl fmt::Display for Operation {
             Outcome::Replied(Reply::Flag(flag)) => flag.to_string(),
             Outcome::Replied(Reply::Value(Some(value))) => value.to_string(),
             Outcome::Replied(Reply::Value(None)) => "nil".to_owned(),
+            Outcome::Refused => "refused, the group is full".to_owned(),
             Outcome::Failed => "failed, outcome unknown".to_owned(),
             Outcome::Pending => "no reply yet".to_owned(),
         };

@@ -49,14 +49,18 @@ impl<'a> Writes<'a> {
             _ => Duration::MAX,
         };
         let expires = match write.call {
-            Call::Delete | Call::DeleteAndCount | Call::GetAndDelete | Call::Flush => write.called,
+            Call::Delete
+            | Call::DeleteAndCount
+            | Call::GetAndDelete
+            | Call::CompareAndDelete(_)
+            | Call::Flush => write.called,
             // It keeps the TTL of some other write.
             Call::Increment(_) => {
                 self.0.iter().map(|(other, _)| expiry(other)).min().unwrap_or(Duration::MAX)
             }
             _ => expiry(write),
         };
-        expires.min(guarantee.earliest_loss(write.called))
+        expires.min(guarantee.earliest_loss(write.called)).min(guarantee.earliest_eviction(write.called))
     }
 }
 

@@ -3,9 +3,10 @@
 use std::time::Duration;
 
 use crate::check::{Anomaly, check};
-use crate::guarantee::Guarantee;
+use crate::guarantee::{Eviction, Guarantee};
 use crate::operation::Call::{
-    CompareAndSet, Delete, DeleteAndCount, Flush, Get, GetAndDelete, Increment, Set, SetIfAbsent,
+    CompareAndDelete, CompareAndSet, Delete, DeleteAndCount, Flush, Get, GetAndDelete, Increment, Set,
+    SetIfAbsent, SetIfPresent,
 };
 use crate::operation::{Call, Operation, Outcome, Reply, Value};
 
@@ -37,7 +38,8 @@ fn operations(rows: &[Row]) -> Vec<Operation> {
 fn anomalies(rows: &[Row]) -> [Option<Anomaly>; 2] {
     [false, true].map(|is_replicated| {
         let losses = vec![Duration::from_secs(100)..Duration::from_secs(110)];
-        let guarantee = Guarantee { is_replicated, losses, expiry_grace: Duration::from_secs(5) };
+        let guarantee =
+            Guarantee { is_replicated, losses, expiry_grace: Duration::from_secs(5), eviction: None };
         check(&operations(rows), &guarantee).err().map(|violation| violation.anomaly)
     })
 }
@@ -56,6 +58,12 @@ fn a_sequential_history_is_valid_only_with_the_right_replies() {
         (Increment(3), is(3), is(35)),
         (Flush, OK, NO),
         (Get, NIL, is(3)),
+        (SetIfPresent(40), NO, YES),
+        (Set(50, None), OK, NO),
+        (SetIfPresent(60), YES, NO),
+        (CompareAndDelete(50), NO, YES),
+        (CompareAndDelete(60), YES, NO),
+        (Get, NIL, is(60)),
     ];
     let rows: Vec<Row> =
         (0..).zip(steps).map(|(at, (call, right, _))| (2 * at, 2 * at + 1, call, right)).collect();
@@ -145,4 +153,76 @@ fn a_violation_shows_only_the_operations_that_matter() {
     let violation = check(&operations(&rows), &Guarantee::default()).unwrap_err();
     assert_eq!((violation.at.as_secs(), &violation.operations), (63, &operations(&rows[..3])));
     assert!(violation.to_string().ends_with("62.0000 ..  63.0000 n0 get: 1"), "{violation}");
+}
+
+/// The anomalies in groups that evict, if the value 1 was set at second 0. There is a fault from second 100 to 110.
+fn anomalies_with_eviction(rows: &[Row]) -> [Option<Anomaly>; 2] {
+    let operations = operations(&[&[(0, 0, Set(1, None), OK)], rows].concat());
+    [false, true].map(|is_replicated| {
+        let eviction = Eviction {
+            min_lifetime: Duration::from_secs(5),
+            replication_time: Duration::from_secs(3),
+            faults: vec![Duration::from_secs(100)..Duration::from_secs(110)],
+        };
+        let guarantee = Guarantee { is_replicated, eviction: Some(eviction), ..Guarantee::default() };
+        check(&operations, &guarantee).err().map(|violation| violation.anomaly)
+    })
+}
+
+#[test]
+fn any_entry_but_a_new_one_may_be_evicted() {
+    let read = |at| anomalies_with_eviction(&[(at, at, Get, NIL)]);
+    assert_eq!([4, 5].map(read), [BAD_READS, VALID]);
+    let lock = |at| anomalies_with_eviction(&[(at, at, SetIfAbsent(2, None), YES)]);
+    assert_eq!([4, 5].map(lock), [BAD_WRITES, VALID]);
+}
+
+#[test]
+fn no_read_returns_an_entry_that_a_conditional_write_has_found_evicted() {
+    for write in [SetIfPresent(2), CompareAndDelete(1), CompareAndSet(1, 2), DeleteAndCount] {
+        for at in [10, 105] {
+            let read =
+                |outcome| anomalies_with_eviction(&[(at, at, write, NO), (at + 1, at + 1, Get, outcome)]);
+            assert_eq!([NIL, is(1)].map(read), [VALID, BAD_READS], "{write} at {at}");
+        }
+    }
+}
+
+#[test]
+fn only_replicated_reads_may_go_back_during_an_eviction() {
+    let after_miss = |row| anomalies_with_eviction(&[(10, 10, Get, NIL), row]);
+    assert_eq!(after_miss((13, 13, Get, is(1))), [Some(Anomaly::Reads), None]);
+    assert_eq!(after_miss((14, 14, Get, is(1))), BAD_READS);
+    assert_eq!(after_miss((11, 11, Increment(1), is(2))), BAD_READS);
+}
+
+#[test]
+fn an_eviction_that_only_a_replicated_read_has_seen_may_fail_with_its_primary() {
+    let returns = |at| anomalies_with_eviction(&[(at, at, Get, NIL), (200, 200, Increment(1), is(2))]);
+    let only_replicated = [Some(Anomaly::Reads), None];
+    assert_eq!([96, 97, 110, 111].map(returns), [BAD_READS, only_replicated, only_replicated, BAD_READS]);
+}
+
+#[test]
+fn a_refused_write_changes_nothing() {
+    let writes = [(0, 1, Set(1, None), OK), (2, 5, Set(2, None), Outcome::Refused)];
+    for at in [3, 6] {
+        let read = |outcome| anomalies(&[&writes[..], &[(at, at, Get, outcome)]].concat());
+        assert_eq!([is(1), is(2), NIL].map(read), [VALID, BAD_READS, BAD_READS]);
+    }
+}
+
+#[test]
+fn only_a_group_that_cannot_evict_refuses_writes_and_never_a_delete() {
+    let wrong = [Some(Anomaly::Refusal); 2];
+    assert_eq!(anomalies(&[(1, 2, Delete, Outcome::Refused)]), wrong);
+    assert_eq!(anomalies_with_eviction(&[(1, 2, Set(2, None), Outcome::Refused)]), wrong);
+}
+
+#[test]
+fn an_earlier_failure_does_not_excuse_the_return_of_an_evicted_entry() {
+    let losses = vec![Duration::from_secs(100)..Duration::from_secs(110)];
+    let guarantee = Guarantee { losses, eviction: Some(Eviction::default()), ..Guarantee::default() };
+    let rows = |at| [(0, 1, Set(1, None), OK), (at, at, Get, NIL), (200, 200, Get, is(1))];
+    assert_eq!([110, 111].map(|at| check(&operations(&rows(at)), &guarantee).is_ok()), [true, false]);
 }

@@ -14,13 +14,20 @@ pub enum Usage {
     Lock,
     /// Incremented and read.
     Counter,
-    /// Every call.
+    /// Calls of all the kinds above.
     Mixed,
+    /// Mostly read, and changed by conditional writes, which do nothing if the primary has evicted it.
+    Session,
+    /// Mostly written, so that many such keys keep a group full. No call depends on the bytes of its value.
+    Page,
 }
 
 impl Usage {
-    /// All of them.
-    pub const ALL: [Usage; 4] = [Usage::Value, Usage::Lock, Usage::Counter, Usage::Mixed];
+    /// The usages of the hot keys in a group with free memory.
+    pub const WITH_FREE_MEMORY: [Usage; 4] = [Usage::Value, Usage::Lock, Usage::Counter, Usage::Mixed];
+
+    /// Those in a full group.
+    pub const WHEN_FULL: [Usage; 4] = [Usage::Session, Usage::Lock, Usage::Counter, Usage::Mixed];
 
     /// The next call. `random(n)` returns a number below `n`.
     pub fn next_call(self, history: &History, mut random: impl FnMut(u64) -> u64) -> Call {
@@ -36,12 +43,16 @@ impl Usage {
             Call::Delete,
             Call::DeleteAndCount,
             Call::GetAndDelete,
+            Call::SetIfPresent(value),
+            Call::CompareAndDelete(history.last_value().unwrap_or(1)),
         ];
-        let weights: [u64; 8] = match self {
-            Usage::Value => [16, 3, 0, 0, 0, 1, 0, 0],
-            Usage::Lock => [0, 1, 8, 2, 0, 3, 0, 3],
-            Usage::Counter => [4, 0, 0, 1, 8, 0, 0, 0],
-            Usage::Mixed => [8, 3, 2, 2, 2, 1, 2, 1],
+        let weights: [u64; 10] = match self {
+            Usage::Value => [16, 3, 0, 0, 0, 1, 0, 0, 0, 0],
+            Usage::Lock => [0, 1, 8, 2, 0, 3, 0, 3, 0, 0],
+            Usage::Counter => [4, 0, 0, 1, 8, 0, 0, 0, 0, 0],
+            Usage::Mixed => [8, 3, 2, 2, 2, 1, 2, 1, 0, 0],
+            Usage::Session => [24, 0, 3, 0, 0, 0, 0, 0, 2, 1],
+            Usage::Page => [3, 10, 2, 0, 0, 0, 1, 0, 2, 0],
         };
         let mut left = random(weights.iter().sum());
         for (call, weight) in calls.into_iter().zip(weights) {

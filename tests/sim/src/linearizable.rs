@@ -7,18 +7,19 @@ use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_group::group::Eviction;
 use groupcache_group::simulation;
 use groupcache_history::check::{Anomaly, check};
-use groupcache_history::guarantee::Guarantee;
-use groupcache_history::operation::Operation;
+use groupcache_history::guarantee::{self, Guarantee};
+use groupcache_history::operation::{self, Operation};
 
 use crate::checker::Violation;
 use crate::faults::Fault;
-use crate::linearizable::callers::Callers;
+use crate::linearizable::callers::{Callers, Probe};
 use crate::linearizable::cluster::Cluster;
 use crate::linearizable::disruption::Disruption;
 use crate::linearizable::summary::Summary;
-use crate::plan::Plan;
+use crate::plan::{FullGroup, Plan};
 use crate::rng::SeededRng;
 use crate::shared::Shared;
 use crate::world::{Options, Outcome, thread_cpu_time};
@@ -28,6 +29,7 @@ mod cluster;
 mod disruption;
 mod group_calls;
 mod lifecycle;
+mod memory;
 mod replicas;
 pub mod summary;
 
@@ -51,6 +53,15 @@ const RECOVERY_TIME: u64 = 2 * BOUND;
 /// A copy of an entry expires later by its time in transit, and faults hold messages for up to four staleness bounds.
 const EXPIRY_GRACE: Duration = Duration::from_millis(10 * BOUND);
 
+/// In this time the callers replace a small part of a full group, so older entries must make room.
+const MIN_LIFETIME: Duration = Duration::from_millis(30);
+
+/// Without faults, an eviction reaches all replicas within a few round trips.
+const REPLICATION_TIME: Duration = Duration::from_millis(100);
+
+/// The timeout for the callers to fill a group, in milliseconds.
+const FILLING_LIMIT: u64 = 30_000;
+
 /// The number of invalid histories that a run shows, because reducing one takes many searches.
 const MAX_VIOLATIONS: usize = 3;
 
@@ -58,11 +69,27 @@ const MAX_VIOLATIONS: usize = 3;
 /// remainder by 8 is at least 4.
 #[must_use]
 pub fn run(seed: u64, options: &Options) -> Outcome {
+    run_with(seed, None, options)
+}
+
+/// Like [`run`], in a group that evicts all the time.
+#[must_use]
+pub fn run_evicting(seed: u64, options: &Options) -> Outcome {
+    run_with(seed, Some(memory::limits(seed, Eviction::Allowed)), options)
+}
+
+/// Like [`run`], in a full group that forbids eviction.
+#[must_use]
+pub fn run_without_eviction(seed: u64, options: &Options) -> Outcome {
+    run_with(seed, Some(memory::limits(seed, Eviction::Forbidden)), options)
+}
+
+fn run_with(seed: u64, full: Option<FullGroup>, options: &Options) -> Outcome {
     let began = thread_cpu_time();
     simulation::begin(seed, &options.rules_off);
     let plan = Plan::key_value(seed);
     let copies = Some(seed as usize % 4).filter(|copies| *copies > 0);
-    let plan = Plan { copies, keys: 1, bound: BOUND, window: plan.window.min(400), ..plan };
+    let plan = Plan { copies, full, keys: 1, bound: BOUND, window: plan.window.min(400), ..plan };
     let shared = Shared::new(plan, options.keep_journal);
     let mut run = Run {
         cluster: Cluster::start(&shared),
@@ -71,6 +98,9 @@ pub fn run(seed: u64, options: &Options) -> Outcome {
         overlaps: seed % 8 >= 4,
         episodes: Vec::new(),
         losses: Vec::new(),
+        evictions: 0,
+        may_overdraw: false,
+        has_exceeded_limits: false,
         shared,
     };
     if let Err(what) = run.run_phases() {
@@ -99,6 +129,11 @@ struct Run {
     episodes: Vec<Episode>,
     /// The periods in which entries may be lost.
     losses: Vec<Range<Duration>>,
+    /// The highest count of evictions so far.
+    evictions: u64,
+    /// True during an episode. Without eviction, the excess may also remain afterwards.
+    may_overdraw: bool,
+    has_exceeded_limits: bool,
 }
 
 impl Run {
@@ -106,12 +141,16 @@ impl Run {
     fn run_phases(&mut self) -> Result<(), String> {
         self.heal()?;
         self.callers.is_active = true;
-        if self.shared.plan.seed % 16 >= 8 {
+        if self.shared.plan.full.is_some() {
+            self.run_until_full()?;
+        } else if self.shared.plan.seed % 16 >= 8 {
             replicas::store_large_values(&self.cluster);
         }
         self.run_for(BOUND);
         for _ in 0..EPISODES {
+            self.may_overdraw = true;
             self.run_episode()?;
+            self.may_overdraw = self.eviction() == Some(Eviction::Forbidden);
             self.callers.read_all(&self.cluster);
             let pause = self.rng.number(0, BOUND);
             self.run_for(pause);
@@ -123,13 +162,43 @@ impl Run {
             self.shared.checker.lock().report_violation(self.shared.now(), "P9", what);
         }
         // All reads come first, because a write would hide a wrong value.
-        for writes in [false, true] {
-            for node in self.cluster.open_nodes() {
-                self.callers.probe_all(&self.cluster, node, writes);
-                self.wait_for_calls()?;
-            }
+        self.probe_at_all_nodes(Probe::GetAll)?;
+        if self.shared.plan.full.is_some() {
+            self.probe_freed_memory()?;
+        } else {
+            self.probe_at_all_nodes(Probe::SetAll)?;
         }
         self.callers.failed_probe.take().map_or(Ok(()), Err)
+    }
+
+    fn run_until_full(&mut self) -> Result<(), String> {
+        while self.evictions == 0 && self.refused_writes() == 0 {
+            if self.shared.now() > FILLING_LIMIT {
+                return Err("the group neither evicts nor refuses writes".to_owned());
+            }
+            self.run_for(HEALTH_INTERVAL);
+        }
+        Ok(())
+    }
+
+    fn probe_at_all_nodes(&mut self, probe: Probe) -> Result<(), String> {
+        self.cluster.open_nodes().into_iter().try_for_each(|node| self.probe(node, probe))
+    }
+
+    fn probe(&mut self, node: usize, probe: Probe) -> Result<(), String> {
+        self.callers.probe(&self.cluster, node, probe);
+        self.wait_for_calls()
+    }
+
+    /// Empties the group, and checks that the faults have left no memory reserved.
+    fn probe_freed_memory(&mut self) -> Result<(), String> {
+        self.probe(self.cluster.open_nodes()[0], Probe::DeleteAll)?;
+        let before = memory::evictions(&self.cluster);
+        self.probe_at_all_nodes(Probe::SetPagesThatFit)?;
+        if memory::evictions(&self.cluster) > before {
+            return Err("the group evicts although all its entries fit".to_owned());
+        }
+        Ok(())
     }
 
     fn run_episode(&mut self) -> Result<(), String> {
@@ -188,6 +257,10 @@ impl Run {
         self.run_for(delay);
         loop {
             let disruption = self.rng.one_of(choices);
+            // The operator holds a scale-down that would not fit.
+            if disruption.shrinks() && self.eviction() == Some(Eviction::Forbidden) {
+                continue;
+            }
             if let Some(hit) = disruption.inject(&mut self.cluster, &mut self.rng) {
                 *self.shared.checker.lock().stats.faults.entry(disruption.name()).or_default() += 1;
                 self.shared
@@ -233,7 +306,35 @@ impl Run {
             self.callers.begin_calls(&self.cluster);
             self.cluster.step();
             self.callers.record_results();
+            if let Some(limits) = self.shared.plan.full
+                && self.shared.now().is_multiple_of(HEALTH_INTERVAL)
+            {
+                self.check_memory(if self.may_overdraw { memory::with_overdraft(limits) } else { limits });
+            }
         }
+    }
+
+    fn check_memory(&mut self, limits: FullGroup) {
+        self.evictions = self.evictions.max(memory::evictions(&self.cluster));
+        if !self.has_exceeded_limits
+            && let Some(what) = memory::excess(&self.cluster, limits)
+        {
+            self.has_exceeded_limits = true;
+            self.shared.checker.lock().report_violation(self.shared.now(), "P6", what);
+        }
+    }
+
+    /// `None` if the group has free memory.
+    fn eviction(&self) -> Option<Eviction> {
+        self.shared.plan.full.map(|full| full.eviction)
+    }
+
+    fn refused_writes(&self) -> u64 {
+        self.callers
+            .patient_writes
+            .iter()
+            .filter(|write| write.outcome == operation::Outcome::Refused)
+            .count() as u64
     }
 
     fn now(&self) -> Duration {
@@ -249,7 +350,13 @@ impl Run {
     /// Checks the history of every key.
     fn check_histories(&self, summary: &mut Summary) -> Vec<Violation> {
         let is_replicated = self.shared.plan.copies.is_none();
-        let guarantee = Guarantee { is_replicated, losses: self.losses.clone(), expiry_grace: EXPIRY_GRACE };
+        let eviction = (self.eviction() == Some(Eviction::Allowed)).then(|| guarantee::Eviction {
+            min_lifetime: MIN_LIFETIME,
+            replication_time: REPLICATION_TIME,
+            faults: self.episodes.iter().map(|episode| episode.period.clone()).collect(),
+        });
+        let guarantee =
+            Guarantee { is_replicated, eviction, losses: self.losses.clone(), expiry_grace: EXPIRY_GRACE };
         let mut violations = Vec::new();
         for (key, operations) in self.callers.histories().enumerate() {
             summary.keys += 1;
@@ -289,6 +396,8 @@ impl Run {
                 );
             }
         }
+        stats.histories.evictions = self.evictions;
+        stats.histories.refused = self.refused_writes();
         let mut violations = self.check_histories(&mut stats.histories);
         violations.extend(self.shared.checker.lock().violations.iter().cloned());
         violations.sort_by_key(|violation| violation.at);

@@ -8,7 +8,8 @@ use std::time::{Duration, Instant};
 
 use clap::Parser;
 use groupcache_sim::mutations::{
-    self, LINEARIZABLE_RULES, MutationResult, OWNED_RULES, REPLICATED_RULES, RULES, TAG_RULES,
+    self, EVICTING_RULES, LINEARIZABLE_RULES, MutationResult, NO_EVICTION_RULES, OWNED_RULES,
+    REPLICATED_RULES, RULES, TAG_RULES,
 };
 use groupcache_sim::stats::RunStats;
 use groupcache_sim::world::{Options, Outcome, RunSeed};
@@ -53,6 +54,12 @@ struct Arguments {
     /// Check that key-value groups are linearizable. The seed selects the mode and whether faults overlap
     #[arg(long, conflicts_with_all = ["wire", "replicated", "owned"])]
     linearizable: bool,
+    /// The same in groups that evict all the time
+    #[arg(long, conflicts_with_all = ["wire", "tags", "replicated", "owned", "linearizable"])]
+    evicting: bool,
+    /// The same in full groups that forbid eviction
+    #[arg(long, conflicts_with_all = ["wire", "tags", "replicated", "owned", "linearizable", "evicting"])]
+    no_eviction: bool,
 }
 
 /// The command that users run to start this binary.
@@ -80,6 +87,8 @@ fn main() -> ExitCode {
         (false, true) => messages::run_replicated,
         (false, false) if arguments.owned => messages::run_owned,
         (false, false) if arguments.linearizable => linearizable::run,
+        (false, false) if arguments.evicting => linearizable::run_evicting,
+        (false, false) if arguments.no_eviction => linearizable::run_without_eviction,
         (false, false) if arguments.tags => messages::run_tagged,
         (false, false) => messages::run,
     };
@@ -182,6 +191,8 @@ fn print_violations(outcome: &Outcome, arguments: &Arguments) {
         (false, true) => " --replicated",
         (false, false) if arguments.owned => " --owned",
         (false, false) if arguments.linearizable => " --linearizable",
+        (false, false) if arguments.evicting => " --evicting",
+        (false, false) if arguments.no_eviction => " --no-eviction",
         (false, false) if arguments.tags => " --tags",
         (false, false) => "",
     };
@@ -207,6 +218,10 @@ fn run_mutations(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
         REPLICATED_RULES
     } else if arguments.linearizable {
         LINEARIZABLE_RULES
+    } else if arguments.evicting {
+        EVICTING_RULES
+    } else if arguments.no_eviction {
+        NO_EVICTION_RULES
     } else if arguments.tags {
         TAG_RULES
     } else {

@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_group::group::{Mode, QuorumLoss, Settings};
+use groupcache_group::group::{Eviction, Mode, QuorumLoss, Settings};
 use groupcache_group::value::Key;
 
 use crate::rng::SeededRng;
@@ -22,6 +22,17 @@ const BYTES: u64 = 512 << 10;
 
 /// The same for a key-value group, which must evict nothing.
 const KEY_VALUE_BYTES: u64 = 16 << 20;
+
+/// The limits of a full key-value group at each node.
+#[derive(Clone, Copy, Debug)]
+pub struct FullGroup {
+    /// The budget of its entries.
+    pub max_bytes: u64,
+    /// The most entries, if that limit is reached first.
+    pub max_keys: Option<u64>,
+    /// Whether it evicts, or refuses writes.
+    pub eviction: Eviction,
+}
 
 /// The plan of a run. Times are in milliseconds.
 #[derive(Clone, Debug)]
@@ -70,6 +81,8 @@ pub struct Plan {
     pub is_key_value: bool,
     /// The number of replicas of each entry in a key-value group; `None` for all nodes.
     pub copies: Option<usize>,
+    /// `None` if the group has room for all entries.
+    pub full: Option<FullGroup>,
 }
 
 impl Plan {
@@ -102,6 +115,7 @@ impl Plan {
             has_tags: false,
             is_key_value: false,
             copies: None,
+            full: None,
         }
     }
 
@@ -152,7 +166,9 @@ impl Plan {
     /// The settings of the group at every node.
     #[must_use]
     pub fn settings(&self) -> Settings {
+        let enough = if self.is_key_value { KEY_VALUE_BYTES } else { BYTES };
         Settings {
+            max_keys: self.full.and_then(|full| full.max_keys),
             mode: if self.is_key_value && self.copies.is_none() { Mode::Replicated } else { Mode::Owned },
             copies: self.copies.unwrap_or(1),
             hot_percent: 40,
@@ -164,7 +180,7 @@ impl Plan {
             purge_timeout: Duration::from_millis(self.window),
             load_timeout: Duration::from_secs(3),
             on_quorum_loss: if self.serve_stale { QuorumLoss::ServeStale } else { QuorumLoss::PassThrough },
-            ..Settings::new(GROUP, if self.is_key_value { KEY_VALUE_BYTES } else { BYTES })
+            ..Settings::new(GROUP, self.full.map_or(enough, |full| full.max_bytes))
         }
     }
 

@@ -127,6 +127,7 @@ const PROCESS: &[Entry] = &[
         Guarantee,
         "P3, P9: histories are linearizable, and last writes stay, through pauses, kills and partitions",
     ),
+    with_all("linearizable::full", Guarantee, "P9: the same for ten minutes in full groups, with and without eviction"),
     with_all("linearizable::long", Guarantee, "P3, P9: the same for ten minutes, and with gossip"),
     always("loader_fails", Guarantee, "P5: a failing loader affects only its own misses").waits(),
     always(

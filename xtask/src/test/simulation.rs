@@ -11,17 +11,21 @@ use crate::test::world::World;
 
 /// The number of seeds without `--all`. Most bugs show up in the first few.
 const SEEDS: u64 = 10;
+/// The number of seeds in full groups, without `--all`: one for each number of copies.
+const FULL_SEEDS: u64 = 4;
 /// The number of seeds over the node's real transport, without `--all`.
 const WIRE_SEEDS: u64 = 3;
 
 /// The flags for each kind of group, with its number of seeds: read-through, by key and by tag, then the two kinds of
-/// key-value group, and their linearizability.
-const KINDS: [(Option<&str>, u64); 5] = [
+/// key-value group, and their linearizability with free memory and without.
+const KINDS: [(Option<&str>, u64); 7] = [
     (None, SEEDS),
     (Some(sim::TAGS), SEEDS / 4),
     (Some(sim::REPLICATED), SEEDS / 2),
     (Some(sim::OWNED), SEEDS / 2),
     (Some(sim::LINEARIZABLE), SEEDS * 2),
+    (Some(sim::EVICTING), FULL_SEEDS),
+    (Some(sim::NO_EVICTION), FULL_SEEDS),
 ];
 
 /// Runs seeds over simulated messages. With `--all`, also disables one rule at a time, and expects a violation.

@@ -1,6 +1,7 @@
 //! Concurrent callers at all nodes, and the histories of their keys.
 
 use std::collections::BTreeMap;
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,11 +9,13 @@ use groupcache_group::value::Key;
 use groupcache_history::history::History;
 use groupcache_history::operation::{Call, Operation, Outcome, Reply};
 use groupcache_history::workload::Usage;
+use groupcache_ring::hash::xxh64;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout};
 
 use crate::linearizable::cluster::Cluster;
-use crate::linearizable::group_calls;
+use crate::linearizable::group_calls::{self, CallError, Encoding};
+use crate::linearizable::memory::{PAGES, PAGES_THAT_FIT};
 use crate::rng::SeededRng;
 use crate::shared::Shared;
 
@@ -29,6 +32,16 @@ const COLD_CALLS: u64 = 15;
 const BURSTS: u64 = 6;
 const BURST_CALLS: u64 = 600;
 
+/// The same for a call to a page of a full group, and the most such calls at a time. Without that limit, the writes that
+/// a fault has held up could replace all entries at once.
+const PAGE_CALLS: u64 = 120;
+const MAX_PAGE_CALLS: usize = 6;
+
+/// In a full group, this many sets of hot keys take turns of this many milliseconds, so that keys with hot copies
+/// become idle, and are used again around the time of their eviction.
+const HOT_SETS: usize = 6;
+const HOT_TIME: u64 = 300;
+
 /// The fraction (per mille) of writes whose callers give up early.
 const IMPATIENT_WRITES: u64 = 60;
 
@@ -43,7 +56,7 @@ type CallId = (usize, usize);
 
 /// The results of the calls that have ended in this millisecond. The order in which a crash drops calls varies, so they
 /// are sorted.
-type Results = Arc<Mutex<BTreeMap<CallId, Result<Reply, String>>>>;
+type Results = Arc<Mutex<BTreeMap<CallId, Result<Reply, CallError>>>>;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Caller {
@@ -56,10 +69,19 @@ enum Caller {
     Probe,
 }
 
+/// Calls that a healed cluster must answer.
+#[derive(Clone, Copy)]
+pub(super) enum Probe {
+    GetAll,
+    SetAll,
+    DeleteAll,
+    SetPagesThatFit,
+}
+
 /// Reports the result of a call when it is dropped, which a crash also does.
 struct CallGuard {
     id: CallId,
-    result: Result<Reply, String>,
+    result: Result<Reply, CallError>,
     results: Results,
 }
 
@@ -79,9 +101,14 @@ pub(super) struct Callers {
     shared: Arc<Shared>,
     rng: SeededRng,
     histories: Vec<History>,
-    /// The hot key of each [`Usage`].
-    hot: [usize; Usage::ALL.len()],
-    /// The index in `hot` of the last burst, and its end.
+    /// The keys that keep the group full; none if it has free memory.
+    pages: Range<usize>,
+    usages: [Usage; 4],
+    /// Sets of hot keys, with one key for each of the usages.
+    hot: Vec<usize>,
+    /// The index in `hot` of the set that is in use.
+    hot_set: usize,
+    /// The index in `usages` of the last burst, and its end.
     burst: (usize, u64),
     /// The probability per mille of a Flush in place of a call to a cold key.
     flushes: u64,
@@ -94,13 +121,20 @@ pub(super) struct Callers {
 impl Callers {
     pub(super) fn new(shared: &Arc<Shared>) -> Self {
         let mut rng = SeededRng::new(shared.plan.seed, 21);
+        let is_full = shared.plan.full.is_some();
+        let usages = if is_full { Usage::WHEN_FULL } else { Usage::WITH_FREE_MEMORY };
+        let pages = 1 + COLD_KEYS..1 + COLD_KEYS + if is_full { PAGES } else { 0 };
+        let hot = pages.end..pages.end + usages.len() * if is_full { HOT_SETS } else { 1 };
         Callers {
             is_active: false,
             patient_writes: Vec::new(),
             failed_probe: None,
             shared: Arc::clone(shared),
-            histories: vec![History::default(); 1 + COLD_KEYS + Usage::ALL.len()],
-            hot: std::array::from_fn(|index| 1 + COLD_KEYS + index),
+            histories: vec![History::default(); hot.end],
+            pages,
+            usages,
+            hot: hot.collect(),
+            hot_set: 0,
             burst: (0, 0),
             flushes: rng.one_of(&[0, 0, 10]),
             running: BTreeMap::new(),
@@ -138,7 +172,7 @@ impl Callers {
     }
 
     pub(super) fn begin_burst(&mut self) {
-        self.burst = (self.rng.index(self.hot.len()), self.shared.now() + self.rng.number(10, 30));
+        self.burst = (self.rng.index(self.usages.len()), self.shared.now() + self.rng.number(10, 30));
     }
 
     /// Begins the calls of this millisecond.
@@ -153,6 +187,9 @@ impl Callers {
         if !self.is_active {
             return;
         }
+        if !self.pages.is_empty() {
+            self.keep_full(cluster);
+        }
         if self.rng.permille(BURSTS) {
             self.begin_burst();
         }
@@ -160,13 +197,13 @@ impl Callers {
             self.call_hot_key(cluster, self.burst.0);
         }
         if self.rng.permille(HOT_CALLS) {
-            let index = self.rng.index(self.hot.len());
+            let index = self.rng.index(self.usages.len());
             self.call_hot_key(cluster, index);
         }
         if self.rng.permille(COLD_CALLS) {
             let flushes =
                 self.histories[FLUSHES].operations().len() < MAX_FLUSHES && self.rng.permille(self.flushes);
-            let key = if flushes { FLUSHES } else { 1 + self.rng.index(self.histories.len() - 1) };
+            let key = if flushes { FLUSHES } else { self.any_key_but_a_page() };
             self.call_key(cluster, key, Usage::Mixed);
         }
     }
@@ -180,10 +217,18 @@ impl Callers {
         }
     }
 
-    /// Reads or writes every key at one node, and requires success.
-    pub(super) fn probe_all(&mut self, cluster: &Cluster, node: usize, writes: bool) {
-        for key in 1..self.histories.len() {
-            let call = if writes { Call::Set(self.histories[key].new_value(), None) } else { Call::Get };
+    /// Makes calls at one node, and requires success.
+    pub(super) fn probe(&mut self, cluster: &Cluster, node: usize, probe: Probe) {
+        let keys = match probe {
+            Probe::SetPagesThatFit => self.pages.start..self.pages.start + PAGES_THAT_FIT,
+            Probe::GetAll | Probe::SetAll | Probe::DeleteAll => 1..self.histories.len(),
+        };
+        for key in keys {
+            let call = match probe {
+                Probe::GetAll => Call::Get,
+                Probe::SetAll | Probe::SetPagesThatFit => Call::Set(self.histories[key].new_value(), None),
+                Probe::DeleteAll => Call::DeleteAndCount,
+            };
             self.begin(cluster, node, key, call, Caller::Probe);
         }
     }
@@ -192,10 +237,14 @@ impl Callers {
     pub(super) fn record_results(&mut self) {
         let results = std::mem::take(&mut *self.results.lock());
         for ((key, index), result) in results {
-            let outcome = result.as_ref().map_or(Outcome::Failed, |reply| Outcome::Replied(*reply));
+            let outcome = match result {
+                Ok(reply) => Outcome::Replied(reply),
+                Err(CallError::GroupFull) => Outcome::Refused,
+                Err(CallError::Other(_)) => Outcome::Failed,
+            };
+            let reason = if let Err(CallError::Other(reason)) = &result { reason.as_str() } else { "" };
             let operation = self.histories[key].end(index, outcome, Duration::from_millis(self.shared.now()));
-            let text =
-                || format!("key-{key} ends {operation} {}", result.as_ref().err().map_or("", String::as_str));
+            let text = || format!("key-{key} ends {operation} {reason}");
             self.shared.journal().describe(self.shared.now(), text);
             match (self.running.remove(&(key, index)), result.is_ok()) {
                 (Some(Caller::Patient), _) if operation.call != Call::Get => {
@@ -219,12 +268,29 @@ impl Callers {
         (!nodes.is_empty()).then(|| self.rng.one_of(&nodes))
     }
 
-    fn call_hot_key(&mut self, cluster: &Cluster, index: usize) {
+    fn any_key_but_a_page(&mut self) -> usize {
+        let key = 1 + self.rng.index(self.histories.len() - self.pages.len() - 1);
+        if key < self.pages.start { key } else { key + self.pages.len() }
+    }
+
+    fn keep_full(&mut self, cluster: &Cluster) {
+        if self.shared.now().is_multiple_of(HOT_TIME) {
+            self.hot_set = self.rng.index(HOT_SETS) * self.usages.len();
+        }
+        let running = self.running.range((self.pages.start, 0)..(self.pages.end, 0));
+        if self.rng.permille(PAGE_CALLS) && running.count() < MAX_PAGE_CALLS {
+            let key = self.pages.start + self.rng.index(self.pages.len());
+            self.call_key(cluster, key, Usage::Page);
+        }
+    }
+
+    fn call_hot_key(&mut self, cluster: &Cluster, usage: usize) {
+        let index = self.hot_set + usage;
         if self.histories[self.hot[index]].is_full() {
             self.hot[index] = self.histories.len();
             self.histories.push(History::default());
         }
-        self.call_key(cluster, self.hot[index], Usage::ALL[index]);
+        self.call_key(cluster, self.hot[index], self.usages[usage]);
     }
 
     fn call_key(&mut self, cluster: &Cluster, key: usize, usage: Usage) {
@@ -252,20 +318,28 @@ impl Callers {
         let id = (key, self.histories[key].begin(node, call, Duration::from_millis(now)));
         self.running.insert(id, caller);
         self.shared.journal().describe(now, || format!("key-{key} begins n{node} {call}, {caller:?}"));
-        let mut guard =
-            CallGuard { id, result: Err("cancelled".to_owned()), results: Arc::clone(&self.results) };
+        let mut guard = CallGuard {
+            id,
+            result: Err(CallError::Other("cancelled".to_owned())),
+            results: Arc::clone(&self.results),
+        };
         let (deadline, cancels) = match caller {
             Caller::ShortDeadline(patience) => (Duration::from_millis(patience), Duration::MAX),
             Caller::Cancels(patience) => (Duration::from_millis(TIMEOUT), Duration::from_millis(patience)),
             Caller::Patient | Caller::Probe => (Duration::from_millis(TIMEOUT), Duration::MAX),
         };
+        let encoding = if self.pages.contains(&key) {
+            Encoding::Page(xxh64(&key.to_le_bytes()))
+        } else {
+            Encoding::Number
+        };
         let key = key_of(key);
         // A paused node sees the call, and starts its timeout, only when it resumes.
         cluster.spawn(node, |node| async move {
             let Some(group) = node.group() else { return };
-            let call = Box::pin(group_calls::run(&group, key, call, Instant::now() + deadline));
+            let call = Box::pin(group_calls::run(&group, key, encoding, call, Instant::now() + deadline));
             if let Ok(result) = timeout(cancels, call).await {
-                guard.result = result.map_err(|error| error.to_string());
+                guard.result = result;
             }
             drop(guard);
         });

@@ -87,6 +87,11 @@ impl Disruption {
         matches!(self, Self::ScaleUp | Self::ScaleDown)
     }
 
+    /// True if the cluster has less memory afterwards.
+    pub(super) fn shrinks(self) -> bool {
+        matches!(self, Self::KillAndRemove | Self::ScaleDown)
+    }
+
     /// Begins it. Returns the nodes that it hits, or `None` if it is not possible now.
     pub(super) fn inject(self, cluster: &mut Cluster, rng: &mut SeededRng) -> Option<Vec<usize>> {
         let nodes = cluster.running_nodes();

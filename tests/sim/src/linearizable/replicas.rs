@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_group::explanation::NotCached;
 use groupcache_group::value::Key;
 use tokio::time::Instant;
 
@@ -28,16 +29,30 @@ pub(super) fn store_large_values(cluster: &Cluster) {
     }
 }
 
-/// Describes a key of which the nodes of an idle, healthy cluster hold different values. Callers would see that only
-/// after further failures.
+/// Describes a key on which the nodes of an idle, healthy cluster disagree. Callers would see that only after further
+/// failures.
 pub(super) fn disagreement(cluster: &Cluster, mut keys: impl Iterator<Item = Key>) -> Option<String> {
     keys.find_map(|key| {
-        let held_by = |index: usize| {
-            let entry = cluster.inspect(index, |node| node.group()?.explain(&key).copy)??;
-            Some((index, entry.outcome))
-        };
-        let values: Vec<_> = cluster.open_nodes().into_iter().filter_map(held_by).collect();
-        let differ = values.iter().any(|(_, value)| *value != values[0].1);
-        differ.then(|| format!("the replicas of {key:?} differ after recovery: {values:?}"))
+        let mut holders = Vec::new();
+        let mut entries = Vec::new();
+        let mut lacking = Vec::new();
+        for index in cluster.open_nodes() {
+            let explanation = cluster.inspect(index, |node| Some(node.group()?.explain(&key)))??;
+            if let Some(entry) = explanation.copy {
+                holders.push(index);
+                entries.push(entry);
+            } else if explanation.not_cached == Some(NotCached::NotSet) {
+                lacking.push(index);
+            }
+        }
+        let first = entries.first()?;
+        if entries.iter().any(|entry| entry.outcome != first.outcome) {
+            return Some(format!("the nodes {holders:?} have different values of {key:?} after recovery"));
+        }
+        // An entry with a TTL does not expire everywhere at once.
+        let is_missing = first.expires.is_none() && !lacking.is_empty();
+        is_missing.then(|| {
+            format!("the nodes {holders:?} have {key:?} after recovery, but its replicas {lacking:?} do not")
+        })
     })
 }

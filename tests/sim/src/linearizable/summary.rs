@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fmt;
 
-use groupcache_history::operation::Operation;
+use groupcache_history::operation::{Operation, Outcome};
 
 /// The stats of one or more runs.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]
@@ -12,6 +12,10 @@ pub struct Summary {
     pub keys: u64,
     /// The operations in these histories.
     pub operations: u64,
+    /// The writes among them that a full group has refused.
+    pub refused: u64,
+    /// At least this many entries were evicted. A restart resets a node's count.
+    pub evictions: u64,
     /// By kind of fault: the writes with a long timeout, at nodes that the fault did not hit.
     pub writes: BTreeMap<&'static str, Writes>,
 }
@@ -32,12 +36,17 @@ impl Summary {
     pub fn add(&mut self, other: &Summary) {
         self.keys += other.keys;
         self.operations += other.operations;
+        self.refused += other.refused;
+        self.evictions += other.evictions;
         other.writes.iter().for_each(|(fault, writes)| self.add_writes(fault, *writes));
     }
 
     pub(super) fn record_write(&mut self, fault: &'static str, write: &Operation, seed: u64) {
         let longest = ((write.ended - write.called).as_millis() as u64, seed);
-        self.add_writes(fault, Writes { called: 1, failed: u64::from(write.reply().is_none()), longest });
+        self.add_writes(
+            fault,
+            Writes { called: 1, failed: u64::from(write.outcome == Outcome::Failed), longest },
+        );
     }
 
     fn add_writes(&mut self, fault: &'static str, writes: Writes) {
@@ -51,6 +60,7 @@ impl Summary {
 impl fmt::Display for Summary {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         writeln!(f, "checked    {} operations on {} keys", self.operations, self.keys)?;
+        writeln!(f, "memory     {} evictions, {} writes refused", self.evictions, self.refused)?;
         write!(f, "writes     at nodes that the fault did not hit:")?;
         for (fault, Writes { called, failed, longest: (longest, seed) }) in &self.writes {
             write!(

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_group::clock::Clock;
-use groupcache_group::group::Group;
+use groupcache_group::group::{Group, Policies};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::{Leases, heartbeats};
 use groupcache_group::loader::{Loader, NoLoader};
@@ -72,6 +72,9 @@ impl Node {
             Arc::new(SourceLoader::new(shared.clone(), me))
         };
         groups.configure(vec![(shared.plan.settings(), loader)]);
+        if let Some(full) = shared.plan.full {
+            groups.set_policies([(GROUP, Policies::default().with_eviction(full.eviction))]);
+        }
         let serving = Mutex::default();
         let shared = shared.clone();
         let delivery = delivery.clone();
