@@ -54,6 +54,20 @@ impl From<Answer> for Lookup {
 }
 
 impl Lookup {
+    /// A copy to store. The original's value may be a small slice that keeps a large message in memory.
+    pub(crate) fn detached(&self) -> Self {
+        let mut copy = self.clone();
+        copy.answer.bytes = self.bytes.as_deref().map(Bytes::copy_from_slice);
+        copy
+    }
+
+    /// Updates the age and the TTL of a stored result.
+    pub(crate) fn aged(mut self, elapsed: Duration) -> Self {
+        self.answer.age += elapsed;
+        self.answer.ttl = self.ttl.map(|ttl| ttl.saturating_sub(elapsed));
+        self
+    }
+
     pub(crate) fn from_wire(mut wire: cache::GetResponse) -> Result<Self, GetError> {
         Ok(Lookup {
             content_type: Some(std::mem::take(&mut wire.content_type)).filter(|text| !text.is_empty()),

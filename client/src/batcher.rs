@@ -1,43 +1,33 @@
 //! Multiplexes concurrent Gets to one node over a single stream, many per message.
 //!
-//! The stream is replaced when the token changes or the node announces that it will close the connection. Calls already
-//! sent on the old stream still receive their responses there. If a node does not support the stream, each Get falls
-//! back to a unary call.
-//!
-//! A new stream is also opened when all slots of the current one are held by Gets waiting for loads, which avoids
-//! head-of-line blocking.
+//! [`connection`] opens and replaces the streams, and [`stream`] writes and reads one. If a node accepts no stream,
+//! each Get falls back to a unary call.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::Stream;
 use groupcache_proto::cache as wire;
 use groupcache_proto::cache::batch_call::Wanted;
-use groupcache_proto::cache::cache_service_client::CacheServiceClient;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, oneshot, watch};
+use tokio::sync::{Notify, watch};
 use tokio::time::{Instant, sleep, timeout_at};
-use tonic::metadata::{Ascii, MetadataValue};
-use tonic::transport::Channel;
-use tonic::{Code, Request, Status, Streaming};
 
 use crate::batcher::calls::Calls;
-pub(crate) use crate::batcher::calls::{CallAnswer, CallError};
-use crate::error::{Failure, root_cause};
-use crate::token::Token;
+pub(crate) use crate::batcher::calls::MESSAGE_BYTES;
+pub(crate) use crate::batcher::pending::{CallAnswer, CallError, Loans};
+use crate::error::Failure;
+use crate::getter::Getter;
 
 mod calls;
+pub(crate) mod connection;
+mod heartbeats;
+mod loads;
+mod pending;
+mod stream;
+mod stream_state;
 
 /// The maximum response size in bytes: eight times the largest value that a group can allow.
 pub(crate) const MAX_ANSWER_BYTES: usize = 64 << 20;
-
-/// The delay before retrying a stream that the node rejected. The node may not have been ready, or may not have known
-/// the token yet.
-const REJECTED_BACKOFF: Duration = Duration::from_secs(1);
-
-/// The retry delay for a node whose release does not support the stream. A newer node may replace it at the same
-/// address.
-const UNIMPLEMENTED_BACKOFF: Duration = Duration::from_secs(60);
 
 /// How long a call waits for a slot before another stream is opened. Cache hits complete faster than this, so the calls
 /// holding the slots must be waiting for loads.
@@ -47,8 +37,8 @@ const SLOT_WAIT_TIMEOUT: Duration = Duration::from_millis(20);
 #[derive(Debug, Default)]
 pub(crate) struct Batcher {
     calls: Mutex<Calls>,
-    /// Wakes the writer of the stream when there is something to send.
-    wake: Notify,
+    /// Signals that a stream has ended.
+    ended: Notify,
     /// Signals that calls are queued but the stream has no free slot.
     full: Notify,
     /// The key owners that the node last reported, or `None` until its first response.
@@ -61,15 +51,16 @@ impl Batcher {
         &self,
         group: &str,
         wanted: Wanted,
+        getter: Option<&Getter>,
         deadline: Instant,
-    ) -> Result<CallAnswer, CallError> {
+    ) -> Result<(CallAnswer, Option<Loans>), CallError> {
         let left = deadline.saturating_duration_since(Instant::now());
         // A deadline of 0 would mean the longest time that the node allows.
         let left = u64::try_from(left.as_millis()).unwrap_or(u64::MAX).max(1);
         let (id, answer) = {
             let mut calls = self.calls.lock();
-            let queued = calls.enqueue(group, wanted, left).ok_or(CallError::NoStream)?;
-            self.wake_writer(&mut calls);
+            let queued = calls.enqueue(group, wanted, getter, left)?;
+            self.signal_if_full(&calls);
             queued
         };
         let mut guard = WithdrawOnDrop { batcher: self, id, is_answered: false };
@@ -85,11 +76,19 @@ impl Batcher {
         self.owners.subscribe()
     }
 
-    /// Wakes the writer if there is something to send, at most once per message.
-    fn wake_writer(&self, calls: &mut Calls) {
-        if !calls.is_writer_awake && calls.can_send() {
-            self.force_wake_writer(calls);
-        } else if calls.is_full() {
+    /// Waits until the node has ended all streams, which it does after the connection is retired.
+    pub(crate) async fn wait_until_closed(&self) {
+        loop {
+            let ended = self.ended.notified();
+            if self.calls.lock().streams.is_empty() {
+                return;
+            }
+            ended.await;
+        }
+    }
+
+    fn signal_if_full(&self, calls: &Calls) {
+        if calls.is_full() {
             self.full.notify_one();
         }
     }
@@ -110,22 +109,6 @@ impl Batcher {
         }
     }
 
-    fn force_wake_writer(&self, calls: &mut Calls) {
-        calls.is_writer_awake = true;
-        self.wake.notify_one();
-    }
-
-    fn deliver(&self, answers: Vec<wire::BatchAnswer>) {
-        let mut calls = self.calls.lock();
-        let completed = calls.complete(answers);
-        self.wake_writer(&mut calls);
-        drop(calls);
-        for (caller, answer) in completed {
-            // Sending fails if the caller has just stopped waiting.
-            let _ = caller.send(Ok(answer));
-        }
-    }
-
     /// Fails the calls sent on `stream`, or the unsent calls if it is `None`.
     fn fail_calls(&self, stream: Option<u64>, reason: &str) {
         let mut calls = self.calls.lock();
@@ -134,24 +117,17 @@ impl Batcher {
         }
         let lost = calls.remove_lost(stream);
         drop(calls);
-        for (index, caller) in lost.into_iter().enumerate() {
+        for (index, call) in lost.into_iter().enumerate() {
             let reason = reason.to_owned();
             let failure =
                 if index == 0 { Failure::ConnectionLost(reason) } else { Failure::LostWithOthers(reason) };
-            let _ = caller.send(Err(CallError::Failed(failure)));
+            call.finish(Err(CallError::Failed(failure)));
         }
+        self.ended.notify_waiters();
     }
 
-    /// Falls back to unary calls, for both pending and future calls.
-    fn use_unary_calls(&self) {
-        let mut calls = self.calls.lock();
-        calls.close();
-        let stream = calls.stream;
-        let refused = [None, Some(stream)].map(|stream| calls.remove_lost(stream));
-        drop(calls);
-        for caller in refused.into_iter().flatten() {
-            let _ = caller.send(Err(CallError::NoStream));
-        }
+    /// Ends the wait for the owners, which a node without a stream does not report.
+    fn give_up_on_owners(&self) {
         self.owners.send_if_modified(|owners| {
             let is_first = owners.is_none();
             owners.get_or_insert_default();
@@ -172,172 +148,9 @@ impl Drop for WithdrawOnDrop<'_> {
         if !self.is_answered {
             let mut calls = self.batcher.calls.lock();
             calls.withdraw(self.id);
-            self.batcher.wake_writer(&mut calls);
+            self.batcher.signal_if_full(&calls);
         }
     }
-}
-
-/// What to do when a stream has ended.
-enum StreamEnd {
-    /// Open another stream on the same connection.
-    Reopen,
-    /// Close the connection, for the given reason.
-    Reconnect(String),
-}
-
-/// One stream, shared by its writer and its reader.
-struct BatchStream {
-    batcher: Arc<Batcher>,
-    number: u64,
-    token: Option<(Token, MetadataValue<Ascii>)>,
-    /// Taken by the side that ends the stream first.
-    end: Mutex<Option<oneshot::Sender<StreamEnd>>>,
-}
-
-impl BatchStream {
-    fn end(&self, end: StreamEnd) {
-        if let Some(sender) = self.end.lock().take() {
-            let _ = sender.send(end);
-        }
-    }
-
-    fn has_new_token(&self) -> bool {
-        self.token.as_ref().is_some_and(|(token, sent)| token.header() != *sent)
-    }
-}
-
-/// Stops the batcher from accepting calls when dropped. Calls accepted earlier still complete, provided that the node
-/// has accepted a stream.
-struct RetireOnDrop {
-    batcher: Arc<Batcher>,
-    /// The stream that the node has not accepted yet. Dropping the guard ends it and fails the calls waiting for it.
-    opening: Option<u64>,
-}
-
-impl Drop for RetireOnDrop {
-    fn drop(&mut self) {
-        let mut calls = self.batcher.calls.lock();
-        calls.retire();
-        self.batcher.force_wake_writer(&mut calls);
-        drop(calls);
-        if let Some(opening) = self.opening {
-            self.batcher.fail_calls(Some(opening), "connection dropped by the client");
-        }
-    }
-}
-
-/// Keeps a stream to the node open until the connection breaks, and returns the reason.
-pub(crate) async fn run(batcher: Arc<Batcher>, channel: Channel, token: Option<Token>) -> String {
-    let mut client = CacheServiceClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES);
-    let mut retire = RetireOnDrop { batcher: batcher.clone(), opening: None };
-    let mut overdue = 0;
-    loop {
-        let (end, ended) = oneshot::channel();
-        let token = token.as_ref().map(|token| (token.clone(), token.header()));
-        let number = {
-            let mut calls = batcher.calls.lock();
-            let number = calls.begin_stream();
-            // Wake the previous stream's writer so that it exits, and make the new writer check for calls immediately.
-            batcher.wake.notify_waiters();
-            batcher.force_wake_writer(&mut calls);
-            number
-        };
-        retire.opening = Some(number);
-        let stream =
-            Arc::new(BatchStream { batcher: batcher.clone(), number, token, end: Mutex::new(Some(end)) });
-        let mut request = Request::new(requests(stream.clone()));
-        if let Some((_, header)) = &stream.token {
-            request.metadata_mut().insert("authorization", header.clone());
-        }
-        match client.batch(request).await {
-            Ok(answers) => {
-                retire.opening = None;
-                // Read in a separate task, because responses keep arriving after the next stream has been opened.
-                tokio::spawn(read_answers(stream, answers.into_inner()));
-                let end = tokio::select! {
-                    end = ended => end,
-                    () = batcher.wait_until_blocked(&mut overdue) => Ok(StreamEnd::Reopen),
-                };
-                if let Ok(StreamEnd::Reconnect(reason)) = end {
-                    batcher.fail_calls(None, &reason);
-                    return reason;
-                }
-            }
-            Err(status) if std::error::Error::source(&status).is_some() => {
-                let reason = end_reason(&status);
-                batcher.fail_calls(Some(number), &reason);
-                batcher.fail_calls(None, &reason);
-                return reason;
-            }
-            Err(status) => {
-                // The unary calls will return the node's own error to the application.
-                batcher.use_unary_calls();
-                let is_old_release = status.code() == Code::Unimplemented;
-                sleep(if is_old_release { UNIMPLEMENTED_BACKOFF } else { REJECTED_BACKOFF }).await;
-            }
-        }
-    }
-}
-
-/// Produces the request messages of a stream. Calls that arrive while the connection is not writable are batched into
-/// the next message.
-fn requests(stream: Arc<BatchStream>) -> impl Stream<Item = wire::BatchRequest> + Send + 'static {
-    futures::stream::unfold(stream, async |stream| {
-        let batcher = &stream.batcher;
-        loop {
-            batcher.wake.notified().await;
-            // Callers whose responses arrived in one message issue their next calls together. Yield so that all of them
-            // run first and those calls also share a message.
-            tokio::task::yield_now().await;
-            if stream.has_new_token() {
-                stream.end(StreamEnd::Reopen);
-                return None;
-            }
-            let mut calls = batcher.calls.lock();
-            if calls.stream != stream.number {
-                // This signal was meant for the writer of the next stream: pass it on.
-                batcher.force_wake_writer(&mut calls);
-                return None;
-            }
-            calls.is_writer_awake = false;
-            if calls.can_send() {
-                let message = calls.next_message();
-                batcher.wake_writer(&mut calls);
-                drop(calls);
-                return Some((message, stream));
-            }
-            if calls.is_finished() {
-                return None;
-            }
-        }
-    })
-}
-
-/// Delivers the responses of a stream until it ends.
-async fn read_answers(stream: Arc<BatchStream>, mut answers: Streaming<wire::BatchResponse>) {
-    let reason = loop {
-        match answers.message().await {
-            Ok(Some(response)) => {
-                if let Some(owners) = response.owners {
-                    stream.batcher.calls.lock().open();
-                    stream.batcher.owners.send_replace(Some(Arc::new(owners)));
-                }
-                if response.closing {
-                    stream.end(StreamEnd::Reopen);
-                }
-                stream.batcher.deliver(response.answers);
-            }
-            Ok(None) => break "stream closed by the node".to_owned(),
-            Err(status) => break end_reason(&status),
-        }
-    };
-    stream.batcher.fail_calls(Some(stream.number), &reason);
-    stream.end(StreamEnd::Reconnect(reason));
-}
-
-fn end_reason(status: &Status) -> String {
-    let source = std::error::Error::source(status);
-    source.map_or_else(|| format!("stream interrupted: {}", status.message()), root_cause)
 }
 
 #[cfg(test)]

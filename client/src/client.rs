@@ -16,8 +16,11 @@ use crate::batcher::MAX_ANSWER_BYTES;
 use crate::client::filling::InFlightFills;
 use crate::config::{Builder, MAX_ATTEMPTS};
 use crate::error::{ConnectError, Failure, RemoveError, is_loader_failure, root_cause};
+pub use crate::getter::Loaded;
+use crate::leased::LeasedCache;
+pub use crate::leased::NearCacheStats;
 use crate::near::NearCache;
-use crate::nodes::{Connection, Nodes};
+use crate::nodes::{Connection, Nodes, Route};
 use crate::resolve::{Dns, Resolve};
 use crate::target::Target;
 use crate::throttle::RetryThrottle;
@@ -25,6 +28,7 @@ use crate::token::Token;
 
 mod filling;
 mod getting;
+mod loading;
 mod updating;
 
 pub use filling::{Expiring, FillError};
@@ -55,6 +59,8 @@ struct Inner {
     throttle: RetryThrottle,
     token: Option<Token>,
     near: Option<NearCache>,
+    leased: Option<Arc<LeasedCache>>,
+    loads_when_unreachable: bool,
     missing: InFlightFills,
     attempts: AtomicU64,
     failed: AtomicU64,
@@ -108,10 +114,11 @@ impl Builder {
     /// name](crate::tls::Tls::server_name).
     pub async fn connect_resolved(mut self, resolver: impl Resolve) -> Result<Client, ConnectError> {
         self.tls = self.tls.map(|tls| tls.with_default_name([])).transpose()?;
-        let nodes = Nodes::start(&self, Arc::new(resolver));
+        let leased = self.leased_bytes.map(|bytes| Arc::new(LeasedCache::new(bytes, self.clock())));
+        let nodes = Nodes::start(&self, Arc::new(resolver), leased.clone());
         let deadline = Instant::now() + self.deadline;
-        if nodes.wait_for_any(deadline).await {
-            Ok(Client::new(nodes, &self))
+        if nodes.wait_for_any(deadline).await || self.loads_when_unreachable {
+            Ok(Client::new(nodes, leased, &self))
         } else {
             Err(ConnectError::NoNode(nodes.last_error()))
         }
@@ -133,7 +140,7 @@ impl Client {
         Builder::default()
     }
 
-    pub(crate) fn new(nodes: Nodes, config: &Builder) -> Self {
+    pub(crate) fn new(nodes: Nodes, leased: Option<Arc<LeasedCache>>, config: &Builder) -> Self {
         let inner = Inner {
             nodes,
             deadline: config.deadline,
@@ -141,6 +148,8 @@ impl Client {
             throttle: RetryThrottle::default(),
             token: config.token.clone(),
             near: config.near.map(NearCache::new),
+            leased,
+            loads_when_unreachable: config.loads_when_unreachable,
             missing: InFlightFills::default(),
             attempts: AtomicU64::new(0),
             failed: AtomicU64::new(0),
@@ -214,7 +223,7 @@ impl Client {
     }
 
     /// Invalidates the entries that match any of up to 1,024 tags and key prefixes, with the guarantee of
-    /// [`remove`](Client::remove). It also empties this client's near cache, which knows no tags.
+    /// [`remove`](Client::remove). It also empties this client's TTL-only near cache, which knows no tags.
     ///
     /// # Errors
     /// Same as [`Client::remove`]. It also fails for an empty tag or prefix, in a key-value group, and in a cluster
@@ -315,6 +324,21 @@ impl Client {
         }
     }
 
+    /// Returns the statistics of the [leased near cache](Builder::leased_near_cache), or zeros if there is none.
+    #[must_use]
+    pub fn near_cache_stats(&self) -> NearCacheStats {
+        self.inner.leased.as_deref().map(LeasedCache::stats).unwrap_or_default()
+    }
+
+    /// Disconnects this client and its clones. It releases the near cache's leases, so that no write waits for them,
+    /// and waits up to the [deadline](Builder::deadline) for Gets and getters in flight.
+    ///
+    /// Dropping the last clone does the same in the background, but only while the runtime keeps running.
+    pub async fn close(&self) {
+        // The lease of an unresponsive node expires by itself.
+        let _ = timeout_at(Instant::now() + self.inner.deadline, self.inner.nodes.close()).await;
+    }
+
     /// Waits until every resolved address is connected. Returns `false` if `timeout` elapses first.
     pub async fn wait_for_all(&self, timeout: Duration) -> bool {
         self.inner.nodes.wait_for_all(Instant::now() + timeout).await
@@ -339,12 +363,12 @@ impl Client {
         self.try_nodes(time_limit, None, Failure::is_unavailable, attempt).await
     }
 
-    /// Calls the owner of `key`, or the next node in round-robin order. Retries on another node if the failure
+    /// Calls the node for `route`, or the next node in round-robin order. Retries on another node if the failure
     /// `is_repeatable`.
     async fn try_nodes<A, F, R>(
         &self,
         time_limit: Duration,
-        key: Option<&[u8]>,
+        route: Option<Route<'_>>,
         is_repeatable: fn(&Failure) -> bool,
         attempt: F,
     ) -> Result<A, Failure>
@@ -357,7 +381,7 @@ impl Client {
         let mut tried = None;
         let mut attempts = 1;
         loop {
-            let Some(node) = inner.nodes.pick_or_wait(deadline, key, tried).await else {
+            let Some(node) = inner.nodes.pick_or_wait(deadline, route, tried).await else {
                 return Err(inner.no_node_failure(deadline));
             };
             inner.attempts.fetch_add(1, Ordering::Relaxed);

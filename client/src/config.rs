@@ -1,9 +1,12 @@
 //! Client settings and their defaults.
 
 use std::fmt;
+use std::sync::Arc;
 use std::time::Duration;
 
+use crate::clock::{self, Clock};
 use crate::near::Bounds;
+use crate::simulation::Host;
 use crate::tls::Tls;
 use crate::token::Token;
 
@@ -28,6 +31,9 @@ pub struct Builder {
     pub(crate) host: Option<String>,
     pub(crate) token: Option<Token>,
     pub(crate) near: Option<Bounds>,
+    pub(crate) leased_bytes: Option<u64>,
+    pub(crate) loads_when_unreachable: bool,
+    pub(crate) simulated: Option<Arc<dyn Host>>,
 }
 
 impl fmt::Debug for Builder {
@@ -51,12 +57,15 @@ impl Default for Builder {
             host: None,
             token: None,
             near: None,
+            leased_bytes: None,
+            loads_when_unreachable: false,
+            simulated: None,
         }
     }
 }
 
 impl Builder {
-    /// Sets the timeout for reads (Get and GetMany), including the retry. Default: 5 s.
+    /// Sets the timeout for reads (Get and GetMany), including the getter and the retry. Default: 5 s.
     #[must_use]
     pub fn deadline(mut self, deadline: Duration) -> Self {
         self.deadline = deadline;
@@ -124,7 +133,34 @@ impl Builder {
         self
     }
 
-    /// Enables the near cache, which caches results in this process. Default: disabled.
+    /// Makes [`get_or_load`](crate::client::Client::get_or_load) run its getter directly if the cluster is
+    /// [unavailable](crate::error::GetError::Unavailable). Default: disabled.
+    ///
+    /// Such loads are neither shared nor cached, so the source must be able to take every read. Each gets a new
+    /// [deadline](Builder::deadline). [`connect`](Builder::connect) then succeeds even if it reaches no node.
+    #[must_use]
+    pub fn load_when_unreachable(mut self, enabled: bool) -> Self {
+        self.loads_when_unreachable = enabled;
+        self
+    }
+
+    /// Keeps up to `max_bytes` of results in this process, for groups with `nearCache: Leased`. It replaces
+    /// [`near_cache`](Builder::near_cache). Default: disabled.
+    ///
+    /// # Consistency
+    ///
+    /// Once a Remove, Set or Flush by any client has succeeded, this cache does not return the old value. The write
+    /// waits until this client has dropped its copy, or until its lease has expired, which takes up to 4 s. So do not
+    /// block the runtime's threads, and call [`close`](crate::client::Client::close) before the process exits.
+    #[must_use]
+    pub fn leased_near_cache(mut self, max_bytes: u64) -> Self {
+        self.leased_bytes = Some(max_bytes).filter(|bytes| *bytes > 0);
+        self.near = None;
+        self
+    }
+
+    /// Enables the TTL-only near cache, which caches the results of all groups in this process. It replaces
+    /// [`leased_near_cache`](Builder::leased_near_cache). Default: disabled.
     ///
     /// The near cache holds up to `max_bytes`. An entry expires after `max_age`, its TTL or one minute, whichever is
     /// shortest.
@@ -139,7 +175,23 @@ impl Builder {
     #[must_use]
     pub fn near_cache(mut self, max_bytes: u64, max_age: Duration) -> Self {
         self.near = Some(Bounds { max_bytes, max_age });
+        self.leased_bytes = None;
         self
+    }
+
+    /// Runs the client on a host of the project's simulation.
+    #[doc(hidden)]
+    #[must_use]
+    pub fn simulated(mut self, host: Arc<dyn Host>) -> Self {
+        self.simulated = Some(host);
+        self
+    }
+
+    pub(crate) fn clock(&self) -> Clock {
+        match self.simulated.clone() {
+            Some(host) => Arc::new(move || host.now()),
+            None => clock::system(),
+        }
     }
 }
 

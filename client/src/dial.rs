@@ -2,6 +2,7 @@
 
 use std::net::{IpAddr, SocketAddr};
 
+use futures::TryFutureExt;
 use hyper_util::rt::TokioIo;
 use tokio::net::TcpStream;
 use tokio_rustls::client::TlsStream;
@@ -56,6 +57,10 @@ impl Builder {
 /// Fails if the node is unreachable or its certificate is not trusted.
 pub async fn dial(config: &Builder, address: SocketAddr) -> Result<Channel, Error> {
     let endpoint = endpoint(config, address)?;
+    if let Some(host) = config.simulated.clone() {
+        let connector = tower::service_fn(move |_: Uri| host.connect(address).map_ok(TokioIo::new));
+        return endpoint.connect_with_connector(connector).await;
+    }
     match &config.tls {
         None => endpoint.connect().await,
         Some(tls) => endpoint.connect_with_connector(connector(tls.clone(), address)).await,

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use groupcache_proto::cache::{self, PartialDetail, SourceStatus};
-use groupcache_proto::reason::{DOMAIN, Reason};
+use groupcache_proto::reason::{DOMAIN, GROUP_FULL, Reason};
 use prost::Message;
 use thiserror::Error;
 use tonic::{Code, Status};
@@ -118,6 +118,14 @@ pub enum RemoveError {
     Call(GetError),
 }
 
+impl RemoveError {
+    /// True if a Set changed nothing, because the group is full and has `eviction: Forbidden`.
+    #[must_use]
+    pub fn is_group_full(&self) -> bool {
+        matches!(self, RemoveError::Call(GetError::Failed { code: Code::ResourceExhausted, .. }))
+    }
+}
+
 /// A node that did not acknowledge an invalidation.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct NodeFailure {
@@ -181,6 +189,7 @@ impl From<Failure> for GetError {
                 match reason(&status) {
                     Some(Reason::LoaderFailed | Reason::Outdated) => GetError::Failed { code, message },
                     Some(Reason::TooLarge) => GetError::InvalidArgument(message),
+                    None if is_group_full(&status) => GetError::Failed { code, message },
                     _ => GetError::from_code(code, message),
                 }
             }
@@ -235,6 +244,11 @@ impl From<Failure> for RemoveError {
 /// loader.
 pub(crate) fn is_loader_failure(status: &Status) -> bool {
     reason(status) == Some(Reason::LoaderFailed)
+}
+
+/// True if a group that forbids eviction had no room for a write.
+pub(crate) fn is_group_full(status: &Status) -> bool {
+    status.get_details_error_info().is_some_and(|info| info.domain == DOMAIN && info.reason == GROUP_FULL)
 }
 
 /// The reason in the error details, if a node has set them.

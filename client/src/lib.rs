@@ -10,7 +10,9 @@
 //!   [`flush`](client::Client::flush) returns `Ok`, no node serves the old value.
 //! * **Cache-aside and atomic operations** for key-value groups (groups without a loader), such as
 //!   [`get_or_fill`](client::Client::get_or_fill) and [`compare_and_set`](client::Client::compare_and_set).
-//! * An optional in-process [near cache](config::Builder::near_cache).
+//! * **Your own function as the loader.** [`get_or_load`](client::Client::get_or_load) runs it once per cluster.
+//! * **Hits without a network call**, from a [near cache](config::Builder::leased_near_cache) that never returns a
+//!   removed value.
 //!
 //! # Example
 //!
@@ -50,14 +52,19 @@ mod batcher;
 #[cfg(feature = "cli")]
 pub mod cli;
 pub mod client;
+mod clock;
 pub mod config;
 pub mod dial;
 pub mod error;
+mod getter;
 mod hot_keys;
+mod leased;
 mod near;
 mod nodes;
 mod owners;
 pub mod resolve;
+#[doc(hidden)]
+pub mod simulation;
 pub mod target;
 mod throttle;
 pub mod tls;

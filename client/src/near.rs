@@ -1,6 +1,6 @@
-//! The near cache: a short-lived, in-process cache of results.
+//! The TTL-only near cache: a short-lived, in-process cache of results.
 //!
-//! Nodes do not send invalidations to clients, so a stale entry can be served until it expires. Only writes through
+//! Nodes do not send invalidations to it, so a stale entry can be served until it expires. Only writes through
 //! this client invalidate it immediately.
 //!
 //! The client does not know which group names are aliases of each other, so a write invalidates the key in every group.
@@ -16,7 +16,7 @@ use moka::sync::Cache;
 use parking_lot::RwLock;
 use tokio::time::Instant;
 
-use crate::answer::{Answer, Lookup, Source};
+use crate::answer::{Lookup, Source};
 
 /// The largest staleness bound that a cluster can have. No node serves a removed value for longer, so the near cache
 /// should not either.
@@ -82,18 +82,13 @@ impl std::fmt::Debug for NearCache {
 impl NearCache {
     pub(crate) fn new(bounds: Bounds) -> Self {
         let max_age = bounds.max_age.min(MAX_AGE);
-        let weight = |name: &Vec<u8>, entry: &Entry| {
-            let bytes = entry.lookup.bytes.as_ref().map_or(0, Bytes::len)
-                + entry.lookup.content_type.as_ref().map_or(0, String::len);
-            u32::try_from(name.len() + bytes + ENTRY_OVERHEAD).unwrap_or(u32::MAX)
-        };
+        let weight = |name: &Vec<u8>, entry: &Entry| entry_weight(&entry.lookup, name.len());
         let entries = Cache::builder().max_capacity(bounds.max_bytes).weigher(weight).time_to_live(max_age);
         let write_counts = (0..PARTITIONS).map(|_| AtomicU64::new(0)).collect();
         NearCache {
             entries: entries.build(),
             max_age,
-            // Uncounted entries take at most a tenth of the limit.
-            large_bytes: bounds.max_bytes / MAX_UNCOUNTED / 10,
+            large_bytes: large_entry_bytes(bounds.max_bytes),
             groups: RwLock::default(),
             hasher: RandomState::new(),
             write_counts,
@@ -111,12 +106,7 @@ impl NearCache {
         let write_count = self.write_counts[partition].load(Ordering::Acquire);
         let now = Instant::now();
         match self.entries.get(&name).filter(|entry| now < entry.expires_at) {
-            Some(Entry { mut lookup, stored_at, .. }) => {
-                let elapsed = now.duration_since(stored_at);
-                lookup.answer.age += elapsed;
-                lookup.answer.ttl = lookup.ttl.map(|ttl| ttl.saturating_sub(elapsed));
-                Ok(lookup)
-            }
+            Some(entry) => Ok(entry.lookup.aged(now.duration_since(entry.stored_at))),
             None => Err(Miss { name, partition, write_count }),
         }
     }
@@ -135,10 +125,8 @@ impl NearCache {
             self.groups.write().insert(group.to_owned());
         }
         let stored_at = Instant::now();
-        // Copy the value, because it may be a small slice that would keep a large message in memory.
-        let bytes = answer.bytes.as_deref().map(Bytes::copy_from_slice);
-        let is_large = bytes.as_ref().is_some_and(|bytes| bytes.len() as u64 >= self.large_bytes);
-        let lookup = Lookup { answer: Answer { bytes, ..answer.clone() }, ..lookup.clone() };
+        let lookup = lookup.detached();
+        let is_large = lookup.bytes.as_ref().is_some_and(|bytes| bytes.len() as u64 >= self.large_bytes);
         self.entries.insert(miss.name.clone(), Entry { lookup, stored_at, expires_at: stored_at + ttl });
         if is_large {
             self.entries.run_pending_tasks();
@@ -186,14 +174,27 @@ impl Drop for InvalidateOnDrop<'_> {
     }
 }
 
+/// The memory that an entry takes, given the size of what it has besides its result.
+pub(crate) fn entry_weight(lookup: &Lookup, other_bytes: usize) -> u32 {
+    let bytes =
+        lookup.bytes.as_ref().map_or(0, Bytes::len) + lookup.content_type.as_ref().map_or(0, String::len);
+    u32::try_from(bytes + other_bytes + ENTRY_OVERHEAD).unwrap_or(u32::MAX)
+}
+
+/// The size from which an entry must be counted immediately, so that uncounted ones take at most a tenth of the limit.
+pub(crate) fn large_entry_bytes(max_bytes: u64) -> u64 {
+    max_bytes / MAX_UNCOUNTED / 10
+}
+
 /// Encodes a group and key as one unambiguous cache key.
-fn entry_name(group: &str, key: &[u8]) -> Vec<u8> {
+pub(crate) fn entry_name(group: &str, key: &[u8]) -> Vec<u8> {
     [&group.len().to_le_bytes()[..], group.as_bytes(), key].concat()
 }
 
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::answer::Answer;
 
     const SECOND: Duration = Duration::from_secs(1);
 

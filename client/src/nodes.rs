@@ -11,7 +11,7 @@
 //!
 //! The pool also tracks the owners that the nodes report, to route each Get to the owner of its key.
 
-use std::collections::{HashMap, HashSet};
+use std::collections::{BTreeMap, HashSet};
 use std::net::SocketAddr;
 use std::pin::pin;
 use std::sync::Arc;
@@ -25,11 +25,12 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::Channel;
 
-use crate::batcher::{self, Batcher};
+use crate::batcher::{Batcher, MESSAGE_BYTES, connection};
 use crate::config::Builder;
 use crate::dial::{dial, dial_later};
 use crate::error::root_cause;
 use crate::hot_keys::HotKeys;
+use crate::leased::LeasedCache;
 use crate::owners::Owners;
 use crate::resolve::Resolve;
 
@@ -72,6 +73,21 @@ impl Connections {
     }
 }
 
+/// Where a call for a key should go.
+#[derive(Clone, Copy, Debug)]
+pub(crate) enum Route<'a> {
+    Owner(&'a [u8]),
+    /// The calls for a hot key are spread over all nodes.
+    OwnerUnlessHot(&'a [u8]),
+}
+
+/// The keys of a GetMany that go into one call.
+struct Part<'a> {
+    owner: &'a [usize],
+    indexes: Vec<usize>,
+    bytes: usize,
+}
+
 /// The connections to all nodes. They are closed when this is dropped.
 #[derive(Debug)]
 pub(crate) struct Nodes {
@@ -79,7 +95,7 @@ pub(crate) struct Nodes {
     next: AtomicUsize,
     hot_keys: HotKeys,
     connect_timeout: Duration,
-    _watching: AbortOnDropHandle<()>,
+    watching: AbortOnDropHandle<()>,
 }
 
 #[derive(Debug)]
@@ -91,15 +107,21 @@ struct Shared {
     failed: Notify,
     /// The last error, for messages.
     last_error: Mutex<String>,
+    leased: Option<Arc<LeasedCache>>,
 }
 
 impl Nodes {
-    pub(crate) fn start(config: &Builder, resolver: Arc<dyn Resolve>) -> Self {
+    pub(crate) fn start(
+        config: &Builder,
+        resolver: Arc<dyn Resolve>,
+        leased: Option<Arc<LeasedCache>>,
+    ) -> Self {
         let shared = Arc::new(Shared {
             connections: watch::Sender::default(),
             expected: AtomicUsize::new(usize::MAX),
             failed: Notify::new(),
             last_error: Mutex::new("addresses not resolved yet".to_owned()),
+            leased,
         });
         let watching = tokio::spawn(watch_addresses(shared.clone(), resolver, config.clone()));
         Nodes {
@@ -107,17 +129,21 @@ impl Nodes {
             next: AtomicUsize::new(0),
             hot_keys: HotKeys::new(),
             connect_timeout: config.connect_timeout,
-            _watching: AbortOnDropHandle::new(watching),
+            watching: AbortOnDropHandle::new(watching),
         }
     }
 
-    /// Picks a connection to the owner of `key`. Falls back to round-robin, avoiding `except` if possible, when the
+    /// Picks a connection to the owner of a key. Falls back to round-robin, avoiding `except` if possible, when the
     /// owner is not connected, the key is hot or this is a retry. Returns `None` if no node is connected.
-    fn pick(&self, key: Option<&[u8]>, except: Option<SocketAddr>) -> Option<Arc<Connection>> {
+    fn pick(&self, route: Option<Route<'_>>, except: Option<SocketAddr>) -> Option<Arc<Connection>> {
         let Connections { open, owners } = &*self.shared.connections.borrow();
         let start = self.next.fetch_add(1, Ordering::Relaxed);
-        if let Some(key) = key.filter(|_| except.is_none())
-            && !self.hot_keys.record(start, key)
+        let key = match route.filter(|_| except.is_none()) {
+            Some(Route::Owner(key)) => Some(key),
+            Some(Route::OwnerUnlessHot(key)) if !self.hot_keys.record(start, key) => Some(key),
+            _ => None,
+        };
+        if let Some(key) = key
             && let indexes @ [_, ..] = owners.of(key)
         {
             return Some(open[indexes[start % indexes.len()]].clone());
@@ -131,14 +157,14 @@ impl Nodes {
     pub(crate) async fn pick_or_wait(
         &self,
         deadline: Instant,
-        key: Option<&[u8]>,
+        route: Option<Route<'_>>,
         except: Option<SocketAddr>,
     ) -> Option<Arc<Connection>> {
-        if let Some(node) = self.pick(key, except) {
+        if let Some(node) = self.pick(route, except) {
             return Some(node);
         }
         let wait_until = deadline.min(Instant::now() + self.connect_timeout);
-        if self.wait_for_any(wait_until).await { self.pick(key, except) } else { None }
+        if self.wait_for_any(wait_until).await { self.pick(route, except) } else { None }
     }
 
     /// Waits until a node is connected; returns false if the deadline passes first.
@@ -148,18 +174,23 @@ impl Nodes {
         timeout_at(deadline, connections.wait_for(any)).await.is_ok()
     }
 
-    /// Groups the indexes of `keys` by owner. Keys whose owner is not connected form one group.
+    /// Groups the indexes of `keys` by owner, in parts that fit into a message. Keys whose owner is not connected
+    /// count as having the same one.
     pub(crate) fn split_by_owner(&self, keys: &[Bytes]) -> Vec<Vec<usize>> {
         let owners = &self.shared.connections.borrow().owners;
-        let mut parts: Vec<(&[usize], Vec<usize>)> = Vec::new();
+        let mut parts: Vec<Part<'_>> = Vec::new();
         for (index, key) in keys.iter().enumerate() {
             let owner = owners.of(key);
-            match parts.iter_mut().find(|(other, _)| *other == owner) {
-                Some((_, indexes)) => indexes.push(index),
-                None => parts.push((owner, vec![index])),
+            match parts.iter_mut().find(|part| part.owner == owner && part.bytes + key.len() <= MESSAGE_BYTES)
+            {
+                Some(part) => {
+                    part.indexes.push(index);
+                    part.bytes += key.len();
+                }
+                None => parts.push(Part { owner, indexes: vec![index], bytes: key.len() }),
             }
         }
-        parts.into_iter().map(|(_, indexes)| indexes).collect()
+        parts.into_iter().map(|part| part.indexes).collect()
     }
 
     /// Waits until all resolved addresses are connected; returns false if the deadline passes first.
@@ -175,6 +206,21 @@ impl Nodes {
     pub(crate) fn report_broken(&self, node: &Connection, reason: &str) {
         self.shared.report_failure(format!("{}: {reason}", node.address));
         node.broken.notify_one();
+    }
+
+    /// True if any node is connected.
+    pub(crate) fn is_connected(&self) -> bool {
+        !self.shared.connections.borrow().open.is_empty()
+    }
+
+    /// Retires all connections, and waits until their streams have ended.
+    pub(crate) async fn close(&self) {
+        let open = self.shared.connections.borrow().open.clone();
+        self.watching.abort();
+        *self.shared.last_error.lock() = "the client is closed".to_owned();
+        for node in open {
+            node.batcher.wait_until_closed().await;
+        }
     }
 
     /// The last error.
@@ -229,7 +275,7 @@ impl Drop for ListEntry {
 
 /// Resolves the addresses repeatedly, and runs one task for each expected connection.
 async fn watch_addresses(shared: Arc<Shared>, resolver: Arc<dyn Resolve>, config: Builder) {
-    let mut tasks: HashMap<(SocketAddr, usize), AbortOnDropHandle<()>> = HashMap::new();
+    let mut tasks: BTreeMap<(SocketAddr, usize), AbortOnDropHandle<()>> = BTreeMap::new();
     loop {
         match resolver.resolve().await {
             Ok(addresses) if addresses.is_empty() => {
@@ -290,10 +336,17 @@ async fn keep_connected(shared: Arc<Shared>, address: SocketAddr, number: usize,
 /// Keeps a connection in the list until it breaks. Returns the reason, unless a call has reported it.
 async fn use_connection(shared: &Arc<Shared>, node: Arc<Connection>, config: &Builder) -> Option<String> {
     let mut owners = node.batcher.watch_owners();
-    let mut batching = pin!(batcher::run(node.batcher.clone(), node.channel.clone(), config.token.clone()));
+    let batching = connection::run(
+        node.batcher.clone(),
+        node.channel.clone(),
+        config.token.clone(),
+        shared.leased.clone(),
+    );
+    let mut batching = pin!(batching);
     // Wait for the owners so that even the first Get is routed correctly. An unresponsive node is still added to the
     // list: if it is down, the next call will detect that.
     tokio::select! {
+        biased;
         reason = &mut batching => return Some(reason),
         _ = owners.changed() => {}
         () = sleep(config.connect_timeout) => {}
@@ -301,6 +354,7 @@ async fn use_connection(shared: &Arc<Shared>, node: Arc<Connection>, config: &Bu
     let _entry = ListEntry::add(shared.clone(), node.clone());
     loop {
         tokio::select! {
+            biased;
             reason = &mut batching => return Some(reason),
             () = node.broken.notified() => return None,
             Ok(()) = owners.changed() => shared.connections.send_modify(Connections::update_owners),

@@ -1,27 +1,30 @@
-//! Tracks the queued and in-flight calls to one node.
+//! Tracks the queued and in-flight calls to one node, and assigns them to streams.
 
-use std::collections::{HashMap, HashSet, VecDeque};
+use std::collections::{BTreeMap, HashMap, VecDeque};
 
 use ahash::RandomState;
-use bytes::{Bytes, BytesMut};
-use groupcache_proto::cache::batch_answer::Answer;
+use bytes::Bytes;
+use groupcache_proto::cache as wire;
 use groupcache_proto::cache::batch_call::Wanted;
-use groupcache_proto::cache::get_response::Outcome;
-use groupcache_proto::cache::{self as wire, key_result};
+use prost::Message;
 use tokio::sync::oneshot;
+use tonic::{Code, Status};
 
+use crate::batcher::pending::{CallAnswer, CallError, CallResult, Loans, PendingCall};
+use crate::batcher::stream_state::{Method, StreamState};
 use crate::error::Failure;
-
-/// The maximum number of in-flight calls that a node accepts per stream. Further calls are queued.
-const MAX_IN_FLIGHT: usize = 256;
+use crate::getter::Getter;
 
 /// The maximum number of streams with in-flight calls. A node accepts 128 concurrent HTTP/2 streams per connection; the
 /// rest are left for Sets, Removes and Fills.
 const MAX_STREAMS: usize = 32;
 
-/// The total key size at which a message is full: a quarter of the largest message that a node accepts. A call with
+/// The size of calls at which a message is full: a quarter of the largest message that a node accepts. A call with
 /// larger keys is sent as a unary call.
-pub(super) const MESSAGE_BYTES: usize = 64 << 10;
+pub(crate) const MESSAGE_BYTES: usize = 64 << 10;
+
+/// An allowance for the field numbers and lengths around a call or a group.
+const FRAMING_BYTES: usize = 8;
 
 /// How many groups at the tail of the queue are searched for a new call's group. If calls alternate between more groups
 /// than this, a message repeats their names.
@@ -29,46 +32,6 @@ const GROUPS_SEARCHED: usize = 4;
 
 /// Withdrawn calls are removed from the queue once there are this many.
 const SWEEP_THRESHOLD: usize = 256;
-
-/// A node's response to a call.
-#[derive(Debug)]
-pub(crate) enum CallAnswer {
-    /// The result for a single key.
-    Get(wire::GetResponse),
-    /// One result per key.
-    GetMany(Vec<wire::KeyResult>),
-    /// The entire call failed on the node.
-    Failed(wire::Failure),
-}
-
-/// Why a call received no response.
-#[derive(Debug)]
-pub(crate) enum CallError {
-    /// No stream can take the call; fall back to a unary call.
-    NoStream,
-    /// The call failed in transit.
-    Failed(Failure),
-}
-
-type CallResult = std::result::Result<CallAnswer, CallError>;
-
-#[derive(Debug)]
-struct PendingCall {
-    caller: oneshot::Sender<CallResult>,
-    /// The stream on which the call was sent, or `None` while it is queued.
-    sent_on: Option<u64>,
-    /// The number of keys.
-    keys: usize,
-    /// The chunks received so far, if the response is chunked.
-    partial: Option<Box<PartialAnswer>>,
-}
-
-#[derive(Debug, Default)]
-struct PartialAnswer {
-    results: Vec<wire::KeyResult>,
-    /// The beginning of the next result's value.
-    value: BytesMut,
-}
 
 /// Whether a connection's stream accepts new calls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -85,77 +48,111 @@ enum Admission {
 #[derive(Debug, Default)]
 pub(super) struct Calls {
     admission: Admission,
+    /// Why the node has rejected a Session, until it accepts one.
+    rejection: Option<Status>,
     /// The number of the stream on which calls are sent.
-    pub(super) stream: u64,
-    /// True if the writer has been woken and has not looked at the queue since.
-    pub(super) is_writer_awake: bool,
+    pub(super) current: u64,
+    /// That stream, and earlier ones that are draining.
+    pub(super) streams: BTreeMap<u64, StreamState>,
     pub(super) last_id: u64,
-    queue: VecDeque<wire::GroupCalls>,
+    queue: VecDeque<wire::SessionCalls>,
     /// The number of calls in the queue, including withdrawn ones.
     queued: usize,
     /// The number of withdrawn calls in the queue.
     queued_withdrawn: usize,
-    /// Calls that were withdrawn after being sent on the current stream. The next message reports them to the node.
-    withdrawn: Vec<u64>,
     pending: HashMap<u64, PendingCall, RandomState>,
-    /// The number of in-flight calls on the current stream.
-    in_flight: usize,
 }
 
 impl Calls {
-    /// Queues a call and returns its ID and response receiver, or `None` if no stream can take it.
+    /// Queues a call and returns its ID and response receiver. Fails if no stream can take it.
     pub(super) fn enqueue(
         &mut self,
         group: &str,
         wanted: Wanted,
+        getter: Option<&Getter>,
         deadline_ms: u64,
-    ) -> Option<(u64, oneshot::Receiver<CallResult>)> {
-        if self.admission != Admission::Open || key_bytes(&wanted) > MESSAGE_BYTES {
-            return None;
+    ) -> Result<(u64, oneshot::Receiver<CallResult>), CallError> {
+        let has_getter = getter.is_some();
+        if key_bytes(&wanted) > MESSAGE_BYTES {
+            let status = Status::invalid_argument("a key is too long, or there are more than 1,024 keys");
+            return Err(if has_getter {
+                CallError::Failed(Failure::Status(status))
+            } else {
+                CallError::NoStream
+            });
+        }
+        if self.admission != Admission::Open || (has_getter && self.rejection.is_some()) {
+            return Err(self.without_stream(getter));
         }
         self.last_id += 1;
         let id = self.last_id;
         let (caller, answer) = oneshot::channel();
         let keys = if let Wanted::Keys(keys) = &wanted { keys.keys.len() } else { 1 };
-        self.pending.insert(id, PendingCall { caller, sent_on: None, keys, partial: None });
+        self.pending.insert(id, PendingCall::new(caller, keys, getter.cloned()));
         let call = wire::BatchCall { id, deadline_ms, wanted: Some(wanted) };
         self.queued += 1;
-        match self.queue.iter_mut().rev().take(GROUPS_SEARCHED).find(|queued| queued.group == group) {
+        let mut recent = self.queue.iter_mut().rev().take(GROUPS_SEARCHED);
+        match recent.find(|queued| queued.group == group && queued.has_getter == has_getter) {
             Some(queued) => queued.calls.push(call),
-            None => self.queue.push_back(wire::GroupCalls { group: group.to_owned(), calls: vec![call] }),
+            None => self.queue.push_back(group_calls(group, has_getter, vec![call])),
         }
-        Some((id, answer))
+        self.wake_writer(self.current);
+        Ok((id, answer))
     }
 
-    /// True if something can be sent now.
-    pub(super) fn can_send(&self) -> bool {
-        !self.withdrawn.is_empty() || (self.queued > 0 && self.in_flight < MAX_IN_FLIGHT)
+    /// The error for a call that no stream takes. A unary call cannot run a getter, and would report a miss as "not
+    /// found".
+    fn without_stream(&self, getter: Option<&Getter>) -> CallError {
+        if getter.is_none() {
+            return CallError::NoStream;
+        }
+        CallError::Failed(Failure::Status(match &self.rejection {
+            Some(status) if status.code() == Code::Unimplemented => Status::unavailable(
+                "getters need groupcache.v1.SessionService: upgrade the node, or route that service through your proxy",
+            ),
+            Some(status) => status.clone(),
+            None => Status::unavailable("no stream to the node is open"),
+        }))
     }
 
-    /// True if calls are queued but the stream has no free slot.
+    /// Wakes the writer of a stream if it has something to do.
+    pub(super) fn wake_writer(&mut self, number: u64) {
+        let Some(stream) = self.streams.get_mut(&number) else { return };
+        if self.admission == Admission::Retired && self.queued == 0 && !stream.is_draining {
+            stream.drain();
+        }
+        if (self.queued > 0 && stream.has_free_slot()) || stream.has_message() || stream.is_finished() {
+            stream.wake_writer();
+        }
+    }
+
+    /// True if calls are queued for a Batch stream that has no free slot.
     pub(super) fn is_full(&self) -> bool {
-        self.queued > 0 && self.in_flight >= MAX_IN_FLIGHT
+        let is_full = |stream: &StreamState| stream.method == Method::Batch && !stream.has_free_slot();
+        self.queued > 0 && self.streams.get(&self.current).is_some_and(is_full)
     }
 
     /// True if the stream is full, a call up to this id is in the queue, and another stream may be opened for it.
     pub(super) fn is_blocked(&self, id: u64) -> bool {
         let first = self.queue.front().and_then(|group| group.calls.first());
-        let streams = || self.pending.values().filter_map(|call| call.sent_on).collect::<HashSet<_>>().len();
-        self.is_full() && first.is_some_and(|call| call.id <= id) && streams() < MAX_STREAMS
+        let streams = self.streams.values().filter(|stream| stream.in_flight > 0).count();
+        self.is_full() && first.is_some_and(|call| call.id <= id) && streams < MAX_STREAMS
     }
 
-    /// The next message, with as many calls as fit into it.
-    pub(super) fn next_message(&mut self) -> wire::BatchRequest {
-        let withdrawn = std::mem::take(&mut self.withdrawn);
+    /// The next message of a stream, with as many calls as fit into it; `None` if there is nothing to send.
+    pub(super) fn next_message(&mut self, number: u64) -> Option<wire::SessionRequest> {
+        let stream = self.streams.get_mut(&number)?;
+        let lease =
+            stream.heartbeats.as_ref().map(|heartbeats| (heartbeats.lease.clone(), heartbeats.lease.now()));
         let mut groups = Vec::new();
-        let mut bytes = 0;
-        while self.in_flight < MAX_IN_FLIGHT
+        let mut bytes = size_of_val(stream.withdrawn.as_slice());
+        while stream.has_free_slot()
             && bytes < MESSAGE_BYTES
             && let Some(mut group) = self.queue.pop_front()
         {
             let mut to_send = 0;
             group.calls.retain(|call| {
-                if self.in_flight >= MAX_IN_FLIGHT || bytes >= MESSAGE_BYTES {
+                if !stream.has_free_slot() || bytes >= MESSAGE_BYTES {
                     return true;
                 }
                 self.queued -= 1;
@@ -164,39 +161,46 @@ impl Calls {
                     return false;
                 };
                 to_send += 1;
-                pending.sent_on = Some(self.stream);
-                self.in_flight += 1;
-                bytes += call.wanted.as_ref().map_or(0, key_bytes);
+                pending.sent_on = Some(number);
+                pending.loans = lease.clone().map(|(lease, requested_at)| Loans {
+                    lease,
+                    requested_at,
+                    granted: Vec::new(),
+                });
+                stream.in_flight += 1;
+                bytes += call.encoded_len() + FRAMING_BYTES;
                 true
             });
             let rest = group.calls.split_off(to_send);
             if !rest.is_empty() {
-                self.queue.push_front(wire::GroupCalls { group: group.group.clone(), calls: rest });
+                self.queue.push_front(group_calls(&group.group, group.has_getter, rest));
             }
             if !group.calls.is_empty() {
-                groups.push(group);
+                bytes += group.group.len() + FRAMING_BYTES;
+                groups.push(wire::SessionCalls { borrow: lease.is_some(), ..group });
             }
         }
-        wire::BatchRequest { groups, withdrawn }
+        let message = stream.take_message(groups);
+        self.wake_writer(number);
+        message
     }
 
-    /// Removes a call whose caller has stopped waiting.
+    /// Removes a call whose caller has stopped waiting, and drops its running getters.
     pub(super) fn withdraw(&mut self, id: u64) {
         let Some(pending) = self.pending.remove(&id) else { return };
-        match pending.sent_on {
-            Some(stream) if stream == self.stream => {
-                self.in_flight -= 1;
-                self.withdrawn.push(id);
+        let Some(number) = pending.sent_on else {
+            self.queued_withdrawn += 1;
+            if self.queued_withdrawn >= SWEEP_THRESHOLD && self.queued_withdrawn * 2 > self.queued {
+                self.sweep();
             }
-            // The writer of an earlier stream has exited, so the node cannot be notified.
-            Some(_) => {}
-            None => {
-                self.queued_withdrawn += 1;
-                if self.queued_withdrawn >= SWEEP_THRESHOLD && self.queued_withdrawn * 2 > self.queued {
-                    self.sweep();
-                }
-            }
+            return;
+        };
+        if let Some(stream) = self.streams.get_mut(&number) {
+            stream.in_flight -= 1;
+            stream.withdrawn.push(id);
+            stream.loads.cancel_call(id);
         }
+        self.wake_writer(number);
     }
 
     /// Removes withdrawn calls from the queue.
@@ -209,21 +213,30 @@ impl Calls {
         self.queued_withdrawn = 0;
     }
 
-    /// Matches responses to calls, and returns the callers whose responses are complete.
-    pub(super) fn complete(
-        &mut self,
-        answers: Vec<wire::BatchAnswer>,
-    ) -> Vec<(oneshot::Sender<CallResult>, CallAnswer)> {
+    /// The getter of a call, unless its caller has left.
+    pub(super) fn getter(&self, id: u64) -> Option<Getter> {
+        self.pending.get(&id)?.getter.clone()
+    }
+
+    /// Keeps a loan until its call is answered.
+    pub(super) fn add_loan(&mut self, loan: wire::Loan) {
+        if let Some(loans) = self.pending.get_mut(&loan.call_id).and_then(|call| call.loans.as_mut()) {
+            loans.granted.push(loan);
+        }
+    }
+
+    /// Matches responses to calls, and returns the calls whose responses are complete.
+    pub(super) fn complete(&mut self, answers: Vec<wire::BatchAnswer>) -> Vec<(PendingCall, CallAnswer)> {
         let mut completed = Vec::with_capacity(answers.len());
         for wire::BatchAnswer { id, answer } in answers {
             // The call may have been withdrawn while its response was in transit.
             let Some(mut pending) = self.pending.remove(&id) else { continue };
             match pending.add(answer) {
                 Some(answer) => {
-                    if pending.sent_on == Some(self.stream) {
-                        self.in_flight -= 1;
+                    if let Some(stream) = pending.sent_on.and_then(|number| self.streams.get_mut(&number)) {
+                        stream.in_flight -= 1;
                     }
-                    completed.push((pending.caller, answer));
+                    completed.push((pending, answer));
                 }
                 None => drop(self.pending.insert(id, pending)),
             }
@@ -231,113 +244,68 @@ impl Calls {
         completed
     }
 
-    /// Starts accepting calls once the node has responded, unless the connection has been retired.
-    pub(super) fn open(&mut self) {
+    /// Starts accepting calls once the node has responded on the current stream, unless the connection is retired.
+    pub(super) fn open(&mut self, number: u64) {
+        let Some(stream) = self.streams.get(&number).filter(|_| number == self.current) else { return };
+        if stream.method == Method::Session {
+            self.rejection = None;
+        }
         if self.admission == Admission::Closed {
             self.admission = Admission::Open;
         }
     }
 
-    /// Accepts no calls until [`Calls::open`].
-    pub(super) fn close(&mut self) {
+    /// Returns calls to their callers until [`Calls::open`], because the node has rejected the current stream.
+    pub(super) fn reject(&mut self, status: Status) {
         if self.admission == Admission::Open {
             self.admission = Admission::Closed;
+        }
+        self.rejection = Some(status);
+        for stream in [Some(self.current), None] {
+            for call in self.remove_lost(stream) {
+                let error = self.without_stream(call.getter.as_ref());
+                call.finish(Err(error));
+            }
         }
     }
 
     /// Accepts no more calls. Those in the queue are still sent.
     pub(super) fn retire(&mut self) {
         self.admission = Admission::Retired;
-    }
-
-    /// True if nothing will be sent any more.
-    pub(super) fn is_finished(&self) -> bool {
-        self.admission == Admission::Retired && self.queued == 0
+        self.wake_writer(self.current);
     }
 
     /// Sends later calls on a new stream, and returns its number.
-    pub(super) fn begin_stream(&mut self) -> u64 {
-        self.stream += 1;
-        self.in_flight = 0;
-        self.withdrawn.clear();
-        self.stream
+    pub(super) fn begin_stream(&mut self, stream: StreamState) -> u64 {
+        if let Some(previous) = self.streams.get_mut(&self.current) {
+            previous.drain();
+        }
+        self.current += 1;
+        self.streams.insert(self.current, stream);
+        self.wake_writer(self.current);
+        self.current
     }
 
-    /// Removes the calls sent on a stream that has ended, and returns their callers. Unsent calls are removed if
-    /// `stream` is `None` or is the last stream.
-    pub(super) fn remove_lost(&mut self, stream: Option<u64>) -> Vec<oneshot::Sender<CallResult>> {
-        let is_last = self.admission == Admission::Retired && stream == Some(self.stream);
+    /// Removes a stream that has ended, and returns its calls in order. Unsent calls are removed if `stream` is `None`
+    /// or is the last stream.
+    pub(super) fn remove_lost(&mut self, stream: Option<u64>) -> Vec<PendingCall> {
+        if let Some(number) = stream {
+            self.streams.remove(&number);
+        }
+        let is_last = self.admission == Admission::Retired && stream == Some(self.current);
         if stream.is_none() || is_last {
             self.queue.clear();
             self.queued = 0;
             self.queued_withdrawn = 0;
         }
         let is_lost = |call: &PendingCall| call.sent_on == stream || (is_last && call.sent_on.is_none());
-        let lost = self.pending.extract_if(|_, call| is_lost(call));
-        lost.map(|(_, call)| call.caller).collect()
+        let lost: BTreeMap<_, _> = self.pending.extract_if(|_, call| is_lost(call)).collect();
+        lost.into_values().collect()
     }
 }
 
-impl PendingCall {
-    /// Adds a chunk, and returns the complete response if it was the last one.
-    fn add(&mut self, answer: Option<Answer>) -> Option<CallAnswer> {
-        match answer {
-            Some(Answer::Get(mut response)) => {
-                if let Some(mut partial) = self.partial.take() {
-                    partial.complete_value(&mut response);
-                }
-                Some(CallAnswer::Get(response))
-            }
-            Some(Answer::Packed(packed)) => {
-                let result =
-                    |response| wire::KeyResult { result: Some(key_result::Result::Response(response)) };
-                let results = packed.unpack().map(result).collect();
-                self.add(Some(Answer::GetMany(wire::GetManyResponse { results })))
-            }
-            Some(Answer::GetMany(wire::GetManyResponse { results })) => {
-                if self.partial.is_none() && results.len() >= self.keys {
-                    return Some(CallAnswer::GetMany(results));
-                }
-                let partial = self.partial.get_or_insert_default();
-                for mut result in results {
-                    if let Some(key_result::Result::Response(response)) = &mut result.result {
-                        partial.complete_value(response);
-                    }
-                    partial.results.push(result);
-                }
-                let is_complete = partial.results.len() >= self.keys;
-                is_complete.then(|| CallAnswer::GetMany(std::mem::take(&mut partial.results)))
-            }
-            Some(Answer::Part(part)) => {
-                self.partial.get_or_insert_default().value.extend_from_slice(&part);
-                None
-            }
-            Some(Answer::Failure(failure)) => {
-                let mut results = self.partial.take().map(|partial| partial.results).unwrap_or_default();
-                if results.is_empty() {
-                    return Some(CallAnswer::Failed(failure));
-                }
-                // The failure applies to the keys that have no result yet.
-                let result = Some(key_result::Result::Failure(failure));
-                results.resize(self.keys, wire::KeyResult { result });
-                Some(CallAnswer::GetMany(results))
-            }
-            None => Some(CallAnswer::Get(wire::GetResponse::default())),
-        }
-    }
-}
-
-impl PartialAnswer {
-    /// Prepends the earlier chunks of a value to its final chunk.
-    fn complete_value(&mut self, response: &mut wire::GetResponse) {
-        if self.value.is_empty() {
-            return;
-        }
-        if let Some(Outcome::Value(value)) = &mut response.outcome {
-            self.value.extend_from_slice(value);
-            *value = self.value.split().freeze();
-        }
-    }
+fn group_calls(group: &str, has_getter: bool, calls: Vec<wire::BatchCall>) -> wire::SessionCalls {
+    wire::SessionCalls { group: group.to_owned(), calls, has_getter, ..Default::default() }
 }
 
 fn key_bytes(wanted: &Wanted) -> usize {

@@ -15,14 +15,14 @@ async fn calls_that_wait_for_a_stream_fail_when_the_connection_is_given_up() {
     let address = format!("http://{}", unresponsive.local_addr().unwrap());
     let channel = Endpoint::from_shared(address).unwrap().connect_lazy();
     let batcher = Arc::new(Batcher::default());
-    let running = tokio::spawn(run(batcher.clone(), channel, None));
-    while batcher.calls.lock().stream == 0 {
+    let running = tokio::spawn(connection::run(batcher.clone(), channel, None, None));
+    while batcher.calls.lock().current == 0 {
         tokio::task::yield_now().await;
     }
     // As if the node had accepted and closed an earlier stream.
-    batcher.calls.lock().open();
+    batcher.calls.lock().open(1);
     let key = Wanted::Key(Bytes::from_static(b"k"));
-    let call = batcher.call("g", key, Instant::now() + Duration::from_secs(20));
+    let call = batcher.call("g", key, None, Instant::now() + Duration::from_secs(20));
     let (answer, ()) = tokio::join!(call, async { running.abort() });
     assert!(matches!(answer, Err(CallError::Failed(Failure::ConnectionLost(_)))), "{answer:?}");
 }

@@ -11,7 +11,8 @@ use crate::answer::{self, Answer, Lookup, Value, invalid_answer};
 use crate::batcher::{CallAnswer, CallError};
 use crate::client::{Client, Service};
 use crate::error::{Failure, GetError, LookupError};
-use crate::nodes::Connection;
+use crate::getter::Getter;
+use crate::nodes::{Connection, Route};
 
 /// The maximum number of keys in a GetMany.
 const MAX_KEYS: usize = 1024;
@@ -43,14 +44,25 @@ impl Client {
     /// # Errors
     /// See [`LookupError`].
     pub async fn lookup(&self, group: &str, key: impl Into<Bytes>) -> Result<Lookup, LookupError> {
-        let key = key.into();
+        self.read(group, key.into(), None).await
+    }
+
+    pub(super) async fn read(
+        &self,
+        group: &str,
+        key: Bytes,
+        getter: Option<&Getter>,
+    ) -> Result<Lookup, LookupError> {
+        if let Some(copy) = self.inner.leased.as_ref().and_then(|leased| leased.look_up(group, &key)) {
+            return Ok(copy);
+        }
         let near = self.inner.near.as_ref();
         let miss = match near.map(|near| near.look_up(group, &key)) {
             Some(Ok(answer)) => return Ok(answer),
             Some(Err(miss)) => Some(miss),
             None => None,
         };
-        let answer = Lookup::from_wire(self.ask_owner(group, key).await?)?;
+        let answer = self.ask_owner(group, key, getter).await?;
         if let Some((near, miss)) = near.zip(miss) {
             near.store(group, &miss, &answer);
         }
@@ -74,8 +86,14 @@ impl Client {
         let attempt = |node: Arc<Connection>, deadline| {
             self.inner.send(node.channel.clone(), deadline, request.clone(), call)
         };
-        let response =
-            self.try_nodes(self.inner.deadline, Some(&request.key), Failure::is_unavailable, attempt).await?;
+        let response = self
+            .try_nodes(
+                self.inner.deadline,
+                Some(Route::OwnerUnlessHot(&request.key)),
+                Failure::is_unavailable,
+                attempt,
+            )
+            .await?;
         match response.outcome {
             Some(get_response::Outcome::NotCached(_)) => Ok(None),
             _ => Lookup::from_wire(response).map(Some),
@@ -119,13 +137,46 @@ impl Client {
         group: &str,
         keys: Vec<Bytes>,
     ) -> Result<Vec<Result<Lookup, LookupError>>, GetError> {
-        let Some(near) = &self.inner.near else { return self.ask_owners(group, keys).await };
-        let lookups: Vec<_> = keys.iter().map(|key| near.look_up(group, key)).collect();
-        let missing = keys.into_iter().zip(&lookups).filter(|(_, lookup)| lookup.is_err());
-        let missing: Vec<Bytes> = missing.map(|(key, _)| key).collect();
+        self.read_many(group, &keys, None).await
+    }
+
+    pub(super) async fn read_many(
+        &self,
+        group: &str,
+        keys: &[Bytes],
+        getter: Option<&Getter>,
+    ) -> Result<Vec<Result<Lookup, LookupError>>, GetError> {
+        if let Some(leased) = &self.inner.leased {
+            let lookups = keys.iter().map(|key| leased.look_up(group, key).ok_or(())).collect();
+            // Lent results are stored with their loans, by the call that receives them.
+            self.ask_for_misses(group, keys, getter, lookups, |(), _| {}).await
+        } else if let Some(near) = &self.inner.near {
+            let lookups = keys.iter().map(|key| near.look_up(group, key)).collect();
+            self.ask_for_misses(group, keys, getter, lookups, |miss, answer| near.store(group, &miss, answer))
+                .await
+        } else {
+            self.ask_owners(group, keys, getter).await
+        }
+    }
+
+    /// Completes the lookups in a near cache with the answers of the owners.
+    async fn ask_for_misses<M>(
+        &self,
+        group: &str,
+        keys: &[Bytes],
+        getter: Option<&Getter>,
+        lookups: Vec<Result<Lookup, M>>,
+        store: impl Fn(M, &Lookup),
+    ) -> Result<Vec<Result<Lookup, LookupError>>, GetError> {
+        let missing: Vec<Bytes> = keys
+            .iter()
+            .zip(&lookups)
+            .filter(|(_, lookup)| lookup.is_err())
+            .map(|(key, _)| key.clone())
+            .collect();
         let mut fetched = match missing.is_empty() {
             true => Vec::new(),
-            false => self.ask_owners(group, missing).await?,
+            false => self.ask_owners(group, &missing, getter).await?,
         }
         .into_iter();
         let answers = lookups.into_iter().map(|lookup| match lookup {
@@ -133,50 +184,74 @@ impl Client {
             Err(miss) => {
                 let answer =
                     fetched.next().unwrap_or_else(|| Err(invalid_answer("missing result").into()))?;
-                near.store(group, &miss, &answer);
+                store(miss, &answer);
                 Ok(answer)
             }
         });
         Ok(answers.collect())
     }
 
+    /// Keeps a call that can run its getter directly from waiting for a connection.
+    fn fail_fast(&self, getter: Option<&Getter>) -> Result<(), GetError> {
+        if getter.is_some() && self.inner.loads_when_unreachable && !self.inner.nodes.is_connected() {
+            return Err(GetError::Unavailable(self.inner.nodes.last_error()));
+        }
+        Ok(())
+    }
+
     /// Sends a Get to the key's owner.
-    async fn ask_owner(&self, group: &str, key: Bytes) -> Result<cache::GetResponse, Failure> {
+    async fn ask_owner(
+        &self,
+        group: &str,
+        key: Bytes,
+        getter: Option<&Getter>,
+    ) -> Result<Lookup, LookupError> {
+        self.fail_fast(getter)?;
         let attempt = |node: Arc<Connection>, deadline| {
             let key = &key;
             async move {
-                match node.batcher.call(group, Wanted::Key(key.clone()), deadline).await {
-                    Ok(CallAnswer::Get(response)) => Ok(response),
-                    Ok(CallAnswer::Failed(failure)) => Err(failure.into()),
-                    Ok(CallAnswer::GetMany(_)) => Err(wrong_answer_type()),
+                match node.batcher.call(group, Wanted::Key(key.clone()), getter, deadline).await {
+                    Ok((CallAnswer::Get(response), loans)) => Ok((response, loans)),
+                    Ok((CallAnswer::Failed(failure), _)) => Err(failure.into()),
+                    Ok((CallAnswer::GetMany(_), _)) => Err(wrong_answer_type()),
                     Err(CallError::Failed(failure)) => Err(failure),
                     Err(CallError::NoStream) => {
                         let group = group.to_owned();
                         let key = key.clone();
                         let request = cache::GetRequest { group, key, ..Default::default() };
                         let call = |mut client: Service, request| async move { client.get(request).await };
-                        Box::pin(self.inner.send(node.channel.clone(), deadline, request, call)).await
+                        let unary = Box::pin(self.inner.send(node.channel.clone(), deadline, request, call));
+                        Ok((unary.await?, None))
                     }
                 }
             }
         };
-        self.try_nodes(self.inner.deadline, Some(&*key), Failure::is_unavailable, attempt).await
+        let (response, loans) = self
+            .try_nodes(self.inner.deadline, Some(route(&key, getter)), Failure::is_unavailable, attempt)
+            .await?;
+        let lookup = Lookup::from_wire(response)?;
+        if let Some(loans) = loans {
+            loans.store(group, |_| Some((&key[..], &lookup)));
+        }
+        Ok(lookup)
     }
 
     /// Sends one GetMany to each owner.
     async fn ask_owners(
         &self,
         group: &str,
-        keys: Vec<Bytes>,
+        keys: &[Bytes],
+        getter: Option<&Getter>,
     ) -> Result<Vec<Result<Lookup, LookupError>>, GetError> {
-        let parts = self.inner.nodes.split_by_owner(&keys);
+        self.fail_fast(getter)?;
+        let parts = self.inner.nodes.split_by_owner(keys);
         // An oversized request goes to a single node, which rejects it with an error that states the limit.
         if parts.len() < 2 || keys.len() > MAX_KEYS {
-            return self.ask_node(group, keys.iter().collect()).await;
+            return self.ask_node(group, keys.iter().collect(), getter).await;
         }
         let calls = parts.iter().map(|indexes| {
             let keys = indexes.iter().map(|index| &keys[*index]).collect();
-            self.ask_node(group, keys)
+            self.ask_node(group, keys, getter)
         });
         let results = join_all(calls).await;
         if let Some(Err(error)) = results.first()
@@ -199,37 +274,54 @@ impl Client {
         &self,
         group: &str,
         keys: Vec<&Bytes>,
+        getter: Option<&Getter>,
     ) -> Result<Vec<Result<Lookup, LookupError>>, GetError> {
         let attempt = |node: Arc<Connection>, deadline| {
             let keys = &keys;
             async move {
                 let wanted = cache::Keys { keys: copy_keys(keys), packed: true };
-                let results = match node.batcher.call(group, Wanted::Keys(wanted), deadline).await {
-                    Ok(CallAnswer::GetMany(results)) => results,
-                    Ok(CallAnswer::Failed(failure)) => return Err(failure.into()),
-                    Ok(CallAnswer::Get(_)) => return Err(wrong_answer_type()),
-                    Err(CallError::Failed(failure)) => return Err(failure),
-                    Err(CallError::NoStream) => {
-                        let request =
-                            cache::GetManyRequest { group: group.to_owned(), keys: copy_keys(keys) };
-                        let call =
-                            |mut client: Service, request| async move { client.get_many(request).await };
-                        Box::pin(self.inner.send(node.channel.clone(), deadline, request, call))
-                            .await?
-                            .results
-                    }
-                };
-                common_failure(&results).map_or(Ok(results), Err)
+                let (results, loans) =
+                    match node.batcher.call(group, Wanted::Keys(wanted), getter, deadline).await {
+                        Ok((CallAnswer::GetMany(results), loans)) => (results, loans),
+                        Ok((CallAnswer::Failed(failure), _)) => return Err(failure.into()),
+                        Ok((CallAnswer::Get(_), _)) => return Err(wrong_answer_type()),
+                        Err(CallError::Failed(failure)) => return Err(failure),
+                        Err(CallError::NoStream) => {
+                            let request =
+                                cache::GetManyRequest { group: group.to_owned(), keys: copy_keys(keys) };
+                            let call =
+                                |mut client: Service, request| async move { client.get_many(request).await };
+                            let unary =
+                                Box::pin(self.inner.send(node.channel.clone(), deadline, request, call));
+                            (unary.await?.results, None)
+                        }
+                    };
+                common_failure(&results).map_or(Ok((results, loans)), Err)
             }
         };
-        let results = self
-            .try_nodes(self.inner.deadline, keys.first().map(|key| &***key), Failure::is_unavailable, attempt)
+        let (results, loans) = self
+            .try_nodes(
+                self.inner.deadline,
+                keys.first().map(|key| route(key, getter)),
+                Failure::is_unavailable,
+                attempt,
+            )
             .await?;
         if results.len() != keys.len() {
             return Err(invalid_answer(&format!("expected {} results, got {}", keys.len(), results.len())));
         }
-        Ok(results.into_iter().map(answer::key_result).collect())
+        let lookups: Vec<_> = results.into_iter().map(answer::key_result).collect();
+        if let Some(loans) = loans {
+            loans.store(group, |index| Some((&keys.get(index)?[..], lookups[index].as_ref().ok()?)));
+        }
+        Ok(lookups)
     }
+}
+
+/// A cold key with many waiters also looks hot. Other nodes would have to relay its load, and would start a second one
+/// if the busy owner seemed unresponsive.
+fn route<'a>(key: &'a [u8], getter: Option<&Getter>) -> Route<'a> {
+    if getter.is_some() { Route::Owner(key) } else { Route::OwnerUnlessHot(key) }
 }
 
 /// Returns a retryable failure if every key was unavailable, as on a partitioned node. Another node may succeed.

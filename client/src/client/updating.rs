@@ -14,8 +14,8 @@ use tonic::Code;
 
 use crate::answer::invalid_answer;
 use crate::client::{Client, Service, millis};
-use crate::error::{Failure, GetError, reason};
-use crate::nodes::Connection;
+use crate::error::{Failure, GetError, is_group_full, reason};
+use crate::nodes::{Connection, Route};
 
 /// An error from an atomic operation.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -33,6 +33,14 @@ pub enum UpdateError {
     Refused(#[from] GetError),
 }
 
+impl UpdateError {
+    /// True if the operation changed nothing, because the group is full and has `eviction: Forbidden`.
+    #[must_use]
+    pub fn is_group_full(&self) -> bool {
+        matches!(self, UpdateError::Refused(GetError::Failed { code: Code::ResourceExhausted, .. }))
+    }
+}
+
 impl From<Failure> for UpdateError {
     fn from(failure: Failure) -> Self {
         let Failure::Status(status) = &failure else { return unclear(failure) };
@@ -43,6 +51,7 @@ impl From<Failure> for UpdateError {
                 code: Code::Unimplemented,
                 message: "the node does not support atomic operations: upgrade it".to_owned(),
             }),
+            (None, _) if is_group_full(status) => UpdateError::Refused(failure.into()),
             // A status without a reason comes from a proxy, which may have forwarded the call.
             (None | Some(Reason::Deadline), _) => unclear(failure),
             (Some(_), _) => UpdateError::Refused(failure.into()),
@@ -209,7 +218,10 @@ impl Client {
             self.inner.send(node.channel.clone(), deadline, request.clone(), call)
         };
         let time_limit = self.inner.change_deadline;
-        match self.try_nodes(time_limit, Some(&request.key), was_not_begun, attempt).await {
+        match self
+            .try_nodes(time_limit, Some(Route::OwnerUnlessHot(&request.key)), was_not_begun, attempt)
+            .await
+        {
             Err(failure) if !was_sent.load(Ordering::Relaxed) => Err(UpdateError::Refused(failure.into())),
             result => Ok(result?),
         }

@@ -60,3 +60,13 @@ fn a_status_without_details_is_mapped_by_its_code() {
         }
     }
 }
+
+#[test]
+fn a_full_group_is_neither_overload_nor_an_unknown_outcome() {
+    for (reason, is_full) in [(GROUP_FULL, true), (Reason::NoRoom.as_str(), false)] {
+        let code = Code::ResourceExhausted.into();
+        let failure = || Failure::from(cache::Failure { code, reason: reason.into(), ..Default::default() });
+        assert_eq!(RemoveError::from(failure()).is_group_full(), is_full);
+        assert_eq!(crate::client::UpdateError::from(failure()).is_group_full(), is_full);
+    }
+}

@@ -11,8 +11,9 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use futures::FutureExt;
 use futures::future::BoxFuture;
-use groupcache_client::client::{Client, Source, UpdateError};
+use groupcache_client::client::{Client, Loaded, Source, UpdateError};
 use groupcache_client::config::Builder;
 use groupcache_client::error::{ConnectError, GetError, RemoveError};
 use groupcache_client::resolve::{Resolve, ResolveError};
@@ -66,6 +67,19 @@ async fn until(condition: impl Fn() -> bool) {
         }
     };
     tokio::time::timeout(Duration::from_secs(20), waiting).await.expect("the condition never held");
+}
+
+#[tokio::test]
+async fn a_node_without_sessions_gets_batches_in_which_slow_calls_block_no_others() {
+    let stub = Stub::start(Reply::Batched);
+    let builder = quick_builder().connect_timeout(Duration::from_secs(10)).leased_near_cache(1 << 20);
+    let client = builder.connect_resolved(Name::of(&[&stub])).await.unwrap();
+    let mut slow: Vec<_> = (0..600).map(|_| Box::pin(client.get("g", "slow"))).collect();
+    assert!(slow.iter_mut().all(|get| get.now_or_never().is_none()));
+    assert_eq!(client.get("g", "k").await, Ok(None));
+    assert!(slow.iter_mut().all(|get| get.now_or_never().is_none()));
+    let loaded = client.get_or_load("g", "k", |_| async { Ok::<_, String>(Loaded::value("v")) }).await;
+    assert!(matches!(&loaded, Err(GetError::Unavailable(why)) if why.contains("upgrade")), "{loaded:?}");
 }
 
 #[tokio::test]

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
+use futures::{StreamExt, TryStreamExt, stream};
 use groupcache_proto::cache::cache_service_server::{CacheService, CacheServiceServer};
 use groupcache_proto::cache::*;
 use parking_lot::Mutex;
@@ -27,6 +28,8 @@ pub(crate) enum Reply {
     Nothing,
     /// The source has answered 403, with control characters in its text.
     Forbidden,
+    /// "Not found", but only on a Batch stream, as at a node of release 0.2.
+    Batched,
 }
 
 #[derive(Clone)]
@@ -122,6 +125,7 @@ impl Node {
         let outcome = match reply {
             Reply::Value => get_response::Outcome::Value(Bytes::from(self.address.to_string())),
             Reply::NotFound => get_response::Outcome::NotFound(NotFound {}),
+            Reply::Batched => return Err(Status::internal("expected a Batch")),
             Reply::Error(code) => return Err(Status::new(code, "simulated failure")),
             Reply::Failed(code, reason) => {
                 let details = ErrorDetails::with_error_info(reason, "groupcache.dev", []);
@@ -253,11 +257,24 @@ impl CacheService for Node {
 
     type BatchStream = Pin<Box<dyn futures::Stream<Item = Result<BatchResponse, Status>> + Send>>;
 
-    /// Unimplemented, as at a node of an earlier release.
+    /// Usually unimplemented, as at a node of the first release.
     async fn batch(
         &self,
-        _: Request<tonic::Streaming<BatchRequest>>,
+        requests: Request<tonic::Streaming<BatchRequest>>,
     ) -> Result<Response<Self::BatchStream>, Status> {
-        Err(Status::unimplemented("it does not know the call"))
+        if !matches!(*self.reply.lock(), Reply::Batched) {
+            return Err(Status::unimplemented("it does not know the call"));
+        }
+        let first = BatchResponse { owners: Some(Owners::default()), ..Default::default() };
+        let responses = requests.into_inner().map_ok(|request| {
+            let outcome = Some(get_response::Outcome::NotFound(NotFound {}));
+            let answer = Some(batch_answer::Answer::Get(GetResponse { outcome, ..Default::default() }));
+            let calls = request.groups.into_iter().flat_map(|group| group.calls);
+            // The key `slow` is never answered.
+            let calls = calls.filter(|call| call.wanted != Some(batch_call::Wanted::Key("slow".into())));
+            let answers = calls.map(|call| BatchAnswer { id: call.id, answer: answer.clone() }).collect();
+            BatchResponse { answers, ..Default::default() }
+        });
+        Ok(Response::new(stream::iter([Ok(first)]).chain(responses).boxed()))
     }
 }

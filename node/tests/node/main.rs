@@ -21,6 +21,7 @@ mod fixed;
 mod fixtures;
 mod flush;
 mod frames;
+mod getters;
 mod go_peers;
 mod go_processes;
 mod grpc_calls;

@@ -1,11 +1,28 @@
 //! Tests how calls are batched into messages and matched with responses.
 
+use std::sync::Arc;
+
+use groupcache_proto::cache::batch_answer::Answer;
+use groupcache_proto::cache::get_response::Outcome;
+use groupcache_proto::cache::key_result;
+
 use super::*;
+use crate::getter::Loaded;
+
+const MAX_IN_FLIGHT: usize = Method::Batch.max_in_flight();
+
+fn begin(calls: &mut Calls, method: Method) {
+    let number = calls.begin_stream(StreamState::new(method, None, Arc::default()));
+    calls.open(number);
+}
+
+fn send(calls: &mut Calls) -> wire::SessionRequest {
+    calls.next_message(calls.current).unwrap()
+}
 
 fn open_calls() -> Calls {
     let mut calls = Calls::default();
-    calls.begin_stream();
-    calls.open();
+    begin(&mut calls, Method::Batch);
     calls
 }
 
@@ -23,8 +40,8 @@ fn answer(id: u64) -> wire::BatchAnswer {
 }
 
 /// The ids of the calls in a message, by group.
-fn ids(message: &wire::BatchRequest) -> Vec<(&str, Vec<u64>)> {
-    let ids = |group: &'_ wire::GroupCalls| group.calls.iter().map(|call| call.id).collect();
+fn ids(message: &wire::SessionRequest) -> Vec<(&str, Vec<u64>)> {
+    let ids = |group: &'_ wire::SessionCalls| group.calls.iter().map(|call| call.id).collect();
     message.groups.iter().map(|group| (group.group.as_str(), ids(group))).collect()
 }
 
@@ -32,11 +49,10 @@ fn ids(message: &wire::BatchRequest) -> Vec<(&str, Vec<u64>)> {
 fn calls_are_sent_by_group_in_messages_of_limited_size() {
     let mut calls = open_calls();
     let callers: Vec<_> =
-        ["a", "b", "a"].map(|group| calls.enqueue(group, key(MESSAGE_BYTES / 2), 1).unwrap()).into();
-    assert_eq!(ids(&calls.next_message()), [("a", vec![1, 3])]);
-    assert!(calls.can_send());
-    assert_eq!(ids(&calls.next_message()), [("b", vec![2])]);
-    assert!(!calls.can_send() && calls.enqueue("a", key(MESSAGE_BYTES + 1), 1).is_none());
+        ["a", "b", "a"].map(|group| calls.enqueue(group, key(MESSAGE_BYTES / 2), None, 1).unwrap()).into();
+    assert_eq!(ids(&send(&mut calls)), [("a", vec![1, 3])]);
+    assert_eq!(ids(&send(&mut calls)), [("b", vec![2])]);
+    assert!(calls.next_message(1).is_none() && calls.enqueue("a", key(MESSAGE_BYTES + 1), None, 1).is_err());
     drop(callers);
 }
 
@@ -44,27 +60,28 @@ fn calls_are_sent_by_group_in_messages_of_limited_size() {
 #[test]
 fn calls_beyond_the_limit_wait_and_withdrawn_calls_are_not_sent() {
     let mut calls = open_calls();
-    let callers: Vec<_> = (0..MAX_IN_FLIGHT + 2).map(|_| calls.enqueue("a", key(1), 1).unwrap()).collect();
-    assert_eq!(ids(&calls.next_message())[0].1.len(), MAX_IN_FLIGHT);
-    assert!(!calls.can_send());
+    let callers: Vec<_> =
+        (0..MAX_IN_FLIGHT + 2).map(|_| calls.enqueue("a", key(1), None, 1).unwrap()).collect();
+    assert_eq!(ids(&send(&mut calls))[0].1.len(), MAX_IN_FLIGHT);
+    assert!(calls.next_message(1).is_none());
     let beyond = MAX_IN_FLIGHT as u64 + 1;
     calls.withdraw(beyond);
     calls.withdraw(7);
-    let next = calls.next_message();
-    assert_eq!((&next.withdrawn[..], ids(&next)), (&[7][..], vec![("a", vec![beyond + 1])]));
+    let next = send(&mut calls);
+    assert_eq!((&next.canceled[..], ids(&next)), (&[7][..], vec![("a", vec![beyond + 1])]));
     assert!(calls.complete(vec![answer(7)]).is_empty(), "its caller has left");
     assert_eq!(calls.complete(vec![answer(1), answer(1)]).len(), 1);
-    assert_eq!(calls.in_flight, MAX_IN_FLIGHT - 1);
+    assert_eq!(calls.streams[&calls.current].in_flight, MAX_IN_FLIGHT - 1);
     drop(callers);
 }
 
 #[test]
 fn withdrawn_calls_are_removed_from_the_queue() {
     let mut calls = open_calls();
-    let full: Vec<_> = (0..MAX_IN_FLIGHT).map(|_| calls.enqueue("a", key(1), 1).unwrap()).collect();
-    calls.next_message();
+    let full: Vec<_> = (0..MAX_IN_FLIGHT).map(|_| calls.enqueue("a", key(1), None, 1).unwrap()).collect();
+    send(&mut calls);
     for _ in 0..10 * SWEEP_THRESHOLD {
-        let (id, _) = calls.enqueue("a", key(1), 1).unwrap();
+        let (id, _) = calls.enqueue("a", key(1), None, 1).unwrap();
         calls.withdraw(id);
     }
     assert!(calls.queued < SWEEP_THRESHOLD, "{}", calls.queued);
@@ -75,10 +92,10 @@ fn withdrawn_calls_are_removed_from_the_queue() {
 fn a_large_answer_is_assembled_from_its_parts() {
     let mut calls = open_calls();
     let keys = |count| Wanted::Keys(wire::Keys { keys: vec![Bytes::from("k"); count], packed: true });
-    let get = calls.enqueue("a", key(1), 1).unwrap();
-    let many = calls.enqueue("a", keys(3), 1).unwrap();
-    let fails = calls.enqueue("a", keys(2), 1);
-    calls.next_message();
+    let get = calls.enqueue("a", key(1), None, 1).unwrap();
+    let many = calls.enqueue("a", keys(3), None, 1).unwrap();
+    let fails = calls.enqueue("a", keys(2), None, 1);
+    send(&mut calls);
     let part = |id, part: &'static str| wire::BatchAnswer { id, answer: Some(Answer::Part(part.into())) };
     let results = |id, values: &[&str]| {
         let result = |text: &&str| key_result::Result::Response(value(text.as_bytes()));
@@ -114,14 +131,47 @@ fn a_large_answer_is_assembled_from_its_parts() {
 #[test]
 fn the_end_of_a_stream_fails_only_its_own_calls() {
     let mut calls = open_calls();
-    let first = calls.enqueue("a", key(1), 1).unwrap();
-    calls.next_message();
-    calls.begin_stream();
-    let second = calls.enqueue("a", key(1), 1).unwrap();
-    calls.next_message();
-    let unsent = calls.enqueue("a", key(1), 1).unwrap();
-    assert_eq!((calls.remove_lost(Some(1)).len(), calls.in_flight), (1, 1));
-    assert_eq!((calls.remove_lost(None).len(), calls.can_send()), (1, false));
+    let first = calls.enqueue("a", key(1), None, 1).unwrap();
+    send(&mut calls);
+    begin(&mut calls, Method::Batch);
+    let second = calls.enqueue("a", key(1), None, 1).unwrap();
+    send(&mut calls);
+    let unsent = calls.enqueue("a", key(1), None, 1).unwrap();
+    assert_eq!((calls.remove_lost(Some(1)).len(), calls.streams[&calls.current].in_flight), (1, 1));
+    assert_eq!((calls.remove_lost(None).len(), calls.next_message(2).is_some()), (1, false));
     assert_eq!(calls.complete(vec![answer(1), answer(2)]).len(), 1);
     drop((first, second, unsent));
+}
+
+/// Catches: a getter's call that goes out as a plain Get, whose miss would look like "not found".
+#[test]
+fn a_call_with_a_getter_is_sent_only_on_a_session() {
+    let getter = Getter::new(|_| async { Ok::<_, String>(vec![Ok(Loaded::not_found())]) });
+    let is_unavailable = |error| matches!(error, CallError::Failed(failure) if failure.is_unavailable());
+    let mut calls = Calls::default();
+    begin(&mut calls, Method::Session);
+    let (_, mut plain) = calls.enqueue("a", key(1), None, 1).unwrap();
+    let (_, mut loading) = calls.enqueue("a", key(1), Some(&getter), 1).unwrap();
+    assert_eq!(ids(&send(&mut calls)), [("a", vec![1]), ("a", vec![2])]);
+    calls.reject(Status::unimplemented(""));
+    assert!(matches!(plain.try_recv(), Ok(Err(CallError::NoStream))));
+    assert!(is_unavailable(loading.try_recv().unwrap().unwrap_err()));
+    begin(&mut calls, Method::Batch);
+    assert!(calls.enqueue("a", key(1), None, 1).is_ok());
+    assert!(is_unavailable(calls.enqueue("a", key(1), Some(&getter), 1).unwrap_err()));
+    begin(&mut calls, Method::Session);
+    assert!(calls.enqueue("a", key(1), Some(&getter), 1).is_ok());
+}
+
+#[test]
+fn a_replaced_stream_stays_open_for_its_own_calls_only() {
+    let mut calls = open_calls();
+    let (id, _first) = calls.enqueue("a", key(1), None, 1).unwrap();
+    send(&mut calls);
+    begin(&mut calls, Method::Session);
+    let _second = calls.enqueue("a", key(1), None, 1).unwrap();
+    assert!(calls.next_message(1).is_none() && !calls.streams[&1].is_finished());
+    calls.withdraw(id);
+    assert_eq!(calls.next_message(1).unwrap().canceled, [id]);
+    assert!(calls.streams[&1].is_finished());
 }

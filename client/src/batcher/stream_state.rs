@@ -1,0 +1,117 @@
+//! What belongs to one stream and cannot move to the next: its calls in flight, its getters and its lease.
+
+use std::sync::Arc;
+
+use groupcache_proto::cache as wire;
+use tokio::sync::Notify;
+
+use crate::batcher::heartbeats::Heartbeats;
+use crate::batcher::loads::Loads;
+use crate::leased::Lease;
+
+/// The gRPC method of a stream. Both use the messages of Session, which extend those of Batch.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Method {
+    Session,
+    /// For older nodes. It has neither getters nor leases.
+    Batch,
+}
+
+impl Method {
+    pub(super) fn path(self) -> &'static str {
+        match self {
+            Method::Session => "/groupcache.v1.SessionService/Session",
+            Method::Batch => "/groupcache.v1.CacheService/Batch",
+        }
+    }
+
+    /// The maximum number of in-flight calls per stream. Further calls are queued.
+    pub(super) const fn max_in_flight(self) -> usize {
+        match self {
+            Method::Session => 8192,
+            Method::Batch => 256,
+        }
+    }
+}
+
+#[derive(Debug)]
+pub(super) struct StreamState {
+    pub(super) method: Method,
+    /// True if it takes no more calls, and ends when those in flight are done.
+    pub(super) is_draining: bool,
+    pub(super) in_flight: usize,
+    /// Calls that were withdrawn after being sent. The next message reports them to the node.
+    pub(super) withdrawn: Vec<u64>,
+    pub(super) loads: Loads,
+    pub(super) heartbeats: Option<Heartbeats>,
+    writer: Arc<Notify>,
+    /// True if the writer has been woken and has not taken a message since.
+    is_writer_awake: bool,
+}
+
+impl StreamState {
+    pub(super) fn new(method: Method, lease: Option<Lease>, writer: Arc<Notify>) -> Self {
+        StreamState {
+            method,
+            is_draining: false,
+            in_flight: 0,
+            withdrawn: Vec::new(),
+            loads: Loads::default(),
+            heartbeats: lease.map(Heartbeats::new),
+            writer,
+            is_writer_awake: false,
+        }
+    }
+
+    pub(super) fn has_free_slot(&self) -> bool {
+        !self.is_draining && self.in_flight < self.method.max_in_flight()
+    }
+
+    /// Takes no more calls, and releases the lease so that no write waits for it.
+    pub(super) fn drain(&mut self) {
+        self.is_draining = true;
+        if let Some(heartbeats) = &mut self.heartbeats {
+            heartbeats.release();
+        }
+        self.wake_writer();
+    }
+
+    /// True if there is something to send other than calls.
+    pub(super) fn has_message(&self) -> bool {
+        let lease = self.heartbeats.as_ref().and_then(|heartbeats| heartbeats.request(self.in_flight > 0));
+        lease.is_some() || !self.withdrawn.is_empty() || self.loads.has_results()
+    }
+
+    /// True if nothing will be sent any more.
+    pub(super) fn is_finished(&self) -> bool {
+        self.is_draining && self.in_flight == 0 && !self.loads.is_running() && !self.has_message()
+    }
+
+    /// The next message, with these calls, unless it would be empty.
+    pub(super) fn take_message(&mut self, groups: Vec<wire::SessionCalls>) -> Option<wire::SessionRequest> {
+        self.is_writer_awake = false;
+        (!groups.is_empty() || self.has_message()).then(|| wire::SessionRequest {
+            groups,
+            canceled: std::mem::take(&mut self.withdrawn),
+            results: self.loads.take_results(),
+            lease: self
+                .heartbeats
+                .as_mut()
+                .and_then(|heartbeats| heartbeats.take_request(self.in_flight > 0)),
+        })
+    }
+
+    /// Wakes the writer, at most once per message.
+    pub(super) fn wake_writer(&mut self) {
+        if !self.is_writer_awake {
+            self.is_writer_awake = true;
+            self.writer.notify_one();
+        }
+    }
+}
+
+impl Drop for StreamState {
+    fn drop(&mut self) {
+        self.wake_writer();
+    }
+}

@@ -1,0 +1,148 @@
+//! Tests which copies are stored and served, on a clock that the test sets.
+
+use bytes::Bytes;
+
+use super::invalidations::MAX_TOMBSTONES;
+use super::*;
+use crate::answer::{Answer, Source};
+
+const MAX_BYTES: u64 = 1 << 20;
+const LEASE: Duration = Duration::from_secs(2);
+
+/// A valid lease, and the time in milliseconds.
+fn lease() -> (Lease, Arc<AtomicU64>) {
+    let time = Arc::new(AtomicU64::new(0));
+    let read = time.clone();
+    let clock = Arc::new(move || Duration::from_millis(read.load(Ordering::Relaxed)));
+    let lease = Lease::new(Arc::new(LeasedCache::new(MAX_BYTES, clock)));
+    lease.renew(LEASE);
+    (lease, time)
+}
+
+fn value(bytes: Bytes) -> Lookup {
+    Answer { bytes: Some(bytes), source: Source::Main, age: Duration::ZERO, ttl: None, source_version: None }
+        .into()
+}
+
+fn store(lease: &Lease, key: &str, sequence: u64) {
+    let loan = wire::Loan { sequence, tags: vec![format!("tag-{key}")], ..Default::default() };
+    lease.store("g", key.as_bytes(), &value("v".into()), loan, lease.now());
+}
+
+fn has(lease: &Lease, key: &str) -> bool {
+    lease.cache.look_up("g", key.as_bytes()).is_some()
+}
+
+fn invalidation(sequence: u64) -> wire::Invalidation {
+    wire::Invalidation { sequence, group: "g".into(), ..Default::default() }
+}
+
+#[test]
+fn an_invalidation_covers_stored_copies_and_overtaken_answers_but_not_later_loans() {
+    for (invalidation, spares_others) in [
+        (wire::Invalidation { keys: vec!["ada".into()], ..invalidation(5) }, true),
+        (wire::Invalidation { tags: vec!["tag-ada".into()], ..invalidation(5) }, true),
+        (wire::Invalidation { prefixes: vec!["ad".into(), "bobby".into()], ..invalidation(5) }, true),
+        (wire::Invalidation { whole_group: true, ..invalidation(5) }, false),
+        (wire::Invalidation { recall_below: 5, ..invalidation(5) }, false),
+    ] {
+        let (lease, _) = lease();
+        store(&lease, "ada", 3);
+        store(&lease, "bob", 3);
+        let other_group = wire::Invalidation {
+            group: "other".into(),
+            sequence: 4,
+            recall_below: 0,
+            ..invalidation.clone()
+        };
+        lease.invalidate(&other_group);
+        assert!(has(&lease, "ada"), "{other_group:?}");
+        lease.invalidate(&invalidation);
+        assert!(!has(&lease, "ada"), "{invalidation:?}");
+        assert_eq!(has(&lease, "bob"), spares_others, "{invalidation:?}");
+        store(&lease, "ada", 4);
+        assert!(!has(&lease, "ada"), "overtaken by {invalidation:?}");
+        store(&lease, "ada", 5);
+        assert!(has(&lease, "ada"), "{invalidation:?}");
+    }
+}
+
+#[test]
+fn a_renewal_does_not_revive_the_copies_of_an_expired_lease() {
+    let (lease, time) = lease();
+    store(&lease, "read", 1);
+    store(&lease, "unread", 1);
+    lease.renew(LEASE * 2);
+    lease.renew(LEASE);
+    time.store(3_999, Ordering::Relaxed);
+    assert!(has(&lease, "read"));
+    time.store(4_000, Ordering::Relaxed);
+    assert!(!has(&lease, "read"));
+    store(&lease, "late", 1);
+    lease.renew(LEASE * 3);
+    assert!(!has(&lease, "unread") && !has(&lease, "late"));
+}
+
+#[test]
+fn the_end_of_a_lease_is_final_and_spares_the_copies_of_other_streams() {
+    let (ended, _) = lease();
+    let other = Lease::new(ended.cache.clone());
+    other.renew(LEASE);
+    store(&ended, "ada", 1);
+    store(&other, "bob", 1);
+    ended.end();
+    ended.renew(LEASE);
+    store(&ended, "eve", 1);
+    assert_eq!(["ada", "bob", "eve"].map(|key| has(&other, key)), [false, true, false]);
+}
+
+#[test]
+fn a_ttl_counts_from_the_request() {
+    let (lease, time) = lease();
+    time.store(99, Ordering::Relaxed);
+    lease.store(
+        "g",
+        b"ada",
+        &value("v".into()),
+        wire::Loan { ttl_ms: 100, ..Default::default() },
+        Duration::ZERO,
+    );
+    assert!(has(&lease, "ada"));
+    time.store(100, Ordering::Relaxed);
+    assert!(!has(&lease, "ada"));
+}
+
+#[test]
+fn forgotten_invalidations_still_apply_and_spare_copies_that_are_in_use() {
+    let (lease, _) = lease();
+    store(&lease, "removed", 0);
+    store(&lease, "used", 0);
+    lease.invalidate(&wire::Invalidation {
+        tags: vec!["tag-removed".into()],
+        keys: vec!["late".into()],
+        ..invalidation(1)
+    });
+    for sequence in 2..2 * MAX_TOMBSTONES as u64 {
+        let name = sequence.to_string();
+        lease.invalidate(&wire::Invalidation {
+            keys: vec![name.clone().into()],
+            tags: vec![name],
+            ..invalidation(sequence)
+        });
+        assert!(sequence % 1_000 != 0 || has(&lease, "used"));
+    }
+    lease.store("g", b"late", &value("v".into()), wire::Loan::default(), Duration::ZERO);
+    assert!(!has(&lease, "removed") && !has(&lease, "late"));
+}
+
+#[test]
+fn copies_and_their_tags_take_no_more_memory_than_the_limit() {
+    let (lease, _) = lease();
+    let message = Bytes::from(vec![b'v'; 64 << 10]);
+    for key in 0..100 {
+        let loan = wire::Loan { tags: vec!["t".repeat(16 << 10)], ..Default::default() };
+        lease.store("g", &[key], &value(message.slice(..16 << 10)), loan, Duration::ZERO);
+        assert!((1..=MAX_BYTES / (32 << 10)).contains(&(lease.cache.copies.iter().count() as u64)));
+    }
+    assert!(message.is_unique(), "a copy shares the message");
+}
