@@ -1,6 +1,7 @@
 //! A child process of a scenario. Its output goes to a log file, and it is killed when the scenario ends.
 
 use std::fs::{self, File};
+use std::io::{PipeReader, PipeWriter};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, ExitStatus, Stdio};
 use std::time::Duration;
@@ -25,13 +26,29 @@ impl ChildProcess {
     /// # Errors
     /// When it cannot be started.
     pub fn start(name: &str, command: &mut Command) -> Result<Self> {
+        Self::spawn(name, command.stdin(Stdio::null()), None)
+    }
+
+    /// Like [`ChildProcess::start`], but only its errors go to the log.
+    ///
+    /// # Errors
+    /// When it cannot be started.
+    pub fn start_piped(
+        name: &str,
+        mut command: Command,
+        stdin: PipeReader,
+        stdout: PipeWriter,
+    ) -> Result<Self> {
+        Self::spawn(name, command.stdin(stdin), Some(stdout.into()))
+    }
+
+    fn spawn(name: &str, command: &mut Command, stdout: Option<Stdio>) -> Result<Self> {
         let folder = settings::path("LOGS")?;
         fs::create_dir_all(&folder)?;
         let log = folder.join(format!("{name}.log"));
         let out = File::options().create(true).append(true).open(&log)?;
         let child = command
-            .stdin(Stdio::null())
-            .stdout(out.try_clone()?)
+            .stdout(stdout.unwrap_or(out.try_clone()?.into()))
             .stderr(out)
             .spawn()
             .with_context(|| format!("could not start {name}"))?;

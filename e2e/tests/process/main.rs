@@ -2,6 +2,7 @@
 
 mod alerts;
 mod browser;
+mod clients;
 mod connections;
 mod cut_off;
 mod dashboard;

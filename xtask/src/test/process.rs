@@ -2,14 +2,24 @@
 
 use anyhow::{Context, Result};
 use groupcache_local_kubernetes::images::build::{self, IMAGES};
-use groupcache_local_kubernetes::tools::{self, go_fleet, host, previous_release};
+use groupcache_local_kubernetes::tools::{self, cargo, go, go_fleet, host, previous_release, run};
 
+use crate::go_module;
+use crate::test::compiled::Build;
 use crate::test::scenarios::Scenarios;
 use crate::test::world::World;
 
 /// The scenarios that create network namespaces.
-const WITH_NAMESPACES: &[&str] =
-    &["connections", "cut_off", "joined", "key_value", "linearizable", "rolling_writes", "upgrade"];
+const WITH_NAMESPACES: &[&str] = &[
+    "clients",
+    "connections",
+    "cut_off",
+    "joined",
+    "key_value",
+    "linearizable",
+    "rolling_writes",
+    "upgrade",
+];
 
 /// Installs the tools that the selected scenarios need, and runs them. Each prints its result in one line.
 ///
@@ -31,6 +41,13 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     }
     if scenarios.has("browser") {
         tools::ensure_chromium(world.progress)?;
+    }
+    if scenarios.has("clients") {
+        scenarios.set("RUST_DRIVER", world.compiled(Build::Main)?.program("driver")?);
+        let driver = cargo::target_folder()?.join("go-driver");
+        let mut go = go::command(&go_module::folder())?;
+        run::output(go.args(["build", "-buildvcs=false", "-o"]).arg(&driver).arg("./internal/driver"))?;
+        scenarios.set("GO_DRIVER", driver);
     }
     if scenarios.has("connections") || scenarios.has("traces::from_go") {
         scenarios.set("LANGUAGES", tools::ensure_languages(world.progress)?);

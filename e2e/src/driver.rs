@@ -1,0 +1,209 @@
+//! Controls an application process that uses one of the client libraries. `drivers/README.md` has the protocol.
+
+use std::collections::HashMap;
+use std::io::{BufRead, BufReader, PipeWriter, Write, pipe};
+use std::process::Command;
+use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::mpsc::{self, Receiver, Sender};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, anyhow, ensure};
+
+use crate::child_process::ChildProcess;
+use crate::settings;
+
+/// The group that drivers use.
+pub const GROUP: &str = "app";
+
+/// Longer than the timeouts of a driver's calls.
+pub const ANSWER_LIMIT: Duration = Duration::from_secs(30);
+
+/// The language of a client library.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Language {
+    /// `client/`
+    Rust,
+    /// `client/go/`
+    Go,
+}
+
+/// All languages.
+pub const LANGUAGES: [Language; 2] = [Language::Rust, Language::Go];
+
+type Callback = Box<dyn FnOnce(Result<String>) + Send>;
+
+/// A running driver; killed when dropped.
+pub struct Driver {
+    process: Mutex<ChildProcess>,
+    pipes: Arc<Pipes>,
+    next_id: AtomicU64,
+}
+
+struct Pipes {
+    input: Mutex<Option<PipeWriter>>,
+    unanswered: Mutex<HashMap<String, Callback>>,
+}
+
+/// A running getter, which waits for the scenario's answer.
+pub struct Load {
+    /// The keys that it loads.
+    pub keys: Vec<String>,
+    /// When it started.
+    pub started: Instant,
+    id: String,
+    pipes: Arc<Pipes>,
+}
+
+/// A command in progress.
+pub struct Call {
+    id: u64,
+    answer: Receiver<Result<String>>,
+}
+
+impl Driver {
+    /// Starts a driver and waits until it is connected. Its getters are sent to `loads`.
+    ///
+    /// # Errors
+    /// When it does not connect.
+    pub fn start(
+        scenario: &str,
+        language: Language,
+        addresses: &str,
+        near_bytes: u64,
+        loads: Sender<Load>,
+    ) -> Result<Self> {
+        let mut command = Command::new(settings::path(match language {
+            Language::Rust => "RUST_DRIVER",
+            Language::Go => "GO_DRIVER",
+        })?);
+        command.args([addresses, GROUP, &near_bytes.to_string()]);
+        let (stdin, input) = pipe()?;
+        let (output, stdout) = pipe()?;
+        let process = ChildProcess::start_piped(&format!("{scenario}-{language:?}"), command, stdin, stdout)?;
+        let mut lines = BufReader::new(output).lines().map_while(Result::ok);
+        ensure!(lines.next().as_deref() == Some("ready"), "the driver did not start: {}", process.log_text());
+        let pipes = Arc::new(Pipes { input: Mutex::new(Some(input)), unanswered: Mutex::default() });
+        let reader = pipes.clone();
+        thread::spawn(move || lines.for_each(|line| reader.dispatch(&line, &loads)));
+        Ok(Driver { process: Mutex::new(process), pipes, next_id: AtomicU64::new(0) })
+    }
+
+    /// Sends a command, and returns its id. `callback` gets the words after `ok`, unless the process ends first.
+    pub fn send_with(&self, command: &str, callback: impl FnOnce(Result<String>) + Send + 'static) -> u64 {
+        let id = self.next_id.fetch_add(1, Ordering::Relaxed);
+        lock(&self.pipes.unanswered).insert(id.to_string(), Box::new(callback));
+        self.pipes.write(&format!("{id} {command}\n"));
+        id
+    }
+
+    /// Sends a command.
+    pub fn send(&self, command: &str) -> Call {
+        let (sender, answer) = mpsc::channel();
+        let id = self.send_with(command, move |result| drop(sender.send(result)));
+        Call { id, answer }
+    }
+
+    /// Runs a command, and returns the words after `ok`.
+    ///
+    /// # Errors
+    /// When it fails.
+    pub fn run(&self, command: &str) -> Result<String> {
+        self.send(command).wait().with_context(|| format!("`{command}`"))
+    }
+
+    /// Cancels a command.
+    pub fn cancel(&self, call: &Call) {
+        self.pipes.write(&format!("{} cancel\n", call.id));
+    }
+
+    /// The number of hits in its near cache.
+    ///
+    /// # Errors
+    /// When it does not answer.
+    pub fn hits(&self) -> Result<u64> {
+        Ok(self.run("hits")?.parse()?)
+    }
+
+    /// Sends a signal by its name.
+    ///
+    /// # Errors
+    /// When the process has exited.
+    pub fn signal(&self, signal: &str) -> Result<()> {
+        lock(&self.process).signal(signal)
+    }
+
+    /// Has it close its client and exit.
+    ///
+    /// # Errors
+    /// When it does not exit successfully.
+    pub fn stop(self) -> Result<()> {
+        lock(&self.pipes.input).take();
+        let status = lock(&self.process).wait(ANSWER_LIMIT)?;
+        ensure!(status.success(), "the driver ended with {status}");
+        Ok(())
+    }
+}
+
+impl Pipes {
+    fn write(&self, line: &str) {
+        if let Some(input) = &mut *lock(&self.input) {
+            // Scenarios kill drivers that are in use.
+            input.write_all(line.as_bytes()).ok();
+        }
+    }
+
+    fn dispatch(self: &Arc<Self>, line: &str, loads: &Sender<Load>) {
+        let mut words = line.splitn(3, ' ');
+        match [(); 3].map(|()| words.next().unwrap_or_default()) {
+            ["load", id, keys] => {
+                let keys = keys.split(' ').map(str::to_owned).collect();
+                loads
+                    .send(Load { keys, started: Instant::now(), id: id.to_owned(), pipes: self.clone() })
+                    .ok();
+            }
+            [id, outcome, rest] => {
+                let callback = lock(&self.unanswered).remove(id);
+                if let Some(callback) = callback {
+                    callback(if outcome == "ok" { Ok(rest.to_owned()) } else { Err(anyhow!("{rest}")) });
+                }
+            }
+        }
+    }
+}
+
+impl Load {
+    /// Makes the getter return a result for each key: `=VALUE`, `missing` or `failed`.
+    pub fn answer<T: Into<String>>(&self, result: impl Fn(&str) -> T) {
+        let results: Vec<String> = self.keys.iter().map(|key| result(key).into()).collect();
+        self.pipes.write(&format!("{} loaded {}\n", self.id, results.join(" ")));
+    }
+
+    /// Whether it runs in this driver.
+    #[must_use]
+    pub fn runs_in(&self, driver: &Driver) -> bool {
+        Arc::ptr_eq(&self.pipes, &driver.pipes)
+    }
+}
+
+impl Call {
+    /// Returns the words after `ok`.
+    ///
+    /// # Errors
+    /// When the command fails.
+    pub fn wait(&self) -> Result<String> {
+        self.answer.recv_timeout(ANSWER_LIMIT).context("the driver did not answer")?
+    }
+}
+
+/// A data source that answers every getter at once, on its own thread.
+pub fn source(result: impl Fn(&str) -> String + Send + 'static) -> Sender<Load> {
+    let (sender, loads) = mpsc::channel::<Load>();
+    thread::spawn(move || loads.iter().for_each(|load| load.answer(&result)));
+    sender
+}
+
+fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {
+    mutex.lock().unwrap_or_else(PoisonError::into_inner)
+}
