@@ -11,6 +11,9 @@ use groupcache_local_kubernetes::tools::{cargo, run};
 /// The simulation's flag to run over the node's real transport.
 pub(crate) const WIRE: &str = "--wire";
 
+/// The additional flag to read through clients with near caches.
+pub(crate) const NEAR: &str = "--near";
+
 /// The simulation's flag to remove by tag and by key prefix.
 pub(crate) const TAGS: &str = "--tags";
 

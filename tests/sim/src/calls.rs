@@ -225,7 +225,10 @@ impl Call {
         }
         let now = self.shared.now();
         let node = self.spec.node;
-        let value = self.counter_of(get.key, &answer.outcome);
+        let value = match &answer.outcome {
+            Outcome::Value(bytes) => self.shared.counter_of(get.key, Some(bytes)),
+            Outcome::NotFound => self.shared.counter_of(get.key, None),
+        };
         self.shared.note("got", node, get.key as u64, value);
         let mut checker = self.shared.checker.lock();
         if answer.may_be_stale {
@@ -235,18 +238,6 @@ impl Call {
         }
         checker.stats.hits += u64::from(matches!(answer.source, Source::Main | Source::Hot));
         checker.stats.hot_hits += u64::from(answer.source == Source::Hot);
-    }
-
-    /// The source's counter at the time of the answer's load. "No such key" has no counter: it counts as the newest
-    /// deletion.
-    fn counter_of(&self, key: usize, outcome: &Outcome) -> u64 {
-        match outcome {
-            Outcome::Value(bytes) => bytes.as_ref().try_into().map_or(u64::MAX, u64::from_le_bytes),
-            Outcome::NotFound => {
-                let is_absent = |counter| self.shared.plan.is_absent(counter);
-                self.shared.database.lock().newest(key, is_absent).unwrap_or(0)
-            }
-        }
     }
 
     fn check_failure(&self, get: &PendingGet, failure: &Failure, before_deadline: bool) {

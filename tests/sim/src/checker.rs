@@ -175,6 +175,12 @@ impl Checker {
     pub fn begin_get(&mut self, key: usize) -> Floor {
         self.stats.gets += 1;
         self.gets[key] += 1;
+        self.floor(key)
+    }
+
+    /// The oldest value that a Get may return if it starts now.
+    #[must_use]
+    pub fn floor(&self, key: usize) -> Floor {
         Floor { value: self.floors[key], called_at: self.removes_called[key] }
     }
 
@@ -186,22 +192,33 @@ impl Checker {
     /// P1: checks the value that a Get has returned.
     pub fn check_get(&mut self, at: u64, node: usize, key: usize, value: u64, floor: Floor, source: Source) {
         self.stats.answered += 1;
+        if let Some(stale) = self.describe_if_stale(key, value, floor) {
+            self.report_violation(at, "P1", format!("n{node} answered from {source:?} with {stale}"));
+        }
+    }
+
+    /// P13: checks the value that a client with a near cache has returned.
+    pub fn check_client_get(&mut self, client: usize, key: usize, value: u64, floor: Floor) {
+        self.stats.client_reads += 1;
+        if let Some(stale) = self.describe_if_stale(key, value, floor) {
+            self.report_violation(self.now, "P13", format!("client {client} returned {stale}"));
+        }
+    }
+
+    fn describe_if_stale(&mut self, key: usize, value: u64, floor: Floor) -> Option<String> {
         if value >= floor.value {
-            return;
+            return None;
         }
         // A Set that was called less than a window before the Remove may reach the owner after it. The two are
         // concurrent and have no order.
         let set = self.sets[key].iter().find(|(counter, _)| *counter == value);
         if set.is_some_and(|(_, called_at)| floor.called_at <= called_at + self.window) {
             self.stats.unordered += 1;
-            return;
+            return None;
         }
         let Floor { value: oldest, .. } = floor;
         let set = if set.is_some() { " (from a Set)" } else { "" };
-        let what = format!(
-            "n{node} answered {value}{set} for key-{key} from {source:?}; the last Remove requires at least {oldest}"
-        );
-        self.report_violation(at, "P1", what);
+        Some(format!("{value}{set} for key-{key}; the last Remove requires at least {oldest}"))
     }
 
     /// Counts the answer of a node that may serve stale copies. P1 does not apply to it.

@@ -40,8 +40,11 @@ struct Arguments {
     #[arg(long, value_name = "WORD", requires = "mutations")]
     only: Option<String>,
     /// Run over the node's real transport
-    #[arg(long, conflicts_with = "mutations")]
+    #[arg(long)]
     wire: bool,
+    /// Read through the real Rust client, with leased near caches and getters
+    #[arg(long, requires = "wire")]
+    near: bool,
     /// Remove by tag and by key prefix
     #[arg(long, conflicts_with_all = ["wire", "replicated", "owned", "linearizable"])]
     tags: bool,
@@ -77,6 +80,8 @@ fn main() -> ExitCode {
     let cores = || std::thread::available_parallelism().map_or(1, std::num::NonZero::get);
     let jobs = arguments.jobs.unwrap_or_else(cores).max(1);
     let run: RunSeed = match (arguments.wire, arguments.replicated) {
+        #[cfg(feature = "wire")]
+        (true, _) if arguments.near => groupcache_sim::wire::run_near,
         #[cfg(feature = "wire")]
         (true, _) => groupcache_sim::wire::run,
         #[cfg(not(feature = "wire"))]
@@ -187,6 +192,7 @@ fn print_violations(outcome: &Outcome, arguments: &Arguments) {
         );
     }
     let network = match (arguments.wire, arguments.replicated) {
+        (true, _) if arguments.near => " --wire --near",
         (true, _) => " --wire",
         (false, true) => " --replicated",
         (false, false) if arguments.owned => " --owned",
@@ -211,7 +217,18 @@ fn progress(line: &str) {
 
 /// Disables each rule in turn; true if every mutation was detected.
 fn run_mutations(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
-    let is_selected = |text: &str| arguments.only.as_ref().is_none_or(|word| text.contains(word.as_str()));
+    let max_seeds = arguments.seeds.unwrap_or(MAX_MUTATION_SEEDS);
+    #[cfg(feature = "wire")]
+    if arguments.near {
+        return search_each(arguments, mutations::NEAR_MUTATIONS, jobs, |mutation| {
+            let run = |seed| groupcache_sim::wire::run_near_with(seed, mutation);
+            mutations::find_violation(run, arguments.seed, max_seeds)
+        });
+    }
+    if arguments.wire {
+        eprintln!("--wire has mutations only with --near");
+        return false;
+    }
     let rules = if arguments.owned {
         OWNED_RULES
     } else if arguments.replicated {
@@ -227,12 +244,22 @@ fn run_mutations(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
     } else {
         RULES
     };
+    search_each(arguments, rules, jobs, |rule| mutations::run_without(run, rule, arguments.seed, max_seeds))
+}
+
+/// Searches for a violation with each selected mutation; true if there always is one.
+fn search_each<M: Copy + Sync>(
+    arguments: &Arguments,
+    rules: &[(M, &str)],
+    jobs: usize,
+    search: impl Fn(M) -> MutationResult + Sync,
+) -> bool {
+    let is_selected = |text: &str| arguments.only.as_ref().is_none_or(|word| text.contains(word.as_str()));
     let selected: Vec<_> = rules.iter().filter(|(_, text)| is_selected(text)).collect();
-    let max_seeds = arguments.seeds.unwrap_or(MAX_MUTATION_SEEDS);
     let mut all_caught = true;
     let run_next = |index| {
         let (rule, text) = selected.get(index as usize)?;
-        Some((text, mutations::run_without(run, *rule, arguments.seed, max_seeds)))
+        Some((text, search(*rule)))
     };
     run_on_threads(jobs, run_next, |(text, MutationResult { seeds, outcome })| {
         match outcome.as_ref().and_then(|outcome| outcome.violations.first()) {

@@ -1,7 +1,8 @@
 //! Mutation testing of the checker: with any one rule disabled, some seed must violate a guarantee.
 
-use groupcache_group::simulation::Rule;
+use groupcache_group::simulation::{LendingRule, Rule};
 
+use crate::plan::NearMutation;
 use crate::world::{Options, Outcome, RunSeed};
 
 /// The rules, each with a description of its mutation. The simulation does not detect the absence of the other rules
@@ -34,6 +35,16 @@ pub const TAG_RULES: &[(Rule, &str)] = &[
     (Rule::TaggedJoin, "a Get that joins a flight after the purge of a tag gets the old result"),
     (Rule::TaggedHotCopy, "a hot copy is kept although it was fetched in the window of its tag"),
     (Rule::TaggedHandoff, "entries lose their tags when they are handed off"),
+];
+
+/// The mutations for leased near caches. The model in `tests/model/` covers the other rules.
+pub const NEAR_MUTATIONS: &[(NearMutation, &str)] = &[
+    (NearMutation::ClockStops, "a client's clock does not count sleep"),
+    (NearMutation::Node(LendingRule::LendOnlyCached), "a node lends results that it may not cache"),
+    (NearMutation::Node(LendingRule::BroadcastTags), "the purge of a tag does not reach clients"),
+    (NearMutation::Node(LendingRule::OutliveStream), "a holder is forgotten when its stream closes"),
+    (NearMutation::Node(LendingRule::AwaitHolders), "a Remove does not wait for clients"),
+    (NearMutation::Node(LendingRule::NestedLease), "a client's lease outlasts that of its node"),
 ];
 
 /// The mutations for replicated key-value groups.
@@ -81,8 +92,14 @@ pub struct MutationResult {
 #[must_use]
 pub fn run_without(run: RunSeed, rule: Rule, first: u64, max_seeds: u64) -> MutationResult {
     let options = Options { rules_off: vec![rule], keep_journal: false };
+    find_violation(|seed| run(seed, &options), first, max_seeds)
+}
+
+/// Runs seeds from `first` on, until there is a violation, or `max_seeds` had none.
+#[must_use]
+pub fn find_violation(run: impl Fn(u64) -> Outcome, first: u64, max_seeds: u64) -> MutationResult {
     for seed in first..first + max_seeds {
-        let outcome = run(seed, &options);
+        let outcome = run(seed);
         if !outcome.violations.is_empty() {
             return MutationResult { seeds: seed - first + 1, outcome: Some(outcome) };
         }

@@ -38,6 +38,9 @@ pub trait Network {
     /// Runs a call of an application.
     fn call(&mut self, call: Call);
 
+    /// Simulates one millisecond of the applications that have their own reads and faults.
+    fn step_applications(&mut self, _with_faults: bool, _with_calls: bool) {}
+
     /// Simulates one millisecond; returns the acknowledgements of pushes that arrived in it.
     fn advance(&mut self) -> Vec<PushAck>;
 

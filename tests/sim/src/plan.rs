@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_group::group::{Eviction, Mode, QuorumLoss, Settings};
+use groupcache_group::simulation::LendingRule;
 use groupcache_group::value::Key;
 
 use crate::rng::SeededRng;
@@ -75,6 +76,8 @@ pub struct Plan {
     pub deletes: u64,
     /// How long "no such key" is cached; `None` if it is not.
     pub negative_ttl: Option<u64>,
+    /// `None` unless applications have leased near caches.
+    pub near: Option<NearPlan>,
     /// Whether values have tags, and most Removes name a tag or a prefix.
     pub has_tags: bool,
     /// Whether the group is a key-value group.
@@ -112,6 +115,7 @@ impl Plan {
             late_purges: rng.one_of(&[0, 0, 150, 400]),
             deletes: rng.one_of(&[0, 3, 5]),
             negative_ttl: rng.one_of(&[None, None, Some(2000)]),
+            near: None,
             has_tags: false,
             is_key_value: false,
             copies: None,
@@ -195,4 +199,22 @@ impl Plan {
     pub fn all_keys(&self) -> Arc<[Key]> {
         (0..self.keys).filter_map(|at| Key::new(format!("key-{at}"), 64).ok()).collect()
     }
+}
+
+/// The part of a plan that concerns applications with near caches.
+#[derive(Clone, Copy, Debug)]
+pub struct NearPlan {
+    /// Whether the group has the Caller loader.
+    pub has_getters: bool,
+    /// A deliberate bug, which must cause a violation.
+    pub mutation: Option<NearMutation>,
+}
+
+/// A deliberate bug in leased near caches.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum NearMutation {
+    /// Nodes ignore this rule.
+    Node(LendingRule),
+    /// A client's clock stops while its host is suspended.
+    ClockStops,
 }

@@ -79,6 +79,16 @@ impl Shared {
         self.journal.lock()
     }
 
+    /// The source's counter at the time of a value's load. "No such key" has no counter: it counts as the newest
+    /// deletion.
+    #[must_use]
+    pub fn counter_of(&self, key: usize, value: Option<&[u8]>) -> u64 {
+        match value {
+            Some(bytes) => bytes.try_into().map_or(u64::MAX, u64::from_le_bytes),
+            None => self.database.lock().newest(key, |counter| self.plan.is_absent(counter)).unwrap_or(0),
+        }
+    }
+
     /// The index of a key.
     #[must_use]
     pub fn key_index(&self, key: &Key) -> usize {

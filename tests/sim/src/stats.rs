@@ -27,6 +27,12 @@ pub struct RunStats {
     pub hits: u64,
     /// Gets that it served from its hot cache.
     pub hot_hits: u64,
+    /// Keys that clients with near caches have returned.
+    pub client_reads: u64,
+    /// Those that came from the near cache.
+    pub near_hits: u64,
+    /// Keys that their getters have loaded.
+    pub getter_loads: u64,
     /// Removes, Sets and Flushes that were called.
     pub removes: u64,
     /// Those that succeeded. All later Gets are checked against them.
@@ -68,6 +74,9 @@ impl RunStats {
             (&mut self.answered, other.answered),
             (&mut self.hits, other.hits),
             (&mut self.hot_hits, other.hot_hits),
+            (&mut self.client_reads, other.client_reads),
+            (&mut self.near_hits, other.near_hits),
+            (&mut self.getter_loads, other.getter_loads),
             (&mut self.removes, other.removes),
             (&mut self.succeeded, other.succeeded),
             (&mut self.fenced, other.fenced),
@@ -123,6 +132,12 @@ impl fmt::Display for RunStats {
             f,
             "Gets       {gets} called, {answered} answered, {hits} from the node itself ({hot_hits} hot); {loads} loads, {messages} messages"
         )?;
+        if let RunStats { client_reads: reads @ 1.., near_hits, getter_loads, .. } = self {
+            writeln!(
+                f,
+                "clients    {reads} reads, {near_hits} from near caches; {getter_loads} getter loads"
+            )?;
+        }
         let RunStats { removes, succeeded, fenced, with_get, across, called_across, .. } = self;
         writeln!(
             f,

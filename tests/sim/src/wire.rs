@@ -14,10 +14,11 @@ use turmoil::Sim;
 use crate::calls::Call;
 use crate::faults::Faults;
 use crate::network::{Network, Pod, ProcessState, Push, PushAck};
-use crate::plan::Plan;
+use crate::plan::{NearMutation, NearPlan, Plan};
 use crate::shared::{Shared, name};
 use crate::snapshot::TRAVEL_TIME;
 use crate::wire::links::{Links, NORMAL_LATENCY, OPERATOR_HOST};
+use crate::wire::near::Applications;
 use crate::wire::process::WireHost;
 use crate::world::{self, Options, Outcome};
 
@@ -25,6 +26,7 @@ pub mod apply;
 pub mod client;
 pub mod connection;
 pub mod links;
+pub mod near;
 pub mod ports;
 pub mod process;
 
@@ -47,12 +49,38 @@ pub struct WireNetwork {
     calls: mpsc::UnboundedSender<Call>,
     pushes: mpsc::UnboundedSender<Push>,
     acks: mpsc::UnboundedReceiver<PushAck>,
+    near: Option<Applications>,
 }
 
 /// Runs one seed over the real transport.
 #[must_use]
 pub fn run(seed: u64, options: &Options) -> Outcome {
     world::run::<WireNetwork>(seed, options)
+}
+
+/// Runs one seed in which applications read through the real Rust client, with leased near caches.
+#[must_use]
+pub fn run_near(seed: u64, options: &Options) -> Outcome {
+    world::run_planned::<WireNetwork>(near_plan(seed, None), options)
+}
+
+/// Like [`run_near`], with a deliberate bug.
+#[must_use]
+pub fn run_near_with(seed: u64, mutation: NearMutation) -> Outcome {
+    world::run_planned::<WireNetwork>(near_plan(seed, Some(mutation)), &Options::default())
+}
+
+fn near_plan(seed: u64, mutation: Option<NearMutation>) -> Plan {
+    let plan = WireNetwork::plan(seed);
+    Plan {
+        near: Some(NearPlan { has_getters: seed.is_multiple_of(2), mutation }),
+        has_tags: !seed.is_multiple_of(3),
+        // Only the applications read, and their copies must live long enough to meet a fault.
+        gets: 0,
+        removes: plan.removes / 2,
+        steady_time: 1000,
+        ..plan
+    }
 }
 
 impl Network for WireNetwork {
@@ -90,11 +118,20 @@ impl Network for WireNetwork {
         let (pushes, pushes_receiver) = mpsc::unbounded_channel();
         let (acks_sender, acks) = mpsc::unbounded_channel();
         net.client(OPERATOR_HOST, apply::run(Arc::clone(shared), pushes_receiver, acks_sender));
-        net.client("applications", client::run(calls_receiver));
+        let (dials, dials_receiver) = mpsc::unbounded_channel();
+        let calling = client::run(Arc::clone(shared), calls_receiver);
+        net.client("applications", async move {
+            tokio::spawn(near::host::connect_all(dials_receiver));
+            calling.await
+        });
+        let near = shared.plan.near.map(|_| Applications::new(shared, &dials));
+        if let Some(NearMutation::Node(rule)) = shared.plan.near.and_then(|near| near.mutation) {
+            rule.switch_off();
+        }
         let shared = Arc::clone(shared);
         let links = Links::default();
         let hosts = BTreeMap::new();
-        WireNetwork { shared, net, links, hosts, calls, pushes, acks }
+        WireNetwork { shared, net, links, hosts, calls, pushes, acks, near }
     }
 
     fn start(&mut self, pod: &Pod) {
@@ -108,6 +145,9 @@ impl Network for WireNetwork {
         let shared = Arc::clone(&self.shared);
         self.net.host(name(pod.slot), move || process::run(Arc::clone(&shared), Arc::clone(&host)));
         self.links.add_host(pod.slot);
+        if let Some(near) = &self.near {
+            near.add_node(pod.slot);
+        }
     }
 
     fn crash(&mut self, slot: usize) {
@@ -116,6 +156,9 @@ impl Network for WireNetwork {
 
     fn apply_faults(&mut self, faults: &Faults) {
         self.links.apply_faults(&mut self.net, faults, &self.shared.plan);
+        if let Some(near) = &mut self.near {
+            near.apply_faults(faults);
+        }
     }
 
     fn push(&mut self, push: Push) {
@@ -124,6 +167,12 @@ impl Network for WireNetwork {
 
     fn call(&mut self, call: Call) {
         let _ = self.calls.send(call);
+    }
+
+    fn step_applications(&mut self, with_faults: bool, with_calls: bool) {
+        if let Some(near) = &mut self.near {
+            near.step(with_faults, with_calls);
+        }
     }
 
     fn advance(&mut self) -> Vec<PushAck> {

@@ -117,7 +117,7 @@ impl Workload {
             let node = self.rng.one_of(running);
             let call = self.write(node);
             // Clients that are notified of a change read the key while its purges are in flight.
-            if self.rng.permille(FOLLOWED) {
+            if self.gets > 0 && self.rng.permille(FOLLOWED) {
                 let gets = self.rng.number(1, 10);
                 self.follow_ups
                     .extend((0..gets).map(|_| (now + self.rng.number(1, FOLLOWED_WITHIN), call.keys[0])));

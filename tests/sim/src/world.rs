@@ -188,6 +188,7 @@ impl<N: Network> World<N> {
             }
         }
         self.cancel_due_calls(now);
+        self.network.step_applications(with_faults, with_calls);
         for ack in self.network.advance() {
             self.operator.acknowledged(ack);
         }

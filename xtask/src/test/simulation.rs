@@ -56,9 +56,19 @@ pub(crate) fn transport(world: &mut World<'_>) -> Result<()> {
     for tests in &world.compiled(Build::Transport)?.tests {
         world.run(&mut tests.command())?;
     }
-    let mut command = Command::new(program(world, Build::Transport)?);
+    let program = program(world, Build::Transport)?;
+    let mut command = Command::new(&program);
     command.arg(sim::WIRE).args(limit(world, WIRE_SEEDS));
-    world.run(&mut command).context("a seed violated a guarantee over the real transport")
+    world.run(&mut command).context("a seed violated a guarantee over the real transport")?;
+    // Without `--all`, the tests above cover near caches.
+    if world.all {
+        for flag in ["--seeds=1000", "--mutations"] {
+            world
+                .run(Command::new(&program).args([sim::WIRE, sim::NEAR, flag]))
+                .context("the simulation of near caches failed")?;
+        }
+    }
+    Ok(())
 }
 
 /// The simulation's binary. The long runs of `--all` need an optimized one.

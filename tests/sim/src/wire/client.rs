@@ -22,7 +22,8 @@ use tonic::{Code, Request, Response, Status};
 
 use crate::calls::{Call, Client, Failure, GetAnswer, GetResult};
 use crate::plan::GROUP;
-use crate::shared::name;
+use crate::shared::{Shared, name};
+use crate::tags;
 use crate::wire::connection::{self, Connection};
 use crate::wire::ports::DATA_PORT;
 
@@ -36,16 +37,21 @@ type Connections = Arc<Mutex<BTreeMap<usize, Connection>>>;
 ///
 /// # Errors
 /// Never: call results go to the checker.
-pub async fn run(mut calls: mpsc::UnboundedReceiver<Call>) -> turmoil::Result {
+pub async fn run(shared: Arc<Shared>, mut calls: mpsc::UnboundedReceiver<Call>) -> turmoil::Result {
     let connections = Connections::default();
     while let Some(call) = calls.recv().await {
-        let application = Application { node: call.spec.node, connections: Arc::clone(&connections) };
+        let application = Application {
+            shared: Arc::clone(&shared),
+            node: call.spec.node,
+            connections: Arc::clone(&connections),
+        };
         tokio::spawn(call.run(application));
     }
     Ok(())
 }
 
 struct Application {
+    shared: Arc<Shared>,
     node: usize,
     connections: Connections,
 }
@@ -112,7 +118,9 @@ impl Client for Application {
     async fn set(&self, key: Key, value: Bytes, deadline: Instant) -> Result<(), Failure> {
         let group = GROUP.to_owned();
         let mut client = self.connect(deadline).await?;
-        let set = SetRequest { group, key: key.to_bytes(), value, ..Default::default() };
+        let metadata = tags::metadata(&self.shared.plan, self.shared.key_index(&key));
+        let tags = metadata.tags().map(str::to_owned).collect();
+        let set = SetRequest { group, key: key.to_bytes(), value, tags, ..Default::default() };
         with_timeout(client.set(request(set, deadline)), deadline).await.map(drop)
     }
 

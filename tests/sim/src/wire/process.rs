@@ -3,7 +3,9 @@
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
+use groupcache_group::caller::CallerLoader;
 use groupcache_group::clock::Clock;
+use groupcache_group::group::{NearCache, Policies};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::{Leases, heartbeats};
 use groupcache_group::loader::Loader;
@@ -30,6 +32,7 @@ use tokio::time::sleep;
 use crate::loader::SourceLoader;
 use crate::network::CLUSTER_PORT;
 use crate::network::{Pod, ProcessState};
+use crate::plan::GROUP;
 use crate::shared::{Shared, name};
 use crate::snapshot::to_wire;
 use crate::wire::ports::{DATA_PORT, Port, dialer};
@@ -90,6 +93,10 @@ pub async fn run(shared: Arc<Shared>, host: Arc<Mutex<WireHost>>) -> turmoil::Re
     ));
     let leases = Leases::new(clock);
     let groups = Arc::new(Groups::new(Arc::clone(&peers) as Arc<dyn Peers>, leases));
+    if shared.plan.near.is_some() {
+        groups.set_policies([(GROUP, Policies::default().with_near_cache(NearCache::Leased))]);
+        groups.lender().set_budget(BYTES);
+    }
     let install = install(&groups, &peers, &shared, pod.slot);
     let address = format!("{}:{CLUSTER_PORT}", me.name);
     let membership = Arc::new(Membership::new(me, BYTES, metrics.snapshots.clone(), install));
@@ -155,6 +162,9 @@ fn install(groups: &Arc<Groups>, peers: &Arc<TonicPeers>, shared: &Arc<Shared>, 
         let configured = checked.groups.into_iter().filter_map(|(group, settings)| {
             let settings = settings?;
             let make = || {
+                if shared.plan.near.is_some_and(|near| near.has_getters) {
+                    return Arc::new(CallerLoader::default()) as Arc<dyn Loader>;
+                }
                 let source = Box::new(SourceLoader::new(Arc::clone(&shared), slot));
                 Arc::new(Guard::new(source, &group.name, &settings, &loads)) as Arc<dyn Loader>
             };

@@ -2,6 +2,7 @@
 
 mod exemption;
 mod healing;
+mod near;
 mod wire;
 
 use groupcache_group::simulation::Rule;
