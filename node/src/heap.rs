@@ -6,13 +6,17 @@ use std::env;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
 
-/// * `narenas`: the default is four per core of the host, each with partly used slabs.
-/// * `dirty_decay_ms`: free pages are returned immediately. When value sizes shift, new entries do not fit where
-///   the evicted ones were, so any delay adds all that is loaded in that time.
-/// * `thp`: a transparent huge page would make the free pages around a block resident again.
+/// * `narenas`, `bin_shards`: all threads share their free pages, but not the locks for small blocks.
 /// * `tcache_ncached_max`: bounds the free blocks that each thread keeps, by their size.
-const SETTINGS: &str =
-    "narenas:4,dirty_decay_ms:0,thp:never,tcache_ncached_max:1-4096:64|4097-8192:16|8193-524288:2";
+/// * `hpa`: this page allocator bounds free pages by their amount, 2% of those in use. The default one bounds their
+///   age. With any delay, a shift in value sizes takes a node over its limit; with none, each large value page-faults.
+/// * `hpa_min_purge_delay_ms`: without it, old fragments fill that share, and each large block is returned at once.
+/// * `dirty_decay_ms`: blocks of more than 2 MiB come from the default one, and are returned immediately.
+/// * `thp` and what follows: a transparent huge page would make the free pages around a block resident again.
+const SETTINGS: &str = "narenas:1,bin_shards:1-16384:4,\
+    tcache_ncached_max:1-1024:64|1025-4096:32|4097-8192:8|8193-524288:2,\
+    hpa:true,hpa_dirty_mult:0.02,hpa_min_purge_delay_ms:1,hpa_min_purge_interval_ms:0,hpa_slab_max_alloc:2097152,\
+    hpa_sec_nshards:0,dirty_decay_ms:0,thp:never,hpa_hugify_style:none,experimental_hpa_start_huge_if_thp_always:false";
 
 /// The settings that `.cargo/config.toml` has compiled into jemalloc.
 const BUILT_IN: Option<&str> = option_env!("JEMALLOC_SYS_WITH_MALLOC_CONF");
@@ -20,9 +24,14 @@ const BUILT_IN: Option<&str> = option_env!("JEMALLOC_SYS_WITH_MALLOC_CONF");
 /// jemalloc reads further settings from this variable before `main`.
 const VARIABLE: &str = "_RJEM_MALLOC_CONF";
 
-/// Does nothing in a binary that was built in the repository. `cargo install --git` ignores `.cargo/config.toml`, and
-/// setting jemalloc's options in code needs `unsafe`, so such a binary restarts with them in its environment.
+/// Applies the settings. `cargo install --git` ignores `.cargo/config.toml`, and setting jemalloc's options in code
+/// needs `unsafe`, so such a binary restarts with them in its environment.
 pub fn ensure_configured() {
+    // The setting `thp` does not cover the pages of `hpa`.
+    #[cfg(target_os = "linux")]
+    if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
+        eprintln!("warning: cannot disable transparent huge pages: {error}");
+    }
     if BUILT_IN.is_some() || env::var_os(VARIABLE).is_some() || !cfg!(target_os = "linux") {
         return;
     }
