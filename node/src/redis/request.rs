@@ -61,7 +61,7 @@ pub struct ReceiveBuffer {
     /// The size of the allocation behind `bytes`, which the words of commands share.
     block_bytes: usize,
     last_read: usize,
-    /// True if its memory is larger than that for a read.
+    /// True if its memory is larger than that for a read. It is reused while large commands follow each other.
     is_large: bool,
 }
 
@@ -77,11 +77,12 @@ impl ReceiveBuffer {
         cx: &mut Context<'_>,
     ) -> Poll<io::Result<bool>> {
         let wanted = (2 * self.last_read).clamp(READ_BYTES.start, READ_BYTES.end);
-        // Reuse a small, unshared buffer from its start, which is still in the CPU cache.
-        let fits = self.bytes.is_empty() && self.bytes.try_reclaim(wanted);
+        // Reuse an unshared buffer from its start, which is still in the CPU cache.
+        let reclaimed = if self.is_large { self.block_bytes } else { wanted };
+        let fits = self.bytes.is_empty() && self.bytes.try_reclaim(reclaimed);
         if !fits && self.bytes.capacity() - self.bytes.len() < READ_BYTES.start / 4 {
             let missing = self.word_end.saturating_sub(self.bytes.len());
-            let is_announced = missing > 0 && self.bytes.len() >= TRUSTED_BYTES;
+            let is_announced = missing > 0 && self.bytes.len() >= TRUSTED_BYTES && self.last_read > 0;
             self.bytes.reserve(if is_announced { missing + READ_BYTES.start } else { wanted });
             self.block_bytes = self.block_bytes.max(self.bytes.capacity());
         }
@@ -90,24 +91,31 @@ impl ReceiveBuffer {
         Poll::Ready(Ok(self.last_read > 0))
     }
 
-    /// The memory for reading, without that of a large command.
+    /// The memory for reading, without the received part of a large command.
     pub(super) fn buffer_bytes(&self) -> usize {
-        self.block_bytes.min(READ_BYTES.end) + self.words.capacity() * size_of::<Range<usize>>()
+        let unfilled = self.block_bytes.saturating_sub(self.bytes.len());
+        self.block_bytes.min(READ_BYTES.end).max(unfilled) + self.words.capacity() * size_of::<Range<usize>>()
     }
 
-    /// Makes the next buffer a small one.
+    /// Makes the next buffer a small one, which grows only as input arrives.
     pub(super) fn read_less(&mut self) {
         self.last_read = 0;
     }
 
-    /// Releases the memory of large commands.
+    /// Frees a large buffer if only small commands wait in it. An empty one is kept as a spare buffer.
     pub(super) fn shrink(&mut self) {
-        if self.is_large && self.bytes.len() < READ_BYTES.end {
+        if self.is_large && !self.bytes.is_empty() && self.bytes.len().max(self.word_end) < READ_BYTES.end {
             self.bytes = BytesMut::from(&self.bytes[..]);
             self.is_large = false;
             self.block_bytes = self.bytes.capacity();
             self.words.shrink_to(0);
         }
+    }
+
+    /// Removes a command from the input. A small one must not keep the buffer of a large one in memory.
+    fn take(&mut self, bytes: usize) -> Bytes {
+        self.shrink();
+        self.bytes.split_to(bytes).freeze()
     }
 
     pub(super) fn len(&self) -> usize {
@@ -161,7 +169,7 @@ impl ReceiveBuffer {
             }
         }
         self.word_end = 0;
-        let command = self.bytes.split_to(at).freeze();
+        let command = self.take(at);
         let block_bytes = self.block_bytes;
         let word = |word: Range<usize>| {
             if (LARGE_WORD_BYTES..block_bytes / 2).contains(&word.len()) {
@@ -179,7 +187,7 @@ impl ReceiveBuffer {
             let too_long = self.bytes.len() > MAX_INLINE_BYTES;
             return if too_long { Err(protocol_error("too big inline request")) } else { Ok(None) };
         };
-        let line = self.bytes.split_to(end + 1).freeze();
+        let line = self.take(end + 1);
         if !line.iter().any(|byte| matches!(byte, b'"' | b'\'')) {
             let words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
             return Ok(Some(words.map(|word| line.slice_ref(word)).collect()));
@@ -292,6 +300,23 @@ mod tests {
             assert_eq!(words[0], vec![b'v'; 100_000]);
             assert_eq!(buffer.contains(&detach(&words[0]).as_ptr()), !is_copied, "{commands} commands");
         }
+    }
+
+    #[tokio::test]
+    async fn a_large_buffer_is_reused_and_counted_until_a_small_command_follows() {
+        let large = [b"*1\r\n$500000\r\n", &vec![b'v'; 500_000][..], b"\r\n"].concat();
+        let mut received = ReceiveBuffer::default();
+        let mut receive = async |mut io: &[u8]| {
+            let mut reads = 0;
+            while received.next().unwrap().is_none() {
+                assert!(received.read(&mut io).await.unwrap());
+                reads += 1;
+            }
+            (reads, received.buffer_bytes() / 500_000)
+        };
+        receive(&large).await;
+        assert_eq!(receive(&large).await, (1, 1));
+        assert_eq!(receive(b"PING\r\n").await, (1, 0));
     }
 
     /// Catches: a length that is not checked before its bytes are waited for.
