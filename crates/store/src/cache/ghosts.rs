@@ -36,8 +36,10 @@ impl Ghosts {
         }
     }
 
-    pub(super) fn allocated(&self) -> usize {
-        vector_size(&self.buckets)
+    /// The memory for a store of this many entries. It counts before it is allocated, or the first eviction would have
+    /// to free all of it at once.
+    pub(super) fn reserved(&self, entries: usize) -> usize {
+        vector_size(&self.buckets).max(buckets_for(entries) * size_of::<[u16; BUCKET]>())
     }
 
     /// The queue from which the key was evicted, if that was recently. Forgets the key.

@@ -60,7 +60,7 @@ impl Queues {
 
     /// The memory of the queues themselves.
     pub(super) fn allocated(&self) -> usize {
-        self.links.allocated() + self.ghosts.allocated()
+        self.links.allocated() + self.ghosts.reserved(self.entries)
     }
 
     /// The queue for a key that is not in the store. The shares of the queues follow the keys that return.

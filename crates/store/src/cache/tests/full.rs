@@ -100,6 +100,17 @@ fn an_insert_does_not_pay_for_a_lowered_limit() {
 }
 
 #[test]
+fn the_first_eviction_does_not_pay_for_the_ghost_entries() {
+    let cache = new_cache(24 * MIB, 0, None);
+    let mut next = 0;
+    while cache.evictions() == 0 {
+        fill(&cache, next..next + 1, 4);
+        next += 1;
+    }
+    assert!(cache.evictions() < 500, "{} of {next} entries", cache.evictions());
+}
+
+#[test]
 fn the_hot_cache_takes_only_what_it_uses_of_its_share() {
     let caches = caches(Limits { hot_percent: 10, ..limits(MIB) });
     fill(&caches.main, 0..10_000, 100);
