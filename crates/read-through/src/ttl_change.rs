@@ -12,7 +12,7 @@ use tokio::task::yield_now;
 
 use crate::cache::LocalCache;
 use crate::state::CacheKind;
-use crate::steps::{for_each_yielding, select_keys};
+use crate::steps::for_each_yielding;
 use crate::ttl::Ttls;
 
 /// Applies the current TTLs to all entries, in the background if there is a runtime.
@@ -53,7 +53,7 @@ async fn step(cache: &LocalCache, kind: CacheKind, from: Position, ttls: Ttls) -
             cache.hasher.hash_one(entry.key_bytes()),
         )
     };
-    let (keys, next) = select_keys(entries, from, |entry| expiry(entry).is_some());
+    let (keys, next) = entries.select_keys(from, |entry| expiry(entry).is_some());
     for_each_yielding(keys, |key| entries.shorten_expiry(key.as_bytes(), expiry)).await;
     next
 }

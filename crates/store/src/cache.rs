@@ -216,10 +216,20 @@ impl Cache {
         }
     }
 
+    /// The keys of the matching entries in one step of a [scan](Cache::scan), and the next position.
+    pub fn select_keys(
+        &self,
+        from: Position,
+        matches: impl Fn(&Record<'_>) -> bool,
+    ) -> (Vec<Key>, Option<Position>) {
+        let mut keys = Vec::new();
+        let next = self.scan(from, &mut |entry| keys.extend(matches(entry).then(|| entry.key())));
+        (keys, next)
+    }
+
     /// Frees the hidden entries in one step of a [scan](Cache::scan). Returns their keys, and the next position.
     pub fn sweep(&self, from: Position) -> (Vec<Key>, Option<Position>) {
-        let mut keys = Vec::new();
-        let next = self.scan(from, &mut |entry| keys.extend(self.hiding.hides(entry).then(|| entry.key())));
+        let (mut keys, next) = self.select_keys(from, |entry| self.hiding.hides(entry));
         keys.retain(|key| self.store.remove_if(key.as_bytes(), |entry| self.hiding.hides(entry)));
         (keys, next)
     }

@@ -8,7 +8,7 @@ use tokio::task::yield_now;
 
 use crate::cache::LocalCache;
 use crate::owners::is_owner;
-use crate::steps::{for_each_yielding, select_keys};
+use crate::steps::for_each_yielding;
 
 /// One scan of the main cache, which advances only when memory is needed.
 pub(super) struct UnownedEntries {
@@ -30,7 +30,7 @@ impl UnownedEntries {
             let state = cache.state.load_full();
             let Some(view) = state.view() else { return };
             // What has moved only with the latest ring may not have been copied yet.
-            let (keys, following) = select_keys(&state.caches.main, from, |entry| {
+            let (keys, following) = state.caches.main.select_keys(from, |entry| {
                 let key = entry.key_bytes();
                 !is_owner(view, view.me(), key) && !state.previous_rings.was_last_owner(view.me(), key)
             });

@@ -14,7 +14,7 @@ use tokio::task::yield_now;
 use tokio::time::Instant;
 
 use crate::owners::is_owner;
-use crate::steps::{for_each_yielding, select_keys};
+use crate::steps::for_each_yielding;
 
 /// A page ends with the step in which it reaches this many keys.
 pub(crate) const KEYS_PER_PAGE: usize = 1024;
@@ -135,7 +135,7 @@ impl Listing<'_> {
     }
 
     async fn demote(&self, cursor: &mut Cursor) {
-        let (keys, next) = select_keys(self.main, cursor.position.into(), |entry| {
+        let (keys, next) = self.main.select_keys(cursor.position.into(), |entry| {
             is_owner(self.view, self.receiver, entry.key_bytes())
         });
         for_each_yielding(keys, |key| self.main.demote(key.as_bytes())).await;
