@@ -36,7 +36,7 @@ pub(crate) const STALL_TIMEOUT: Duration = Duration::from_secs(10);
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The size limit for the values in an answer for several keys; a single value may be larger.
-pub(crate) const MAX_VALUE_BYTES: usize = 256 << 10;
+const MAX_VALUE_BYTES: usize = 256 << 10;
 
 /// The size limit for the keys in one list.
 const MAX_KEY_BYTES: usize = 4 << 20;

@@ -197,11 +197,7 @@ async fn large_values_are_handed_off_in_several_calls() {
     get_all(&cluster, 0, &keys).await;
     cluster.adopt(4, four_active_members());
     wait_for_handoff(&cluster, 3, 20).await;
-    assert_eq!(
-        cluster.network.count(Message::PeekMany, "n0"),
-        10,
-        "two values fit into one answer of 256 KiB"
-    );
+    assert_eq!(cluster.network.count(Message::PeekMany, "n0"), 20, "each value exceeds the 64 KiB of a call");
 }
 
 /// The previous owner reads the value before the purge, and the new owner gets it after the purge.

@@ -22,15 +22,11 @@ use tokio::time::{Instant, sleep, timeout_at};
 use crate::cache::{Asked, LocalCache};
 use crate::generation::PurgeState;
 use crate::handoff::eviction::UnownedEntries;
-use crate::handoff::throttle::Throttle;
-use crate::handoff_source::MAX_VALUE_BYTES;
+use crate::handoff::throttle::{CALL_COST, Throttle, cost};
 use crate::owners::is_mine;
 use crate::previous_rings::donor;
 use crate::state::CacheKind;
 use crate::steps::for_each_yielding;
-
-/// Keys in one call.
-const KEYS_PER_CALL: usize = 256;
 
 /// Memory is freed for this many pages, because several arrive at a time and their entries may be above average.
 const PAGES_OF_HEADROOM: usize = 8;
@@ -171,8 +167,9 @@ impl Puller {
     /// Copies the entries of these keys, in as many calls as their values need. Returns how many did not fit.
     async fn pull_batch(&self, donor: &str, mut batch: &[WantedKey<'_>]) -> Result<u64, PullError> {
         let mut without_space = 0;
+        let mut prepaid = batch.iter().map(|wanted| cost(wanted.offered.size)).sum();
+        self.throttle.pace(prepaid).await;
         while !batch.is_empty() {
-            let sent = Instant::now();
             let keys = batch.iter().map(|wanted| wanted.offered.key.clone()).collect();
             let entries = self.ask(donor, PeekManyRequest { keys }, CALL_TIMEOUT).await?;
             let count = entries.len();
@@ -181,7 +178,7 @@ impl Puller {
                     PeerError::Refused(format!("{count} answers for {} keys", batch.len()).into()).into()
                 );
             }
-            let bytes = entries.iter().flatten().map(Item::bytes).sum();
+            let received: usize = entries.iter().flatten().map(|entry| cost(entry.value_bytes())).sum();
             for_each_yielding(entries.into_iter().enumerate(), |(at, entry)| {
                 match entry.map(|entry| self.insert(&batch[at], &entry)) {
                     Some(Insertion::Cached) => self.cache.count(Count::TakenOver),
@@ -197,7 +194,11 @@ impl Puller {
             // After a change of the membership the lease lapses briefly, and entries are not cached meanwhile.
             self.find_donor(donor)?;
             batch = &batch[count..];
-            self.throttle.pace(count, bytes, sent).await;
+            // A donor of release 0.2 has not stated the sizes.
+            if received > prepaid {
+                self.throttle.pace(received - prepaid).await;
+            }
+            prepaid = prepaid.saturating_sub(received);
         }
         Ok(without_space)
     }
@@ -225,12 +226,12 @@ impl Puller {
     }
 }
 
-/// How many leading keys one response can answer; at least one.
+/// How many leading keys one call asks for; at least one.
 fn keys_in_one_call(keys: &[WantedKey<'_>]) -> usize {
     let mut bytes = 0;
-    let fitting = keys.iter().take(KEYS_PER_CALL).take_while(|wanted| {
-        bytes += wanted.offered.size;
-        bytes <= MAX_VALUE_BYTES
+    let fitting = keys.iter().take_while(|wanted| {
+        bytes += cost(wanted.offered.size);
+        bytes <= CALL_COST
     });
     fitting.count().max(1)
 }
