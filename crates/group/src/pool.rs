@@ -44,6 +44,15 @@ pub struct PoolSettings {
     pub groups: Vec<String>,
 }
 
+/// Memory that the pooled groups do without.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct Loan {
+    /// By how much their limits were lowered.
+    pub granted: u64,
+    /// The part of that which they have freed so far.
+    pub available: u64,
+}
+
 /// The memory pool of one node.
 #[derive(Default)]
 pub struct Pool(Mutex<Allocation>);
@@ -58,6 +67,11 @@ impl Pool {
     #[must_use]
     pub fn contains(&self, name: &str) -> bool {
         self.lock().contains(name)
+    }
+
+    /// Lends memory to the node's connections, in place of the last loan. Each group keeps its minimum.
+    pub fn lend(&self, bytes: u64) -> Loan {
+        self.lock().lend(bytes)
     }
 
     /// Moves memory between the groups, and keeps the predictions of all groups up to date, until it is dropped.
@@ -83,8 +97,9 @@ impl Pool {
 #[derive(Default)]
 pub(crate) struct Allocation {
     settings: PoolSettings,
-    /// The size of the pool.
+    /// The size of the pool, and the part of it that is lent.
     bytes: u64,
+    lent: u64,
     pooled: Vec<PooledGroup>,
     fixed: Vec<Arc<Group>>,
     wake: Arc<Notify>,
@@ -132,14 +147,42 @@ impl Allocation {
         for PooledGroup { group, share, .. } in &mut self.pooled {
             share.minimum =
                 bytes_for_largest_entry(&group.settings()).max(self.bytes / count / MINIMUM_DIVISOR);
-            share.used = group.sizes().bytes();
             if count > 1 {
                 group.insert_meter().listen(&self.wake);
             }
         }
-        let bytes = self.bytes;
+        self.fit(self.lent.min(self.max_loan()));
+    }
+
+    fn lend(&mut self, bytes: u64) -> Loan {
+        let granted = bytes.min(self.max_loan());
+        if granted != self.lent {
+            self.fit(granted);
+        }
+        let claimed = self.pooled.iter().map(PooledGroup::claim).sum::<u64>() + self.over_budgets();
+        Loan { granted, available: self.bytes.saturating_sub(claimed).min(granted) }
+    }
+
+    /// Without pooled groups, the connections already have all that the budgets leave.
+    fn max_loan(&self) -> u64 {
+        let minimums = self.pooled.iter().map(|pooled| pooled.share.minimum).sum();
+        if self.pooled.is_empty() { 0 } else { self.bytes.saturating_sub(minimums) }
+    }
+
+    /// Divides what this loan leaves of the pool.
+    fn fit(&mut self, lent: u64) {
+        self.lent = lent;
+        for PooledGroup { group, share, .. } in &mut self.pooled {
+            share.used = group.sizes().bytes();
+        }
+        let bytes = self.bytes - lent;
         shares::fit(&mut self.shares(), bytes);
         self.apply();
+    }
+
+    /// What the groups with a budget have yet to free after it was lowered.
+    fn over_budgets(&self) -> u64 {
+        self.fixed.iter().map(|group| group.sizes().bytes().saturating_sub(group.settings().max_bytes)).sum()
     }
 
     fn balance(&mut self, elapsed: Duration) {
@@ -172,10 +215,8 @@ impl Allocation {
         for pooled in self.pooled.iter().filter(|pooled| pooled.limit() > pooled.share.target) {
             pooled.group.set_max_bytes(pooled.share.target);
         }
-        let over_budget =
-            |group: &Arc<Group>| group.sizes().bytes().saturating_sub(group.settings().max_bytes);
         let claims: Vec<u64> = self.pooled.iter().map(PooledGroup::claim).collect();
-        let claimed = claims.iter().sum::<u64>() + self.fixed.iter().map(over_budget).sum::<u64>();
+        let claimed = claims.iter().sum::<u64>() + self.over_budgets() + self.lent;
         let mut free = self.bytes.saturating_sub(claimed);
         for (pooled, claim) in self.pooled.iter().zip(claims) {
             let limit = pooled.share.target.min(claim + free);

@@ -14,6 +14,7 @@
 //! * [`join`]: gossip-based discovery and leader election (`--join`).
 //! * [`cluster`]: the server for calls between members. [`peers`]: the client. [`mod@wire`]: message conversion.
 //! * [`mod@clock`]: a clock that keeps running during suspend. [`memory`]: limits and budgets.
+//! * `pool_loan`: moves memory between the pooled groups and the connections.
 //! * [`metrics`]: the member's counters. [`group_metrics`]: values read from its groups at scrape time.
 //! * [`replicas`]: the report on its key-value groups.
 //! * `first_lease` and `key_value_readiness`: delay readiness until the node holds a read lease and its key-value
@@ -40,6 +41,7 @@ pub mod memory;
 pub mod metrics;
 pub mod parts;
 pub mod peers;
+mod pool_loan;
 pub mod program;
 pub mod replicas;
 pub mod wire;

@@ -23,6 +23,7 @@ use crate::membership::{Install, Membership, ThisProcess};
 use crate::memory::Memory;
 use crate::metrics::MemberMetrics;
 use crate::peers::{PeerVersion, TonicPeers};
+use crate::pool_loan;
 use crate::program::Program;
 use groupcache_ports::accepting::Acceptor;
 use groupcache_ports::connection_budget::ConnectionBudget;
@@ -131,6 +132,7 @@ pub(crate) fn build(
     groups.roles().set_machine(&config.machine);
     let outgoing = Outgoing::new(config.memory.in_flight_share());
     let connections = outgoing.connections().clone();
+    background.spawn(pool_loan::adjust_forever(Arc::clone(groups.pool()), connections.clone()));
     let install =
         installer(Arc::clone(&groups), Arc::clone(&peers), Arc::clone(&program), config.memory, connections);
     // A static membership comes from this node's own flags and is not signed.

@@ -16,10 +16,16 @@ const PEER_OVERDRAFT_DIVISOR: usize = 8;
 /// Empty buffers may take 1/8 of the budget.
 const SPARE_DIVISOR: usize = 8;
 
+/// Connections ask for a loan when they leave less than 1/4 of the budget's own memory to calls.
+const HEADROOM_DIVISOR: usize = 4;
+
+/// Loans change in steps of this size, because each change resizes caches.
+const LOAN_STEP_BYTES: usize = 4 << 20;
+
 /// What memory is used for, which decides how much of it is available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
-    /// The connection of an application.
+    /// The connection of an application, and what lasts as long: its open streams and tracked keys.
     Client,
     /// The connection of another node, or of the operator.
     Peer,
@@ -37,17 +43,21 @@ pub struct ConnectionBudget(Arc<Counters>);
 
 #[derive(Debug, Default)]
 struct Counters {
+    /// The limit without the loan.
     limit: AtomicUsize,
+    loan: AtomicUsize,
     connections: AtomicUsize,
     calls: AtomicUsize,
     output: AtomicUsize,
     spare: AtomicUsize,
     shortage: Notify,
+    loan_needed: Notify,
 }
 
 impl ConnectionBudget {
     /// A budget that refuses nothing until it is given a limit.
-    pub(crate) fn unlimited() -> Self {
+    #[must_use]
+    pub fn unlimited() -> Self {
         ConnectionBudget(Arc::new(Counters { limit: AtomicUsize::new(usize::MAX), ..Counters::default() }))
     }
 
@@ -59,10 +69,30 @@ impl ConnectionBudget {
         }
     }
 
-    /// The limit, in bytes.
+    /// The limit in bytes, with the loan.
     #[must_use]
     pub fn limit(&self) -> usize {
-        self.0.limit.load(Ordering::Relaxed)
+        self.0.limit.load(Ordering::Relaxed).saturating_add(self.loan())
+    }
+
+    /// The memory that the budget should borrow from the caches. Only connections raise it, not a backlog of calls.
+    #[must_use]
+    pub fn wanted_loan(&self) -> usize {
+        let own = self.0.limit.load(Ordering::Relaxed);
+        let connections = self.used_for(Purpose::Client);
+        let needed = connections + connections / (RESERVE_DIVISOR - 1) + own / HEADROOM_DIVISOR;
+        let in_use = self.taken().saturating_sub(own).min(self.loan());
+        needed.saturating_sub(own).next_multiple_of(LOAN_STEP_BYTES).max(in_use)
+    }
+
+    /// Adds memory that the caches have freed to the limit, in place of the last loan.
+    pub fn set_loan(&self, bytes: usize) {
+        self.0.loan.store(bytes, Ordering::Relaxed);
+    }
+
+    /// Waits until the loan may be too small.
+    pub async fn loan_needed(&self) {
+        self.0.loan_needed.notified().await;
     }
 
     /// The bytes that count against the limit.
@@ -105,6 +135,10 @@ impl ConnectionBudget {
     /// Waits until a connection or a call is refused.
     pub(crate) async fn shortage(&self) {
         self.0.shortage.notified().await;
+    }
+
+    fn loan(&self) -> usize {
+        self.0.loan.load(Ordering::Relaxed)
     }
 
     fn free(&self) -> usize {
@@ -150,10 +184,28 @@ impl Charge {
         &self.budget
     }
 
+    /// Its size.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.bytes
+    }
+
+    /// Counts the same bytes for another purpose.
+    pub(crate) fn set_purpose(&mut self, purpose: Purpose) {
+        if purpose != self.purpose {
+            let mut moved = self.budget.charge(purpose);
+            moved.resize(self.bytes);
+            *self = moved;
+        }
+    }
+
     /// Changes the size, even beyond the limit: for memory that is already in use.
     pub fn resize(&mut self, bytes: usize) {
         if bytes > self.bytes {
             self.budget.counter(self.purpose).fetch_add(bytes - self.bytes, Ordering::Relaxed);
+            if self.purpose == Purpose::Client && self.budget.wanted_loan() > self.budget.loan() {
+                self.budget.0.loan_needed.notify_one();
+            }
         } else if bytes < self.bytes {
             self.budget.counter(self.purpose).fetch_sub(self.bytes - bytes, Ordering::Relaxed);
         }
@@ -221,5 +273,23 @@ mod tests {
         let mut streams = [Purpose::Call; 2].map(|purpose| budget.charge(purpose));
         let started = streams.each_mut().map(|stream| (0..100).find(|calls| !stream.admits_after(*calls)));
         assert_eq!(started, [Some(50), Some(1)]);
+    }
+
+    #[test]
+    fn connections_borrow_memory_and_return_it_when_no_call_uses_it() {
+        let budget = ConnectionBudget::unlimited();
+        budget.set_limit(16 << 20);
+        let backlog = budget.try_charge(Purpose::Call, 16 << 20).unwrap();
+        assert_eq!(budget.wanted_loan(), 0);
+        drop(backlog);
+        let connect = |_| {
+            budget.set_loan(budget.wanted_loan());
+            budget.try_charge(Purpose::Client, 1 << 20).unwrap()
+        };
+        drop((0..200).map(connect).collect::<Vec<_>>());
+        let backlog = budget.try_charge(Purpose::Call, 17 << 20).unwrap();
+        assert_eq!(budget.wanted_loan(), 1 << 20);
+        drop(backlog);
+        assert_eq!(budget.wanted_loan(), 0);
     }
 }

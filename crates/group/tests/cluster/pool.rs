@@ -138,3 +138,17 @@ async fn a_new_configuration_keeps_what_fits() {
         assert!(node.group("a").sizes().bytes() > (MEMORY - left) * 9 / 10);
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn lent_memory_is_available_once_it_is_free_and_never_comes_from_a_budget() {
+    let node = Node::start(&[("pooled", None), ("fixed", Some(MEMORY / 2))]);
+    node.get_all("pooled", 0..400).await;
+    let loan = node.0.pool().lend(MEMORY);
+    assert_eq!(loan.granted, MEMORY / 2 * 7 / 8);
+    assert!(loan.available < MEMORY / 100, "{loan:?}");
+    sleep(Duration::from_secs(5)).await;
+    assert_eq!(node.0.pool().lend(MEMORY).available, loan.granted);
+    assert_eq!([node.limit("pooled"), node.limit("fixed")], [MEMORY / 16, MEMORY / 2]);
+    node.0.pool().lend(0);
+    assert_eq!(node.limit("pooled"), MEMORY / 2);
+}

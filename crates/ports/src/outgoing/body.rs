@@ -100,6 +100,9 @@ impl http_body::Body for TrackedBody {
         if polled.is_pending() {
             // An idle stream is not stalled. Pieces that are still being sent keep their own reference.
             self.progress = None;
+            if let Some(call) = &mut self.call {
+                call.stays_open();
+            }
         }
         let frame = match ready!(polled) {
             Some(Ok(frame)) => frame,

@@ -24,10 +24,15 @@ const FREE_CALLS: usize = 2;
 pub(crate) struct RunningCall {
     unsent: UnsentResponses,
     reservation: Reserved,
-    _charge: Charge,
+    charge: Charge,
 }
 
 impl RunningCall {
+    /// Counts a stream as a part of its connection. Idle streams are no backlog, and must not slow down the busy ones.
+    pub(super) fn stays_open(&mut self) {
+        self.charge.set_purpose(Purpose::Client);
+    }
+
     /// The progress of the small responses, if this call holds a reservation that others may need.
     pub(super) fn answer(&self) -> Option<Arc<SendProgress>> {
         (!self.reservation.is_empty()).then(|| self.unsent.small_progress())
@@ -85,8 +90,7 @@ impl UnsentResponses {
     pub(crate) fn begin_call(&self) -> Option<RunningCall> {
         let charge = self.budget().try_charge(Purpose::Call, CALL_BYTES as usize)?;
         let before = self.shared.running.fetch_add(1, Ordering::Relaxed);
-        let mut call =
-            RunningCall { unsent: self.clone(), reservation: Reserved::default(), _charge: charge };
+        let mut call = RunningCall { unsent: self.clone(), reservation: Reserved::default(), charge };
         let fits = before < FREE_CALLS
             || (!self.budget().is_low()
                 && self.shared.outgoing.running.grow(&mut call.reservation, CALL_BYTES));
