@@ -11,6 +11,7 @@
 //! * [`serving`]: the service of each connection. [`deadlines`]: enforces request deadlines.
 //! * `http1_connection`: serves HTTP/1.1 cache hits without hyper, using [`http1_messages`].
 //! * `http2_connection`: serves HTTP/2, with `write_coalescing`. `call_tasks`: the executor for its calls.
+//! * `unread_input`: charges for the input of paused HTTP/2 streams.
 //! * [`outgoing`]: the memory budget for responses; disconnects clients that do not read.
 //! * [`frames`]: length-prefixed messages without HTTP. `preface`: protocol detection.
 //! * [`byte_budget`]: bounds the bytes in flight. [`metrics`]: counts connections.
@@ -42,4 +43,5 @@ mod send_buffer;
 pub mod serving;
 pub mod shared_port;
 pub mod spare_buffers;
+mod unread_input;
 mod write_coalescing;

@@ -28,6 +28,7 @@ use crate::poll_on_wake::poll_on_wake;
 use crate::preface::{self, PeekedStream, Protocol};
 use crate::refusal;
 use crate::serving::{ConnectionService, Endpoints, FramedCalls, LastUse, MAX_HEAD_BYTES, Served};
+use crate::unread_input::{UnreadInput, WINDOW_BYTES};
 use crate::write_coalescing::CoalescingStream;
 
 /// How long a new connection may take to open and to send the bytes that identify its protocol.
@@ -143,6 +144,7 @@ fn http_service(connection: Connection, port: &OpenPort) -> ConnectionService {
     let tasks = CallTasks::new(connection.unsent.clone());
     ConnectionService::new(Served {
         endpoints: port.endpoints.clone(),
+        input: UnreadInput::new(port.outgoing.connections()),
         connection,
         last_use: LastUse::now(),
         tasks,
@@ -177,9 +179,9 @@ async fn serve_http1(stream: PeekedStream, service: ConnectionService, port: &Op
 }
 
 async fn serve_http2(stream: PeekedStream, service: ConnectionService, port: &OpenPort) {
-    let Served { connection, tasks, .. } = service.served();
+    let Served { connection, tasks, input, .. } = service.served();
     let http = pin!({
-        let stream = CoalescingStream::new(stream, connection.unsent.clone());
+        let stream = CoalescingStream::new(stream, connection.unsent.clone(), Arc::clone(input));
         let mut http = http2::Builder::new(tasks.clone());
         limit_http2(&mut http, port.limits);
         let http = http.serve_connection(TokioIo::new(stream.clone()), service.clone());
@@ -199,6 +201,7 @@ fn limit_http2(http: &mut http2::Builder<CallTasks>, limits: Limits) {
     http.timer(TokioTimer::new())
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT)
+        .initial_connection_window_size(WINDOW_BYTES)
         .max_concurrent_streams(limits.max_streams)
         .max_pending_accept_reset_streams(MAX_UNSTARTED_RESETS.max(limits.max_streams) as usize)
         .max_header_list_size(MAX_HEAD_BYTES)

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use futures::future::{BoxFuture, Either};
 use http::header::CONNECTION;
 use http::{Extensions, HeaderMap, HeaderValue, Request, Response, Version};
-use http_body::{Frame, SizeHint};
+use http_body::{Body as _, Frame, SizeHint};
 use http_body_util::Either as EitherBody;
 use hyper::body::Incoming;
 use hyper::service::Service;
@@ -29,6 +29,7 @@ use crate::http2_connection::MESSAGE_TIMEOUT;
 use crate::io::BoxedIo;
 use crate::outgoing::calls::RunningCall;
 use crate::peeked_body::PeekedBody;
+use crate::unread_input::UnreadInput;
 
 /// Maximum size of a request head.
 pub(super) const MAX_HEAD_BYTES: u32 = 16 << 10;
@@ -149,6 +150,7 @@ pub(super) struct Served {
     pub(super) connection: Connection,
     pub(super) last_use: LastUse,
     pub(super) tasks: CallTasks,
+    pub(super) input: Arc<UnreadInput>,
 }
 
 /// An error rejects the request.
@@ -177,9 +179,11 @@ impl Service<Request<Incoming>> for ConnectionService {
                 Either::Right(Box::pin(self.clone().answer_when_complete(hits.clone(), request, arrived)))
             }
             _ => match self.begin_call() {
-                Ok(call) => {
-                    Either::Right(Box::pin(self.clone().route(request.map(Body::new), arrived, Some(call))))
-                }
+                Ok(call) => Either::Right(Box::pin(self.clone().route(
+                    self.track_input(request),
+                    arrived,
+                    Some(call),
+                ))),
                 Err(_) if is_http1 => Either::Left(ready(Ok(self.exhausted(request.headers())))),
                 Err(refused) => {
                     self.0.tasks.start_next_here();
@@ -246,14 +250,24 @@ impl ConnectionService {
             return self.hit(hit);
         }
         let call = self.begin_call()?;
+        let request = self.track_input(request);
         self.0.tasks.leave().await;
-        Box::pin(self.route(request.map(Body::new), arrived, Some(call))).await
+        Box::pin(self.route(request, arrived, Some(call))).await
     }
 
     /// Starts a call that needs memory, or rejects it. HTTP/2 clients know that a `REFUSED_STREAM` call never started,
     /// and retry it.
     fn begin_call(&self) -> Result<RunningCall, h2::Error> {
         self.0.connection.unsent.begin_call().ok_or_else(|| h2::Reason::REFUSED_STREAM.into())
+    }
+
+    /// Charges for the input that HTTP/2 reads ahead for this request.
+    fn track_input(&self, request: Request<PeekedBody>) -> Request<Body> {
+        let request = request.map(Body::new);
+        if request.version() < Version::HTTP_2 || request.body().is_end_stream() {
+            return request;
+        }
+        request.map(|body| self.0.input.track(body))
     }
 
     /// The response to a hit. It counts against the budget if the client has not read earlier responses.

@@ -8,12 +8,15 @@ use std::mem;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll, ready};
+use std::time::Duration;
 
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
+use tokio::time::{Instant, Sleep, sleep};
 
 use crate::outgoing::calls::HeldAnswer;
 use crate::outgoing::{SMALL_BYTES, UnsentResponses};
+use crate::unread_input::UnreadInput;
 
 /// Maximum bytes to buffer. Beyond that, writes wait until the kernel accepts the data.
 const MAX_BYTES: usize = 16 << 10;
@@ -25,12 +28,22 @@ const LOW_BUDGET_READ_BYTES: usize = 2 << 10;
 /// Buffer capacity that a connection retains for later responses.
 const KEPT_BYTES: usize = 2 << 10;
 
+/// How often a connection with too much unread input checks whether it may read again.
+const PAUSE: Duration = Duration::from_millis(20);
+
+/// How long it may stay paused. Its calls may be waiting for a window update that is behind that input.
+const MAX_PAUSE: Duration = Duration::from_secs(2);
+
 /// A stream that buffers small writes until [`CoalescingStream::poll_send`]. Cheap to clone; clones share it.
 pub(super) struct CoalescingStream<S>(Arc<Mutex<Inner<S>>>);
 
 struct Inner<S> {
     stream: S,
     responses: UnsentResponses,
+    input: Arc<UnreadInput>,
+    pause: Option<Pause>,
+    /// The bytes read since the last [`CoalescingStream::poll_send`]. By the next one, their calls have started.
+    read_ahead: usize,
     /// Set while the socket is full because the client is not reading.
     held: Option<HeldAnswer>,
     unsent: Vec<u8>,
@@ -43,6 +56,11 @@ struct Inner<S> {
     answers_first: bool,
 }
 
+struct Pause {
+    since: Instant,
+    timer: Pin<Box<Sleep>>,
+}
+
 impl<S> Clone for CoalescingStream<S> {
     fn clone(&self) -> Self {
         CoalescingStream(Arc::clone(&self.0))
@@ -51,9 +69,19 @@ impl<S> Clone for CoalescingStream<S> {
 
 impl<S: AsyncWrite + Unpin> CoalescingStream<S> {
     /// The stream of a connection with these responses.
-    pub(super) fn new(stream: S, responses: UnsentResponses) -> Self {
-        let (held, unsent, is_unflushed, has_read, answers_first) = Default::default();
-        let inner = Inner { stream, responses, held, unsent, is_unflushed, has_read, answers_first };
+    pub(super) fn new(stream: S, responses: UnsentResponses, input: Arc<UnreadInput>) -> Self {
+        let inner = Inner {
+            stream,
+            responses,
+            input,
+            pause: None,
+            held: None,
+            unsent: Vec::new(),
+            is_unflushed: false,
+            has_read: false,
+            read_ahead: 0,
+            answers_first: false,
+        };
         CoalescingStream(Arc::new(Mutex::new(inner)))
     }
 
@@ -66,11 +94,30 @@ impl<S: AsyncWrite + Unpin> CoalescingStream<S> {
     pub(super) fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut inner = self.0.lock();
         inner.answers_first = false;
+        let read_ahead = mem::take(&mut inner.read_ahead);
+        inner.input.note_received(read_ahead);
         ready!(inner.poll_write_buffered(cx))?;
         if inner.is_unflushed {
             ready!(Pin::new(&mut inner.stream).poll_flush(cx))?;
             inner.is_unflushed = false;
         }
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<S> Inner<S> {
+    /// Waits until there is memory for more input.
+    fn poll_may_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        while self.input.is_full() {
+            let now = Instant::now();
+            let pause = self.pause.get_or_insert_with(|| Pause { since: now, timer: Box::pin(sleep(PAUSE)) });
+            if now >= pause.since + MAX_PAUSE {
+                return Poll::Ready(Err(io::ErrorKind::OutOfMemory.into()));
+            }
+            ready!(pause.timer.as_mut().poll(cx));
+            pause.timer.as_mut().reset(now + PAUSE);
+        }
+        self.pause = None;
         Poll::Ready(Ok(()))
     }
 }
@@ -108,6 +155,7 @@ impl<S: AsyncRead + Unpin> AsyncRead for CoalescingStream<S> {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
+        ready!(inner.poll_may_read(cx))?;
         let polled = if inner.responses.is_call_budget_low() {
             let mut chunk =
                 ReadBuf::new(buf.initialize_unfilled_to(buf.remaining().min(LOW_BUDGET_READ_BYTES)));
@@ -119,7 +167,9 @@ impl<S: AsyncRead + Unpin> AsyncRead for CoalescingStream<S> {
         } else {
             Pin::new(&mut inner.stream).poll_read(cx, buf)
         };
-        inner.has_read |= buf.filled().len() > before;
+        let read = buf.filled().len() - before;
+        inner.has_read |= read > 0;
+        inner.read_ahead += read;
         polled
     }
 }
