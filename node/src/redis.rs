@@ -97,7 +97,9 @@ impl RedisServer {
     pub fn new(calls: Calls, chosen: DatabaseGroups, outgoing: Outgoing, memory_limit: u64) -> Self {
         let part = |divisor: u64| usize::try_from(memory_limit / divisor).unwrap_or(usize::MAX);
         let database = Database::new(Arc::clone(calls.groups()), chosen);
-        let tracker = Arc::new(Tracker::new(calls.clone(), database.clone(), part(TRACKING_DIVISOR)));
+        let budget = outgoing.connections().clone();
+        let tracker =
+            Arc::new(Tracker::new(calls.clone(), database.clone(), part(TRACKING_DIVISOR), budget.clone()));
         let max_transaction_bytes = part(TRANSACTION_DIVISOR).max(MAX_COMMAND_BYTES);
         RedisServer {
             calls,
@@ -106,8 +108,8 @@ impl RedisServer {
             tracker,
             suspensions: Suspensions::new(),
             max_transaction_bytes,
-            scripts: Arc::new(ScriptCache::new(part(SCRIPTS_DIVISOR))),
-            slow_runs: SlowRuns::new(memory_limit),
+            scripts: Arc::new(ScriptCache::new(part(SCRIPTS_DIVISOR), &budget)),
+            slow_runs: SlowRuns::new(memory_limit, budget),
             statistics: Arc::new(Statistics::new()),
         }
     }

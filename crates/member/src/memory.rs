@@ -20,6 +20,11 @@ const PROCESS_BYTES: u64 = 6 << 20;
 /// The memory of a worker thread: its stack, and the free blocks that the allocator keeps for it.
 const WORKER_BYTES: u64 = 384 << 10;
 
+/// The hit ratio predictor of a group takes about 1/32 of the group's memory, within these bounds.
+const PREDICTOR_DIVISOR: u64 = 32;
+const MIN_PREDICTOR_BYTES: u64 = 64 << 10;
+const MAX_PREDICTOR_BYTES: u64 = 1 << 20;
+
 /// However much the groups take, connections get 1/16 of the limit, and at least this much.
 const MIN_CONNECTIONS_DIVISOR: u64 = 16;
 const MIN_CONNECTIONS_BYTES: u64 = 8 << 20;
@@ -76,10 +81,16 @@ impl Memory {
         self.in_flight / 4
     }
 
-    /// The budget for connections and their calls: what is left beside `group_bytes` and the worker threads.
+    /// The budget for connections and their calls: what is left beside the worker threads, and groups that may each
+    /// grow to one of these sizes.
     #[must_use]
-    pub fn connections(&self, group_bytes: u64, workers: usize) -> u64 {
-        let process = PROCESS_BYTES + WORKER_BYTES * workers as u64;
+    pub fn connections(&self, groups: &[u64], workers: usize) -> u64 {
+        let group_bytes = groups.iter().copied().fold(0, u64::saturating_add);
+        let predictor =
+            |bytes: &u64| (bytes / PREDICTOR_DIVISOR).clamp(MIN_PREDICTOR_BYTES, MAX_PREDICTOR_BYTES);
+        let most = self.groups / PREDICTOR_DIVISOR + MIN_PREDICTOR_BYTES * groups.len() as u64;
+        let predictors = groups.iter().map(predictor).sum::<u64>().min(most);
+        let process = PROCESS_BYTES + WORKER_BYTES * workers as u64 + predictors;
         let left = self.limit.saturating_sub(group_bytes.min(self.groups) + self.in_flight + process);
         left.max(self.limit / MIN_CONNECTIONS_DIVISOR).max(MIN_CONNECTIONS_BYTES)
     }
@@ -214,8 +225,9 @@ mod tests {
     #[test]
     fn connections_get_what_the_groups_leave() {
         let memory = Memory::of(Some(256 << 20), None, None, 85);
-        assert_eq!([16, 179, 217].map(|groups| memory.connections(groups << 20, 8) >> 20), [199, 36, 16]);
-        assert_eq!(memory.connections(179 << 20, 32) >> 20, 27);
+        assert_eq!([16, 179, 217].map(|groups| memory.connections(&[groups << 20], 8) >> 20), [198, 35, 16]);
+        assert_eq!(memory.connections(&[179 << 20], 32) >> 20, 26);
+        assert_eq!(memory.connections(&[32 << 20; 5], 8) >> 20, 50);
     }
 
     /// Catches: a configured limit that hides a lower one, at which the process is killed.

@@ -4,7 +4,7 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use groupcache_group::group::NearCache;
+use groupcache_group::group::{NearCache, Settings};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::Leases;
 use groupcache_tls::reloader::Reloader;
@@ -174,20 +174,21 @@ fn installer(
     connections: ConnectionBudget,
 ) -> Install {
     let workers = Handle::current().metrics().num_workers();
-    connections.set_limit(memory.connections(memory.groups, workers));
+    connections.set_limit(memory.connections(&[memory.groups], workers));
     Box::new(move |configuration, view| {
         peers.agreement().set_membership(&view, &configuration);
         let bounds = (configuration.staleness_bound, configuration.longest_bound);
         groups.pool().prepare(configuration.pool.clone());
         groups.set_policies(configuration.policies.clone());
-        let has_pooled_groups = !configuration.pool.groups.is_empty();
         let lends =
             configuration.policies.iter().any(|(_, policies)| policies.near_cache == NearCache::Leased);
         let configured = program.configure(configuration, &view);
         groups.leases().set_bounds(bounds.0, bounds.1);
-        let budgets = configured.iter().map(|(group, _)| group.max_bytes).fold(0, u64::saturating_add);
-        let group_bytes = if has_pooled_groups { memory.groups } else { budgets };
-        let rest = memory.connections(group_bytes, workers);
+        let max_size = |group: &Settings| {
+            if groups.pool().contains(&group.name) { memory.groups } else { group.max_bytes }
+        };
+        let sizes: Vec<u64> = configured.iter().map(|(group, _)| max_size(group)).collect();
+        let rest = memory.connections(&sizes, workers);
         let lending_bytes = if lends { memory.lending(rest) } else { 0 };
         groups.lender().set_budget(lending_bytes);
         connections.set_limit(rest - lending_bytes);

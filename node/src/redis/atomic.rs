@@ -8,6 +8,7 @@ use std::sync::Arc;
 
 use groupcache_group::group::{GetError, Update};
 use groupcache_group::value::Entry;
+use groupcache_ports::connection_budget::{ConnectionBudget, Purpose};
 use groupcache_ports::deadlines;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
@@ -27,14 +28,15 @@ const MAX_MEMORY: u64 = 16 << 20;
 #[derive(Clone, Debug)]
 pub(super) struct SlowRuns {
     turn: Arc<Semaphore>,
+    budget: ConnectionBudget,
     /// The memory limit of a script.
     pub(super) script_memory: usize,
 }
 
 impl SlowRuns {
-    pub(super) fn new(memory_limit: u64) -> Self {
+    pub(super) fn new(memory_limit: u64, budget: ConnectionBudget) -> Self {
         let script_memory = (memory_limit / MEMORY_DIVISOR).clamp(MIN_MEMORY, MAX_MEMORY) as usize;
-        SlowRuns { turn: Arc::new(Semaphore::new(1)), script_memory }
+        SlowRuns { turn: Arc::new(Semaphore::new(1)), budget, script_memory }
     }
 
     /// Runs `work` on a thread for blocking work.
@@ -45,9 +47,12 @@ impl SlowRuns {
     ) -> CallResult {
         let turn = timeout_at(deadline, Arc::clone(&self.turn).acquire_owned()).await;
         let turn = turn.ok().filter(|_| Instant::now() < deadline).ok_or(GetError::DeadlineExceeded)?;
+        let mut charge = self.budget.charge(Purpose::Call);
+        charge.resize(self.script_memory);
         let work = move || {
             // Held by the thread, which goes on if the client leaves.
             let _turn = turn;
+            let _charge = charge;
             work()
         };
         let result = tokio::task::spawn_blocking(work).await;

@@ -3,6 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 
 use bytes::Bytes;
+use groupcache_ports::connection_budget::{Charge, ConnectionBudget, Purpose};
 use parking_lot::Mutex;
 
 /// The memory of a script in addition to its text.
@@ -15,16 +16,26 @@ pub(super) struct ScriptCache {
     state: Mutex<Scripts>,
 }
 
-#[derive(Debug, Default)]
+#[derive(Debug)]
 struct Scripts {
     by_hash: HashMap<Bytes, Bytes>,
     oldest_first: VecDeque<Bytes>,
-    bytes: usize,
+    charge: Charge,
+}
+
+impl Scripts {
+    fn new(budget: &ConnectionBudget) -> Self {
+        Scripts {
+            by_hash: HashMap::new(),
+            oldest_first: VecDeque::new(),
+            charge: budget.charge(Purpose::Client),
+        }
+    }
 }
 
 impl ScriptCache {
-    pub(super) fn new(max_bytes: usize) -> Self {
-        ScriptCache { max_bytes, state: Mutex::default() }
+    pub(super) fn new(max_bytes: usize, budget: &ConnectionBudget) -> Self {
+        ScriptCache { max_bytes, state: Mutex::new(Scripts::new(budget)) }
     }
 
     /// Returns the script's hash.
@@ -34,12 +45,13 @@ impl ScriptCache {
         if state.by_hash.contains_key(&hash) {
             return hash;
         }
-        state.bytes += script.len() + SCRIPT_OVERHEAD;
-        while state.bytes > self.max_bytes
+        let mut bytes = state.charge.bytes() + script.len() + SCRIPT_OVERHEAD;
+        while bytes > self.max_bytes
             && let Some(oldest) = state.oldest_first.pop_front()
         {
-            state.bytes -= state.by_hash.remove(&oldest).map_or(0, |script| script.len() + SCRIPT_OVERHEAD);
+            bytes -= state.by_hash.remove(&oldest).map_or(0, |script| script.len() + SCRIPT_OVERHEAD);
         }
+        state.charge.resize(bytes);
         state.by_hash.insert(hash.clone(), Bytes::copy_from_slice(script));
         state.oldest_first.push_back(hash.clone());
         hash
@@ -56,7 +68,8 @@ impl ScriptCache {
     }
 
     pub(super) fn clear(&self) {
-        *self.state.lock() = Scripts::default();
+        let mut state = self.state.lock();
+        *state = Scripts::new(state.charge.budget());
     }
 }
 
@@ -66,9 +79,11 @@ mod tests {
 
     #[test]
     fn the_oldest_scripts_make_room() {
-        let cache = ScriptCache::new(2 * (SCRIPT_OVERHEAD + 1));
+        let budget = ConnectionBudget::unlimited();
+        let cache = ScriptCache::new(2 * (SCRIPT_OVERHEAD + 1), &budget);
         let hashes = [b"a", b"b", b"b", b"c"].map(|script| cache.insert(script));
         let found = hashes.map(|hash| cache.get(&hash.to_ascii_uppercase()));
         assert_eq!(found, [None, Some("b".into()), Some("b".into()), Some("c".into())]);
+        assert_eq!(budget.taken(), 2 * (SCRIPT_OVERHEAD + 1));
     }
 }

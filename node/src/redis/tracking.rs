@@ -18,6 +18,7 @@ use groupcache_group::groups::Groups;
 use groupcache_group::peer::PurgeTarget;
 use groupcache_group::purges::Purge;
 use groupcache_group::roles::Listening;
+use groupcache_ports::connection_budget::ConnectionBudget;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::sync::broadcast::Receiver;
@@ -46,6 +47,7 @@ const SCOPE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Tracker {
     calls: Calls,
     database: Database,
+    budget: ConnectionBudget,
     state: Mutex<TrackerState>,
     /// Notified when a key expires before all others, or a write of a NOLOOP client has ended.
     wake: Notify,
@@ -61,15 +63,15 @@ struct TrackerState {
 }
 
 impl Tracker {
-    /// Tracks keys in at most `max_bytes` of memory.
-    pub(super) fn new(calls: Calls, database: Database, max_bytes: usize) -> Self {
+    /// Tracks keys in at most `max_bytes` of the budget.
+    pub(super) fn new(calls: Calls, database: Database, max_bytes: usize, budget: ConnectionBudget) -> Self {
         let state = TrackerState {
-            keys: TrackedKeys::new(max_bytes),
+            keys: TrackedKeys::new(max_bytes, &budget),
             clients: HashMap::new(),
             next_id: 0,
             own_writes: Vec::new(),
         };
-        Tracker { calls, database, state: Mutex::new(state), wake: Notify::new() }
+        Tracker { calls, database, budget, state: Mutex::new(state), wake: Notify::new() }
     }
 
     /// Notifies clients of purges and expiries until dropped. `purges` must have been subscribed before the first
@@ -307,8 +309,14 @@ impl Tracking {
         let reader = Readers(1 << (0..u64::BITS).min_by_key(sharing).unwrap_or_default());
         let id = state.next_id;
         state.next_id += 1;
-        let client =
-            Subscriber::new(tracker.calls.clone(), tracker.database.clone(), caller, interest, reader);
+        let client = Subscriber::new(
+            tracker.calls.clone(),
+            tracker.database.clone(),
+            caller,
+            interest,
+            reader,
+            &tracker.budget,
+        );
         let wake = Arc::clone(&client.wake);
         state.clients.insert(id, client);
         drop(state);

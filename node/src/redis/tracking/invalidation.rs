@@ -30,6 +30,14 @@ impl Invalidation {
         }
     }
 
+    /// Its memory.
+    pub(super) fn bytes(&self) -> usize {
+        match self {
+            Invalidation::Keys { bytes, .. } => *bytes,
+            Invalidation::All => 0,
+        }
+    }
+
     pub(super) fn merge(&mut self, other: Invalidation) {
         match other {
             Invalidation::Keys { names, .. } => names.into_iter().for_each(|name| self.add(name)),

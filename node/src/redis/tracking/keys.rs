@@ -4,11 +4,15 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
+use groupcache_ports::connection_budget::{Charge, ConnectionBudget, Purpose};
 use groupcache_ring::hash::xxh64;
 use tokio::time::{Duration, Instant};
 
 /// The memory of a tracked key beyond its name: its share of the tables below.
 const KEY_BYTES: usize = 160;
+
+/// However short memory is, the table may have 1/16 of its limit.
+const SHORTAGE_DIVISOR: usize = 16;
 
 /// The expiry of a key that has none.
 const NEVER: u64 = u64::MAX;
@@ -66,7 +70,7 @@ impl TrackedKey {
 #[derive(Debug)]
 pub(super) struct TrackedKeys {
     max_bytes: usize,
-    bytes: usize,
+    charge: Charge,
     /// By the hash of the group and the name.
     keys: HashMap<u64, TrackedKey>,
     /// The same hashes, the oldest key first.
@@ -80,13 +84,13 @@ pub(super) struct TrackedKeys {
 }
 
 impl TrackedKeys {
-    pub(super) fn new(max_bytes: usize) -> Self {
+    pub(super) fn new(max_bytes: usize, budget: &ConnectionBudget) -> Self {
         let keys = HashMap::new();
         let by_age = BTreeMap::new();
         let by_expiry = BTreeSet::new();
         TrackedKeys {
             max_bytes,
-            bytes: 0,
+            charge: budget.charge(Purpose::Client),
             keys,
             by_age,
             by_expiry,
@@ -115,7 +119,7 @@ impl TrackedKeys {
         };
         self.by_age.insert(key.age, hash);
         self.next_age += 1;
-        self.bytes += KEY_BYTES + key.name.len();
+        self.charge.resize(self.charge.bytes() + KEY_BYTES + key.name.len());
         self.by_group.entry(Arc::clone(&key.group)).or_default().insert(hash);
         self.keys.insert(hash, key);
         replaced
@@ -158,9 +162,10 @@ impl TrackedKeys {
         self.by_group.remove(group).into_iter().flatten().filter_map(|hash| self.take(hash))
     }
 
-    /// Evicts the oldest key if the table exceeds its memory limit.
+    /// Evicts the oldest key if the table exceeds its memory limit, or connections need the memory.
     pub(super) fn pop_excess(&mut self) -> Option<UntrackedKey> {
-        if self.bytes <= self.max_bytes {
+        let divisor = if self.charge.budget().is_low() { SHORTAGE_DIVISOR } else { 1 };
+        if self.charge.bytes() <= self.max_bytes / divisor {
             return None;
         }
         let (_, hash) = self.by_age.first_key_value()?;
@@ -178,14 +183,17 @@ impl TrackedKeys {
 
     /// Removes all keys.
     pub(super) fn clear(&mut self) {
-        *self = TrackedKeys::new(self.max_bytes);
+        *self = TrackedKeys::new(self.max_bytes, self.charge.budget());
     }
 
     fn take(&mut self, hash: u64) -> Option<UntrackedKey> {
         let key = self.keys.remove(&hash)?;
         self.by_age.remove(&key.age);
         self.by_expiry.remove(&(key.expires, hash));
-        self.bytes -= KEY_BYTES + key.name.len();
+        self.charge.resize(self.charge.bytes() - KEY_BYTES - key.name.len());
+        if self.keys.len() < self.keys.capacity() / 4 {
+            self.keys.shrink_to(2 * self.keys.len());
+        }
         if let Some(hashes) = self.by_group.get_mut(&key.group) {
             hashes.remove(&hash);
             // Otherwise each group that once filled the table would keep that memory.
@@ -218,7 +226,7 @@ mod tests {
     /// Catches: memory for each client that reads a key, and a limit that forgets the keys that were just read.
     #[tokio::test]
     async fn the_oldest_keys_are_evicted_when_there_are_too_many() {
-        let mut keys = TrackedKeys::new(3 * (KEY_BYTES + 1));
+        let mut keys = TrackedKeys::new(3 * (KEY_BYTES + 1), &ConnectionBudget::unlimited());
         for name in ["a", "b", "c"] {
             assert_eq!((keys.note(&key(name), FIRST), keys.note(&key(name), SECOND)), (None, None));
         }
@@ -227,13 +235,13 @@ mod tests {
         assert_eq!((keys.pop_excess(), keys.pop_excess()), (untracked("a", 3), None));
         assert_eq!((keys.remove(&key("a")), keys.remove(&key("d"))), (Readers(0), SECOND));
         keys.clear();
-        assert_eq!((keys.bytes, keys.remove(&key("b"))), (0, Readers(0)));
+        assert_eq!((keys.charge.bytes(), keys.remove(&key("b"))), (0, Readers(0)));
     }
 
     /// Catches: one expiry entry per Get of a key, which would crowd out other keys.
     #[tokio::test(start_paused = true)]
     async fn a_key_that_is_read_often_expires_once() {
-        let mut keys = TrackedKeys::new(1 << 10);
+        let mut keys = TrackedKeys::new(1 << 10, &ConnectionBudget::unlimited());
         let start = Instant::now();
         keys.note(&key("a"), FIRST);
         for seconds in [3, 2, 4] {
@@ -243,18 +251,32 @@ mod tests {
         assert_eq!(keys.next_expiry(), Some(expiry));
         assert_eq!(keys.pop_expired(expiry - Duration::from_millis(1)), None);
         assert_eq!(keys.pop_expired(expiry), untracked("a", 1));
-        assert_eq!((keys.next_expiry(), keys.keys.len(), keys.by_age.len(), keys.bytes), (None, 0, 0, 0));
+        assert_eq!(
+            (keys.next_expiry(), keys.keys.len(), keys.by_age.len(), keys.charge.bytes()),
+            (None, 0, 0, 0)
+        );
     }
 
     /// Catches: a key that loses its readers to another one, which then get no message.
     #[tokio::test]
     async fn of_two_keys_with_the_same_hash_one_is_evicted() {
-        let mut keys = TrackedKeys::new(1 << 10);
+        let mut keys = TrackedKeys::new(1 << 10, &ConnectionBudget::unlimited());
         keys.note(&key("a"), FIRST);
         // No two short names have the same hash, so the first one is renamed.
         keys.keys.get_mut(&key("a").id()).unwrap().name = (*b"b").into();
         assert_eq!(keys.remove(&key("a")), Readers(0));
         assert_eq!(keys.note(&key("a"), SECOND), untracked("b", 1));
         assert_eq!(keys.remove(&key("a")), SECOND);
+    }
+
+    #[tokio::test]
+    async fn the_oldest_keys_make_way_for_connections() {
+        let budget = ConnectionBudget::unlimited();
+        budget.set_limit(1_000);
+        let mut keys = TrackedKeys::new(1_000, &budget);
+        keys.note(&key("a"), FIRST);
+        let _connections = budget.try_charge(Purpose::Client, 700).unwrap();
+        keys.note(&key("b"), FIRST);
+        assert_eq!((keys.pop_excess(), keys.pop_excess()), (untracked("a", 1), None));
     }
 }

@@ -6,6 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use groupcache_group::group::Group;
+use groupcache_ports::connection_budget::{Charge, ConnectionBudget, Purpose};
 use groupcache_settings::redis_port::RedisPort;
 use tokio::sync::Notify;
 
@@ -46,6 +47,8 @@ pub(super) struct Subscriber {
     /// The groups that it has read since it was last told to drop all keys.
     groups_read: BTreeSet<Arc<str>>,
     pending: Invalidation,
+    /// The memory of `pending`.
+    charge: Charge,
 }
 
 impl Scope {
@@ -62,6 +65,7 @@ impl Subscriber {
         caller: Option<Caller>,
         interest: Interest,
         reader: Readers,
+        budget: &ConnectionBudget,
     ) -> Self {
         Subscriber {
             scope: Scope::of(&calls, &database, caller),
@@ -73,6 +77,7 @@ impl Subscriber {
             interest,
             groups_read: BTreeSet::new(),
             pending: Invalidation::default(),
+            charge: budget.charge(Purpose::Output),
         }
     }
 
@@ -114,6 +119,9 @@ impl Subscriber {
     pub(super) fn invalidate_key(&mut self, key: &TrackedName) {
         if self.check_rights(&key.group) {
             self.pending.add(key.name.clone());
+            if !self.charge.try_resize(self.pending.bytes()) {
+                self.invalidate_all();
+            }
             self.wake.notify_one();
         }
     }
@@ -134,11 +142,13 @@ impl Subscriber {
 
     pub(super) fn invalidate_all(&mut self) {
         self.pending = Invalidation::All;
+        self.charge.resize(0);
         self.groups_read.clear();
         self.wake.notify_one();
     }
 
     pub(super) fn take_pending(&mut self) -> Invalidation {
+        self.charge.resize(0);
         mem::take(&mut self.pending)
     }
 
