@@ -5,6 +5,7 @@ const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const SETTINGS: u8 = 4;
 const PING: u8 = 6;
+const ACK: u8 = 1;
 const END_STREAM: u8 = 1;
 const END_HEADERS: u8 = 4;
 
@@ -14,6 +15,28 @@ pub const ALL_SENT: &[u8; 8] = b"all sent";
 /// All bytes of a client: `count` calls of a method of the cache, each with this message, and a ping.
 #[must_use]
 pub fn calls(method: &str, message: &[u8], count: u32) -> Vec<u8> {
+    client(method, message, count, END_STREAM)
+}
+
+/// All bytes of a client that sends one message on a stream, and leaves it open.
+#[must_use]
+pub fn open_stream(method: &str, message: &[u8]) -> Vec<u8> {
+    client(method, message, 1, 0)
+}
+
+/// What such a client may send once it has the node's settings: this message, until the window is nearly full.
+#[must_use]
+pub fn fill_window(message: &[u8]) -> Vec<u8> {
+    let more = frame(DATA, 0, 1, &with_prefix(message));
+    [frame(SETTINGS, ACK, 0, &[]), more.repeat(900_000 / more.len())].concat()
+}
+
+fn with_prefix(message: &[u8]) -> Vec<u8> {
+    let length = u32::try_from(message.len()).expect("a message is short").to_be_bytes();
+    [&[0], &length[..], message].concat()
+}
+
+fn client(method: &str, message: &[u8], count: u32, data_flags: u8) -> Vec<u8> {
     // POST, http and the names of further fields by their index in the table of RFC 7541.
     let headers = [
         &[0x83, 0x86, 0x04][..],
@@ -27,11 +50,10 @@ pub fn calls(method: &str, message: &[u8], count: u32) -> Vec<u8> {
         &with_length("trailers"),
     ]
     .concat();
-    let length = u32::try_from(message.len()).expect("a message is short").to_be_bytes();
-    let message = [&[0], &length[..], message].concat();
+    let message = with_prefix(message);
     let call = |n| {
         let stream = 2 * n + 1;
-        [frame(HEADERS, END_HEADERS, stream, &headers), frame(DATA, END_STREAM, stream, &message)].concat()
+        [frame(HEADERS, END_HEADERS, stream, &headers), frame(DATA, data_flags, stream, &message)].concat()
     };
     let start = [b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec(), frame(SETTINGS, 0, 0, &[])];
     let calls = start.into_iter().chain((0..count).map(call)).chain([frame(PING, 0, 0, ALL_SENT)]);

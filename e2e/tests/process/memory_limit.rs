@@ -17,7 +17,7 @@ use groupcache_e2e::redis::Connection;
 use groupcache_e2e::scenario::Scenario;
 use groupcache_e2e::sized::{self, SLOW_PREFIX};
 use groupcache_e2e::{http, http2, wait};
-use serde_json::json;
+use serde_json::{Value, json};
 
 const LIMIT_MIB: u64 = 256;
 /// 70% of the limit, the default of a CacheCluster.
@@ -49,9 +49,17 @@ struct LimitedNode {
 
 impl LimitedNode {
     fn start(scenario: &str, workers: usize) -> Result<Self> {
+        Self::with_group(
+            scenario,
+            workers,
+            &json!({"name": "g", "loader": "sized", "maxBytes": CACHE_BYTES.to_string()}),
+        )
+    }
+
+    fn with_group(scenario: &str, workers: usize, group: &Value) -> Result<Self> {
         let source = sized::start()?;
         let configuration = json!({
-            "groups": [{"name": "g", "loader": "sized", "maxBytes": CACHE_BYTES.to_string()}],
+            "groups": [group],
             "loaders": [{"name": "sized", "http": {"url": format!("http://{source}/{{key}}")}, "timeout": "30s"}],
         });
         let cgroup = MemoryCgroup::create(scenario, LIMIT_MIB << 20)?;
@@ -115,6 +123,62 @@ impl LimitedNode {
         };
         let pool: Result<Vec<_>> = (0..CONNECTIONS).map(connect).collect();
         self.survived("idle connections", pool).map(drop)
+    }
+
+    /// Connects gRPC clients, which try again while the cache makes room. Each is served once, and stays connected.
+    fn serve_grpc_clients(&mut self, clients: usize, request: &[u8]) -> Result<()> {
+        self.wait_until_recovered()?;
+        let connect = || self.connect_grpc(request);
+        let pool: Result<Vec<_>> =
+            (0..clients).map(|_| wait::until("a response", TIMEOUT, connect)).collect();
+        let _pool = self.survived("gRPC clients", pool)?;
+        let charged = self.node().metric("groupcache_connections_bytes")?;
+        ensure!(
+            charged > Some(clients as f64 * 40_000.0),
+            "connections were closed: {charged:?} bytes are charged"
+        );
+        Ok(())
+    }
+
+    /// Opens streams whose clients stop reading but keep sending, in all about the node's memory limit.
+    fn serve_paused_streams(&mut self) -> Result<()> {
+        self.wait_until_recovered()?;
+        let gets = |count| http2::batch("g", SMALL_KEY, count);
+        let connect = |_| self.connect_grpc(&http2::open_stream("Batch", &gets(1)));
+        let streams: Vec<TcpStream> = (0..280).map(connect).collect::<Result<_>>()?;
+        let input = http2::fill_window(&gets(64));
+        for mut stream in &streams {
+            stream.set_nonblocking(true)?;
+            // The node may have stopped reading.
+            stream.write_all(&input).ok();
+        }
+        self.survived("paused streams", Ok(()))
+    }
+
+    /// Connects, and waits for one value.
+    fn connect_grpc(&self, request: &[u8]) -> Result<TcpStream> {
+        let mut stream = TcpStream::connect(self.node().addresses()[0])?;
+        stream.set_read_timeout(Some(TIMEOUT))?;
+        stream.write_all(request)?;
+        stream.read_exact(&mut [0; SMALL_BYTES])?;
+        Ok(stream)
+    }
+
+    /// Overwrites large values, and fails unless their memory is reused.
+    fn overwrite_without_page_faults(&mut self) -> Result<()> {
+        let path = format!("/proc/{}/stat", self.nodes.nodes[0].process()?.id());
+        let faults = || -> Result<u64> {
+            Ok(fs::read_to_string(&path)?.split(' ').nth(9).context("no count of minor faults")?.parse()?)
+        };
+        let mut redis = Connection::open(self.node().redis(), TIMEOUT)?;
+        let value = "v".repeat(100_000);
+        let before = faults()?;
+        for _ in 0..500 {
+            ensure!(redis.call(&["SET", "overwritten", &value])? == "+OK");
+        }
+        let per_write = (faults()? - before) / 500;
+        ensure!(per_write < 12, "{per_write} page faults for a value of 25 pages");
+        Ok(())
     }
 
     fn crowds(&self) -> Vec<Crowd> {
@@ -259,7 +323,9 @@ fn a_full_node_is_not_killed_at_its_memory_limit() {
     let scenario = Scenario::begin("memory_limit");
     let mut node = LimitedNode::start("memory_limit", DEFAULT_WORKERS).unwrap();
     node.turn_over(400_000).unwrap();
+    node.overwrite_without_page_faults().unwrap();
     node.serve_idle_pools().unwrap();
+    node.serve_paused_streams().unwrap();
     drop(node);
 
     let mut node = LimitedNode::start("memory_limit", MANY_WORKERS).unwrap();
@@ -267,5 +333,16 @@ fn a_full_node_is_not_killed_at_its_memory_limit() {
         node.turn_over(bytes).unwrap();
     }
     node.serve_crowds(32_000).unwrap();
+    scenario.end(&node.flush().unwrap());
+}
+
+/// Catches: connections that are refused although the pool could make room, or that take its memory before it is free.
+#[test]
+fn a_pooled_group_makes_room_for_thousands_of_grpc_clients() {
+    let scenario = Scenario::begin("memory_limit_pooled");
+    let group = json!({"name": "g", "loader": "sized"});
+    let mut node = LimitedNode::with_group("memory_limit_pooled", DEFAULT_WORKERS, &group).unwrap();
+    node.turn_over(400_000).unwrap();
+    node.serve_grpc_clients(2_000, &http2::open_stream("Batch", &http2::batch("g", SMALL_KEY, 1))).unwrap();
     scenario.end(&node.flush().unwrap());
 }

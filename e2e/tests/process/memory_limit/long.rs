@@ -1,8 +1,10 @@
 //! The same with more sizes of values, down to 200 bytes, and with all kinds of clients for each size.
 
+use groupcache_e2e::http2;
 use groupcache_e2e::scenario::Scenario;
+use serde_json::json;
 
-use super::{LimitedNode, MANY_WORKERS};
+use super::{CONNECTIONS, DEFAULT_WORKERS, LimitedNode, MANY_WORKERS, SMALL_KEY};
 
 /// Catches: fragmentation and leaks that take several turnovers of the cache to reach the limit.
 #[test]
@@ -13,5 +15,16 @@ fn a_node_is_not_killed_while_its_cache_turns_over_many_times() {
         node.turn_over(bytes).unwrap();
         node.serve_crowds(bytes).unwrap();
     }
+    scenario.end(&node.flush().unwrap());
+}
+
+/// It needs a fast node: one that is short of memory closes connections that have been idle for 10 seconds.
+#[test]
+fn the_default_number_of_grpc_connections_fits_beside_a_pooled_group() {
+    let scenario = Scenario::begin("memory_limit_grpc");
+    let group = json!({"name": "g", "loader": "sized"});
+    let mut node = LimitedNode::with_group("memory_limit_grpc", DEFAULT_WORKERS, &group).unwrap();
+    node.turn_over(400_000).unwrap();
+    node.serve_grpc_clients(CONNECTIONS, &http2::calls("Get", &http2::get("g", SMALL_KEY), 1)).unwrap();
     scenario.end(&node.flush().unwrap());
 }
