@@ -14,8 +14,8 @@ use crate::tidy::tree::Tree;
 pub(crate) const FOLDER: &str = "client/go";
 /// Stands in while Cargo.toml names no repository. The domain is reserved, so nobody else can serve a module there.
 const NO_REPOSITORY: &str = "groupcache.example";
-/// The generated file, below the module's directory `internal`.
-const MESSAGES: &str = "cachepb/cache.pb.go";
+/// The .proto files of the package `groupcache.v1`, without their extension.
+const PROTO_FILES: [&str; 3] = ["cache", "lending", "session"];
 
 pub(crate) fn folder() -> PathBuf {
     host::workspace().join(FOLDER)
@@ -27,7 +27,10 @@ pub(crate) fn folder() -> PathBuf {
 /// When Go or protoc is missing, or a file cannot be written.
 pub(crate) fn generate() -> Result<()> {
     set_import_path(host::workspace(), &import_path(env!("CARGO_PKG_REPOSITORY"))?)?;
-    Ok(fs::write(folder().join("internal").join(MESSAGES), messages()?)?)
+    for (file, code) in messages()? {
+        fs::write(file, code)?;
+    }
+    Ok(())
 }
 
 /// Checks that [`generate`] would change nothing.
@@ -40,8 +43,9 @@ pub(crate) fn check() -> Result<()> {
         declared_path(host::workspace())? == path,
         "the Go module must be {path}: run `cargo xtask codegen`"
     );
-    let committed = fs::read_to_string(folder().join("internal").join(MESSAGES))?;
-    ensure!(committed == messages()?, "{FOLDER}/internal/{MESSAGES} is stale: run `cargo xtask codegen`");
+    for (file, code) in messages()? {
+        ensure!(fs::read_to_string(&file)? == code, "{} is stale: run `cargo xtask codegen`", file.display());
+    }
     Ok(())
 }
 
@@ -75,24 +79,34 @@ fn declared_path(root: &Path) -> Result<String> {
     Ok(path.context("go.mod names no module")?.to_owned())
 }
 
-/// Generates the messages of cache.proto under another name, which cannot conflict with an application's own stubs.
-fn messages() -> Result<String> {
-    const RENAMED: &str = "groupcache/goclient/cache.proto";
+/// Generates the messages in another protobuf package, which cannot conflict with an application's own stubs. Returns
+/// the path and the code of each file.
+fn messages() -> Result<Vec<(PathBuf, String)>> {
     let scratch = tempfile::tempdir()?;
-    let source = fs::read_to_string(host::workspace().join("proto/proto/groupcache/v1/cache.proto"))?;
-    let source = source.replace("package groupcache.v1;", "package groupcache.goclient;");
     fs::create_dir_all(scratch.path().join("groupcache/goclient"))?;
-    fs::write(scratch.path().join(RENAMED), source)?;
-
     let plugin = run::output(go::command(&folder())?.args(["tool", "-n", "protoc-gen-go"]))?;
     let mut protoc = Command::new("protoc");
-    protoc.arg(format!("--plugin=protoc-gen-go={}", plugin.trim()));
-    protoc.args(["--go_out=.", &format!("--go_opt=M{RENAMED}=./cachepb;cachepb"), RENAMED]);
+    protoc.arg(format!("--plugin=protoc-gen-go={}", plugin.trim())).arg("--go_out=.");
+    for name in PROTO_FILES {
+        let source =
+            fs::read_to_string(host::workspace().join(format!("proto/proto/groupcache/v1/{name}.proto")))?
+                .replace("package groupcache.v1;", "package groupcache.goclient;")
+                .replace("import \"groupcache/v1/", "import \"groupcache/goclient/");
+        let renamed = format!("groupcache/goclient/{name}.proto");
+        fs::write(scratch.path().join(&renamed), source)?;
+        protoc.arg(format!("--go_opt=M{renamed}=./cachepb;cachepb")).arg(renamed);
+    }
     run::output(protoc.current_dir(scratch.path())).context("generating Go code, which needs protoc")?;
 
-    // The version of protoc differs between machines.
-    let code = fs::read_to_string(scratch.path().join(MESSAGES))?;
-    Ok(code.split_inclusive('\n').filter(|line| !line.starts_with("// \tprotoc ")).collect())
+    let mut files = Vec::new();
+    for name in PROTO_FILES {
+        let file = format!("cachepb/{name}.pb.go");
+        let code = fs::read_to_string(scratch.path().join(&file))?;
+        // The version of protoc differs between machines.
+        let lines = code.split_inclusive('\n').filter(|line| !line.starts_with("// \tprotoc "));
+        files.push((folder().join("internal").join(file), lines.collect()));
+    }
+    Ok(files)
 }
 
 #[cfg(test)]

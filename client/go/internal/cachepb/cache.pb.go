@@ -1397,7 +1397,8 @@ type FillRequest struct {
 	Outcome isFillRequest_Outcome `protobuf_oneof:"outcome"`
 	// The TTL in milliseconds. Defaults to the group's TTL, and is capped at it.
 	TtlMs *uint64 `protobuf:"varint,6,opt,name=ttl_ms,json=ttlMs,proto3,oneof" json:"ttl_ms,omitempty"`
-	// If true, extend the fill lock because the caller is still computing the value. `lapses_in_ms` restarts.
+	// If true, extend the fill lock because the caller is still computing the value. `lapses_in_ms` restarts. It fails
+	// with TOKEN_LAPSED once the lock has passed to another caller, or a write, Remove or Flush has ended it.
 	Extend        bool `protobuf:"varint,7,opt,name=extend,proto3" json:"extend,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -1511,7 +1512,8 @@ func (*FillRequest_Value) isFillRequest_Outcome() {}
 
 func (*FillRequest_NotFound) isFillRequest_Outcome() {}
 
-// FillResponse means that every node has the value, if there was one.
+// FillResponse means that the request was accepted. A value has then been stored as by Set, unless a write, Remove or
+// Flush of the key has taken precedence since the token was issued.
 type FillResponse struct {
 	state         protoimpl.MessageState `protogen:"open.v1"`
 	unknownFields protoimpl.UnknownFields
@@ -2267,8 +2269,8 @@ func (*StreamResponse_RemoveMany) isStreamResponse_Answer() {}
 
 func (*StreamResponse_Failure) isStreamResponse_Answer() {}
 
-// BatchRequest is one client message of at most 256 KiB. At most 256 calls per stream are in flight; beyond that, the
-// node stops reading until some complete.
+// BatchRequest is one client message of at most 256 KiB. The node runs up to 256 misses per stream and queues further
+// ones, which does not delay hits. While that queue is full, it stops reading.
 type BatchRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The calls, sorted by group, so that the name of each group is sent once.

@@ -1,12 +1,13 @@
-// Package cachepb has the messages of cache.proto. `cargo xtask codegen` generates them.
+// Package cachepb has the messages of the package groupcache.v1. `cargo xtask codegen` generates them.
 //
 // They are registered under another protobuf package and file name. Otherwise a program that also has its own stubs of
-// cache.proto would panic at startup.
+// that package would panic at startup.
 package cachepb
 
 // Names on the wire, which the generated code does not have because of that.
 const (
 	Service           = "groupcache.v1.CacheService"
+	SessionService    = "groupcache.v1.SessionService"
 	PartialDetailType = "groupcache.v1.PartialDetail"
 	ErrorDomain       = "groupcache.dev"
 )
@@ -16,8 +17,10 @@ const (
 	ReasonBadKey        = "BAD_KEY"
 	ReasonBadRequest    = "BAD_REQUEST"
 	ReasonDeadline      = "DEADLINE"
+	ReasonGroupFull     = "GROUP_FULL"
 	ReasonLoaderFailed  = "LOADER_FAILED"
 	ReasonNotANumber    = "NOT_A_NUMBER"
+	ReasonNotCached     = "NOT_CACHED"
 	ReasonNotReady      = "NOT_READY"
 	ReasonOutdated      = "OUTDATED"
 	ReasonPartial       = "PARTIAL"
