@@ -113,8 +113,8 @@ func (g *Group[V]) update(
 	}
 	request.Group = g.name
 	request.Key = []byte(key)
-	request.TtlMs = o.ttlMillis()
+	request.TtlMs = ttlMillis(o.ttl)
 	request.ContentType = o.contentType
-	response, failure := g.transport.Update(ctx, request)
+	response, failure := g.client.transport.Update(ctx, request)
 	return response, g.counters.countWrite(updateErrorOf(failure))
 }

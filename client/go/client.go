@@ -7,11 +7,14 @@
 //	users := groupcache.NewGroup(client, "users", groupcache.JSON[User]())
 //	user, err := users.Get(ctx, "ada")
 //
+// With [Group.GetOrLoad], your own function loads a missing value, once for all processes. With [Group.WithNearCache],
+// frequently read values stay in this process.
+//
 // The client sends each call to the owner of its key, batches concurrent Gets, and fails over to another node.
 // Invalidation is strongly consistent: a Get that starts after a Remove or Set has succeeded, in any process, does not
 // return the old value.
 //
-// Package groupcachetest has a fake cluster for unit tests.
+// Package groupcachetest has a fake cluster for unit tests, and package mailgun has the API of mailgun/groupcache.
 package groupcache
 
 import (
@@ -23,6 +26,7 @@ import (
 	"net"
 	"time"
 
+	"groupcache.example/client/go/internal/near"
 	"groupcache.example/client/go/internal/transport"
 )
 
@@ -50,7 +54,8 @@ type Config struct {
 	// are not batched, so consider it if you sample most requests.
 	DisableTracing bool
 
-	// Logger gets a warning when a name stops resolving or an address cannot be connected. The default is no logging.
+	// Logger gets a warning when a name stops resolving or an address cannot be connected, and the stack of a getter
+	// that panics. By default only the latter is logged, to [slog.Default].
 	Logger *slog.Logger
 
 	// LookupHost returns the IP addresses of a host. The default is that of [net.DefaultResolver].
@@ -63,7 +68,9 @@ type Config struct {
 
 // Client holds the connections to one cluster. It is safe for concurrent use, and batches best if it is shared.
 type Client struct {
-	transport *transport.Transport
+	transport  *transport.Transport
+	logger     *slog.Logger
+	nearCaches *nearCaches
 }
 
 // New returns a client, which connects in the background. It fails only if the configuration is invalid, so an
@@ -90,7 +97,11 @@ func New(config Config) (*Client, error) {
 	if err != nil {
 		return nil, fmt.Errorf("groupcache: %w", err)
 	}
-	return &Client{transport: t}, nil
+	return &Client{
+		transport:  t,
+		logger:     cmp.Or(config.Logger, slog.Default()),
+		nearCaches: &nearCaches{byGroup: make(map[string]*near.Cache)},
+	}, nil
 }
 
 // Ready waits until a member of the cluster is connected and has accepted the token. At the context's deadline, or
@@ -99,7 +110,8 @@ func (c *Client) Ready(ctx context.Context) error {
 	return errorOf(c.transport.Ready(ctx))
 }
 
-// Close closes the connections. Calls in progress and later calls fail with [ErrClosed].
+// Close closes the connections. Calls in progress and later calls fail with [ErrClosed], and getters are canceled.
+// It waits up to a second to give back the leases of near caches.
 func (c *Client) Close() error {
 	c.transport.Close()
 	return nil

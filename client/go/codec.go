@@ -4,6 +4,7 @@ package groupcache
 
 import (
 	"encoding/json"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 )
@@ -30,7 +31,7 @@ func Proto[M proto.Message]() Codec[M] { return protoCodec[M]{} }
 type bytesCodec struct{}
 
 func (bytesCodec) Marshal(value []byte) ([]byte, error)  { return value, nil }
-func (bytesCodec) Unmarshal(data []byte) ([]byte, error) { return data, nil }
+func (bytesCodec) Unmarshal(data []byte) ([]byte, error) { return slices.Clip(data), nil }
 
 type stringCodec struct{}
 

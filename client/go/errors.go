@@ -25,7 +25,9 @@ var (
 	ErrUnavailable = errors.New("groupcache: unavailable")
 	// ErrOverloaded means that a node's load queue or memory budget is full. Back off and try again.
 	ErrOverloaded = errors.New("groupcache: overloaded")
-	// ErrLoader means that the group's loader failed or refused the key. [Error] has its answer.
+	// ErrGroupFull means that a group with `eviction: Forbidden` has no room for the write. Nothing has changed.
+	ErrGroupFull = errors.New("groupcache: group is full")
+	// ErrLoader means that the group's loader or a getter failed, or refused the key. [Error] has its answer.
 	ErrLoader = errors.New("groupcache: loader failed")
 	// ErrPartial means that some nodes may still serve the old value. Repeat the call until it succeeds.
 	ErrPartial = errors.New("groupcache: not every node acknowledged")
@@ -75,7 +77,7 @@ func (e *Error) Error() string { return "groupcache: " + e.message }
 // Is reports whether the error is of the kind target, such as [ErrUnavailable].
 func (e *Error) Is(target error) bool { return target == e.kind }
 
-// Unwrap returns the context's error or [ErrClosed], if that ended the call.
+// Unwrap returns the context's error, [ErrClosed] or the error of this call's own getter, if that ended the call.
 func (e *Error) Unwrap() error { return e.cause }
 
 // KeyErrors is the error of [Group.GetMany]: the error of each key that could not be read.
@@ -94,6 +96,7 @@ func (e KeyErrors) Unwrap() []error { return slices.Collect(maps.Values(e)) }
 
 // A reason takes precedence: the code of a loader's failure is the loader's own.
 var kindsByReason = map[string]error{
+	cachepb.ReasonGroupFull:    ErrGroupFull,
 	cachepb.ReasonLoaderFailed: ErrLoader,
 	cachepb.ReasonNotANumber:   ErrNotANumber,
 	cachepb.ReasonOutdated:     ErrOutdated,

@@ -124,3 +124,94 @@ func ExampleGroup_CompareAndSet() {
 	fmt.Println(carts.Get(ctx, "ada"))
 	// Output: [cake tea] <nil>
 }
+
+func ExampleGroup_GetOrLoad() {
+	fake := groupcachetest.New(groupcachetest.Group{Name: "users", CallerLoads: true})
+	defer fake.Close()
+	users := groupcache.NewGroup(fake.Client(), "users", groupcache.JSON[User]())
+
+	load := func(ctx context.Context, key string) (groupcache.Loaded[User], error) {
+		fmt.Println("loading", key)
+		return groupcache.Loaded[User]{Value: User{Name: "Ada Lovelace"}, TTL: time.Hour, Tags: []string{"team:1"}}, nil
+	}
+	fmt.Println(users.GetOrLoad(context.Background(), "ada", load))
+	fmt.Println(users.GetOrLoad(context.Background(), "ada", load))
+	// Output:
+	// loading ada
+	// {Ada Lovelace} <nil>
+	// {Ada Lovelace} <nil>
+}
+
+func ExampleGroup_GetOrLoadMany() {
+	fake := groupcachetest.New(groupcachetest.Group{Name: "names", CallerLoads: true})
+	defer fake.Close()
+	names := groupcache.NewGroup(fake.Client(), "names", groupcache.String())
+	ctx := context.Background()
+
+	if err := names.Set(ctx, "ada", "Lovelace"); err != nil {
+		log.Fatal(err)
+	}
+	load := func(ctx context.Context, keys []string) (map[string]groupcache.Loaded[string], error) {
+		fmt.Println("loading", keys)
+		return map[string]groupcache.Loaded[string]{"grace": {Value: "Hopper"}}, nil
+	}
+	fmt.Println(names.GetOrLoadMany(ctx, []string{"ada", "grace", "nobody"}, load))
+	// Output:
+	// loading [grace nobody]
+	// map[ada:Lovelace grace:Hopper] <nil>
+}
+
+func ExampleGroup_WithNearCache() {
+	fake := groupcachetest.New(groupcachetest.Group{Name: "users", Loader: loadUser})
+	defer fake.Close()
+	users := groupcache.NewGroup(fake.Client(), "users", groupcache.JSON[User]()).WithNearCache(64 << 20)
+	ctx := context.Background()
+
+	fmt.Println(users.Get(ctx, "ada"))
+	fmt.Println(users.Get(ctx, "ada"))
+	// The effect is the same if another process calls Set.
+	if err := users.Set(ctx, "ada", User{Name: "Ada Byron"}); err != nil {
+		log.Fatal(err)
+	}
+	fmt.Println(users.Get(ctx, "ada"))
+	fmt.Println("near hits:", users.Stats().NearHits)
+	// Output:
+	// {Ada Lovelace} <nil>
+	// {Ada Lovelace} <nil>
+	// {Ada Byron} <nil>
+	// near hits: 1
+}
+
+func ExampleGroup_WithFallback() {
+	fake := groupcachetest.New(groupcachetest.Group{Name: "names", CallerLoads: true})
+	defer fake.Close()
+	names := groupcache.NewGroup(fake.Client(), "names", groupcache.String()).WithFallback()
+
+	fake.SetUnavailable(true)
+	fmt.Println(names.GetOrLoad(context.Background(), "ada", func(context.Context, string) (groupcache.Loaded[string], error) {
+		return groupcache.Loaded[string]{Value: "Lovelace"}, nil
+	}))
+	// Output: Lovelace <nil>
+}
+
+func findUser(_ context.Context, id string) (User, error) {
+	return User{Name: id}, nil
+}
+
+// This example needs a cluster whose group has `loader: Caller` and `nearCache: Leased`.
+func ExampleNew() {
+	ctx := context.Background()
+
+	client, err := groupcache.New(groupcache.Config{Address: "users:8080"})
+	if err != nil {
+		log.Fatal(err)
+	}
+	defer client.Close()
+	users := groupcache.NewGroup(client, "users", groupcache.JSON[User]()).WithNearCache(64 << 20)
+	user, err := users.GetOrLoad(ctx, "ada", func(ctx context.Context, id string) (groupcache.Loaded[User], error) {
+		user, err := findUser(ctx, id) // runs once, however many processes ask
+		return groupcache.Loaded[User]{Value: user, TTL: time.Hour}, err
+	})
+
+	fmt.Println(user, err)
+}

@@ -12,6 +12,7 @@ import (
 	"github.com/cespare/xxhash/v2"
 
 	"groupcache.example/client/go/internal/cachepb"
+	"groupcache.example/client/go/internal/near"
 	"groupcache.example/client/go/internal/transport"
 	"groupcache.example/client/go/internal/wire"
 )
@@ -24,17 +25,26 @@ const maxKeyBytes = 8192
 //
 // A key is any non-empty string of bytes, up to the group's limit (1,024 bytes by default).
 type Group[V any] struct {
-	transport *transport.Transport
-	name      string
-	nameErr   error
-	codec     Codec[V]
-	counters  counters
+	groupConfig[V]
+	// On a cache line of their own, which hits write while other cores read the configuration.
+	_        [64]byte
+	counters counters
+}
+
+// groupConfig is the immutable part of a handle.
+type groupConfig[V any] struct {
+	client   *Client
+	name     string
+	nameErr  error
+	codec    Codec[V]
+	near     *near.Cache
+	fallback bool
 }
 
 // NewGroup returns a handle for a group that the cluster's configuration defines. It does not contact the cluster.
 func NewGroup[V any](client *Client, name string, codec Codec[V]) *Group[V] {
 	nameErr := cmp.Or(checkLength("group name", name), checkText("group name", name))
-	return &Group[V]{transport: client.transport, name: name, nameErr: nameErr, codec: codec}
+	return &Group[V]{groupConfig: groupConfig[V]{client: client, name: name, nameErr: nameErr, codec: codec}}
 }
 
 // ETag identifies the bytes of a value. It is the ETag of the HTTP API, without quotes.
@@ -55,6 +65,8 @@ type Entry[V any] struct {
 	ContentType string
 	// SourceVersion is the version in the data source, or 0.
 	SourceVersion uint64
+	// Near is true if the value came from the near cache.
+	Near bool
 
 	_ struct{} // Fields may be added.
 }
@@ -74,56 +86,102 @@ func (g *Group[V]) Stats() GroupStats {
 // On a miss in a read-through group, the key's owner calls the loader, once for all callers in the cluster. Canceling
 // the context does not affect the other callers.
 func (g *Group[V]) Get(ctx context.Context, key string) (V, error) {
-	result, err := g.fetch(ctx, key)
-	return g.finishRead(&result, err)
+	return g.get(ctx, key, nil)
 }
 
 // GetEntry is like [Group.Get], but also returns the value's metadata.
 func (g *Group[V]) GetEntry(ctx context.Context, key string) (Entry[V], error) {
-	result, err := g.fetch(ctx, key)
-	value, err := g.finishRead(&result, err)
-	if err != nil {
-		return Entry[V]{}, err
+	entry, data, err := g.getEntry(ctx, key, nil)
+	if err == nil {
+		entry.ETag = ETag(fmt.Sprintf("%016x", xxhash.Sum64(data)))
 	}
-	entry := Entry[V]{
-		Value:         value,
-		ETag:          ETag(fmt.Sprintf("%016x", xxhash.Sum64(result.Value))),
-		Age:           fromMillis(result.AgeMillis),
-		Stale:         result.Source == cachepb.Source_SOURCE_STALE,
-		ContentType:   result.ContentType,
-		SourceVersion: result.SourceVersion,
-	}
-	if result.Expires {
-		entry.Expires = time.Now().Add(fromMillis(result.TTLMillis))
-	}
-	return entry, nil
+	return entry, err
 }
 
 // GetMany returns the values of any number of keys. Keys that do not exist are absent from the map.
 //
 // If some keys cannot be read, it returns the values of the others together with a [KeyErrors].
 func (g *Group[V]) GetMany(ctx context.Context, keys []string) (map[string]V, error) {
-	values := make(map[string]V, len(keys))
-	failed := KeyErrors{}
-	record := func(key string, result wire.Result, err error) {
-		if value, err := g.finishRead(&result, err); err == nil {
-			values[key] = value
-		} else if err != ErrNotFound {
-			failed[key] = err
+	return g.getMany(ctx, keys, nil)
+}
+
+func (g *Group[V]) get(ctx context.Context, key string, getter Getter[V]) (V, error) {
+	if g.near != nil {
+		if found := g.near.Get(key, near.Now()); found != nil {
+			return g.finishNearRead(&found.Result)
 		}
 	}
+	value, _, err := g.fetch(ctx, key, getter)
+	return value, err
+}
+
+// getEntry also returns the encoded value.
+func (g *Group[V]) getEntry(ctx context.Context, key string, getter Getter[V]) (Entry[V], []byte, error) {
+	if g.near != nil {
+		now := time.Now()
+		if found := g.near.Get(key, near.At(now)); found != nil {
+			result := found.Aged(near.At(now))
+			value, err := g.finishNearRead(&result)
+			if err != nil {
+				return Entry[V]{}, nil, err
+			}
+			entry := entryOf(value, &result, now)
+			entry.Near = true
+			return entry, result.Value, nil
+		}
+	}
+	value, result, err := g.fetch(ctx, key, getter)
+	if err != nil {
+		return Entry[V]{}, nil, err
+	}
+	return entryOf(value, &result, time.Now()), result.Value, nil
+}
+
+func entryOf[V any](value V, result *wire.Result, now time.Time) Entry[V] {
+	entry := Entry[V]{
+		Value:         value,
+		Age:           fromMillis(result.AgeMillis),
+		Stale:         result.Source == cachepb.Source_SOURCE_STALE,
+		ContentType:   result.ContentType,
+		SourceVersion: result.SourceVersion,
+	}
+	if result.Expires {
+		entry.Expires = now.Add(fromMillis(result.TTLMillis))
+	}
+	return entry
+}
+
+func (g *Group[V]) getMany(ctx context.Context, keys []string, l *loader[V]) (map[string]V, error) {
+	values := make(map[string]V, len(keys))
+	failed := KeyErrors{}
+	record := func(key string, value V, err error) {
+		if err == nil {
+			values[key] = value
+		} else if err != ErrNotFound {
+			failed[key] = l.withCause(key, err)
+		}
+	}
+	now := near.Now()
 	seen := make(map[string]bool, len(keys))
 	wanted := make([]string, 0, len(keys))
 	for _, key := range keys {
+		if seen[key] {
+			continue
+		}
+		seen[key] = true
 		if err := g.checkKey(key); err != nil {
-			record(key, wire.Result{}, err)
-		} else if !seen[key] {
-			seen[key] = true
+			value, err := g.finishRead(&wire.Result{}, err)
+			record(key, value, err)
+		} else if found := g.near.Get(key, now); found != nil {
+			value, err := g.finishNearRead(&found.Result)
+			record(key, value, err)
+		} else {
 			wanted = append(wanted, key)
 		}
 	}
-	for _, outcome := range g.transport.GetMany(ctx, g.name, wanted) {
-		record(outcome.Key, outcome.Result, errorOf(outcome.Failure))
+	for _, outcome := range g.fetchMany(ctx, wanted, l) {
+		value, err := g.finishRead(&outcome.Result, errorOf(outcome.Failure))
+		record(outcome.Key, value, err)
 	}
 	if len(failed) > 0 {
 		return values, failed
@@ -131,25 +189,81 @@ func (g *Group[V]) GetMany(ctx context.Context, keys []string) (map[string]V, er
 	return values, nil
 }
 
-func (g *Group[V]) fetch(ctx context.Context, key string) (wire.Result, error) {
+// fetch reads a key that is not in the near cache. getter may be nil.
+func (g *Group[V]) fetch(ctx context.Context, key string, getter Getter[V]) (V, wire.Result, error) {
 	if err := g.checkKey(key); err != nil {
-		return wire.Result{}, err
+		value, err := g.finishRead(&wire.Result{}, err)
+		return value, wire.Result{}, err
 	}
-	result, failure := g.transport.Get(ctx, g.name, key)
-	return result, errorOf(failure)
+	var l *loader[V]
+	if getter != nil {
+		l = &loader[V]{codec: g.codec, counters: &g.counters, logger: g.client.logger, one: getter}
+	}
+	options := g.readOptions(l)
+	result, failure := g.client.transport.Get(ctx, &options, key)
+	if options.HasFallback && failure.NoNodeCanServe() {
+		result = l.loadDirectly(ctx, []string{key})[0]
+		failure = transport.FromMessage(result.Failure)
+	}
+	value, err := g.finishRead(&result, errorOf(failure))
+	return value, result, l.withCause(key, err)
+}
+
+func (g *Group[V]) fetchMany(ctx context.Context, keys []string, l *loader[V]) []transport.KeyResult {
+	if len(keys) == 0 {
+		return nil
+	}
+	options := g.readOptions(l)
+	all := g.client.transport.GetMany(ctx, &options, keys)
+	outcomes := all[:0]
+	var unserved []string
+	for _, outcome := range all {
+		if options.HasFallback && outcome.Failure.NoNodeCanServe() {
+			unserved = append(unserved, outcome.Key)
+		} else {
+			outcomes = append(outcomes, outcome)
+		}
+	}
+	if len(unserved) > 0 {
+		for i, result := range l.loadDirectly(ctx, unserved) {
+			failure := transport.FromMessage(result.Failure)
+			outcomes = append(outcomes, transport.KeyResult{Key: unserved[i], Result: result, Failure: failure})
+		}
+	}
+	return outcomes
+}
+
+func (g *Group[V]) readOptions(l *loader[V]) transport.ReadOptions {
+	options := transport.ReadOptions{Group: g.name, Near: g.near}
+	if l != nil {
+		options.Getter = l
+		options.HasFallback = g.fallback
+	}
+	return options
 }
 
 // finishRead decodes and counts the outcome for one key.
 func (g *Group[V]) finishRead(result *wire.Result, err error) (V, error) {
 	var value V
-	if err == nil && !result.Found {
-		err = ErrNotFound
-	}
 	if err == nil {
-		value, err = g.decode(result.Value)
+		value, err = g.valueOf(result)
 	}
 	g.counters.countRead(result.Source, err)
 	return value, err
+}
+
+func (g *Group[V]) finishNearRead(result *wire.Result) (V, error) {
+	value, err := g.valueOf(result)
+	g.counters.countNearRead(err)
+	return value, err
+}
+
+func (g *Group[V]) valueOf(result *wire.Result) (V, error) {
+	if !result.Found {
+		var zero V
+		return zero, ErrNotFound
+	}
+	return g.decode(result.Value)
 }
 
 func (g *Group[V]) decode(data []byte) (V, error) {

@@ -51,12 +51,12 @@ func applyOptions(options []WriteOption) (writeOptions, error) {
 	return o, cmp.Or(checkText("tag", o.tags...), checkText("content type", o.contentType))
 }
 
-func (o *writeOptions) ttlMillis() *uint64 {
-	if o.ttl == 0 {
+func ttlMillis(ttl time.Duration) *uint64 {
+	if ttl == 0 {
 		return nil
 	}
 	// A short TTL must not become 0, which removes the key.
-	return new(uint64(max(o.ttl.Milliseconds(), 1)))
+	return new(uint64(max(ttl.Milliseconds(), 1)))
 }
 
 func checkText(what string, texts ...string) error {

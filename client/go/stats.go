@@ -20,11 +20,15 @@ type ClientStats struct {
 // GroupStats counts the calls of one [Group] value since it was created.
 type GroupStats struct {
 	Gets      uint64 // Keys that were read. Each also counts in one of the next five fields.
-	Hits      uint64 // The value was cached.
+	Hits      uint64 // The value was cached, in this process or on the node.
 	Loads     uint64 // The node waited for the loader. Concurrent Gets of a key all count, but share one load.
 	Forwarded uint64 // The node got the value from another node.
 	NotFound  uint64 // The key does not exist.
 	GetErrors uint64 // The read failed.
+
+	NearHits    uint64 // Hits in the near cache.
+	GetterCalls uint64 // Calls of a getter in this process.
+	Fallbacks   uint64 // Keys that a getter loaded directly, because no node could serve them.
 
 	Writes      uint64 // Sets, removals and atomic operations.
 	WriteErrors uint64 // Those of them that failed.
@@ -32,7 +36,19 @@ type GroupStats struct {
 	_ struct{} // Fields may be added.
 }
 
+// NearCacheStats describes a near cache. Copies that are no longer valid count until they are replaced or evicted.
+type NearCacheStats struct {
+	Bytes     int64 // The memory of keys, values, tags and bookkeeping.
+	Entries   int64
+	Evictions uint64
+
+	_ struct{} // Fields may be added.
+}
+
 type counters struct {
+	nearHits    atomic.Uint64
+	getterCalls atomic.Uint64
+	fallbacks   atomic.Uint64
 	hits        atomic.Uint64
 	loads       atomic.Uint64
 	forwarded   atomic.Uint64
@@ -57,6 +73,14 @@ func (c *counters) countRead(source cachepb.Source, err error) {
 	}
 }
 
+func (c *counters) countNearRead(err error) {
+	if err == nil {
+		c.nearHits.Add(1)
+	} else {
+		c.countRead(cachepb.Source_SOURCE_UNSPECIFIED, err)
+	}
+}
+
 // countWrite returns its argument.
 func (c *counters) countWrite(err error) error {
 	c.writes.Add(1)
@@ -73,9 +97,13 @@ func (c *counters) snapshot() GroupStats {
 		Forwarded:   c.forwarded.Load(),
 		NotFound:    c.notFound.Load(),
 		GetErrors:   c.getErrors.Load(),
+		NearHits:    c.nearHits.Load(),
+		GetterCalls: c.getterCalls.Load(),
+		Fallbacks:   c.fallbacks.Load(),
 		WriteErrors: c.writeErrors.Load(),
 		Writes:      c.writes.Load(),
 	}
+	stats.Hits += stats.NearHits
 	stats.Gets = stats.Hits + stats.Loads + stats.Forwarded + stats.NotFound + stats.GetErrors
 	return stats
 }

@@ -24,7 +24,7 @@ func (g *Group[V]) Set(ctx context.Context, key string, value V, options ...Writ
 		Group:         g.name,
 		Key:           []byte(key),
 		Value:         data,
-		TtlMs:         o.ttlMillis(),
+		TtlMs:         ttlMillis(o.ttl),
 		SourceVersion: o.sourceVersion,
 		ContentType:   o.contentType,
 		Tags:          o.tags,
@@ -79,7 +79,7 @@ func (g *Group[V]) write(ctx context.Context, method, key string, request proto.
 	if g.nameErr != nil {
 		return g.counters.countWrite(g.nameErr)
 	}
-	return g.counters.countWrite(errorOf(g.transport.Write(ctx, method, key, request)))
+	return g.counters.countWrite(errorOf(g.client.transport.Write(ctx, method, key, request)))
 }
 
 func (g *Group[V]) writeChunks(

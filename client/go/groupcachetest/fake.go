@@ -4,7 +4,7 @@
 // works in a [testing/synctest] bubble, where TTLs pass without waiting.
 //
 // It behaves like one node with the default limits. It has no eviction, TTL jitter, negative caching, stale values, load
-// timeout or tokens.
+// timeout or tokens. All of its read-through groups lend values to near caches.
 package groupcachetest
 
 import (
@@ -16,6 +16,7 @@ import (
 	"google.golang.org/grpc/test/bufconn"
 
 	groupcache "groupcache.example/client/go"
+	"groupcache.example/client/go/internal/cachepb"
 )
 
 const (
@@ -29,9 +30,11 @@ type Group struct {
 	Name string
 	// TTL is the default and the maximum TTL of values. With 0 there is none.
 	TTL time.Duration
-	// Loader makes this a read-through group; without one, it is a key-value group. It returns
+	// Loader makes this a read-through group; without it or CallerLoads, it is a key-value group. It returns
 	// [groupcache.ErrNotFound] for a key that does not exist. Its context ends when the fake is closed.
 	Loader func(ctx context.Context, key string) (Value, error)
+	// CallerLoads, instead of Loader, is `loader: Caller`: the getters of [groupcache.Group.GetOrLoad] load the values.
+	CallerLoads bool
 
 	_ struct{} // Fields may be added.
 }
@@ -60,11 +63,15 @@ func New(groups ...Group) *Fake {
 	ctx, stopLoads := context.WithCancel(context.Background())
 	service := &service{groups: make(map[string]*store)}
 	for _, group := range groups {
+		if group.CallerLoads && group.Loader != nil {
+			panic("groupcachetest: the group " + group.Name + " has both Loader and CallerLoads")
+		}
 		service.groups[group.Name] = newStore(ctx, group)
 	}
 	listener := bufconn.Listen(connectionBufferBytes)
 	server := grpc.NewServer(grpc.MaxRecvMsgSize(maxRequestBytes))
 	server.RegisterService(service.description(), nil)
+	server.RegisterService(service.sessionDescription(), nil)
 	go server.Serve(listener)
 	client, err := groupcache.New(groupcache.Config{
 		Address:     "127.0.0.1",
@@ -84,6 +91,12 @@ func (f *Fake) Client() *groupcache.Client {
 // SetUnavailable starts or ends an outage, in which the calls of all groups fail with [groupcache.ErrUnavailable].
 func (f *Fake) SetUnavailable(unavailable bool) {
 	f.service.unavailable.Store(unavailable)
+	if unavailable {
+		// In a real outage, the leases of near caches expire.
+		for name := range f.service.groups {
+			f.service.invalidate(&cachepb.FlushRequest{Group: name})
+		}
+	}
 }
 
 // Close stops the fake and closes its client.

@@ -17,25 +17,19 @@ import (
 	"groupcache.example/client/go/internal/cachepb"
 )
 
-// Messages are as small as those of a node. The client relies on that to tell a slow response from a hung node.
-const partBytes = 64 << 10
-
 type service struct {
 	groups      map[string]*store
 	unavailable atomic.Bool
+	// The keys are the open sessions.
+	sessions sync.Map
 }
 
 func (s *service) description() *grpc.ServiceDesc {
 	return &grpc.ServiceDesc{
 		ServiceName: cachepb.Service,
-		Streams:     []grpc.StreamDesc{{StreamName: "Batch", Handler: s.batch, ClientStreams: true, ServerStreams: true}},
 		Methods: []grpc.MethodDesc{
-			unary(s, "Get", func(g *store, r *cachepb.GetRequest) (*cachepb.GetResponse, *cachepb.Failure) {
-				return g.get(string(r.Key))
-			}),
-			unary(s, "GetMany", func(g *store, r *cachepb.GetManyRequest) (*cachepb.GetManyResponse, *cachepb.Failure) {
-				return g.getMany(r.Keys), nil
-			}),
+			unary(s, "Get", (*store).get),
+			unary(s, "GetMany", (*store).getMany),
 			unary(s, "Update", (*store).update),
 			write(s, "Set", (*store).set),
 			write(s, "Remove", (*store).remove),
@@ -56,64 +50,37 @@ func (s *service) group(name string) (*store, *cachepb.Failure) {
 	return nil, fail(codes.FailedPrecondition, cachepb.ReasonUnknownGroup, "there is no group %q in this fake", name)
 }
 
-func (s *service) batch(_ any, stream grpc.ServerStream) error {
-	owners := &cachepb.Owners{Node: "fake", Owners: []string{"fake"}}
-	if err := stream.SendMsg(&cachepb.BatchResponse{Owners: owners}); err != nil {
-		return err
+func (s *service) sessionDescription() *grpc.ServiceDesc {
+	handler := func(_ any, stream grpc.ServerStream) error {
+		opened := &session{service: s, stream: stream, invalidating: make(chan struct{}, 1)}
+		s.sessions.Store(opened, nil)
+		defer s.sessions.Delete(opened)
+		return opened.run()
 	}
-	var sending sync.Mutex
-	var calls sync.WaitGroup
-	defer calls.Wait()
-	for {
-		var request cachepb.BatchRequest
-		if err := stream.RecvMsg(&request); err != nil {
-			return err
-		}
-		for _, group := range request.Groups {
-			for _, call := range group.Calls {
-				send := func(answer *cachepb.BatchAnswer) {
-					answer.Id = call.Id
-					sending.Lock()
-					defer sending.Unlock()
-					// An error also ends RecvMsg.
-					_ = stream.SendMsg(&cachepb.BatchResponse{Answers: []*cachepb.BatchAnswer{answer}})
-				}
-				calls.Go(func() { s.answer(group.Group, call, send) })
-			}
-		}
+	return &grpc.ServiceDesc{
+		ServiceName: cachepb.SessionService,
+		Streams:     []grpc.StreamDesc{{StreamName: "Session", Handler: handler, ClientStreams: true, ServerStreams: true}},
 	}
 }
 
-func (s *service) answer(name string, call *cachepb.BatchCall, send func(*cachepb.BatchAnswer)) {
-	if group, failure := s.group(name); failure != nil {
-		send(&cachepb.BatchAnswer{Answer: &cachepb.BatchAnswer_Failure{Failure: failure}})
-	} else if keys := call.GetKeys(); keys != nil {
-		sendResults(group.getMany(keys.Keys).Results, send)
-	} else if response, failure := group.get(string(call.GetKey())); failure != nil {
-		send(&cachepb.BatchAnswer{Answer: &cachepb.BatchAnswer_Failure{Failure: failure}})
-	} else {
-		sendParts(response, send)
-		send(&cachepb.BatchAnswer{Answer: &cachepb.BatchAnswer_Get{Get: response}})
+// invalidate waits until no near cache has a copy that a write covers.
+func (s *service) invalidate(write groupRequest) {
+	invalidation := &cachepb.Invalidation{Group: write.GetGroup()}
+	switch r := write.(type) {
+	case *cachepb.SetRequest:
+		invalidation.Keys = [][]byte{r.Key}
+	case *cachepb.RemoveRequest:
+		invalidation.Keys = [][]byte{r.Key}
+	case *cachepb.RemoveManyRequest:
+		invalidation.Keys = r.Keys
+	case *cachepb.RemoveMatchingRequest:
+		invalidation.Tags = r.Tags
+		invalidation.Prefixes = r.Prefixes
+	default:
+		invalidation.WholeGroup = true
 	}
-}
-
-// sendResults sends one result per answer, or an empty answer if there are none.
-func sendResults(results []*cachepb.KeyResult, send func(*cachepb.BatchAnswer)) {
-	if len(results) == 0 {
-		send(&cachepb.BatchAnswer{Answer: &cachepb.BatchAnswer_GetMany{}})
-	}
-	for _, result := range results {
-		sendParts(result.GetResponse(), send)
-		one := &cachepb.GetManyResponse{Results: []*cachepb.KeyResult{result}}
-		send(&cachepb.BatchAnswer{Answer: &cachepb.BatchAnswer_GetMany{GetMany: one}})
-	}
-}
-
-// sendParts sends all but the last chunk of a large value, which it leaves in the response.
-func sendParts(response *cachepb.GetResponse, send func(*cachepb.BatchAnswer)) {
-	for value := response.GetValue(); len(value) > partBytes; value = response.GetValue() {
-		send(&cachepb.BatchAnswer{Answer: &cachepb.BatchAnswer_Part{Part: value[:partBytes]}})
-		response.Outcome = &cachepb.GetResponse_Value{Value: value[partBytes:]}
+	for opened := range s.sessions.Range {
+		opened.(*session).invalidate(invalidation)
 	}
 }
 
@@ -146,6 +113,7 @@ func unary[Q groupRequest, R any](s *service, name string, handle func(*store, Q
 // write is unary for a method with an empty response.
 func write[Q groupRequest](s *service, name string, handle func(*store, Q) *cachepb.Failure) grpc.MethodDesc {
 	return unary(s, name, func(group *store, request Q) (*emptypb.Empty, *cachepb.Failure) {
+		defer s.invalidate(request)
 		return &emptypb.Empty{}, handle(group, request)
 	})
 }

@@ -1,11 +1,10 @@
-// The entries of one of the fake's groups, and the operations on them.
+// The entries of one of the fake's groups, and the writes to them.
 
 package groupcachetest
 
 import (
 	"cmp"
 	"context"
-	"errors"
 	"fmt"
 	"maps"
 	"slices"
@@ -17,7 +16,6 @@ import (
 	"github.com/cespare/xxhash/v2"
 	"google.golang.org/grpc/codes"
 
-	groupcache "groupcache.example/client/go"
 	"groupcache.example/client/go/internal/cachepb"
 )
 
@@ -40,12 +38,6 @@ type entry struct {
 	version *uint64
 }
 
-type load struct {
-	done    chan struct{}
-	entry   *entry
-	failure *cachepb.Failure
-}
-
 func newStore(loadCtx context.Context, group Group) *store {
 	return &store{
 		group:    group,
@@ -54,6 +46,10 @@ func newStore(loadCtx context.Context, group Group) *store {
 		loads:    make(map[string]*load),
 		versions: make(map[string]uint64),
 	}
+}
+
+func (s *store) isKeyValue() bool {
+	return s.group.Loader == nil && !s.group.CallerLoads
 }
 
 func (s *store) newEntry(value Value, version *uint64) *entry {
@@ -71,70 +67,13 @@ func (s *store) fresh(key string) *entry {
 	return nil
 }
 
-func (s *store) get(key string) (*cachepb.GetResponse, *cachepb.Failure) {
-	if failure := checkKey(key, maxKeyBytes); failure != nil {
-		return nil, failure
-	}
-	s.mu.Lock()
-	if e := s.fresh(key); e != nil || s.group.Loader == nil {
-		s.mu.Unlock()
-		return responseOf(e, cachepb.Source_SOURCE_MAIN), nil
-	}
-	l := s.loads[key]
-	if l == nil {
-		l = &load{done: make(chan struct{})}
-		s.loads[key] = l
-		go s.runLoad(key, l)
-	}
-	s.mu.Unlock()
-	<-l.done
-	return responseOf(l.entry, cachepb.Source_SOURCE_LOADER), l.failure
-}
-
-func (s *store) runLoad(key string, l *load) {
-	defer close(l.done)
-	value, err := s.group.Loader(s.loadCtx, key)
-	if err == nil {
-		value.Data = slices.Clone(value.Data)
-		value.Tags = slices.Clone(value.Tags)
-		l.entry = s.newEntry(value, nil)
-	} else if !errors.Is(err, groupcache.ErrNotFound) {
-		l.failure = fail(codes.Unknown, cachepb.ReasonLoaderFailed, "loader %s: %v", s.group.Name, err)
-	}
-	s.mu.Lock()
-	defer s.mu.Unlock()
-	if s.loads[key] != l {
-		return
-	}
-	delete(s.loads, key)
-	if err == nil && checkValue(value) == nil {
-		s.entries[key] = l.entry
-	}
-}
-
-func (s *store) getMany(keys [][]byte) *cachepb.GetManyResponse {
-	results := make([]*cachepb.KeyResult, len(keys))
-	var gets sync.WaitGroup
-	for i, key := range keys {
-		gets.Go(func() {
-			if response, failure := s.get(string(key)); failure != nil {
-				results[i] = &cachepb.KeyResult{Result: &cachepb.KeyResult_Failure{Failure: failure}}
-			} else {
-				results[i] = &cachepb.KeyResult{Result: &cachepb.KeyResult_Response{Response: response}}
-			}
-		})
-	}
-	gets.Wait()
-	return &cachepb.GetManyResponse{Results: results}
-}
-
 func (s *store) set(r *cachepb.SetRequest) *cachepb.Failure {
 	key := string(r.Key)
 	value := Value{Data: r.Value, TTL: fromMillis(r.GetTtlMs()), Tags: r.Tags, ContentType: r.ContentType}
 	if failure := cmp.Or(checkKey(key, maxKeyBytes), checkValue(value)); failure != nil {
 		return failure
 	}
-	if s.group.Loader == nil && (len(r.Tags) > 0 || r.SourceVersion != nil) {
+	if s.isKeyValue() && (len(r.Tags) > 0 || r.SourceVersion != nil) {
 		return badRequest("tags and source versions require a read-through group")
 	}
 	s.mu.Lock()
@@ -159,7 +98,7 @@ func (s *store) invalidate(key string, version *uint64) {
 }
 
 func (s *store) remove(r *cachepb.RemoveRequest) *cachepb.Failure {
-	if s.group.Loader == nil && r.SourceVersion != nil {
+	if s.isKeyValue() && r.SourceVersion != nil {
 		return badRequest("source versions require a read-through group")
 	}
 	return s.removeKeys([][]byte{r.Key}, r.SourceVersion)
@@ -184,7 +123,7 @@ func (s *store) removeKeys(keys [][]byte, version *uint64) *cachepb.Failure {
 }
 
 func (s *store) removeMatching(r *cachepb.RemoveMatchingRequest) *cachepb.Failure {
-	if s.group.Loader == nil {
+	if s.isKeyValue() {
 		return badRequest("removal by tag or prefix requires a read-through group")
 	}
 	failure := cmp.Or(checkLengths("tag", r.Tags, maxTagBytes), checkLengths("prefix", r.Prefixes, maxKeyBytes))
@@ -216,7 +155,7 @@ func (s *store) flush(*cachepb.FlushRequest) *cachepb.Failure {
 func (s *store) update(r *cachepb.UpdateRequest) (*cachepb.UpdateResponse, *cachepb.Failure) {
 	key := string(r.Key)
 	value := Value{Data: r.GetSet(), TTL: fromMillis(r.GetTtlMs()), ContentType: r.ContentType}
-	if s.group.Loader != nil {
+	if !s.isKeyValue() {
 		return nil, badRequest("atomic operations require a key-value group")
 	}
 	if _, isSet := r.Action.(*cachepb.UpdateRequest_Set); !isSet && r.ContentType != "" {

@@ -30,6 +30,9 @@ resources: { limits: { memory: 2Gi } }
 groups:
   - { name: users, maxBytes: 64Mi, ttlSeconds: 3600 }
   - { name: notes, maxBytes: 64Mi, loader: None, copies: 2 }
+  - { name: rows, maxBytes: 64Mi, loader: Caller, loadTimeoutMilliseconds: 30000, nearCache: Leased }
+  - { name: stale, maxBytes: 16Mi, loader: Caller, ttlSeconds: 600, staleWhileRevalidateSeconds: 600 }
+  - { name: hasty, maxBytes: 16Mi, loader: Caller, loadTimeoutMilliseconds: 2000 }
 loaders:
   - { name: users, timeoutMilliseconds: 30000, http: { url: '%s/{key}' } }
 `
@@ -127,6 +130,10 @@ func awaitConnections(t testing.TB, client *groupcache.Client, count int) {
 
 func usersOf(client *groupcache.Client) *groupcache.Group[string] {
 	return groupcache.NewGroup(client, "users", groupcache.String())
+}
+
+func rowsOf(client *groupcache.Client) *groupcache.Group[string] {
+	return groupcache.NewGroup(client, "rows", groupcache.String())
 }
 
 func notesOf(client *groupcache.Client) *groupcache.Group[string] {

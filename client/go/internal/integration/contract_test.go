@@ -19,12 +19,13 @@ import (
 	"groupcache.example/client/go/groupcachetest"
 )
 
-// backend has the read-through group "users" and the key-value group "notes".
+// backend has the read-through group "users", the key-value group "notes", and "rows", which its callers load.
 type backend struct {
 	client *groupcache.Client
 	source *source
 	users  *groupcache.Group[string]
 	notes  *groupcache.Group[string]
+	rows   *groupcache.Group[string]
 }
 
 func TestContractOfNodes(t *testing.T) {
@@ -37,6 +38,7 @@ func TestContractOfTheFake(t *testing.T) {
 	fake := groupcachetest.New(
 		groupcachetest.Group{Name: "users", TTL: time.Hour, Loader: source.load},
 		groupcachetest.Group{Name: "notes"},
+		groupcachetest.Group{Name: "rows", CallerLoads: true},
 	)
 	defer fake.Close()
 	runContract(t, fake.Client(), source)
@@ -47,7 +49,7 @@ func runContract(t *testing.T, client *groupcache.Client, source *source) {
 		t.Run(name, func(t *testing.T) {
 			ctx, cancel := context.WithTimeout(t.Context(), timeout)
 			defer cancel()
-			test(t, ctx, backend{client, source, usersOf(client), notesOf(client)})
+			test(t, ctx, backend{client, source, usersOf(client), notesOf(client), rowsOf(client)})
 		})
 	}
 	run("values are cached and errors are not", testReadThrough)
@@ -63,6 +65,14 @@ func runContract(t *testing.T, client *groupcache.Client, source *source) {
 	run("codecs convert values", testCodecs)
 	run("invalid calls are rejected", testInvalidCalls)
 	run("no Get after an invalidation returns an earlier load", testInvalidation)
+	run("a getter decides what is cached", testGetterResults)
+	run("a getter fails only its own load", testGetterFailures)
+	run("a getter whose caller has left is replaced", testGetterHandover)
+	run("a getter runs once and is not starved by its waiters", testGetterHerd)
+	run("a getter cannot undo a Remove", testGetterInvalidation)
+	run("a getter of many keys hides no error", testBatchGetters)
+	run("a near cache obeys every invalidation", testNearInvalidation)
+	run("a near cache keeps the entries of a GetMany", testNearGetMany)
 }
 
 func testReadThrough(t *testing.T, ctx context.Context, b backend) {

@@ -42,17 +42,21 @@ func startTraffic(t *testing.T, c *cluster, client *groupcache.Client) (stop fun
 	}
 	repeat(func(key string) error { return call(users.Get(ctx, key)).err })
 	repeat(func(string) error { return call(users.GetMany(ctx, keys)).err })
-	repeat(func(key string) error {
-		earlierLoads := c.source.loadsOf(key)
-		if err := users.Remove(ctx, key); err != nil {
-			return fmt.Errorf("removing: %w", err)
-		}
-		value, err := users.Get(ctx, key)
-		if load, _ := strconv.Atoi(strings.TrimPrefix(value, key+"#")); err == nil && load <= earlierLoads {
-			return fmt.Errorf("got %s after its removal", value)
-		}
-		return err
-	})
+	rows := rowsOf(client).WithNearCache(nearBytes)
+	for prefix, group := range map[string]*groupcache.Group[string]{"": users, "row-": rows} {
+		repeat(func(key string) error {
+			key = prefix + key
+			earlierLoads := c.source.loadsOf(key)
+			if err := group.Remove(ctx, key); err != nil {
+				return fmt.Errorf("removing %s: %w", key, err)
+			}
+			value, err := group.GetOrLoad(ctx, key, c.source.getter)
+			if load, _ := strconv.Atoi(strings.TrimPrefix(value, key+"#")); err == nil && load <= earlierLoads {
+				return fmt.Errorf("got %s after its removal", value)
+			}
+			return err
+		})
+	}
 	stop = sync.OnceFunc(func() {
 		close(stopped)
 		callers.Wait()

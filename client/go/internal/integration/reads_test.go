@@ -81,12 +81,15 @@ func testBatching(t *testing.T, _ *cluster, client *groupcache.Client) {
 }
 
 func testSlowLoads(t *testing.T, c *cluster, _ *groupcache.Client) {
-	users := usersOf(c.newClient(groupcache.Config{Address: c.nodes[0].ip + ":" + c.port}))
+	checkSlowLoads(t, c, usersOf(c.newClient(groupcache.Config{Address: c.nodes[0].ip + ":" + c.port})))
+}
+
+func checkSlowLoads(t *testing.T, c *cluster, users *groupcache.Group[string]) {
 	call(users.Get(t.Context(), "fast")).succeeds(t)
 	release := c.source.hold("slow")
 	var started atomic.Int32
 	var gets []<-chan outcome[string]
-	// Sampled Gets could fill the connection, and those that are batched instead fill two streams.
+	// Sampled Gets could fill the connection, and those that are batched instead fill two Batch streams.
 	for range 600 {
 		gets = append(gets, inBackground(func() (string, error) {
 			started.Add(1)
@@ -107,7 +110,8 @@ func testTracing(t *testing.T, c *cluster, client *groupcache.Client) {
 	ctx := sampled(t.Context())
 	call(usersOf(client).Get(ctx, "traced")).succeeds(t)
 	call(usersOf(client).GetMany(ctx, []string{"listed"})).succeeds(t)
-	for _, key := range []string{"traced", "listed"} {
+	call(usersOf(client).WithNearCache(nearBytes).Get(ctx, "streamed")).succeeds(t)
+	for _, key := range []string{"traced", "listed", "streamed"} {
 		equal(t, strings.HasPrefix(c.source.header(key, "traceparent"), "00-"+traceID.String()), true)
 		equal(t, c.source.header(key, "tracestate"), "shop=1")
 	}

@@ -1,4 +1,4 @@
-// Multiplexes the Gets of one connection over Batch streams.
+// Multiplexes the Gets of one connection over its Session stream, or over the Batch streams of an older node.
 
 package transport
 
@@ -7,27 +7,41 @@ import (
 	"runtime"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
 
 	"groupcache.example/client/go/internal/cachepb"
+	"groupcache.example/client/go/internal/near"
 	"groupcache.example/client/go/internal/wire"
 )
 
-// Timeouts that are closer together than this are handled in one pass over the calls.
-const expiryResolution = 5 * time.Millisecond
+const (
+	// Timeouts that are closer together than this are handled in one pass over the calls.
+	expiryResolution = 5 * time.Millisecond
+	// How long a closing connection waits for the node to read the release of its lease.
+	flushTimeout = time.Second
+
+	sessionMethod = "/" + cachepb.SessionService + "/Session"
+	batchMethod   = "/" + cachepb.Service + "/Batch"
+)
 
 // A batcher sends the calls that have accumulated whenever its sender gets to run, so a lone call is not delayed. If a
-// stream is full, it opens another, so that hits do not wait behind loads.
+// Batch stream is full, it opens another, so that hits do not wait behind loads.
 //
 // Calls for the same key are never merged. The answer to an earlier call can predate a Remove that the later caller
 // knows of, and only the node can tell.
 type batcher struct {
 	connection *connection
 	freeCalls  sync.Pool
-	// Receives the first failure of a stream.
-	failed chan *Failure
+	// Set before the first call if the node has no Session stream.
+	legacy atomic.Bool
+	// ended is closed when the first stream has ended, and failure says why.
+	ended   chan struct{}
+	failure *Failure
 
 	mu      sync.Mutex
 	streams []*stream
@@ -39,7 +53,7 @@ type batcher struct {
 }
 
 func newBatcher(c *connection) *batcher {
-	b := &batcher{connection: c, failed: make(chan *Failure, 1)}
+	b := &batcher{connection: c, ended: make(chan struct{})}
 	b.freeCalls.New = func() any { return &call{done: make(chan struct{}, 1)} }
 	b.mu.Lock()
 	defer b.mu.Unlock()
@@ -48,9 +62,11 @@ func newBatcher(c *connection) *batcher {
 }
 
 // read sends a call, which the connection must have admitted, and waits for its reply.
-func (b *batcher) read(ctx context.Context, deadline time.Time, query wire.Query) reply {
+func (b *batcher) read(ctx context.Context, deadline time.Time, query *wire.Query, options *ReadOptions) reply {
 	c := b.freeCalls.Get().(*call)
-	c.query = query
+	c.ctx = ctx
+	c.query = *query
+	c.options = *options
 	c.deadline = deadline
 	_, contextExpires := ctx.Deadline()
 
@@ -81,7 +97,7 @@ func (b *batcher) read(ctx context.Context, deadline time.Time, query wire.Query
 		}
 	}
 	outcome := c.reply
-	*c = call{done: c.done}
+	*c = call{done: c.done, loans: c.loans[:0]}
 	b.freeCalls.Put(c)
 	return outcome
 }
@@ -89,7 +105,7 @@ func (b *batcher) read(ctx context.Context, deadline time.Time, query wire.Query
 // streamWithRoom requires b.mu. The connection admits no more calls than fit into maxStreams.
 func (b *batcher) streamWithRoom() *stream {
 	for _, s := range b.streams {
-		if len(s.pending) < maxCallsPerStream {
+		if len(s.pending) < maxCallsPerStream || !b.legacy.Load() {
 			return s
 		}
 	}
@@ -99,7 +115,7 @@ func (b *batcher) streamWithRoom() *stream {
 // openStream requires b.mu. Calls can be queued at once.
 func (b *batcher) openStream() *stream {
 	ctx, cancel := context.WithCancel(b.connection.withHeaders(b.connection.ctx))
-	s := &stream{cancel: cancel, wake: make(chan struct{}, 1), pending: make(map[uint64]*call)}
+	s := newStream(b.connection, cancel)
 	first := len(b.streams) == 0
 	b.streams = append(b.streams, s)
 	b.connection.pool.tasks.Go(func() {
@@ -111,19 +127,14 @@ func (b *batcher) openStream() *stream {
 
 // runStream delivers the responses of a stream until it fails.
 func (b *batcher) runStream(ctx context.Context, s *stream, first bool) error {
-	description := &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
-	codec := grpc.ForceCodecV2(wire.Codec{})
-	rpc, err := b.connection.channel.NewStream(ctx, description, "/"+cachepb.Service+"/Batch", codec)
+	var response wire.Response
+	rpc, err := b.negotiate(ctx, &response)
 	if err != nil {
 		return err
 	}
 	b.connection.pool.tasks.Go(func() { b.send(ctx, s, rpc) })
-	var response wire.Response
 	var completed []*call
-	for {
-		if err := rpc.RecvMsg(&response); err != nil {
-			return err
-		}
+	for ; err == nil; err = rpc.RecvMsg(&response) {
 		b.connection.responded.Store(true)
 		if first && response.Owners != nil {
 			b.connection.setOwners(response.Owners)
@@ -132,17 +143,56 @@ func (b *batcher) runStream(ctx context.Context, s *stream, first bool) error {
 			b.connection.retire()
 		}
 		b.mu.Lock()
-		completed = s.match(response.Answers, completed[:0])
+		b.handleLease(s, &response.Lease)
+		completed = s.match(&response, completed[:0])
 		b.mu.Unlock()
 		for _, c := range completed {
-			c.done <- struct{}{}
+			c.storeLoans(&s.lease)
+			c.finish()
 		}
 		clear(response.Answers)
+	}
+	return err
+}
+
+// negotiate opens the best kind of stream that the node has, and reads its first response.
+func (b *batcher) negotiate(ctx context.Context, response *wire.Response) (grpc.ClientStream, error) {
+	open := func(method string) (grpc.ClientStream, error) {
+		description := &grpc.StreamDesc{ClientStreams: true, ServerStreams: true}
+		rpc, err := b.connection.channel.NewStream(ctx, description, method, grpc.ForceCodecV2(wire.Codec{}))
+		if err != nil {
+			return nil, err
+		}
+		return rpc, rpc.RecvMsg(response)
+	}
+	if !b.legacy.Load() {
+		rpc, err := open(sessionMethod)
+		// A service mesh may allow only the methods of earlier releases.
+		if code := status.Code(err); code != codes.Unimplemented && code != codes.PermissionDenied {
+			return rpc, err
+		}
+		b.legacy.Store(true)
+	}
+	return open(batchMethod)
+}
+
+// handleLease applies invalidations before the renewal (C3), and has them acknowledged (C4). It requires b.mu.
+func (b *batcher) handleLease(s *stream, response *wire.Lease) {
+	for _, invalidation := range response.Invalidations {
+		s.lease.Invalidate(invalidation)
+		s.heartbeat.handled = invalidation.Sequence
+		notify(s.wake)
+	}
+	if renewal := response.Renewal; renewal != nil {
+		s.lease.Renew(near.At(s.heartbeat.sentAt), renewal.LeaseMs, near.Now())
+		s.heartbeat.schedule(renewal, func() { b.probe() })
 	}
 }
 
 func (b *batcher) send(ctx context.Context, s *stream, rpc grpc.ClientStream) {
 	var request wire.Request
+	// The receiver gets the reason of an error.
+	flush := func() bool { return request.Len() == 0 || rpc.SendMsg(&request) == nil }
 	for {
 		select {
 		case <-ctx.Done():
@@ -154,12 +204,23 @@ func (b *batcher) send(ctx context.Context, s *stream, rpc grpc.ClientStream) {
 		now := time.Now()
 		b.mu.Lock()
 		calls := s.fill(&request, now)
+		closing := s.closing
 		b.mu.Unlock()
 		if calls > 0 {
 			b.connection.pool.batches.Add(1)
 		}
-		// The receiver gets the reason of an error.
-		if request.Len() > 0 && rpc.SendMsg(&request) != nil {
+		// If there are many calls and many results, they take turns.
+		if request.Len() >= requestBytes && !flush() {
+			return
+		}
+		more := s.loads.fill(&request)
+		switch {
+		case !flush():
+			return
+		case more:
+			notify(s.wake)
+		case closing:
+			rpc.CloseSend()
 			return
 		}
 	}
@@ -174,10 +235,28 @@ func (b *batcher) endStream(s *stream, err error) {
 	}
 	failure := b.connection.explain(err)
 	b.connection.retire()
-	s.failAll(failure)
-	if !b.broken {
-		b.broken = true
-		b.failed <- failure
+	s.close(failure)
+	b.broken = true
+	if b.failure == nil {
+		b.failure = failure
+		close(b.ended)
+	}
+}
+
+// close fails the remaining calls, and lets the node read the results of getters and the release of the lease.
+func (b *batcher) close() {
+	b.mu.Lock()
+	b.broken = true
+	flush := false
+	for _, s := range b.streams {
+		flush = s.close(interrupted(ErrClosed)) || flush
+	}
+	b.mu.Unlock()
+	if flush {
+		select {
+		case <-b.ended:
+		case <-time.After(flushTimeout):
+		}
 	}
 }
 
@@ -198,10 +277,16 @@ func (b *batcher) probe() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
 	s := b.streams[0]
-	if b.broken || s.probeGroup == "" {
+	switch {
+	case b.broken:
+		return false
+	case s.heartbeat.state != heartbeatUnused:
+		s.heartbeat.makeDue()
+	case s.probeGroup != "":
+		s.probeWanted = true
+	default:
 		return false
 	}
-	s.probeWanted = true
 	notify(s.wake)
 	return true
 }

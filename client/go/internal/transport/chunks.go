@@ -7,7 +7,7 @@ import "iter"
 const (
 	// The most that a node accepts in one call.
 	maxChunkItems = 1024
-	// A quarter of the largest message of a Batch stream.
+	// A quarter of the largest message of a stream.
 	maxChunkBytes = 64 << 10
 )
 

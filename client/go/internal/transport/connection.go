@@ -23,6 +23,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"groupcache.example/client/go/internal/cachepb"
+	"groupcache.example/client/go/internal/wire"
 )
 
 // A node allows 128 requests per connection. Each kind of call has its own share, so that Gets which wait for a loader
@@ -66,7 +67,9 @@ type connection struct {
 	// Whether the node has responded in the current interval of the monitor.
 	responded atomic.Bool
 
+	// Calls and getters in progress. drained is signaled when none are left after the retirement.
 	calls      atomic.Int64
+	drained    chan struct{}
 	retired    chan struct{}
 	retireOnce sync.Once
 
@@ -95,18 +98,20 @@ func connect(p *pool, t target, address string) (*connection, *Failure) {
 		opened:      time.Now(),
 		channel:     channel,
 		ready:       make(chan struct{}),
+		drained:     make(chan struct{}, 1),
 		retired:     make(chan struct{}),
 		reads:       make(chan struct{}, maxStreams*maxCallsPerStream),
 		tracedReads: make(chan struct{}, maxTracedReads),
 		writes:      make(chan struct{}, maxWrites),
 	}
-	c.ctx, c.cancel = context.WithCancelCause(p.ctx)
+	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.batcher = newBatcher(c)
 	p.tasks.Go(c.monitor)
 	select {
 	case <-c.ready:
 		return c, nil
-	case failure := <-c.batcher.failed:
+	case <-c.batcher.ended:
+		failure := c.batcher.failure
 		closedByPeer := accepted.Load() && failure.unavailable() && !errors.Is(context.Cause(c.ctx), errUnresponsive)
 		if closedByPeer && failure.Reason == "" && p.config.TLS == nil {
 			failure.Message += " (is this the data port, and does it require TLS?)"
@@ -138,12 +143,15 @@ func dialOptions(config *Config, t target) []grpc.DialOption {
 // monitor runs as long as the connection. It counts intervals, not time, so that a pause of this process is not blamed
 // on the node.
 func (c *connection) monitor() {
-	defer c.channel.Close()
+	defer c.close()
 	silentIntervals := 0
 	for {
-		sleep(c.ctx, monitorInterval)
-		if c.ctx.Err() != nil {
+		select {
+		case <-c.pool.ctx.Done():
 			return
+		case <-c.drained:
+			return
+		case <-time.After(monitorInterval):
 		}
 		// A stream keeps the token with which it was opened.
 		if c.pool.tokens.current() != c.token {
@@ -157,10 +165,21 @@ func (c *connection) monitor() {
 		silentIntervals++
 		if silentIntervals == maxSilentIntervals {
 			c.cancel(errUnresponsive)
-		} else if silentIntervals%intervalsPerProbe == 0 && c.owners.Load() != nil && !c.batcher.probe() {
+			return
+		}
+		if silentIntervals%intervalsPerProbe == 0 && c.owners.Load() != nil && !c.batcher.probe() {
 			c.pool.tasks.Go(c.checkHealth)
 		}
 	}
+}
+
+// close ends the streams gracefully, unless the node is unresponsive, and then the unary calls.
+func (c *connection) close() {
+	if c.ctx.Err() == nil {
+		c.batcher.close()
+	}
+	c.cancel(net.ErrClosed)
+	c.channel.Close()
 }
 
 // checkHealth is the probe for a connection without Gets. Any response will do, also an error from a proxy.
@@ -188,7 +207,7 @@ func (c *connection) retire() {
 		close(c.retired)
 		c.pool.publish()
 		if c.calls.Load() == 0 {
-			c.cancel(net.ErrClosed)
+			notify(c.drained)
 		}
 	})
 }
@@ -244,9 +263,14 @@ func (c *connection) admit(semaphore chan struct{}) bool {
 
 func (c *connection) release(semaphore chan struct{}) {
 	<-semaphore
+	c.leave()
+}
+
+// leave ends a call or a getter that c.calls counts.
+func (c *connection) leave() {
 	// Count again: another call may have been admitted just before the retirement.
 	if c.calls.Add(-1) == 0 && c.isRetired() && c.calls.Load() == 0 {
-		c.cancel(net.ErrClosed)
+		notify(c.drained)
 	}
 }
 
@@ -257,12 +281,18 @@ func (c *connection) withHeaders(ctx context.Context) context.Context {
 		headers.Set("authorization", "Bearer "+c.token)
 	}
 	if span := trace.SpanContextFromContext(ctx); span.IsValid() && !c.pool.config.DisableTracing {
-		headers.Set("traceparent", "00-"+span.TraceID().String()+"-"+span.SpanID().String()+"-"+span.TraceFlags().String())
-		if state := span.TraceState().String(); state != "" {
-			headers.Set("tracestate", state)
+		traced := traceOf(span)
+		headers.Set("traceparent", traced.Parent)
+		if traced.State != "" {
+			headers.Set("tracestate", traced.State)
 		}
 	}
 	return metadata.NewOutgoingContext(ctx, headers)
+}
+
+func traceOf(span trace.SpanContext) *wire.Trace {
+	parent := "00-" + span.TraceID().String() + "-" + span.SpanID().String() + "-" + span.TraceFlags().String()
+	return &wire.Trace{Parent: parent, State: span.TraceState().String()}
 }
 
 // invoke makes a unary call, which must have been admitted.

@@ -53,6 +53,11 @@ func (f *Failure) unavailable() bool {
 	return f.Code == codes.Unavailable && f.Reason != cachepb.ReasonLoaderFailed && f.Cause == nil
 }
 
+// NoNodeCanServe reports whether a call has failed because the nodes are unreachable, not ready or too old. f may be nil.
+func (f *Failure) NoNodeCanServe() bool {
+	return f != nil && (f.unavailable() || (f.Code == codes.Unimplemented && f.Reason != cachepb.ReasonLoaderFailed))
+}
+
 func (f *Failure) asUnsent() *Failure {
 	unsent := *f
 	unsent.Unsent = true
@@ -75,8 +80,8 @@ func unreachable(address, why string) *Failure {
 	return &Failure{Code: codes.Unavailable, Message: address + ": " + why}
 }
 
-// fromMessage converts a failure within a response. It returns nil for nil.
-func fromMessage(failure *cachepb.Failure) *Failure {
+// FromMessage converts a failure within a response. It returns nil for nil.
+func FromMessage(failure *cachepb.Failure) *Failure {
 	if failure == nil {
 		return nil
 	}

@@ -3,6 +3,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"maps"
 	"math/rand/v2"
@@ -27,6 +28,8 @@ const (
 
 	// Calls wait this long for a reconnect. In a longer outage they fail at once, so that they do not pile up.
 	reconnectGrace = 2 * time.Second
+	// The same for calls that can run their getter instead.
+	fallbackGrace = 500 * time.Millisecond
 )
 
 type pool struct {
@@ -181,6 +184,7 @@ func (p *pool) publish(added ...*connection) {
 
 // pick returns a connection, and waits for one unless the cluster is known to be unreachable.
 func (p *pool) pick(ctx context.Context, deadline time.Time, to route, failed *connection) (*connection, *Failure) {
+	var waitingSince time.Time
 	for {
 		if err := ctx.Err(); err != nil {
 			return nil, interrupted(err)
@@ -192,14 +196,35 @@ func (p *pool) pick(ctx context.Context, deadline time.Time, to route, failed *c
 		if c := table.pick(to, failed); c != nil {
 			return c, nil
 		}
-		if giveUp := table.emptySince.Add(reconnectGrace); table.failure != nil && giveUp.Before(deadline) {
-			if p.awaitChange(ctx, giveUp, table) != nil && ctx.Err() == nil && p.ctx.Err() == nil {
-				return nil, table.failure
+		waitingSince = cmp.Or(waitingSince, time.Now())
+		giveUp := giveUpTime(table, to, waitingSince, deadline)
+		if failure := p.awaitChange(ctx, giveUp, table); failure != nil {
+			if giveUp.Before(deadline) && ctx.Err() == nil && p.ctx.Err() == nil {
+				failure.Cause = nil // The call has not timed out.
 			}
-		} else if failure := p.awaitChange(ctx, deadline, table); failure != nil {
 			return nil, failure
 		}
 	}
+}
+
+// giveUpTime returns until when a call waits for a table with connections.
+func giveUpTime(table *routingTable, to route, waitingSince, deadline time.Time) time.Time {
+	switch {
+	case to.hasFallback:
+		// The getter needs some of the time.
+		return earlier(table.emptySince.Add(fallbackGrace), waitingSince.Add(deadline.Sub(waitingSince)/2))
+	case table.failure != nil:
+		return earlier(table.emptySince.Add(reconnectGrace), deadline)
+	default:
+		return deadline
+	}
+}
+
+func earlier(a, b time.Time) time.Time {
+	if a.Before(b) {
+		return a
+	}
+	return b
 }
 
 // awaitChange waits until a table is replaced. If that takes too long, the failure says why no node is usable.

@@ -15,6 +15,8 @@ import (
 type route struct {
 	toOwner bool
 	hash    uint64
+	// The call can do without a node, so it does not wait long for one.
+	hasFallback bool
 }
 
 func routeOf(key string) route {

@@ -1,4 +1,4 @@
-// The queued and in-flight calls of one Batch stream.
+// The queued and in-flight calls of one stream.
 
 package transport
 
@@ -7,11 +7,12 @@ import (
 	"slices"
 	"time"
 
+	"groupcache.example/client/go/internal/near"
 	"groupcache.example/client/go/internal/wire"
 )
 
 const (
-	// A node stops reading at 256 calls. With one fewer, it still sees cancellations and probes.
+	// A node stops reading a Batch stream at 256 calls. With one fewer, it still sees cancellations and probes.
 	maxCallsPerStream = 255
 	// A request is full at this size. A node that is short of memory rejects those above 4 KiB.
 	requestBytes = 3 << 10
@@ -32,9 +33,29 @@ type stream struct {
 	// A probe is a GetMany of no keys, in the group of the last call.
 	probeGroup  string
 	probeWanted bool
+	heartbeat   heartbeat
+	// Set when the stream is to be closed after what is queued.
+	closing bool
+
+	// These have locks of their own.
+	lease near.Lease
+	loads loads
+}
+
+func newStream(c *connection, cancel context.CancelFunc) *stream {
+	wake := make(chan struct{}, 1)
+	return &stream{
+		cancel:  cancel,
+		wake:    wake,
+		pending: make(map[uint64]*call),
+		loads:   loads{connection: c, wakeSender: wake, byAttempt: make(map[uint64]*load)},
+	}
 }
 
 func (s *stream) enqueue(c *call) {
+	if c.query.Borrow {
+		s.heartbeat.start()
+	}
 	s.pending[c.id] = c
 	s.queue = append(s.queue, c)
 	if len(s.queue) == 1 {
@@ -59,13 +80,16 @@ func (s *stream) withdraw(c *call, failure *Failure) {
 
 // fill moves as much into a request as fits, and returns the number of calls.
 func (s *stream) fill(request *wire.Request, now time.Time) int {
+	if lease := s.heartbeat.take(now); lease != nil {
+		request.SetLease(lease)
+	}
 	for _, id := range s.withdrawn {
 		request.Withdraw(id)
 	}
 	s.withdrawn = s.withdrawn[:0]
 	if s.probeWanted {
 		s.probeWanted = false
-		request.Add(probeID, 0, &wire.Query{Group: s.probeGroup})
+		request.Add(probeID, 0, &wire.Query{Header: wire.Header{Group: s.probeGroup}})
 	}
 	count := 0
 	for _, c := range s.queue {
@@ -77,16 +101,28 @@ func (s *stream) fill(request *wire.Request, now time.Time) int {
 		millis := max(c.deadline.Sub(now).Milliseconds(), 0) + 1
 		request.Add(c.id, uint64(millis), &c.query)
 		s.probeGroup = c.query.Group
+		c.sentAt = now
 		count++
 	}
 	s.queue = slices.Delete(s.queue, 0, count)
 	return count
 }
 
-// match gives answers to their calls, and appends those that are complete to completed.
-func (s *stream) match(answers []wire.Answer, completed []*call) []*call {
-	for i := range answers {
-		answer := &answers[i]
+// match gives loads, loans and answers to their calls, and appends those that are complete to completed.
+func (s *stream) match(response *wire.Response, completed []*call) []*call {
+	for _, request := range response.Loads {
+		s.loads.start(request, s.pending[request.CallId])
+	}
+	for _, attempt := range response.CanceledAttempts {
+		s.loads.cancelAttempt(attempt)
+	}
+	for _, loan := range response.Lease.Loans {
+		if c := s.pending[loan.CallID]; c != nil && c.query.Borrow {
+			c.loans = append(c.loans, loan)
+		}
+	}
+	for i := range response.Answers {
+		answer := &response.Answers[i]
 		if answer.ID == probeID && answer.Kind == wire.Final {
 			// Repeating a refused probe would count as refused access at the node.
 			s.probeGroup = ""
@@ -99,10 +135,19 @@ func (s *stream) match(answers []wire.Answer, completed []*call) []*call {
 	return completed
 }
 
-func (s *stream) failAll(failure *Failure) {
-	for _, c := range s.pending {
+// close ends the calls, the getters and the lease. It reports whether the node needs the stream's last messages.
+func (s *stream) close(failure *Failure) (flush bool) {
+	// Before the node is told (C7).
+	s.lease.Release()
+	s.heartbeat.release()
+	for id, c := range s.pending {
+		s.withdrawn = append(s.withdrawn, id)
 		c.fail(failure)
 	}
 	clear(s.pending)
 	s.queue = nil
+	s.closing = true
+	notify(s.wake)
+	hasLoaded := s.loads.cancelAll()
+	return hasLoaded || s.heartbeat.state != heartbeatUnused
 }

@@ -3,7 +3,8 @@
 //	Transport    deadlines and retries
 //	pool         name resolution, reconnects and the routing table
 //	connection   one node: admission, failure detection and unary calls
-//	batcher      the Batch streams of one connection
+//	batcher      the streams of one connection
+//	stream       the calls of one stream, with its loads and the heartbeat of its lease
 package transport
 
 import (
@@ -23,6 +24,7 @@ import (
 	"google.golang.org/protobuf/types/known/emptypb"
 
 	"groupcache.example/client/go/internal/cachepb"
+	"groupcache.example/client/go/internal/near"
 	"groupcache.example/client/go/internal/wire"
 )
 
@@ -105,19 +107,41 @@ func (t *Transport) Ready(ctx context.Context) *Failure {
 	}
 }
 
-// Get reads one key.
-func (t *Transport) Get(ctx context.Context, group, key string) (wire.Result, *Failure) {
-	return t.get(ctx, deadlineOf(ctx, t.pool.config.ReadTimeout), group, key)
+// ReadOptions says where and how keys are read.
+type ReadOptions struct {
+	Group string
+	// Getter, if not nil, loads missing keys when a node asks for that.
+	Getter Getter
+	// Near, if not nil, receives the results that a node lends.
+	Near *near.Cache
+	// HasFallback makes the call give up early if there is no connection.
+	HasFallback bool
 }
 
-func (t *Transport) get(ctx context.Context, deadline time.Time, group, key string) (wire.Result, *Failure) {
+func (o *ReadOptions) route(key string) route {
 	to := routeOf(key)
-	if t.hotKeys.record(to.hash) {
+	to.hasFallback = o.HasFallback
+	return to
+}
+
+// isPlain reports whether any node can serve the read equally well, also outside a Session stream.
+func (o *ReadOptions) isPlain() bool {
+	return o.Getter == nil && o.Near == nil
+}
+
+// Get reads one key.
+func (t *Transport) Get(ctx context.Context, options *ReadOptions, key string) (wire.Result, *Failure) {
+	return t.get(ctx, deadlineOf(ctx, t.pool.config.ReadTimeout), options, key)
+}
+
+func (t *Transport) get(ctx context.Context, deadline time.Time, options *ReadOptions, key string) (wire.Result, *Failure) {
+	to := options.route(key)
+	if options.isPlain() && t.hotKeys.record(to.hash) {
 		to = route{}
 	}
 	var outcome reply
 	failure := t.try(ctx, deadline, to, (*Failure).unavailable, func(c *connection) *Failure {
-		outcome = t.read(ctx, deadline, c, wire.Query{Group: group, Key: key})
+		outcome = t.read(ctx, deadline, c, options, wire.Query{Key: key})
 		return outcome.failure
 	})
 	return outcome.result, failure
@@ -185,17 +209,28 @@ func (t *Transport) try(
 	}
 }
 
-// read makes one attempt. The calls in a batch have no headers, so a sampled one is sent by itself while there is room.
-func (t *Transport) read(ctx context.Context, deadline time.Time, c *connection, query wire.Query) reply {
-	if !t.pool.config.DisableTracing && trace.SpanContextFromContext(ctx).IsSampled() && c.tryAcquire(c.tracedReads) {
-		defer c.release(c.tracedReads)
-		return readUnary(ctx, deadline, c, query)
+// read makes one attempt.
+func (t *Transport) read(
+	ctx context.Context, deadline time.Time, c *connection, options *ReadOptions, query wire.Query,
+) reply {
+	legacy := c.batcher.legacy.Load()
+	query.Header = wire.Header{Group: options.Group, HasGetter: options.Getter != nil, Borrow: options.Near != nil && !legacy}
+	if query.HasGetter && legacy {
+		return reply{failure: gettersUnsupported(c.address)}
+	}
+	if span := trace.SpanContextFromContext(ctx); span.IsSampled() && !t.pool.config.DisableTracing {
+		// On a Session stream only misses get a span, and on a Batch stream nothing does.
+		if (options.isPlain() || legacy) && c.tryAcquire(c.tracedReads) {
+			defer c.release(c.tracedReads)
+			return readUnary(ctx, deadline, c, query)
+		}
+		query.Trace = traceOf(span)
 	}
 	if failure := c.acquire(ctx, deadline, c.reads); failure != nil {
 		return reply{failure: failure}
 	}
 	defer c.release(c.reads)
-	return c.batcher.read(ctx, deadline, query)
+	return c.batcher.read(ctx, deadline, &query, options)
 }
 
 func readUnary(ctx context.Context, deadline time.Time, c *connection, query wire.Query) reply {
@@ -211,7 +246,7 @@ func readUnary(ctx context.Context, deadline time.Time, c *connection, query wir
 		return reply{failure: failure}
 	}
 	result := wire.FromGet(&response)
-	return reply{result: result, failure: fromMessage(result.Failure)}
+	return reply{result: result, failure: FromMessage(result.Failure)}
 }
 
 // KeyResult is the outcome for one key of a GetMany.
@@ -222,7 +257,7 @@ type KeyResult struct {
 }
 
 // GetMany reads any number of keys, from all of their owners at once. The results are in no particular order.
-func (t *Transport) GetMany(ctx context.Context, group string, keys []string) []KeyResult {
+func (t *Transport) GetMany(ctx context.Context, options *ReadOptions, keys []string) []KeyResult {
 	deadline := deadlineOf(ctx, t.pool.config.ReadTimeout)
 	table := t.pool.table.Load()
 	byOwner := make(map[*connection][]string)
@@ -235,7 +270,7 @@ func (t *Transport) GetMany(ctx context.Context, group string, keys []string) []
 		go func() {
 			results := make([]KeyResult, 0, len(owned))
 			for chunk := range Chunks(owned) {
-				results = t.getChunk(ctx, deadline, group, chunk, results)
+				results = t.getChunk(ctx, deadline, options, chunk, results)
 			}
 			done <- results
 		}()
@@ -249,18 +284,18 @@ func (t *Transport) GetMany(ctx context.Context, group string, keys []string) []
 
 // getChunk appends the results for keys that fit into one request. Their values may need several responses.
 func (t *Transport) getChunk(
-	ctx context.Context, deadline time.Time, group string, keys []string, results []KeyResult,
+	ctx context.Context, deadline time.Time, options *ReadOptions, keys []string, results []KeyResult,
 ) []KeyResult {
 	var overflow []string
-	failure := t.try(ctx, deadline, routeOf(keys[0]), (*Failure).unavailable, func(c *connection) *Failure {
-		outcome := t.read(ctx, deadline, c, wire.Query{Group: group, Keys: keys})
+	failure := t.try(ctx, deadline, options.route(keys[0]), (*Failure).unavailable, func(c *connection) *Failure {
+		outcome := t.read(ctx, deadline, c, options, wire.Query{Keys: keys})
 		answered := min(len(outcome.results), len(keys))
 		if outcome.failure == nil && answered < len(keys) {
 			return &Failure{Code: codes.Internal, Message: "the response lacks results"}
 		}
 		var remaining []string
 		for i, result := range outcome.results[:answered] {
-			switch failure := fromMessage(result.Failure); {
+			switch failure := FromMessage(result.Failure); {
 			case failure != nil && failure.Reason == cachepb.ReasonTooLarge:
 				overflow = append(overflow, keys[i])
 			case failure != nil && failure.unavailable():
@@ -278,11 +313,11 @@ func (t *Transport) getChunk(
 	}
 	if len(overflow) > 0 {
 		// This value alone may exceed the limit of a GetMany. A Get has none.
-		result, failure := t.get(ctx, deadline, group, overflow[0])
+		result, failure := t.get(ctx, deadline, options, overflow[0])
 		results = append(results, KeyResult{Key: overflow[0], Result: result, Failure: failure})
 	}
 	if len(overflow) > 1 {
-		return t.getChunk(ctx, deadline, group, overflow[1:], results)
+		return t.getChunk(ctx, deadline, options, overflow[1:], results)
 	}
 	return results
 }

@@ -14,7 +14,8 @@ func (Codec) Name() string {
 
 // Marshal encodes a *Request, and empties it.
 func (Codec) Marshal(request any) (mem.BufferSlice, error) {
-	return mem.BufferSlice{mem.SliceBuffer(request.(*Request).take())}, nil
+	r := request.(*Request)
+	return mem.BufferSlice{mem.SliceBuffer(r.take())}, r.err
 }
 
 // Unmarshal overwrites a *Response.

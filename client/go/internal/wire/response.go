@@ -1,4 +1,4 @@
-// Decodes BatchResponses.
+// Decodes SessionResponses.
 
 package wire
 
@@ -12,11 +12,14 @@ import (
 	"groupcache.example/client/go/internal/cachepb"
 )
 
-// Field numbers of BatchResponse, BatchAnswer and GetResponse.
+// Field numbers of SessionResponse, BatchAnswer and GetResponse.
 const (
-	responseOwners  = 1
-	responseAnswers = 2
-	responseClosing = 3
+	responseOwners           = 1
+	responseAnswers          = 2
+	responseClosing          = 3
+	responseLoads            = 4
+	responseCanceledAttempts = 5
+	responseLease            = 6
 
 	answerID      = 1
 	answerGet     = 2
@@ -34,11 +37,14 @@ const (
 	getContentType   = 8
 )
 
-// Response is a BatchResponse. Values are copied, so that one which the application keeps does not retain the message.
+// Response is a SessionResponse. Values are copied, so that one which the application keeps does not retain the message.
 type Response struct {
-	Owners  *cachepb.Owners
-	Answers []Answer
-	Closing bool
+	Owners           *cachepb.Owners
+	Answers          []Answer
+	Closing          bool
+	Loads            []*cachepb.GetterRequest
+	CanceledAttempts []uint64
+	Lease            Lease
 	// The last content type, which most values share.
 	contentType string
 }
@@ -64,7 +70,7 @@ type Answer struct {
 }
 
 func (r *Response) decode(message []byte) error {
-	*r = Response{Answers: r.Answers[:0], contentType: r.contentType}
+	*r = Response{Answers: r.Answers[:0], Lease: Lease{Loans: r.Lease.Loans[:0]}, contentType: r.contentType}
 	field := fieldScanner{rest: message}
 	var err error
 	for err == nil && field.next() {
@@ -77,6 +83,14 @@ func (r *Response) decode(message []byte) error {
 			err = r.decodeAnswer(field.bytes, &r.Answers[len(r.Answers)-1])
 		case responseClosing:
 			r.Closing = field.varint != 0
+		case responseLoads:
+			load := new(cachepb.GetterRequest)
+			r.Loads = append(r.Loads, load)
+			err = proto.Unmarshal(field.bytes, load)
+		case responseCanceledAttempts:
+			r.CanceledAttempts, err = field.appendVarints(r.CanceledAttempts)
+		case responseLease:
+			err = r.Lease.decode(field.bytes)
 		}
 	}
 	return cmp.Or(err, field.err)
@@ -172,6 +186,22 @@ func (f *fieldScanner) next() bool {
 		length = protowire.ConsumeFieldValue(number, wireType, f.rest)
 	}
 	return f.advance(length)
+}
+
+// appendVarints reads a repeated field, packed or not.
+func (f *fieldScanner) appendVarints(values []uint64) ([]uint64, error) {
+	if f.bytes == nil {
+		return append(values, f.varint), nil
+	}
+	for rest := f.bytes; len(rest) > 0; {
+		value, length := protowire.ConsumeVarint(rest)
+		if length < 0 {
+			return nil, protowire.ParseError(length)
+		}
+		values = append(values, value)
+		rest = rest[length:]
+	}
+	return values, nil
 }
 
 func (f *fieldScanner) advance(length int) bool {

@@ -61,15 +61,38 @@ func FromGetMany(response *cachepb.GetManyResponse) []Result {
 	return results
 }
 
-// fromPacked converts the values and their sources, which is all that GetMany uses.
+// FromGetter converts the result of a getter that no node has seen.
+func FromGetter(result *cachepb.GetterResult) Result {
+	if failure := result.GetFailure(); failure != nil {
+		return Result{Failure: &cachepb.Failure{
+			Code: int32(codes.Unknown), Reason: cachepb.ReasonLoaderFailed, Message: failure.Message,
+		}}
+	}
+	return Result{
+		Value:         result.GetValue(),
+		ContentType:   result.ContentType,
+		TTLMillis:     result.GetTtlMs(),
+		SourceVersion: result.GetSourceVersion(),
+		Source:        cachepb.Source_SOURCE_LOADER,
+		Found:         result.GetNotFound() == nil,
+		Expires:       result.TtlMs != nil,
+	}
+}
+
 func fromPacked(packed *cachepb.Packed) ([]Result, error) {
-	if len(packed.Sources) != len(packed.Lengths) {
+	count := len(packed.Lengths)
+	if len(packed.Sources) != count || len(packed.TtlsMs) != count || len(packed.AgesMs) != count {
 		return nil, errPacked
 	}
-	results := make([]Result, len(packed.Lengths))
+	results := make([]Result, count)
 	values := packed.Values
 	for i, lengthPlusOne := range packed.Lengths {
 		results[i].Source = packed.Sources[i]
+		results[i].AgeMillis = packed.AgesMs[i]
+		if ttlPlusOne := packed.TtlsMs[i]; ttlPlusOne > 0 {
+			results[i].Expires = true
+			results[i].TTLMillis = ttlPlusOne - 1
+		}
 		if lengthPlusOne == 0 {
 			continue
 		}
@@ -81,5 +104,23 @@ func fromPacked(packed *cachepb.Packed) ([]Result, error) {
 		results[i].Value = slices.Clone(values[:length])
 		values = values[length:]
 	}
-	return results, nil
+	return results, addSparseColumns(packed, results)
+}
+
+func addSparseColumns(packed *cachepb.Packed, results []Result) error {
+	for _, version := range packed.SourceVersions {
+		if version.Place >= uint32(len(results)) {
+			return errPacked
+		}
+		results[version.Place].SourceVersion = version.SourceVersion
+	}
+	for i, indexPlusOne := range packed.Types {
+		if i >= len(results) || indexPlusOne > uint32(len(packed.ContentTypes)) {
+			return errPacked
+		}
+		if indexPlusOne > 0 {
+			results[i].ContentType = packed.ContentTypes[indexPlusOne-1]
+		}
+	}
+	return nil
 }

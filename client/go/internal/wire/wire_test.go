@@ -46,12 +46,66 @@ func TestTheGeneratedCodeReadsARequest(t *testing.T) {
 	var request Request
 	for range 2 {
 		request.Withdraw(300)
-		request.Add(1, 500, &Query{Group: "x", Key: "\xff"})
-		request.Add(2, 1, &Query{Group: "x", Keys: []string{"b", "c"}})
-		request.Add(3, 0, &Query{Group: "y", Key: "d"})
+		request.Add(1, 500, &Query{Header: Header{Group: "x"}, Key: "\xff"})
+		request.Add(2, 1, &Query{Header: Header{Group: "x"}, Keys: []string{"b", "c"}})
+		request.Add(3, 0, &Query{Header: Header{Group: "y"}, Key: "d"})
 		got := new(cachepb.BatchRequest)
 		if err := proto.Unmarshal(request.take(), got); err != nil || !proto.Equal(got, want) {
 			t.Fatalf("got %v, %v", got, err)
+		}
+	}
+}
+
+func TestCallsWithOtherOptionsStartAnotherGroup(t *testing.T) {
+	calls := []*cachepb.BatchCall{{Id: 1, Wanted: &cachepb.BatchCall_Key{Key: []byte{'k'}}}}
+	want := &cachepb.SessionRequest{
+		Groups: []*cachepb.SessionCalls{
+			{Group: "x", Calls: calls, HasGetter: true},
+			{Group: "x", Calls: calls, Borrow: true},
+			{Group: "x", Calls: calls, Traceparent: "parent", Tracestate: "state"},
+		},
+		Results: []*cachepb.GetterResult{{AttemptId: 3}},
+		Lease:   &cachepb.LeaseRequest{Acknowledged: 4},
+	}
+	var request Request
+	request.SetLease(want.Lease)
+	for _, header := range []Header{{HasGetter: true}, {Borrow: true}, {Trace: &Trace{"parent", "state"}}} {
+		header.Group = "x"
+		request.Add(1, 0, &Query{Header: header, Key: "k"})
+	}
+	request.AddResult(want.Results[0])
+	got := new(cachepb.SessionRequest)
+	if err := proto.Unmarshal(request.take(), got); err != nil || !proto.Equal(got, want) {
+		t.Fatalf("got %v, %v", got, err)
+	}
+}
+
+func encodeSession(t testing.TB) []byte {
+	message, err := proto.Marshal(&cachepb.SessionResponse{
+		Loads:            []*cachepb.GetterRequest{{CallId: 1}},
+		CanceledAttempts: []uint64{2, 300},
+		Lease: &cachepb.LeaseResponse{
+			Invalidations: []*cachepb.Invalidation{{Sequence: 4}},
+			Renewal:       &cachepb.Renewal{LeaseMs: 5},
+			Loans:         []*cachepb.Loan{{CallId: 6, Index: 7, Sequence: 8, TtlMs: 9, Tags: []string{"a", "b"}}},
+		},
+	})
+	if err != nil {
+		t.Fatal(err)
+	}
+	return message
+}
+
+func TestLoadsAndLeasesAreDecoded(t *testing.T) {
+	var r Response
+	for range 2 {
+		if err := r.decode(encodeSession(t)); err != nil {
+			t.Fatal(err)
+		}
+		got := []any{r.Loads[0].CallId, r.CanceledAttempts, r.Lease.Invalidations[0].Sequence, r.Lease.Renewal.LeaseMs, r.Lease.Loans}
+		want := []any{uint64(1), []uint64{2, 300}, uint64(4), uint32(5), []Loan{{6, 7, 8, 9, []string{"a", "b"}}}}
+		if !reflect.DeepEqual(got, want) {
+			t.Errorf("got %v", got)
 		}
 	}
 }
@@ -80,7 +134,7 @@ func TestAGetAllocatesOnlyItsValue(t *testing.T) {
 	var response Response
 	allocations := testing.AllocsPerRun(10, func() {
 		for id := range uint64(gets) {
-			request.Add(id, 500, &Query{Group: "users", Key: "ada"})
+			request.Add(id, 500, &Query{Header: Header{Group: "users"}, Key: "ada"})
 		}
 		request.take()
 		if err := response.decode(message); err != nil {
@@ -94,14 +148,20 @@ func TestAGetAllocatesOnlyItsValue(t *testing.T) {
 
 func FuzzOnlyInvalidResponsesAreRejected(f *testing.F) {
 	packed := &cachepb.Packed{Values: []byte("ab"), Lengths: []uint32{3, 0}, Sources: []cachepb.Source{1, 1}}
+	packed.TtlsMs = []uint64{0, 5}
+	packed.AgesMs = []uint64{1, 2}
+	packed.SourceVersions = []*cachepb.PackedVersion{{Place: 1, SourceVersion: 9}}
+	packed.ContentTypes = []string{"text/plain"}
+	packed.Types = []uint32{1}
 	message := encode(f, answerOf(hit), &cachepb.BatchAnswer{Answer: &cachepb.BatchAnswer_Packed{Packed: packed}})
+	message = append(message, encodeSession(f)...)
 	for i := range message {
 		f.Add(message[:i+1])
 		f.Add(slices.Concat(message[:i], []byte{0x7f}, message[i+1:]))
 	}
 	f.Fuzz(func(t *testing.T, message []byte) {
 		err := new(Response).decode(message)
-		if err != nil && err != errPacked && proto.Unmarshal(message, new(cachepb.BatchResponse)) == nil {
+		if err != nil && err != errPacked && proto.Unmarshal(message, new(cachepb.SessionResponse)) == nil {
 			t.Error(err)
 		}
 	})

@@ -1,0 +1,117 @@
+// Near caches: the contract that the fake shares, and leases under faults.
+
+//go:build linux
+
+package integration
+
+import (
+	"context"
+	"fmt"
+	"syscall"
+	"testing"
+	"time"
+
+	groupcache "groupcache.example/client/go"
+)
+
+const nearBytes = 1 << 20
+
+// borrow reads a key until it comes from the near cache.
+func borrow(t *testing.T, group *groupcache.Group[string], source *source, key string) groupcache.Entry[string] {
+	t.Helper()
+	var entry groupcache.Entry[string]
+	waitFor(t, "a near hit of "+key, func() bool {
+		entry = call(group.GetOrLoadEntry(t.Context(), key, source.getter)).succeeds(t)
+		return entry.Near
+	})
+	return entry
+}
+
+func testNearInvalidation(t *testing.T, ctx context.Context, b backend) {
+	rows := b.rows.WithNearCache(nearBytes)
+	for i, invalidate := range []func() error{
+		func() error { return rows.Remove(ctx, "near") },
+		func() error { return rows.RemoveMany(ctx, []string{"other", "near"}) },
+		func() error { return rows.RemoveTags(ctx, "tag:near") },
+		func() error { return rows.RemovePrefixes(ctx, "ne") },
+		func() error { return rows.Flush(ctx) },
+		func() error { return rows.Set(ctx, "near", "near#7") },
+	} {
+		borrow(t, rows, b.source, "near")
+		ok(t, invalidate())
+		call(rows.GetOrLoad(ctx, "near", b.source.getter)).returns(t, fmt.Sprint("near#", i+2))
+	}
+}
+
+func testNearGetMany(t *testing.T, ctx context.Context, b backend) {
+	keys := numbered("lent", 12)
+	want := make(map[string]string)
+	for i, key := range keys {
+		want[key] = key
+		version := groupcache.WithSourceVersion(uint64(i + 1))
+		ok(t, b.rows.Set(ctx, key, key, version, groupcache.WithContentType("text/"+key), groupcache.WithTTL(time.Hour)))
+	}
+	waitFor(t, "near hits", func() bool {
+		rows := b.rows.WithNearCache(nearBytes)
+		call(rows.GetMany(ctx, append([]string{"never set"}, keys...))).returns(t, want)
+		return rows.Stats().NearHits == 12
+	})
+	for i, key := range keys {
+		entry := borrow(t, b.rows.WithNearCache(nearBytes), b.source, key)
+		got := []any{entry.SourceVersion, entry.ContentType, time.Until(entry.Expires).Round(time.Hour)}
+		equal(t, got, []any{uint64(i + 1), "text/" + key, time.Hour})
+	}
+
+	notes := b.notes.WithNearCache(nearBytes)
+	ok(t, notes.Set(ctx, "not lent", "v"))
+	call(notes.Get(ctx, "not lent")).returns(t, "v")
+	equal(t, notes.NearCacheStats().Entries, 0)
+}
+
+func TestAClientThatMissesAnInvalidationStopsServingBeforeTheRemoveSucceeds(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1, "")
+	writer := rowsOf(c.connect(groupcache.Config{}))
+	balancer := startBalancer(c)
+	rows := rowsOf(c.newClient(groupcache.Config{Address: balancer.address})).WithNearCache(nearBytes)
+	borrow(t, rows, c.source, "k")
+	balancer.dropResponses()
+	ok(t, writer.Remove(t.Context(), "k"))
+	call(rows.GetOrLoad(t.Context(), "k", c.source.getter)).returns(t, "k#2")
+	equal(t, borrow(t, rows, c.source, "k").Value, "k#2")
+}
+
+func TestNoRemoveWaitsForTheLeaseOfAClientThatRespondsOrHasClosed(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1, "")
+	writer := rowsOf(c.connect(groupcache.Config{}))
+	for _, closed := range []bool{false, true} {
+		// A busy machine can make some of them slow, but a lease would delay all.
+		waitFor(t, "a fast Remove", func() bool {
+			client := c.newClient(groupcache.Config{})
+			defer client.Close()
+			borrow(t, rowsOf(client).WithNearCache(nearBytes), c.source, "k")
+			start := time.Now()
+			if closed {
+				client.Close()
+			}
+			ok(t, writer.Remove(t.Context(), "k"))
+			return time.Since(start) < 300*time.Millisecond
+		})
+	}
+}
+
+func TestALostNodeCostsOnlyItsOwnCopies(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3, "")
+	client := c.connect(groupcache.Config{})
+	rows := rowsOf(client).WithNearCache(nearBytes)
+	// Their owners are cache-0 and cache-1.
+	borrow(t, rows, c.source, "a")
+	borrow(t, rows, c.source, "foo")
+	c.nodes[0].stop(syscall.SIGKILL)
+	awaitConnections(t, client, 2)
+	equal(t, call(rows.GetEntry(t.Context(), "foo")).succeeds(t).Near, true)
+	ok(t, rows.Remove(t.Context(), "a"))
+	call(rows.GetOrLoad(t.Context(), "a", c.source.getter)).returns(t, "a#2")
+}

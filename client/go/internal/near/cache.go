@@ -1,0 +1,136 @@
+// Package near keeps the copies that nodes lend to a client. C1 to C8 are the rules in lending.proto.
+//
+// A [Cache] holds the copies of one group, from all nodes. A [Lease] belongs to one stream, and decides which of that
+// stream's copies are valid. Nothing scans a cache: each hit checks its own copy, and invalid ones are replaced or
+// evicted.
+package near
+
+import (
+	"math/rand/v2"
+	"sync/atomic"
+	"time"
+
+	"github.com/maypok86/otter/v2"
+
+	"groupcache.example/client/go/internal/wire"
+)
+
+const (
+	// A Copy, and its share of otter's structures.
+	entryOverheadBytes = 288
+	// A string header, and the rounding of its allocation.
+	stringOverheadBytes = 32
+
+	// Updating the eviction policy doubles the cost of a hit, and its counters saturate at 15. So it sees the first hits
+	// of a copy, and then a sample.
+	unsampledHits = 15
+	hitsPerSample = 8
+)
+
+// Copy is a value or a "not found" that a node has lent.
+type Copy struct {
+	// Result is the answer as it arrived. It must not be modified.
+	Result wire.Result
+
+	hits    atomic.Uint32
+	stored  time.Duration
+	expires Instant
+	tags    []string
+	// The sequence of the loan, and that of the last purge which is known not to cover it.
+	sequence uint64
+	checked  atomic.Uint64
+	term     *term
+	purges   *tombstones
+}
+
+// Aged returns the result with the age and TTL that it has now.
+func (c *Copy) Aged(now Instant) wire.Result {
+	elapsed := uint64(max(now.monotonic-c.stored, 0).Milliseconds())
+	result := c.Result
+	result.AgeMillis += elapsed
+	result.TTLMillis -= min(elapsed, result.TTLMillis)
+	return result
+}
+
+func (c *Copy) isValid(key string, now Instant) bool {
+	if !c.term.isValid(now) || !now.before(c.expires) || c.sequence < c.term.recalledBelow.Load() {
+		return false
+	}
+	checked := c.checked.Load()
+	latest := c.purges.latest.Load()
+	if checked >= latest {
+		return true
+	}
+	if c.purges.cover(key, c.tags, checked) {
+		return false
+	}
+	c.checked.Store(latest)
+	return true
+}
+
+// sampleHit reports whether the eviction policy should learn of a hit.
+func (c *Copy) sampleHit() bool {
+	if c.hits.Load() < unsampledHits {
+		c.hits.Add(1)
+		return true
+	}
+	return rand.Uint32()%hitsPerSample == 0
+}
+
+func weigh(key string, c *Copy) uint32 {
+	size := entryOverheadBytes + len(key) + cap(c.Result.Value) + len(c.Result.ContentType)
+	for _, tag := range c.tags {
+		size += stringOverheadBytes + len(tag)
+	}
+	return uint32(size)
+}
+
+// Cache is safe for concurrent use.
+type Cache struct {
+	copies    *otter.Cache[string, *Copy]
+	evictions atomic.Uint64
+}
+
+// NewCache returns a cache with a limit above 0.
+func NewCache(maxBytes uint64) *Cache {
+	c := new(Cache)
+	c.copies = otter.Must(&otter.Options[string, *Copy]{
+		MaximumWeight: maxBytes,
+		Weigher:       weigh,
+		// Evicting in the caller keeps large values from piling up, and costs less than starting a goroutine.
+		Executor: func(maintain func()) { maintain() },
+		OnAtomicDeletion: func(event otter.DeletionEvent[string, *Copy]) {
+			if event.WasEvicted() {
+				c.evictions.Add(1)
+			}
+		},
+	})
+	return c
+}
+
+// Get returns a valid copy, or nil. The clock must have been read during the application's call (C1). c may be nil.
+func (c *Cache) Get(key string, now Instant) *Copy {
+	if c == nil {
+		return nil
+	}
+	entry, ok := c.copies.GetEntryQuietly(key)
+	if !ok || !entry.Value.isValid(key, now) {
+		return nil
+	}
+	if entry.Value.sampleHit() {
+		c.copies.GetIfPresent(key)
+	}
+	return entry.Value
+}
+
+// Resize changes the limit.
+func (c *Cache) Resize(maxBytes uint64) { c.copies.SetMaximum(maxBytes) }
+
+// Bytes returns the memory in use.
+func (c *Cache) Bytes() uint64 { return c.copies.WeightedSize() }
+
+// Len returns the number of copies, including invalid ones.
+func (c *Cache) Len() int { return c.copies.EstimatedSize() }
+
+// Evictions returns the number of copies that were dropped for lack of room.
+func (c *Cache) Evictions() uint64 { return c.evictions.Load() }

@@ -1,0 +1,147 @@
+// The lease of one stream, and the effect of its invalidations.
+
+package near
+
+import (
+	"math"
+	"strings"
+	"sync"
+	"sync/atomic"
+
+	"groupcache.example/client/go/internal/cachepb"
+	"groupcache.example/client/go/internal/wire"
+)
+
+// A term lasts from a grant to the first expiry. Its copies end with it (C6).
+type term struct {
+	until         atomic.Pointer[Instant]
+	recalledBelow atomic.Uint64
+}
+
+func (t *term) isValid(now Instant) bool {
+	return t != nil && now.before(*t.until.Load())
+}
+
+func (t *term) end() {
+	if t != nil {
+		t.until.Store(&past)
+	}
+}
+
+// borrowed is what a lease knows about one group.
+type borrowed struct {
+	// nil until a copy is stored.
+	cache *Cache
+	// Invalidations by tag, by prefix and of the whole group, which hits check.
+	purges *tombstones
+	// Invalidations of keys. They delete their copies, so only answers that they have overtaken check these (C5).
+	removals tombstones
+}
+
+// Lease is safe for concurrent use. The zero value has not been granted yet.
+type Lease struct {
+	mu            sync.Mutex
+	term          *term
+	groups        map[string]*borrowed
+	recalledBelow uint64
+	released      bool
+}
+
+// Renew applies the answer to a heartbeat that was sent at an instant (C2).
+func (l *Lease) Renew(sent Instant, millis uint32, now Instant) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.released || millis == 0 {
+		return
+	}
+	until := sent.plusMillis(uint64(millis))
+	if !l.term.isValid(now) {
+		l.term.end()
+		l.term = new(term)
+	} else if until.before(*l.term.until.Load()) {
+		return
+	}
+	l.term.until.Store(&until)
+}
+
+// Store keeps the answer to a call that was sent at an instant, if its loan still holds (C5).
+func (l *Lease) Store(cache *Cache, group, key string, result *wire.Result, loan *wire.Loan, sent, now Instant) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if !l.term.isValid(now) || loan.Sequence < l.recalledBelow {
+		return
+	}
+	b := l.group(group)
+	if b.removals.cover(key, nil, loan.Sequence) {
+		return
+	}
+	c := &Copy{
+		Result:   *result,
+		stored:   now.monotonic,
+		expires:  never,
+		tags:     loan.Tags,
+		sequence: loan.Sequence,
+		term:     l.term,
+		purges:   b.purges,
+	}
+	c.checked.Store(loan.Sequence)
+	if loan.TTLMillis > 0 {
+		c.expires = sent.plusMillis(loan.TTLMillis)
+	}
+	b.cache = cache
+	// The key may be part of a much larger string.
+	cache.copies.Set(strings.Clone(key), c)
+}
+
+// Invalidate returns when no later Get can return a copy that the invalidation covers (C3).
+func (l *Lease) Invalidate(invalidation *cachepb.Invalidation) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.recalledBelow = max(l.recalledBelow, invalidation.RecallBelow)
+	if l.term != nil {
+		l.term.recalledBelow.Store(l.recalledBelow)
+	}
+	if l.released || invalidation.Group == "" {
+		return
+	}
+	b := l.group(invalidation.Group)
+	if invalidation.WholeGroup {
+		b.purges.coverAll(invalidation.Sequence)
+		return
+	}
+	purged := append(namesOf(tagName, invalidation.Tags), namesOf(prefixName, invalidation.Prefixes)...)
+	b.purges.add(invalidation.Sequence, purged)
+	keys := namesOf(keyName, invalidation.Keys)
+	b.removals.add(invalidation.Sequence, keys)
+	if b.cache != nil {
+		for _, key := range keys {
+			b.cache.copies.Invalidate(key.text)
+		}
+	}
+}
+
+// Release ends the lease and its copies for good (C7).
+func (l *Lease) Release() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.released = true
+	l.term.end()
+	// The copies would keep their tombstones in memory until they are evicted.
+	for _, b := range l.groups {
+		b.purges.coverAll(math.MaxUint64)
+	}
+	l.groups = nil
+}
+
+// group requires l.mu.
+func (l *Lease) group(name string) *borrowed {
+	if b := l.groups[name]; b != nil {
+		return b
+	}
+	if l.groups == nil {
+		l.groups = make(map[string]*borrowed)
+	}
+	b := &borrowed{purges: new(tombstones)}
+	l.groups[name] = b
+	return b
+}

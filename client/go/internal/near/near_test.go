@@ -1,0 +1,168 @@
+// Tests of the rules, with a clock that the tests set.
+
+package near
+
+import (
+	"fmt"
+	"math/rand/v2"
+	"runtime"
+	"strings"
+	"testing"
+	"time"
+
+	"groupcache.example/client/go/internal/cachepb"
+	"groupcache.example/client/go/internal/wire"
+)
+
+// holder is a stream whose lease ends after 4 s.
+type holder struct {
+	Lease
+	t     *testing.T
+	cache *Cache
+	now   Instant
+}
+
+func newHolder(t *testing.T) *holder {
+	h := &holder{t: t, cache: NewCache(4 << 20)}
+	h.Renew(h.now, 4000, h.now)
+	return h
+}
+
+func after(millis uint64) Instant {
+	return Instant{}.plusMillis(millis)
+}
+
+func (h *holder) store(key string, sequence uint64) {
+	loan := &wire.Loan{Sequence: sequence, Tags: []string{"tag:" + key}}
+	h.Store(h.cache, "g", key, &wire.Result{Found: true, Value: make([]byte, 100)}, loan, h.now, h.now)
+}
+
+func (h *holder) expect(key string, served bool) {
+	h.t.Helper()
+	if got := h.cache.Get(key, h.now) != nil; got != served {
+		h.t.Fatalf("%s at %+v: served is %v", key, h.now, got)
+	}
+}
+
+func TestALeaseEndsWhenEitherClockSaysSo(t *testing.T) {
+	for now, served := range map[Instant]bool{
+		after(3999): true,
+		after(4000): false,
+		{monotonic: time.Second, wall: time.Hour}:      false, // A suspend.
+		{monotonic: 5 * time.Second, wall: -time.Hour}: false, // The wall clock was set back.
+	} {
+		h := newHolder(t)
+		h.store("k", 0)
+		h.now = now
+		h.expect("k", served)
+	}
+}
+
+func TestARenewalCountsFromItsHeartbeatAndNeverShortens(t *testing.T) {
+	h := newHolder(t)
+	h.store("k", 0)
+	h.Renew(after(1000), 4000, after(3000))
+	h.Renew(after(3000), 100, after(3000))
+	h.now = after(4999)
+	h.expect("k", true)
+	h.now = after(5000)
+	h.expect("k", false)
+}
+
+func TestATTLCountsFromTheCall(t *testing.T) {
+	h := newHolder(t)
+	h.Store(h.cache, "g", "k", &wire.Result{}, &wire.Loan{TTLMillis: 1000}, after(0), after(900))
+	h.now = after(999)
+	h.expect("k", true)
+	h.now = after(1000)
+	h.expect("k", false)
+}
+
+func TestALateRenewalRevivesNoCopy(t *testing.T) {
+	h := newHolder(t)
+	h.store("old", 0)
+	h.now = after(4000)
+	h.store("unleased", 0)
+	h.Renew(after(3000), 4000, h.now)
+	h.store("new", 0)
+	h.expect("old", false)
+	h.expect("unleased", false)
+	h.expect("new", true)
+}
+
+func TestAReleaseIsFinalAndSparesOtherStreams(t *testing.T) {
+	h := newHolder(t)
+	other := newHolder(t)
+	other.cache = h.cache
+	h.store("before", 0)
+	other.store("other", 0)
+	h.Release()
+	h.Renew(h.now, 4000, h.now)
+	h.store("after", 0)
+	h.expect("before", false)
+	h.expect("after", false)
+	h.expect("other", true)
+}
+
+func TestAnInvalidationCoversCopiesAndTheAnswersThatItOvertakes(t *testing.T) {
+	for kind, invalidation := range map[string]*cachepb.Invalidation{
+		"key":    {Sequence: 5, Group: "g", Keys: [][]byte{[]byte("key")}},
+		"tag":    {Sequence: 5, Group: "g", Tags: []string{"tag:key"}},
+		"prefix": {Sequence: 5, Group: "g", Prefixes: [][]byte{[]byte("longer than the key"), []byte("ke")}},
+		"group":  {Sequence: 5, Group: "g", WholeGroup: true},
+		"recall": {Sequence: 5, RecallBelow: 5},
+	} {
+		t.Run(kind, func(t *testing.T) {
+			h := newHolder(t)
+			h.store("key", 4)
+			h.store("bystander", 4)
+			h.Invalidate(invalidation)
+			h.expect("key", false)
+			h.expect("bystander", kind != "group" && kind != "recall")
+
+			h = newHolder(t)
+			h.Invalidate(invalidation)
+			h.store("key", 4)
+			h.expect("key", false)
+			h.store("key", 5)
+			h.expect("key", true)
+		})
+	}
+}
+
+func TestForgottenInvalidationsStillHoldAndSpareCopiesThatAreRead(t *testing.T) {
+	h := newHolder(t)
+	h.store("hot", 0)
+	h.store("purged", 0)
+	h.Invalidate(&cachepb.Invalidation{Sequence: 1, Group: "g", Tags: []string{"tag:purged"}, Keys: [][]byte{[]byte("late")}})
+	for sequence := uint64(2); sequence < 500; sequence++ {
+		text := fmt.Sprint(strings.Repeat("x", 1000), sequence)
+		h.Invalidate(&cachepb.Invalidation{Sequence: sequence, Group: "g", Tags: []string{text}, Keys: [][]byte{[]byte(text)}})
+		if sequence%50 == 0 {
+			h.expect("hot", true)
+		}
+	}
+	h.store("late", 0)
+	h.expect("late", false)
+	h.expect("purged", false)
+	if purges := h.groups["g"].purges; len(purges.current.sequences)+len(purges.previous.sequences) > 130 {
+		t.Error("the tombstones are not bounded")
+	}
+}
+
+func TestTheHeapStaysWithinTheLimit(t *testing.T) {
+	heap := func() float64 {
+		var memory runtime.MemStats
+		runtime.GC()
+		runtime.ReadMemStats(&memory)
+		return float64(memory.HeapAlloc)
+	}
+	before := heap()
+	h := newHolder(t)
+	for range 20_000 {
+		h.store(fmt.Sprint(rand.Uint64()), 0)
+	}
+	if share := (heap() - before) / (4 << 20); share < 0.8 || share > 1.05 || h.cache.Evictions() == 0 {
+		t.Errorf("%d copies take %.2f of the limit", h.cache.Len(), share)
+	}
+}

@@ -1,0 +1,167 @@
+// Runs the getters that a node asks for, and queues their results.
+
+package transport
+
+import (
+	"context"
+	"sync"
+	"time"
+
+	"google.golang.org/grpc/codes"
+
+	"groupcache.example/client/go/internal/cachepb"
+	"groupcache.example/client/go/internal/wire"
+)
+
+// Large values are sent in parts, so that calls and acknowledgements can pass them.
+const partBytes = 64 << 10
+
+// Getter is the application's function.
+type Getter interface {
+	// Load calls report once, with a result for each key, even if the function panics or ends its goroutine. The
+	// strings in the results must be UTF-8.
+	Load(ctx context.Context, keys []string, report func([]*cachepb.GetterResult))
+}
+
+// A load is one call of a getter. Its context has the caller's values, but not its lifetime: a refresh continues after
+// the caller has got a stale value.
+type load struct {
+	caller   context.Context
+	ctx      context.Context
+	cancel   context.CancelFunc
+	attempts []*cachepb.LoadAttempt
+	// The number of attempts that the node has not canceled.
+	wanted int
+}
+
+// loads belong to one stream.
+type loads struct {
+	connection *connection
+	wakeSender chan<- struct{}
+
+	mu        sync.Mutex
+	byAttempt map[uint64]*load
+	results   []*cachepb.GetterResult
+	used      bool
+}
+
+// start runs the getter of a pending call, or declines the request if c is nil.
+func (l *loads) start(request *cachepb.GetterRequest, c *call) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.used = true
+	if c == nil || c.options.Getter == nil {
+		for _, attempt := range request.Attempts {
+			l.enqueue(attempt, declined())
+		}
+		return
+	}
+	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), time.Duration(request.TimeoutMs)*time.Millisecond)
+	running := &load{caller: c.ctx, ctx: ctx, cancel: cancel, attempts: request.Attempts, wanted: len(request.Attempts)}
+	keys := make([]string, len(request.Attempts))
+	for i, attempt := range request.Attempts {
+		keys[i] = string(attempt.Key)
+		l.byAttempt[attempt.Id] = running
+	}
+	c.cancelLoads = append(c.cancelLoads, cancel)
+	// The connection stays open for the result, but not for a getter that ignores its context.
+	l.connection.calls.Add(1)
+	context.AfterFunc(ctx, func() {
+		l.forget(running)
+		l.connection.leave()
+	})
+	go c.options.Getter.Load(ctx, keys, func(results []*cachepb.GetterResult) { l.finish(running, results) })
+}
+
+func (l *loads) finish(running *load, results []*cachepb.GetterResult) {
+	defer running.cancel()
+	// The node already knows of a timeout or a cancellation.
+	if running.ctx.Err() != nil {
+		return
+	}
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for i, attempt := range running.attempts {
+		result := results[i]
+		// A closure may have used the caller's own context. Its end must not fail the other callers.
+		if result.GetFailure() != nil && hasEnded(running.caller) {
+			result = declined()
+		}
+		if l.byAttempt[attempt.Id] != nil {
+			l.enqueue(attempt, result)
+		}
+	}
+}
+
+// enqueue requires l.mu.
+func (l *loads) enqueue(attempt *cachepb.LoadAttempt, result *cachepb.GetterResult) {
+	result.AttemptId = attempt.Id
+	l.results = append(l.results, result)
+	notify(l.wakeSender)
+}
+
+func (l *loads) forget(running *load) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, attempt := range running.attempts {
+		delete(l.byAttempt, attempt.Id)
+	}
+}
+
+// cancelAttempt cancels a getter once none of its keys is needed.
+func (l *loads) cancelAttempt(id uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if running := l.byAttempt[id]; running != nil {
+		delete(l.byAttempt, id)
+		running.wanted--
+		if running.wanted == 0 {
+			running.cancel()
+		}
+	}
+}
+
+// cancelAll reports whether the node has ever asked for a load.
+func (l *loads) cancelAll() (used bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, running := range l.byAttempt {
+		running.cancel()
+	}
+	return l.used
+}
+
+// fill moves results into a request, and reports whether more are waiting.
+func (l *loads) fill(request *wire.Request) (more bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for len(l.results) > 0 && request.Len() < requestBytes {
+		result := l.results[0]
+		l.results[0] = nil
+		l.results = l.results[1:]
+		if value := result.GetValue(); len(value) > partBytes {
+			// The rest goes last, so that small values do not wait for it.
+			result.Outcome = &cachepb.GetterResult_Value{Value: value[partBytes:]}
+			l.results = append(l.results, result)
+			result = &cachepb.GetterResult{AttemptId: result.AttemptId}
+			result.Outcome = &cachepb.GetterResult_Part{Part: value[:partBytes]}
+		}
+		request.AddResult(result)
+	}
+	return len(l.results) > 0
+}
+
+func declined() *cachepb.GetterResult {
+	return &cachepb.GetterResult{Outcome: &cachepb.GetterResult_Declined{Declined: &cachepb.NoArguments{}}}
+}
+
+// hasEnded also looks at the deadline, which a socket can notice before the context does.
+func hasEnded(ctx context.Context) bool {
+	deadline, ok := ctx.Deadline()
+	return ctx.Err() != nil || (ok && time.Until(deadline) <= 0)
+}
+
+func gettersUnsupported(address string) *Failure {
+	message := address + " cannot call getters: upgrade the node, or let your proxy pass " + cachepb.SessionService
+	return &Failure{Code: codes.Unimplemented, Message: message}
+}

@@ -1,0 +1,189 @@
+// Calls a getter, and converts what it returns into results that a node accepts.
+
+package groupcache
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"fmt"
+	"log/slog"
+	"runtime/debug"
+	"slices"
+	"strings"
+	"sync"
+
+	"groupcache.example/client/go/internal/cachepb"
+	"groupcache.example/client/go/internal/wire"
+)
+
+// The limits of nodes. Far above them, a result would not fit into a message, which would fail the whole stream.
+const (
+	maxLoadedBytes      = 8 << 20
+	maxTags             = 1024
+	maxTagBytes         = 16 << 10
+	maxContentTypeBytes = 255
+	maxErrorBytes       = 1024
+)
+
+// A loader is the getter of one call. Either one or many is set.
+type loader[V any] struct {
+	one      Getter[V]
+	many     BatchGetter[V]
+	codec    Codec[V]
+	counters *counters
+	logger   *slog.Logger
+
+	mu sync.Mutex
+	// Only the text of an error crosses the network, but this caller can have the original.
+	failed KeyErrors
+}
+
+// Load implements transport.Getter.
+func (l *loader[V]) Load(ctx context.Context, keys []string, report func([]*cachepb.GetterResult)) {
+	results := make([]*cachepb.GetterResult, 0, len(keys))
+	defer func() {
+		if len(results) < len(keys) {
+			err := l.explainExit(recover())
+			for _, key := range keys[len(results):] {
+				results = append(results, l.convert(key, Loaded[V]{}, err))
+			}
+		}
+		report(results)
+	}()
+	l.counters.getterCalls.Add(1)
+	get := l.one
+	if get == nil {
+		get = splitBatch(l.many(ctx, slices.Clone(keys)))
+	}
+	for _, key := range keys {
+		loaded, err := get(ctx, key)
+		results = append(results, l.convert(key, loaded, err))
+	}
+}
+
+// loadDirectly returns what a node would have answered.
+func (l *loader[V]) loadDirectly(ctx context.Context, keys []string) []wire.Result {
+	l.counters.fallbacks.Add(uint64(len(keys)))
+	var answers []wire.Result
+	l.Load(ctx, keys, func(results []*cachepb.GetterResult) {
+		for _, result := range results {
+			answers = append(answers, wire.FromGetter(result))
+		}
+	})
+	return answers
+}
+
+// withCause adds the getter's own error to that of a read. l may be nil.
+func (l *loader[V]) withCause(key string, err error) error {
+	if l == nil || err == nil {
+		return err
+	}
+	l.mu.Lock()
+	own := l.failed[key]
+	l.mu.Unlock()
+	if errors.Is(own, ErrNotFound) {
+		if err == ErrNotFound {
+			return own
+		}
+	} else if failure, ok := err.(*Error); ok && failure.kind == ErrLoader {
+		failure.cause = own
+	}
+	return err
+}
+
+// explainExit is for a getter that did not return. No handler of the application could recover on this goroutine.
+func (l *loader[V]) explainExit(recovered any) error {
+	if recovered == nil {
+		return errors.New("the getter called runtime.Goexit")
+	}
+	l.logger.Error("a getter panicked", "panic", recovered, "stack", string(debug.Stack()))
+	return fmt.Errorf("the getter panicked: %v", recovered)
+}
+
+func (l *loader[V]) convert(key string, loaded Loaded[V], getterErr error) *cachepb.GetterResult {
+	result, err := l.encode(loaded, getterErr)
+	if own := cmp.Or(err, getterErr); own != nil {
+		l.mu.Lock()
+		defer l.mu.Unlock()
+		if l.failed == nil {
+			l.failed = KeyErrors{}
+		}
+		l.failed[key] = own
+	}
+	if err == nil {
+		return result
+	}
+	message := err.Error()
+	failure := &cachepb.GetterFailure{Message: strings.ToValidUTF8(message[:min(len(message), maxErrorBytes)], "\uFFFD")}
+	return &cachepb.GetterResult{Outcome: &cachepb.GetterResult_Failure{Failure: failure}}
+}
+
+func (l *loader[V]) encode(loaded Loaded[V], getterErr error) (*cachepb.GetterResult, error) {
+	if getterErr != nil && !errors.Is(getterErr, ErrNotFound) {
+		return nil, getterErr
+	}
+	result, err := metadataOf(loaded)
+	if err != nil {
+		return nil, err
+	}
+	if getterErr != nil {
+		result.Outcome = &cachepb.GetterResult_NotFound{NotFound: &cachepb.NotFound{}}
+		return result, nil
+	}
+	data, err := l.codec.Marshal(loaded.Value)
+	if err != nil {
+		return nil, fmt.Errorf("%w: encoding the getter's value: %w", ErrCodec, err)
+	}
+	if len(data) > maxLoadedBytes {
+		return nil, invalidArgument("the getter's value has %d bytes; the limit is %d", len(data), maxLoadedBytes)
+	}
+	result.Outcome = &cachepb.GetterResult_Value{Value: data}
+	return result, nil
+}
+
+func metadataOf[V any](loaded Loaded[V]) (*cachepb.GetterResult, error) {
+	if err := cmp.Or(checkText("tag", loaded.Tags...), checkText("content type", loaded.ContentType)); err != nil {
+		return nil, err
+	}
+	if len(loaded.ContentType) > maxContentTypeBytes {
+		return nil, invalidArgument("the content type has more than %d bytes", maxContentTypeBytes)
+	}
+	result := &cachepb.GetterResult{ContentType: loaded.ContentType}
+	if loaded.SourceVersion != 0 {
+		result.SourceVersion = new(loaded.SourceVersion)
+	}
+	// Without all of its tags, a cached value could not be removed.
+	if loaded.TTL < 0 || len(loaded.Tags) > maxTags || len(strings.Join(loaded.Tags, "")) > maxTagBytes {
+		result.TtlMs = new(uint64(0))
+		return result, nil
+	}
+	result.TtlMs = ttlMillis(loaded.TTL)
+	result.Tags = slices.Clone(loaded.Tags)
+	return result, nil
+}
+
+// splitBatch returns a getter that looks keys up in the results of a [BatchGetter].
+func splitBatch[V any](values map[string]Loaded[V], err error) Getter[V] {
+	failed, perKey := err.(KeyErrors)
+	if perKey && len(failed) == 0 {
+		err = nil
+	}
+	if errors.Is(err, ErrNotFound) {
+		// It is about some key, and must not have the others cached as missing.
+		err = fmt.Errorf("the batch failed: %v", err)
+	}
+	return func(_ context.Context, key string) (Loaded[V], error) {
+		loaded, found := values[key]
+		switch {
+		case failed[key] != nil:
+			return loaded, failed[key]
+		case found && (err == nil || perKey):
+			return loaded, nil
+		case err != nil:
+			return loaded, err
+		default:
+			return loaded, ErrNotFound
+		}
+	}
+}
