@@ -7,12 +7,10 @@ spec:
   resources:
     limits:
       memory: 256Mi
-  loaders:
-    - name: users
-      http:
-        url: http://127.0.0.1:9000/users/{key}
   groups:
     - name: users
+      loader: Caller
+      nearCache: Leased
       maxBytes: 64Mi
       ttlSeconds: 300
       flush: Forbidden

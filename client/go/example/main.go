@@ -6,36 +6,30 @@ import (
 	"flag"
 	"fmt"
 	"log"
-	"net"
-	"net/http"
+	"time"
 
 	groupcache "groupcache.example/client/go"
 )
 
+func loadUser(ctx context.Context, id string) (groupcache.Loaded[string], error) {
+	user := "the user " + id // from the database
+	return groupcache.Loaded[string]{Value: user, TTL: time.Minute}, nil
+}
+
 func main() {
 	cache := flag.String("cache", "127.0.0.1:8080", "the address of the cache")
-	listen := flag.String("listen", "127.0.0.1:9000", "the address at which the nodes call the loader")
 	flag.Parse()
-
-	// What was the getter is a handler that the nodes call.
-	http.HandleFunc("GET /users/{id}", func(w http.ResponseWriter, r *http.Request) {
-		fmt.Fprint(w, "the user "+r.PathValue("id")) // from the database
-	})
-	listener, err := net.Listen("tcp", *listen)
-	if err != nil {
-		log.Fatal(err)
-	}
-	go func() { log.Fatal(http.Serve(listener, nil)) }()
+	ctx := context.Background()
 
 	client, err := groupcache.New(groupcache.Config{Address: *cache})
 	if err != nil {
 		log.Fatal(err)
 	}
 	defer client.Close()
-	users := groupcache.NewGroup(client, "users", groupcache.String())
+	users := groupcache.NewGroup(client, "users", groupcache.String()).WithNearCache(64 << 20)
 
-	ctx := context.Background()
-	user, err := users.Get(ctx, "7")
+	// On a miss, one process calls loadUser for all. Later reads are served from this process's memory.
+	user, err := users.GetOrLoad(ctx, "7", loadUser)
 	if err != nil {
 		log.Fatal(err)
 	}

@@ -2,6 +2,7 @@
 
 mod api_server_down;
 mod full_cache;
+mod go_application;
 mod heals;
 mod herd;
 mod kubelet_killed;

@@ -43,7 +43,7 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         progress.step(&title, || check_example(&examples, language, &node))?;
     }
     progress.step("the OpenAPI description", || check_openapi(&examples, &node))?;
-    progress.step("a Go program with the client from a Git repository", || check_go_program(&node))?;
+    progress.step("Go programs with the client from a Git repository", || check_go_programs(&node))?;
     // Downloads and the tests both spend much of their time waiting.
     thread::scope(|scope| {
         let tests = scope.spawn(|| go_client::test(&node));
@@ -191,15 +191,16 @@ fn check_example(examples: &Examples, language: &str, node: &Path) -> Result<()>
     Ok(())
 }
 
-/// Runs the program of the migration guide, with the guide's configuration.
-fn check_go_program(node: &Path) -> Result<()> {
+/// Runs the programs of the migration guide, with the guide's configuration.
+fn check_go_programs(node: &Path) -> Result<()> {
     let scratch = tempfile::tempdir()?;
-    let program = go_client::build_example_from_git(scratch.path())?;
-    let loader = server::free_address()?.to_string();
+    let programs = go_client::build_from_git(scratch.path(), &["example", "example/mailgun"])?;
     let config = fs::read_to_string(host::workspace().join("examples/cacheclusters/from-go.yaml"))?;
-    let (_node, data) = start_node(node, &config.replace("127.0.0.1:9000", &loader))?;
-    let printed = run::output(Command::new(program).args(["-cache", &data.to_string(), "-listen", &loader]))?;
-    ensure!(printed.trim() == "the user 7", "the program printed {printed:?}");
+    let (_node, data) = start_node(node, &config)?;
+    for name in ["example", "mailgun"] {
+        let printed = run::output(Command::new(programs.join(name)).args(["-cache", &data.to_string()]))?;
+        ensure!(printed.trim() == "the user 7", "{name} printed {printed:?}");
+    }
     Ok(())
 }
 

@@ -1,10 +1,12 @@
-//! Checks the Go client, as part of the tier `clients`.
+//! Checks the Go client, as part of the tier `clients`, and builds applications with it.
 
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::Result;
+use groupcache_local_kubernetes::cluster::Cluster;
+use groupcache_local_kubernetes::images::archive::{self, Content, ImageRef};
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{conda, go, run};
 
@@ -38,8 +40,20 @@ pub(super) fn staticcheck(progress: &Progress) -> Result<()> {
     run::output(staticcheck.arg("./...").current_dir(go_module::folder())).map(drop)
 }
 
-/// Releases the module in a Git repository in `scratch`, and builds its example as an application that depends on it.
-pub(super) fn build_example_from_git(scratch: &Path) -> Result<PathBuf> {
+/// Builds the image of the scenario `go_application`, and imports it into every node of a cluster.
+pub(super) fn import_application(cluster: &Cluster) -> Result<ImageRef> {
+    let scratch = tempfile::tempdir()?;
+    let programs = build_from_git(scratch.path(), &["internal/traffic"])?;
+    let mut content = Content::new(&["/traffic"]);
+    content.add_file("/traffic", &programs.join("traffic"), 0o755)?;
+    let archive = archive::pack("go-application", &content)?;
+    cluster.import(&archive)?;
+    Ok(archive.reference)
+}
+
+/// Releases the module in a Git repository in `scratch`, and builds copies of these commands in another module that
+/// depends on it. Returns the directory of the binaries.
+pub(super) fn build_from_git(scratch: &Path, commands: &[&str]) -> Result<PathBuf> {
     // Go's module cache would keep serving an earlier run's module of the same name.
     let url = format!("127.0.0.1/cache{}", scratch.file_name().unwrap_or_default().display());
     let module = format!("{url}.git/{FOLDER}");
@@ -63,8 +77,11 @@ pub(super) fn build_example_from_git(scratch: &Path) -> Result<PathBuf> {
     }
 
     let application = scratch.join("application");
-    fs::create_dir(&application)?;
-    fs::copy(repository.join(FOLDER).join("example/main.go"), application.join("main.go"))?;
+    for command in commands {
+        let source = Path::new(command).join("main.go");
+        fs::create_dir_all(application.join(command))?;
+        fs::copy(repository.join(FOLDER).join(&source), application.join(&source))?;
+    }
     fs::copy(repository.join(FOLDER).join("go.sum"), application.join("go.sum"))?;
     fs::write(
         application.join("go.mod"),
@@ -74,6 +91,6 @@ pub(super) fn build_example_from_git(scratch: &Path) -> Result<PathBuf> {
     go.env("GOPRIVATE", "127.0.0.1")
         .env("GIT_CONFIG_GLOBAL", &config)
         .env("GIT_ALLOW_PROTOCOL", "file:https");
-    run::output(go.args(["build", "-mod=mod", "-buildvcs=false"]))?;
-    Ok(application.join("application"))
+    run::output(go.args(["build", "-mod=mod", "-buildvcs=false", "-ldflags=-w", "-o", "bin/", "./..."]))?;
+    Ok(application.join("bin"))
 }

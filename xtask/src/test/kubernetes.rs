@@ -15,7 +15,7 @@ use groupcache_local_kubernetes::tools::{self, previous_release};
 use crate::test::compiled::Build;
 use crate::test::scenarios::Scenarios;
 use crate::test::world::{self, World};
-use crate::test::{minutes, rbac, registry, release};
+use crate::test::{go_client, minutes, rbac, registry, release};
 
 /// Installs the operator and runs the scenarios. Each prints its result in one line.
 ///
@@ -58,6 +58,10 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     }
     if scenarios.has("alone::upgraded") {
         set_previous_release(cluster, &mut scenarios, progress)?;
+    }
+    if scenarios.has("alone::go_application") {
+        let image = progress.step("building a Go application", || go_client::import_application(cluster))?;
+        scenarios.set("GO_APPLICATION_IMAGE", image.to_string());
     }
     set_cluster(cluster, &mut scenarios);
     let logs = format!(

@@ -218,6 +218,11 @@ const KUBERNETES: &[Entry] = &[
         "P1, P12: a full cache stays warm through rollouts, scaling and a short notice",
     ),
     with_all(
+        "alone::go_application",
+        Guarantee,
+        "P13, and no call of a Go application with getters and near caches fails during a rolling restart",
+    ),
+    with_all(
         "alone::heals",
         Guarantee,
         "P1, and a cluster recovers from 30 random faults within two minutes",

@@ -1,0 +1,141 @@
+// Groups and their getters.
+
+package mailgun
+
+import (
+	"cmp"
+	"context"
+	"errors"
+	"sync/atomic"
+	"time"
+
+	groupcache "groupcache.example/client/go"
+)
+
+// Getter loads the value of a key into dest. It returns an [ErrNotFound] if the key does not exist.
+type Getter interface {
+	Get(ctx context.Context, key string, dest Sink) error
+}
+
+// GetterFunc is a function as a [Getter].
+type GetterFunc func(ctx context.Context, key string, dest Sink) error
+
+// Get calls f.
+func (f GetterFunc) Get(ctx context.Context, key string, dest Sink) error {
+	return f(ctx, key, dest)
+}
+
+// Group is a group of the cluster with its getter. It is safe for concurrent use.
+type Group struct {
+	// Stats comes first, so that its counters are aligned on 32-bit platforms.
+	Stats Stats
+
+	name       string
+	cacheBytes int64
+	getter     groupcache.Getter[[]byte]
+	remote     atomic.Pointer[groupcache.Group[[]byte]]
+}
+
+func newGroup(name string, cacheBytes int64, getter Getter) *Group {
+	g := &Group{name: name, cacheBytes: cacheBytes}
+	g.getter = func(ctx context.Context, key string) (groupcache.Loaded[[]byte], error) {
+		return g.load(ctx, key, getter)
+	}
+	return g
+}
+
+func (g *Group) bind(client *groupcache.Client) {
+	// The original also calls the getter if a key's owner is unreachable.
+	g.remote.Store(groupcache.NewGroup(client, g.name, groupcache.Bytes()).WithNearCache(g.cacheBytes).WithFallback())
+}
+
+// Name returns the name of the group.
+func (g *Group) Name() string {
+	return g.name
+}
+
+// Get stores the value of a key in dest. On a miss, one of the processes that wait for the key calls its getter.
+func (g *Group) Get(ctx context.Context, key string, dest Sink) error {
+	g.Stats.Gets.Add(1)
+	remote := g.remote.Load()
+	if remote == nil {
+		return errNoClient
+	}
+	if dest == nil {
+		return errNilSink
+	}
+	entry, err := remote.GetOrLoadEntry(orBackground(ctx), key, g.getter)
+	g.Stats.countGet(entry.Near, err)
+	if err != nil {
+		return convertError(err)
+	}
+	return dest.setView(ByteView{data: entry.Value, expire: entry.Expires})
+}
+
+// Set stores a value until expire, or for the group's TTL if that is zero. Once it succeeds, no process reads the old
+// value. hotCache is ignored: reads fill the near cache.
+func (g *Group) Set(ctx context.Context, key string, value []byte, expire time.Time, hotCache bool) error {
+	remote := g.remote.Load()
+	if remote == nil {
+		return errNoClient
+	}
+	ttl := ttlUntil(expire)
+	if ttl < 0 {
+		return g.Remove(ctx, key)
+	}
+	return remote.Set(orBackground(ctx), key, value, groupcache.WithTTL(ttl))
+}
+
+// Remove invalidates a key. Once it succeeds, no process reads the old value.
+func (g *Group) Remove(ctx context.Context, key string) error {
+	remote := g.remote.Load()
+	if remote == nil {
+		return errNoClient
+	}
+	return remote.Remove(orBackground(ctx), key)
+}
+
+// CacheStats reports the near cache as the [HotCache]. The [MainCache] is on the nodes, so it is empty here.
+func (g *Group) CacheStats(which CacheType) CacheStats {
+	remote := g.remote.Load()
+	if remote == nil || which != HotCache {
+		return CacheStats{}
+	}
+	near := remote.NearCacheStats()
+	return CacheStats{
+		Bytes:     near.Bytes,
+		Items:     near.Entries,
+		Gets:      g.Stats.Gets.Get(),
+		Hits:      g.Stats.CacheHits.Get(),
+		Evictions: int64(near.Evictions),
+	}
+}
+
+func (g *Group) load(ctx context.Context, key string, getter Getter) (groupcache.Loaded[[]byte], error) {
+	var view ByteView
+	if err := getter.Get(ctx, key, ByteViewSink(&view)); err != nil {
+		g.Stats.LocalLoadErrs.Add(1)
+		if errors.Is(err, &ErrNotFound{}) {
+			return groupcache.Loaded[[]byte]{}, errors.Join(groupcache.ErrNotFound, getterError{err})
+		}
+		return groupcache.Loaded[[]byte]{}, getterError{err}
+	}
+	g.Stats.LocalLoads.Add(1)
+	return groupcache.Loaded[[]byte]{Value: view.data, TTL: ttlUntil(view.expire)}, nil
+}
+
+// ttlUntil returns 0 only for the zero time.
+func ttlUntil(expire time.Time) time.Duration {
+	if expire.IsZero() {
+		return 0
+	}
+	return cmp.Or(time.Until(expire), -1)
+}
+
+// orBackground allows the nil context that older programs pass.
+func orBackground(ctx context.Context) context.Context {
+	if ctx == nil {
+		return context.Background()
+	}
+	return ctx
+}
