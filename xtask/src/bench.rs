@@ -8,7 +8,7 @@ use clap::Args;
 use groupcache_local_kubernetes::output::Output;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::interrupt::Interrupt;
-use groupcache_local_kubernetes::tools::{self, cargo, go_bench, host};
+use groupcache_local_kubernetes::tools::{self, cargo, go, go_bench, host};
 
 /// The page whose table `--write` replaces.
 const PAGE: &str = "docs/performance.md";
@@ -19,11 +19,14 @@ const PLOT: &str = "docs/goodput.svg";
 /// The benchmark that has a plot instead of rows in the table.
 const GOODPUT: &str = "goodput";
 
+/// The benchmark of the Go client, which has tables of its own and runs only if it is named.
+const GO_CLIENT: &str = "go-client";
+
 /// The rows that measure node processes, and need no Go.
 const NODE_ROWS: [&str; 4] = ["entries", "loads", "costs", "scripts"];
 
 /// The rows that `--only` accepts. Validated here because the benchmark binary takes minutes to build.
-const ROWS: [&str; 16] = [
+const ROWS: [&str; 17] = [
     "hit",
     "memory",
     "entries",
@@ -40,12 +43,13 @@ const ROWS: [&str; 16] = [
     "costs",
     "scripts",
     GOODPUT,
+    GO_CLIENT,
 ];
 
 /// The options of `cargo xtask bench`.
 #[derive(Args)]
 pub(crate) struct BenchCommand {
-    /// Run only these benchmarks (rows of the results table, or `goodput`)
+    /// Run only these benchmarks (rows of the results table, `goodput`, or `go-client` by itself)
     #[arg(long, value_name = "ROW", value_delimiter = ',', value_parser = ROWS)]
     only: Vec<String>,
     /// Number of rounds. The caches alternate, and the table shows each one's median
@@ -55,7 +59,7 @@ pub(crate) struct BenchCommand {
     /// skips `entries`, `loads`, `cluster`, `costs`, `scripts`, `languages` and `goodput` unless named
     #[arg(long)]
     quick: bool,
-    /// Measure this node binary in the rows `entries`, `loads`, `costs` and `scripts`, instead of building one
+    /// Measure this node binary in `entries`, `loads`, `costs`, `scripts` and `go-client`, instead of building one
     #[arg(long, value_name = "PROGRAM", conflicts_with = "write")]
     node: Option<PathBuf>,
     /// Compare with this binary of Redis or Valkey in the rows `entries` and `loads`, instead of redis-server
@@ -83,6 +87,9 @@ pub(crate) fn run(command: &BenchCommand, progress: &Progress) -> Result<()> {
         "--write replaces the whole table, so --only may name only {GOODPUT}"
     );
     let interrupt = Interrupt::listen()?;
+    if rows.contains(&GO_CLIENT) {
+        return compare_go_client(command, &interrupt, progress);
+    }
     let built = progress.step("building the caches written in Rust", || {
         cargo::local_programs(&[("groupcache-bench", "bench")], true)
     })?;
@@ -96,6 +103,22 @@ pub(crate) fn run(command: &BenchCommand, progress: &Progress) -> Result<()> {
         command.only.is_empty() && !command.quick && (command.write || command.output != Output::Json);
     if is_default || rows.len() < command.only.len() {
         progress.step("measuring goodput", || interrupt.run(&mut goodput(program, command)))?;
+    }
+    Ok(())
+}
+
+fn compare_go_client(command: &BenchCommand, interrupt: &Interrupt, progress: &Progress) -> Result<()> {
+    ensure!(
+        command.only.len() == 1 && command.output == Output::Text,
+        "{GO_CLIENT} cannot be combined with other rows or with --output json"
+    );
+    tools::ensure_stores(progress)?;
+    let node = std::path::absolute(command.node.clone().map_or_else(|| build_node(progress), Ok)?)?;
+    let rounds = if command.quick { command.rounds.min(2) } else { command.rounds };
+    for flags in [["-nodes=3", "-only=hit,uniform,zipf"], ["-nodes=12", "-only=uniform,zipf"]] {
+        let mut bench = go::command(&host::workspace().join("tests/bench/go-client"))?;
+        bench.args(["run", ".", &format!("-rounds={rounds}"), "-node"]).arg(&node).args(flags);
+        interrupt.run(&mut bench)?;
     }
     Ok(())
 }

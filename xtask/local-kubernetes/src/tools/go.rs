@@ -145,6 +145,7 @@ mod tests {
         for module in [
             "client/go",
             "tests/bench/go",
+            "tests/bench/go-client",
             "e2e/go-fleet",
             "examples/grpc/go",
             "e2e/languages/go",

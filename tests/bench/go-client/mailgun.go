@@ -1,0 +1,61 @@
+// mailgun/groupcache. The calling process owns no keys, so its hot cache is a near cache.
+
+package main
+
+import (
+	"context"
+	"errors"
+	"net"
+	"net/http"
+	"os"
+	"time"
+
+	"github.com/mailgun/groupcache/v2"
+)
+
+func startMailgun(count int) system {
+	s := new(servers)
+	peers := addressesOf(freePorts(count))
+	for _, peer := range peers {
+		s.start(must(os.Executable()), append([]string{"-mailgun-peer", peer}, peers...)...)
+		waitFor("a peer", func() error {
+			connection, err := net.Dial("tcp", peer)
+			if err != nil {
+				return err
+			}
+			return connection.Close()
+		})
+	}
+	newPool("", peers)
+	refuse := func(context.Context, string, groupcache.Sink) error { return errors.New("the owner did not respond") }
+	return func(nearKeys int) client {
+		groupcache.DeregisterGroup("bench")
+		group := groupcache.NewGroup("bench", int64(nearKeys*(len(keys[0])+valueBytes)), groupcache.GetterFunc(refuse))
+		return client{name: "mailgun", servers: s, nearHits: group.Stats.CacheHits.Get, get: func(key string) (int, error) {
+			var data []byte
+			err := group.Get(context.Background(), key, groupcache.AllocatingByteSliceSink(&data))
+			return len(data), err
+		}}
+	}
+}
+
+func serveMailgun(self string, peers []string) error {
+	load := func(_ context.Context, _ string, sink groupcache.Sink) error {
+		return sink.SetBytes(value, time.Time{})
+	}
+	groupcache.NewGroup("bench", 64<<20, groupcache.GetterFunc(load))
+	return http.ListenAndServe(self, newPool(self, peers))
+}
+
+func newPool(self string, peers []string) *groupcache.HTTPPool {
+	// With the default of two idle connections, most Gets would open a new one.
+	transport := &http.Transport{MaxIdleConnsPerHost: callers}
+	options := groupcache.HTTPPoolOptions{Transport: func(context.Context) http.RoundTripper { return transport }}
+	pool := groupcache.NewHTTPPoolOpts("http://"+self, &options)
+	var urls []string
+	for _, peer := range peers {
+		urls = append(urls, "http://"+peer)
+	}
+	pool.Set(urls...)
+	return pool
+}

@@ -1,0 +1,139 @@
+// Command go-client compares the CPU time per Get of the Go client, of rueidis with Redis Cluster, and of
+// mailgun/groupcache. It starts all servers on loopback, and needs Linux and redis-server.
+package main
+
+import (
+	"flag"
+	"fmt"
+	"log"
+	"os"
+	"runtime"
+	"runtime/pprof"
+	"slices"
+	"strings"
+	"time"
+)
+
+// A get reads a key, and returns the length of its value.
+type get func(key string) (int, error)
+
+// A client is one way to read from a system under test.
+type client struct {
+	name string
+	get  get
+	// The Gets so far that were served without a network. It is nil without a near cache.
+	nearHits func() int64
+	servers  *servers
+}
+
+// A system returns a client whose near cache holds this many keys.
+type system func(nearKeys int) client
+
+type workload struct {
+	name     string
+	nearKeys int
+	// The exponent of the keys' Zipf distribution: 0 is uniform.
+	skew float64
+	// Cheap Gets need longer rounds.
+	scale int
+	// The client that the ratios refer to.
+	baseline string
+}
+
+var workloads = []workload{
+	{name: "hit", nearKeys: keyCount * 3 / 2, scale: 10, baseline: "mailgun"},
+	{name: "uniform", scale: 1, baseline: "rueidis"},
+	{name: "zipf", nearKeys: keyCount / 10, skew: 0.99, scale: 1, baseline: "rueidis"},
+}
+
+func main() {
+	log.SetFlags(0)
+	// The kernel ends the servers when the thread that started them exits.
+	runtime.LockOSThread()
+	node := flag.String("node", "groupcache-node", "the node binary")
+	nodes := flag.Int("nodes", 3, "the number of servers of each system")
+	rounds := flag.Int("rounds", 5, "the number of rounds, in which the systems alternate")
+	gets := flag.Int("gets", 32_000, "the Gets of a round")
+	only := flag.String("only", "hit,uniform,zipf", "the workloads")
+	profile := flag.String("cpuprofile", "", "write a profile to this file, with the label \"client\"")
+	peer := flag.String("mailgun-peer", "", "run as this one of the peers in the arguments (internal)")
+	flag.Parse()
+	if *peer != "" {
+		log.Fatal(serveMailgun(*peer, flag.Args()))
+	}
+	if *nodes < 1 || *rounds < 1 || *gets < callers {
+		log.Fatalf("-nodes and -rounds must be at least 1, and -gets at least %d", callers)
+	}
+	selected := selectWorkloads(*only)
+
+	directory := must(os.MkdirTemp("", "go-client"))
+	defer os.RemoveAll(directory)
+	systems := []system{startNodes(*node, *nodes, directory), startRedis(*nodes, directory), startMailgun(*nodes)}
+	if *profile != "" {
+		check(pprof.StartCPUProfile(must(os.Create(*profile))))
+		defer pprof.StopCPUProfile()
+	}
+	fmt.Println("| Workload | Servers | Client | Client µs | Servers µs | Allocations | Near hits | Ratio |")
+	fmt.Println("|---|--:|---|--:|--:|--:|--:|--:|")
+	for _, w := range selected {
+		compare(w, systems, *rounds, *gets*w.scale)
+	}
+}
+
+func selectWorkloads(names string) []workload {
+	var selected []workload
+	for name := range strings.SplitSeq(names, ",") {
+		i := slices.IndexFunc(workloads, func(w workload) bool { return w.name == name })
+		if i < 0 {
+			log.Fatalf("unknown workload %q: use hit, uniform or zipf", name)
+		}
+		selected = append(selected, workloads[i])
+	}
+	return selected
+}
+
+// compare prints the median round of each system.
+func compare(w workload, systems []system, rounds, gets int) {
+	var clients []client
+	for _, newClient := range systems {
+		c := newClient(w.nearKeys)
+		measure(c, slices.Concat(keys, sampleKeys(w.skew, 4*keyCount)))
+		clients = append(clients, c)
+	}
+	results := make(map[string][]round)
+	for range rounds {
+		order := sampleKeys(w.skew, gets)
+		for _, c := range clients {
+			results[c.name] = append(results[c.name], measure(c, order))
+		}
+	}
+	baseline := median(results[w.baseline]).total()
+	for _, c := range clients {
+		r := median(results[c.name])
+		fmt.Printf("| %s | %d | %s | %.2f | %.2f | %.2f | %.0f%% | %.2f |\n", w.name, len(c.servers.pids), c.name,
+			r.clientMicros, r.serverMicros, r.allocations, 100*r.nearHits, r.total()/baseline)
+	}
+}
+
+func waitFor(what string, attempt func() error) {
+	for start := time.Now(); ; time.Sleep(200 * time.Millisecond) {
+		err := attempt()
+		if err == nil {
+			return
+		}
+		if time.Since(start) > 2*time.Minute {
+			log.Fatalf("timed out waiting for %s: %v", what, err)
+		}
+	}
+}
+
+func check(err error) {
+	if err != nil {
+		log.Fatal(err)
+	}
+}
+
+func must[T any](value T, err error) T {
+	check(err)
+	return value
+}
