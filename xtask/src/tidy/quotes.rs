@@ -1,4 +1,5 @@
-//! Rule: code blocks in certain pages are exact copies of files in this repository.
+//! Rule: code blocks in certain pages are exact copies of files in this repository, or of a paragraph of a Go
+//! function.
 
 use crate::tidy::tree::Tree;
 use crate::tidy::violation::Violation;
@@ -20,6 +21,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
     blocks
         .filter(|(_, block)| LANGUAGES.contains(&block.language))
         .filter(|(_, block)| !tree.files.iter().any(|file| file.text == block.text))
+        .filter(|(_, block)| !is_paragraph_of_go_function(block, tree))
         .map(|(page, block)| {
             let problem = format!("this {} block matches no file in the repository", block.language);
             Violation::new(
@@ -30,6 +32,12 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
             )
         })
         .collect()
+}
+
+fn is_paragraph_of_go_function(block: &Block<'_>, tree: &Tree) -> bool {
+    let paragraph = format!("\n\n\t{}\n\n", block.text.trim_end().replace('\n', "\n\t"));
+    let mut sources = tree.files.iter().filter(|file| file.path.starts_with("client/go/"));
+    block.language == "go" && sources.any(|file| file.text.contains(&paragraph))
 }
 
 /// A fenced code block of a page.
@@ -76,6 +84,15 @@ mod tests {
     fn a_block_that_differs_from_its_file_is_found() {
         assert_eq!(violations("name: a\n"), 0);
         assert_eq!(violations("name: b\n"), 1);
+    }
+
+    #[test]
+    fn a_go_block_may_be_a_whole_paragraph_of_a_function() {
+        let source = "func f() {\n\ta()\n\n\tb()\n\tc()\n\n\td()\n}\n";
+        let violations = |page| check(&Tree::of(&[(PAGES[0], page), ("client/go/a.go", source)])).len();
+
+        assert_eq!(violations("```go\nb()\nc()\n```\n"), 0);
+        assert_eq!(violations("```go\nb()\n```\n"), 1);
     }
 
     #[test]
