@@ -1,5 +1,6 @@
 //! Rings with real gossip, leaders and memberships, in virtual time.
 
+mod configuration;
 mod network;
 mod second_loss;
 

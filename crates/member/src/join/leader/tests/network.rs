@@ -14,7 +14,7 @@ use crate::join::gossip::process::Process;
 use crate::join::gossip::seeds::Seeds;
 use futures::future::{BoxFuture, join_all};
 use groupcache_process::readiness::Readiness;
-use groupcache_proto::cluster::{Caller, FollowRequest, FollowResponse, SignedSnapshot};
+use groupcache_proto::cluster::{Caller, Configuration, FollowRequest, FollowResponse, SignedSnapshot};
 use groupcache_proto::convert;
 use groupcache_ring::{PreviousMembership, Snapshot, State, Version};
 use groupcache_tls::authority::Authority;
@@ -54,6 +54,8 @@ pub(super) struct Network {
     shared: Arc<Mutex<SharedNetwork>>,
     pub(super) nodes: BTreeMap<u16, Node>,
     pub(super) seeds: Seeds,
+    /// The file with which processes start.
+    pub(super) configuration: Option<Configuration>,
     random: StdRng,
     authority: Authority,
     /// The last memberships of the processes that were killed, as in their files.
@@ -62,7 +64,7 @@ pub(super) struct Network {
 
 pub(super) struct Node {
     pub(super) process: Process,
-    membership: Arc<Membership>,
+    pub(super) membership: Arc<Membership>,
     gossip: Option<Gossip>,
     pub(super) readiness: Readiness,
     draining: Arc<AtomicBool>,
@@ -80,6 +82,7 @@ impl Network {
             shared: Arc::default(),
             nodes: BTreeMap::new(),
             seeds: join.iter().map(|port| at(*port)).collect(),
+            configuration: None,
             random: StdRng::seed_from_u64(seed),
             authority: Authority::of_shared_key(KEY).unwrap(),
             ring_files: BTreeMap::new(),
@@ -124,7 +127,7 @@ impl Network {
             Arc::new(client),
             (gossip.alive(), seeds),
             self.authority.clone(),
-            None,
+            self.configuration.clone(),
             local_status,
         );
         let leader = Arc::new(leader.with_earlier_ring(earlier));
