@@ -216,8 +216,7 @@ impl Nodes {
         let flags = flags.iter().map(|flag| (*flag).to_owned()).collect();
         let mut nodes = Self { nodes, flags, scenario, folder, discovery };
         fs::write(nodes.folder.path().join("key"), KEY).context("writing the key")?;
-        fs::write(nodes.folder.path().join("groups.json"), configuration.to_string())
-            .context("writing the groups")?;
+        nodes.write_configuration(configuration)?;
         for index in 0..nodes.nodes.len() {
             nodes.launch_binary(binary, index)?;
         }
@@ -225,6 +224,15 @@ impl Nodes {
             node.wait_ready()?;
         }
         Ok(nodes)
+    }
+
+    /// Replaces the file that nodes read when they start.
+    ///
+    /// # Errors
+    /// When it cannot be written.
+    pub fn write_configuration(&self, configuration: &Value) -> Result<()> {
+        fs::write(self.folder.path().join("groups.json"), configuration.to_string())
+            .context("writing the groups")
     }
 
     /// The data ports of all nodes, as `groupcachectl --address` takes them.

@@ -19,6 +19,7 @@ use crate::joined::wait_for_owners;
 
 mod first_release;
 mod gossip;
+mod new_settings;
 
 const NODES: usize = 3;
 const LOAD: Workload =
