@@ -21,6 +21,7 @@ mod fixed;
 mod fixtures;
 mod flush;
 mod frames;
+mod full_group;
 mod getters;
 mod go_peers;
 mod go_processes;

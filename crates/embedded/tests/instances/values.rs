@@ -6,8 +6,8 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_embedded::{
-    AddError, Bytes, Cache, Definition, Error, Expiring, Group, Json, Load, LoadMany, Mode, Protobuf, Raw,
-    Settings, Tagged, UpdateError,
+    AddError, Bytes, Cache, Definition, Error, Eviction, Expiring, Group, Json, Load, LoadMany, Mode,
+    Protobuf, Raw, Settings, Tagged, UpdateError,
 };
 use parking_lot::Mutex;
 use tokio::time::{Instant, advance};
@@ -160,4 +160,20 @@ async fn values_are_removed_by_the_tags_of_their_loader_or_set_and_by_prefix() {
         assert!(group.remove_prefix("").await.is_err());
     }
     assert!(key_value.set_tagged("k", &1, ["a"], None).await.is_err());
+}
+
+#[tokio::test]
+async fn a_full_group_that_forbids_eviction_rejects_new_keys() {
+    let define = |name| {
+        let settings = Settings { max_keys: Some(1), ..replicated(name) };
+        Definition::<u32>::without_loader(settings, Json).eviction(Eviction::Forbidden)
+    };
+    let mut cache = Cache::new("app");
+    let early = cache.add_group(define("early"));
+    let running = cache.start().await.unwrap();
+    for group in [early, running.add_group(define("late")).unwrap()] {
+        group.set("first", &1).await.unwrap();
+        assert!(group.set("second", &2).await.unwrap_err().is_full());
+        assert_eq!(group.get("first").await.unwrap(), Some(1));
+    }
 }

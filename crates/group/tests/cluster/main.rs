@@ -17,6 +17,7 @@ mod full_sync;
 mod gets;
 mod hand_over;
 mod handoff;
+mod health;
 mod hits;
 mod inspect;
 mod lag;

@@ -143,6 +143,7 @@ async fn commands_reach_the_nodes_with_the_token_and_the_certificate_of_the_secr
     shop.expect(&[], "explain carts 7", 0, "Cached:     yes").await;
     shop.expect(&[], "hot --output json", 0, r#""key":"7""#).await;
     shop.expect(&[], "check", 0, "ok    the operator is running").await;
+    shop.expect(&[], "check", 0, "ok    every key-value group has all of its replicas").await;
     let direct = format!(
         "--address={} --ca-file=tls.crt --server-name=orders.example --token-file=tokens/reader",
         shop.node.data

@@ -13,7 +13,7 @@ fn file(fields: &str) -> Configuration {
     Configuration { settings, ..Configuration::default() }
 }
 
-/// Restarts all processes with this file, whether or not they become ready. Returns the settings that are then in effect.
+/// Restarts all processes with this file, whether or not they become ready. Returns the settings in effect.
 async fn restart_with(network: &mut Network, file: Configuration) -> String {
     network.configuration = Some(file);
     for port in 0..3 {
