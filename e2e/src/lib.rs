@@ -33,6 +33,7 @@ pub mod killed;
 pub mod kubectl;
 pub mod lan;
 pub mod languages;
+pub mod lease_stream;
 pub mod load;
 pub mod load_causes;
 pub mod loader;

@@ -20,6 +20,7 @@ mod joined_restarts;
 mod key_value;
 mod linearizable;
 mod loader_fails;
+mod many_near_caches;
 mod memory;
 mod memory_limit;
 mod metrics;

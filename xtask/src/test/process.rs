@@ -80,8 +80,8 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         }
     }
     // `memory::mixed` needs a release build, as in the images. The code of a debug build adds about 16 MiB to a node's
-    // resident memory, which is more than the scenario's margin.
-    let binaries = if scenarios.has("memory::mixed") {
+    // resident memory, which is more than the scenario's margin. `many_near_caches` also measures CPU time.
+    let binaries = if scenarios.has("memory::mixed") || scenarios.has("many_near_caches") {
         build::programs(&IMAGES, world.progress)?
     } else {
         world.programs()?

@@ -134,6 +134,7 @@ const PROCESS: &[Entry] = &[
     with_all("linearizable::full", Guarantee, "P9: the same for ten minutes in full groups, with and without eviction"),
     with_all("linearizable::long", Guarantee, "P3, P9: the same for ten minutes, and with gossip"),
     always("loader_fails", Guarantee, "P5: a failing loader affects only its own misses").waits(),
+    with_all("many_near_caches", Guarantee, "P6, P13: 2,000 near caches fit beside a full cache, and cost little while idle"),
     always(
         "memory",
         Guarantee,

@@ -1,0 +1,130 @@
+//! Thousands of clients hold leases and copies from three full nodes.
+
+use std::fs;
+use std::thread;
+use std::time::{Duration, Instant};
+
+use anyhow::{Context, Result, ensure};
+use groupcache_e2e::lease_stream::LeaseStream;
+use groupcache_e2e::node::{Node, Nodes};
+use groupcache_e2e::scenario::{Scenario, format_time};
+use groupcache_e2e::{http, sized, wait};
+use serde_json::json;
+
+const CLIENTS: usize = 2000;
+const LIMIT_MIB: u64 = 256;
+/// Each client borrows these from every node, which together is more than a node can record.
+const KEYS: usize = 100;
+/// Clients start evenly over this time. Heartbeats that arrived in bursts would be cheaper.
+const RAMP_TIME: Duration = Duration::from_secs(16);
+const IDLE_TIME: Duration = Duration::from_secs(10);
+const MAX_IDLE_CORES: f64 = 0.1;
+const TIMEOUT: Duration = Duration::from_secs(60);
+/// The unit of the times in `/proc/PID/stat`.
+const TICKS_PER_SECOND: f64 = 100.0;
+
+fn get(node: &Node, key: &str) -> Result<()> {
+    let response = http::send("GET", node.addresses()[0], &format!("/v1/groups/g/keys/{key}"))?;
+    ensure!(response.status == 200, "{response:?}");
+    Ok(())
+}
+
+fn start_full_nodes(keys: &[String]) -> Result<Nodes> {
+    let configuration = json!({
+        "resources": {"limits": {"memory": format!("{LIMIT_MIB}Mi")}},
+        "groups": [{"name": "g", "loaderName": "sized", "nearCache": "Leased"}],
+        "loaders": [{"name": "sized", "http": {"url": format!("http://{}/{{key}}", sized::start()?)}}],
+    });
+    let nodes = Nodes::start_as(
+        &["--memory-limit", &format!("{LIMIT_MIB}Mi")],
+        "many_near_caches",
+        3,
+        &configuration,
+    )?;
+    nodes.wait_serving()?;
+    (0..1800).try_for_each(|number| get(&nodes.nodes[number % 3], &format!("400000-{number}")))?;
+    for node in &nodes.nodes {
+        let cached = node.metric(r#"groupcache_cache_bytes{group="g",cache="main"}"#)?;
+        ensure!(cached > Some(0.6 * (LIMIT_MIB << 20) as f64), "the cache is not full: {cached:?} bytes");
+        // Repeatedly, so that the node has hot copies to lend.
+        keys.iter().cycle().take(4 * KEYS).try_for_each(|key| get(node, key))?;
+    }
+    Ok(nodes)
+}
+
+fn run_until(streams: &mut [LeaseStream], end: Instant) -> Result<()> {
+    loop {
+        let now = Instant::now();
+        streams.iter_mut().filter(|stream| stream.due <= now).try_for_each(LeaseStream::step)?;
+        if now >= end {
+            return Ok(());
+        }
+        thread::sleep(Duration::from_micros(500));
+    }
+}
+
+fn cpu_seconds(node: &mut Node) -> Result<f64> {
+    let stat = fs::read_to_string(format!("/proc/{}/stat", node.process()?.id()))?;
+    let user_and_system = stat.split(' ').skip(13).take(2).map(str::parse::<f64>);
+    Ok(user_and_system.sum::<Result<f64, _>>()? / TICKS_PER_SECOND)
+}
+
+/// The most memory that the node has used, without its code.
+fn peak_mebibytes(node: &mut Node) -> Result<u64> {
+    let status = fs::read_to_string(format!("/proc/{}/status", node.process()?.id()))?;
+    let kibibytes = |field| -> Result<u64> {
+        let line = status.lines().find_map(|line| line.strip_prefix(field)).context("the node has exited")?;
+        Ok(line.trim().trim_end_matches(" kB").parse()?)
+    };
+    Ok((kibibytes("VmHWM:")? - kibibytes("RssFile:")?) / 1024)
+}
+
+/// Catches: a directory without a bound, clients that do not fit beside a full cache, and expensive heartbeats.
+#[test]
+fn two_thousand_near_caches_fit_and_are_cheap_while_idle() {
+    let scenario = Scenario::begin("many_near_caches");
+    let keys: Vec<String> = (0..KEYS).map(|number| format!("100-{number}")).collect();
+    let mut nodes = start_full_nodes(&keys).unwrap();
+    let addresses = nodes.data();
+    let mut streams = Vec::new();
+    for _ in 0..CLIENTS {
+        let next = Instant::now() + RAMP_TIME / CLIENTS as u32;
+        streams.extend(addresses.iter().map(|node| LeaseStream::open(*node, "g", &keys).unwrap()));
+        run_until(&mut streams, next).unwrap();
+    }
+    run_until(&mut streams, Instant::now() + IDLE_TIME / 4).unwrap();
+
+    let before: Vec<f64> = nodes.nodes.iter_mut().map(|node| cpu_seconds(node).unwrap()).collect();
+    run_until(&mut streams, Instant::now() + IDLE_TIME).unwrap();
+    let used = nodes.nodes.iter_mut().zip(before).map(|(node, before)| cpu_seconds(node).unwrap() - before);
+    let cores = used.fold(0.0, f64::max) / IDLE_TIME.as_secs_f64();
+    assert!(streams.iter().all(|stream| stream.lease_end > Instant::now()), "a client has no lease");
+
+    let started = Instant::now();
+    let removal = thread::spawn(move || http::send("DELETE", addresses[0], "/v1/groups/g/prefixes/100-"));
+    while !removal.is_finished() {
+        streams.iter_mut().try_for_each(LeaseStream::step).unwrap();
+    }
+    let took = format_time(started.elapsed());
+    assert_eq!(removal.join().unwrap().unwrap().status, 204);
+    assert!(streams.iter().all(|stream| stream.loans == 0 || stream.removed_prefixes == 1));
+
+    let loans: usize = streams.iter().map(|stream| stream.loans).sum();
+    drop(streams);
+    for node in &nodes.nodes {
+        let metric = |name| node.metric(&format!("groupcache_near_cache_{name}")).unwrap().unwrap();
+        assert!(metric("recalls_total") > 0.0, "{loans} loans have not filled the directories");
+        wait::until("the leases of closed streams to end", TIMEOUT, || {
+            ensure!(metric("leases") == 0.0);
+            Ok(())
+        })
+        .unwrap();
+    }
+    let peak = nodes.nodes.iter_mut().map(|node| peak_mebibytes(node).unwrap()).max().unwrap();
+    let summary = format!(
+        "{CLIENTS} clients with {loans} loans: at most {peak} of {LIMIT_MIB} MiB, {cores:.3} cores per node while idle, \
+         and {took} to remove a prefix from all"
+    );
+    assert!(peak < LIMIT_MIB && cores < MAX_IDLE_CORES, "{summary}");
+    scenario.end(&summary);
+}
