@@ -3,14 +3,11 @@
 use std::rc::Rc;
 
 use mlua::{Error, Lua, LuaString, Result, Table, Value};
-use serde_json::Value as Json;
 
 use crate::meter::{Abort, Meter};
 use crate::value::MAX_DEPTH;
 
-/// The memory that parsed JSON takes for each item and for each object, at most.
-const ITEM_BYTES: usize = 64;
-const OBJECT_BYTES: usize = 640;
+mod decoder;
 
 pub(crate) fn library(lua: &Lua, meter: &Rc<Meter>) -> Result<Table> {
     let library = lua.create_table()?;
@@ -21,42 +18,12 @@ pub(crate) fn library(lua: &Lua, meter: &Rc<Meter>) -> Result<Table> {
         encoder.value(value, 0)?;
         lua.create_string(encoder.text)
     })?;
-    let decode = lua.create_function(move |lua, text: LuaString| {
-        let bytes_of = |byte: &u8| match byte {
-            b'{' => OBJECT_BYTES,
-            b'[' | b',' | b':' => ITEM_BYTES,
-            _ => 1,
-        };
-        decode_meter.allow_buffer(text.as_bytes().iter().map(bytes_of).sum())?;
-        let json = serde_json::from_slice(&text.as_bytes());
-        to_lua(lua, &decode_meter, json.map_err(|error| Error::runtime(format!("invalid JSON: {error}")))?)
-    })?;
+    let decode = lua
+        .create_function(move |lua, text: LuaString| decoder::decode(lua, &decode_meter, &text.as_bytes()))?;
     library.raw_set("encode", encode)?;
     library.raw_set("decode", decode)?;
     library.raw_set("null", Value::NULL)?;
     Ok(library)
-}
-
-fn to_lua(lua: &Lua, meter: &Meter, json: Json) -> Result<Value> {
-    meter.charge(1)?;
-    Ok(match json {
-        Json::Null => Value::NULL,
-        Json::Bool(value) => Value::Boolean(value),
-        Json::Number(number) => Value::Number(number.as_f64().unwrap_or(f64::NAN)),
-        Json::String(text) => Value::String(lua.create_string(text)?),
-        Json::Array(items) => {
-            let table = lua.create_table()?;
-            items.into_iter().try_for_each(|item| table.raw_push(to_lua(lua, meter, item)?))?;
-            Value::Table(table)
-        }
-        Json::Object(fields) => {
-            let table = lua.create_table()?;
-            fields
-                .into_iter()
-                .try_for_each(|(name, value)| table.raw_set(name, to_lua(lua, meter, value)?))?;
-            Value::Table(table)
-        }
-    })
 }
 
 /// Writes JSON as cjson does: strings need not be UTF-8, numbers have 14 digits, and an empty table is an object.

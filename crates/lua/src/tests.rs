@@ -73,6 +73,36 @@ fn values_are_converted_as_in_redis() {
     assert_eq!(digest(b"return 1"), "e0e1f9fabfc9d4800c877a703b823ac0578ff8db");
 }
 
+/// What a Lua expression makes of the decoded value `v`; `None` if the text is rejected.
+fn decoded(json: &[u8], expression: &str) -> Option<Value> {
+    let script = format!("local ok, v = pcall(cjson.decode, ARGV[1]) return ok and {expression}");
+    let reply = run(script.as_bytes(), &[], &[Bytes::copy_from_slice(json)], LIMITS, |_| Ok(Value::Nil));
+    Some(reply.unwrap()).filter(|reply| *reply != Value::Nil)
+}
+
+#[test]
+fn cjson_accepts_and_rejects_what_it_does_in_redis() {
+    let numbers = b" [NaN, Infinity, -inf, 1e999, +1, 007, 0x1F, 1., -.5, -0, 1E2]\n";
+    assert_eq!(decoded(numbers, "table.concat(v, ' ')"), Some(text("nan inf -inf inf 1 7 31 1 -0.5 -0 100")));
+    let strings = b"{\"\xff\": \"\xfe\n\\u00e4\\ud83d\\ude00\\u0000\\/ \"}";
+    let expected = Bytes::from_static(b"\xfe\n\xc3\xa4\xf0\x9f\x98\x80\0/ ");
+    assert_eq!(decoded(strings, "v['\\255']"), Some(Value::Bytes(expected)));
+    let too_deep = "[".repeat(100_000);
+    let structures = ["", "[1,]", "[1 2]", "{1:2}", "{\"a\"}", "{}x", ".5", "1e", "-", "True", &too_deep];
+    let strings = ["\"a", "\"\0\"", r#""\x""#, r#""\u+123""#, r#""\ud83d""#, r#""\ude00""#, "\"\\"];
+    for json in structures.into_iter().chain(strings) {
+        assert_eq!(decoded(json.as_bytes(), "1"), None, "{json}");
+    }
+}
+
+#[test]
+fn cjson_reads_fractional_timestamps_exactly() {
+    for step in 0..150 {
+        let time = (1_700_000_000.0 + f64::from(step) / 151.0).to_string();
+        assert_eq!(decoded(time.as_bytes(), "v == tonumber(ARGV[1])"), Some(Value::Integer(1)), "{time}");
+    }
+}
+
 #[test]
 fn functions_that_build_strings_give_the_results_of_lua() {
     for call in [
