@@ -223,7 +223,7 @@ impl Member {
     }
 
     /// Waits until the new owners have copied the entries of read-through groups, for as long as they make progress.
-    /// Call it after [`Member::hand_over`].
+    /// Key-value groups that need longer than [`Member::hand_over`] waits get the same time. Call it after that.
     pub fn wait_for_receivers(&self) -> impl Future<Output = ()> + use<> {
         let groups = Arc::clone(self.groups());
         let control = Arc::clone(&self.parts.control);
@@ -233,6 +233,7 @@ impl Member {
                 () = handoff::wait_for_receivers(&groups, deadline) => {}
                 () = control.wait_until_alone() => {}
             }
+            handoff::finish_migrations(&groups, deadline).await;
         }
     }
 
