@@ -8,7 +8,8 @@ use bytes::Bytes;
 use groupcache_group::group::{FillError, GetError, GetOrLock, Group, Origin, Served, Update};
 use groupcache_group::groups::Groups;
 use groupcache_group::metadata::Metadata;
-use groupcache_group::operation::{Action, Effect, Operation};
+use groupcache_group::operation::{Action, Operation};
+use groupcache_group::primary::{self, Applied, Decided, Program, Returning, Summary};
 use groupcache_group::replica::Filling;
 use groupcache_group::selector::{RemoveMatchingError, Selector};
 use groupcache_group::value::{Entry, Key, Outcome};
@@ -398,28 +399,35 @@ impl CallerCalls<'_> {
         key: Bytes,
         operation: &Operation,
         metadata: Metadata,
+        returning: Returning,
         deadline: Instant,
-    ) -> Result<Effect, CallError> {
+    ) -> Result<Applied, CallError> {
         let (group, key) = self.updatable(group, key)?;
         check_tags(&group, &metadata)?;
         let metadata = matches!(operation.action, Action::Store(..)).then_some(metadata);
-        let applied = group.apply(key, operation.clone(), metadata, deadline);
+        let applied = primary::apply(&group, key, operation.clone(), metadata, returning, deadline);
         Ok(call_result(timeout_at(with_grace(deadline), applied).await)??)
     }
 
-    /// Atomically reads and replaces a key. See [`Group::update`].
+    /// Gets the length and the TTL of a value; `None` for a missing key.
     ///
     /// # Errors
     /// See [`CallError`].
-    pub(crate) async fn update<T>(
+    pub(crate) async fn summary(
         &self,
-        group: &str,
+        name: &str,
         key: Bytes,
-        decide: impl FnMut(Option<&Entry>) -> (Update, T),
         deadline: Instant,
-    ) -> Result<T, CallError> {
-        let (group, key) = self.updatable(group, key)?;
-        update(&group, key, decide, deadline).await
+    ) -> Result<Option<Summary>, CallError> {
+        if let Some(hit) = self.cached(name, &key)? {
+            return Ok(Summary::of(&hit.entry, self.calls.now()));
+        }
+        let group = self.group(name)?;
+        if !group.is_key_value() {
+            return Ok(Summary::of(&self.answer(name, key, deadline).await?.entry, self.calls.now()));
+        }
+        let key = Key::new(key, group.settings().max_key_bytes)?;
+        call_result(Box::pin(timeout_at(deadline, primary::summarize(&group, &key, deadline))).await)
     }
 
     /// The group of a key on which a transaction or a script runs. The caller needs any permission for the group; each
@@ -448,7 +456,8 @@ impl CallerCalls<'_> {
         call_result(timeout_at(with_grace(deadline), group.remove(keys, None, deadline)).await)
     }
 
-    fn updatable(&self, group: &str, key: Bytes) -> Result<(Arc<Group>, Key), CallError> {
+    /// The group of a key that the caller reads and replaces.
+    pub(crate) fn updatable(&self, group: &str, key: Bytes) -> Result<(Arc<Group>, Key), CallError> {
         for verb in [Verb::Set, Verb::Get] {
             self.allow(verb, group)?;
         }
@@ -634,14 +643,17 @@ impl CallerCalls<'_> {
     }
 }
 
-/// Like [`Group::update`], but ends by the deadline even if the group does not.
+/// Like [`primary::update`], but ends by the deadline even if the group does not.
 pub(crate) async fn update<T>(
-    group: &Arc<Group>,
+    group: &Group,
     key: Key,
+    program: Option<Program>,
     decide: impl FnMut(Option<&Entry>) -> (Update, T),
     deadline: Instant,
-) -> Result<T, CallError> {
-    call_result(timeout_at(with_grace(deadline), group.update(key, decide, deadline)).await)
+) -> Result<Decided<T>, CallError> {
+    call_result(
+        timeout_at(with_grace(deadline), primary::update(group, key, program, decide, deadline)).await,
+    )
 }
 
 fn check_key_count(keys: usize) -> Result<(), CallError> {

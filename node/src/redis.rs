@@ -13,6 +13,7 @@
 //! * `suspensions`: detects clients that gave up while this process was suspended.
 //! * `transaction`: the commands between MULTI and EXEC. `watch`: the key on which they depend.
 //! * `atomic`: runs a transaction or a script as one write. `draft`: the working copy of its key.
+//! * `program`: the form in which commands travel to their key's primary.
 //! * `script_cache`: the scripts that clients name by their hash. `statistics`: the counters of INFO.
 //! * `pattern`: glob patterns for keys. `quoted`: quoted arguments of inline commands.
 //! * `tracking`: invalidation messages for client-side caching.
@@ -27,6 +28,7 @@ mod input;
 mod keys;
 mod output;
 mod pattern;
+mod program;
 mod queue;
 mod quoted;
 mod reply;
@@ -46,6 +48,7 @@ use std::pin::pin;
 use std::sync::Arc;
 
 use futures::future::BoxFuture;
+use groupcache_group::primary::Interpreter;
 use groupcache_member::metrics::ConnectionMetrics;
 use groupcache_ports::accepting::{Acceptor, Opening};
 use groupcache_ports::admission::Admission;
@@ -59,6 +62,7 @@ use tokio::time::timeout;
 
 use crate::calls::Calls;
 use crate::redis::atomic::SlowRuns;
+use crate::redis::commands::interpreter::CommandInterpreter;
 use crate::redis::database::{Database, DatabaseGroups};
 use crate::redis::request::MAX_COMMAND_BYTES;
 use crate::redis::script_cache::ScriptCache;
@@ -122,6 +126,8 @@ impl RedisServer {
         end: PortShutdown,
         metrics: ConnectionMetrics,
     ) {
+        let interpreter: Arc<dyn Interpreter> = Arc::new(CommandInterpreter::new(&self));
+        self.calls.groups().roles().set_interpreter(&interpreter);
         let purges = self.calls.groups().purges();
         let tracker = Arc::clone(&self.tracker);
         let suspensions = self.suspensions.clone();

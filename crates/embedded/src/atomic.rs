@@ -3,7 +3,8 @@
 use std::time::Duration;
 
 use groupcache_group::group::Expiry;
-use groupcache_group::operation::{Action, Condition, ETag, Effect, Operation};
+use groupcache_group::operation::{Action, Condition, ETag, Operation};
+use groupcache_group::primary::{self, Applied, Returning};
 
 use crate::error::{Error, UpdateError};
 use crate::format::{Format, Json};
@@ -87,16 +88,17 @@ impl<T, F: Format<T>> Group<T, F> {
     }
 
     async fn replace(&self, key: &str, action: Action) -> Result<Option<T>, UpdateError> {
-        let former = self.apply(key, action.into()).await?.former;
+        let (group, key) = self.group_and_key(key)?;
+        let former = group.apply(key, action.into(), None, self.deadline()).await??.former;
         former
             .map(|bytes| self.decode(bytes))
             .transpose()
             .map_err(|error| UpdateError::Former(Box::new(error)))
     }
 
-    async fn apply(&self, key: &str, operation: Operation) -> Result<Effect, UpdateError> {
+    async fn apply(&self, key: &str, operation: Operation) -> Result<Applied, UpdateError> {
         let (group, key) = self.group_and_key(key)?;
-        Ok(group.apply(key, operation, None, self.deadline()).await??)
+        Ok(primary::apply(&group, key, operation, None, Returning::ETag, self.deadline()).await??)
     }
 }
 

@@ -4,7 +4,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_group::group::Expiry;
-use groupcache_group::operation::{Action, Condition, ETag, Operation};
+use groupcache_group::operation::{Action, Condition, Operation};
+use groupcache_group::primary::{Former, Returning};
 use groupcache_ports::outgoing::{SendPermit, UnsentResponses};
 use groupcache_proto::cache::{self as wire, update_request};
 use tokio::time::Instant;
@@ -20,11 +21,12 @@ pub(super) async fn answer(
 ) -> Result<(wire::UpdateResponse, Option<SendPermit>), CallError> {
     let operation = operation(&request)?;
     let metadata = metadata_with(request.content_type.as_bytes())?;
-    let effect = calls.apply(&request.group, request.key, &operation, metadata, deadline).await?;
+    let returning = if request.former_value_wanted { Returning::Value } else { Returning::ETag };
+    let effect = calls.apply(&request.group, request.key, &operation, metadata, returning, deadline).await?;
     let response = wire::UpdateResponse {
         condition_holds: effect.conditions_hold,
-        former_etag: effect.former.as_ref().map(|value| ETag::of(value).to_string()),
-        former_value: effect.former.filter(|_| request.former_value_wanted),
+        former_etag: effect.former.as_ref().map(|former| former.etag().to_string()),
+        former_value: effect.former.and_then(Former::into_value).filter(|_| request.former_value_wanted),
         sum: effect.sum,
     };
     let bytes = response.former_value.as_ref().map_or(0, Bytes::len);

@@ -8,7 +8,8 @@ use axum::response::Response;
 use bytes::Bytes;
 use groupcache_group::group::Expiry;
 use groupcache_group::metadata::Metadata;
-use groupcache_group::operation::{Action, Effect, parse_number};
+use groupcache_group::operation::{Action, parse_number};
+use groupcache_group::primary::{Applied, Former, Returning};
 use groupcache_ports::connection::Connection;
 use groupcache_ports::outgoing::AttachedPermits;
 use http::header::CONTENT_TYPE;
@@ -82,7 +83,10 @@ pub(super) async fn serve(
         WriteKind::Expire => Action::Expire(ttl),
         WriteKind::Delete | WriteKind::Take => Action::Remove,
     };
-    let effect = caller_calls.apply(group, key, &action.only_if(conditions), metadata, deadline).await?;
+    let returning =
+        if matches!(kind, WriteKind::Swap | WriteKind::Take) { Returning::Value } else { Returning::ETag };
+    let effect =
+        caller_calls.apply(group, key, &action.only_if(conditions), metadata, returning, deadline).await?;
     respond(group, kind, effect, &head, deadline).await
 }
 
@@ -124,7 +128,7 @@ fn amount(body: &[u8]) -> Result<i64, CallError> {
 async fn respond(
     group: &str,
     kind: WriteKind,
-    effect: Effect,
+    effect: Applied,
     head: &Parts,
     deadline: Instant,
 ) -> Result<Response, CallError> {
@@ -133,7 +137,9 @@ async fn respond(
     }
     let (body, content_type) = match (kind, effect.former, effect.sum) {
         (.., Some(sum)) => (sum.to_string().into(), "text/plain"),
-        (WriteKind::Swap | WriteKind::Take, Some(former), _) => (former, "application/octet-stream"),
+        (WriteKind::Swap | WriteKind::Take, Some(Former::Value(former)), _) => {
+            (former, "application/octet-stream")
+        }
         (WriteKind::Expire | WriteKind::Take, None, _) => return Ok(no_such_key()),
         _ => return Ok(no_content()),
     };

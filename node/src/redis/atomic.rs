@@ -1,12 +1,13 @@
 //! Runs a transaction or a script on a working copy of its key, and stores the result as one atomic write.
 //!
-//! Nearly all take microseconds, and run during the key's turn. One that takes longer would stall the other clients of
-//! its worker thread, so it starts over on a thread for blocking work. Its result counts only if the key has not
-//! changed in the meantime; otherwise it runs again.
+//! Nearly all take microseconds, and run while the key's other writes wait: at its primary if that can run them, or
+//! else here. One that takes longer would stall the other clients of its worker thread, so it starts over here, on a
+//! thread for blocking work. Its result counts only if the key has not changed meanwhile; otherwise it runs again.
 
 use std::sync::Arc;
 
 use groupcache_group::group::{GetError, Update};
+use groupcache_group::primary::{Decided, Program};
 use groupcache_group::value::Entry;
 use groupcache_ports::connection_budget::{ConnectionBudget, Purpose};
 use groupcache_ports::deadlines;
@@ -17,7 +18,7 @@ use crate::calls;
 use crate::redis::call::{Call, CallResult, CommandResult, Failure};
 use crate::redis::draft::Draft;
 use crate::redis::reply::Reply;
-use crate::redis::watch::{GroupKey, Watched};
+use crate::redis::watch::{GroupKey, KeyState};
 
 /// The heap of a slow script may use 1/64 of the memory limit, within these bounds.
 const MEMORY_DIVISOR: u64 = 64;
@@ -61,10 +62,12 @@ impl SlowRuns {
 }
 
 /// Runs `work` with a draft of `key`, if there is a key. If `work` fails, nothing is changed. It may be run several
-/// times, and must fail with [`Failure::TooSlow`] rather than take long, unless its call may block.
+/// times, and must fail with [`Failure::TooSlow`] rather than take long, unless its call may block. `program` does the
+/// same as `work`.
 pub(super) async fn run(
     call: Call,
     key: Option<GroupKey>,
+    mut program: Option<Program>,
     work: impl Fn(&Call) -> CallResult + Send + Sync + 'static,
 ) -> CallResult {
     let server = &call.connection.server;
@@ -85,7 +88,7 @@ pub(super) async fn run(
     let new_draft =
         |present: Option<&Entry>| Arc::new(Draft::new(present, group.settings(), server.calls.now()));
     // The result of a slow run, with the state of the key that it depends on.
-    let mut prepared: Option<(Watched, Update, CommandResult)> = None;
+    let mut prepared: Option<(KeyState, Update, CommandResult)> = None;
     loop {
         let decide = |present: Option<&Entry>| {
             if let Some(watch) = &call.watch {
@@ -102,13 +105,18 @@ pub(super) async fn run(
                 Ok(result) => (draft.total(), Attempt::Ended(Ok(result))),
             }
         };
-        match calls::update(&group, key.clone(), decide, deadline).await? {
+        let sent = Instant::now();
+        let attempt = match calls::update(&group, key.clone(), program.take(), decide, deadline).await? {
+            Decided::Here(attempt) => attempt,
+            Decided::AtPrimary(output) => return Ok(call.read_output(&name, &output, sent)?.result),
+        };
+        match attempt {
             Attempt::Ended(result) => return result,
             Attempt::Prepared => return prepared.map(|(.., result)| result).ok_or(Failure::TooSlow),
             Attempt::TooSlow(present) => {
                 let draft = new_draft(present.as_ref());
                 let result = run_slowly(Some(Arc::clone(&draft))).await?;
-                prepared = Some((Watched::new(name.clone(), present.as_ref()), draft.total(), result));
+                prepared = Some((KeyState::of(present.as_ref()), draft.total(), result));
             }
         }
     }

@@ -3,14 +3,16 @@
 use std::borrow::Cow;
 use std::hash::{Hash, Hasher};
 use std::sync::Arc;
+use std::time::Duration;
 
 use ahash::AHasher;
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::{BoxFuture, Either};
+use futures::future::{BoxFuture, Either, try_join_all};
 use groupcache_group::group::{GetError, Served, Update};
 use groupcache_group::metadata::Metadata;
-use groupcache_group::operation::{Effect, Operation};
+use groupcache_group::operation::{Action, Operation};
+use groupcache_group::primary::{Applied, Decided, Program, Returning, Summary};
 use groupcache_group::value::Entry;
 use groupcache_member::cluster::MAX_KEYS;
 use groupcache_ports::deadlines;
@@ -20,14 +22,18 @@ use tokio::time::Instant;
 
 use crate::access::Caller;
 use crate::access::rules::Verb;
-use crate::calls::{CallError, CallerCalls, ManyResults};
+use crate::calls::{self, CallError, CallerCalls, ManyResults};
 use crate::redis::RedisServer;
 use crate::redis::draft::Draft;
 use crate::redis::keys::{EVERYTHING, Keys};
+use crate::redis::program::{self, Code, Output, Task};
 use crate::redis::reply::{Reply, excerpt};
 use crate::redis::request::Words;
 use crate::redis::tracking::{OwnWrites, TrackedName};
 use crate::redis::watch::{GroupKey, Watch};
+
+/// The keys of one command whose primaries are asked at the same time.
+const CONCURRENT_SUMMARIES: usize = 64;
 
 /// State shared by all commands of a connection.
 pub(super) struct Connection {
@@ -74,6 +80,12 @@ impl From<Reply> for CommandResult {
     fn from(reply: Reply) -> Self {
         CommandResult { reply, bytes: 0, buffers: Vec::new(), permit: None, copies: Vec::new() }
     }
+}
+
+/// The result of a command that may write its key.
+pub(super) struct Updated {
+    pub(super) result: CommandResult,
+    has_written: bool,
 }
 
 /// Why a command has no result.
@@ -156,39 +168,88 @@ impl Call {
         OwnWrites::announce(&server.tracker, client, keys)
     }
 
-    /// Atomically reads and replaces the command's key.
-    pub(super) async fn update<T>(
+    /// Atomically reads and replaces the command's key. `decide` returns the command's reply, because the key's
+    /// primary may run the whole command instead.
+    pub(super) async fn update(
         &self,
-        mut decide: impl FnMut(Option<&Entry>) -> (Update, T),
-    ) -> Result<T, CallError> {
+        mut decide: impl FnMut(Option<&Entry>) -> (Update, Reply),
+    ) -> CallResult {
         if let Some(draft) = self.draft_for(&[Verb::Set, Verb::Get])? {
-            return draft.update(decide);
+            return Ok(draft.update(decide)?.into());
         }
-        let (group, key) = self.split_key(&self.words[1])?;
+        let (group_name, key_bytes) = self.split_key(&self.words[1])?;
+        let (group, key) = self.calls().updatable(&group_name, key_bytes.clone())?;
+        let name = (Arc::clone(&group.settings().name), key_bytes);
         let decide = |present: Option<&Entry>| {
             self.note_read(&self.words[1], present);
-            let (update, result) = decide(present);
-            let writes = update != Update::Keep;
-            (update, (writes, result))
+            let (update, reply) = decide(present);
+            let has_written = update != Update::Keep;
+            (update, Updated { result: reply.into(), has_written })
         };
-        let own = self.announce_writes(&group, std::slice::from_ref(&key));
-        let (has_written, result) =
-            self.calls().update(&group, key, decide, deadlines::deadline(None)).await?;
-        if has_written {
+        let program = self.program(&name.0, Task::Command(program::slices(&self.words)));
+        let own = self.announce_writes(&name.0, std::slice::from_ref(&name.1));
+        let sent = Instant::now();
+        let updated = match calls::update(&group, key, program, decide, deadlines::deadline(None)).await? {
+            Decided::Here(updated) => updated,
+            Decided::AtPrimary(output) => self.read_output(&name, &output, sent)?,
+        };
+        if updated.has_written {
             own.confirm();
         }
-        Ok(result)
+        Ok(updated.result)
+    }
+
+    /// The task as a program for a primary of this group; `None` if it must run on this node.
+    pub(super) fn program(&self, group: &str, task: Task<'_>) -> Option<Program> {
+        let RedisServer { calls, database, .. } = &self.connection.server;
+        // The primary does not know the client. These two permissions allow every command on a draft.
+        let may = |verb| calls.access().permits(self.caller.as_ref(), verb, group);
+        if !may(Verb::Get) || !may(Verb::Set) || task.is_too_long() {
+            return None;
+        }
+        let is_read_only = matches!(task, Task::Watch);
+        let code = program::encode(&Code { database: database.number, tracks: self.tracks, task })?;
+        Some(Program { code, is_read_only })
+    }
+
+    /// The result of a program that was `sent` to the primary of `key` at that time.
+    pub(super) fn read_output(&self, key: &GroupKey, output: &[u8], sent: Instant) -> Result<Updated, Reply> {
+        let invalid = || Reply::error("ERR outcome unknown: the key's primary has sent an invalid result");
+        let Output { reply, bytes, copies, existed, has_written } =
+            program::decode(output).ok_or_else(invalid)?;
+        if let Some(watch) = &self.watch {
+            watch.note_presence(key, existed);
+        }
+        let copy =
+            |(name, ttl)| Some((self.tracked_name(&Bytes::copy_from_slice(name))?, sent.checked_add(ttl)?));
+        let copies = copies.into_iter().filter_map(copy).collect();
+        let reply = program::from_tokens(&reply).ok_or_else(invalid)?;
+        Ok(Updated { result: CommandResult { bytes, copies, ..reply.into() }, has_written })
     }
 
     /// Applies an atomic operation to the command's key.
-    pub(super) async fn apply(&self, operation: impl Into<Operation>) -> Result<Effect, CallError> {
+    pub(super) async fn apply(
+        &self,
+        operation: impl Into<Operation>,
+        returning: Returning,
+    ) -> Result<Applied, CallError> {
         let operation = operation.into();
-        // These need to see the entry, or to know whether it was written.
-        if self.draft.is_some() || self.watch.is_some() || self.connection.noloop_id.is_some() {
-            return Ok(Box::pin(self.update(|present| operation.decide(present))).await??);
+        if let Some(draft) = self.draft_for(&[Verb::Set, Verb::Get])? {
+            return Ok(draft.update(|present| operation.decide(present))??.into());
         }
         let (group, key) = self.split_key(&self.words[1])?;
-        self.calls().apply(&group, key, &operation, Metadata::NONE, deadlines::deadline(None)).await
+        let own = self.announce_writes(&group, std::slice::from_ref(&key));
+        let deadline = deadlines::deadline(None);
+        let result = self.calls().apply(&group, key, &operation, Metadata::NONE, returning, deadline).await;
+        if let Err(CallError::Add(_)) = result {
+            self.note_presence(&self.words[1], true);
+        }
+        let applied = result?;
+        self.note_presence(&self.words[1], applied.former.is_some());
+        if has_written(&operation.action, &applied) {
+            own.confirm();
+        }
+        Ok(applied)
     }
 
     /// Resolves a name to its canonical group and key, so that all names of a key compare equal.
@@ -227,7 +288,36 @@ impl Call {
     /// Like [`Self::answers`], but returns only the value lengths (`None` for missing keys), so their total is
     /// unlimited.
     pub(super) async fn lengths(&self, keys: &[Bytes]) -> Result<Vec<Option<usize>>, CallError> {
-        self.read(keys, |answer| answer.entry.value().map(<[u8]>::len), drop).await
+        if let [name] = keys {
+            return Ok(vec![self.summary(name).await?.map(|summary| summary.bytes)]);
+        }
+        let groups = self.connection.server.calls.groups();
+        let is_key_value =
+            |(group, ..): &GroupKeys<'_>| groups.get(&**group).is_some_and(|group| group.is_key_value());
+        // Loads are batched.
+        if self.draft.is_some() || !self.by_group(keys)?.iter().all(is_key_value) {
+            return self.read(keys, |answer| answer.entry.value().map(<[u8]>::len), drop).await;
+        }
+        let mut lengths = Vec::with_capacity(keys.len());
+        for names in keys.chunks(CONCURRENT_SUMMARIES) {
+            if !lengths.is_empty() {
+                tokio::task::yield_now().await;
+            }
+            let summaries = try_join_all(names.iter().map(|name| self.summary(name))).await?;
+            lengths.extend(summaries.into_iter().map(|summary| Some(summary?.bytes)));
+        }
+        Ok(lengths)
+    }
+
+    /// The length and the TTL of a value; `None` for a missing key.
+    pub(super) async fn summary(&self, name: &Bytes) -> Result<Option<Summary>, CallError> {
+        if let Some(draft) = self.draft_for(&[Verb::Get])? {
+            return Ok(Summary::of(&draft.answer().entry, draft.now));
+        }
+        let (group, key) = self.split_key(name)?;
+        let summary = self.calls().summary(&group, key, deadlines::deadline(None)).await?;
+        self.note_presence(name, summary.is_some());
+        Ok(summary)
     }
 
     /// Gets the keys in chunks that fit a GetMany, and maps each answer with `see`. `keep` receives each chunk's
@@ -277,11 +367,20 @@ impl Call {
     }
 
     /// Records the entry that was read, for the client's WATCH.
-    pub(super) fn note_read(&self, name: &Bytes, entry: Option<&Entry>) {
+    fn note_read(&self, name: &Bytes, entry: Option<&Entry>) {
         if let Some(watch) = &self.watch
             && let Ok(key) = self.group_key(name)
         {
             watch.note_read(&key, entry);
+        }
+    }
+
+    /// Records whether a key has had a value, for the client's WATCH.
+    fn note_presence(&self, name: &Bytes, exists: bool) {
+        if let Some(watch) = &self.watch
+            && let Ok(key) = self.group_key(name)
+        {
+            watch.note_presence(&key, exists);
         }
     }
 
@@ -372,6 +471,16 @@ impl Call {
                 Err(CallError::Invalid(format!("the key {:?} names no group: use GROUP:KEY", excerpt(name))))
             }
         }
+    }
+}
+
+/// True if an action with this result has written its key.
+fn has_written(action: &Action, applied: &Applied) -> bool {
+    match action {
+        _ if !applied.conditions_hold => false,
+        Action::Read => false,
+        Action::Expire(ttl) => applied.former.is_some() || *ttl == Some(Duration::ZERO),
+        Action::Store(..) | Action::Add { .. } | Action::Remove => true,
     }
 }
 

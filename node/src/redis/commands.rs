@@ -4,6 +4,7 @@
 mod connection;
 mod decimal;
 mod expiry;
+pub(super) mod interpreter;
 mod keys;
 mod keyspace;
 mod scripts;

@@ -3,9 +3,11 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use groupcache_group::operation::{ETag, value_of};
+use groupcache_group::operation::value_of;
 use groupcache_group::value::Entry;
+use groupcache_ring::hash::xxh64;
 use parking_lot::Mutex;
+use serde::{Deserialize, Serialize};
 
 use crate::redis::reply::Reply;
 
@@ -20,8 +22,14 @@ pub(super) struct Watch(Arc<Mutex<Option<Result<Watched, Reply>>>>);
 #[derive(Clone, Debug)]
 pub(super) struct Watched {
     pub(super) key: GroupKey,
-    /// The value is not kept, because it may be large.
-    tag: Option<ETag>,
+    pub(super) state: KeyState,
+}
+
+/// What tells later whether a key has changed.
+#[derive(Clone, Copy, Debug, Serialize, Deserialize)]
+pub(super) struct KeyState {
+    /// The hash of the value, which may be large.
+    tag: Option<u64>,
     /// The version of the write that stored the value. It distinguishes the value from an equal one stored later.
     version: Option<u64>,
     /// True if the client has read a different value since. A missing key has no version, so this is the only sign that
@@ -29,14 +37,14 @@ pub(super) struct Watched {
     has_read_other: bool,
 }
 
-fn tag_of(entry: Option<&Entry>) -> Option<ETag> {
-    value_of(entry).map(|value| ETag::of(value))
+fn tag_of(entry: Option<&Entry>) -> Option<u64> {
+    value_of(entry).map(|value| xxh64(value))
 }
 
-impl Watched {
-    pub(super) fn new(key: GroupKey, present: Option<&Entry>) -> Self {
+impl KeyState {
+    pub(super) fn of(present: Option<&Entry>) -> Self {
         let version = present.and_then(|entry| entry.source_version);
-        Watched { key, tag: tag_of(present), version, has_read_other: false }
+        KeyState { tag: tag_of(present), version, has_read_other: false }
     }
 
     /// True if the key, which now has this entry, was not changed.
@@ -64,7 +72,16 @@ impl Watch {
         if let Some(Ok(watched)) = &mut *self.0.lock()
             && watched.key == *key
         {
-            watched.has_read_other |= watched.tag != tag_of(entry);
+            watched.state.has_read_other |= watched.state.tag != tag_of(entry);
+        }
+    }
+
+    /// The same for a command that has left the value at the primary. Another value has another version anyway.
+    pub(super) fn note_presence(&self, key: &GroupKey, exists: bool) {
+        if let Some(Ok(watched)) = &mut *self.0.lock()
+            && watched.key == *key
+        {
+            watched.state.has_read_other |= watched.state.tag.is_some() != exists;
         }
     }
 

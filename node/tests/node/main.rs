@@ -52,6 +52,7 @@ mod owner_headers;
 mod ranges;
 mod redis;
 mod redis_commands;
+mod redis_forwarding;
 mod redis_load;
 mod redis_scripts;
 mod redis_shared;

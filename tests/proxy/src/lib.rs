@@ -22,6 +22,7 @@ pub struct Proxy {
 #[derive(Debug, Default)]
 struct Connections {
     accepted: usize,
+    bytes: usize,
     held_from: Option<usize>,
     /// The client's side of each open connection, by its number.
     open: HashMap<usize, Arc<TcpStream>>,
@@ -66,6 +67,12 @@ impl Proxy {
     #[must_use]
     pub fn connections(&self) -> usize {
         self.lock().accepted
+    }
+
+    /// The bytes that were forwarded so far, in both directions.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.lock().bytes
     }
 
     /// Holds everything, even the end of a connection, on connections with this number or a higher one.
@@ -136,7 +143,10 @@ impl Proxy {
             self.wait_while_held(number)?;
             match read? {
                 0 => return to.shutdown(Shutdown::Write),
-                length => to.write_all(&buffer[..length])?,
+                length => {
+                    self.lock().bytes += length;
+                    to.write_all(&buffer[..length])?;
+                }
             }
         }
     }

@@ -123,8 +123,8 @@ async fn change_ttl(
     let operation = Operation::from(Action::Expire(ttl));
     let now = call.now();
     let decide = |present: Option<&Entry>| match present {
-        Some(entry) if is_allowed(entry.remaining(now)) => (operation.decide(present).0, 1),
-        _ => (Update::Keep, 0),
+        Some(entry) if is_allowed(entry.remaining(now)) => (operation.decide(present).0, Reply::Integer(1)),
+        _ => (Update::Keep, Reply::Integer(0)),
     };
-    Ok(Reply::Integer(call.update(decide).await?).into())
+    call.update(decide).await
 }

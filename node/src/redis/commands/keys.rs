@@ -5,7 +5,6 @@ use std::time::Duration;
 use bytes::Bytes;
 use groupcache_group::group::Update;
 use groupcache_group::operation::value_of;
-use groupcache_group::value::Outcome;
 use groupcache_member::cluster::MAX_KEYS;
 use groupcache_ports::deadlines;
 
@@ -42,15 +41,9 @@ async fn kind(call: Call) -> CallResult {
 
 /// TTL and PTTL.
 async fn remaining(call: Call, number: fn(Duration) -> i64) -> CallResult {
-    let (group, key) = call.split_key(&call.words[1])?;
-    let answer = match call.draft_for(&[Verb::Get])? {
-        Some(draft) => draft.answer(),
-        None => call.calls().answer(&group, key, deadlines::deadline(None)).await?,
-    };
-    call.note_read(&call.words[1], Some(&answer.entry));
-    let reply = Reply::Integer(match answer.entry.outcome {
-        Outcome::NotFound => -2,
-        Outcome::Value(_) => answer.entry.remaining(call.now()).map_or(-1, number),
+    let reply = Reply::Integer(match call.summary(&call.words[1]).await? {
+        None => -2,
+        Some(summary) => summary.ttl.map_or(-1, number),
     });
     Ok(reply.into())
 }

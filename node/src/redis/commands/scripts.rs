@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::Either;
+use groupcache_group::primary::Program;
 use groupcache_lua::{Abort, Limits, Value};
 use groupcache_ports::deadlines;
 
@@ -14,7 +15,9 @@ use crate::redis::call::{Call, CallResult, CommandResult, Failure, Running, late
 use crate::redis::commands::expiry::parse_integer;
 use crate::redis::commands::{Action, Command, MANY, shebang};
 use crate::redis::keys::Keys;
+use crate::redis::program::{self, Task};
 use crate::redis::reply::{Reply, excerpt};
+use crate::redis::request::Words;
 use crate::redis::watch::GroupKey;
 
 pub(super) const COMMANDS: &[Command] = &[
@@ -118,9 +121,34 @@ fn evaluate(call: &Call, script: Result<Bytes, Reply>, mode: Mode) -> Running {
             Either::Left(draft.undo_on_error(|| run(call, &script, key, mode)))
         }
         (Ok(script), Ok(key), None) => {
-            later(atomic::run(call.clone(), key.clone(), move |call| run(call, &script, key.clone(), mode)))
+            let program = key.as_ref().and_then(|(group, _)| {
+                let words = with_text(&call.words, &script, mode)?;
+                let program = call.program(group, Task::Command(program::slices(&words)))?;
+                Some(Program { is_read_only: mode == Mode::ReadOnly, ..program })
+            });
+            later(atomic::run(call.clone(), key.clone(), program, move |call| {
+                run(call, &script, key.clone(), mode)
+            }))
         }
     }
+}
+
+/// A command of a transaction in a form that another node can run; `None` for a script that is unknown or long.
+pub(super) fn self_contained(call: &Call, command: &Command, words: &Words) -> Option<Words> {
+    if command.keys != Keys::Script {
+        return Some(Arc::clone(words));
+    }
+    let call = Call { words: Arc::clone(words), ..call.clone() };
+    let script = if matches!(command.name, "eval" | "eval_ro") { sent(&call) } else { cached(&call) };
+    let mode = if matches!(command.action, Action::Read(_)) { Mode::ReadOnly } else { Mode::ReadWrite };
+    with_text(words, &script.ok()?, mode)
+}
+
+/// The command as EVAL or EVAL_RO; `None` if the script is too long to be quick.
+fn with_text(words: &[Bytes], script: &Bytes, mode: Mode) -> Option<Words> {
+    let name = Bytes::from(if mode == Mode::ReadOnly { "eval_ro" } else { "eval" });
+    let words = [name, script.clone()].into_iter().chain(words[2..].iter().cloned());
+    (script.len() <= MAX_QUICK_SCRIPT_BYTES).then(|| words.collect())
 }
 
 /// Runs a script on the draft of its key.

@@ -12,24 +12,29 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use futures::future::Either;
 use groupcache_group::group::Update;
+use groupcache_group::primary::{Decided, Program};
 use groupcache_group::value::Entry;
 use groupcache_ports::deadlines;
 
-use crate::calls::CallError;
 use crate::calls::incoming::BudgetExhausted;
+use crate::calls::{self, CallError};
 use crate::redis::atomic;
 use crate::redis::call::{Call, CallResult, CommandResult, Failure, Running, later};
 use crate::redis::client::Client;
-use crate::redis::commands::{Command, MANY};
+use crate::redis::commands::{Action, Command, MANY, scripts};
 use crate::redis::keys::Keys;
+use crate::redis::program::{self, Task};
 use crate::redis::reply::{Reply, message_of};
 use crate::redis::request::Words;
 use crate::redis::transaction::Execution;
-use crate::redis::watch::{GroupKey, Watch, Watched};
+use crate::redis::watch::{GroupKey, KeyState, Watch, Watched};
 
 /// How long the commands of an atomic transaction may run on a worker thread, and on a thread for blocking work.
 const QUICK_TIME: Duration = Duration::from_millis(5);
 const SLOW_TIME: Duration = Duration::from_secs(5);
+
+/// A longer transaction is unlikely to be quick, so it is not sent to its key's primary.
+const MAX_PROGRAM_STEPS: usize = 256;
 
 pub(super) const COMMANDS: &[Command] = &[
     Command::connection("multi", 1..=1, |client, _, _| client.transactions.begin()),
@@ -62,8 +67,15 @@ async fn read(call: &Call, name: &Bytes) -> Result<Watched, CallError> {
     let (group, key) = call.group_key(name)?;
     // Copied, because a slice would keep all of the received input in memory.
     let kept = (Arc::clone(&group), Bytes::copy_from_slice(&key));
-    let read = |present: Option<&Entry>| (Update::Keep, Watched::new(kept.clone(), present));
-    call.calls().update(&group, key, read, deadlines::deadline(None)).await
+    let program = call.program(&group, Task::Watch);
+    let (group, key) = call.calls().updatable(&group, key)?;
+    let read = |present: Option<&Entry>| (Update::Keep, KeyState::of(present));
+    let invalid = || CallError::Invalid("the key's primary has sent an invalid result".to_owned());
+    let state = match calls::update(&group, key, program, read, deadlines::deadline(None)).await? {
+        Decided::Here(state) => state,
+        Decided::AtPrimary(output) => program::decode(&output).ok_or_else(invalid)?,
+    };
+    Ok(Watched { key: kept, state })
 }
 
 fn execute(client: &mut Client, call: &Call) -> Running {
@@ -84,13 +96,21 @@ fn execute(client: &mut Client, call: &Call) -> Running {
             .for_each(|(command, words)| tracking.note_reads(&call.tracked_names(command.keys.of(words))));
     }
     let group = Arc::clone(&key.0);
-    later(atomic::run(call.clone(), Some(key), move |call| {
-        let original = call.draft.as_ref().and_then(|draft| draft.original.as_ref());
-        match &watched {
-            Some(watched) if !watched.is_unchanged(original) => Ok(Reply::NilArray.into()),
-            _ => run_steps(call, &group, &steps),
-        }
-    }))
+    let watched = watched.map(|watched| watched.state);
+    let program = to_program(call, &group, watched, &steps);
+    later(atomic::run(call.clone(), Some(key), program, move |call| run_steps(call, &group, watched, &steps)))
+}
+
+/// The transaction for the key's primary; `None` if it must run on this node.
+fn to_program(call: &Call, group: &str, watched: Option<KeyState>, steps: &[Step]) -> Option<Program> {
+    if steps.len() > MAX_PROGRAM_STEPS {
+        return None;
+    }
+    let commands = steps.iter().map(|(command, words)| scripts::self_contained(call, command, words));
+    let commands: Vec<Words> = commands.collect::<Option<_>>()?;
+    let commands = commands.iter().map(|words| program::slices(words)).collect();
+    let is_read_only = !steps.iter().any(|(command, _)| matches!(command.action, Action::Write(_)));
+    Some(Program { is_read_only, ..call.program(group, Task::Transaction { watched, commands })? })
 }
 
 /// The first key of a transaction, if it is in a key-value group. `None` for a single command, which is atomic anyway.
@@ -106,7 +126,7 @@ fn first_key(call: &Call, commands: &VecDeque<Words>) -> Option<GroupKey> {
 type Step = (&'static Command, Words);
 
 /// Checks that the commands use no other key than this one.
-fn steps(call: &Call, key: &GroupKey, commands: &VecDeque<Words>) -> Result<Vec<Step>, Reply> {
+pub(super) fn steps(call: &Call, key: &GroupKey, commands: &VecDeque<Words>) -> Result<Vec<Step>, Reply> {
     let step = |words: &Words| match Command::find(words)? {
         command if command.stays_within(call, Some(key), words) => Ok((command, Arc::clone(words))),
         Command { name, .. } => Err(Reply::error(format!(
@@ -116,8 +136,12 @@ fn steps(call: &Call, key: &GroupKey, commands: &VecDeque<Words>) -> Result<Vec<
     commands.iter().map(step).collect()
 }
 
-/// Runs the commands on the draft, and gathers their replies.
-fn run_steps(call: &Call, group: &str, steps: &[Step]) -> CallResult {
+/// Runs the commands on the draft, and gathers their replies, unless the key has changed since it was `watched`.
+pub(super) fn run_steps(call: &Call, group: &str, watched: Option<KeyState>, steps: &[Step]) -> CallResult {
+    let original = call.draft.as_ref().and_then(|draft| draft.original.as_ref());
+    if watched.is_some_and(|watched| !watched.is_unchanged(original)) {
+        return Ok(Reply::NilArray.into());
+    }
     let mut replies = Vec::new();
     let mut copies = Vec::new();
     let mut bytes = 0;

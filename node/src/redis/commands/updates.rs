@@ -3,6 +3,7 @@
 use bytes::Bytes;
 use groupcache_group::group::{Expiry, Update};
 use groupcache_group::operation::{Action, AddError, Condition, value_of};
+use groupcache_group::primary::{Former, Returning};
 use groupcache_group::value::Entry;
 use groupcache_ports::deadlines;
 
@@ -33,7 +34,8 @@ pub(super) const COMMANDS: &[Command] = &[
 ];
 
 /// A reply with a value that was read.
-fn value_reply(value: Option<Bytes>) -> CommandResult {
+fn value_reply(former: Option<Former>) -> CommandResult {
+    let value = former.and_then(Former::into_value);
     let bytes = value.as_ref().map_or(0, Bytes::len);
     CommandResult { bytes, ..value.map_or(Reply::Nil, Reply::Bulk).into() }
 }
@@ -46,7 +48,9 @@ pub(super) async fn set_if(
     returns_former: bool,
 ) -> CallResult {
     let replaces = condition != Some(Condition::Missing);
-    let effect = match call.apply(Action::Store(call.words[2].clone(), expiry).only_if(condition)).await {
+    let operation = Action::Store(call.words[2].clone(), expiry).only_if(condition);
+    let returning = if returns_former { Returning::Value } else { Returning::ETag };
+    let effect = match call.apply(operation, returning).await {
         Err(error) if replaces => return Err(after_failed_set(call, &call.words[1], error).await),
         result => result?,
     };
@@ -96,7 +100,7 @@ async fn get_and_set(call: Call) -> CallResult {
 }
 
 async fn get_and_remove(call: Call) -> CallResult {
-    Ok(value_reply(call.apply(Action::Remove).await?.former))
+    Ok(value_reply(call.apply(Action::Remove, Returning::Value).await?.former))
 }
 
 /// GETEX.
@@ -110,7 +114,7 @@ async fn get_and_expire(call: Call) -> CallResult {
         }
         _ => return Err(Reply::error("ERR syntax error").into()),
     };
-    Ok(value_reply(call.apply(action).await?.former))
+    Ok(value_reply(call.apply(action, Returning::Value).await?.former))
 }
 
 /// APPEND. Replies with the new length.
@@ -118,14 +122,14 @@ async fn append(call: Call) -> CallResult {
     let decide = |present: Option<&Entry>| {
         let value = [value_of(present).map_or(&[][..], |value| value), &call.words[2]].concat();
         let length = value.len() as i64;
-        (Update::Store(value.into(), Expiry::Keep), length)
+        (Update::Store(value.into(), Expiry::Keep), Reply::Integer(length))
     };
-    Ok(Reply::Integer(call.update(decide).await?).into())
+    call.update(decide).await
 }
 
 /// INCR and its variants. Replies with the new number.
 async fn add(call: Call, amount: fn(&Call) -> Result<i64, Reply>) -> CallResult {
-    let effect = call.apply(Action::Add { amount: amount(&call)?, ttl: None }).await?;
+    let effect = call.apply(Action::Add { amount: amount(&call)?, ttl: None }, Returning::Value).await?;
     Ok(effect.sum.map_or(Reply::Nil, Reply::Integer).into())
 }
 
@@ -137,7 +141,7 @@ async fn add_float(call: Call) -> CallResult {
         Ok(sum) => (Update::Store(sum.clone().into(), Expiry::Keep), Reply::text(sum)),
         Err(error) => (Update::Keep, error),
     };
-    Ok(call.update(decide).await?.into())
+    call.update(decide).await
 }
 
 fn overflow() -> Reply {
