@@ -1,7 +1,7 @@
 //! The fill locks that a primary has granted: one caller computes a missing value while all others wait.
 //!
 //! The first value to arrive is stored, even if its lock has expired, unless the key was written since the lock was
-//! granted.
+//! granted. Such a write also ends the lock, because nobody should wait for a value that will be discarded.
 
 use std::collections::{BTreeMap, VecDeque};
 use std::time::Duration;
@@ -18,8 +18,15 @@ const MAX_LOCKS: usize = 16_384;
 /// The most locks of one key whose values are accepted: the current one, and those that have expired.
 const MAX_HOLDERS: usize = 17;
 
+/// The number of early releases that are remembered. The requests that they have overtaken are close behind.
+const MAX_EARLY_RELEASES: usize = 256;
+
 #[derive(Default)]
-pub(crate) struct FillLocks(BTreeMap<Key, FillLock>);
+pub(crate) struct FillLocks {
+    locks: BTreeMap<Key, FillLock>,
+    /// The ids that were released without holding a lock. The release of a canceled call can overtake its request.
+    early_releases: VecDeque<u64>,
+}
 
 struct FillLock {
     until: Instant,
@@ -47,7 +54,8 @@ pub(crate) enum LockState {
 pub(crate) enum Acquisition {
     Granted,
     Contended(Contention),
-    TooManyLocks,
+    /// There are too many locks, or the caller has gone.
+    Refused,
 }
 
 /// A lock that another caller holds.
@@ -66,16 +74,27 @@ pub(crate) enum FillResult {
 }
 
 impl FillLock {
+    fn holder(&self, id: u64) -> Option<&Holder> {
+        self.holders.iter().find(|holder| holder.id == id)
+    }
+
     fn is_held_by(&self, id: u64) -> bool {
-        self.holders.back().is_some_and(|holder| holder.id == id)
+        self.holders.back().is_some_and(|holder| holder.id == id && !holder.is_outdated)
+    }
+
+    fn is_held(&self, now: Instant) -> bool {
+        now < self.until && self.holders.back().is_some_and(|holder| !holder.is_outdated)
     }
 }
 
 impl FillLocks {
     pub(crate) fn acquire(&mut self, key: &Key, id: u64, duration: Duration, now: Instant) -> Acquisition {
-        match self.0.get(key) {
+        if self.early_releases.contains(&id) {
+            return Acquisition::Refused;
+        }
+        match self.locks.get(key) {
             Some(lock) if lock.is_held_by(id) && now < lock.until => return Acquisition::Granted,
-            Some(lock) if rules::must_wait_for_lock(now < lock.until) => {
+            Some(lock) if rules::must_wait_for_lock(lock.is_held(now)) => {
                 return Acquisition::Contended(Contention {
                     state: lock.state.subscribe(),
                     until: lock.until,
@@ -83,24 +102,24 @@ impl FillLocks {
             }
             _ => {}
         }
-        if self.0.len() >= MAX_LOCKS {
-            self.0.retain(|_, lock| now < lock.until);
-            if self.0.len() >= MAX_LOCKS {
-                return Acquisition::TooManyLocks;
+        if self.locks.len() >= MAX_LOCKS {
+            self.locks.retain(|_, lock| lock.is_held(now));
+            if self.locks.len() >= MAX_LOCKS {
+                return Acquisition::Refused;
             }
         }
-        let mut holders = self.0.remove(key).map(|lock| lock.holders).unwrap_or_default();
+        let mut holders = self.locks.remove(key).map(|lock| lock.holders).unwrap_or_default();
         holders.push_back(Holder { id, is_outdated: false });
         holders.drain(..holders.len().saturating_sub(MAX_HOLDERS));
         let lock =
             FillLock { until: after(now, duration), holders, state: watch::Sender::new(LockState::Held) };
-        self.0.insert(key.compact(), lock);
+        self.locks.insert(key.compact(), lock);
         Acquisition::Granted
     }
 
-    /// Returns false if the lock has passed to another caller.
+    /// Returns false if the lock has passed to another caller, or a write has ended it.
     pub(crate) fn extend(&mut self, key: &Key, id: u64, duration: Duration, now: Instant) -> bool {
-        let Some(lock) = self.0.get_mut(key).filter(|lock| lock.is_held_by(id)) else { return false };
+        let Some(lock) = self.locks.get_mut(key).filter(|lock| lock.is_held_by(id)) else { return false };
         lock.until = after(now, duration);
         // A later holder may have released the lock meanwhile.
         lock.state.send_if_modified(|state| std::mem::replace(state, LockState::Held) != LockState::Held);
@@ -109,55 +128,78 @@ impl FillLocks {
 
     /// Gives a lock up. Returns false if it is unknown.
     pub(crate) fn release(&mut self, key: &Key, id: u64, now: Instant) -> bool {
-        let Some(lock) = self.0.get_mut(key) else { return false };
+        let Some(lock) = self.locks.get_mut(key).filter(|lock| lock.holder(id).is_some()) else {
+            if self.early_releases.len() == MAX_EARLY_RELEASES {
+                self.early_releases.pop_front();
+            }
+            self.early_releases.push_back(id);
+            return false;
+        };
         if lock.is_held_by(id) {
             lock.until = now;
             lock.state.send_replace(LockState::Ended);
         }
-        let before = lock.holders.len();
-        lock.holders.retain(|holder| holder.id != id);
-        let is_known = lock.holders.len() < before;
-        if lock.holders.is_empty() {
-            self.0.remove(key);
-        }
-        is_known
+        self.remove_holder(key, id);
+        true
     }
 
-    /// Ends all locks of the key because the result for one has arrived. If it is current, the waiters see `end`.
+    /// Takes the result for a lock. If it is current, all locks of the key end, and the waiters see `end`.
     pub(crate) fn fill(&mut self, key: &Key, id: u64, end: LockState) -> FillResult {
-        let Some(lock) = self.0.get(key) else { return FillResult::UnknownLock };
-        let Some(holder) = lock.holders.iter().find(|holder| holder.id == id) else {
-            return FillResult::UnknownLock;
-        };
-        let result = if holder.is_outdated {
-            lock.state.send_replace(LockState::Ended);
-            FillResult::Outdated
-        } else {
-            lock.state.send_replace(end);
-            FillResult::Current
-        };
-        self.0.remove(key);
-        result
+        let Some(lock) = self.locks.get(key) else { return FillResult::UnknownLock };
+        let Some(holder) = lock.holder(id) else { return FillResult::UnknownLock };
+        if holder.is_outdated {
+            // Another caller may have acquired the lock since the write.
+            self.remove_holder(key, id);
+            return FillResult::Outdated;
+        }
+        lock.state.send_replace(end);
+        self.locks.remove(key);
+        FillResult::Current
+    }
+
+    fn remove_holder(&mut self, key: &Key, id: u64) {
+        let Some(lock) = self.locks.get_mut(key) else { return };
+        lock.holders.retain(|holder| holder.id != id);
+        if lock.holders.is_empty() {
+            self.locks.remove(key);
+        }
     }
 
     /// Records a write, which takes precedence over the values that are being computed.
     pub(crate) fn note_write(&mut self, key: &Key) {
-        if let Some(lock) = self.0.get_mut(key) {
+        if let Some(lock) = self.locks.get_mut(key) {
             outdate(lock);
         }
     }
 
     pub(crate) fn note_flush(&mut self) {
-        self.0.values_mut().for_each(outdate);
+        self.locks.values_mut().for_each(outdate);
     }
 
     pub(crate) fn retain(&mut self, stays: impl Fn(&Key) -> bool) {
-        self.0.retain(|key, _| stays(key));
+        self.locks.retain(|key, _| stays(key));
     }
 }
 
 fn outdate(lock: &mut FillLock) {
     for holder in &mut lock.holders {
         holder.is_outdated = true;
+    }
+    lock.state.send_replace(LockState::Ended);
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn a_request_that_its_release_has_overtaken_gets_no_lock() {
+        let key = Key::new("k", 1).unwrap();
+        let duration = Duration::from_secs(5);
+        let now = Instant::now();
+        let mut locks = FillLocks::default();
+        locks.release(&key, 1, now);
+        assert!(matches!(locks.acquire(&key, 1, duration, now), Acquisition::Refused));
+        assert!(matches!(locks.acquire(&key, 2, duration, now), Acquisition::Granted));
     }
 }

@@ -21,7 +21,7 @@ pub enum FillError {
     Foreign,
     /// The token belongs to this key, but it or a later one was used, or another caller holds the fill lock now.
     #[error(
-        "the fill token is no longer valid: the key was filled, or the node has restarted; get the key again"
+        "the fill token is no longer valid: the key was filled, written or removed, or the node has restarted; get the key again"
     )]
     Lapsed,
     /// The value could not be stored.

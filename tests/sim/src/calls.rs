@@ -163,15 +163,13 @@ impl Call {
         let key = get.key;
         let shared = self.shared.clone();
         let node = self.spec.node;
+        let asked_at = shared.now();
         let value = move || {
             let now = shared.now();
             let counter = shared.database.lock().bump(key);
             let mut checker = shared.checker.lock();
-            // The Fill counts as complete now, although its value is sent later: any successful write that starts from
-            // now on must win over it.
-            checker.registers.begin_write(key, counter, false, (now, now));
             let steady = checker.steady_since.is_some_and(|since| since + RECOVERY_TIME < now);
-            if checker.registers.begin_fill(key) > 1 && steady {
+            if !checker.registers.begin_fill(key, counter, asked_at, now) && steady {
                 checker.report_violation(
                     now,
                     "P4",
@@ -179,7 +177,7 @@ impl Call {
                 );
             }
             drop(checker);
-            (Bytes::copy_from_slice(&counter.to_le_bytes()), FillGuard { shared, key })
+            (Bytes::copy_from_slice(&counter.to_le_bytes()), FillGuard { shared, key, counter })
         };
         let result = client.fill(self.shared.keys[key].clone(), value, deadline).await;
         self.check_deadline("Get", deadline);
@@ -324,11 +322,12 @@ impl Drop for PendingGet {
 pub struct FillGuard {
     shared: Arc<Shared>,
     key: usize,
+    counter: u64,
 }
 
 impl Drop for FillGuard {
     fn drop(&mut self) {
-        self.shared.checker.lock().registers.end_fill(self.key);
+        self.shared.checker.lock().registers.end_fill(self.key, self.counter);
     }
 }
 

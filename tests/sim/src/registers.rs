@@ -16,12 +16,20 @@ struct Write {
     succeeded_at: Option<u64>,
 }
 
+/// A caller that computes a value.
+#[derive(Clone, Copy, Debug)]
+struct Fill {
+    counter: u64,
+    /// When it asked for the fill lock.
+    asked_at: u64,
+}
+
 /// All writes, by key.
 #[derive(Clone, Debug)]
 pub struct Registers {
     writes: Vec<Vec<Write>>,
-    /// By key: the number of callers that are currently filling it.
-    fills: Vec<u64>,
+    /// By key: the callers that are currently filling it.
+    fills: Vec<Vec<Fill>>,
 }
 
 impl Registers {
@@ -29,7 +37,7 @@ impl Registers {
     #[must_use]
     pub fn new(keys: usize) -> Self {
         let initial = Write { counter: 0, removes: true, called_at: 0, ended_by: 0, succeeded_at: Some(0) };
-        Registers { writes: vec![vec![initial]; keys], fills: vec![0; keys] }
+        Registers { writes: vec![vec![initial]; keys], fills: vec![Vec::new(); keys] }
     }
 
     /// Records the start of a write. It ends by `ended_by`, whatever its result.
@@ -73,15 +81,27 @@ impl Registers {
         })
     }
 
-    /// Records that a caller starts to fill a key; returns how many callers are now filling it.
-    pub fn begin_fill(&mut self, key: usize) -> u64 {
-        self.fills[key] += 1;
-        self.fills[key]
+    /// Records that a caller starts to compute the value with this counter. Returns false if another caller still holds
+    /// the key's fill lock.
+    ///
+    /// The Fill counts as complete now, although its value is sent later: any successful write that starts from now on
+    /// must win over it.
+    pub fn begin_fill(&mut self, key: usize, counter: u64, asked_at: u64, now: u64) -> bool {
+        // A Remove ends the lock. After a Set the key is not missing.
+        let may_have_ended = |fill: &Fill| {
+            self.writes[key]
+                .iter()
+                .any(|write| write.removes && write.ended_by >= fill.asked_at.min(asked_at))
+        };
+        let is_alone = self.fills[key].iter().all(may_have_ended);
+        self.fills[key].push(Fill { counter, asked_at });
+        self.begin_write(key, counter, false, (now, now));
+        is_alone
     }
 
     /// Records that a caller has computed its value.
-    pub fn end_fill(&mut self, key: usize) {
-        self.fills[key] -= 1;
+    pub fn end_fill(&mut self, key: usize, counter: u64) {
+        self.fills[key].retain(|fill| fill.counter != counter);
     }
 }
 

@@ -162,6 +162,34 @@ async fn a_fill_lock_lasts_as_long_as_its_caller_computes() {
     assert_eq!(fills.load(Ordering::SeqCst), 1);
 }
 
+/// Fails if callers wait for a value that would be discarded, or if that value ends the lock of the next caller.
+#[tokio::test(start_paused = true)]
+async fn a_remove_or_flush_passes_the_fill_lock_to_a_waiting_caller() {
+    for flushes in [false, true] {
+        let cluster = replicated_cluster(3).await;
+        let key = key("k");
+        let group = cluster.group(0);
+        let hung = cluster.acquire_fill_lock(0, &key).await;
+        let invalidate = async {
+            sleep(Duration::from_millis(100)).await;
+            if flushes {
+                group.flush(default_deadline()).await.unwrap();
+            } else {
+                cluster.remove(2, &key).await.unwrap();
+            }
+            let invalidated = Instant::now();
+            let extended = group.extend_fill_lock(key.clone(), hung.token.clone(), default_deadline()).await;
+            assert_eq!(extended, Err(FillError::Lapsed));
+            invalidated
+        };
+        let (next, invalidated) = futures::join!(cluster.acquire_fill_lock(1, &key), invalidate);
+        assert!(invalidated.elapsed() < Duration::from_millis(200));
+        cluster.fill(0, &key, &hung, "outdated").await.unwrap();
+        cluster.fill(1, &key, &next, "current").await.unwrap();
+        assert_eq!(outcome(cluster.get(2, &key).await), Outcome::Value("current".into()));
+    }
+}
+
 /// Fails if each waiting caller asks the owner by itself, and uses up its concurrent calls.
 #[tokio::test(start_paused = true)]
 async fn callers_that_wait_at_one_node_share_their_requests_to_the_owner() {

@@ -217,7 +217,7 @@ impl Evaluator<'_> {
             Acquisition::Contended(contention) => {
                 CommandEffect { contention: Some(contention), ..CommandEffect::keep(Reply::Busy) }
             }
-            Acquisition::TooManyLocks => CommandEffect::keep(Reply::NotApplied),
+            Acquisition::Refused => CommandEffect::keep(Reply::NotApplied),
         }
     }
 
