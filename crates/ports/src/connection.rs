@@ -5,6 +5,7 @@ use http::Extensions;
 use tokio_util::sync::CancellationToken;
 
 use crate::outgoing::{Outgoing, UnsentResponses};
+use crate::waiting_calls::WaitingCalls;
 
 /// A connection, as its calls see it. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -15,6 +16,8 @@ pub struct Connection {
     pub ending: CancellationToken,
     /// The identity of the client, where clients present a certificate.
     pub caller: Option<Identity>,
+    /// The calls that wait for a fill lock.
+    pub waiting: WaitingCalls,
 }
 
 impl Connection {
@@ -24,6 +27,7 @@ impl Connection {
             unsent: UnsentResponses::new(&Outgoing::new(u64::MAX)),
             ending: CancellationToken::new(),
             caller: None,
+            waiting: WaitingCalls::new(u32::MAX),
         })
     }
 }

@@ -13,6 +13,7 @@
 //! * `http2_connection`: serves HTTP/2, with `write_coalescing`. `call_tasks`: the executor for its calls.
 //! * `unread_input`: charges for the input of paused HTTP/2 streams.
 //! * [`outgoing`]: the memory budget for responses; disconnects clients that do not read.
+//! * [`waiting_calls`]: keeps streams free for the calls that others wait for.
 //! * [`frames`]: length-prefixed messages without HTTP. `preface`: protocol detection.
 //! * [`byte_budget`]: bounds the bytes in flight. [`metrics`]: counts connections.
 
@@ -44,4 +45,5 @@ pub mod serving;
 pub mod shared_port;
 pub mod spare_buffers;
 mod unread_input;
+pub mod waiting_calls;
 mod write_coalescing;

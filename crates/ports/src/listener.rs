@@ -29,6 +29,7 @@ use crate::preface::{self, PeekedStream, Protocol};
 use crate::refusal;
 use crate::serving::{ConnectionService, Endpoints, FramedCalls, LastUse, MAX_HEAD_BYTES, Served};
 use crate::unread_input::{UnreadInput, WINDOW_BYTES};
+use crate::waiting_calls::WaitingCalls;
 use crate::write_coalescing::CoalescingStream;
 
 /// How long a new connection may take to open and to send the bytes that identify its protocol.
@@ -127,7 +128,8 @@ async fn serve_connection(opening: Opening, mut charge: Charge, port: Arc<OpenPo
         return;
     }
     let unsent = UnsentResponses::new(outgoing);
-    let connection = Connection { unsent: unsent.clone(), ending: CancellationToken::new(), caller };
+    let waiting = WaitingCalls::new(limits.max_streams);
+    let connection = Connection { unsent: unsent.clone(), ending: CancellationToken::new(), caller, waiting };
     // Boxed, so that a connection has the state of its own protocol only.
     let mut served = match (protocol, &endpoints.framed) {
         (Protocol::Frames, Some(framed)) => serve_frames(stream, connection, &**framed, &port).boxed(),

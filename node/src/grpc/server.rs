@@ -20,6 +20,9 @@ use crate::grpc::stream::{self, StreamContext};
 use crate::grpc::update;
 use crate::owner_headers;
 
+const TOO_MANY_WAITERS: &str =
+    "too many Gets wait for fill locks on this connection, which would block its Fills; try again";
+
 /// Serves `groupcache.v1`.
 #[derive(Clone, Debug)]
 pub struct DataServer {
@@ -47,14 +50,19 @@ impl CacheService for DataServer {
         let hit = request.extensions_mut().remove();
         let deadline = deadline_of(request.metadata())?;
         let calls = self.calls.of(caller_of(&request));
-        let unsent = Connection::of(request.extensions()).unsent;
+        let Connection { unsent, waiting, .. } = Connection::of(request.extensions());
         let mut request = request.into_inner();
         // Copy the key: it points into the message's 8 KiB buffer, and the call may wait a long time.
         request.key = Bytes::copy_from_slice(&request.key);
         if request.fill_token_wanted || request.only_if_cached {
-            return into_response(
-                Box::pin(messages::get_with_options(calls, request, deadline, &unsent)).await,
-            );
+            let may_wait_for_fill = request.fill_token_wanted
+                && self.calls.groups().get(&request.group).is_some_and(|group| group.is_key_value());
+            let get = Box::pin(messages::get_with_options(calls, request, deadline, &unsent));
+            if !may_wait_for_fill {
+                return into_response(get.await);
+            }
+            let answer = Box::pin(waiting.run(get)).await;
+            return into_response(answer.map_err(|_| Status::unavailable(TOO_MANY_WAITERS))?);
         }
         let wire::GetRequest { group, key, .. } = request;
         let answer = calls.get_with_hit(hit, &group, key.clone(), deadline, &unsent).await;
