@@ -20,7 +20,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::Channel;
@@ -43,6 +43,9 @@ const MAX_BACKOFF: Duration = Duration::from_secs(2);
 /// The minimum interval between address resolutions, even after failures.
 const MIN_RESOLVE_PAUSE: Duration = Duration::from_millis(250);
 
+/// A node may reject further Gets that wait for fill locks on one connection, so they queue in the client.
+const MAX_WAITING_GETS: usize = 120;
+
 /// An open connection to a node.
 #[derive(Debug)]
 pub(crate) struct Connection {
@@ -54,6 +57,8 @@ pub(crate) struct Connection {
     /// A second, lazily opened channel for Gets that wait on a fill lock. A connection carries a limited number of
     /// concurrent calls, and these long waits must not starve the others.
     pub(crate) waiting: Channel,
+    /// Limits those Gets to [`MAX_WAITING_GETS`].
+    pub(crate) waiting_slots: Semaphore,
     /// Sends the Gets.
     pub(crate) batcher: Arc<Batcher>,
     broken: Notify,
@@ -318,7 +323,16 @@ async fn keep_connected(shared: Arc<Shared>, address: SocketAddr, number: usize,
                 let connected = Instant::now();
                 let batcher = Arc::default();
                 let broken = Notify::new();
-                let node = Arc::new(Connection { address, number, channel, waiting, batcher, broken });
+                let waiting_slots = Semaphore::new(MAX_WAITING_GETS);
+                let node = Arc::new(Connection {
+                    address,
+                    number,
+                    channel,
+                    waiting,
+                    waiting_slots,
+                    batcher,
+                    broken,
+                });
                 if let Some(reason) = use_connection(&shared, node, &config).await {
                     shared.report_failure(format!("{address}: {reason}"));
                 }

@@ -1,21 +1,23 @@
 //! Cache-aside with a fill lock, for key-value groups.
 
 use std::collections::HashMap;
-use std::convert::Infallible;
 use std::future::pending;
+use std::pin::pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_proto::cache::{self, fill_request, get_response};
+use groupcache_proto::reason::Reason;
 use parking_lot::Mutex;
 use thiserror::Error;
+use tokio::runtime::Handle;
 use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::answer::{Answer, Source, Value};
 use crate::client::{Client, Service, millis};
-use crate::error::{Failure, GetError};
+use crate::error::{Failure, GetError, reason};
 use crate::nodes::Connection;
 
 /// How many times a fill lock is extended per expiry period.
@@ -48,20 +50,23 @@ pub struct Expiring {
 
 /// Coalesces this client's concurrent fills (singleflight). Only one caller per key, the leader, contacts the cluster,
 /// because a connection carries a limited number of concurrent calls.
-#[derive(Debug, Default)]
-pub(super) struct InFlightFills(Mutex<HashMap<(String, Bytes), watch::Receiver<bool>>>);
+#[derive(Clone, Debug, Default)]
+pub(super) struct InFlightFills(Arc<Mutex<HashMap<FillId, watch::Receiver<bool>>>>);
+
+/// A group and a key.
+type FillId = (String, Bytes);
 
 /// The caller that contacts the cluster for a key. Dropping it wakes the other callers.
-struct Leader<'a> {
-    all: &'a InFlightFills,
-    id: (String, Bytes),
+struct Leader {
+    all: InFlightFills,
+    id: FillId,
     /// True if the key does not exist. Also sent periodically as a keepalive.
     is_absent: watch::Sender<bool>,
 }
 
 impl InFlightFills {
     /// Makes this caller the leader for a key, or returns a receiver for the current leader's result.
-    fn begin(&self, group: &str, key: &Bytes) -> Result<Leader<'_>, watch::Receiver<bool>> {
+    fn begin(&self, group: &str, key: &Bytes) -> Result<Leader, watch::Receiver<bool>> {
         let mut all = self.0.lock();
         let id = (group.to_owned(), key.clone());
         if let Some(other) = all.get(&id) {
@@ -69,15 +74,18 @@ impl InFlightFills {
         }
         let (is_absent, receiver) = watch::channel(false);
         all.insert(id.clone(), receiver);
-        Ok(Leader { all: self, id, is_absent })
+        Ok(Leader { all: self.clone(), id, is_absent })
     }
 }
 
-impl Leader<'_> {
-    async fn send_keepalives(&self) -> Infallible {
-        loop {
-            sleep(KEEPALIVE_INTERVAL).await;
-            self.is_absent.send_replace(false);
+/// Runs a step of a caller. If it is the leader, the others get keepalives meanwhile.
+async fn with_keepalives<T>(leader: Option<&Leader>, step: impl Future<Output = T>) -> T {
+    let Some(leader) = leader else { return step.await };
+    let mut step = pin!(step);
+    loop {
+        leader.is_absent.send_replace(false);
+        if let Ok(result) = timeout(KEEPALIVE_INTERVAL, &mut step).await {
+            return result;
         }
     }
 }
@@ -93,10 +101,86 @@ async fn has_ended(other: &mut watch::Receiver<bool>) -> bool {
     }
 }
 
-impl Drop for Leader<'_> {
+impl Drop for Leader {
     fn drop(&mut self) {
         self.all.0.lock().remove(&self.id);
     }
+}
+
+/// The result of a Get that asks for the fill lock.
+enum ValueOrLock {
+    Value(Option<Value>),
+    Lock(HeldLock),
+}
+
+/// A fill lock of this client. Dropping it releases the lock, so that the next caller need not wait until it expires.
+struct HeldLock {
+    client: Client,
+    /// Names the lock. It has no outcome, so sending it releases the lock.
+    request: cache::FillRequest,
+    /// `None` if the node does not support extensions.
+    extension_interval: Option<Duration>,
+    has_ended: bool,
+}
+
+impl HeldLock {
+    /// Extends the lock until it has passed to another caller, or a write has ended it.
+    async fn keep(&self) {
+        let Some(interval) = self.extension_interval else { return pending().await };
+        loop {
+            sleep(interval).await;
+            // After any other failure the lock may still be held.
+            let extension = cache::FillRequest { extend: true, ..self.request.clone() };
+            if let Err(Failure::Status(status)) = self.client.send_fill(extension).await
+                && reason(&status) == Some(Reason::TokenLapsed)
+            {
+                return;
+            }
+        }
+    }
+
+    /// Ends the lock with an outcome, or releases it. The caller gets its value even if this fails.
+    async fn end(mut self, outcome: Option<fill_request::Outcome>, ttl: Option<Duration>) {
+        let request = cache::FillRequest { outcome, ttl_ms: ttl.map(millis), ..self.request.clone() };
+        self.has_ended = self.client.send_fill(request).await.is_ok();
+    }
+}
+
+impl Drop for HeldLock {
+    fn drop(&mut self) {
+        if !self.has_ended
+            && let Ok(runtime) = Handle::try_current()
+        {
+            let client = self.client.clone();
+            let release = std::mem::take(&mut self.request);
+            runtime.spawn(async move { client.send_fill(release).await.ok() });
+        }
+    }
+}
+
+/// Computes the value under a lock, and stores it. A leader that loses the lock steps down.
+async fn fill_under<E>(
+    lock: HeldLock,
+    leader: &mut Option<Leader>,
+    fill: impl Future<Output = Result<Option<Expiring>, E>>,
+) -> Result<Option<Value>, E> {
+    let started = Instant::now();
+    let mut fill = pin!(fill);
+    let result = tokio::select! {
+        result = &mut fill => result,
+        () = with_keepalives(leader.as_ref(), lock.keep()) => {
+            *leader = None;
+            fill.await
+        }
+    };
+    let ending = match &result {
+        Ok(Some(filled)) => lock.end(Some(fill_request::Outcome::Value(filled.value.clone())), filled.ttl),
+        Ok(None) => lock.end(Some(fill_request::Outcome::NotFound(cache::NotFound {})), None),
+        Err(_) => lock.end(None, None),
+    };
+    with_keepalives(leader.as_ref(), ending).await;
+    let age = started.elapsed();
+    Ok(result?.map(|Expiring { value, ttl }| Value { bytes: value, source: Source::Loader, age, ttl }))
 }
 
 impl Client {
@@ -109,7 +193,8 @@ impl Client {
     ///   cached.
     /// * `fill` can run for a long time, because the lock is extended in the background. It must not block its thread,
     ///   or the lock expires and another caller also computes the value.
-    /// * A concurrent Set or Remove of the key takes precedence over the computed value.
+    /// * A concurrent Set, Remove or Flush takes precedence over the computed value, and the others stop waiting for it.
+    /// * Dropping the returned future releases the lock.
     /// * The computed value is returned even if it cannot be stored, for example because it is too large or a node is
     ///   unreachable.
     ///
@@ -162,12 +247,12 @@ impl Client {
         let deadline = Instant::now() + self.inner.change_deadline;
         let leader = loop {
             let mut other = match self.inner.missing.begin(group, &key) {
-                Ok(leader) => break leader,
+                Ok(leader) => break Some(leader),
                 Err(other) => other,
             };
             let has_ended = timeout_at(deadline, has_ended(&mut other)).await;
             if !has_ended.map_err(|_| GetError::DeadlineExceeded)? {
-                return self.ask_or_fill(group, key, fill).await;
+                break None;
             }
             // Read the key again: the leader's value may predate a Set that completed before this call.
             let value = self.get(group, key.clone()).await?;
@@ -175,25 +260,28 @@ impl Client {
                 return Ok(value);
             }
         };
-        let value = tokio::select! {
-            value = self.ask_or_fill(group, key, fill) => value?,
-            never = leader.send_keepalives() => match never {},
+        // A canceled request could lose a token that is already on its way, so the request outlives this call. It keeps
+        // the leadership meanwhile, so that canceled calls leave at most one request per key.
+        let client = self.clone();
+        let group = group.to_owned();
+        let request = tokio::spawn(async move {
+            let answer = with_keepalives(leader.as_ref(), client.get_or_lock(group, key)).await;
+            (answer, leader)
+        });
+        let (answer, mut leader) = request.await.map_err(|error| GetError::Unavailable(error.to_string()))?;
+        let value = match answer? {
+            ValueOrLock::Value(value) => value,
+            ValueOrLock::Lock(lock) => {
+                fill_under(lock, &mut leader, fill()).await.map_err(FillError::Source)?
+            }
         };
-        leader.is_absent.send_replace(value.is_none());
+        if let Some(leader) = leader {
+            leader.is_absent.send_replace(value.is_none());
+        }
         Ok(value)
     }
 
-    /// Requests the value, and computes it if this caller acquires the fill lock.
-    async fn ask_or_fill<R, E>(
-        &self,
-        group: &str,
-        key: Bytes,
-        fill: impl FnOnce() -> R,
-    ) -> Result<Option<Value>, FillError<E>>
-    where
-        R: Future<Output = Result<Option<Expiring>, E>>,
-    {
-        let group = group.to_owned();
+    async fn get_or_lock(&self, group: String, key: Bytes) -> Result<ValueOrLock, GetError> {
         let request = cache::GetRequest {
             group: group.clone(),
             key: key.clone(),
@@ -201,47 +289,25 @@ impl Client {
             only_if_cached: false,
         };
         let call = |mut client: Service, request| async move { client.get(request).await };
-        let attempt = |node: Arc<Connection>, deadline| {
-            self.inner.send(node.waiting.clone(), deadline, request.clone(), call)
+        let request = &request;
+        let attempt = |node: Arc<Connection>, deadline| async move {
+            let _slot =
+                timeout_at(deadline, node.waiting_slots.acquire()).await.map_err(|_| Failure::Deadline)?;
+            self.inner.send(node.waiting.clone(), deadline, request.clone(), call).await
         };
-        let answer = self.try_nodes(self.inner.change_deadline, None, Failure::is_unavailable, attempt).await;
-        let answer = answer.map_err(GetError::from)?;
-        let Some(get_response::Outcome::FillToken(fill_lock)) = answer.outcome else {
-            return Ok(Answer::from_wire(answer)?.into_value());
+        let answer =
+            self.try_nodes(self.inner.change_deadline, None, Failure::is_unavailable, attempt).await?;
+        let Some(get_response::Outcome::FillToken(lock)) = answer.outcome else {
+            return Ok(ValueOrLock::Value(Answer::from_wire(answer)?.into_value()));
         };
-        let started = Instant::now();
-        let mut request = cache::FillRequest { group, key, token: fill_lock.token, ..Default::default() };
-        let extension = cache::FillRequest { extend: true, ..request.clone() };
-        let pause = fill_lock.can_extend.then(|| Duration::from_millis(fill_lock.lapses_in_ms) / EXTENSIONS);
-        let result = tokio::select! {
-            result = fill() => result,
-            never = self.extend_fill_lock(extension, pause) => match never {},
-        };
-        request.outcome = result.as_ref().ok().map(|value| match value {
-            Some(filled) => fill_request::Outcome::Value(filled.value.clone()),
-            None => fill_request::Outcome::NotFound(cache::NotFound {}),
-        });
-        request.ttl_ms = result.as_ref().ok().and_then(|filled| filled.as_ref()?.ttl).map(millis);
-        // A request without an outcome releases the lock, so the next caller need not wait for it to expire. Errors are
-        // ignored because the value is returned even if it could not be stored.
-        self.send_fill(request).await.ok();
-        let value = |Expiring { value, ttl }| Value {
-            bytes: value,
-            source: Source::Loader,
-            age: started.elapsed(),
-            ttl,
-        };
-        Ok(result.map_err(FillError::Source)?.map(value))
-    }
-
-    /// Extends the fill lock after every `pause` until dropped. `None` means that the node does not support extensions.
-    async fn extend_fill_lock(&self, extension: cache::FillRequest, pause: Option<Duration>) -> Infallible {
-        let Some(pause) = pause else { return pending().await };
-        loop {
-            sleep(pause).await;
-            // If this fails, another caller may compute the value, too. The first value that arrives is stored.
-            self.send_fill(extension.clone()).await.ok();
-        }
+        Ok(ValueOrLock::Lock(HeldLock {
+            client: self.clone(),
+            request: cache::FillRequest { group, key, token: lock.token, ..Default::default() },
+            extension_interval: lock
+                .can_extend
+                .then(|| Duration::from_millis(lock.lapses_in_ms) / EXTENSIONS),
+            has_ended: false,
+        }))
     }
 
     async fn send_fill(&self, request: cache::FillRequest) -> Result<cache::FillResponse, Failure> {
