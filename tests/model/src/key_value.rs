@@ -1,4 +1,4 @@
-//! Models of writes to key-value groups (rules O1 to O7 and L1 to L6).
+//! Models of writes to key-value groups (rules O1 to O7, L1 to L6 and E1 to E4).
 //!
 //! Each model covers one mechanism, and replaces the others with what they guarantee.
 
@@ -8,5 +8,6 @@ mod hot_copies;
 mod late_writes;
 mod nodes;
 mod replication;
+mod reservations;
 mod rounds;
 pub mod rules;

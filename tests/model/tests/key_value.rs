@@ -2,7 +2,7 @@
 
 use groupcache_model::key_value::catalogue::{self, ALL};
 use groupcache_model::key_value::explorer::Violation::{
-    self, AppliedTwice, Diverged, LateWrite, LostWrite, OldValue, TwoPrimaries,
+    self, AppliedTwice, Diverged, LateWrite, LostWrite, NeedlessRefusal, OldValue, OverLimit, TwoPrimaries,
 };
 use groupcache_model::key_value::rules::Rule;
 
@@ -55,6 +55,18 @@ const NEEDED: &[(Rule, &str, Violation)] = &[
     (Rule::L4Pending, "two-copies", Diverged),
     (Rule::L5Invalid, "two-copies", Diverged),
     (Rule::L5Stamp, "two-copies", LostWrite),
+    (Rule::E1Backups, "eviction", Diverged),
+    (Rule::E1Borrowers, "hot-copies", OldValue),
+    (Rule::E1Committed, "eviction", OldValue),
+    (Rule::E1Open, "eviction", Diverged),
+    (Rule::E2Backups, "eviction", Diverged),
+    (Rule::E3Pinned, "eviction", OldValue),
+    (Rule::E4Reserve, "reservations", OverLimit),
+    (Rule::E4Granted, "reservations", OverLimit),
+    (Rule::E4Returned, "reservations", OverLimit),
+    (Rule::E4Layout, "reservations", OverLimit),
+    (Rule::E4Recall, "reservations", NeedlessRefusal),
+    (Rule::E4Fresh, "reservations", NeedlessRefusal),
 ];
 
 #[test]

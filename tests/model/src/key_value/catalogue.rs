@@ -5,6 +5,7 @@ use crate::key_value::hot_copies::Loan;
 use crate::key_value::late_writes::Callers;
 use crate::key_value::nodes::Nodes;
 use crate::key_value::replication::{self, Replicas};
+use crate::key_value::reservations::Reservations;
 use crate::key_value::rounds::{self, Cluster};
 use crate::key_value::rules::{Rule, Rules};
 
@@ -22,6 +23,7 @@ enum Subject {
     Replication(replication::Bounds),
     HotCopies,
     LateWrites,
+    Reservations,
 }
 
 impl Scenario {
@@ -34,6 +36,7 @@ impl Scenario {
             Subject::Replication(bounds) => search::<Replicas>(&(bounds, rules), limit),
             Subject::HotCopies => search::<Loan>(&rules, limit),
             Subject::LateWrites => search::<Callers>(&rules, limit),
+            Subject::Reservations => search::<Reservations>(&rules, limit),
         }
     }
 }
@@ -59,6 +62,7 @@ const REPLICAS: replication::Bounds = replication::Bounds {
     copies: 2,
     writes: 2,
     has_increment: false,
+    evictions: 0,
     failures: 1,
     migrations: 2,
 };
@@ -137,10 +141,37 @@ pub const ALL: &[Scenario] = &[
             ..REPLICAS
         }),
     },
-    Scenario { name: "hot-copies", text: "3 writes, 3 loans and 2 rounds", subject: Subject::HotCopies },
+    Scenario {
+        name: "hot-copies",
+        text: "3 writes or evictions, 3 loans and 2 rounds",
+        subject: Subject::HotCopies,
+    },
     Scenario {
         name: "late-writes",
         text: "3 callers that may give up, and a change of the primary",
         subject: Subject::LateWrites,
+    },
+    Scenario {
+        name: "eviction",
+        text: "2 replicas on 3 nodes, 2 evictions, 2 writes or scripts, a failure and 2 migrations",
+        subject: Subject::Replication(replication::Bounds { evictions: 2, ..REPLICAS }),
+    },
+    Scenario {
+        name: "eviction-in-doubt",
+        text: "3 replicas on 4 nodes, an eviction, a write or a script, 2 failures and a migration",
+        subject: Subject::Replication(replication::Bounds {
+            nodes: Nodes::first(4),
+            copies: 3,
+            writes: 1,
+            evictions: 1,
+            failures: 2,
+            migrations: 1,
+            ..REPLICAS
+        }),
+    },
+    Scenario {
+        name: "reservations",
+        text: "2 primaries share a nearly full backup: 3 writes, a delete, 4 requests and a round",
+        subject: Subject::Reservations,
     },
 ];

@@ -40,6 +40,10 @@ pub enum Violation {
     AppliedTwice,
     /// An abandoned write is applied after one that was called later.
     LateWrite,
+    /// A node must exceed its limit, or drop an entry on its own.
+    OverLimit,
+    /// A write is refused although there was room for it all the time.
+    NeedlessRefusal,
 }
 
 /// The result of a search.

@@ -1,4 +1,5 @@
-//! Hot copies (O1, O3): a primary, and a node that borrows the key while it is written and the layout changes.
+//! Hot copies (O1, O3, E1): a primary, and a node that borrows the key while it is written or evicted and the layout
+//! changes.
 //!
 //! A value is the number of the write that stored it. A borrower that is also a backup behaves alike, because a
 //! replicated write invalidates its copy.
@@ -9,6 +10,8 @@ use crate::key_value::rules::{Rule, Rules};
 const WRITES: u8 = 3;
 const BORROWS: u8 = 3;
 const ROUNDS: u8 = 2;
+/// The value of an evicted key.
+const MISSING: u8 = u8::MAX;
 
 #[derive(Clone, Copy, Default, PartialEq, Eq, Hash)]
 struct Agreement {
@@ -50,6 +53,7 @@ pub(super) struct Loan {
 #[derive(Debug)]
 pub(super) enum Event {
     Write,
+    Evict,
     Recall,
     Invalidate,
     Commit(usize),
@@ -75,6 +79,8 @@ impl Machine for Loan {
         let primary = self.primary;
         let borrower = self.borrower;
         visit_if(self.writes < WRITES && !primary.is_pending, Event::Write);
+        let is_idle = self.log.is_empty() && self.committed != MISSING;
+        visit_if(self.writes < WRITES && !primary.is_pending && is_idle, Event::Evict);
         visit_if(self.is_recorded && self.log.is_empty(), Event::Recall);
         let is_awaited = self.log.iter().any(|pending| pending.awaits_borrower);
         visit_if(is_awaited && primary.active == borrower.active, Event::Invalidate);
@@ -86,7 +92,10 @@ impl Machine for Loan {
         for (at, borrow) in self.in_flight.iter().enumerate() {
             let may_lend = self.log.is_empty() || !rules.has(Rule::O3Pending);
             let is_served = borrow.epoch == primary.active && !primary.is_pending;
-            visit_if(borrow.lent.is_none() && is_served && may_lend, Event::Lend(at));
+            visit_if(
+                borrow.lent.is_none() && is_served && may_lend && self.committed != MISSING,
+                Event::Lend(at),
+            );
             let is_current = !(borrow.is_overtaken && rules.has(Rule::O3Overtaken))
                 && (borrow.epoch == borrower.active || !rules.has(Rule::O3InFlight));
             visit_if(borrow.lent.is_some() && is_current, Event::Keep(at));
@@ -104,6 +113,11 @@ impl Machine for Loan {
                 self.writes += 1;
                 let awaits_borrower = std::mem::take(&mut self.is_recorded);
                 self.log.push(Pending { value: Some(self.writes), awaits_borrower });
+            }
+            Event::Evict => {
+                self.writes += 1;
+                let awaits_borrower = rules.has(Rule::E1Borrowers) && std::mem::take(&mut self.is_recorded);
+                self.log.push(Pending { value: Some(MISSING), awaits_borrower });
             }
             Event::Recall => {
                 self.is_recorded = false;

@@ -1,7 +1,7 @@
-//! Replication and hand-over of one key (O1, O2, O6, O7, L4, L5).
+//! Replication, hand-over and eviction of one key (O1, O2, O6, O7, L4, L5, E1 to E3).
 //!
 //! Layouts change in one step, as the rounds guarantee, and other nodes provide the majority. Clients set and delete
-//! the key, and one increments it and never gets an answer.
+//! the key, and one increments it and never gets an answer. With evictions, a script also reads and increments it.
 
 use crate::key_value::explorer::{Machine, Violation};
 use crate::key_value::nodes::{Name, Nodes};
@@ -22,6 +22,7 @@ pub(super) struct Bounds {
     /// At most 3.
     pub(super) writes: u8,
     pub(super) has_increment: bool,
+    pub(super) evictions: u8,
     pub(super) failures: u8,
     pub(super) migrations: u8,
 }
@@ -71,6 +72,7 @@ impl Node {
 enum Kind {
     Write,
     Increment,
+    Eviction,
     /// Resolves this node's doubt.
     Rewrite(Name),
     Copy,
@@ -110,6 +112,14 @@ enum Increment {
     Repeated,
 }
 
+#[derive(Clone, Copy, PartialEq, Eq, Hash)]
+enum Script {
+    NotSent,
+    /// It has read this value, and the primary holds other commands back.
+    Deciding(Value),
+    Ended,
+}
+
 #[derive(Clone, PartialEq, Eq, Hash)]
 pub(super) struct Replicas {
     layout: Layout,
@@ -121,12 +131,14 @@ pub(super) struct Replicas {
     /// A write of an earlier layout that is still on its way.
     stray: Option<(Name, Value)>,
     increment: Increment,
+    script: Script,
     /// What clients have seen last.
     shown: Value,
     /// The values of the writes that may still take effect, as bits.
     possible: u16,
     violation: Option<Violation>,
     writes: u8,
+    evictions: u8,
     failures: u8,
     migrations: u8,
 }
@@ -137,6 +149,10 @@ pub(super) enum Event {
     Delete,
     Increment,
     IncrementAgain,
+    ScriptReads,
+    ScriptWrites,
+    Evict,
+    EvictAtBackup(Name),
     Receive(Name),
     ReceiveFromEarlierLayout,
     Commit,
@@ -168,10 +184,12 @@ impl Machine for Replicas {
             is_completion_pending: false,
             stray: None,
             increment: Increment::NotSent,
+            script: Script::NotSent,
             shown: 1,
             possible: 0,
             violation: None,
             writes: 0,
+            evictions: 0,
             failures: 0,
             migrations: 0,
         }
@@ -179,8 +197,14 @@ impl Machine for Replicas {
 
     fn events(&self, (bounds, rules): &Self::Setup, visit: &mut impl FnMut(Event)) {
         let mut visit_if = |is_possible: bool, event| is_possible.then(|| visit(event));
-        visit_if(self.writes < bounds.writes, Event::Set(2 + self.writes));
-        visit_if(self.writes < bounds.writes, Event::Delete);
+        let is_deciding = matches!(self.script, Script::Deciding(_));
+        let may_write = self.writes < bounds.writes && !is_deciding;
+        visit_if(may_write, Event::Set(2 + self.writes));
+        visit_if(may_write, Event::Delete);
+        visit_if(may_write && bounds.evictions > 0 && self.script == Script::NotSent, Event::ScriptReads);
+        visit_if(is_deciding, Event::ScriptWrites);
+        let is_full = self.evictions < bounds.evictions && self.latest(bounds) != MISSING;
+        visit_if(is_full && !(is_deciding && rules.has(Rule::E3Pinned)), Event::Evict);
         visit_if(bounds.has_increment && self.increment == Increment::NotSent, Event::Increment);
         visit_if(self.may_repeat(*rules), Event::IncrementAgain);
         let is_replicated = |it: &Record| it.lacking.is_empty() || !rules.has(Rule::O1Backups);
@@ -195,6 +219,7 @@ impl Machine for Replicas {
             visit_if(node.unsure_of.has(primary) && is_delivered, Event::LearnDelivery(name));
             let has_asked = self.log.iter().any(|record| record.kind == Kind::Rewrite(name));
             visit_if(node.has_doubt && !has_asked && rules.has(Rule::O6Backup), Event::Rewrite(name));
+            visit_if(is_full && name != primary && !rules.has(Rule::E2Backups), Event::EvictAtBackup(name));
             visit_if(node.is_swept, Event::Sweep(name));
             let is_used = (alive | self.layout.target).has(name);
             let may_fail = self.failures < bounds.failures && is_used && alive != Nodes::of(name);
@@ -210,8 +235,12 @@ impl Machine for Replicas {
         if !self.layout.target.is_empty() {
             visit_if(!self.has_copied, Event::CopyEntry);
             let is_copied = self.has_copied && self.log.iter().all(|record| record.kind != Kind::Copy);
-            let is_done = (is_copied || !rules.has(Rule::L4Transfer))
-                && (!self.has_pending_write() || !rules.has(Rule::L4Drain));
+            // Without E1, an eviction can be ordered after the primary has reported that its log is empty.
+            let is_drained = self.log.iter().all(|record| {
+                record.kind == Kind::Copy || (record.kind == Kind::Eviction && !rules.has(Rule::E1Open))
+            });
+            let is_done =
+                (is_copied || !rules.has(Rule::L4Transfer)) && (is_drained || !rules.has(Rule::L4Drain));
             visit_if(is_done, Event::CompleteMigration);
             let may_fail = self.failures < bounds.failures && self.layout.target.len() >= 2;
             visit_if(is_done && may_fail, Event::InstallCompletionWithoutPrimary);
@@ -236,6 +265,16 @@ impl Machine for Replicas {
             Event::IncrementAgain => {
                 self.increment = Increment::Repeated;
                 self.append(setup, Kind::Write, self.latest(bounds) + INCREMENT);
+            }
+            Event::ScriptReads => {
+                self.writes += 1;
+                self.script = Script::Deciding(self.latest(bounds));
+            }
+            Event::ScriptWrites => self.end_script(setup),
+            Event::Evict => self.evict(setup),
+            Event::EvictAtBackup(name) => {
+                self.evictions += 1;
+                self.nodes[name].store(MISSING, *rules);
             }
             Event::Receive(name) => self.receive(setup, name),
             Event::ReceiveFromEarlierLayout => {
@@ -291,7 +330,8 @@ impl Machine for Replicas {
     fn is_success(&self, (bounds, _): &Self::Setup) -> bool {
         let has_moved = self.migrations == bounds.migrations && self.layout.target.is_empty();
         let has_repeated = self.increment == Increment::Repeated || !bounds.has_increment;
-        has_moved && has_repeated && self.failures == bounds.failures && self.shown > 1
+        let has_evicted = self.evictions == bounds.evictions;
+        has_moved && has_evicted && has_repeated && self.failures == bounds.failures && self.shown > 1
     }
 }
 
@@ -339,6 +379,28 @@ impl Replicas {
         if !rules.has(Rule::O1Committed) {
             let primary = self.primary(bounds);
             self.nodes[primary].store(value, *rules);
+        }
+    }
+
+    fn end_script(&mut self, setup @ (bounds, _): &(Bounds, Rules)) {
+        let Script::Deciding(read) = std::mem::replace(&mut self.script, Script::Ended) else { return };
+        if self.log.is_empty() && read != self.latest(bounds) {
+            // Clients have seen the key missing, and will see a value that was computed from the evicted one.
+            self.violation = Some(Violation::OldValue);
+        }
+        self.append(setup, Kind::Write, read + INCREMENT);
+    }
+
+    fn evict(&mut self, setup @ (bounds, rules): &(Bounds, Rules)) {
+        self.evictions += 1;
+        self.possible |= 1 << MISSING;
+        if rules.has(Rule::E1Backups) {
+            self.append(setup, Kind::Eviction, MISSING);
+        }
+        if !rules.has(Rule::E1Backups) || !rules.has(Rule::E1Committed) {
+            let primary = self.primary(bounds);
+            self.nodes[primary].store(MISSING, *rules);
+            self.show(MISSING);
         }
     }
 
@@ -432,6 +494,9 @@ impl Replicas {
         if !rules.has(Rule::O2Writes) {
             let in_flight = self.log.first().and_then(|it| Some((it.lacking.iter().next()?, it.value)));
             self.stray = self.stray.or(in_flight);
+        }
+        if let Script::Deciding(_) = self.script {
+            self.script = Script::Ended;
         }
         self.layout = next;
         self.has_copied = false;

@@ -76,6 +76,18 @@ rules! {
     L4Pending: "An entry is not copied while a write is pending",
     L5Invalid: "An entry is invalid once its node has not been a replica",
     L5Stamp: "A sweep spares an entry that was replaced since it was visited",
+    E1Backups: "An eviction is replicated",
+    E1Borrowers: "An eviction invalidates the hot copies",
+    E1Committed: "A primary shows an entry until its eviction commits",
+    E1Open: "A primary evicts nothing while a round keeps it from accepting writes",
+    E2Backups: "A backup evicts nothing on its own",
+    E3Pinned: "A key is not evicted between the read and the write of a command",
+    E4Reserve: "A primary orders a write only with a grant",
+    E4Granted: "Memory that a node has granted is not free",
+    E4Returned: "A recalled grant is free only when the primary has returned it",
+    E4Layout: "Grants end with their layout",
+    E4Recall: "A node recalls the unspent grants before it reports that it is full",
+    E4Fresh: "A write is refused only by the answer to a request that was sent after it arrived",
 }
 
 /// The rules that are enabled.
