@@ -24,6 +24,7 @@ pub mod fixture;
 pub mod fleet;
 pub mod forward;
 pub mod full_cache;
+pub mod full_group;
 pub mod go_fleet;
 pub mod histories;
 pub mod http;

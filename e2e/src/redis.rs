@@ -25,6 +25,7 @@ impl Connection {
     /// When there is no connection by then.
     pub fn open(address: SocketAddr, limit: Duration) -> io::Result<Self> {
         let stream = TcpStream::connect_timeout(&address, limit)?;
+        stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(limit))?;
         Ok(Self(BufReader::new(stream)))
     }

@@ -15,6 +15,8 @@ use groupcache_e2e::{http, settings};
 mod availability;
 mod capacity;
 mod entries;
+mod eviction;
+mod fewer_copies;
 
 const LIMIT: Duration = Duration::from_secs(30);
 const ROUNDS: usize = 200;

@@ -71,10 +71,10 @@ fn wait_until_full(groups: &[Group], nodes: &Nodes, histories: &Histories) -> Re
             match group.fullness {
                 Fullness::Free => {}
                 Fullness::Evicting => {
-                    ensure!(group.evictions(&nodes.nodes)? > 0, "{} has not evicted", group.name)
+                    ensure!(group.evictions(&nodes.nodes)? > 0, "{} has not evicted", group.name);
                 }
                 Fullness::Refusing => {
-                    ensure!(histories.has_refused(*group), "{} has not refused a write", group.name)
+                    ensure!(histories.has_refused(*group), "{} has not refused a write", group.name);
                 }
             }
         }

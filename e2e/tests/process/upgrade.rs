@@ -4,7 +4,7 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use groupcache_e2e::checker::{Check, Workload};
 use groupcache_e2e::counting::CountingSource;
 use groupcache_e2e::entries::Entries;
@@ -16,8 +16,10 @@ use groupcache_e2e::{background, load, settings};
 use serde_json::{Value, json};
 
 use crate::joined::wait_for_owners;
+use crate::upgrade::full_groups::FullGroups;
 
 mod first_release;
+mod full_groups;
 mod gossip;
 mod new_settings;
 
@@ -77,17 +79,27 @@ fn upgrade_and_roll_back(name: &str, discovery: Discovery) -> Result<String> {
     lan.enter()?;
     let counters = CountingSource::start_at(lan.clients.address, LOAD_TIME)?;
     let keys = CountingSource::start_at(lan.clients.address, Duration::ZERO)?;
-    let mut nodes =
-        Nodes::start_binary(&previous, &lan.nodes, name, &configuration(&counters, &keys), discovery)?;
+    let mut configuration = configuration(&counters, &keys);
+    configuration["groups"].as_array_mut().context("a list of groups")?.extend(FullGroups::configurations());
+    let mut nodes = Nodes::start_binary(&previous, &lan.nodes, name, &configuration, discovery)?;
     wait_for_all(&nodes)?;
     let data = data_ports(&nodes.nodes);
     let mut entries = Entries::of_groups(&GROUPS);
     entries.write_batch(&data)?;
+    let mut full = FullGroups::fill(&nodes)?;
     let callers = load::start_process(&format!("{name}-load"), &nodes.addresses(), &load::FEW_CALLERS)?;
     let checks = READ_THROUGH_GROUPS.map(|group| Check::begin(&counters, &data, group, LOAD));
 
-    roll_out(&current, &mut nodes, &mut entries, "after the upgrade")?;
-    roll_out(&previous, &mut nodes, &mut entries, "after the rollback")?;
+    let mut roll_out_to = |binary: &Path, full: &mut FullGroups, when: &str| {
+        background::during(
+            |is_over| full.write_until(is_over),
+            || roll_out(binary, &mut nodes, &mut entries, when),
+        )?;
+        full.ensure_intact(when)
+    };
+    roll_out_to(&current, &mut full, "after the upgrade")?;
+    full.ensure_ordered_eviction()?;
+    roll_out_to(&previous, &mut full, "after the rollback")?;
 
     let report = load::stop_process(callers)?;
     let [owned, replicated] = checks.map(Check::end);
@@ -112,7 +124,8 @@ fn run(name: &'static str, steps: fn(&str) -> Result<String>) {
 }
 
 /// Catches: a message that one of the two releases does not understand, or misunderstands; key-value entries that one
-/// release cannot copy from the other.
+/// release cannot copy from the other; a full group that stalls beside the other release, or whose replicas stay
+/// different.
 #[test]
 fn nodes_with_a_static_member_list_are_upgraded_and_rolled_back() {
     run("upgrade_static", |name| upgrade_and_roll_back(name, Discovery::List));

@@ -126,6 +126,16 @@ const PROCESS: &[Entry] = &[
         Guarantee,
         "P9: entries survive a longer member list, a graceful stop, a freeze and the loss of a majority",
     ),
+    with_all(
+        "key_value::eviction",
+        Guarantee,
+        "P12: a full group keeps the sessions and locks in use through turnover, a rolling restart and a crash",
+    ),
+    with_all(
+        "key_value::fewer_copies",
+        Guarantee,
+        "P9: a crash or uneven machines lose nothing while one copy fits, also in a group that forbids eviction",
+    ),
     always(
         "linearizable",
         Guarantee,
