@@ -193,7 +193,7 @@ impl Client {
     ///   cached.
     /// * `fill` can run for a long time, because the lock is extended in the background. It must not block its thread,
     ///   or the lock expires and another caller also computes the value.
-    /// * A concurrent Set, Remove or Flush takes precedence over the computed value, and the others stop waiting for it.
+    /// * A concurrent Set, Remove or Flush takes precedence over the computed value, and ends the wait for it.
     /// * Dropping the returned future releases the lock.
     /// * The computed value is returned even if it cannot be stored, for example because it is too large or a node is
     ///   unreachable.

@@ -102,8 +102,8 @@ impl Step<'_> {
         hit.into_iter().chain(miss)
     }
 
-    /// Once a group that evicts has healed, a lost entry counts as evicted. Otherwise one failure would excuse any later
-    /// disagreement about the entries from before it.
+    /// Once a group that evicts has healed, a lost entry counts as evicted. Otherwise one failure would excuse any
+    /// later disagreement about the entries from before it.
     fn is_loss_final(&self) -> bool {
         let Guarantee { eviction, losses, .. } = self.guarantee;
         eviction.is_some()

@@ -71,13 +71,13 @@ pub const LINEARIZABLE_RULES: &[(Rule, &str)] = &[
 
 /// The mutations for groups that evict all the time.
 pub const EVICTING_RULES: &[(Rule, &str)] = &[
+    (Rule::OrderEvictions, "each node evicts on its own"),
     (Rule::RecallCopies, "a write or an eviction leaves the hot copies in place"),
     (Rule::AwaitBackups, "a write or an eviction commits before its backups have it"),
 ];
 
 /// The mutations for full groups that forbid eviction.
-pub const NO_EVICTION_RULES: &[(Rule, &str)] =
-    &[(Rule::TransferFirst, "a migration completes before its entries have arrived")];
+pub const NO_EVICTION_RULES: &[(Rule, &str)] = &[(Rule::OrderEvictions, "each node evicts on its own")];
 
 /// The result of the runs with a rule disabled.
 #[derive(Clone, Debug)]

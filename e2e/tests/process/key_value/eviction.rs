@@ -62,8 +62,8 @@ fn run(name: &'static str, copies: Copies, discovery: Discovery) {
     });
 }
 
-/// Catches: reads of hot copies or failed `SET NX` that do not count as use; a policy that evicts new entries first; usage
-/// that a failover or a migration forgets.
+/// Catches: reads of hot copies or failed `SET NX` that do not count as use; a policy that evicts new entries first;
+/// usage that a failover or a migration forgets.
 #[test]
 fn a_full_group_with_two_copies_keeps_what_is_in_use() {
     run("in_use_two_copies", Copies::Two, Discovery::List);

@@ -12,8 +12,8 @@ const GROUPS: [Group; 5] = [
     Group { name: "all-refusing", copies: Copies::All, fullness: Fullness::Refusing },
 ];
 
-/// Catches: a copy that outlives the eviction of its entry; a refused write that has an effect; an entry that is dropped
-/// although its group forbids eviction.
+/// Catches: a copy that outlives the eviction of its entry; a refused write that has an effect; an entry that is
+/// dropped although its group forbids eviction.
 #[test]
 fn histories_of_full_groups_are_linearizable_with_a_static_member_list() {
     run_with_static_list("linearizable_full_static", &GROUPS);

@@ -32,8 +32,8 @@ const COLD_CALLS: u64 = 15;
 const BURSTS: u64 = 6;
 const BURST_CALLS: u64 = 600;
 
-/// The same for a call to a page of a full group, and the most such calls at a time. Without that limit, the writes that
-/// a fault has held up could replace all entries at once.
+/// The same for a call to a page of a full group, and the most such calls at a time. Without that limit, the writes
+/// that a fault has held up could replace all entries at once.
 const PAGE_CALLS: u64 = 120;
 const MAX_PAGE_CALLS: usize = 6;
 
