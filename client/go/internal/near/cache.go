@@ -7,6 +7,7 @@ package near
 
 import (
 	"math/rand/v2"
+	"strings"
 	"sync/atomic"
 	"time"
 
@@ -25,6 +26,8 @@ const (
 	// of a copy, and then a sample.
 	unsampledHits = 15
 	hitsPerSample = 8
+	// Most misses of a full cache are for cold keys, whose loans would cost CPU time on both sides and be evicted unread.
+	missesPerLoan = 8
 )
 
 // Copy is a value or a "not found" that a node has lent.
@@ -89,6 +92,8 @@ func weigh(key string, c *Copy) uint32 {
 type Cache struct {
 	copies    *otter.Cache[string, *Copy]
 	evictions atomic.Uint64
+	// Whether the last copy that was stored has caused an eviction.
+	full atomic.Bool
 }
 
 // NewCache returns a cache with a limit above 0.
@@ -102,6 +107,7 @@ func NewCache(maxBytes uint64) *Cache {
 		OnAtomicDeletion: func(event otter.DeletionEvent[string, *Copy]) {
 			if event.WasEvicted() {
 				c.evictions.Add(1)
+				c.full.Store(true)
 			}
 		},
 	})
@@ -121,6 +127,21 @@ func (c *Cache) Get(key string, now Instant) *Copy {
 		c.copies.GetIfPresent(key)
 	}
 	return entry.Value
+}
+
+// Wants reports whether a miss should ask for a loan. A full cache replaces its invalid copies, and samples other keys.
+func (c *Cache) Wants(key string) bool {
+	if !c.full.Load() || rand.Uint32()%missesPerLoan == 0 {
+		return true
+	}
+	_, present := c.copies.GetEntryQuietly(key)
+	return present
+}
+
+func (c *Cache) set(key string, stored *Copy) {
+	c.full.Store(false)
+	// The key may be part of a much larger string.
+	c.copies.Set(strings.Clone(key), stored)
 }
 
 // Resize changes the limit.

@@ -4,7 +4,6 @@ package near
 
 import (
 	"math"
-	"strings"
 	"sync"
 	"sync/atomic"
 
@@ -89,8 +88,7 @@ func (l *Lease) Store(cache *Cache, group, key string, result *wire.Result, loan
 		c.expires = sent.plusMillis(loan.TTLMillis)
 	}
 	b.cache = cache
-	// The key may be part of a much larger string.
-	cache.copies.Set(strings.Clone(key), c)
+	cache.set(key, c)
 }
 
 // Invalidate returns when no later Get can return a copy that the invalidation covers (C3).

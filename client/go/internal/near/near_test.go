@@ -166,3 +166,29 @@ func TestTheHeapStaysWithinTheLimit(t *testing.T) {
 		t.Errorf("%d copies take %.2f of the limit", h.cache.Len(), share)
 	}
 }
+
+func TestAFullCacheBorrowsFewColdKeysButFollowsTheHotOnes(t *testing.T) {
+	h := newHolder(t)
+	h.cache.Resize(100 << 10)
+	loans := 0
+	read := func(key string) bool {
+		hit := h.cache.Get(key, h.now) != nil
+		if !hit && h.cache.Wants(key) {
+			loans++
+			h.store(key, 0)
+		}
+		return hit
+	}
+	for i := range 10_000 {
+		read(fmt.Sprint("cold", i))
+	}
+	hits := 0
+	for i := range 10_000 {
+		if read(fmt.Sprint("hot", i%50)) {
+			hits++
+		}
+	}
+	if loans > 2500 || hits < 8000 {
+		t.Errorf("%d loans, %d hits", loans, hits)
+	}
+}

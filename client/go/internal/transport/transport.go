@@ -214,7 +214,8 @@ func (t *Transport) read(
 	ctx context.Context, deadline time.Time, c *connection, options *ReadOptions, query wire.Query,
 ) reply {
 	legacy := c.batcher.legacy.Load()
-	query.Header = wire.Header{Group: options.Group, HasGetter: options.Getter != nil, Borrow: options.Near != nil && !legacy}
+	query.Header = wire.Header{Group: options.Group, HasGetter: options.Getter != nil}
+	query.Borrow = options.Near != nil && !legacy && (len(query.Keys) > 0 || options.Near.Wants(query.Key))
 	if query.HasGetter && legacy {
 		return reply{failure: gettersUnsupported(c.address)}
 	}
