@@ -34,6 +34,8 @@ pub(super) struct Budget {
     waiting: VecDeque<Request>,
     /// The limit under which the grants were made.
     limit: Size,
+    /// What may be granted. After the limit was lowered it follows the evictions, so that writes go on meanwhile.
+    ceiling: Size,
     /// True while the node evicts to keep its headroom.
     is_full: bool,
 }
@@ -55,7 +57,14 @@ struct Request {
 impl Budget {
     pub(super) fn new(me: usize, participants: usize) -> Self {
         let accounts = vec![Account::default(); participants];
-        Budget { me, accounts, waiting: VecDeque::new(), limit: Size::ZERO, is_full: false }
+        Budget {
+            me,
+            accounts,
+            waiting: VecDeque::new(),
+            limit: Size::ZERO,
+            ceiling: Size::ZERO,
+            is_full: false,
+        }
     }
 
     pub(super) fn is_full(&self) -> bool {
@@ -109,12 +118,22 @@ impl Budget {
         } else if occupancy.used.exceeds(occupancy.limit) {
             self.become_full(outbox);
         }
+        self.ceiling = self.next_ceiling(occupancy);
         while let Some(request) = self.waiting.front().copied()
             && let Some(answer) = self.decide(request, occupancy, outbox)
         {
             self.waiting.pop_front();
             outbox.push_back((request.from, answer));
         }
+    }
+
+    fn next_ceiling(&self, occupancy: &Occupancy) -> Size {
+        if !occupancy.may_evict || !occupancy.used.exceeds(occupancy.limit) {
+            return occupancy.limit;
+        }
+        let used = self.used(occupancy);
+        let spare = self.ceiling - (used + self.needed() + occupancy.limit / HEADROOM_SHARE);
+        (self.ceiling - spare).max(used).max(occupancy.limit)
     }
 
     fn decide(
@@ -124,7 +143,7 @@ impl Budget {
         outbox: &mut Outbox,
     ) -> Option<MemoryMessage> {
         let Request { from, needed, has_recalled } = request;
-        let limit = if from == self.me { occupancy.limit } else { occupancy.limit + occupancy.overdraft };
+        let limit = if from == self.me { self.ceiling } else { self.ceiling + occupancy.overdraft };
         let free = limit - self.used(occupancy);
         let available = free - self.granted();
         if !needed.exceeds(available) {
@@ -181,5 +200,45 @@ impl Budget {
     /// Hot copies give way to entries, unless entries are being evicted anyway.
     fn used(&self, occupancy: &Occupancy) -> Size {
         occupancy.used + Size { bytes: if self.is_full { occupancy.hot_bytes } else { 0 }, entries: 0 }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn answers(budget: &mut Budget, used: u64, limit: u64) -> Vec<(usize, MemoryMessage)> {
+        let mut outbox = Outbox::new();
+        budget.answer(&occupancy(used, limit), &mut outbox);
+        outbox.into()
+    }
+
+    fn occupancy(used: u64, limit: u64) -> Occupancy {
+        Occupancy { used: bytes(used), limit: bytes(limit), may_evict: true, ..Occupancy::default() }
+    }
+
+    fn bytes(bytes: u64) -> Size {
+        Size { bytes, entries: 0 }
+    }
+
+    #[test]
+    fn an_unspent_grant_is_recalled_before_anything_is_evicted() {
+        let mut budget = Budget::new(0, 2);
+        budget.note_request(1, Size::ZERO, Size::ZERO);
+        assert_eq!(answers(&mut budget, 0, 1_000), [(1, MemoryMessage::Grant(bytes(500)))]);
+        budget.note_request(0, bytes(500), Size::ZERO);
+        assert_eq!(answers(&mut budget, 500, 1_000), [(1, MemoryMessage::Recall)]);
+        assert_eq!(budget.shortfall(&occupancy(500, 1_000)), Size::ZERO);
+        budget.note_release(1, bytes(500));
+        assert_eq!(answers(&mut budget, 500, 1_000), [(0, MemoryMessage::Grant(bytes(500)))]);
+    }
+
+    #[test]
+    fn writes_do_not_wait_until_a_lower_limit_is_reached() {
+        let mut budget = Budget::new(0, 2);
+        budget.note_request(1, bytes(10), Size::ZERO);
+        assert_eq!(answers(&mut budget, 6_400, 3_200), []);
+        assert_eq!(answers(&mut budget, 6_000, 3_200), [(1, MemoryMessage::Grant(bytes(60)))]);
+        assert_eq!(budget.shortfall(&occupancy(6_000, 3_200)), bytes(2_900));
     }
 }
