@@ -28,6 +28,9 @@ const MAX_SMALL_BATCHES: u128 = 64;
 const MIN_QUEUE_TIME: Duration = Duration::from_millis(10);
 const MAX_QUEUE_TIME: Duration = Duration::from_millis(100);
 
+/// If this many small batches in a row are slow, the link has become longer: they cannot have filled a queue.
+const SLOW_BATCHES: u32 = 3;
+
 /// An amount of a stream that is sent and not acknowledged.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct InFlight {
@@ -41,12 +44,13 @@ pub(crate) struct Window {
     /// `None` if only one batch may be in flight.
     max_bytes: Option<usize>,
     shortest_round_trip: Option<Duration>,
+    slow_small_batches: u32,
 }
 
 impl Window {
     /// For nodes of release 0.2, which apply batches in the order of their arrival.
     pub(crate) fn one_batch() -> Self {
-        Window { bytes: MIN_BYTES, max_bytes: None, shortest_round_trip: None }
+        Window { bytes: MIN_BYTES, max_bytes: None, shortest_round_trip: None, slow_small_batches: 0 }
     }
 
     /// For one of so many streams of a group with this much memory.
@@ -84,7 +88,13 @@ impl Window {
     pub(crate) fn note_acknowledged(&mut self, bytes: usize, remaining: usize, round_trip: Duration) {
         let shortest = self.shortest_round_trip.map_or(round_trip, |shortest| shortest.min(round_trip));
         self.shortest_round_trip = Some(shortest);
-        if round_trip - shortest > shortest.clamp(MIN_QUEUE_TIME, MAX_QUEUE_TIME) {
+        let is_slow = round_trip - shortest > shortest.clamp(MIN_QUEUE_TIME, MAX_QUEUE_TIME);
+        let is_small = bytes + remaining < MIN_BYTES / MIN_BATCHES;
+        self.slow_small_batches = if is_slow && is_small { self.slow_small_batches + 1 } else { 0 };
+        if self.slow_small_batches >= SLOW_BATCHES {
+            self.shortest_round_trip = Some(round_trip);
+        }
+        if is_slow {
             self.bytes = self.bytes.saturating_sub(bytes / 2).max(MIN_BYTES);
         } else if bytes + remaining >= self.bytes / 2 {
             // A window that is hardly used says nothing about the link.
