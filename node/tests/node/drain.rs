@@ -406,7 +406,10 @@ async fn a_node_exports_exactly_the_declared_metrics() {
     let members = vec![Member::active("a", node.cluster.to_string())];
     // With each kind of setting that has metrics of its own. Nothing answers at these addresses.
     let settings = serde_json::json!({
-        "groups": [{"name": "users", "maxBytes": "16Mi"}],
+        "groups": [
+            {"name": "users", "maxBytes": "16Mi", "nearCache": "Leased"},
+            {"name": "locks", "maxBytes": "1Mi", "loader": "None"},
+        ],
         "loaders": [{"name": "source", "grpc": {"target": "127.0.0.1:1"}}],
         "databases": [{"name": "shop", "address": "127.0.0.1:1", "secretName": "login"}],
         "changeFeeds": [
