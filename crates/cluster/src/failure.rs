@@ -72,7 +72,7 @@ impl SetError {
 
 fn too_large_message(bytes: usize, limit: usize) -> String {
     if (SetError::TooLarge { bytes, limit }).is_full() {
-        return "the group is full and forbids eviction; nothing was changed. Remove keys, or raise its maxBytes or maxKeys".to_owned();
+        return "the group is full and forbids eviction; a key that needs more memory was not written. Remove keys, or raise its maxBytes or maxKeys".to_owned();
     }
     format!("the value is {bytes} bytes long; a value of this group is at most {limit} bytes")
 }

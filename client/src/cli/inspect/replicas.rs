@@ -41,7 +41,10 @@ pub(super) async fn checks(fanout: &Fanout<'_>) -> Vec<Check> {
             "run the same number of nodes in each zone and on each machine",
         ),
         Check::new(
-            ["no group that forbids eviction is nearly full", "a group that forbids eviction is nearly full"],
+            [
+                "no group that forbids eviction is nearly full",
+                "a group that forbids eviction is full or nearly so",
+            ],
             Warning,
             findings(nearly_full),
             "it rejects writes when it is full: raise the limit, add nodes, or remove keys",

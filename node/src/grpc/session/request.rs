@@ -53,7 +53,7 @@ fn options(
     let name = wanted.group;
     let group = calls.readable(&name)?;
     if wanted.has_getter && group.is_key_value() {
-        let advice = "use its fill lock, or a group with loader: Caller";
+        let advice = "use a group with loader: Caller";
         return Err(CallError::Invalid(format!(
             "the group {name} is a key-value group, which runs no getters: {advice}"
         )));

@@ -68,7 +68,7 @@ pub(super) fn broken_rule(path: &str, message: &str, spec: &Value) -> Option<Str
         Some((&group["name"], group["loaderName"].as_str().filter(|name| !loaders.contains(name))?))
     });
     if loaders.is_empty() {
-        return Some("there are no loaders: add one, or give the groups loader: None".to_owned());
+        return Some("there are no loaders: add one, or give the groups loader: Caller or None".to_owned());
     }
     let Some((group, name)) = unknown else {
         return Some(format!("give each group a loaderName; the loaders are {loaders:?}"));
