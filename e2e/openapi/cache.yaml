@@ -2,6 +2,7 @@
 resources: { limits: { memory: 256Mi } }
 groups:
   - { name: notes, loader: None, maxBytes: 16Mi, maxValueBytes: 1Ki }
+  - { name: locks, loader: None, maxBytes: 16Mi, maxKeys: 1, eviction: Forbidden }
   - { name: users, maxBytes: 16Mi, loaderName: down, flush: Forbidden }
 loaders:
   - { name: down, http: { url: "http://LOADER/{key}" } }
