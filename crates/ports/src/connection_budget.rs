@@ -16,9 +16,6 @@ const PEER_OVERDRAFT_DIVISOR: usize = 8;
 /// Empty buffers may take 1/8 of the budget.
 const SPARE_DIVISOR: usize = 8;
 
-/// Send buffers leave 1/8 of the budget free.
-const SOCKET_RESERVE_DIVISOR: usize = 8;
-
 /// Connections ask for a loan when they leave less than 1/4 of the budget's own memory to calls.
 const HEADROOM_DIVISOR: usize = 4;
 
@@ -36,8 +33,6 @@ pub enum Purpose {
     Call,
     /// Encoded responses that have no send permit.
     Output,
-    /// Responses that wait in the kernel for slow clients. If there is no memory, they wait with their permits instead.
-    Socket,
     /// Empty buffers that are kept for reuse. They are freed within a second, so they do not count against other uses.
     Spare,
 }
@@ -54,7 +49,6 @@ struct Counters {
     connections: AtomicUsize,
     calls: AtomicUsize,
     output: AtomicUsize,
-    sockets: AtomicUsize,
     spare: AtomicUsize,
     shortage: Notify,
     loan_needed: Notify,
@@ -104,10 +98,7 @@ impl ConnectionBudget {
     /// The bytes that count against the limit.
     #[must_use]
     pub fn taken(&self) -> usize {
-        self.used_for(Purpose::Client)
-            + self.used_for(Purpose::Call)
-            + self.used_for(Purpose::Output)
-            + self.used_for(Purpose::Socket)
+        self.used_for(Purpose::Client) + self.used_for(Purpose::Call) + self.used_for(Purpose::Output)
     }
 
     /// A charge of no bytes yet.
@@ -163,7 +154,6 @@ impl ConnectionBudget {
             Purpose::Client | Purpose::Peer => &self.0.connections,
             Purpose::Call => &self.0.calls,
             Purpose::Output => &self.0.output,
-            Purpose::Socket => &self.0.sockets,
             Purpose::Spare => &self.0.spare,
         }
     }
@@ -174,7 +164,6 @@ impl ConnectionBudget {
             Purpose::Client => self.is_low(),
             Purpose::Peer => self.taken() > limit.saturating_add(limit / PEER_OVERDRAFT_DIVISOR),
             Purpose::Call | Purpose::Output => self.taken() > limit,
-            Purpose::Socket => self.free() < limit / SOCKET_RESERVE_DIVISOR,
             Purpose::Spare => self.taken() > limit / 2 || self.used_for(purpose) > limit / SPARE_DIVISOR,
         }
     }
@@ -233,7 +222,7 @@ impl Charge {
             return true;
         }
         self.resize(before);
-        if !matches!(self.purpose, Purpose::Socket | Purpose::Spare) {
+        if self.purpose != Purpose::Spare {
             self.budget.0.shortage.notify_waiters();
         }
         false
