@@ -19,6 +19,11 @@ pub(crate) mod stream_body;
 pub(crate) mod unary_body;
 mod update;
 
+/// The paths of the streaming calls.
+pub(crate) const STREAM: &str = "/groupcache.v1.CacheService/Stream";
+pub(crate) const BATCH: &str = "/groupcache.v1.CacheService/Batch";
+pub(crate) const SESSION: &str = "/groupcache.v1.SessionService/Session";
+
 /// The length of the prefix of each gRPC message: a flag for compression, and the length of the message.
 pub(crate) const PREFIX_BYTES: usize = 5;
 

@@ -1,5 +1,5 @@
 //! The executor for the calls of an HTTP/2 connection. A call runs inline in the connection's task if it can respond as
-//! soon as its message has arrived, and in its own task otherwise.
+//! soon as its message has arrived, or if it is the connection's only stream of Gets. Others get their own task.
 
 use std::future::poll_fn;
 use std::mem;
@@ -14,7 +14,7 @@ use parking_lot::Mutex;
 use crate::outgoing::UnsentResponses;
 
 /// A call in the connection's task.
-type Call = Box<dyn Future<Output = ()> + Send + Unpin>;
+pub(super) type Call = Box<dyn Future<Output = ()> + Send + Unpin>;
 
 /// Runs the calls of one connection. Cheap to clone; clones share it.
 #[derive(Clone)]
@@ -24,6 +24,10 @@ struct Shared {
     unsent: UnsentResponses,
     /// The next call starts in the connection's task.
     starts_here: AtomicBool,
+    /// The next call is a stream of Gets.
+    is_streaming: AtomicBool,
+    /// Such a call, until the connection takes it.
+    streaming: Mutex<Option<Call>>,
     /// The call that is being polled waits for its message.
     waits: AtomicBool,
     /// The call that is being polled needs a task of its own.
@@ -35,8 +39,25 @@ struct Shared {
 impl CallTasks {
     /// The tasks of the connection with these responses.
     pub(super) fn new(unsent: UnsentResponses) -> Self {
-        let (starts_here, waits, leaves, waiting) = Default::default();
-        CallTasks(Arc::new(Shared { unsent, starts_here, waits, leaves, waiting }))
+        CallTasks(Arc::new(Shared {
+            unsent,
+            starts_here: AtomicBool::new(false),
+            is_streaming: AtomicBool::new(false),
+            streaming: Mutex::default(),
+            waits: AtomicBool::new(false),
+            leaves: AtomicBool::new(false),
+            waiting: Mutex::default(),
+        }))
+    }
+
+    /// Keeps the next call for [`CallTasks::take_streaming`].
+    pub(super) fn mark_next_as_streaming(&self) {
+        self.0.is_streaming.store(true, Ordering::Relaxed);
+    }
+
+    /// A stream of Gets that has not been polled yet.
+    pub(super) fn take_streaming(&self) -> Option<Call> {
+        self.0.streaming.lock().take()
     }
 
     /// Starts the next call inline. It moves to its own task unless it completes immediately or is waiting for its
@@ -110,7 +131,11 @@ impl CallTasks {
 
 impl<F: Future<Output = ()> + Send + Unpin + 'static> Executor<F> for CallTasks {
     fn execute(&self, call: F) {
-        if !self.0.starts_here.swap(false, Ordering::Relaxed) {
+        if self.0.is_streaming.swap(false, Ordering::Relaxed) {
+            if let Some(earlier) = self.0.streaming.lock().replace(Box::new(call)) {
+                tokio::spawn(earlier);
+            }
+        } else if !self.0.starts_here.swap(false, Ordering::Relaxed) {
             tokio::spawn(call);
         } else if let Some(call) = self.poll_here(call) {
             self.0.waiting.lock().push(Box::new(call));

@@ -7,14 +7,25 @@ use std::time::Duration;
 use axum::BoxError;
 use hyper_util::server::graceful::GracefulConnection;
 use tokio::io::AsyncWrite;
+use tokio::runtime::Handle;
 use tokio::time::{Sleep, sleep};
 
-use crate::call_tasks::CallTasks;
+use crate::call_tasks::{Call, CallTasks};
+use crate::wake_flags::{Part, WakeFlags};
 use crate::write_coalescing::CoalescingStream;
 
 /// How long a call may wait for its message in the connection's task. Clients send the message together with the head
 /// of the call, or right after it.
 pub(super) const MESSAGE_TIMEOUT: Duration = Duration::from_millis(5);
+
+/// How often a connection and its streaming call take turns before other tasks may run.
+const MAX_TURNS: usize = 4;
+
+/// A stream of Gets in the connection's task.
+struct StreamingCall {
+    call: Call,
+    wakes: WakeFlags,
+}
 
 /// Drives a connection until it ends.
 pub(super) struct Http2Connection<C, S> {
@@ -25,11 +36,12 @@ pub(super) struct Http2Connection<C, S> {
     tasks: CallTasks,
     /// Runs while calls wait for their messages.
     timeout: Option<Pin<Box<Sleep>>>,
+    streaming: Option<StreamingCall>,
 }
 
 impl<C, S> Http2Connection<C, S> {
     pub(super) fn new(http: C, stream: CoalescingStream<S>, tasks: CallTasks) -> Self {
-        Http2Connection { http, stream, tasks, timeout: None }
+        Http2Connection { http, stream, tasks, timeout: None, streaming: None }
     }
 
     /// Polls calls that have waited too long, so that they move to their own tasks. Returns whether there may be any.
@@ -54,6 +66,64 @@ impl<C: GracefulConnection + Unpin, S> Http2Connection<C, S> {
     }
 }
 
+impl<C, E, S> Http2Connection<C, S>
+where
+    C: Future<Output = Result<(), E>> + Unpin,
+    S: AsyncWrite + Unpin,
+{
+    /// Polls the connection, and the calls that wait for their messages.
+    fn poll_http(&mut self, cx: &mut Context<'_>) -> Poll<Result<(), E>> {
+        loop {
+            if let Poll::Ready(ended) = Pin::new(&mut self.http).poll(cx) {
+                return Poll::Ready(ended);
+            }
+            let answered = self.stream.take_has_read() && self.tasks.poll_waiting();
+            if !answered && !self.poll_overdue(cx) {
+                return Poll::Pending;
+            }
+        }
+    }
+
+    /// Polls the connection and its streaming call in turn, while they have work for each other. Keeps the call unless
+    /// it has ended.
+    fn poll_with(&mut self, mut streaming: StreamingCall, cx: &mut Context<'_>) -> Poll<Result<(), E>> {
+        let StreamingCall { call, wakes } = &mut streaming;
+        wakes.begin_poll(cx.waker());
+        // The first poll is unconditional: a shutdown sets no flag, and a blocked write has the task's waker.
+        wakes.take(Part::Connection);
+        let mut polled = self.poll_http(&mut wakes.context(Part::Connection));
+        for _ in 0..MAX_TURNS {
+            if polled.is_ready() || !wakes.take(Part::Call) {
+                break;
+            }
+            self.stream.note_input();
+            if Pin::new(&mut *call).poll(&mut wakes.context(Part::Call)).is_ready() {
+                // The connection may keep a waker of the flags, which must then reach the task.
+                wakes.end_poll();
+                drop(streaming);
+                return self.poll_http(cx);
+            }
+            if wakes.take(Part::Connection) {
+                polled = self.poll_http(&mut wakes.context(Part::Connection));
+            }
+        }
+        wakes.end_poll();
+        self.streaming = Some(streaming);
+        polled
+    }
+
+    /// Starts a streaming call that has just arrived. Only one shares this task.
+    fn start_streaming(&mut self, cx: &Context<'_>) {
+        let Some(call) = self.tasks.take_streaming() else { return };
+        if self.streaming.is_some() {
+            tokio::spawn(call);
+        } else {
+            self.streaming = Some(StreamingCall { call, wakes: WakeFlags::new() });
+            cx.waker().wake_by_ref();
+        }
+    }
+}
+
 impl<C, E, S> Future for Http2Connection<C, S>
 where
     C: Future<Output = Result<(), E>> + Unpin,
@@ -64,16 +134,15 @@ where
 
     fn poll(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<Self::Output> {
         let this = &mut *self;
-        loop {
-            if let Poll::Ready(ended) = Pin::new(&mut this.http).poll(cx) {
-                // After an error, what was written may still tell the client about it.
-                let _ = this.stream.poll_send(cx);
-                return Poll::Ready(ended.map_err(Into::into));
-            }
-            let answered = this.stream.take_has_read() && this.tasks.poll_waiting();
-            if !answered && !this.poll_overdue(cx) {
-                break;
-            }
+        let polled = match this.streaming.take() {
+            Some(streaming) => this.poll_with(streaming, cx),
+            None => this.poll_http(cx),
+        };
+        this.start_streaming(cx);
+        if let Poll::Ready(ended) = polled {
+            // After an error, what was written may still tell the client about it.
+            let _ = this.stream.poll_send(cx);
+            return Poll::Ready(ended.map_err(Into::into));
         }
         match this.stream.poll_send(cx) {
             Poll::Ready(Err(error)) => Poll::Ready(Err(error.into())),
@@ -87,5 +156,11 @@ impl<C, S> Drop for Http2Connection<C, S> {
     /// Breaks the reference cycle between waiting calls and the connection's tasks.
     fn drop(&mut self) {
         self.tasks.cancel_waiting();
+        // A streaming call still reads the client's last messages, such as the release of its lease.
+        if let Some(streaming) = self.streaming.take()
+            && let Ok(runtime) = Handle::try_current()
+        {
+            runtime.spawn(streaming.call);
+        }
     }
 }

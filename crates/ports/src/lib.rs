@@ -11,6 +11,7 @@
 //! * [`serving`]: the service of each connection. [`deadlines`]: enforces request deadlines.
 //! * `http1_connection`: serves HTTP/1.1 cache hits without hyper, using [`http1_messages`].
 //! * `http2_connection`: serves HTTP/2, with `write_coalescing`. `call_tasks`: the executor for its calls.
+//! * `wake_flags`: lets a streaming call share the task of its connection.
 //! * `unread_input`: charges for the input of paused HTTP/2 streams.
 //! * [`outgoing`]: the memory budget for responses; disconnects clients that do not read.
 //! * [`waiting_calls`]: keeps streams free for the calls that others wait for.
@@ -44,4 +45,5 @@ pub mod shared_port;
 pub mod spare_buffers;
 mod unread_input;
 pub mod waiting_calls;
+mod wake_flags;
 mod write_coalescing;

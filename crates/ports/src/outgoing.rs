@@ -340,6 +340,8 @@ impl UnsentResponses {
             let in_progress = self.in_progress();
             if in_progress.is_empty() {
                 self.shared.added.notified().await;
+                // No response stalls sooner, and those that follow meanwhile do not each wake the task.
+                sleep(STALL_CHECK_INTERVAL).await;
                 continue;
             }
             let outgoing = &self.shared.outgoing;

@@ -51,6 +51,11 @@ pub trait Hits: Send + Sync + 'static {
     /// # Errors
     /// The extensions to attach to the request, if the router must handle it.
     fn answer_plain(&self, request: &PlainRequest<'_>, responses: &mut Responses) -> Result<(), Extensions>;
+
+    /// Whether calls of this path are streams of Gets. The task of their connection then answers them.
+    fn is_stream(&self, _path: &str) -> bool {
+        false
+    }
 }
 
 /// Serves framed connections, which carry length-prefixed messages without HTTP.
@@ -179,11 +184,16 @@ impl Service<Request<Incoming>> for ConnectionService {
                 Either::Right(Box::pin(self.clone().answer_when_complete(hits.clone(), request, arrived)))
             }
             _ => match self.begin_call() {
-                Ok(call) => Either::Right(Box::pin(self.clone().route(
-                    self.track_input(request),
-                    arrived,
-                    Some(call),
-                ))),
+                Ok(call) => {
+                    if !is_http1 && hits.is_stream(request.uri().path()) {
+                        self.0.tasks.mark_next_as_streaming();
+                    }
+                    Either::Right(Box::pin(self.clone().route(
+                        self.track_input(request),
+                        arrived,
+                        Some(call),
+                    )))
+                }
                 Err(_) if is_http1 => Either::Left(ready(Ok(self.exhausted(request.headers())))),
                 Err(refused) => {
                     self.0.tasks.start_next_here();

@@ -90,12 +90,16 @@ impl<S: AsyncWrite + Unpin> CoalescingStream<S> {
         mem::take(&mut self.0.lock().has_read)
     }
 
+    /// Charges for what was read, before a call in the same task consumes it.
+    pub(super) fn note_input(&self) {
+        self.0.lock().note_input();
+    }
+
     /// Sends everything that was written.
     pub(super) fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut inner = self.0.lock();
         inner.answers_first = false;
-        let read_ahead = mem::take(&mut inner.read_ahead);
-        inner.input.note_received(read_ahead);
+        inner.note_input();
         ready!(inner.poll_write_buffered(cx))?;
         if inner.is_unflushed {
             ready!(Pin::new(&mut inner.stream).poll_flush(cx))?;
@@ -106,6 +110,10 @@ impl<S: AsyncWrite + Unpin> CoalescingStream<S> {
 }
 
 impl<S> Inner<S> {
+    fn note_input(&mut self) {
+        self.input.note_received(mem::take(&mut self.read_ahead));
+    }
+
     /// Waits until there is memory for more input.
     fn poll_may_read(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         while self.input.is_full() {

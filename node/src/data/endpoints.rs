@@ -35,7 +35,9 @@ use crate::go_peers::GoPeers;
 use crate::go_peers::family::FamilyServer;
 use crate::go_peers::server::{self, GoPeerServer};
 use crate::grpc::server::DataServer;
-use crate::grpc::{MAX_QUERY_BYTES, SizeLimits, describe, draining, session, stream_body, unary_body};
+use crate::grpc::{
+    BATCH, MAX_QUERY_BYTES, SESSION, STREAM, SizeLimits, describe, draining, session, stream_body, unary_body,
+};
 use crate::http;
 use crate::http::problem::error_response;
 
@@ -53,11 +55,6 @@ const CALLS_WITH_VALUE: [&str; 3] = [
     "/groupcache.v1.CacheService/Fill",
     "/groupcache.v1.CacheService/Update",
 ];
-
-/// The paths of the streaming calls.
-const STREAM: &str = "/groupcache.v1.CacheService/Stream";
-const BATCH: &str = "/groupcache.v1.CacheService/Batch";
-const SESSION: &str = "/groupcache.v1.SessionService/Session";
 
 /// The only cluster port call that the data port also serves. It is read-only, so users without a certificate may call
 /// it.

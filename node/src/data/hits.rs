@@ -21,7 +21,7 @@ use prost::Message;
 
 use crate::calls::responses::get_response;
 use crate::calls::{Calls, LargeHit};
-use crate::grpc::PREFIX_BYTES;
+use crate::grpc::{BATCH, PREFIX_BYTES, SESSION};
 use crate::http::key_response::KeyResponse;
 use crate::http::request::{self, Collection, KeyPath, TIMEOUT_HEADER};
 use crate::traces::{self, Call};
@@ -69,6 +69,10 @@ impl Hits for CachedKeys {
             Some(hit) => Some(self.grpc_response(&hit)),
             None => None,
         })
+    }
+
+    fn is_stream(&self, path: &str) -> bool {
+        path == SESSION || path == BATCH
     }
 
     fn answer_plain(&self, request: &PlainRequest<'_>, responses: &mut Responses) -> Result<(), Extensions> {
