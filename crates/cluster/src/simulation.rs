@@ -126,10 +126,6 @@ pub enum Rule {
     RewriteDoubts,
     /// O7: a write whose outcome is unknown is not sent again.
     AtMostOnce,
-    /// E1 and E2: only a key's primary evicts it.
-    OrderEvictions,
-    /// E3: a key is not evicted between the read and the write of a command.
-    PinWhileDeciding,
     /// L1: a round waits for the leases of silent members to expire.
     FenceSilent,
     /// L2: a node whose lease has expired serves nothing until another round.
@@ -142,10 +138,12 @@ pub enum Rule {
     SweepFormerReplicas,
 }
 
-/// A rule of leased near caches that the simulation can disable.
+/// More rules that the simulation can disable. New ones go here, because [`Rule`] is exhaustive and public.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 #[non_exhaustive]
-pub enum LendingRule {
+pub enum ExtraRule {
+    /// E1 and E2: only a key's primary evicts it.
+    OrderEvictions,
     /// N1: a node lends only what it has cached itself.
     LendOnlyCached,
     /// N2: purges of tags, prefixes and groups go to all holders.
@@ -166,13 +164,13 @@ pub enum LendingRule {
     AwaitPredecessor,
 }
 
-impl LendingRule {
+impl ExtraRule {
     /// True if this thread has switched the rule off; never outside the simulation.
     #[inline]
     #[must_use]
     pub fn is_off(self) -> bool {
         #[cfg(feature = "simulation")]
-        if active::LENDING_OFF.get() & (1 << self as u32) != 0 {
+        if active::EXTRA_OFF.get() & (1 << self as u32) != 0 {
             return true;
         }
         false
@@ -181,7 +179,7 @@ impl LendingRule {
     /// Switches the rule off for this thread, until the next [`begin`].
     #[cfg(feature = "simulation")]
     pub fn switch_off(self) {
-        active::LENDING_OFF.set(active::LENDING_OFF.get() | 1 << self as u32);
+        active::EXTRA_OFF.set(active::EXTRA_OFF.get() | 1 << self as u32);
     }
 }
 
@@ -240,7 +238,7 @@ mod active {
 
     thread_local! {
         static OFF: Cell<u64> = const { Cell::new(0) };
-        pub(super) static LENDING_OFF: Cell<u32> = const { Cell::new(0) };
+        pub(super) static EXTRA_OFF: Cell<u32> = const { Cell::new(0) };
         // Random until `begin`, so that real nodes that are built with this feature do not get the same ids.
         static SEED: Cell<u64> = Cell::new(RandomState::new().hash_one(0u8));
         static LEADER: Cell<Option<Instant>> = const { Cell::new(None) };
@@ -250,7 +248,7 @@ mod active {
     /// Switches rules off and seeds the randomness, for this thread from now on.
     pub fn begin(seed: u64, rules_off: &[Rule]) {
         SEED.set(seed);
-        LENDING_OFF.set(0);
+        EXTRA_OFF.set(0);
         OFF.set(rules_off.iter().fold(0, |bits, rule| bits | 1 << *rule as u64));
     }
 

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_group::group::Eviction;
-use groupcache_group::simulation;
 use groupcache_history::check::{Anomaly, check};
 use groupcache_history::guarantee::{self, Guarantee};
 use groupcache_history::operation::{self, Operation};
@@ -86,7 +85,7 @@ pub fn run_without_eviction(seed: u64, options: &Options) -> Outcome {
 
 fn run_with(seed: u64, full: Option<FullGroup>, options: &Options) -> Outcome {
     let began = thread_cpu_time();
-    simulation::begin(seed, &options.rules_off);
+    options.begin(seed);
     let plan = Plan::key_value(seed);
     let copies = Some(seed as usize % 4).filter(|copies| *copies > 0);
     let plan = Plan { copies, full, keys: 1, bound: BOUND, window: plan.window.min(400), ..plan };

@@ -12,7 +12,7 @@ use groupcache_sim::mutations::{
     REPLICATED_RULES, RULES, TAG_RULES,
 };
 use groupcache_sim::stats::RunStats;
-use groupcache_sim::world::{Options, Outcome, RunSeed};
+use groupcache_sim::world::{AnyRule, Options, Outcome, RunSeed};
 use groupcache_sim::{linearizable, messages};
 
 /// Simulates clusters of real nodes in virtual time, injects faults, and checks the guarantees
@@ -111,7 +111,7 @@ fn run_all(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
     let enough = arguments.hours.map_or(u64::MAX, |hours| (hours * 3_600_000.0) as u64);
     let default = if arguments.wire { WIRE_SEEDS } else { SEEDS };
     let seeds = arguments.seeds.unwrap_or(if arguments.hours.is_some() { u64::MAX } else { default });
-    let options = Options { rules_off: Vec::new(), keep_journal: arguments.journal };
+    let options = Options { rule_off: None, keep_journal: arguments.journal };
     let began = Instant::now();
     let mut last_progress = Instant::now();
     let mut sum = RunStats::default();
@@ -229,22 +229,25 @@ fn run_mutations(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
         eprintln!("--wire has mutations only with --near");
         return false;
     }
+    let search = |rule: AnyRule| mutations::run_without(run, rule, arguments.seed, max_seeds);
+    if arguments.evicting {
+        return search_each(arguments, EVICTING_RULES, jobs, search);
+    }
+    if arguments.no_eviction {
+        return search_each(arguments, NO_EVICTION_RULES, jobs, search);
+    }
     let rules = if arguments.owned {
         OWNED_RULES
     } else if arguments.replicated {
         REPLICATED_RULES
     } else if arguments.linearizable {
         LINEARIZABLE_RULES
-    } else if arguments.evicting {
-        EVICTING_RULES
-    } else if arguments.no_eviction {
-        NO_EVICTION_RULES
     } else if arguments.tags {
         TAG_RULES
     } else {
         RULES
     };
-    search_each(arguments, rules, jobs, |rule| mutations::run_without(run, rule, arguments.seed, max_seeds))
+    search_each(arguments, rules, jobs, |rule| search(rule.into()))
 }
 
 /// Searches for a violation with each selected mutation; true if there always is one.

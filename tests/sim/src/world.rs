@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use groupcache_group::simulation::{self, Rule};
+use groupcache_group::simulation::{self, ExtraRule, Rule};
 use groupcache_group::stats::Sizes;
 use rustix::time::{ClockId, clock_gettime};
 
@@ -46,13 +46,42 @@ const IDLE_TASKS: usize = 2 + 7;
 /// Extra tasks of an idle process with a key-value group: one keeps the group in sync, and may have a call in flight.
 const REPLICATION_TASKS: usize = 2;
 
+/// A rule of either list.
+#[derive(Clone, Copy, Debug)]
+pub enum AnyRule {
+    /// One of [`Rule`].
+    Base(Rule),
+    /// One of [`ExtraRule`].
+    Extra(ExtraRule),
+}
+
+impl From<Rule> for AnyRule {
+    fn from(rule: Rule) -> Self {
+        AnyRule::Base(rule)
+    }
+}
+
 /// The options of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
-    /// Rules that are disabled.
-    pub rules_off: Vec<Rule>,
+    /// The rule that is disabled.
+    pub rule_off: Option<AnyRule>,
     /// Whether to keep the journal's events for [`Outcome::journal`].
     pub keep_journal: bool,
+}
+
+impl Options {
+    /// Starts a run on this thread.
+    pub(crate) fn begin(&self, seed: u64) {
+        match self.rule_off {
+            None => simulation::begin(seed, &[]),
+            Some(AnyRule::Base(rule)) => simulation::begin(seed, &[rule]),
+            Some(AnyRule::Extra(rule)) => {
+                simulation::begin(seed, &[]);
+                rule.switch_off();
+            }
+        }
+    }
 }
 
 /// The result of a run.
@@ -85,7 +114,7 @@ pub fn run<N: Network>(seed: u64, options: &Options) -> Outcome {
 #[must_use]
 pub fn run_planned<N: Network>(plan: Plan, options: &Options) -> Outcome {
     let began = thread_cpu_time();
-    simulation::begin(plan.seed, &options.rules_off);
+    options.begin(plan.seed);
     let mut world = World::<N>::new(plan, options.keep_journal);
     world.run_phases();
     world.finish(began)

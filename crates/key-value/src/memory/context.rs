@@ -3,7 +3,6 @@
 use std::collections::BTreeMap;
 
 use groupcache_cluster::settings::Eviction;
-use groupcache_cluster::simulation::{Rule, is_off};
 use groupcache_ring::hash::xxh64;
 use groupcache_store::cache::ManualCache;
 use groupcache_store::value::Key;
@@ -42,7 +41,7 @@ impl<'a> Context<'a> {
     /// E3: true if a command has read the key, and may still write a value that depends on it.
     pub(super) fn is_pinned(&self, key: &[u8]) -> bool {
         let is_current = self.current.is_some_and(|current| current.as_bytes() == key);
-        (is_current || self.key_queues.is_pinned(key)) && !is_off(Rule::PinWhileDeciding)
+        is_current || self.key_queues.is_pinned(key)
     }
 
     /// Records uses at other nodes.

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_cluster::simulation::LendingRule;
+use groupcache_cluster::simulation::ExtraRule;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
@@ -117,7 +117,7 @@ impl HolderTable {
             let mut records = directory.take(hash, room);
             let taken = records.len().min(room);
             room -= taken;
-            if !LendingRule::KeepRecords.is_off() {
+            if !ExtraRule::KeepRecords.is_off() {
                 records.extend(self.unacknowledged.range(hash.records()).map(|(record, _)| record));
             }
             if records.is_empty() {

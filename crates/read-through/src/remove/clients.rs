@@ -7,7 +7,7 @@ use futures::future::{join, join_all};
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::failure::{NodeFailure, RemoveError};
 use groupcache_cluster::peer::{ClientCopies, PurgeRequest};
-use groupcache_cluster::simulation::LendingRule;
+use groupcache_cluster::simulation::ExtraRule;
 use groupcache_ring::Member;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -43,7 +43,7 @@ impl PendingClients {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        (self.local.is_empty() && self.remote.is_empty()) || LendingRule::AwaitHolders.is_off()
+        (self.local.is_empty() && self.remote.is_empty()) || ExtraRule::AwaitHolders.is_off()
     }
 
     /// Waits until all have acknowledged or lost their leases, and at most until the Remove's deadline.
