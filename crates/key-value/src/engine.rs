@@ -509,7 +509,13 @@ impl Engine {
         Some(item)
     }
 
-    /// Replaces or drops an entry on this node only, outside the protocol.
+    /// Stores an entry on this node only, outside the protocol. False if the group is full and forbids eviction.
+    #[must_use]
+    pub fn store_here(&self, key: &Key, item: Item) -> bool {
+        self.node.replica.write_here(key, Some(item))
+    }
+
+    /// Replaces or drops an entry on this node only, outside the protocol, if that fits.
     pub fn write_here(&self, key: &Key, item: Option<Item>) {
         self.node.replica.write_here(key, item);
     }

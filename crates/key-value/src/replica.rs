@@ -13,6 +13,7 @@ use groupcache_cluster::leases::Leases;
 use groupcache_cluster::settings::{Eviction, Settings};
 use groupcache_cluster::simulation::watch;
 use groupcache_cluster::stats::Stats;
+use groupcache_store::cache::ManualCache;
 use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
 use parking_lot::{Mutex, MutexGuard};
@@ -293,12 +294,21 @@ impl Replica {
         self.state.lock().in_doubt.remove(key);
     }
 
-    /// Replaces or drops an entry outside the protocol.
-    pub(crate) fn write_here(&self, key: &Key, item: Option<Item>) {
+    /// Replaces or drops an entry outside the protocol. False if the group is full and forbids eviction.
+    pub(crate) fn write_here(&self, key: &Key, item: Option<Item>) -> bool {
         let mut state = self.state.lock();
+        if let Some(item) = &item {
+            let size = ManualCache::entry_size(key.as_bytes().len(), item.metadata.len(), item.value_bytes());
+            let fits =
+                self.with_memory(&mut state, |memory, context| memory.admits_local(context, key, size));
+            if fits == Some(false) {
+                return false;
+            }
+        }
         self.table.write(key, item, self.now());
         self.with_memory(&mut state, MemoryManager::settle);
         self.table.announce(Some(key));
+        true
     }
 
     /// Drops all entries outside the protocol.

@@ -60,8 +60,7 @@ pub(crate) fn store_item(
     if *purges != purge {
         return Err(TooManyChanges);
     }
-    group.engine.write_here(key, Some(item.clone()));
-    Ok(true)
+    Ok(group.engine.store_here(key, item.clone()))
 }
 
 /// Drops a key, and stores the value if this node owns the key. Returns whether it did.
@@ -70,11 +69,10 @@ pub(crate) fn set_here(group: &KeyValue, key: &Key, value: Bytes, ttl: Option<Du
     let settings = group.settings();
     let now = group.leases.clock().now();
     let owns = group.view().is_some_and(|view| !matches!(view.owner(key.as_bytes()), Some(Place::Peer(_))));
-    let stores = owns && value.len() <= settings.max_value_bytes;
-    if stores {
-        let expires = expiry_time(now, [settings.ttl, ttl, None], 0);
-        let entry = Entry { outcome: Outcome::Value(value), loaded: now, expires, source_version: None };
-        group.engine.write_here(key, Some(entry.into()));
+    if !owns || value.len() > settings.max_value_bytes {
+        return false;
     }
-    stores
+    let expires = expiry_time(now, [settings.ttl, ttl, None], 0);
+    let entry = Entry { outcome: Outcome::Value(value), loaded: now, expires, source_version: None };
+    group.engine.store_here(key, entry.into())
 }

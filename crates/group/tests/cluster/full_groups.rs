@@ -234,6 +234,16 @@ async fn a_full_group_serves_the_keys_that_a_frozen_node_does_not_hold() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn local_writes_do_not_exceed_the_limit_of_a_group_that_forbids_eviction() {
+    let cluster = Cluster::key_value_cluster(1, small(owned(1))).await;
+    forbid_eviction(&cluster);
+    let mut stored = named("page", 0..1_000);
+    stored.retain(|key| cluster.group(0).set_here(key, Bytes::from_static(&PAGE), None));
+    assert!((LIMIT - 2_500..=LIMIT).contains(&most_bytes(&cluster)), "{}", most_bytes(&cluster));
+    assert_eq!(cluster.entries(), [stored.len() as u64]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn a_group_that_forbids_eviction_refuses_only_growth() {
     for settings in all_modes() {
         let cluster = Cluster::key_value_cluster(3, settings.clone()).await;

@@ -61,6 +61,7 @@ impl Evictions {
 
     /// Starts evictions until they cover the shortfall, or has tried `steps` victims. Returns how many it has tried.
     pub(super) fn start(&mut self, context: &mut Context<'_>, shortfall: Size, steps: usize) -> usize {
+        self.forget_finished();
         let in_flight = self.in_flight(context);
         let steps = steps.min(MAX_IN_FLIGHT.saturating_sub(in_flight.entries as usize));
         let mut missing = shortfall - in_flight;
@@ -119,20 +120,21 @@ impl Evictions {
         }
     }
 
-    /// What the evictions in flight will free. Those that wait for a failed node do not count.
-    pub(super) fn in_flight(&mut self, context: &Context<'_>) -> Size {
-        let mut size = Size::ZERO;
-        for (at, node) in self.in_flight.iter_mut().enumerate() {
+    /// Forgets the deletes that have committed or failed.
+    pub(super) fn forget_finished(&mut self) {
+        for node in &mut self.in_flight {
             while let Some((_, freed)) =
                 node.deletes.pop_front_if(|(commit, _)| commit.try_recv() != Err(TryRecvError::Empty))
             {
                 node.size -= freed;
             }
-            if !context.log.stream(at).is_failing() {
-                size += node.size;
-            }
         }
-        size
+    }
+
+    /// What the evictions in flight will free. Those that wait for a failed node do not count.
+    fn in_flight(&self, context: &Context<'_>) -> Size {
+        let nodes = self.in_flight.iter().enumerate();
+        nodes.filter(|(at, _)| !context.log.stream(*at).is_failing()).map(|(_, node)| node.size).sum()
     }
 
     fn nominate(&mut self, context: &mut Context<'_>, nominations: BTreeMap<usize, Nomination>) {

@@ -108,6 +108,12 @@ impl MemoryManager {
         self.reserve(context, &needs, arrival).map(|()| growth)
     }
 
+    /// Whether an entry may be written on this node only, outside the protocol. Such a write cannot wait for memory.
+    pub(crate) fn admits_local(&mut self, context: &mut Context<'_>, key: &Key, size: Size) -> bool {
+        let growth = size - context.cache().size_of(key.as_bytes(), context.now).unwrap_or_default();
+        context.may_evict() || self.reserve(context, &[(self.me, growth)], self.requests()).is_ok()
+    }
+
     /// Reserves memory for the key's entry at the nodes that become its replicas, and sends it to them.
     pub(crate) fn transfer(
         &mut self,
@@ -218,7 +224,7 @@ impl MemoryManager {
             }
         }
         self.evictions.resume();
-        self.evictions.in_flight(context);
+        self.evictions.forget_finished();
         self.settle(context);
     }
 
