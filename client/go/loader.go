@@ -153,13 +153,17 @@ func metadataOf[V any](loaded Loaded[V]) (*cachepb.GetterResult, error) {
 	if loaded.SourceVersion != 0 {
 		result.SourceVersion = new(loaded.SourceVersion)
 	}
-	// Without all of its tags, a cached value could not be removed.
-	if loaded.TTL < 0 || len(loaded.Tags) > maxTags || len(strings.Join(loaded.Tags, "")) > maxTagBytes {
+	if loaded.TTL < 0 {
 		result.TtlMs = new(uint64(0))
-		return result, nil
+	} else {
+		result.TtlMs = ttlMillis(loaded.TTL)
 	}
-	result.TtlMs = ttlMillis(loaded.TTL)
+	// Even a result that is not cached needs its tags: a caller that came after their removal must not get it.
 	result.Tags = slices.Clone(loaded.Tags)
+	if len(loaded.Tags) > maxTags || len(strings.Join(loaded.Tags, "")) > maxTagBytes {
+		// Still over the limit, so that the node knows that it lacks some of them.
+		result.Tags = []string{strings.Repeat("x", maxTagBytes+1)}
+	}
 	return result, nil
 }
 

@@ -66,6 +66,7 @@ func runContract(t *testing.T, client *groupcache.Client, source *source) {
 	run("invalid calls are rejected", testInvalidCalls)
 	run("no Get after an invalidation returns an earlier load", testInvalidation)
 	run("a getter decides what is cached", testGetterResults)
+	run("a removal by tag holds during a load that is not cached", testRemovalDuringUncachedLoad)
 	run("a getter fails only its own load", testGetterFailures)
 	run("a getter whose caller has left is replaced", testGetterHandover)
 	run("a getter runs once and is not starved by its waiters", testGetterHerd)

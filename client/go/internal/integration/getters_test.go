@@ -64,6 +64,28 @@ func testGetterResults(t *testing.T, ctx context.Context, b backend) {
 	call(b.rows.GetOrLoad(ctx, "row", nil)).fails(t, groupcache.ErrInvalidArgument)
 }
 
+// Even a result that is not cached is shared, so the node needs its tags.
+func testRemovalDuringUncachedLoad(t *testing.T, ctx context.Context, b backend) {
+	for key, old := range map[string]loaded{
+		"removed, negative TTL": {Value: "old", TTL: -1, Tags: []string{"changed"}},
+		"removed, many tags":    {Value: "old", Tags: append(numbered("tag", 2_000), "changed")},
+	} {
+		running := make(chan struct{}, 2)
+		finish := make(chan struct{})
+		first := b.join(t, ctx, key, func(context.Context, string) (loaded, error) {
+			running <- struct{}{}
+			<-finish
+			return old, nil
+		})
+		<-running
+		is(t, b.rows.RemoveTags(ctx, "changed"), nil)
+		second := b.join(t, ctx, key, returning(loaded{Value: "new"}, nil))
+		close(finish)
+		(<-first).succeeds(t)
+		(<-second).returns(t, "new")
+	}
+}
+
 func testGetterFailures(t *testing.T, ctx context.Context, b backend) {
 	retries := b.client.Stats().Retries
 	for cause, getter := range map[string]groupcache.Getter[string]{
