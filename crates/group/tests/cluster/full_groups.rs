@@ -137,6 +137,8 @@ async fn new_entries_outlast_older_idle_ones_whichever_primary_has_them() {
     let old = cluster.keys_owned_by(&[0, 1], 200);
     set_pages(&cluster, &old).await;
     assert_eq!(missing(&cluster, 0, &old).await, 0);
+    // That read was a use. Without a pause, the entries would be as recent as the first new ones.
+    sleep(Duration::from_secs(3)).await;
     let new = cluster.keys_owned_by(&[2, 1], 150);
     for some in new.chunks(10) {
         set_pages(&cluster, some).await;
