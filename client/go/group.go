@@ -202,8 +202,9 @@ func (g *Group[V]) fetch(ctx context.Context, key string, getter Getter[V]) (V, 
 	options := g.readOptions(l)
 	result, failure := g.client.transport.Get(ctx, &options, key)
 	if options.HasFallback && failure.NoNodeCanServe() {
-		result = l.loadDirectly(ctx, []string{key})[0]
-		failure = transport.FromMessage(result.Failure)
+		outcome := g.loadDirectly(ctx, l, []string{key})[0]
+		result = outcome.Result
+		failure = outcome.Failure
 	}
 	value, err := g.finishRead(&result, errorOf(failure))
 	return value, result, l.withCause(key, err)
@@ -225,12 +226,14 @@ func (g *Group[V]) fetchMany(ctx context.Context, keys []string, l *loader[V]) [
 		}
 	}
 	if len(unserved) > 0 {
-		for i, result := range l.loadDirectly(ctx, unserved) {
-			failure := transport.FromMessage(result.Failure)
-			outcomes = append(outcomes, transport.KeyResult{Key: unserved[i], Result: result, Failure: failure})
-		}
+		outcomes = append(outcomes, g.loadDirectly(ctx, l, unserved)...)
 	}
 	return outcomes
+}
+
+func (g *Group[V]) loadDirectly(ctx context.Context, l *loader[V], keys []string) []transport.KeyResult {
+	g.counters.fallbacks.Add(uint64(len(keys)))
+	return g.client.transport.LoadDirectly(ctx, l, keys)
 }
 
 func (g *Group[V]) readOptions(l *loader[V]) transport.ReadOptions {

@@ -111,6 +111,25 @@ func TestAFallbackLeavesTheGetterTimeToRun(t *testing.T) {
 	}
 }
 
+func TestAFallbackDoesNotWaitForAHungGetter(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fake, group := nearGroup(t, 1<<20)
+		fake.SetUnavailable(true)
+		release := make(chan struct{})
+		defer close(release)
+		_, err := group.WithFallback().GetOrLoad(t.Context(), "k", func(ctx context.Context, key string) (groupcache.Loaded[[]byte], error) {
+			select {
+			case <-release:
+			case <-time.After(time.Minute):
+			}
+			return echo(ctx, key)
+		})
+		if !errors.Is(err, context.DeadlineExceeded) {
+			t.Errorf("got %v", err)
+		}
+	})
+}
+
 func TestAFallbackReportsEachKeyAndHidesNoMistake(t *testing.T) {
 	fake, group := nearGroup(t, 1<<20)
 	misspelled := groupcache.NewGroup(fake.Client(), "h", groupcache.Bytes()).WithFallback()

@@ -14,7 +14,6 @@ import (
 	"sync"
 
 	"groupcache.example/client/go/internal/cachepb"
-	"groupcache.example/client/go/internal/wire"
 )
 
 // The limits of nodes. Far above them, a result would not fit into a message, which would fail the whole stream.
@@ -60,18 +59,6 @@ func (l *loader[V]) Load(ctx context.Context, keys []string, report func([]*cach
 		loaded, err := get(ctx, key)
 		results = append(results, l.convert(key, loaded, err))
 	}
-}
-
-// loadDirectly returns what a node would have answered.
-func (l *loader[V]) loadDirectly(ctx context.Context, keys []string) []wire.Result {
-	l.counters.fallbacks.Add(uint64(len(keys)))
-	var answers []wire.Result
-	l.Load(ctx, keys, func(results []*cachepb.GetterResult) {
-		for _, result := range results {
-			answers = append(answers, wire.FromGetter(result))
-		}
-	})
-	return answers
 }
 
 // withCause adds the getter's own error to that of a read. l may be nil.

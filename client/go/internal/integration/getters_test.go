@@ -78,7 +78,7 @@ func testRemovalDuringUncachedLoad(t *testing.T, ctx context.Context, b backend)
 			return old, nil
 		})
 		<-running
-		is(t, b.rows.RemoveTags(ctx, "changed"), nil)
+		ok(t, b.rows.RemoveTags(ctx, "changed"))
 		second := b.join(t, ctx, key, returning(loaded{Value: "new"}, nil))
 		close(finish)
 		(<-first).succeeds(t)

@@ -4,6 +4,7 @@ package transport
 
 import (
 	"context"
+	"slices"
 	"sync"
 	"time"
 
@@ -42,7 +43,9 @@ type loads struct {
 	mu        sync.Mutex
 	byAttempt map[uint64]*load
 	results   []*cachepb.GetterResult
-	used      bool
+	// Those that are sent in parts, so that small ones do not wait for them.
+	large []*cachepb.GetterResult
+	used  bool
 }
 
 // start runs the getter of a pending call, or declines the request if c is nil.
@@ -139,16 +142,25 @@ func (l *loads) fill(request *wire.Request) (more bool) {
 		result := l.results[0]
 		l.results[0] = nil
 		l.results = l.results[1:]
+		if len(result.GetValue()) > partBytes {
+			l.large = append(l.large, result)
+		} else {
+			request.AddResult(result)
+		}
+	}
+	// One after the other: the node holds all incomplete values in memory, and fails those that do not fit.
+	for len(l.large) > 0 && request.Len() < requestBytes {
+		result := l.large[0]
 		if value := result.GetValue(); len(value) > partBytes {
-			// The rest goes last, so that small values do not wait for it.
 			result.Outcome = &cachepb.GetterResult_Value{Value: value[partBytes:]}
-			l.results = append(l.results, result)
 			result = &cachepb.GetterResult{AttemptId: result.AttemptId}
 			result.Outcome = &cachepb.GetterResult_Part{Part: value[:partBytes]}
+		} else {
+			l.large = slices.Delete(l.large, 0, 1)
 		}
 		request.AddResult(result)
 	}
-	return len(l.results) > 0
+	return len(l.results) > 0 || len(l.large) > 0
 }
 
 func declined() *cachepb.GetterResult {

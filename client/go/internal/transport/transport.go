@@ -147,6 +147,27 @@ func (t *Transport) get(ctx context.Context, deadline time.Time, options *ReadOp
 	return outcome.result, failure
 }
 
+// LoadDirectly runs a getter without the cluster, and returns what a node would have answered.
+func (t *Transport) LoadDirectly(ctx context.Context, getter Getter, keys []string) []KeyResult {
+	ctx, cancel := context.WithDeadline(ctx, deadlineOf(ctx, t.pool.config.ReadTimeout))
+	defer cancel()
+	done := make(chan []*cachepb.GetterResult, 1)
+	go getter.Load(ctx, keys, func(results []*cachepb.GetterResult) { done <- results })
+	outcomes := make([]KeyResult, len(keys))
+	select {
+	case results := <-done:
+		for i, key := range keys {
+			result := wire.FromGetter(results[i])
+			outcomes[i] = KeyResult{Key: key, Result: result, Failure: FromMessage(result.Failure)}
+		}
+	case <-ctx.Done():
+		for i, key := range keys {
+			outcomes[i] = KeyResult{Key: key, Failure: interrupted(ctx.Err())}
+		}
+	}
+	return outcomes
+}
+
 // Write calls an idempotent method at the owner of key, or at any node if key is empty.
 func (t *Transport) Write(ctx context.Context, method, key string, request proto.Message) *Failure {
 	return t.write(ctx, method, key, request, &emptypb.Empty{}, (*Failure).unavailable)
