@@ -21,6 +21,7 @@ use groupcache_node::data::hits::CachedKeys;
 use groupcache_node::redis::RedisServer;
 use groupcache_node::redis::database::DatabaseGroups;
 use groupcache_ports::accepting::{Accepted, Acceptor, Opening};
+use groupcache_ports::connection_budget::ConnectionBudget;
 use groupcache_ports::listener::{self, Limits, PortShutdown};
 use groupcache_ports::metrics::ConnectionMetrics;
 use groupcache_ports::outgoing::Outgoing;
@@ -93,7 +94,7 @@ impl Protocol {
 struct One(Option<DuplexStream>);
 
 impl Acceptor for One {
-    fn accept(&mut self) -> BoxFuture<'_, io::Result<Opening>> {
+    fn accept(&mut self, _: ConnectionBudget) -> BoxFuture<'_, io::Result<Opening>> {
         let Some(stream) = self.0.take() else { return Box::pin(pending()) };
         let accepted = Accepted { io: Box::new(stream), caller: None };
         Box::pin(ready(Ok(Box::pin(ready(Ok(accepted))) as Opening)))

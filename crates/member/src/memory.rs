@@ -101,6 +101,12 @@ impl Memory {
         (connections / 4).min(self.limit / 16)
     }
 
+    /// Whether this limit is more than half of the container's, which then has no room for unbounded socket buffers.
+    #[must_use]
+    pub fn fills_container(&self) -> bool {
+        cgroup_limit().is_some_and(|container| self.limit > container / 2)
+    }
+
     fn of(
         configured: Option<u64>,
         container: Option<u64>,

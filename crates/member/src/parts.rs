@@ -132,6 +132,9 @@ pub(crate) fn build(
     groups.roles().set_machine(&config.machine);
     let outgoing = Outgoing::new(config.memory.in_flight_share());
     let connections = outgoing.connections().clone();
+    if config.memory.fills_container() {
+        connections.cover_sockets();
+    }
     background.spawn(pool_loan::adjust_forever(Arc::clone(groups.pool()), connections.clone()));
     let install =
         installer(Arc::clone(&groups), Arc::clone(&peers), Arc::clone(&program), config.memory, connections);

@@ -8,6 +8,7 @@ use groupcache_tls::identity::Identity;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 
+use crate::connection_budget::ConnectionBudget;
 use crate::io::BoxedIo;
 
 /// Idle time before the first TCP keepalive probe.
@@ -38,11 +39,11 @@ pub type Opening = BoxFuture<'static, io::Result<Accepted>>;
 /// Accepts the connections of one port.
 pub trait Acceptor: Send + 'static {
     /// Waits for the next connection. This must not wait for data from the client, and dropping the future must not
-    /// lose a connection.
+    /// lose a connection. Its send buffer may count against `budget`.
     ///
     /// # Errors
     /// If no connection can be accepted now; the caller may try again.
-    fn accept(&mut self) -> BoxFuture<'_, io::Result<Opening>>;
+    fn accept(&mut self, budget: ConnectionBudget) -> BoxFuture<'_, io::Result<Opening>>;
 
     /// The memory that the transport adds to each connection.
     fn transport_bytes(&self) -> usize {
@@ -51,20 +52,29 @@ pub trait Acceptor: Send + 'static {
 }
 
 impl Acceptor for TcpListener {
-    fn accept(&mut self) -> BoxFuture<'_, io::Result<Opening>> {
+    fn accept(&mut self, budget: ConnectionBudget) -> BoxFuture<'_, io::Result<Opening>> {
         Box::pin(async {
             let (stream, _) = TcpListener::accept(self).await?;
-            Ok(accepted_tcp(stream))
+            Ok(accepted_tcp(stream, budget))
         })
     }
 }
 
 /// A TCP connection that needs no handshake.
-pub fn accepted_tcp(stream: TcpStream) -> Opening {
+#[cfg_attr(not(target_os = "linux"), allow(unused_variables, clippy::needless_pass_by_value))]
+pub fn accepted_tcp(stream: TcpStream, budget: ConnectionBudget) -> Opening {
     if let Err(error) = tune(&stream) {
         tracing::debug!(%error, "a connection's socket could not be tuned");
     }
-    Box::pin(std::future::ready(Ok(Accepted { io: Box::new(stream), caller: None })))
+    #[cfg(target_os = "linux")]
+    if budget.covers_sockets() {
+        return without_handshake(Box::new(crate::send_buffer::BoundedSocket::new(stream, budget)));
+    }
+    without_handshake(Box::new(stream))
+}
+
+fn without_handshake(io: BoxedIo) -> Opening {
+    Box::pin(std::future::ready(Ok(Accepted { io, caller: None })))
 }
 
 fn tune(stream: &TcpStream) -> io::Result<()> {

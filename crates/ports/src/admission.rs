@@ -110,7 +110,7 @@ impl Admission {
             let accepted = tokio::select! {
                 biased;
                 () = end.close.cancelled() => break,
-                accepted = acceptor.accept() => accepted,
+                accepted = acceptor.accept(self.budget.clone()) => accepted,
             };
             match accepted {
                 Ok(opening) => start(opening),
@@ -121,7 +121,7 @@ impl Admission {
             }
         }
         // Serve the connections already in the backlog, which the kernel would reset when the port closes.
-        while let Some(Ok(opening)) = acceptor.accept().now_or_never() {
+        while let Some(Ok(opening)) = acceptor.accept(self.budget.clone()).now_or_never() {
             start(opening);
         }
         drop(acceptor);

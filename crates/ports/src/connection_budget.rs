@@ -3,7 +3,7 @@
 //! Nothing queues for it. As it fills, optional uses stop first, then new clients are refused, and then new calls.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
 
@@ -15,6 +15,9 @@ const PEER_OVERDRAFT_DIVISOR: usize = 8;
 
 /// Empty buffers may take 1/8 of the budget.
 const SPARE_DIVISOR: usize = 8;
+
+/// Send buffers leave 1/8 of the budget free.
+const SOCKET_RESERVE_DIVISOR: usize = 8;
 
 /// Connections ask for a loan when they leave less than 1/4 of the budget's own memory to calls.
 const HEADROOM_DIVISOR: usize = 4;
@@ -33,6 +36,8 @@ pub enum Purpose {
     Call,
     /// Encoded responses that have no send permit.
     Output,
+    /// Responses that wait in the kernel for slow clients. If there is no memory, they wait with their permits instead.
+    Socket,
     /// Empty buffers that are kept for reuse. They are freed within a second, so they do not count against other uses.
     Spare,
 }
@@ -49,6 +54,8 @@ struct Counters {
     connections: AtomicUsize,
     calls: AtomicUsize,
     output: AtomicUsize,
+    sockets: AtomicUsize,
+    covers_sockets: AtomicBool,
     spare: AtomicUsize,
     shortage: Notify,
     loan_needed: Notify,
@@ -67,6 +74,17 @@ impl ConnectionBudget {
         if self.is_low() {
             self.0.shortage.notify_waiters();
         }
+    }
+
+    /// Makes the kernel's send buffers of new connections count. Slow clients then get fewer large values at a time.
+    pub fn cover_sockets(&self) {
+        self.0.covers_sockets.store(true, Ordering::Relaxed);
+    }
+
+    /// Whether send buffers count.
+    #[must_use]
+    pub fn covers_sockets(&self) -> bool {
+        self.0.covers_sockets.load(Ordering::Relaxed)
     }
 
     /// The limit in bytes, with the loan.
@@ -98,7 +116,10 @@ impl ConnectionBudget {
     /// The bytes that count against the limit.
     #[must_use]
     pub fn taken(&self) -> usize {
-        self.used_for(Purpose::Client) + self.used_for(Purpose::Call) + self.used_for(Purpose::Output)
+        self.used_for(Purpose::Client)
+            + self.used_for(Purpose::Call)
+            + self.used_for(Purpose::Output)
+            + self.used_for(Purpose::Socket)
     }
 
     /// A charge of no bytes yet.
@@ -154,6 +175,7 @@ impl ConnectionBudget {
             Purpose::Client | Purpose::Peer => &self.0.connections,
             Purpose::Call => &self.0.calls,
             Purpose::Output => &self.0.output,
+            Purpose::Socket => &self.0.sockets,
             Purpose::Spare => &self.0.spare,
         }
     }
@@ -164,6 +186,7 @@ impl ConnectionBudget {
             Purpose::Client => self.is_low(),
             Purpose::Peer => self.taken() > limit.saturating_add(limit / PEER_OVERDRAFT_DIVISOR),
             Purpose::Call | Purpose::Output => self.taken() > limit,
+            Purpose::Socket => self.free() < limit / SOCKET_RESERVE_DIVISOR,
             Purpose::Spare => self.taken() > limit / 2 || self.used_for(purpose) > limit / SPARE_DIVISOR,
         }
     }
@@ -222,7 +245,7 @@ impl Charge {
             return true;
         }
         self.resize(before);
-        if self.purpose != Purpose::Spare {
+        if !matches!(self.purpose, Purpose::Socket | Purpose::Spare) {
             self.budget.0.shortage.notify_waiters();
         }
         false

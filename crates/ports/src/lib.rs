@@ -4,7 +4,7 @@
 //!
 //! * [`port`]: an open port. [`listener`]: runs its connections and bounds the cost of hostile ones.
 //! * [`admission`]: accepts connections within the [`connection_budget`]. [`refusal`]: what the others are told.
-//! * [`spare_buffers`]: makes idle connections free their buffers.
+//! * [`spare_buffers`]: makes idle connections free their buffers. `send_buffer`: bounds the kernel's.
 //! * [`accepting`], [`dialing`] and [`io`]: the transport abstraction over TCP, TLS and simulated networks.
 //! * [`secured`]: mutual TLS on the cluster port.
 //! * [`shared_port`]: a cluster port that is shared with an application.
@@ -40,6 +40,8 @@ pub mod port;
 mod preface;
 pub mod refusal;
 pub mod secured;
+#[cfg(target_os = "linux")]
+mod send_buffer;
 pub mod serving;
 pub mod shared_port;
 pub mod spare_buffers;

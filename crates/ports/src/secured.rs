@@ -7,6 +7,7 @@ use groupcache_tls::handshake::{accept, connect};
 use groupcache_tls::reloader::Reloader;
 
 use crate::accepting::{Accepted, Acceptor, Opening, TLS_BYTES};
+use crate::connection_budget::ConnectionBudget;
 use crate::dialing::Dialer;
 use crate::io::BoxedIo;
 
@@ -25,9 +26,9 @@ struct Secured<A> {
 }
 
 impl<A: Acceptor> Acceptor for Secured<A> {
-    fn accept(&mut self) -> BoxFuture<'_, io::Result<Opening>> {
+    fn accept(&mut self, budget: ConnectionBudget) -> BoxFuture<'_, io::Result<Opening>> {
         Box::pin(async {
-            let opening = self.tcp.accept().await?;
+            let opening = self.tcp.accept(budget).await?;
             let reloader = self.reloader.clone();
             let secured = async move {
                 let io = opening.await?.io;

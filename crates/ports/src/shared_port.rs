@@ -15,6 +15,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::accepting::{Acceptor, Opening, accepted_tcp};
+use crate::connection_budget::ConnectionBudget;
 
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
@@ -117,10 +118,10 @@ async fn is_member(stream: &TcpStream, cluster: &str) -> Option<bool> {
 }
 
 impl Acceptor for MembersPort {
-    fn accept(&mut self) -> BoxFuture<'_, io::Result<Opening>> {
+    fn accept(&mut self, budget: ConnectionBudget) -> BoxFuture<'_, io::Result<Opening>> {
         Box::pin(async {
             match self.connections.recv().await {
-                Some((stream, _)) => Ok(accepted_tcp(stream)),
+                Some((stream, _)) => Ok(accepted_tcp(stream, budget)),
                 None => std::future::pending().await,
             }
         })

@@ -155,6 +155,27 @@ impl LimitedNode {
         self.survived("paused streams", Ok(()))
     }
 
+    /// Asks for as many large values as the limit holds, and reads none. What the kernel keeps of them must fit beside
+    /// the process. cgroup v2 enforces that, but v1 does not.
+    fn serve_unread_values(&mut self) -> Result<()> {
+        self.wait_until_recovered()?;
+        let port = self.node().addresses()[0];
+        let response = http::send("GET", port, "/v1/groups/g/keys/1000000-large")?;
+        ensure!(response.status == 200, "{}", response.status);
+        let crowd =
+            Crowd { name: "unread values", port, clients: 256, bytes: http_get("1000000-large").into() };
+        let _clients = self.survived(crowd.name, crowd.connect(crowd.clients))?;
+        let mut last = 0;
+        wait::until("the send buffers to stop growing", TIMEOUT, || {
+            let now = send_buffer_bytes(port)? >> 20;
+            ensure!(now <= std::mem::replace(&mut last, now) && now > 0, "{now} MiB");
+            Ok(())
+        })?;
+        let process = self.mebibytes("RssAnon:")?;
+        ensure!(process + last < LIMIT_MIB, "{process} MiB in the process, and {last} MiB in send buffers");
+        Ok(())
+    }
+
     /// Connects, and waits for one value.
     fn connect_grpc(&self, request: &[u8]) -> Result<TcpStream> {
         let mut stream = TcpStream::connect(self.node().addresses()[0])?;
@@ -313,6 +334,21 @@ fn connect_eagerly(port: SocketAddr) -> io::Result<TcpStream> {
     }
 }
 
+/// What the kernel holds for the clients of a port.
+fn send_buffer_bytes(port: SocketAddr) -> Result<u64> {
+    let suffix = format!(":{:04X}", port.port());
+    let mut bytes = 0;
+    for line in fs::read_to_string("/proc/net/tcp")?.lines() {
+        if let [_, local, _, _, queues, ..] = line.split_whitespace().collect::<Vec<_>>()[..]
+            && local.ends_with(&suffix)
+            && let Some((send_queue, _)) = queues.split_once(':')
+        {
+            bytes += u64::from_str_radix(send_queue, 16)?;
+        }
+    }
+    Ok(bytes)
+}
+
 fn http_get(key: &str) -> String {
     format!("GET /v1/groups/g/keys/{key} HTTP/1.1\r\nhost: node\r\n\r\n")
 }
@@ -325,6 +361,7 @@ fn a_full_node_is_not_killed_at_its_memory_limit() {
     node.turn_over(400_000).unwrap();
     node.overwrite_without_page_faults().unwrap();
     node.serve_idle_pools().unwrap();
+    node.serve_unread_values().unwrap();
     node.serve_paused_streams().unwrap();
     drop(node);
 

@@ -5,6 +5,7 @@ use std::io;
 use anyhow::Context;
 use futures::future::BoxFuture;
 use groupcache_ports::accepting::{Accepted, Acceptor, Opening, TLS_BYTES};
+use groupcache_ports::connection_budget::ConnectionBudget;
 use groupcache_tls::reloader::{Reloader, Renewable};
 use groupcache_tls::server_certificate::{ServerCertificate, accept};
 use tokio::net::TcpListener;
@@ -25,9 +26,9 @@ struct Encrypted {
 }
 
 impl Acceptor for Encrypted {
-    fn accept(&mut self) -> BoxFuture<'_, io::Result<Opening>> {
+    fn accept(&mut self, budget: ConnectionBudget) -> BoxFuture<'_, io::Result<Opening>> {
         Box::pin(async {
-            let opening = Acceptor::accept(&mut self.tcp).await?;
+            let opening = Acceptor::accept(&mut self.tcp, budget).await?;
             let reloader = self.reloader.clone();
             let encrypted = async move {
                 match accept(&reloader, opening.await?.io).await {

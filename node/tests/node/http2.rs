@@ -14,6 +14,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use groupcache_ports::accepting::{Accepted, Acceptor, Opening};
+use groupcache_ports::connection_budget::ConnectionBudget;
 use groupcache_ports::serving::Endpoints;
 use groupcache_proto::cache::GetResponse;
 use groupcache_proto::cache::get_response::Outcome;
@@ -112,7 +113,7 @@ impl AsyncWrite for Counted {
 struct One(Option<Counted>);
 
 impl Acceptor for One {
-    fn accept(&mut self) -> BoxFuture<'_, io::Result<Opening>> {
+    fn accept(&mut self, _: ConnectionBudget) -> BoxFuture<'_, io::Result<Opening>> {
         let Some(stream) = self.0.take() else { return Box::pin(std::future::pending()) };
         let accepted = Accepted { io: Box::new(stream), caller: None };
         Box::pin(std::future::ready(Ok(Box::pin(std::future::ready(Ok(accepted))) as Opening)))
