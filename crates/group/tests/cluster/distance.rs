@@ -279,3 +279,23 @@ async fn a_program_on_one_key_has_the_throughput_of_an_addition() {
     assert!(additions > 220 && programs > 220, "{additions} additions, {programs} programs");
     assert_eq!(cluster.increment(0, &key).await, Ok(additions + programs + 1));
 }
+
+/// Catches: a Get that finds a key expired, although an update that has read it in time is about to renew it.
+#[tokio::test(start_paused = true)]
+async fn a_key_does_not_expire_between_the_read_and_the_write_of_an_update() {
+    let cluster = Cluster::key_value_cluster(3, owned(1)).await;
+    let key = cluster.key_owned_by(&[1]);
+    let value = Bytes::from("holder");
+    store(&cluster, 1, &key, &value, Some(FAR)).await;
+    cluster.network.wire.set(FAR, FAST);
+    let origin = cluster.group(0);
+    let renew =
+        |present: Option<&Entry>| (Update::Store(value.clone(), Expiry::After(MINUTE)), present.is_some());
+    let read = async {
+        sleep(FAR * 5 / 4).await;
+        cluster.value(1, &key).await
+    };
+    let (was_present, read) = futures::join!(origin.update(key.clone(), renew, default_deadline()), read);
+    assert_eq!(was_present, Ok(true));
+    assert_eq!(read, Some(value));
+}

@@ -150,10 +150,12 @@ impl QueuePlace<'_> {
     pub(crate) fn try_read(&self) -> Attempt<Latest> {
         let mut state = self.replica.state.lock();
         let now = self.replica.now();
-        state.key_queues.pin(self.hash);
-        readiness(self.replica, &mut state, self.job, self.hash, now).map(|()| Latest {
-            draft: state.log.as_ref().and_then(|log| log.latest(self.job.key, now)),
-            primary: state.agreement.instance(),
+        readiness(self.replica, &mut state, self.job, self.hash, now).map(|()| {
+            let draft = state.log.as_ref().and_then(|log| log.latest(self.job.key, now));
+            if draft.is_some() {
+                state.key_queues.pin(self.hash);
+            }
+            Latest { draft, primary: state.agreement.instance() }
         })
     }
 

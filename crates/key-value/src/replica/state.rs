@@ -84,7 +84,9 @@ impl ReplicaState {
         // A missing entry proves nothing while a write is pending: it may be an in-doubt write that the failed primary
         // had committed, and that callers have seen (O6).
         let is_pending = self.log.as_ref().is_none_or(|log| log.is_pending(key.as_bytes()));
-        let is_missing = contents.answers(key.as_bytes()) && !is_pending;
+        // Nor does one that has expired since an update read it, because the update may renew it.
+        let is_pinned = self.key_queues.is_pinned(key.as_bytes());
+        let is_missing = contents.answers(key.as_bytes()) && !is_pending && !is_pinned;
         is_missing.then_some(Found { item: None, source: Source::Main })
     }
 
