@@ -35,9 +35,15 @@ async fn start_small() -> Node {
 #[tokio::test]
 async fn clients_that_do_not_fit_are_refused_in_their_protocol_and_peers_are_not() {
     let node = start_small().await;
-    let (open, error) = fill(&node).await;
+    let (mut open, error) = fill(&node).await;
     // 15/16 of 8 MiB, at 40 KiB each. The last call may not have been released yet.
     assert!((191..=192).contains(&open.len()), "{}: {error:?}", open.len());
+    let last = async {
+        while open.len() < 192 {
+            open.extend(fill(&node).await.0);
+        }
+    };
+    timeout(LIMIT, last).await.expect("the last connection is refused");
     let refusal = send_raw(node.data, b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await;
     assert!(String::from_utf8_lossy(&refusal).contains("memory budget for connections"));
     let mut redis = Vec::new();

@@ -25,7 +25,8 @@ const BEFORE_EXPIRY: Duration = Duration::from_secs(4);
 /// One node, and a client that waits for long.
 async fn start() -> (Cluster, Client) {
     let settings = r#"{"groups":[{"name":"pages","mode":"Replicated","maxBytes":"16Mi"}]}"#.to_owned();
-    let configuration = Configuration { settings, staleness_bound_ms: 2_000, ..Configuration::default() };
+    // Hundreds of callers share the node's thread, and must not cost it its lease.
+    let configuration = Configuration { settings, staleness_bound_ms: 5_000, ..Configuration::default() };
     let cluster = Cluster::start(1, configuration).await;
     let node = &cluster.nodes[0];
     while node.groups().get("pages").unwrap().waiting_for().is_some() {

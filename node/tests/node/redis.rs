@@ -30,6 +30,19 @@ impl Client {
         client
     }
 
+    /// Connects with tracking once the node listens to the writes of key-value groups. If that takes over a second, the
+    /// node answers anyway, and invalidates all keys of that client later.
+    pub(crate) async fn connect_listening(cluster: &Cluster, node: usize) -> Self {
+        for _ in 0..30 {
+            let started = tokio::time::Instant::now();
+            let client = Client::connect_tracking(cluster, node).await;
+            if started.elapsed() < Duration::from_secs(1) {
+                return client;
+            }
+        }
+        panic!("the node does not listen");
+    }
+
     /// Sends a command as a RESP array, which may be longer than an inline command.
     pub(crate) async fn send(&mut self, words: &[&str]) {
         let mut command = format!("*{}\r\n", words.len());

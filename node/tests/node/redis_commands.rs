@@ -390,7 +390,7 @@ async fn info_has_the_figures_that_monitoring_tools_read() {
 #[tokio::test]
 async fn with_noloop_a_client_learns_only_of_the_writes_of_others() {
     let cluster = start_key_value(2).await;
-    let mut client = Client::connect_tracking(&cluster, 0).await;
+    let mut client = Client::connect_listening(&cluster, 0).await;
     let mut other = Client::connect(&cluster, 1).await;
     let invalidation = |key: &str| format!(">2\r\n$10\r\ninvalidate\r\n*1\r\n$10\r\nsessions:{key}\r\n");
     for (options, own, foreign) in [("", "a", "b"), ("BCAST PREFIX sessions:", "c", "d")] {

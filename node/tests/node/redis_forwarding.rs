@@ -100,8 +100,8 @@ async fn commands_reply_alike_at_any_primary_and_leave_a_large_value_where_it_is
 async fn a_client_learns_when_a_key_expires_that_its_script_has_read_at_the_primary() {
     let (cluster, _proxies) = start_with_proxies().await;
     let key = cluster.key_of(1, "k");
-    let mut client = Client::connect_tracking(&cluster, 0).await;
-    client.call(&format!("SET {key} x PX 3000"), "+OK\r\n").await;
+    let mut client = Client::connect_listening(&cluster, 0).await;
+    client.call(&format!("SET {key} x PX 6000"), "+OK\r\n").await;
     // Until then, a read is invalidated because it may have overlapped the write.
     sleep(Duration::from_millis(1200)).await;
     client.call(&format!("EVAL_RO 'return 1' 1 {key}"), ":1\r\n").await;

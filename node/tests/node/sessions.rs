@@ -367,7 +367,9 @@ async fn a_full_backlog_delays_neither_hits_nor_results_nor_deadlines() {
         config.member.memory = Memory::detect(Some(32 << 20), 75);
         config
     };
-    let cluster = Cluster::start_with(1, configuration(&json!({})), small).await;
+    // Thousands of calls share the node's thread, and must not cost it its lease.
+    let configuration = Configuration { staleness_bound_ms: 10_000, ..configuration(&json!({})) };
+    let cluster = Cluster::start_with(1, configuration, small).await;
     let node = &cluster.nodes[0];
     let mut stub = Stub::open(node).await;
     stub.fill("hit", loaded(0, "hit")).await;

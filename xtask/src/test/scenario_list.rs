@@ -52,7 +52,7 @@ const PROCESS: &[Entry] = &[
     always("alerts", Behavior, "every alert fires when it should").waits(),
     with_all("browser", Behavior, "a node's status page works in Chromium, at phone width, and with markup in keys"),
     always("clients", Guarantee, "P4: 1,000 callers in Rust or Go run one getter, even if it fails or is killed"),
-    always("clients::frozen", Guarantee, "P13: a frozen client delays only its own keys, once").waits(),
+    always("clients::frozen", Guarantee, "P13: a frozen client delays only its own keys, once"),
     always("clients::stale_reads", Guarantee, "P13: no stale read from a near cache under faults").waits(),
     with_all("clients::stale_reads::long", Guarantee, "P13: the same for ten minutes, with scaling"),
     with_all(
