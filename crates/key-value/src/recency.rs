@@ -20,6 +20,9 @@ const PERIOD: u32 = 32;
 /// A node tells the others the time after writes have advanced it by this many ticks.
 pub(crate) const ANNOUNCED_TICKS: u32 = PERIOD / 4;
 
+/// A reported use counts as this many ticks old. Reports lag, and must not outrank the entries that were written since.
+pub(crate) const REPORTED_IDLE: u32 = PERIOD / 2;
+
 /// Periods are compared modulo this number, because the store keeps only the low bits of a tick.
 const PERIODS: u32 = 1 << 20;
 

@@ -137,14 +137,36 @@ async fn new_entries_outlast_older_idle_ones_whichever_primary_has_them() {
     let old = cluster.keys_owned_by(&[0, 1], 200);
     set_pages(&cluster, &old).await;
     assert_eq!(missing(&cluster, 0, &old).await, 0);
-    // That read was a use. Without a pause, the entries would be as recent as the first new ones.
-    sleep(Duration::from_secs(3)).await;
     let new = cluster.keys_owned_by(&[2, 1], 150);
     for some in new.chunks(10) {
         set_pages(&cluster, some).await;
     }
     assert_eq!(missing(&cluster, 2, &new).await, 0);
     assert!((100..150).contains(&missing(&cluster, 0, &old).await));
+}
+
+/// Catches: reads that outrank a later write, because they have its tick or are reported after it.
+#[tokio::test(start_paused = true)]
+async fn new_entries_outlast_those_that_were_read_just_before() {
+    for settings in [owned(2), replicated()].map(small) {
+        let cluster = Cluster::key_value_cluster(3, settings).await;
+        let old = named("old", 0..400);
+        for some in old.chunks(10) {
+            set_pages(&cluster, some).await;
+        }
+        sleep(Duration::from_secs(40)).await;
+        for at in 0..3 {
+            assert!(missing(&cluster, at, &old).await > 0, "the group is not full");
+        }
+        let locks = named("lock", 0..100);
+        for lock in &locks {
+            assert!(cluster.put(0, lock, "held").await);
+        }
+        for some in named("new", 0..50).chunks(10) {
+            set_pages(&cluster, some).await;
+        }
+        assert_eq!(missing(&cluster, 0, &locks).await, 0);
+    }
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,6 +8,7 @@ use groupcache_store::cache::ManualCache;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
+use crate::recency::REPORTED_IDLE;
 use crate::replication::log::Log;
 use crate::table::{Contents, Table};
 use crate::wire::memory::{LastUse, MemoryMessage};
@@ -59,7 +60,7 @@ impl<'a> Context<'a> {
             let hash = xxh64(key.as_bytes());
             for node in placement.primary(hash).into_iter().chain(placement.recipients(hash)) {
                 if Some(node) != placement.me && !self.log.stream(node).is_failing() {
-                    reports.entry(node).or_default().push(LastUse { key: key.clone(), idle: 0 });
+                    reports.entry(node).or_default().push(LastUse { key: key.clone(), idle: REPORTED_IDLE });
                 }
             }
         }

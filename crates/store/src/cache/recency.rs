@@ -4,6 +4,8 @@
 //! ago. So hits only note the time. The entries take turns in the order of their queue, and one is chosen if a sample
 //! shows it to be among the least recently used.
 
+use std::cmp::Reverse;
+
 use crate::cache::place::Place;
 use crate::cache::record::Record;
 use crate::cache::size::Size;
@@ -35,9 +37,25 @@ pub struct Victim {
     pub version: Option<u64>,
 }
 
+/// The order of eviction, greatest first. Reads can give all entries the same time of use; then the version, which
+/// grows with each write, keeps a new entry from going first.
+#[derive(Clone, Copy, PartialEq, Eq, PartialOrd, Ord)]
+struct Age {
+    idle: u32,
+    version: Reverse<Option<u64>>,
+}
+
+impl Age {
+    const MIN: Age = Age { idle: 0, version: Reverse(Some(u64::MAX)) };
+
+    fn of(record: &Record<'_>, time: u32) -> Self {
+        Age { idle: record.idle(time), version: Reverse(record.source_version()) }
+    }
+}
+
 #[derive(Clone, Copy)]
 struct Candidate {
-    idle: u32,
+    age: Age,
     place: Place,
     /// How much of the cache it stands for: a sample picks a page first, and pages differ in size.
     weight: Size,
@@ -58,39 +76,41 @@ impl Search<'_, '_> {
         }
         let cutoff = &mut self.writer.books.cutoff;
         cutoff.victims_left = cutoff.victims_left.saturating_sub(1);
-        let min_idle = idle_time(cutoff.used, self.time);
+        let min_age = Age { idle: idle_time(cutoff.used, self.time), version: Reverse(cutoff.version) };
         for _ in 0..MAX_PASSED.min(self.writer.books.queues.entries()) {
             let queues = &self.writer.books.queues;
             // The other queue has entries only if the cache has evicted by itself before.
             let place = queues.first(Queue::Used).or_else(|| queues.first(Queue::New))?;
-            if let Some(victim) = self.take_turn(place, min_idle) {
+            if let Some(victim) = self.take_turn(place, min_age) {
                 return Some(victim);
             }
         }
         let oldest = self.resample()?;
-        self.take_turn(oldest, 0)
+        self.take_turn(oldest, Age::MIN)
     }
 
-    fn take_turn(&mut self, place: Place, min_idle: u32) -> Option<Victim> {
+    fn take_turn(&mut self, place: Place, min_age: Age) -> Option<Victim> {
         let mut shard = self.writer.shards.of_page(place.page()).write();
         self.writer.requeue(&mut shard, place, Queue::New);
         let record = shard.pages.record(place);
-        let idle = record.idle(self.time);
-        (idle >= min_idle && (self.is_eligible)(record.key_bytes())).then(|| victim(&record, idle))
+        let age = Age::of(&record, self.time);
+        (age >= min_age && (self.is_eligible)(record.key_bytes())).then(|| victim(&record, age.idle))
     }
 
     /// Sets the cutoff, and returns the least recently used entry of the sample.
     fn resample(&mut self) -> Option<Place> {
         let mut sample: Vec<Candidate> = (0..SAMPLE_SIZE).filter_map(|_| self.candidate()).collect();
-        sample.sort_unstable_by_key(|candidate| std::cmp::Reverse(candidate.idle));
+        sample.sort_unstable_by_key(|candidate| Reverse(candidate.age));
         let share = sample.iter().map(|candidate| candidate.weight).sum::<Size>() / OLDEST_SHARE;
         let mut older = Size::ZERO;
         let last = sample.iter().find(|candidate| {
             older += candidate.weight;
             older.exceeds(share)
         });
+        let age = last.map_or(Age::MIN, |candidate| candidate.age);
         self.writer.books.cutoff = Cutoff {
-            used: self.time.wrapping_sub(last.map_or(0, |candidate| candidate.idle)),
+            used: self.time.wrapping_sub(age.idle),
+            version: age.version.0,
             victims_left: if last.is_some() {
                 self.writer.books.queues.entries() / RESAMPLED_SHARE
             } else {
@@ -107,7 +127,7 @@ impl Search<'_, '_> {
         let entries = shard.pages.headers(place.page()).len() as u64;
         let weight = Size { bytes: entries * record.charge(), entries };
         (self.is_eligible)(record.key_bytes()).then(|| Candidate {
-            idle: record.idle(self.time),
+            age: Age::of(&record, self.time),
             place,
             weight,
         })

@@ -46,8 +46,9 @@ impl Books {
 /// Which entries count as not recently used, according to the last sample.
 #[derive(Default)]
 pub(super) struct Cutoff {
-    /// Those that were last used at this time or earlier.
+    /// Those that were last used before this time, or at it if they have at most this version.
     pub(super) used: u32,
+    pub(super) version: Option<u64>,
     pub(super) victims_left: usize,
 }
 
