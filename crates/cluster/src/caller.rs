@@ -196,10 +196,15 @@ pub fn is_no_getter(error: &LoadError) -> bool {
     matches!(error, LoadError::Failed { code: NO_GETTER, .. })
 }
 
-fn answer_of(result: Option<GetterResult>) -> Result<SourceAnswer, SourceError> {
+/// The error for a key that no caller has loaded.
+#[must_use]
+pub fn no_getter_error() -> LoadError {
     let message = "the key is not cached, and no caller with a getter is waiting for it";
-    let no_getter = || LoadError::Failed { code: NO_GETTER, message: message.into() };
-    Ok(result.ok_or_else(no_getter)?.answer?)
+    LoadError::Failed { code: NO_GETTER, message: message.into() }
+}
+
+fn answer_of(result: Option<GetterResult>) -> Result<SourceAnswer, SourceError> {
+    Ok(result.ok_or_else(no_getter_error)?.answer?)
 }
 
 fn without_metadata(answer: Result<SourceAnswer, SourceError>) -> Result<Loaded, LoadError> {

@@ -34,14 +34,16 @@ use tokio::runtime::Handle;
 use tokio::time::Instant;
 
 use crate::flight::Flights;
+use crate::flight_outcome::FlightOutcome;
 use crate::generation::{Generation, Generations, PurgeEffect, PurgeState};
+use crate::getters::Getters;
 use crate::insert_meter::InsertMeter;
 use crate::lending::group_loans::GroupLoans;
 use crate::lending::pending::PendingHolders;
 use crate::owners::is_mine;
 use crate::predictor::{Cause, Predictor};
 use crate::previous_rings::{PREVIOUS_RING_LIFETIME, PreviousRings};
-use crate::recorder::{FlightResult, Recorder};
+use crate::recorder::Recorder;
 use crate::state::{CacheKind, GroupState, LookupTime};
 use crate::sync::Mutex;
 use crate::tombstones::{Tombstone, Tombstones};
@@ -92,8 +94,8 @@ pub(crate) struct LocalCache {
     pub(crate) tombstones: Arc<Tombstones>,
     /// Keys that this node has loaded since the ring changed. A previous owner's copies of them are older.
     pub(crate) recent_loads: RecentKeys,
-    pub(crate) load_flights: Arc<Flights<FlightResult>>,
-    pub(crate) fetch_flights: Arc<Flights<FlightResult>>,
+    pub(crate) load_flights: Arc<Flights<FlightOutcome>>,
+    pub(crate) fetch_flights: Arc<Flights<FlightOutcome>>,
     pub(crate) recorder: Recorder,
     pub(crate) predictor: Predictor,
     pub(crate) insert_meter: InsertMeter,
@@ -125,6 +127,7 @@ impl LocalCache {
             state: ArcSwap::from_pointee(GroupState {
                 named: settings.named(true),
                 settings: Arc::new(settings),
+                getters: Getters::of(&*loader),
                 loader,
                 revalidates_since: now,
                 view: None,
@@ -217,12 +220,15 @@ impl LocalCache {
     ///
     /// This is equivalent to the Get starting later: all lookups happen after the wait, and read the clock then (G1).
     pub(crate) async fn wait_for_new_leases(&self, key: &Key, origin: Origin, deadline: Instant) -> bool {
-        let would_load = || {
-            let state = self.state.load();
-            let answers = |view: &View| origin == Origin::Peer || is_mine(view, key);
-            !state.may_serve_to(origin, self.leases.clock().now()) && state.view().is_some_and(answers)
-        };
-        self.leases.are_awaited() && would_load() && self.leases.wait_after_change(deadline).await
+        self.leases.are_awaited()
+            && self.would_load_without_lease(key, origin)
+            && self.leases.wait_after_change(deadline).await
+    }
+
+    fn would_load_without_lease(&self, key: &Key, origin: Origin) -> bool {
+        let state = self.state.load();
+        !state.may_serve_to(origin, self.leases.clock().now())
+            && state.view().is_some_and(|view| origin == Origin::Peer || is_mine(view, key))
     }
 
     /// True while this node has no lease and serves its own clients stale copies, which Removes may have missed.
@@ -296,7 +302,15 @@ impl LocalCache {
             after(self.leases.clock().now(), LOADER_CHANGE_TIME)
         };
         let loses_alias = self.loans.note_aliases(&state.settings, &settings, self.leases.clock().now());
-        self.replace(state, |state| GroupState { named, settings, loader, revalidates_since, ..state });
+        let getters = Getters::of(&*loader);
+        self.replace(state, |state| GroupState {
+            named,
+            settings,
+            loader,
+            getters,
+            revalidates_since,
+            ..state
+        });
         if loses_alias {
             self.invalidate_loans(&PurgeTarget::Group);
         }
@@ -590,6 +604,7 @@ fn other_cache(caches: &Caches, kind: CacheKind) -> &Cache {
 fn cache_of(caches: &Caches, kind: CacheKind) -> Option<&Cache> {
     match kind {
         CacheKind::Main => Some(&caches.main),
-        CacheKind::Hot => caches.hot.is_enabled().then_some(&caches.hot),
+        CacheKind::Hot if caches.hot.is_enabled() => Some(&caches.hot),
+        CacheKind::Hot => None,
     }
 }

@@ -9,6 +9,7 @@ use std::time::Duration;
 
 use futures::future::join_all;
 use groupcache_cluster::answer::{GetError, Origin, Served, Source};
+use groupcache_cluster::caller::CallerLoader;
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::hot::RecentKeys;
 use groupcache_cluster::peer::{FetchManyRequest, FetchOutcome, FetchRequest, PeerError, RelayRequest};
@@ -23,12 +24,12 @@ use tokio::time::{Instant, timeout_at};
 use crate::cache::{Asked, LocalCache};
 use crate::fetch::call_time::CallTime;
 use crate::flight::{JoinPolicy, WaitError, Waiter, spawn_flights, start_span, while_active};
+use crate::flight_outcome::FlightOutcome;
 use crate::load::Loads;
 use crate::miss::{
     JoinedFlight, KeyRequest, Miss, finish_miss, flights, is_outdated, join_or_start, key_requests,
 };
 use crate::owners::OWNERS_ASKED;
-use crate::recorder::FlightResult;
 use crate::state::{CacheKind, GroupState};
 
 mod call_time;
@@ -171,11 +172,12 @@ impl Fetches {
 
     /// Asks the second owners, and loads what they do not answer.
     async fn fetch_from_second_owners(self: &Arc<Self>, misses: Vec<Miss>, context: &FetchContext) {
-        let renewed = context.is_outdated().then(|| context.renewed(&self.cache.state.load()));
-        if renewed.as_ref().is_some_and(|renewed| renewed.view.version() != context.view.version()) {
+        let current =
+            if context.is_outdated() { context.renewed(&self.cache.state.load()) } else { context.clone() };
+        if current.view.version() != context.view.version() {
             return self.fetch_again(misses, context);
         }
-        let context = renewed.as_ref().unwrap_or(context);
+        let context = &current;
         let by_second_owner = context.group_by_owner(misses, 1).into_iter().map(async |(second, misses)| {
             let unanswered = self.fetch_from(second, 1, misses, context).await;
             if second.is_some() && context.is_outdated() {
@@ -212,7 +214,7 @@ impl Fetches {
                     let rest = misses.split_off(outcomes.len());
                     for (miss, outcome) in std::mem::replace(&mut misses, rest).into_iter().zip(outcomes) {
                         match self.accept_outcome(rank, &miss.request, context, outcome) {
-                            Some(result) => again.extend(self.finish_fetch(miss, result, time)),
+                            Some(outcome) => again.extend(self.finish_fetch(miss, outcome, time)),
                             None => unanswered.push(miss),
                         }
                     }
@@ -222,8 +224,9 @@ impl Fetches {
                     }
                 }
                 Err(PeerError::DeadlineExceeded) => {
-                    let late = || Err(GetError::DeadlineExceeded.into());
-                    again.extend(misses.drain(..).filter_map(|miss| self.finish_fetch(miss, late(), time)));
+                    for miss in misses.drain(..) {
+                        again.extend(self.finish_fetch(miss, GetError::DeadlineExceeded.into(), time));
+                    }
                 }
                 Err(error @ (PeerError::Unreachable(_) | PeerError::Refused(_))) => {
                     tracing::debug!(group = %self.cache.name, owner = owner.name, %error, "the owner did not answer");
@@ -237,11 +240,13 @@ impl Fetches {
     }
 
     /// Ends a miss, or returns it if the call failed for lack of time and a Get with more time has joined.
-    fn finish_fetch(&self, miss: Miss, result: FlightResult, time: CallTime) -> Option<Miss> {
-        if result.as_ref().is_err_and(|failed| time.is_worth_repeating(&failed.error, miss.deadline())) {
+    fn finish_fetch(&self, miss: Miss, outcome: FlightOutcome, time: CallTime) -> Option<Miss> {
+        if let FlightOutcome::Failed(failed) = &outcome
+            && time.is_worth_repeating(&failed.error, miss.deadline())
+        {
             return Some(miss);
         }
-        finish_miss(&self.cache, miss, result);
+        finish_miss(&self.cache, miss, outcome);
         None
     }
 
@@ -254,15 +259,14 @@ impl Fetches {
         deadline: Instant,
     ) -> Result<Vec<FetchOutcome>, PeerError> {
         let version = context.view.version();
-        let loader = self.cache.state.load().caller_loader().cloned();
-        let loader = loader.filter(|loader| misses.iter().any(|miss| loader.has_getter(&miss.request.key)));
-        if let ([alone], None) = (misses, &loader) {
+        let getters = self.getters_for(misses);
+        if let ([alone], None) = (misses, &getters) {
             let call =
                 self.cache.call_to_peer(version, deadline, FetchRequest { key: alone.request.key.clone() });
             return Ok(vec![self.cache.peers.ask(owner, call).await?.answer]);
         }
         let fetch = FetchManyRequest { keys: misses.iter().map(|miss| miss.request.key.clone()).collect() };
-        let outcomes = match loader {
+        let outcomes = match getters {
             Some(loader) => {
                 let early_refresh_percent = self.cache.settings().early_refresh_percent;
                 let request = RelayRequest { fetch, loader, early_refresh_percent };
@@ -279,7 +283,17 @@ impl Fetches {
         Err(PeerError::Refused(format!("{} answers for {keys} keys", outcomes.len()).into()))
     }
 
-    /// Turns an owner's outcome into the result of the flight, and caches the entry if that is allowed. `None` if the
+    /// This node's getters, if one is offered for any of the keys. The call then relays the owner's loads to them.
+    fn getters_for(&self, misses: &[Miss]) -> Option<CallerLoader> {
+        let getters = &self.cache.state.load().getters;
+        if misses.iter().any(|miss| getters.is_offered(&miss.request.key)) {
+            getters.loader().cloned()
+        } else {
+            None
+        }
+    }
+
+    /// Turns an owner's outcome into that of the flight, and caches the entry if that is allowed. `None` if the
     /// owner does not know the group: one of the two nodes has an older configuration.
     fn accept_outcome(
         &self,
@@ -287,7 +301,7 @@ impl Fetches {
         request: &KeyRequest,
         context: &FetchContext,
         outcome: FetchOutcome,
-    ) -> Option<FlightResult> {
+    ) -> Option<FlightOutcome> {
         match outcome {
             FetchOutcome::Found(Served { entry, keep, metadata, is_hit, .. }) => {
                 if rank > 0 {
@@ -319,9 +333,9 @@ impl Fetches {
                 }
                 let mut served = Served::new(entry, source, keep);
                 served.is_hit = is_hit;
-                Some(Ok(served))
+                Some(FlightOutcome::Answered(served))
             }
-            FetchOutcome::LoadError(error) => Some(Err(error.into())),
+            FetchOutcome::LoadError(error) => Some(self.cache.state.load().getters.outcome_of(error)),
             FetchOutcome::UnknownGroup => None,
         }
     }
@@ -345,36 +359,40 @@ impl Fetches {
         let requests = key_requests(&self.cache, misses.iter().map(|miss| miss.request.key.clone()));
         let state = self.cache.state.load_full();
         let mut loads = Vec::new();
-        let start_load = |(request, fetch): (&KeyRequest, &Miss)| {
-            let (waiter, miss) = self.loads.join_or_start_load(request, &state, Origin::Client, None)?;
-            let time = CallTime::until(fetch.deadline().max(context.deadline));
-            waiter.extend_deadline(time.deadline);
-            loads.extend(miss);
-            Ok((waiter, time))
-        };
-        let waiters: Vec<Result<_, GetError>> = requests.iter().zip(&misses).map(start_load).collect();
+        let mut waiters = Vec::with_capacity(misses.len());
+        for (request, fetch) in requests.iter().zip(&misses) {
+            match self.loads.join_or_start_load(request, &state, Origin::Client, None) {
+                Ok((waiter, started)) => {
+                    let time = CallTime::until(fetch.deadline().max(context.deadline));
+                    waiter.extend_deadline(time.deadline);
+                    loads.extend(started);
+                    waiters.push(Ok((waiter, time)));
+                }
+                Err(error) => waiters.push(Err(error)),
+            }
+        }
         self.loads.spawn_loads(loads);
         let ends = misses.into_iter().zip(waiters).map(async |(miss, waiter)| {
             let (waiter, time) = match waiter {
                 Ok(waiting) => waiting,
-                Err(error) => return finish_miss(&self.cache, miss, Err(error.into())),
+                Err(error) => return finish_miss(&self.cache, miss, error.into()),
             };
             let late_join = waiter.late_join(miss.request.purge_state.checkpoint);
             let load = self.wait_for_load(waiter, time.deadline);
-            let Some(result) = while_active([&miss.flight].into_iter(), load).await else { return };
-            let is_outdated = late_join.is_some_and(|join| is_outdated(&self.cache, &join, &result));
-            let again = if is_outdated { Some(miss) } else { self.finish_fetch(miss, result, time) };
+            let Some(outcome) = while_active([&miss.flight].into_iter(), load).await else { return };
+            let is_outdated = late_join.is_some_and(|join| is_outdated(&self.cache, &join, &outcome));
+            let again = if is_outdated { Some(miss) } else { self.finish_fetch(miss, outcome, time) };
             self.fetch_again(Vec::from_iter(again), context);
         });
         join_all(ends).await;
     }
 
     /// Waits for a load that a fetch has joined or started.
-    async fn wait_for_load(&self, load: Waiter<FlightResult>, deadline: Instant) -> FlightResult {
+    async fn wait_for_load(&self, load: Waiter<FlightOutcome>, deadline: Instant) -> FlightOutcome {
         match load.wait(deadline).await {
-            Ok(result) => result,
-            Err(WaitError::Deadline) => Err(GetError::DeadlineExceeded.into()),
-            Err(WaitError::FlightLost) => Err(GetError::lost(&self.cache.name).into()),
+            Ok(outcome) => outcome,
+            Err(WaitError::Deadline) => GetError::DeadlineExceeded.into(),
+            Err(WaitError::FlightLost) => GetError::lost(&self.cache.name).into(),
         }
     }
 }

@@ -1,24 +1,38 @@
-//! The steps of a Get that the fast path has not answered, in order.
+//! A Get that the fast path has not answered, from start to end.
+//!
+//! 1. [`Gets::serve`] answers with an entry that is stale or due for a refresh, if there is one.
+//! 2. [`Gets::join_flights`] joins the key's flight, or starts it: a load at the owner, a fetch from the owner elsewhere.
+//! 3. The flight runs in its own task (`load`, `fetch`). It caches its result, and ends with a [`FlightOutcome`].
+//! 4. [`Gets::wait`] turns that outcome into the Get's result, or returns to step 2.
 
 use std::sync::Arc;
 
 use groupcache_cluster::activity::recent::Event;
-use groupcache_cluster::answer::{GetError, Origin, ServeError, Served};
+use groupcache_cluster::answer::{GetError, Origin, Served};
 use groupcache_cluster::stats::Count;
-use groupcache_cluster::{rules, simulation};
+use groupcache_cluster::{caller, rules, simulation};
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::cache::LocalCache;
 use crate::fetch::{FetchContext, Fetches};
+use crate::flight::{WaitError, Waiter};
+use crate::flight_outcome::FlightOutcome;
 use crate::load::Loads;
-use crate::miss::{KeyRequest, PendingGet, answer_rejected, is_outdated, key_requests, lacks_getter, wait};
+use crate::miss::{answer_rejected, is_outdated, key_requests};
 use crate::owners::is_mine;
-use crate::recorder::{FlightResult, count_for_answer};
+use crate::recorder::{GetResult, count_for_answer, count_for_result};
 use crate::refresh::Refreshes;
 
 /// How often a Get starts over for a getter. Once is normally enough; the limit is for an owner that ignores getters.
 const MAX_GETTER_RESTARTS: usize = 8;
+
+/// A Get that has missed the cache.
+pub(crate) enum PendingGet {
+    Waiting(Waiter<FlightOutcome>),
+    /// No flight could be started. The result is an error, or a stale entry in its place.
+    Rejected(Box<GetResult>),
+}
 
 /// Decides whether a key is served stale, loaded or fetched.
 pub(crate) struct Gets {
@@ -36,13 +50,8 @@ impl Gets {
         Gets { cache, loads, fetches, refreshes }
     }
 
-    /// Serves a Get that the fast path has not answered.
-    pub(crate) async fn serve(
-        &self,
-        key: Key,
-        origin: Origin,
-        deadline: Instant,
-    ) -> Result<Served, ServeError> {
+    /// Serves and counts a Get that the fast path has not answered.
+    pub(crate) async fn serve(&self, key: Key, origin: Origin, deadline: Instant) -> GetResult {
         if self.cache.wait_for_new_leases(&key, origin, deadline).await
             && let Some(answer) = self.cache.cached(key.as_bytes(), origin)
         {
@@ -53,56 +62,19 @@ impl Gets {
         self.cache.recorder.count_result(get, result, end)
     }
 
-    /// The slow path: joins or starts the key's flight, and waits until the deadline.
-    async fn miss(&self, key: Key, origin: Origin, deadline: Instant) -> (FlightResult, Count) {
+    /// The result of a miss, and how it is counted.
+    async fn miss(&self, key: Key, origin: Origin, deadline: Instant) -> (GetResult, Count) {
         if deadline <= Instant::now() {
-            return (Err(GetError::DeadlineExceeded.into()), Count::DeadlineExceeded);
+            return deadline_exceeded();
         }
-
         // The second lookup finds what the first one skips: stale entries, and entries that are due for a refresh.
-        if let Some(answer) = self.refreshes.answer_and_refresh(&key, origin, self.cache.leases.clock().now())
-        {
-            let end = count_for_answer(&answer);
-            return (Ok(answer), end);
+        let now = self.cache.leases.clock().now();
+        if let Some(answer) = self.refreshes.answer_and_refresh(&key, origin, now) {
+            return with_count(Ok(answer));
         }
         simulation::set_leader_deadline(deadline);
-        self.wait(self.join_flight(key, origin, deadline), origin, deadline).await
-    }
-
-    /// Waits for a Get's flight, and starts over if a purge of a tag or prefix has outdated its result. The next flight
-    /// starts after the Get, so further purges cannot starve it.
-    ///
-    /// It also starts over if the flight has found no getter, and one has been offered since.
-    pub(crate) async fn wait(
-        &self,
-        mut pending: PendingGet,
-        origin: Origin,
-        deadline: Instant,
-    ) -> (FlightResult, Count) {
-        let started = pending.waiter().map(|waiter| waiter.checkpoint).unwrap_or_default();
-        let key = pending.waiter().map(|waiter| waiter.key().clone());
-        let mut getter_restarts = 0;
-        loop {
-            let late_join = pending.waiter().and_then(|waiter| waiter.late_join(started));
-            let (result, end) = wait(&self.cache, pending, deadline).await;
-            if let Some(key) = &key
-                && lacks_getter(&self.cache, &result)
-            {
-                if getter_restarts < MAX_GETTER_RESTARTS && self.cache.state.load().has_getter(key) {
-                    getter_restarts += 1;
-                    pending = self.join_flight(key.clone(), origin, deadline);
-                    continue;
-                }
-                let miss = Served::without_getter(self.cache.leases.clock().now());
-                let end = count_for_answer(&miss);
-                // A peer needs the error, because it may have a getter.
-                return (if origin == Origin::Client { Ok(miss) } else { result }, end);
-            }
-            match late_join.filter(|join| is_outdated(&self.cache, join, &result)) {
-                Some(join) => pending = self.join_flight(join.key, origin, deadline),
-                None => return (result, end),
-            }
-        }
+        let pending = self.join_flight(key, origin, deadline);
+        self.wait(pending, origin, deadline).await
     }
 
     fn join_flight(&self, key: Key, origin: Origin, deadline: Instant) -> PendingGet {
@@ -135,9 +107,10 @@ impl Gets {
         if !serves {
             self.cache.count_many(Count::PassedThrough, requests.len() as u64);
         }
-        let mut loads = Vec::new();
-        let mut fetches = Vec::new();
-        let start_flight = |request: &KeyRequest| {
+        let mut pending = Vec::with_capacity(requests.len());
+        let mut new_loads = Vec::new();
+        let mut new_fetches = Vec::new();
+        for request in &requests {
             self.cache.recorder.note(Event::Wait, &request.key, origin);
             let mine = rules::must_answer_locally(origin == Origin::Peer) || is_mine(view, &request.key);
             let joined = if mine {
@@ -145,26 +118,93 @@ impl Gets {
             } else {
                 self.fetches.join_or_start_fetch(request, serves)
             };
-            let (waiter, miss) = match joined {
-                Ok(joined) => joined,
-                Err(error) => {
-                    return PendingGet::Rejected(Box::new(answer_rejected(
-                        &self.cache,
-                        request,
-                        origin,
-                        error,
-                    )));
+            match joined {
+                Ok((waiter, started)) => {
+                    waiter.extend_deadline(deadline);
+                    pending.push(PendingGet::Waiting(waiter));
+                    if mine {
+                        new_loads.extend(started);
+                    } else {
+                        new_fetches.extend(started);
+                    }
                 }
-            };
-            waiter.extend_deadline(deadline);
-            if mine { &mut loads } else { &mut fetches }.extend(miss);
-            PendingGet::Waiting(waiter)
-        };
-        let pending = requests.iter().map(start_flight).collect();
-        self.loads.spawn_loads(loads);
-        if !fetches.is_empty() {
-            self.fetches.spawn_fetches(fetches, &FetchContext::new(&state, view.clone(), serves));
+                Err(error) => {
+                    let result = answer_rejected(&self.cache, request, origin, error);
+                    pending.push(PendingGet::Rejected(Box::new(result)));
+                }
+            }
+        }
+        self.loads.spawn_loads(new_loads);
+        if !new_fetches.is_empty() {
+            self.fetches.spawn_fetches(new_fetches, &FetchContext::new(&state, view.clone(), serves));
         }
         pending
     }
+
+    /// Waits for a Get's flight until the Get's own deadline. Also returns how the Get is counted.
+    pub(crate) async fn wait(
+        &self,
+        pending: PendingGet,
+        origin: Origin,
+        deadline: Instant,
+    ) -> (GetResult, Count) {
+        let mut waiter = match pending {
+            PendingGet::Waiting(waiter) => waiter,
+            PendingGet::Rejected(result) => return with_count(*result),
+        };
+        let key = waiter.key().clone();
+        let started = waiter.checkpoint;
+        let mut getter_restarts = 0;
+        loop {
+            let joined = waiter.joined;
+            let late_join = waiter.late_join(started);
+            let outcome = match waiter.wait(deadline).await {
+                Ok(outcome) => outcome,
+                Err(WaitError::FlightLost) => GetError::lost(&self.cache.name).into(),
+                Err(WaitError::Deadline) => return deadline_exceeded(),
+            };
+            let is_outdated = late_join.is_some_and(|join| is_outdated(&self.cache, &join, &outcome));
+            match outcome {
+                // The next flight starts after this Get, so further purges cannot starve it.
+                _ if is_outdated => {}
+                FlightOutcome::Answered(answer) if joined => return (Ok(answer), Count::Joined),
+                FlightOutcome::Answered(answer) => return with_count(Ok(answer)),
+                FlightOutcome::Failed(error) if joined => return (Err(error), Count::Joined),
+                FlightOutcome::Failed(error) => return with_count(Err(error)),
+                FlightOutcome::NoGetter => {
+                    // A getter may have been offered just after the flight has looked for one.
+                    let has_getter = self.cache.state.load().getters.is_offered(&key);
+                    if !has_getter || getter_restarts == MAX_GETTER_RESTARTS {
+                        return self.miss_without_getter(origin);
+                    }
+                    getter_restarts += 1;
+                }
+            }
+            waiter = match self.join_flight(key.clone(), origin, deadline) {
+                PendingGet::Waiting(waiter) => waiter,
+                PendingGet::Rejected(result) => return with_count(*result),
+            };
+        }
+    }
+
+    /// The result for a key that no caller has loaded. A peer is told why, because it may have a getter.
+    fn miss_without_getter(&self, origin: Origin) -> (GetResult, Count) {
+        let miss = Served::without_getter(self.cache.leases.clock().now());
+        let end = count_for_answer(&miss);
+        match origin {
+            Origin::Client => (Ok(miss), end),
+            Origin::Peer => (Err(caller::no_getter_error().into()), end),
+        }
+    }
+}
+
+/// The result of a Get that has not joined another Get's flight, and how it is counted.
+fn with_count(result: GetResult) -> (GetResult, Count) {
+    let end = count_for_result(&result);
+    (result, end)
+}
+
+/// The result of a Get whose own deadline has passed, and how it is counted.
+pub(crate) fn deadline_exceeded() -> (GetResult, Count) {
+    with_count(Err(GetError::DeadlineExceeded.into()))
 }

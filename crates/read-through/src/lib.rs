@@ -5,7 +5,7 @@
 //! [`ReadThrough`] passes each call to one of these parts. A part uses only parts that are listed after it.
 //!
 //! * `many`, `get`: the steps of a GetMany and of a Get, in order. Start reading at `get`.
-//! * `refresh`, `fetch`, `load`, `peek`: where an entry comes from. `miss`: joins or starts their flights.
+//! * `refresh`, `fetch`, `load`, `peek`: where an entry comes from. `miss`: starts and ends their flights.
 //! * `set`, `remove`: coordinate an invalidation. `purge`: its step on each node. `sweep`: frees hidden entries.
 //! * `handoff`, `handoff_source`: move entries after a ring change. `inspect`: diagnostics.
 //! * `ttl_change`, `ttl`: apply a shorter TTL to existing entries. `steps`: splits up background work.
@@ -13,6 +13,7 @@
 //! * `cache`: this node's entries. `predictor`: their hit ratio at other sizes. `insert_meter`: how fast they grow.
 //! * `lending`: the leases and copies of clients.
 //! * `state`: its view and settings. `recorder`: counters and activity.
+//! * `getters`: the callers that offer to load. `flight_outcome`: how a load or fetch ends.
 //! * [`flight`]: request coalescing (singleflight). [`generation`]: the check that orders loads against purges.
 //! * `tombstones`: the same check for purges of tags and prefixes.
 //! * `sync`: locks and tasks that a model checker can replace.
@@ -20,8 +21,10 @@
 mod cache;
 mod fetch;
 pub mod flight;
+mod flight_outcome;
 pub mod generation;
 mod get;
+mod getters;
 mod handoff;
 mod handoff_source;
 mod insert_meter;
@@ -61,5 +64,4 @@ pub use lending::pending::PendingHolders;
 pub use lending::table::LendingStats;
 pub use purge::Purged;
 pub use read_through::ReadThrough;
-pub use recorder::{FlightResult, count_for_answer, count_for_result, miss_count};
 pub use remove::cancellation::check_for_cancellation;

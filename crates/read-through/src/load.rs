@@ -18,10 +18,12 @@ use groupcache_cluster::stats::Count;
 use groupcache_cluster::{rules, trace};
 use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::value::{Entry, Key, Outcome};
+use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, timeout_at};
 
 use crate::cache::{Asked, LocalCache};
 use crate::flight::{JoinPolicy, spawn_flights, start_span, while_active};
+use crate::flight_outcome::FlightOutcome;
 use crate::generation::PurgeState;
 use crate::load::admission::admit;
 use crate::load::revalidation::Revalidation;
@@ -72,7 +74,7 @@ impl LoadConditions {
             Outcome::Value(_) => settings.ttl,
             Outcome::NotFound => settings.negative_ttl,
         };
-        let by_owner = (!self.is_asked).then_some(NON_OWNER_TTL);
+        let by_owner = if self.is_asked { None } else { Some(NON_OWNER_TTL) };
         Entry {
             expires: expiry_time(now, [by_group, loaded.ttl, by_owner], hash),
             outcome: loaded.outcome,
@@ -126,8 +128,19 @@ impl Loads {
         }
     }
 
+    /// Starts a refresh in the background. Previous owners are not asked, because their copies may be older than this
+    /// node's own.
+    pub(crate) fn spawn_refresh(self: &Arc<Self>, miss: Miss, state: &GroupState) {
+        let mut load = Box::pin(self.clone().call_loader(vec![miss]));
+        // A getter is on offer only until the Get that causes the refresh returns, so the first step is taken here.
+        if state.getters.loader().is_some() && unconstrained(&mut load).now_or_never().is_some() {
+            return;
+        }
+        spawn_flights(load);
+    }
+
     /// Loads the keys in as few calls as the loader allows.
-    pub(crate) async fn load(self: Arc<Self>, misses: Vec<Miss>) {
+    async fn load(self: Arc<Self>, misses: Vec<Miss>) {
         if misses.len() == 1 {
             return self.call_loader(misses).await;
         }
@@ -158,9 +171,10 @@ impl Loads {
             Ok(admission) => admission,
             Err(error) => {
                 span.fail(&error);
-                return misses
-                    .into_iter()
-                    .for_each(|miss| self.finish_load(miss, None, Err(error.clone().into())));
+                for miss in misses {
+                    self.finish_load(miss, None, Err(error.clone().into()));
+                }
+                return;
             }
         };
         misses.retain(|miss| miss.flight.mark_sent(settings.abandoned_loads == AbandonedLoads::Finish));
@@ -232,23 +246,22 @@ impl Loads {
         took: Option<Duration>,
         loaded: Result<(LoadConditions, SourceAnswer), SourceError>,
     ) {
-        let (result, not_kept) = match loaded.and_then(|(sent, answer)| sent.complete(answer)) {
+        let KeyRequest { key, hash, .. } = &miss.request;
+        let outcome = match loaded.and_then(|(sent, answer)| sent.complete(answer)) {
             Ok((sent, loaded, metadata)) => {
                 self.cache.count(Count::Loads);
                 let (answer, not_kept) = self.keep_loaded(&miss.request, &sent, loaded, metadata);
-                (Ok(answer), not_kept)
+                self.cache.recorder.note_load(key, *hash, took, Ok(&answer), not_kept);
+                FlightOutcome::Answered(answer)
             }
-            Err(error) if self.cache.state.load().is_no_getter(&error.error) => {
-                return finish_miss(&self.cache, miss, Err(error.into()));
-            }
-            Err(error) => {
-                let shed = matches!(error.error, LoadError::Overloaded { .. });
-                self.cache.count(if shed { Count::LoadsShed } else { Count::LoadFailures });
-                (Err(error.into()), Some(NotCached::LoadFailed))
-            }
+            Err(error) => self.cache.state.load().getters.outcome_of(error),
         };
-        self.cache.recorder.note_load(&miss.request.key, miss.request.hash, took, &result, not_kept);
-        finish_miss(&self.cache, miss, result);
+        if let FlightOutcome::Failed(failed) = &outcome {
+            let is_shed = matches!(failed.error, GetError::Load(LoadError::Overloaded { .. }));
+            self.cache.count(if is_shed { Count::LoadsShed } else { Count::LoadFailures });
+            self.cache.recorder.note_load(key, *hash, took, Err(failed), Some(NotCached::LoadFailed));
+        }
+        finish_miss(&self.cache, miss, outcome);
     }
 
     /// Records the state as a load is sent. The generation is read before the view: if a view that forbids keeping
@@ -272,7 +285,7 @@ impl Loads {
             sent_at,
             serves: state.serves(sent_at),
             is_asked: state.view().is_some_and(|view| is_asked_by_peers(view, &request.key)),
-            revalidation: is_alone.then(|| Revalidation::of(&request.key, &state, sent_at)).flatten(),
+            revalidation: if is_alone { Revalidation::of(&request.key, &state, sent_at) } else { None },
         }
     }
 
@@ -298,7 +311,6 @@ impl Loads {
         let PurgeState { in_lag, checkpoint, generation, .. } = conditions.purge_state;
         let in_lag =
             in_lag || self.cache.tombstone_of(key, &entry).is_in_lag(checkpoint.at, settings.source_lag);
-        let insert = || self.insert_loaded(key, hash, &entry, conditions);
         let mut is_retained = false;
         let not_kept = if !rules::may_keep_started(conditions.serves) {
             Some(NotCached::NotServing)
@@ -309,12 +321,14 @@ impl Loads {
         } else if entry.metadata.has_invalid_tags() {
             Some(NotCached::InvalidTags)
         } else if entry.is_expired(now) {
-            is_retained = entry.metadata.has_validators() && !in_lag && insert();
+            is_retained = entry.metadata.has_validators()
+                && !in_lag
+                && self.insert_loaded(key, hash, &entry, conditions);
             Some(NotCached::ZeroTtl)
         } else if in_lag {
             self.cache.count(Count::Fenced);
             Some(NotCached::SourceLag)
-        } else if insert() {
+        } else if self.insert_loaded(key, hash, &entry, conditions) {
             None
         } else if self.cache.check_size(key, entry.value_bytes()).is_err() {
             Some(NotCached::NoRoom)
@@ -334,9 +348,9 @@ impl Loads {
 
     /// Inserts a loaded entry into the main cache, unless it was purged since the load was sent.
     fn insert_loaded(&self, key: &Key, hash: u64, entry: &Item, sent: &LoadConditions) -> bool {
-        let is_wanted =
-            || sent.revalidation.as_ref().is_none_or(|it| it.is_from(&self.cache.state.load().caches));
-        self.cache.keep_if(CacheKind::Main, key, hash, entry, Asked::Source(sent.purge_state), is_wanted)
+        self.cache.keep_if(CacheKind::Main, key, hash, entry, Asked::Source(sent.purge_state), || {
+            sent.revalidation.as_ref().is_none_or(|it| it.is_from(&self.cache.state.load().caches))
+        })
     }
 }
 
@@ -380,8 +394,10 @@ fn catch_panic<T, E: From<LoadError>>(
     loader: &dyn Loader,
     result: impl Future<Output = Result<T, E>>,
 ) -> impl Future<Output = Result<T, E>> {
-    let panicked = || LoadError::internal(format!("{}: the loader panicked; see its log", loader.name()));
-    AssertUnwindSafe(result)
-        .catch_unwind()
-        .map(move |result| result.unwrap_or_else(|_| Err(panicked().into())))
+    AssertUnwindSafe(result).catch_unwind().map(move |result| match result {
+        Ok(result) => result,
+        Err(_) => {
+            Err(LoadError::internal(format!("{}: the loader panicked; see its log", loader.name())).into())
+        }
+    })
 }

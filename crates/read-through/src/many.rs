@@ -15,16 +15,16 @@ use groupcache_store::value::{IntoKey, Key, KeyError};
 use tokio::time::Instant;
 
 use crate::cache::LocalCache;
-use crate::get::Gets;
+use crate::get::{Gets, deadline_exceeded};
 use crate::many::batch::{Batch, value_bytes};
-use crate::recorder::{FlightResult, count_for_answer, miss_count};
+use crate::recorder::{GetResult, count_for_answer, miss_count};
 
 mod batch;
 
 /// One key of a GetMany.
 enum BatchKey<'a> {
     /// It was cached, or is invalid.
-    Answered(FlightResult),
+    Answered(GetResult),
     /// It needs a load or fetch.
     Missing(GetInProgress<'a>),
     /// The same key comes earlier in the call, at this index.
@@ -65,7 +65,7 @@ fn discard_all(keys: Vec<BatchKey<'_>>) {
 
 /// The results for the leading keys of a call, as many as fit the budget.
 struct FirstResults<R> {
-    results: Vec<FlightResult>,
+    results: Vec<GetResult>,
     bytes: usize,
     budget: R,
     is_full: bool,
@@ -73,7 +73,7 @@ struct FirstResults<R> {
 
 impl<R: ValueBudget> FirstResults<R> {
     /// Adds the next result if it fits or is the first. Returns whether more may follow.
-    fn add(&mut self, result: FlightResult) -> bool {
+    fn add(&mut self, result: GetResult) -> bool {
         self.bytes += value_bytes(&result);
         self.is_full = !self.budget.holds(self.bytes) && !self.results.is_empty();
         if !self.is_full {
@@ -116,7 +116,7 @@ async fn get_together<K: Borrow<[u8]> + Sync>(
     rest: &[K],
     origin: Origin,
     deadline: Instant,
-) -> Vec<FlightResult>
+) -> Vec<GetResult>
 where
     for<'k> &'k K: IntoKey,
 {
@@ -139,14 +139,13 @@ where
     let mut flight_results = flight_results.into_iter();
     let answered = batch.len();
     discard_all(batch_keys.split_off(answered));
-    let mut results = Vec::<FlightResult>::with_capacity(answered);
+    let mut results = Vec::<GetResult>::with_capacity(answered);
     for key in batch_keys {
         let result = match key {
             BatchKey::Answered(result) => result,
             BatchKey::Repeated(first, get) => repeat_result(&gets.cache, &results[first], get),
             BatchKey::Missing(get) => {
-                let late = || (Err(GetError::DeadlineExceeded.into()), Count::DeadlineExceeded);
-                let (result, end) = flight_results.next().flatten().unwrap_or_else(late);
+                let (result, end) = flight_results.next().flatten().unwrap_or_else(deadline_exceeded);
                 gets.cache.recorder.count_result(get, result, end)
             }
         };
@@ -158,7 +157,7 @@ where
 /// Looks up the keys that follow the `first` results. Also returns the missing ones: each once, in order.
 fn look_up_all(
     gets: &Gets,
-    first: Vec<FlightResult>,
+    first: Vec<GetResult>,
     keys: Vec<Result<Key, KeyError>>,
     origin: Origin,
 ) -> (Vec<BatchKey<'_>>, Vec<Key>) {
@@ -167,32 +166,38 @@ fn look_up_all(
     let lookup_time = state.lookup_time(origin);
     let mut firsts = HashMap::new();
     let mut misses = Vec::new();
-    let look_up = |(index, key): (usize, Result<Key, KeyError>)| {
+    let mut batch_keys: Vec<_> = first.into_iter().map(BatchKey::Answered).collect();
+    batch_keys.reserve(keys.len());
+    for key in keys {
         let key = match key {
             Ok(key) => key,
-            Err(error) => return BatchKey::Answered(Err(LoadError::invalid_key(error).into())),
+            Err(error) => {
+                batch_keys.push(BatchKey::Answered(Err(LoadError::invalid_key(error).into())));
+                continue;
+            }
         };
-        let cached = |at| gets.cache.cached_at(&state, key.as_bytes(), origin, at);
-        if let Some(answer) = lookup_time.and_then(cached) {
-            return BatchKey::Answered(Ok(answer));
+        if let Some(at) = lookup_time
+            && let Some(answer) = gets.cache.cached_at(&state, key.as_bytes(), origin, at)
+        {
+            batch_keys.push(BatchKey::Answered(Ok(answer)));
+            continue;
         }
         gets.cache.recorder.note(Event::Get, &key, origin);
         let get = GetInProgress::one_of_many(&gets.cache.recorder.counters, miss_count(origin));
         if let Some(answer) = gets.refreshes.answer_and_refresh(&key, origin, now) {
             get.end_with(count_for_answer(&answer));
-            return BatchKey::Answered(Ok(answer));
+            batch_keys.push(BatchKey::Answered(Ok(answer)));
+            continue;
         }
         match firsts.entry(key) {
-            Slot::Occupied(first) => BatchKey::Repeated(*first.get(), get),
+            Slot::Occupied(first) => batch_keys.push(BatchKey::Repeated(*first.get(), get)),
             Slot::Vacant(first) => {
                 misses.push(first.key().clone());
-                first.insert(index);
-                BatchKey::Missing(get)
+                first.insert(batch_keys.len());
+                batch_keys.push(BatchKey::Missing(get));
             }
         }
-    };
-    let looked_up = (first.len()..).zip(keys).map(look_up);
-    let batch_keys = first.into_iter().map(BatchKey::Answered).chain(looked_up).collect();
+    }
     (batch_keys, misses)
 }
 
@@ -232,7 +237,7 @@ fn see_first_hits<'a, A: FromHit>(
 }
 
 /// The result for a repeated key in the call, which counts as joined.
-fn repeat_result(cache: &LocalCache, first: &FlightResult, get: GetInProgress<'_>) -> FlightResult {
+fn repeat_result(cache: &LocalCache, first: &GetResult, get: GetInProgress<'_>) -> GetResult {
     let end = match first.as_ref().map_err(|failed| &failed.error) {
         Err(GetError::NotReady) => Count::NotReady,
         Err(GetError::DeadlineExceeded) => Count::DeadlineExceeded,

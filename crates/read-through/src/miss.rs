@@ -1,9 +1,9 @@
-//! Cache misses: each missing key joins its flight or starts one.
+//! How the flight of a missing key starts and ends, whether it loads or fetches. `get` has the whole path.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_cluster::answer::{GetError, Origin, ServeError, Source};
+use groupcache_cluster::answer::{GetError, Origin, Served, Source};
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::loader::LoadError;
 use groupcache_cluster::rules;
@@ -13,9 +13,10 @@ use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::time::Instant;
 
 use crate::cache::{LocalCache, MAX_FLIGHTS};
-use crate::flight::{FlightLeader, Flights, JoinPolicy, LateJoin, TooManyFlights, WaitError, Waiter};
+use crate::flight::{FlightLeader, Flights, JoinPolicy, LateJoin, TooManyFlights, Waiter};
+use crate::flight_outcome::FlightOutcome;
 use crate::generation::PurgeState;
-use crate::recorder::{FlightResult, count_for_result};
+use crate::recorder::GetResult;
 use crate::stale::FoundEntry;
 
 /// The retry delay for callers that were rejected because of too many flights.
@@ -33,7 +34,7 @@ pub(crate) struct KeyRequest {
 /// wait for it fail.
 pub(crate) struct Miss {
     pub(crate) request: KeyRequest,
-    pub(crate) flight: FlightLeader<FlightResult>,
+    pub(crate) flight: FlightLeader<FlightOutcome>,
     /// The cached entry, which may be answered if the flight fails.
     pub(crate) stale: Option<FoundEntry>,
     /// Set if that entry may replace an error: then the Gets do not wait in a queue beyond this time.
@@ -49,26 +50,10 @@ impl Miss {
 }
 
 /// A Get that waits for a flight; and the miss, if the Get has started the flight.
-pub(crate) type JoinedFlight = (Waiter<FlightResult>, Option<Miss>);
-
-/// A Get that has missed the cache.
-pub(crate) enum PendingGet {
-    Waiting(Waiter<FlightResult>),
-    /// No flight could be started. The result is an error, or a stale entry in its place.
-    Rejected(Box<FlightResult>),
-}
-
-impl PendingGet {
-    pub(crate) fn waiter(&self) -> Option<&Waiter<FlightResult>> {
-        match self {
-            PendingGet::Waiting(waiter) => Some(waiter),
-            PendingGet::Rejected(_) => None,
-        }
-    }
-}
+pub(crate) type JoinedFlight = (Waiter<FlightOutcome>, Option<Miss>);
 
 /// The flights of these misses.
-pub(crate) fn flights(misses: &[Miss]) -> impl ExactSizeIterator<Item = &FlightLeader<FlightResult>> {
+pub(crate) fn flights(misses: &[Miss]) -> impl ExactSizeIterator<Item = &FlightLeader<FlightOutcome>> {
     misses.iter().map(|miss| &miss.flight)
 }
 
@@ -80,18 +65,20 @@ pub(crate) fn latest_deadline(misses: &[Miss]) -> Instant {
 /// Records the state of the keys' purges for flights that start now.
 pub(crate) fn key_requests(cache: &LocalCache, keys: impl IntoIterator<Item = Key>) -> Vec<KeyRequest> {
     let now = cache.leases.clock().now();
-    let request = |key: Key| {
-        let hash = cache.hasher.hash_one(&key);
-        KeyRequest { purge_state: cache.purge_state(hash, now), hash, key }
-    };
-    keys.into_iter().map(request).collect()
+    keys.into_iter().map(|key| key_request(cache, key, now)).collect()
+}
+
+/// The same for one key.
+pub(crate) fn key_request(cache: &LocalCache, key: Key, now: Instant) -> KeyRequest {
+    let hash = cache.hasher.hash_one(&key);
+    KeyRequest { purge_state: cache.purge_state(hash, now), hash, key }
 }
 
 /// Joins the key's flight or starts one. `older`: for a refresh, when the load of the current entry started; only a
 /// newer entry answers the flight immediately.
 pub(crate) fn join_or_start(
     cache: &LocalCache,
-    flights: &Arc<Flights<FlightResult>>,
+    flights: &Arc<Flights<FlightOutcome>>,
     request: &KeyRequest,
     policy: JoinPolicy,
     origin: Origin,
@@ -107,52 +94,29 @@ pub(crate) fn join_or_start(
     let now = cache.leases.clock().now();
     let found = cache.state.load().find(request.key.as_bytes(), origin, now);
     if let Some(answer) = found.as_ref().and_then(|found| found.fresh_answer(older, now)) {
-        flight.finish(Ok(answer));
+        flight.finish(FlightOutcome::Answered(answer));
         return Ok((waiter, None));
     }
-    let wait_limit = found.as_ref().and_then(|found| {
+    let mut wait_limit = None;
+    if let Some(found) = &found {
         let settings = cache.settings();
-        found.may_replace_error(&settings, now).then(|| after(Instant::now(), settings.load_timeout))
-    });
+        if found.may_replace_error(&settings, now) {
+            wait_limit = Some(after(Instant::now(), settings.load_timeout));
+        }
+    }
     Ok((waiter, Some(Miss { request: request.clone(), flight, stale: found, wait_limit })))
-}
-
-/// Waits for a Get's flight until the Get's own deadline. Also returns how the Get is counted.
-pub(crate) async fn wait(
-    cache: &LocalCache,
-    pending: PendingGet,
-    deadline: Instant,
-) -> (FlightResult, Count) {
-    let waiter = match pending {
-        PendingGet::Waiting(waiter) => waiter,
-        PendingGet::Rejected(result) => {
-            let end = count_for_result(&result);
-            return (*result, end);
-        }
-    };
-    let joined = waiter.joined;
-    let result = match waiter.wait(deadline).await {
-        Ok(result) => result,
-        Err(WaitError::FlightLost) => Err(GetError::lost(&cache.name).into()),
-        Err(WaitError::Deadline) => {
-            return (Err(GetError::DeadlineExceeded.into()), Count::DeadlineExceeded);
-        }
-    };
-    let end = if joined { Count::Joined } else { count_for_result(&result) };
-    (result, end)
 }
 
 /// True if a Get must not use the result of the flight that it joined: before the Get started, a tag or prefix of the
 /// result was purged, and the flight may be older than that purge (T3).
-pub(crate) fn is_outdated(cache: &LocalCache, join: &LateJoin, result: &FlightResult) -> bool {
-    let tags = match result {
-        Ok(answer) => answer.metadata.stored_tags(),
+pub(crate) fn is_outdated(cache: &LocalCache, join: &LateJoin, outcome: &FlightOutcome) -> bool {
+    let (tags, is_loaded) = match outcome {
+        FlightOutcome::Answered(answer) => (answer.metadata.stored_tags(), answer.source == Source::Loader),
         // An answer such as "forbidden" has no tags, but depends on the source's data like a value.
-        Err(error) if error.status.is_about_key => StoredTags::UNKNOWN,
-        Err(_) => return false,
+        FlightOutcome::Failed(error) if error.status.is_about_key => (StoredTags::UNKNOWN, false),
+        FlightOutcome::Failed(_) | FlightOutcome::NoGetter => return false,
     };
     let purge = cache.tombstones.matching_before(join.key.as_bytes(), tags, join.get);
-    let is_loaded = result.as_ref().is_ok_and(|answer| answer.source == Source::Loader);
     rules::must_start_over(if is_loaded {
         purge.is_after(join.flight)
     } else {
@@ -160,13 +124,8 @@ pub(crate) fn is_outdated(cache: &LocalCache, join: &LateJoin, result: &FlightRe
     })
 }
 
-/// True if a flight has ended because no caller has loaded its key.
-pub(crate) fn lacks_getter(cache: &LocalCache, result: &FlightResult) -> bool {
-    matches!(result, Err(ServeError { error: GetError::Load(error), .. }) if cache.state.load().is_no_getter(error))
-}
-
 /// The error for a flight that would exceed the limit. Counts it.
-pub(crate) fn overloaded(cache: &LocalCache, what: &str) -> GetError {
+fn overloaded(cache: &LocalCache, what: &str) -> GetError {
     cache.count(Count::LoadsShed);
     let message = format!("group {}: {MAX_FLIGHTS} {what} are in flight at this node", cache.name);
     GetError::Load(LoadError::Overloaded { message: message.into(), retry_after: RETRY_AFTER })
@@ -178,30 +137,24 @@ pub(crate) fn answer_rejected(
     request: &KeyRequest,
     origin: Origin,
     error: GetError,
-) -> FlightResult {
+) -> GetResult {
     let now = cache.leases.clock().now();
     let found = cache.state.load().find(request.key.as_bytes(), origin, now);
-    stale_or_error(cache, request, found.as_ref(), error.into(), now)
+    stale_answer(cache, request, found.as_ref(), &error, now).ok_or(error.into())
 }
 
-/// Ends a miss. All Gets that wait for its flight get the result, or a stale entry in place of a failure.
-pub(crate) fn finish_miss(
-    cache: &LocalCache,
-    Miss { request, flight, stale, .. }: Miss,
-    result: FlightResult,
-) {
-    // A stale entry would keep a Get that has just joined from running its getter.
-    if lacks_getter(cache, &result) {
-        return flight.finish(result);
-    }
-    let now = || cache.leases.clock().now();
-    flight.finish(result.or_else(|error| {
-        if !error.status.is_about_key {
-            return stale_or_error(cache, &request, stale.as_ref(), error, now());
+/// Ends a miss. All Gets that wait for its flight get the outcome, or a stale entry in place of a failure.
+pub(crate) fn finish_miss(cache: &LocalCache, miss: Miss, mut outcome: FlightOutcome) {
+    let Miss { request, flight, stale, .. } = miss;
+    if let FlightOutcome::Failed(failed) = &outcome {
+        let now = cache.leases.clock().now();
+        if failed.status.is_about_key {
+            withdraw(cache, &request, now);
+        } else if let Some(answer) = stale_answer(cache, &request, stale.as_ref(), &failed.error, now) {
+            outcome = FlightOutcome::Answered(answer);
         }
-        withdraw(cache, &request, now());
-        Err(error)
-    }));
+    }
+    flight.finish(outcome);
 }
 
 /// Drops the value of a key that the source no longer gives out, as if it had answered "no such key".
@@ -215,27 +168,29 @@ fn withdraw(cache: &LocalCache, KeyRequest { key, hash, purge_state }: &KeyReque
     }
 }
 
-/// Answers the stale entry that was found as the flight began in place of a failure, if the settings and the
-/// source allow it and the key was not purged since (P1).
-fn stale_or_error(
+/// The stale entry that was found as the flight began, if the settings and the source allow it in place of an error,
+/// and the key was not purged since (P1).
+fn stale_answer(
     cache: &LocalCache,
     request: &KeyRequest,
     found: Option<&FoundEntry>,
-    error: ServeError,
+    error: &GetError,
     now: Instant,
-) -> FlightResult {
-    let Some(found) = found else { return Err(error) };
+) -> Option<Served> {
+    let found = found?;
     if !found.may_replace_error(&cache.settings(), now) {
-        return Err(error);
+        return None;
     }
     let generation = request.purge_state.generation;
     let version = found.entry.source_version();
     let purge = cache.tombstones.matching(request.key.as_bytes(), found.entry.tags());
-    let serves = || cache.state.load().serves(now) && !purge.is_after(request.purge_state.checkpoint.at);
-    if !cache.generations.if_current(request.hash, generation, version, serves).unwrap_or(false) {
-        return Err(error);
+    let may_serve = cache.generations.if_current(request.hash, generation, version, || {
+        cache.state.load().serves(now) && !purge.is_after(request.purge_state.checkpoint.at)
+    });
+    if may_serve != Some(true) {
+        return None;
     }
     tracing::debug!(group = %cache.name, %error, "answered a stale value instead of an error");
     cache.count(Count::StaleOnError);
-    Ok(found.answer(now))
+    Some(found.answer(now))
 }

@@ -22,6 +22,7 @@ use groupcache_store::value::Key;
 use tokio::time::{Instant, timeout_at};
 
 use crate::cache::{Asked, LocalCache};
+use crate::flight_outcome::FlightOutcome;
 use crate::miss::{Miss, finish_miss};
 use crate::owners::{OWNERS_ASKED, is_mine};
 use crate::peek::peer_health::PeerHealth;
@@ -243,7 +244,7 @@ impl Peeks {
         let Some(entry) = entry.filter(is_usable) else { return Some(peek) };
         self.cache.count(Count::PeekHits);
         let keep = self.cache.keep(CacheKind::Main, &request.key, request.hash, &entry, asked);
-        finish_miss(&self.cache, peek.miss, Ok(Served::new(entry, Source::Peer, keep)));
+        finish_miss(&self.cache, peek.miss, FlightOutcome::Answered(Served::new(entry, Source::Peer, keep)));
         None
     }
 }

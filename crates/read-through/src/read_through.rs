@@ -183,7 +183,7 @@ impl ReadThrough {
     /// The loader, if the group's callers load its values.
     #[must_use]
     pub fn caller_loader(&self) -> Option<CallerLoader> {
-        self.cache.state.load().caller_loader().cloned()
+        self.cache.state.load().getters.loader().cloned()
     }
 
     /// The current view.

@@ -13,8 +13,8 @@ use groupcache_cluster::simulation;
 use groupcache_cluster::stats::{Count, Counters, GetInProgress};
 use groupcache_store::value::{Key, Outcome};
 
-/// The result of a flight, and of each Get that waits for it.
-pub type FlightResult = Result<Served, ServeError>;
+/// The result of a Get.
+pub(crate) type GetResult = Result<Served, ServeError>;
 
 /// Recorded loader errors are truncated to this length.
 const MAX_FAILURE_CHARS: usize = 200;
@@ -38,12 +38,7 @@ impl Recorder {
     }
 
     /// Counts how a Get ended that missed the fast path.
-    pub(crate) fn count_result(
-        &self,
-        get: GetInProgress<'_>,
-        result: FlightResult,
-        end: Count,
-    ) -> FlightResult {
+    pub(crate) fn count_result(&self, get: GetInProgress<'_>, result: GetResult, end: Count) -> GetResult {
         if matches!(&result, Ok(answer) if answer.entry.outcome == Outcome::NotFound) {
             self.counters.add(Count::NotFound);
         }
@@ -72,10 +67,10 @@ impl Recorder {
         key: &Key,
         hash: u64,
         duration: Option<Duration>,
-        result: &FlightResult,
+        result: Result<&Served, &ServeError>,
         not_kept: Option<NotCached>,
     ) {
-        let expires = result.as_ref().ok().and_then(|answer| answer.entry.expires);
+        let expires = result.ok().and_then(|answer| answer.entry.expires);
         let result = match result {
             Ok(answer) => Ok(answer.entry.value().map(<[u8]>::len)),
             Err(error) => Err(error.to_string().chars().take(MAX_FAILURE_CHARS).collect::<String>().into()),
@@ -114,14 +109,12 @@ impl Recorder {
 }
 
 /// The counter for a Get that missed the fast path.
-#[must_use]
-pub fn miss_count(origin: Origin) -> Count {
+pub(crate) fn miss_count(origin: Origin) -> Count {
     if origin == Origin::Peer { Count::PeerMisses } else { Count::Misses }
 }
 
 /// The counter for a Get that was answered neither by the fast path nor by joining another Get's flight.
-#[must_use]
-pub fn count_for_answer(answer: &Served) -> Count {
+pub(crate) fn count_for_answer(answer: &Served) -> Count {
     match answer.source {
         Source::Main => Count::LateMainHits,
         Source::Hot => Count::LateHotHits,
@@ -132,8 +125,7 @@ pub fn count_for_answer(answer: &Served) -> Count {
 }
 
 /// The counter for a Get that started its flight.
-#[must_use]
-pub fn count_for_result(result: &FlightResult) -> Count {
+pub(crate) fn count_for_result(result: &GetResult) -> Count {
     match result.as_ref().map_err(|failed| &failed.error) {
         Ok(answer) => count_for_answer(answer),
         Err(GetError::NotReady) => Count::NotReady,

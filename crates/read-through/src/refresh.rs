@@ -7,22 +7,20 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::FutureExt;
 use groupcache_cluster::answer::{Origin, Served, Source};
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::stats::Count;
 use groupcache_store::value::Key;
 use tokio::sync::Semaphore;
-use tokio::task::coop::unconstrained;
 use tokio::time::Instant;
 
 use crate::cache::LocalCache;
 use crate::fetch::{FETCH_MARGIN, FetchContext, Fetches};
-use crate::flight::{JoinPolicy, Waiter, spawn_flights};
+use crate::flight::{JoinPolicy, Waiter};
+use crate::flight_outcome::FlightOutcome;
 use crate::load::Loads;
-use crate::miss::{Miss, join_or_start, key_requests};
+use crate::miss::{Miss, join_or_start, key_request};
 use crate::owners::is_mine;
-use crate::recorder::FlightResult;
 use crate::stale::{FoundEntry, stale_while_revalidate};
 
 /// The limit on concurrent refreshes per group and node: half of a loader's default concurrency, which leaves capacity
@@ -76,7 +74,7 @@ impl Refreshes {
         }
         // A stale entry in main is not used if another node owns the key now: that node refreshes it. A Get with a
         // getter has to reach the owner, which answers at once and needs the getter for its refresh.
-        let usable = is_mine || (!main && !state.has_getter(key));
+        let usable = is_mine || (!main && !state.getters.is_offered(key));
         let limit = stale_while_revalidate(&state.settings, &found.entry.metadata());
         if usable && found.entry.freshness.is_stale_within(limit, now) {
             self.refresh(key, &found, now);
@@ -89,7 +87,7 @@ impl Refreshes {
     fn refresh(self: &Arc<Self>, key: &Key, found: &FoundEntry, now: Instant) {
         let mine = self.cache.view().is_some_and(|view| is_mine(&view, key));
         // A refresh that must fail would postpone that of the next caller with a getter.
-        if mine && self.cache.state.load().caller_loader().is_some_and(|loader| !loader.has_getter(key)) {
+        if mine && self.cache.state.load().getters.is_missing(key) {
             return;
         }
         let time = self.cache.settings().load_timeout.saturating_add(FETCH_MARGIN);
@@ -118,9 +116,9 @@ impl Refreshes {
             let result = waiter.wait(deadline).await;
             let failed = match &result {
                 // A stale answer of the owner is not a failure: the owner is refreshing the entry itself.
-                Ok(Ok(answer)) => mine && answer.source == Source::Stale,
-                Ok(Err(error)) => !error.status.is_about_key,
-                Err(_) => true,
+                Ok(FlightOutcome::Answered(answer)) => mine && answer.source == Source::Stale,
+                Ok(FlightOutcome::Failed(error)) => !error.status.is_about_key,
+                Ok(FlightOutcome::NoGetter) | Err(_) => true,
             };
             if failed && started_here {
                 refreshes.cache.count(Count::RefreshFailures);
@@ -143,25 +141,21 @@ impl Refreshes {
         mine: bool,
         now: Instant,
         deadline: Instant,
-    ) -> Option<Waiter<FlightResult>> {
+    ) -> Option<Waiter<FlightOutcome>> {
         // The generation is read before the view: see `load_conditions`.
-        let request = key_requests(&self.cache, [key.clone()]).pop()?;
+        let request = key_request(&self.cache, key.clone(), self.cache.leases.clock().now());
         let state = self.cache.state.load_full();
-        let view = state.view.clone().filter(|_| state.serves(now))?;
+        if !state.serves(now) {
+            return None;
+        }
+        let view = state.view.clone()?;
         let older = Some(found.entry.freshness.loaded().instant());
         if mine {
             let (waiter, miss) =
                 self.loads.join_or_start_load(&request, &state, Origin::Client, older).ok()?;
             waiter.extend_deadline(deadline);
-            // Previous owners are not asked, because their copies may be older than this node's own.
             if let Some(miss) = miss {
-                let mut load = Box::pin(self.loads.clone().load(vec![miss]));
-                // A getter is on offer only until this Get returns, so the load takes its first step here.
-                let has_ended =
-                    state.caller_loader().is_some() && unconstrained(&mut load).now_or_never().is_some();
-                if !has_ended {
-                    spawn_flights(load);
-                }
+                self.loads.spawn_refresh(miss, &state);
             }
             return Some(waiter);
         }

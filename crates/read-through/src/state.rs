@@ -3,10 +3,9 @@
 use std::sync::Arc;
 
 use groupcache_cluster::answer::{Origin, Source};
-use groupcache_cluster::caller::{self, CallerLoader};
 use groupcache_cluster::hit::FromHit;
 use groupcache_cluster::leases::Leases;
-use groupcache_cluster::loader::{LoadError, Loader};
+use groupcache_cluster::loader::Loader;
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::rules;
 use groupcache_cluster::settings::{NearCache, QuorumLoss, Settings};
@@ -19,6 +18,7 @@ use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::flight::JoinPolicy;
+use crate::getters::Getters;
 use crate::owners::is_asked_by_peers;
 use crate::previous_rings::PreviousRings;
 use crate::stale::{FoundEntry, stale_if_error, stale_while_revalidate};
@@ -37,6 +37,8 @@ pub(crate) struct GroupState {
     pub(crate) named: GroupName,
     pub(crate) settings: Arc<Settings>,
     pub(crate) loader: Arc<dyn Loader>,
+    /// Those of `loader`.
+    pub(crate) getters: Getters,
     /// Values that were loaded earlier may come from another loader, to which their validators belong.
     pub(crate) revalidates_since: Instant,
     pub(crate) view: Option<Arc<View>>,
@@ -61,21 +63,6 @@ pub(crate) struct LookupTime {
 impl GroupState {
     pub(crate) fn view(&self) -> Option<&View> {
         self.view.as_deref()
-    }
-
-    /// The loader, if the group's callers load its values.
-    pub(crate) fn caller_loader(&self) -> Option<&CallerLoader> {
-        caller::downcast(&*self.loader)
-    }
-
-    /// True if a caller at this node offers to load the key.
-    pub(crate) fn has_getter(&self, key: &Key) -> bool {
-        self.caller_loader().is_some_and(|loader| loader.has_getter(key))
-    }
-
-    /// True if the error only says that no caller has loaded the key, which is a miss and not a failure.
-    pub(crate) fn is_no_getter(&self, error: &LoadError) -> bool {
-        caller::is_no_getter(error) && self.caller_loader().is_some()
     }
 
     /// True if this node may keep and answer copies at `now` (G1, K3, G6).
@@ -112,8 +99,10 @@ impl GroupState {
             return Some(LookupTime { now: None, second: 0 });
         }
         let now = self.leases.clock().now();
-        self.may_serve_to(origin, now)
-            .then(|| LookupTime { now: Some(Timestamp::of(now)), second: self.leases.second(now) })
+        if !self.may_serve_to(origin, now) {
+            return None;
+        }
+        Some(LookupTime { now: Some(Timestamp::of(now)), second: self.leases.second(now) })
     }
 
     /// The key's entry if it is a fast-path hit, and where it was found. The hot cache answers only clients (K6).
@@ -130,8 +119,10 @@ impl GroupState {
         if let Some(hit) = self.caches.main.get_hashed(main_hash, key, at.second, now, A::extra) {
             return Some((hit, Source::Main));
         }
-        let hot = Some(&self.caches.hot).filter(|_| rules::may_answer_from_hot(origin == Origin::Client))?;
-        Some((hot.get_with(key, at.second, now, A::extra)?, Source::Hot))
+        if !rules::may_answer_from_hot(origin == Origin::Client) {
+            return None;
+        }
+        Some((self.caches.hot.get_with(key, at.second, now, A::extra)?, Source::Hot))
     }
 
     /// The key's entry if it is of any use: fresh ones before stale ones, and hot copies only for clients (K6).
@@ -140,12 +131,10 @@ impl GroupState {
             return None;
         }
         let main = self.caches.main.find(key, now).map(|entry| FoundEntry { entry, source: Source::Main });
-        if main.as_ref().is_some_and(|found| found.is_fresh(now)) {
+        if origin == Origin::Peer || main.as_ref().is_some_and(|found| found.is_fresh(now)) {
             return main;
         }
-        let hot = Some(&self.caches.hot).filter(|_| origin == Origin::Client);
-        let hot =
-            hot.and_then(|hot| hot.find(key, now)).map(|entry| FoundEntry { entry, source: Source::Hot });
+        let hot = self.caches.hot.find(key, now).map(|entry| FoundEntry { entry, source: Source::Hot });
         match (main, hot) {
             (Some(main), Some(hot)) if main.entry.freshness.loaded() >= hot.entry.freshness.loaded() => {
                 Some(main)

@@ -7,10 +7,10 @@ use groupcache_cluster::answer::Served;
 use groupcache_cluster::budget::ValueBudget;
 use groupcache_cluster::stats::Count;
 
-use crate::recorder::FlightResult;
+use crate::recorder::GetResult;
 
 /// The bytes of the value and its metadata in a result.
-pub(super) fn value_bytes(result: &FlightResult) -> usize {
+pub(super) fn value_bytes(result: &GetResult) -> usize {
     result.as_ref().map_or(0, Served::bytes)
 }
 
@@ -60,11 +60,11 @@ impl<'a> Batch<'a> {
     pub(super) async fn collect_results<F>(
         &mut self,
         flights: Vec<(Vec<usize>, F)>,
-    ) -> Vec<Option<(FlightResult, Count)>>
+    ) -> Vec<Option<(GetResult, Count)>>
     where
-        F: Future<Output = (FlightResult, Count)>,
+        F: Future<Output = (GetResult, Count)>,
     {
-        let mut results: Vec<Option<(FlightResult, Count)>> = flights.iter().map(|_| None).collect();
+        let mut results: Vec<Option<(GetResult, Count)>> = flights.iter().map(|_| None).collect();
         let mut places = Vec::with_capacity(results.len());
         let mut abort_handles = Vec::with_capacity(results.len());
         let mut running = FuturesUnordered::new();

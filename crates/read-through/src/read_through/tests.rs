@@ -19,6 +19,7 @@ use tokio::sync::Semaphore;
 
 use super::*;
 use crate::cache::Asked;
+use crate::flight_outcome::FlightOutcome;
 use crate::generation::PurgeState;
 use crate::miss::key_requests;
 use crate::state::CacheKind;
@@ -216,7 +217,8 @@ async fn a_flight_looks_up_the_cache_again_before_it_loads_or_fetches() {
     for joined in [load, group.gets.fetches.join_or_start_fetch(request, true)] {
         let (waiter, miss) = joined.unwrap();
         assert!(miss.is_none(), "no load or fetch is needed");
-        assert_eq!(waiter.wait(in_a_second).await.unwrap().unwrap().source, Source::Main);
+        let outcome = waiter.wait(in_a_second).await.unwrap();
+        assert!(matches!(outcome, FlightOutcome::Answered(answer) if answer.source == Source::Main));
     }
 }
 
