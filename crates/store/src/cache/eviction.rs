@@ -29,9 +29,9 @@ pub(super) fn evict_beyond(writer: &mut Writer<'_>, limit: Size, now: Timestamp)
         if evict_expired(writer, now) {
             continue;
         }
-        let Some(place) = writer.books.queues.next() else { return };
+        let Some(place) = writer.state.queues.next() else { return };
         let may_pass = passed < MAX_PASSED && passed_in_all < MAX_PASSED_PER_INSERT;
-        if pass_or_evict(writer, place, may_pass, now) == Turn::Passed {
+        if pass_or_evict(writer, place, may_pass, now) == EvictionOutcome::Passed {
             passed += 1;
             passed_in_all += 1;
         } else {
@@ -51,8 +51,8 @@ pub(super) fn evict_least_used(
         return true;
     }
     for _ in 0..MAX_PASSED {
-        let Some(place) = writer.books.queues.first(Queue::Demoted) else { break };
-        if pass_or_evict(writer, place, true, now) == Turn::Evicted {
+        let Some(place) = writer.state.queues.first(Queue::Demoted) else { break };
+        if pass_or_evict(writer, place, true, now) == EvictionOutcome::Evicted {
             return true;
         }
     }
@@ -68,13 +68,13 @@ pub(super) fn evict_least_used(
 
 /// Frees the entries of one page that are of no use any more. Returns false if no page was due.
 pub(super) fn free_useless(writer: &mut Writer<'_>, now: Timestamp) -> bool {
-    let Some(page) = writer.books.useless.due(now) else { return false };
+    let Some(page) = writer.state.useless.due(now) else { return false };
     let mut shard = writer.shards.of_page(page).write();
     let mut next_expiry = Timestamp::NEVER;
     let mut next_due = Timestamp::NEVER;
     // A record that moves into a gap is not visited, but notes its own deadlines.
-    writer.books.expiring.set(page, Timestamp::NEVER);
-    writer.books.useless.set(page, Timestamp::NEVER);
+    writer.state.expiring.set(page, Timestamp::NEVER);
+    writer.state.useless.set(page, Timestamp::NEVER);
     for cell in (0..shard.pages.headers(page).len()).rev() {
         let place = Place::new(page, cell);
         let expires = shard.pages.headers(page)[cell].expires;
@@ -86,33 +86,33 @@ pub(super) fn free_useless(writer: &mut Writer<'_>, now: Timestamp) -> bool {
             next_due = next_due.min(due);
         }
     }
-    writer.books.expiring.note(page, next_expiry);
-    writer.books.useless.note(page, next_due);
+    writer.state.expiring.note(page, next_expiry);
+    writer.state.useless.note(page, next_due);
     true
 }
 
 /// What became of the oldest entry of a queue.
 #[derive(PartialEq, Eq)]
-enum Turn {
+enum EvictionOutcome {
     Passed,
     Evicted,
 }
 
-fn pass_or_evict(writer: &mut Writer<'_>, place: Place, may_pass: bool, now: Timestamp) -> Turn {
+fn pass_or_evict(writer: &mut Writer<'_>, place: Place, may_pass: bool, now: Timestamp) -> EvictionOutcome {
     let mut shard = writer.shards.of_page(place.page()).write();
     let header = shard.pages.record(place).header;
     let queue = header.queue();
     if may_pass && header.counter.uses() > 0 {
-        writer.requeue(&mut shard, place, Queue::Used).age(queue);
-        return Turn::Passed;
+        writer.requeue(&mut shard, place, Queue::Main).age(queue);
+        return EvictionOutcome::Passed;
     }
     writer.evict(&mut shard, place, now);
-    Turn::Evicted
+    EvictionOutcome::Evicted
 }
 
 pub(super) fn evict_expired(writer: &mut Writer<'_>, now: Timestamp) -> bool {
     for _ in 0..MAX_SEARCHED_PAGES {
-        let Some(page) = writer.books.expiring.due(now) else { break };
+        let Some(page) = writer.state.expiring.due(now) else { break };
         let mut shard = writer.shards.of_page(page).write();
         let mut earliest = Timestamp::NEVER;
         let expired = shard.pages.headers(page).iter().position(|header| {
@@ -123,7 +123,7 @@ pub(super) fn evict_expired(writer: &mut Writer<'_>, now: Timestamp) -> bool {
             writer.evict(&mut shard, Place::new(page, cell), now);
             return true;
         }
-        writer.books.expiring.set(page, earliest);
+        writer.state.expiring.set(page, earliest);
     }
     false
 }
@@ -132,7 +132,7 @@ pub(super) fn evict_expired(writer: &mut Writer<'_>, now: Timestamp) -> bool {
 fn least_used(writer: &mut Writer<'_>, second: u32) -> Option<(Usage, Place)> {
     let shards = writer.shards;
     let usage_at = |place: Place| shards.of_page(place.page()).read().pages.record(place).usage(second);
-    let mut victim = writer.books.queues.next()?;
+    let mut victim = writer.state.queues.next()?;
     let mut lowest = usage_at(victim);
     for _ in 0..SAMPLE_SIZE {
         if lowest == Usage::MIN {

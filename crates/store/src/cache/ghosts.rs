@@ -49,7 +49,7 @@ impl Ghosts {
         }
         let bucket = self.bucket(hash);
         let find = |queue| Some((bucket.iter().position(|known| *known == word(hash, queue))?, queue));
-        let (at, queue) = find(Queue::New).or_else(|| find(Queue::Used))?;
+        let (at, queue) = find(Queue::Small).or_else(|| find(Queue::Main))?;
         bucket[at..].rotate_left(1);
         bucket[BUCKET - 1] = 0;
         Some(queue)
@@ -67,7 +67,7 @@ fn buckets_for(entries: usize) -> usize {
 
 /// The top of the hash, with the queue in its lowest bit. Never 0, which marks a free place.
 fn word(hash: u64, queue: Queue) -> u16 {
-    ((hash >> 48) as u16).max(2) & !1 | u16::from(queue == Queue::Used)
+    ((hash >> 48) as u16).max(2) & !1 | u16::from(queue == Queue::Main)
 }
 
 #[cfg(test)]
@@ -80,15 +80,15 @@ mod tests {
         let mut ghosts = Ghosts::default();
         assert_eq!(ghosts.take(hash(1)), None);
         for n in 1..=10_000 {
-            ghosts.add(hash(n), if n % 2 == 0 { Queue::New } else { Queue::Used }, 1_000);
+            ghosts.add(hash(n), if n % 2 == 0 { Queue::Small } else { Queue::Main }, 1_000);
         }
         let known = (9_001..=10_000).filter(|n| ghosts.take(hash(*n)).is_some()).count();
         assert!(known > 950, "{known} of the last 1,000");
         assert_eq!(ghosts.take(hash(10_000)), None, "it has returned");
         let collisions = (1..=5_000).filter(|n| ghosts.take(hash(*n)).is_some()).count();
         assert!(collisions <= 5, "{collisions} of 5,000 forgotten keys");
-        ghosts.add(hash(1), Queue::Used, 1_000);
-        ghosts.add(hash(2), Queue::New, 1_000);
-        assert_eq!((ghosts.take(hash(1)), ghosts.take(hash(2))), (Some(Queue::Used), Some(Queue::New)));
+        ghosts.add(hash(1), Queue::Main, 1_000);
+        ghosts.add(hash(2), Queue::Small, 1_000);
+        assert_eq!((ghosts.take(hash(1)), ghosts.take(hash(2))), (Some(Queue::Main), Some(Queue::Small)));
     }
 }

@@ -16,7 +16,8 @@ use crate::value::Key;
 
 /// The main cache, for an owner that keeps it within its limit.
 ///
-/// Times of use are on a clock of the owner's choice, which it also passes to lookups as their second.
+/// Times of use (`used`, `time`, `idle`) are ticks of a clock that the owner chooses. A hit records its `second`
+/// argument as the entry's last use, so the owner must pass the same clock there.
 #[derive(Clone, Copy)]
 pub struct ManualCache<'a> {
     pub(super) main: &'a Store,

@@ -14,9 +14,9 @@ use crate::cache::links::{Link, Links};
 use crate::cache::place::Place;
 use crate::cache::usage::Queue;
 
-/// The shares of all bytes that the queue of new entries may have.
-const MIN_NEW_SHARE: f64 = 0.1;
-const MAX_NEW_SHARE: f64 = 0.9;
+/// The shares of all bytes that the small queue may have.
+const MIN_SMALL_SHARE: f64 = 0.1;
+const MAX_SMALL_SHARE: f64 = 0.9;
 
 /// A used entry that was evicted and returns shortens the queue of new ones by three times its size. More of the
 /// entries there are never used again.
@@ -29,7 +29,7 @@ pub(super) struct Queues {
     ends: [Link; Queue::ALL.len()],
     bytes: [u64; Queue::ALL.len()],
     entries: usize,
-    new_share: f64,
+    small_share: f64,
     ghosts: Ghosts,
     /// The entry for which others are being evicted, or [`Place::NONE`].
     pub(super) newest: Place,
@@ -42,7 +42,7 @@ impl Queues {
             ends: Queue::ALL.map(|_| Link::NONE),
             bytes: Queue::ALL.map(|_| 0),
             entries: 0,
-            new_share: MIN_NEW_SHARE,
+            small_share: MIN_SMALL_SHARE,
             ghosts: Ghosts::default(),
             newest: Place::NONE,
         }
@@ -65,14 +65,14 @@ impl Queues {
 
     /// The queue for a key that is not in the store. The shares of the queues follow the keys that return.
     pub(super) fn choose(&mut self, hash: u64, bytes: u64) -> Queue {
-        let Some(evicted_from) = self.ghosts.take(hash) else { return Queue::New };
+        let Some(evicted_from) = self.ghosts.take(hash) else { return Queue::Small };
         let step = bytes as f64 / self.bytes().max(bytes) as f64;
-        if evicted_from == Queue::New {
-            self.new_share = (self.new_share + step).min(MAX_NEW_SHARE);
-            Queue::Used
+        if evicted_from == Queue::Small {
+            self.small_share = (self.small_share + step).min(MAX_SMALL_SHARE);
+            Queue::Main
         } else {
-            self.new_share = (self.new_share - step * USED_WEIGHT).max(MIN_NEW_SHARE);
-            Queue::New
+            self.small_share = (self.small_share - step * USED_WEIGHT).max(MIN_SMALL_SHARE);
+            Queue::Small
         }
     }
 
@@ -113,8 +113,10 @@ impl Queues {
 
     /// The entry that is evicted next, unless it was used.
     pub(super) fn next(&self) -> Option<Place> {
-        let new_is_long = self.bytes[Queue::New as usize] as f64 >= self.bytes() as f64 * self.new_share;
-        let [one, other] = if new_is_long { [Queue::New, Queue::Used] } else { [Queue::Used, Queue::New] };
+        let small_is_long =
+            self.bytes[Queue::Small as usize] as f64 >= self.bytes() as f64 * self.small_share;
+        let [one, other] =
+            if small_is_long { [Queue::Small, Queue::Main] } else { [Queue::Main, Queue::Small] };
         [Queue::Demoted, one, other].into_iter().find_map(|queue| self.first(queue))
     }
 

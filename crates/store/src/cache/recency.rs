@@ -71,16 +71,16 @@ pub(super) struct Search<'s, 'w> {
 impl Search<'_, '_> {
     /// The victim stays in the cache, but moves to the end of the queue, so that the next search finds another one.
     pub(super) fn run(mut self) -> Option<Victim> {
-        if self.writer.books.cutoff.victims_left == 0 {
+        if self.writer.state.cutoff.victims_left == 0 {
             self.resample();
         }
-        let cutoff = &mut self.writer.books.cutoff;
+        let cutoff = &mut self.writer.state.cutoff;
         cutoff.victims_left = cutoff.victims_left.saturating_sub(1);
         let min_age = Age { idle: idle_time(cutoff.used, self.time), version: Reverse(cutoff.version) };
-        for _ in 0..MAX_PASSED.min(self.writer.books.queues.entries()) {
-            let queues = &self.writer.books.queues;
+        for _ in 0..MAX_PASSED.min(self.writer.state.queues.entries()) {
+            let queues = &self.writer.state.queues;
             // The other queue has entries only if the cache has evicted by itself before.
-            let place = queues.first(Queue::Used).or_else(|| queues.first(Queue::New))?;
+            let place = queues.first(Queue::Main).or_else(|| queues.first(Queue::Small))?;
             if let Some(victim) = self.take_turn(place, min_age) {
                 return Some(victim);
             }
@@ -91,7 +91,7 @@ impl Search<'_, '_> {
 
     fn take_turn(&mut self, place: Place, min_age: Age) -> Option<Victim> {
         let mut shard = self.writer.shards.of_page(place.page()).write();
-        self.writer.requeue(&mut shard, place, Queue::New);
+        self.writer.requeue(&mut shard, place, Queue::Small);
         let record = shard.pages.record(place);
         let age = Age::of(&record, self.time);
         (age >= min_age && (self.is_eligible)(record.key_bytes())).then(|| victim(&record, age.idle))
@@ -108,11 +108,11 @@ impl Search<'_, '_> {
             older.exceeds(share)
         });
         let age = last.map_or(Age::MIN, |candidate| candidate.age);
-        self.writer.books.cutoff = Cutoff {
+        self.writer.state.cutoff = Cutoff {
             used: self.time.wrapping_sub(age.idle),
             version: age.version.0,
             victims_left: if last.is_some() {
-                self.writer.books.queues.entries() / RESAMPLED_SHARE
+                self.writer.state.queues.entries() / RESAMPLED_SHARE
             } else {
                 0
             },

@@ -20,7 +20,7 @@ use crate::cache::shard::Shards;
 use crate::cache::size::Size;
 use crate::cache::sync::Mutex;
 use crate::cache::usage::{Queue, Usage, UseCounter};
-use crate::cache::writer::{Books, Writer};
+use crate::cache::writer::{WriteState, Writer};
 use crate::freshness::Freshness;
 use crate::timestamp::Timestamp;
 
@@ -34,7 +34,7 @@ const PAGES_PER_STEP: usize = 4;
 pub(super) struct Store {
     shards: Shards,
     /// Is locked before a shard. Boxed, so that writes do not touch the cache line from which reads start.
-    books: Box<Mutex<Books>>,
+    state: Box<Mutex<WriteState>>,
     totals: Totals,
 }
 
@@ -67,8 +67,8 @@ impl From<Position> for u64 {
 impl Store {
     /// An empty store that is expected to hold about `bytes`.
     pub(super) fn new(bytes: u64, hasher: RandomState) -> Self {
-        let books = Box::new(Mutex::new(Books::new()));
-        Store { shards: Shards::new(bytes, hasher), books, totals: Totals::default() }
+        let state = Box::new(Mutex::new(WriteState::new()));
+        Store { shards: Shards::new(bytes, hasher), state, totals: Totals::default() }
     }
 
     /// Returns what `visit` reads of the key's entry.
@@ -141,9 +141,9 @@ impl Store {
                     return false;
                 }
             }
-            writer.books.queues.newest = writer.insert(entry, class);
+            writer.state.queues.newest = writer.insert(entry, class);
             evict_beyond(writer, limit, now);
-            writer.books.queues.newest = Place::NONE;
+            writer.state.queues.newest = Place::NONE;
             true
         })
     }
@@ -236,14 +236,14 @@ impl Store {
     }
 
     pub(super) fn write<T>(&self, change: impl FnOnce(&mut Writer<'_>) -> T) -> T {
-        let mut books = self.books.lock();
-        let mut writer = Writer { shards: &self.shards, books: &mut books };
+        let mut state = self.state.lock();
+        let mut writer = Writer { shards: &self.shards, state: &mut state };
         let result = change(&mut writer);
         let size = writer.size();
         self.totals.bytes.store(size.bytes, Ordering::Relaxed);
         self.totals.entries.store(size.entries, Ordering::Relaxed);
-        self.totals.evictions.store(books.evictions, Ordering::Relaxed);
-        self.totals.expirations.store(books.expirations, Ordering::Relaxed);
+        self.totals.evictions.store(state.evictions, Ordering::Relaxed);
+        self.totals.expirations.store(state.expirations, Ordering::Relaxed);
         result
     }
 }

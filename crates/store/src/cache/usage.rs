@@ -28,7 +28,7 @@ impl Usage {
 
     /// The queue for an entry that arrives with this usage.
     pub(super) fn queue(self) -> Queue {
-        if self == Usage::MIN { Queue::New } else { Queue::Used }
+        if self == Usage::MIN { Queue::Small } else { Queue::Main }
     }
 }
 
@@ -51,19 +51,19 @@ pub(super) fn idle_time(used: u32, now: u32) -> u32 {
     idle.max(0).cast_unsigned()
 }
 
-/// An eviction queue.
+/// An eviction queue. The first two are those of S3-FIFO.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Queue {
     /// Entries that have not been used since they were inserted, or only recently.
-    New,
-    /// Entries that were used while they were new.
-    Used,
+    Small,
+    /// Entries that were used while they were in the small queue.
+    Main,
     /// Entries that another node has taken over.
     Demoted,
 }
 
 impl Queue {
-    pub(super) const ALL: [Queue; 3] = [Queue::New, Queue::Used, Queue::Demoted];
+    pub(super) const ALL: [Queue; 3] = [Queue::Small, Queue::Main, Queue::Demoted];
 }
 
 /// The second of an entry's last use, and in the lowest bits the count of its recent uses.
@@ -104,13 +104,13 @@ impl UseCounter {
 
     /// Lowers the count of an entry that is reinserted at the end of this queue.
     pub(super) fn age(&mut self, queue: Queue) {
-        let left = if queue == Queue::Used { self.uses().min(MAX_REINSERTIONS).saturating_sub(1) } else { 0 };
+        let left = if queue == Queue::Main { self.uses().min(MAX_REINSERTIONS).saturating_sub(1) } else { 0 };
         self.set_uses(left);
     }
 
     /// The usage at this second. The use that took the entry into the main queue counts, too.
     pub(super) fn usage(&self, queue: Queue, second: u32) -> Usage {
-        let uses = self.uses() + u32::from(queue == Queue::Used);
+        let uses = self.uses() + u32::from(queue == Queue::Main);
         let class = USES_BY_CLASS.partition_point(|fewest| *fewest <= uses) - 1;
         let idle = second.saturating_sub(self.second()) / IDLE_SECONDS;
         let lost = idle.checked_ilog(4).map_or(0, |quadruplings| quadruplings + 1);
@@ -128,7 +128,7 @@ mod tests {
             assert_eq!(UseCounter::new(usage, 7).usage(usage.queue(), 7), usage);
         }
         let counter = UseCounter::new(Usage::MAX, 0);
-        let classes = [59, 60, 240, 960, 86_400].map(|second| counter.usage(Queue::Used, second).0);
+        let classes = [59, 60, 240, 960, 86_400].map(|second| counter.usage(Queue::Main, second).0);
         assert_eq!(classes, [5, 4, 3, 2, 0]);
     }
 }

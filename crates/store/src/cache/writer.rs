@@ -14,7 +14,7 @@ use crate::timestamp::Timestamp;
 pub(super) const UNCOUNTED_BYTES: usize = 256 << 10;
 
 /// The state behind the lock that only writes take.
-pub(super) struct Books {
+pub(super) struct WriteState {
     pub(super) queues: Queues,
     /// When entries expire, and so are evicted first.
     pub(super) expiring: Deadlines,
@@ -28,9 +28,9 @@ pub(super) struct Books {
     samples: u64,
 }
 
-impl Books {
+impl WriteState {
     pub(super) fn new() -> Self {
-        Books {
+        WriteState {
             queues: Queues::new(),
             expiring: Deadlines::default(),
             useless: Deadlines::default(),
@@ -55,14 +55,14 @@ pub(super) struct Cutoff {
 /// Exclusive write access to a store. Only its holder moves records, so places stay valid between locks of a shard.
 pub(super) struct Writer<'a> {
     pub(super) shards: &'a Shards,
-    pub(super) books: &'a mut Books,
+    pub(super) state: &'a mut WriteState,
 }
 
 impl Writer<'_> {
     /// The size of the store. The charges assume full pages and an average index, so what is allocated may be more.
     pub(super) fn size(&self) -> Size {
-        let queues = &self.books.queues;
-        let allocated = (self.books.allocated + queues.allocated()).saturating_sub(UNCOUNTED_BYTES);
+        let queues = &self.state.queues;
+        let allocated = (self.state.allocated + queues.allocated()).saturating_sub(UNCOUNTED_BYTES);
         Size { bytes: queues.bytes().max(allocated as u64), entries: queues.entries() as u64 }
     }
 
@@ -81,33 +81,33 @@ impl Writer<'_> {
             // That the key was loaded or Set again is a use.
             uses = former.header.counter.uses() + 1;
             if former.class() == class {
-                self.books.queues.remove(place, queue, former.charge());
+                self.state.queues.remove(place, queue, former.charge());
                 reused = Some(place);
             } else {
                 self.remove_at(&mut shard, hash, place);
             }
-            if queue == Queue::Demoted { Queue::New } else { queue }
+            if queue == Queue::Demoted { Queue::Small } else { queue }
         } else if let Some(usage) = entry.usage {
             usage.queue()
         } else {
-            self.books.queues.choose(hash, charge)
+            self.state.queues.choose(hash, charge)
         };
 
-        self.books.allocated -= shard.allocated();
+        self.state.allocated -= shard.allocated();
         let place = if let Some(place) = reused {
             shard.pages.overwrite(place, entry, buffer);
             place
         } else {
             let place = shard.insert(hash, class, entry, buffer, &self.shards.hasher);
-            self.books.queues.links.push(place, class);
+            self.state.queues.links.push(place, class);
             place
         };
-        self.books.allocated += shard.allocated();
+        self.state.allocated += shard.allocated();
 
         let (header, _) = shard.pages.record_mut(place);
         header.set_queue(queue);
         header.counter.set_uses(uses.max(header.counter.uses()));
-        self.books.queues.push(place, queue, charge);
+        self.state.queues.push(place, queue, charge);
         self.note_deadlines(place, &shard.pages.record(place));
         place
     }
@@ -144,12 +144,12 @@ impl Writer<'_> {
         let hash = self.shards.hasher.hash_one(record.key_bytes());
         let queue = record.header.queue();
         if record.header.expires <= now {
-            self.books.expirations += 1;
+            self.state.expirations += 1;
         } else {
-            self.books.evictions += 1;
+            self.state.evictions += 1;
         }
         self.remove_at(shard, hash, place);
-        self.books.queues.remember(hash, queue);
+        self.state.queues.remember(hash, queue);
     }
 
     /// Moves an entry to the end of a queue, and returns its counter.
@@ -161,35 +161,35 @@ impl Writer<'_> {
     ) -> &'s mut UseCounter {
         let charge = shard.pages.record(place).charge();
         let (header, _) = shard.pages.record_mut(place);
-        self.books.queues.remove(place, header.queue(), charge);
-        self.books.queues.push(place, queue, charge);
+        self.state.queues.remove(place, header.queue(), charge);
+        self.state.queues.push(place, queue, charge);
         header.set_queue(queue);
         &mut header.counter
     }
 
     /// A random entry.
     pub(super) fn sample(&mut self) -> Option<Place> {
-        self.books.samples += 1;
-        self.books.queues.links.sample(self.shards.hasher.hash_one(self.books.samples))
+        self.state.samples += 1;
+        self.state.queues.links.sample(self.shards.hasher.hash_one(self.state.samples))
     }
 
     fn remove_at(&mut self, shard: &mut Shard, hash: u64, place: Place) {
         let record = shard.pages.record(place);
         let class = record.class();
-        self.books.queues.remove(place, record.header.queue(), record.charge());
-        self.books.allocated -= shard.allocated();
+        self.state.queues.remove(place, record.header.queue(), record.charge());
+        self.state.allocated -= shard.allocated();
         let freed = shard.remove(hash, place, &self.shards.hasher);
-        self.books.allocated += shard.allocated();
+        self.state.allocated += shard.allocated();
         if freed != place {
             let moved = shard.pages.record(place);
-            self.books.queues.relocate(freed, place, moved.header.queue());
+            self.state.queues.relocate(freed, place, moved.header.queue());
             self.note_deadlines(place, &moved);
         }
-        self.books.queues.links.pop(freed, class);
+        self.state.queues.links.pop(freed, class);
     }
 
     fn note_deadlines(&mut self, place: Place, record: &Record<'_>) {
-        self.books.expiring.note(place.page(), record.header.expires);
-        self.books.useless.note(place.page(), record.useless_at());
+        self.state.expiring.note(place.page(), record.header.expires);
+        self.state.useless.note(place.page(), record.useless_at());
     }
 }
