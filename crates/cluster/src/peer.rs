@@ -10,20 +10,19 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use groupcache_ring::{Member, Version};
 use groupcache_store::metadata::Item;
-use groupcache_store::value::{Entry, Key};
+use groupcache_store::value::Entry;
 use thiserror::Error;
 use tokio::time::Instant;
 
 use crate::handoff::{Page, PageRequest};
 use crate::named::GroupName;
-use crate::replica::{Change, Part, Reading, ReplicaAnswer, ReplicaQuestion, Step};
 
 mod requests;
 
 pub use requests::{
     BarRequest, ClientCopies, FetchManyRequest, FetchOutcome, FetchRequest, HeartbeatOutcome, HeartbeatReply,
-    HeartbeatRequest, KeyValueAnswer, KeyValueRequest, KeysRequest, PeekManyRequest, PeekRequest, PurgeAck,
-    PurgeRequest, PurgeTarget, RelayRequest, RemoveId, StoreRequest,
+    HeartbeatRequest, KeyValueAnswer, KeyValueRequest, PeekManyRequest, PeekRequest, PurgeAck, PurgeRequest,
+    PurgeTarget, RelayRequest, RemoveId, StoreRequest,
 };
 
 /// Declares each request with the type of its answer, and its name in metrics.
@@ -78,8 +77,6 @@ requests! {
     /// The values of several keys in the receiver's main cache, in their order. If not all fit into one answer, there
     /// are fewer entries than keys, but at least one, and the sender asks again for the rest.
     PeekMany(PeekManyRequest) -> Vec<Option<Item>>, "peek_many";
-    /// The keys in the receiver's main cache that the sender owns by the receiver's view, the most recently used first.
-    Keys(KeysRequest) -> Vec<Key>, "keys_of";
     /// A heartbeat, which asks a voter to renew the sender's read lease.
     Heartbeat(HeartbeatRequest) -> HeartbeatReply, "beat";
     /// Asks a voter to fence or unfence nodes for a Remove. The response is how long its last renewal to any of the
@@ -87,8 +84,6 @@ requests! {
     Bar(BarRequest) -> Duration, "bar";
     /// A message of a key-value group.
     KeyValue(KeyValueRequest) -> KeyValueAnswer, "key_value";
-    /// A key-value request of release 0.1. Nodes neither send nor serve it.
-    Replica(ReplicaQuestion) -> ReplicaAnswer, "ask";
 }
 
 impl Request {
@@ -102,12 +97,7 @@ impl Request {
     /// The entries in the request. Their times are by the sender's clock.
     pub fn entries_mut(&mut self) -> Vec<&mut Entry> {
         match self {
-            Request::Store(StoreRequest { entry, .. })
-            | Request::Purge(PurgeRequest {
-                change: Some(Change { step: Step::Store(entry), .. }), ..
-            }) => {
-                vec![&mut entry.entry]
-            }
+            Request::Store(StoreRequest { entry, .. }) => vec![&mut entry.entry],
             _ => Vec::new(),
         }
     }
@@ -121,13 +111,6 @@ impl Answer {
             Answer::FetchMany(outcomes) => outcomes.iter_mut().filter_map(FetchOutcome::entry_mut).collect(),
             Answer::Peek(entry) => entry.iter_mut().map(|item| &mut item.entry).collect(),
             Answer::PeekMany(entries) => entries.iter_mut().flatten().map(|item| &mut item.entry).collect(),
-            Answer::Replica(ReplicaAnswer::Entry(entry)) => vec![entry],
-            Answer::Replica(ReplicaAnswer::Reading(Reading { entry, .. })) => {
-                entry.iter_mut().map(|item| &mut item.entry).collect()
-            }
-            Answer::Replica(ReplicaAnswer::Part(Part { entries, .. })) => {
-                entries.iter_mut().map(|(_, item)| &mut item.entry).collect()
-            }
             _ => Vec::new(),
         }
     }
@@ -206,14 +189,15 @@ pub trait Peers: Send + Sync + 'static {
     /// Sends a call to `peer`, and returns its answer before the call's deadline. It never retries and never forwards.
     fn call<'a>(&'a self, peer: &'a Member, call: Call) -> BoxFuture<'a, Result<Reply, PeerError>>;
 
-    /// Asks `peer` for a page of a handoff, in the same way. It is no [`Request`], because that enum is released.
+    /// Asks `peer` for a page of a handoff, in the same way.
     fn list_page<'a>(
         &'a self,
         peer: &'a Member,
         call: Call<PageRequest>,
-    ) -> BoxFuture<'a, Result<Page, PageError>> {
-        let _ = (peer, call);
-        Box::pin(std::future::ready(Err(PageError::Unsupported)))
+    ) -> BoxFuture<'a, Result<Page, PeerError>> {
+        let _ = call;
+        let why = format!("this process cannot ask {} for its keys", peer.name);
+        Box::pin(std::future::ready(Err(PeerError::Refused(why.into()))))
     }
 
     /// Like [`Request::FetchMany`], but `peer` may have this node's clients load the keys.
@@ -262,17 +246,6 @@ pub enum PeerError {
     /// The peer is alive, but did not answer before the deadline.
     #[error("no answer before the deadline")]
     DeadlineExceeded,
-}
-
-/// Why [`Peers::list_page`] has failed.
-#[derive(Clone, Debug, PartialEq, Eq, Error)]
-pub enum PageError {
-    /// The peer has to be asked for [one list](Request::Keys) instead.
-    #[error("the peer's release does not list keys in pages")]
-    Unsupported,
-    /// The call has failed.
-    #[error(transparent)]
-    Peer(#[from] PeerError),
 }
 
 /// The [`Peers`] of a standalone process, which has none.

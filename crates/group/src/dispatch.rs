@@ -7,10 +7,8 @@ use groupcache_cluster::loader::SourceError;
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::peer::{
     Answer, BarRequest, Call, FetchManyRequest, FetchOutcome, FetchRequest, HeartbeatRequest, KeyValueAnswer,
-    KeyValueRequest, KeysRequest, PeekManyRequest, PeekRequest, PeerError, Process, Reply, Request,
-    StoreRequest,
+    KeyValueRequest, PeekManyRequest, PeekRequest, PeerError, Process, Reply, Request, StoreRequest,
 };
-use groupcache_cluster::replica::ReplicaAnswer;
 use groupcache_store::metadata::Item;
 use groupcache_store::value::{Key, Outcome};
 use tokio::time::{Instant, timeout_at};
@@ -67,23 +65,12 @@ impl Groups {
                 let entries = entries.ok_or_else(no_lease_error)?.into_iter();
                 Answer::PeekMany(entries.map(|entry| entry.filter(has_value)).collect())
             }
-            Request::Keys(KeysRequest { limit }) => {
-                // The version is read first, so that the group's view is not older.
-                let version = self.version();
-                let keys = match group {
-                    Some(group) => timeout_at(deadline, Box::pin(group.keys_owned_by(asker, limit))).await,
-                    None => Ok(Some(Vec::new())),
-                };
-                let keys = keys.map_err(|_| PeerError::DeadlineExceeded)?.ok_or_else(no_lease_error)?;
-                return Ok(Reply { version, answer: Answer::Keys(keys) });
-            }
             Request::Heartbeat(HeartbeatRequest) => {
                 Answer::Heartbeat(self.answer_heartbeat(process, version))
             }
             Request::Bar(BarRequest { id, nodes, lift: unfence }) => {
                 Answer::Bar(self.leases().fence(id, &nodes, unfence))
             }
-            Request::Replica(_) => Answer::Replica(ReplicaAnswer::NotWhole),
             Request::KeyValue(request) => {
                 Answer::KeyValue(Box::pin(answer_key_value(self, asker, &name, request, deadline)).await?)
             }
@@ -95,7 +82,7 @@ impl Groups {
     #[must_use]
     pub fn should_catch_up(&self, call: &Call) -> bool {
         let depends_on_view = match call.request {
-            Request::Heartbeat(_) | Request::Keys(_) => true,
+            Request::Heartbeat(_) => true,
             Request::Fetch(_) | Request::FetchMany(_) => self.get(&call.group).is_none(),
             _ => false,
         };

@@ -9,7 +9,6 @@ use tokio::time::Instant;
 use crate::groups::Groups;
 
 pub use groupcache_cluster::handoff::{Cursor, OfferedKey, Page, PageRequest, Progress};
-pub use groupcache_cluster::peer::PageError;
 
 /// Lists the next keys for the node `receiver`. If that has a newer view, this node should adopt it first.
 ///

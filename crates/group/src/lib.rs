@@ -50,7 +50,7 @@
 //!
 //! * [`groups`]: all groups of a node. [`pool`]: the memory that they share.
 //! * [`named`]: how peer requests identify a group. [`caller`]: loads by the applications that ask for a key.
-//! * [`peer`]: the peer protocol. [`replica`]: fill locks, and the key-value messages of release 0.1.
+//! * [`peer`]: the peer protocol. [`replica`]: fill locks.
 //! * [`view`]: a membership as seen from one node. [`leases`]: read leases and fencing. [`clock`]: their clock.
 //! * [`purges`]: purge notifications for client-side caches. [`roles`]: what key-value groups know of their process.
 //! * [`health`]: the replicas and the memory of key-value groups.

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
-use futures::{Stream, StreamExt, stream};
+use futures::{Stream, stream};
 use groupcache_group::group::{Group, ValueBudget};
 use groupcache_group::groups::Groups;
 use groupcache_group::handoff::progress;
@@ -19,7 +19,6 @@ use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::cluster::control::Control;
-use crate::cluster::exchange::Exchange;
 use crate::cluster::parked::ParkedAnswers;
 use crate::cluster::pending_answer::{PendingAnswer, Progress};
 use crate::cluster::permits::{with_permit, without_permit};
@@ -351,12 +350,10 @@ impl ClusterService for ClusterServer {
         Ok(Response::new(wire::BarResponse { version, remaining: remaining.collect() }))
     }
 
-    async fn keys_of(
-        &self,
-        request: Request<wire::KeysOfRequest>,
-    ) -> Result<Response<Self::KeysOfStream>, Status> {
-        let parts = self.respond(request).await?;
-        Ok(Response::new(Box::pin(stream::iter(parts.into_iter().map(Ok)))))
+    async fn keys_of(&self, _: Request<wire::KeysOfRequest>) -> Result<Response<Self::KeysOfStream>, Status> {
+        Err(Status::unimplemented(
+            "this node does not support the handoff of release 0.2: upgrade to 0.3 first",
+        ))
     }
 
     async fn peek_many(
@@ -368,12 +365,9 @@ impl ClusterService for ClusterServer {
 
     async fn exchange(
         &self,
-        request: Request<Streaming<wire::ExchangeRequest>>,
+        _: Request<Streaming<wire::ExchangeRequest>>,
     ) -> Result<Response<Self::ExchangeStream>, Status> {
-        let connection = Connection::of(request.extensions());
-        let permits = AttachedPermits::default();
-        let answers = Exchange::new(self.clone(), connection, permits.clone(), request.into_inner());
-        Ok(streaming_response(Box::pin(answers.map(Ok)), permits))
+        Err(Status::unimplemented("this node serves these calls only on peer streams, not over gRPC"))
     }
 
     async fn ask(&self, _: Request<wire::AskRequest>) -> Result<Response<wire::AskResponse>, Status> {

@@ -9,7 +9,7 @@ use std::time::Duration;
 
 use futures::future::BoxFuture;
 use groupcache_group::clock::Clock;
-use groupcache_group::handoff::{Page, PageError, PageRequest};
+use groupcache_group::handoff::{Page, PageRequest};
 use groupcache_group::peer::{
     Answer, Call, FetchOutcome, KeyValueAnswer, PeerError, Peers, RelayRequest, Reply, Request,
 };
@@ -308,7 +308,7 @@ impl Peers for TonicPeers {
         &'a self,
         peer: &'a Member,
         call: Call<PageRequest>,
-    ) -> BoxFuture<'a, Result<Page, PageError>> {
+    ) -> BoxFuture<'a, Result<Page, PeerError>> {
         let link = self.links.with_process(peer, |boot, address| self.links.to(boot, address));
         Box::pin(async move { handoff::list_page(&self.local, &link, &peer.name, call).await })
     }

@@ -62,7 +62,7 @@ macro_rules! called {
 
 called! {
     FetchRequest FetchManyRequest PurgeRequest StoreRequest BeatRequest BarRequest
-    PeekRequest PeekManyRequest KeysOfRequest KeyValueRequest
+    PeekRequest PeekManyRequest KeyValueRequest
 }
 
 /// The response to the request in a message.

@@ -26,7 +26,7 @@ use crate::handoff_source::pages::Listing;
 use crate::handoff_source::receivers::{ReceiverState, Receivers};
 use crate::owners::is_owner;
 
-pub(crate) mod pages;
+mod pages;
 mod receivers;
 
 /// Both sides give up a handoff after this time without progress. It outlasts the loss of a read lease.
@@ -41,8 +41,7 @@ const MAX_VALUE_BYTES: usize = 256 << 10;
 /// The size limit for the keys in one list.
 const MAX_KEY_BYTES: usize = 4 << 20;
 
-/// The limit on concurrent key listings. Each scans all entries, and when a node leaves, all others request one at the
-/// same time.
+/// The limit on concurrent key listings. Each scans all entries.
 const CONCURRENT_LISTS: usize = 1;
 
 /// Answers the requests of new owners.
@@ -69,11 +68,7 @@ impl HandoffSource {
     /// Lists the next keys that `receiver` owns.
     pub(crate) async fn list_page(&self, receiver: &str, request: PageRequest) -> Result<Page, PeerError> {
         let PageRequest { ring_hash, cursor } = request;
-        let common_view = || {
-            let view = self.cache.view().filter(|view| view.ring_hash() == ring_hash);
-            view.ok_or_else(|| PeerError::Refused("node has another ring; retry later".into()))
-        };
-        let view = common_view()?;
+        let view = self.view_with_ring(ring_hash)?;
         let caches = self.cache.state.load().caches.clone();
         let now = self.cache.leases.clock().now();
         let cursor =
@@ -82,8 +77,15 @@ impl HandoffSource {
         let state = if page.next.is_some() { ReceiverState::Paging } else { ReceiverState::Done };
         // The ring is checked again under the lock, so that the end of this handoff does not count for the next one.
         let mut receivers = self.receivers.lock();
-        receivers.note_listed(&*common_view()?, receiver, state);
+        receivers.note_listed(&*self.view_with_ring(ring_hash)?, receiver, state);
         Ok(page)
+    }
+
+    fn view_with_ring(&self, ring_hash: u64) -> Result<Arc<View>, PeerError> {
+        match self.cache.view() {
+            Some(view) if view.ring_hash() == ring_hash => Ok(view),
+            _ => Err(PeerError::Refused("node has another ring; retry later".into())),
+        }
     }
 
     /// While this node is Draining, waits until all owners are done with its entries or have stopped asking.
@@ -126,22 +128,20 @@ impl HandoffSource {
         Some(items)
     }
 
-    /// Lists keys that `owner` owns, most recently used first, for a node without pages; `None` without a lease.
+    /// Lists keys that `owner` owns, most recently used first; `None` without a lease.
     pub(crate) async fn keys_owned_by(&self, owner: &str, limit: usize) -> Option<Vec<Key>> {
         let permit = self.list_permits.clone().acquire_owned().await.ok()?;
         let state = self.cache.state.load_full();
-        let view = state
-            .view
-            .clone()
-            .filter(|_| state.may_serve_to(Origin::Peer, self.cache.leases.clock().now()))?;
+        if !state.may_serve_to(Origin::Peer, self.cache.leases.clock().now()) {
+            return None;
+        }
+        let view = state.view.clone()?;
         let name = owner.to_owned();
         let list = move || {
             let _permit = permit;
             most_recently_used(&state.caches.main, &view, &name, limit)
         };
-        let keys = if USES_BLOCKING_THREADS { tokio::task::spawn_blocking(list).await.ok()? } else { list() };
-        self.receivers.lock().note_listed(&*self.cache.view()?, owner, ReceiverState::Unpaged);
-        Some(keys)
+        if USES_BLOCKING_THREADS { tokio::task::spawn_blocking(list).await.ok() } else { Some(list()) }
     }
 }
 

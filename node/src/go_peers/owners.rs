@@ -8,7 +8,7 @@ use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream;
 use groupcache_group::clock::Clock;
-use groupcache_group::handoff::{Page, PageError, PageRequest};
+use groupcache_group::handoff::{Page, PageRequest};
 use groupcache_group::peer::{
     Answer, Call, FetchManyRequest, FetchOutcome, FetchRequest, PeerError, Peers, PurgeAck, PurgeTarget,
     RelayRequest, Reply, Request, StoreRequest,
@@ -192,7 +192,7 @@ impl Peers for NodesAndGoProcesses {
         &'a self,
         peer: &'a Member,
         call: Call<PageRequest>,
-    ) -> BoxFuture<'a, Result<Page, PageError>> {
+    ) -> BoxFuture<'a, Result<Page, PeerError>> {
         self.nodes.list_page(peer, call)
     }
 

@@ -5,11 +5,12 @@ use std::net::SocketAddr;
 use std::time::Duration;
 
 use axum::body::Body;
-use bytes::Bytes;
+use bytes::{Bytes, BytesMut};
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, stream};
 use groupcache_member::memory::Memory;
 use groupcache_node::node::Node;
+use groupcache_ports::frames::{self, HELLO};
 use groupcache_proto::{cache, cluster};
 use http::{Request, Response};
 use hyper::body::Incoming;
@@ -19,7 +20,7 @@ use prost::Message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::task::JoinHandle;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
 
 use crate::edit_settings::EditSettings;
@@ -102,19 +103,6 @@ fn over_fetch(key: &str) -> Request<Body> {
     grpc_request("groupcache.cluster.v1.ClusterService/Fetch", &[fetch(key).encode_to_vec()], false)
 }
 
-/// 32 fetches of a key on one stream.
-fn over_exchange(key: &str) -> Request<Body> {
-    let call = |id| {
-        let call = Some(cluster::exchange_request::Call::Fetch(fetch(key)));
-        cluster::ExchangeRequest { id, call }.encode_to_vec()
-    };
-    grpc_request(
-        "groupcache.cluster.v1.ClusterService/Exchange",
-        &(0..32).map(call).collect::<Vec<_>>(),
-        true,
-    )
-}
-
 /// The bytes of all responses that were not sent yet.
 pub(crate) async fn outgoing_bytes(node: &Node) -> u64 {
     metric(node, "groupcache_outgoing_bytes").await
@@ -191,16 +179,13 @@ async fn unread_responses_stay_within_the_memory_limit_and_yield_memory_to_other
 async fn unread_streams_stay_within_the_memory_limit_and_are_closed() {
     let source = Source::start().await;
     source.put("large", &"v".repeat(LARGE));
-    source.put("medium", &"v".repeat(60 << 10));
     let cluster = start_with_memory(&source, 512 << 20).await;
     let node = &cluster.nodes[0];
     assert_eq!(value(node, "large").await.len(), LARGE);
-    assert_eq!(value(node, "medium").await.len(), 60 << 10);
-    let cases: [(_, MakeRequest, _, _, _); 4] = [
+    let cases: [(_, MakeRequest, _, _, _); 3] = [
         (node.data, over_stream, "large", 15, 2 << 20),
         (node.data, over_batch, "large", 15, 2 << 20),
         (node.cluster, over_fetch, "large", 120, 2 << 20),
-        (node.cluster, over_exchange, "medium", 64, 1 << 20),
     ];
     // A quarter of an eighth of the memory is for responses, and one connection may use an eighth of that.
     let max_bytes = 2 << 20;
@@ -229,6 +214,40 @@ async fn unread_streams_stay_within_the_memory_limit_and_are_closed() {
         }
     }
     assert_eq!(value(node, "k").await, "k");
+}
+
+/// The same for a peer stream, whose responses would take 60 MiB.
+#[tokio::test]
+async fn an_unread_peer_stream_stays_within_the_memory_limit_and_is_closed() {
+    const FETCHES: usize = 1_000;
+    const MEDIUM: usize = 60 << 10;
+    let source = Source::start().await;
+    source.put("medium", &"v".repeat(MEDIUM));
+    let cluster = start_with_memory(&source, 512 << 20).await;
+    let node = &cluster.nodes[0];
+    assert_eq!(value(node, "medium").await.len(), MEDIUM);
+    let mut requests = BytesMut::from(&HELLO[..]);
+    for id in 1..=FETCHES as u64 {
+        let call = Some(cluster::exchange_request::Call::Fetch(fetch("medium")));
+        frames::put(&cluster::ExchangeRequest { id, call }, &mut requests);
+    }
+    let mut stream = TcpStream::connect(node.cluster).await.unwrap();
+    stream.write_all(&requests).await.unwrap();
+    while outgoing_bytes(node).await == 0 {
+        tokio::task::yield_now().await;
+    }
+    for _ in 0..20 {
+        assert!(outgoing_bytes(node).await <= 2 << 20, "{}", outgoing_bytes(node).await);
+    }
+    tokio::time::pause();
+    sleep(Duration::from_secs(60)).await;
+    tokio::time::resume();
+    assert_eq!(outgoing_bytes(node).await, 0);
+    // The connection ends with a reset if the node has not read all requests.
+    let mut responses = Vec::new();
+    let read = timeout(Duration::from_secs(15), stream.read_to_end(&mut responses)).await;
+    assert!(read.is_ok(), "the connection is not closed");
+    assert!(responses.len() < FETCHES * MEDIUM / 2, "{}", responses.len());
 }
 
 /// Many connections with many calls each, on a node with memory for 128 calls.

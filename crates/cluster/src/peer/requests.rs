@@ -226,13 +226,6 @@ pub struct PeekManyRequest {
     pub keys: Vec<Key>,
 }
 
-/// See [`crate::peer::Request::Keys`].
-#[derive(Clone, Copy, Debug)]
-pub struct KeysRequest {
-    /// The maximum number of keys to return.
-    pub limit: usize,
-}
-
 /// See [`crate::peer::Request::Heartbeat`].
 #[derive(Clone, Copy, Debug)]
 pub struct HeartbeatRequest;

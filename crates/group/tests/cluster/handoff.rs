@@ -177,16 +177,13 @@ async fn both_sides_give_up_a_handoff_that_makes_no_progress() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_draining_node_waits_only_until_its_entries_are_copied_also_without_pages() {
-    for (without_pages, max_seconds) in [(None, 1), (Some("n0".to_owned()), 3)] {
-        let mut cluster = Cluster::start(2).await;
-        cluster.network.without_pages.lock().extend(without_pages);
-        let keys = cluster.keys_owned_by(&[1], 3_000);
-        get_all(&cluster, 1, &keys).await;
-        let took = drain_second_node(&mut cluster).await;
-        assert!(took.as_secs() < max_seconds, "{took:?}");
-        assert_eq!(count_held(&cluster, 0, &keys), keys.len());
-    }
+async fn a_draining_node_waits_only_until_its_entries_are_copied() {
+    let mut cluster = Cluster::start(2).await;
+    let keys = cluster.keys_owned_by(&[1], 3_000);
+    get_all(&cluster, 1, &keys).await;
+    let took = drain_second_node(&mut cluster).await;
+    assert!(took.as_secs() < 1, "{took:?}");
+    assert_eq!(count_held(&cluster, 0, &keys), keys.len());
 }
 
 #[tokio::test(start_paused = true)]

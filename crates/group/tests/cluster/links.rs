@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use groupcache_group::group::{Mode, Settings};
 use groupcache_group::groups::Groups;
-use groupcache_group::handoff::{self, Page, PageError, PageRequest};
+use groupcache_group::handoff::{self, Page, PageRequest};
 use groupcache_group::leases::{DEFAULT_BOUND, Leases, heartbeats};
 use groupcache_group::loader::{Loader, NoLoader};
 use groupcache_group::peer::{Answer, Call, KeyValueAnswer, PeerError, Peers, Process, Reply, Request};
@@ -85,7 +85,7 @@ impl Peers for NetworkPeers {
             if let Some(rejection) = self.rejection(&peer.name, &call) {
                 return rejection;
             }
-            if matches!(call.request, Request::Heartbeat(_) | Request::Bar(_) | Request::Keys(_)) {
+            if matches!(call.request, Request::Heartbeat(_) | Request::Bar(_)) {
                 self.exchange_memberships(&peer.name);
             }
             let node = self.network.node(&peer.name);
@@ -113,14 +113,11 @@ impl Peers for NetworkPeers {
         &'a self,
         peer: &'a Member,
         call: Call<PageRequest>,
-    ) -> BoxFuture<'a, Result<Page, PageError>> {
+    ) -> BoxFuture<'a, Result<Page, PeerError>> {
         Box::pin(async move {
-            if [&self.me, &peer.name].iter().any(|name| self.network.without_pages.lock().contains(*name)) {
-                return Err(PageError::Unsupported);
-            }
             self.deliver(Message::Keys, &peer.name).await?;
             self.exchange_memberships(&peer.name);
-            Ok(handoff::list_page(&self.network.node(&peer.name), &self.me, call).await?)
+            handoff::list_page(&self.network.node(&peer.name), &self.me, call).await
         })
     }
 }
@@ -134,11 +131,9 @@ fn kinds(request: &Request) -> (Message, Option<Message>) {
         Request::Store(_) => (Message::Store, None),
         Request::Peek(_) => (Message::Peek, Some(Message::PeekReply)),
         Request::PeekMany(_) => (Message::PeekMany, Some(Message::PeekManyReply)),
-        Request::Keys(_) => (Message::Keys, None),
         Request::Heartbeat(_) => (Message::Heartbeat, None),
         Request::Bar(_) => (Message::Fence, None),
         Request::KeyValue(_) => (Message::KeyValue, Some(Message::KeyValueReply)),
-        Request::Replica(_) => panic!("a node has sent a request of release 0.1"),
     }
 }
 

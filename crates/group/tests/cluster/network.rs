@@ -38,7 +38,7 @@ pub(crate) enum Message {
     PeekReply,
     Heartbeat,
     Fence,
-    /// A page of keys, or a whole list.
+    /// A page of keys.
     Keys,
     PeekMany,
     PeekManyReply,
@@ -88,8 +88,6 @@ pub(crate) struct Network {
     pub(crate) max_fetch_results: AtomicUsize,
     /// Nodes whose acknowledgements are those of a release without tags.
     pub(crate) without_tags: Mutex<BTreeSet<String>>,
-    /// Nodes that neither request nor list keys in pages, like release 0.2.
-    pub(crate) without_pages: Mutex<BTreeSet<String>>,
 }
 
 impl Default for Network {
@@ -105,7 +103,6 @@ impl Default for Network {
             random_delays: AtomicBool::new(false),
             max_fetch_results: AtomicUsize::new(usize::MAX),
             without_tags: Mutex::default(),
-            without_pages: Mutex::default(),
             max_delays: Mutex::default(),
             wire: Wire::default(),
             clocks: Mutex::default(),

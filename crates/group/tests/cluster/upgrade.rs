@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use groupcache_group::group::GetError;
 use groupcache_group::peer::{Answer, Call, PurgeAck, PurgeRequest, PurgeTarget, RemoveId, Request};
-use groupcache_group::replica::{Change, Step};
+use groupcache_group::replica::Change;
 use tokio::time::sleep;
 
 use crate::network::{Cluster, WINDOW, default_deadline, key};
@@ -25,7 +25,7 @@ async fn old_write(cluster: &Cluster) -> PurgeAck {
         id: RemoveId(1),
         round: 2,
         store_follows: false,
-        change: Some(Change::new(7, Step::Remove)),
+        change: Some(Change { number: 7 }),
     });
     let node = &cluster.nodes[0];
     let call = Call {

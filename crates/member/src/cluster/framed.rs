@@ -31,7 +31,6 @@ impl FramedCalls for ClusterServer {
 async fn serve_framed(server: ClusterServer, io: BoxedIo, connection: Connection) -> io::Result<()> {
     let (from, mut to) = tokio::io::split(io);
     if connection.caller.as_ref().is_some_and(|caller| !roles::is_allowed(caller.role, "Exchange")) {
-        // The caller then falls back to HTTP, where it gets the reason.
         return to.shutdown().await;
     }
     to.write_all(HELLO).await?;

@@ -1,10 +1,9 @@
 //! Asks a previous owner for a page of a handoff.
 
-use groupcache_group::handoff::{Page, PageError, PageRequest};
-use groupcache_group::peer::Call;
+use groupcache_group::handoff::{Page, PageRequest};
+use groupcache_group::peer::{Call, PeerError};
 use groupcache_proto::cluster::{Caller, ListPageRequest};
 use tokio::time::timeout_at;
-use tonic::Code;
 
 use crate::peers::call_result;
 use crate::peers::links::Link;
@@ -16,7 +15,7 @@ pub(super) async fn list_page(
     link: &Link,
     peer: &str,
     call: Call<PageRequest>,
-) -> Result<Page, PageError> {
+) -> Result<Page, PeerError> {
     let Call { group, version, deadline, request } = call;
     let caller =
         Caller { known_as: group.known_as(), expected_boot: link.boot, ..local.caller(peer, version) };
@@ -27,9 +26,6 @@ pub(super) async fn list_page(
         cursor: request.cursor.map(cursor_to_wire),
     };
     let answer = timeout_at(deadline, link.handoff.clone().list_page(message)).await;
-    if matches!(&answer, Ok(Err(status)) if status.code() == Code::Unimplemented) {
-        return Err(PageError::Unsupported);
-    }
     let answer = call_result(answer);
     local.count("list_page", &answer);
     Ok(page_from_wire(answer?.into_inner()))

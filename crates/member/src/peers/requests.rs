@@ -1,7 +1,6 @@
 //! Sends calls over a stream or as separate gRPC calls.
 
-use bytes::Bytes;
-use groupcache_group::peer::{KeysRequest, PeerError, Reply, Request};
+use groupcache_group::peer::{PeerError, Reply, Request};
 use groupcache_proto::cluster as wire;
 use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
 use groupcache_proto::cluster::exchange_response::Answer;
@@ -12,10 +11,7 @@ use crate::peers::exchange::unexpected_answer;
 use crate::peers::many::fetch_many;
 use crate::peers::target::Target;
 use crate::peers::{MARGIN, acquire, call_result, fetch, key_value};
-use crate::wire::{LARGE_BYTES, MethodMessage, StreamMessage, peer_error};
-
-/// Maximum bytes of keys to read from one node. The rest of its response is ignored.
-const MAX_KEYS_BYTES: usize = 4 << 20;
+use crate::wire::{LARGE_BYTES, MethodMessage, StreamMessage};
 
 /// Sends any request. Separate gRPC calls are boxed: their futures are several times larger
 /// than those of stream calls, which would otherwise pay for allocating and moving them.
@@ -40,37 +36,15 @@ pub(super) async fn send(to: &Target<'_>, request: Request) -> Result<Reply, Pee
             let _permit = acquire(call_permits, to.deadline).await?;
             Box::pin(by_method::<wire::PeekManyRequest>(to, &to.link.client, &request)).await
         }
-        Request::Keys(request) => Box::pin(list_keys(to, request)).await,
         Request::Heartbeat(request) => {
             let reply = over_stream::<wire::BeatRequest>(to, &request, 0).await;
             to.local.agreement.learn(to.peer, &reply);
             reply
         }
         Request::Bar(request) => Box::pin(by_method::<wire::BarRequest>(to, &to.link.client, &request)).await,
-        Request::Replica(_) => Err(PeerError::Refused("requests of release 0.1 are not supported".into())),
         Request::Fetch(request) => Box::pin(fetch::fetch(to, &request)).await,
         Request::KeyValue(request) => Box::pin(key_value::send(to, &request)).await,
     }
-}
-
-async fn list_keys(to: &Target<'_>, request: KeysRequest) -> Result<Reply, PeerError> {
-    let _permit = acquire(&to.link.call_permits, to.deadline).await?;
-    let message: wire::KeysOfRequest = to.message(MARGIN, &request);
-    let parts = call_result(timeout_at(to.deadline, to.link.client.clone().keys_of(message)).await)?;
-    let mut parts = parts.into_inner();
-    let mut read = Vec::new();
-    let mut count = 0;
-    let mut bytes = 0;
-    while count < request.limit && bytes < MAX_KEYS_BYTES {
-        let part = timeout_at(to.deadline, parts.message()).await;
-        let part = part.map_err(|_| PeerError::DeadlineExceeded)?.map_err(|status| peer_error(&status))?;
-        let Some(mut part) = part else { break };
-        part.keys.truncate(request.limit - count);
-        count += part.keys.len();
-        bytes += part.keys.iter().map(Bytes::len).sum::<usize>();
-        read.push(part);
-    }
-    to.read_answer::<wire::KeysOfRequest>(read)
 }
 
 /// Sends a request over a stream, unless its value is large enough to delay other calls.

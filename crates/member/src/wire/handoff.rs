@@ -1,8 +1,8 @@
-//! The messages for reading entries from another node's main cache during a handoff: peeks and key lists.
+//! The messages for reading entries from another node's main cache during a handoff.
 
 use bytes::Bytes;
 use groupcache_group::metadata::Item;
-use groupcache_group::peer::{KeysRequest, PeekManyRequest, PeekRequest, Reply};
+use groupcache_group::peer::{PeekManyRequest, PeekRequest, Reply};
 use groupcache_group::value::Key;
 use groupcache_proto::cluster as wire;
 use groupcache_proto::convert;
@@ -13,11 +13,8 @@ use crate::cluster::MAX_KEYS;
 use crate::configuration::MAX_KEY_BYTES;
 use crate::wire::{
     Head, RequestMessage, check_count, invalid, item_from_wire, item_to_wire, not_found_from_wire,
-    not_found_to_wire, require_caller,
+    not_found_to_wire,
 };
-
-/// Keys per part of a list: at most 1 MiB with the default maximum key size.
-const KEYS_IN_A_PART: usize = 1000;
 
 /// Parses a key that may be cached. The group's limit does not apply, because entries may predate a lower limit.
 pub(super) fn any_key(bytes: Bytes) -> Option<Key> {
@@ -95,38 +92,5 @@ impl RequestMessage for wire::PeekManyRequest {
         let entry = |entry: wire::PeekedEntry| entry.value.map(|value| item_from_wire(value, now));
         let entries = answer.entries.into_iter().map(entry).collect();
         Some(Reply { version: convert::version(answer.version.as_ref()), answer: entries })
-    }
-}
-
-impl RequestMessage for wire::KeysOfRequest {
-    type Request = KeysRequest;
-    /// The parts of the list.
-    type Answer = Vec<wire::KeysOfResponse>;
-
-    fn new(Head { caller, group, deadline_ms }: Head, request: &KeysRequest, _: Instant) -> Self {
-        let limit = u32::try_from(request.limit).unwrap_or(u32::MAX);
-        wire::KeysOfRequest { caller, group, limit, deadline_ms: deadline_ms.unwrap_or_default() }
-    }
-
-    fn into_request(self, _: Instant) -> Result<(Head, KeysRequest), Status> {
-        require_caller(&self.caller)?;
-        let request = KeysRequest { limit: usize::try_from(self.limit).unwrap_or(usize::MAX) };
-        Ok((Head { caller: self.caller, group: self.group, deadline_ms: Some(self.deadline_ms) }, request))
-    }
-
-    fn new_answer(Reply { version, answer: keys }: Reply<Vec<Key>>, _: Instant) -> Self::Answer {
-        let version = Some(convert::version_to_wire(version));
-        let part =
-            |keys: &[Key]| wire::KeysOfResponse { version, keys: keys.iter().map(Key::to_bytes).collect() };
-        // An empty list has a part, too, with the version.
-        let first = keys.len().min(KEYS_IN_A_PART);
-        let rest = keys[first..].chunks(KEYS_IN_A_PART);
-        [&keys[..first]].into_iter().chain(rest).map(part).collect()
-    }
-
-    fn read_answer(parts: Self::Answer, _: Instant) -> Option<Reply<Vec<Key>>> {
-        let version = convert::version(parts.last()?.version.as_ref());
-        let keys = parts.into_iter().flat_map(|part| part.keys).filter_map(any_key).collect();
-        Some(Reply { version, answer: keys })
     }
 }

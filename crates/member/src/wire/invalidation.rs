@@ -6,7 +6,7 @@ use groupcache_group::peer::{
     BarRequest, HeartbeatOutcome, HeartbeatReply, HeartbeatRequest, PurgeAck, PurgeRequest, PurgeTarget,
     RemoveId, Reply, StoreRequest,
 };
-use groupcache_group::replica::{Change, Step};
+use groupcache_group::replica::Change;
 use groupcache_group::selector::Selector;
 use groupcache_group::value::Key;
 use groupcache_proto::cluster::{self as wire, beat_response};
@@ -68,7 +68,7 @@ impl RequestMessage for wire::PurgeRequest {
             // Older releases omit this field, so assume that a single-key purge may belong to a Set.
             store_follows: self.store_follows.unwrap_or(keys == 1),
             // Such a write is never applied, so only its version matters.
-            change: self.change.map(|change| Change::new(change.number, Step::Announce)),
+            change: self.change.map(|change| Change { number: change.number }),
         };
         Ok((Head { caller: self.caller, group: self.group, deadline_ms: None }, request))
     }

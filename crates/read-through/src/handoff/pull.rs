@@ -10,12 +10,13 @@ use std::time::Duration;
 use futures::future::try_join_all;
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::handoff::OfferedKey;
-use groupcache_cluster::peer::{Ask, PeekManyRequest, PeerError};
+use groupcache_cluster::peer::{PeekManyRequest, PeerError};
 use groupcache_cluster::rules;
 use groupcache_cluster::stats::Count;
 use groupcache_cluster::view::View;
 use groupcache_ring::Member;
 use groupcache_store::metadata::Item;
+use groupcache_store::value::Key;
 use thiserror::Error;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -92,16 +93,11 @@ impl Puller {
         }
     }
 
-    /// Calls a donor, which must have this node's ring and configuration or newer ones.
-    pub(super) async fn ask<R: Ask>(
-        &self,
-        donor: &str,
-        request: R,
-        timeout: Duration,
-    ) -> Result<R::Answer, PullError> {
+    /// Asks a donor for entries. It must have this node's ring and configuration or newer ones.
+    async fn peek_many(&self, donor: &str, keys: Vec<Key>) -> Result<Vec<Option<Item>>, PullError> {
         let (view, member) = self.find_donor(donor)?;
-        let deadline = after(Instant::now(), timeout);
-        let call = self.cache.call_to_peer(view.version(), deadline, request);
+        let deadline = after(Instant::now(), CALL_TIMEOUT);
+        let call = self.cache.call_to_peer(view.version(), deadline, PeekManyRequest { keys });
         let reply = timeout_at(deadline, self.cache.peers.ask(&member, call)).await;
         let reply = reply.unwrap_or(Err(PeerError::DeadlineExceeded))?;
         if reply.version >= view.version() { Ok(reply.answer) } else { Err(PullError::Behind) }
@@ -139,7 +135,10 @@ impl Puller {
     fn outside_window<'a>(&self, offered: &'a OfferedKey) -> Option<WantedKey<'a>> {
         let hash = self.cache.hasher.hash_one(&offered.key);
         let purge_state = self.cache.purge_state(hash, self.cache.leases.clock().now());
-        rules::may_peek(purge_state.in_window).then_some(WantedKey { offered, hash, purge_state })
+        if !rules::may_peek(purge_state.in_window) {
+            return None;
+        }
+        Some(WantedKey { offered, hash, purge_state })
     }
 
     /// Decides whether to request a key. An entry that is here already, perhaps demoted, only takes over the usage.
@@ -167,18 +166,16 @@ impl Puller {
     /// Copies the entries of these keys, in as many calls as their values need. Returns how many did not fit.
     async fn pull_batch(&self, donor: &str, mut batch: &[WantedKey<'_>]) -> Result<u64, PullError> {
         let mut without_space = 0;
-        let mut prepaid = batch.iter().map(|wanted| cost(wanted.offered.size)).sum();
-        self.throttle.pace(prepaid).await;
+        self.throttle.pace(batch.iter().map(|wanted| cost(wanted.offered.size)).sum()).await;
         while !batch.is_empty() {
             let keys = batch.iter().map(|wanted| wanted.offered.key.clone()).collect();
-            let entries = self.ask(donor, PeekManyRequest { keys }, CALL_TIMEOUT).await?;
+            let entries = self.peek_many(donor, keys).await?;
             let count = entries.len();
             if !(1..=batch.len()).contains(&count) {
                 return Err(
                     PeerError::Refused(format!("{count} answers for {} keys", batch.len()).into()).into()
                 );
             }
-            let received: usize = entries.iter().flatten().map(|entry| cost(entry.value_bytes())).sum();
             for_each_yielding(entries.into_iter().enumerate(), |(at, entry)| {
                 match entry.map(|entry| self.insert(&batch[at], &entry)) {
                     Some(Insertion::Cached) => self.cache.count(Count::TakenOver),
@@ -194,11 +191,6 @@ impl Puller {
             // After a change of the membership the lease lapses briefly, and entries are not cached meanwhile.
             self.find_donor(donor)?;
             batch = &batch[count..];
-            // A donor of release 0.2 has not stated the sizes.
-            if received > prepaid {
-                self.throttle.pace(received - prepaid).await;
-            }
-            prepaid = prepaid.saturating_sub(received);
         }
         Ok(without_space)
     }

@@ -28,19 +28,13 @@ pub(super) fn cost(bytes: usize) -> usize {
 pub struct Throttle {
     /// It is fair, so groups and donors take turns.
     pub(super) pages: Semaphore,
-    /// For the key list of a donor that has no pages, which takes several MiB.
-    pub(super) whole_list: Semaphore,
     /// When the entries so far have used up their time.
     busy_until: Mutex<Option<Instant>>,
 }
 
 impl Default for Throttle {
     fn default() -> Self {
-        Throttle {
-            pages: Semaphore::new(CONCURRENT_PAGES),
-            whole_list: Semaphore::new(1),
-            busy_until: Mutex::default(),
-        }
+        Throttle { pages: Semaphore::new(CONCURRENT_PAGES), busy_until: Mutex::default() }
     }
 }
 

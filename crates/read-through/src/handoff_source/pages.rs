@@ -17,7 +17,7 @@ use crate::owners::is_owner;
 use crate::steps::for_each_yielding;
 
 /// A page ends with the step in which it reaches this many keys.
-pub(crate) const KEYS_PER_PAGE: usize = 1024;
+const KEYS_PER_PAGE: usize = 1024;
 
 /// The size of a page's entries, unless it has only one.
 const BYTES_PER_PAGE: usize = 1 << 20;

@@ -4,19 +4,14 @@ use std::collections::BTreeMap;
 use std::time::Duration;
 
 use groupcache_cluster::view::View;
-use groupcache_ring::{Member, State};
+use groupcache_ring::State;
 use tokio::time::Instant;
 
-/// After this time without requests, a receiver that cannot report its end counts as done.
-const UNPAGED_IDLE_TIME: Duration = Duration::from_secs(2);
-
 /// How far a receiver has come.
-#[derive(Clone, Copy)]
+#[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum ReceiverState {
     Paging,
     Done,
-    /// It runs release 0.2 or earlier, and has got its list of keys.
-    Unpaged,
 }
 
 /// The requests of receivers since the ring has changed.
@@ -48,12 +43,8 @@ impl Receivers {
 
     /// The names of the owners that are not done.
     pub(super) fn unfinished<'a>(&self, view: &'a View) -> Vec<&'a str> {
-        let is_done = |member: &Member| match self.by_name.get(&member.name) {
-            Some(ReceiverState::Done) => true,
-            Some(ReceiverState::Unpaged) => self.idle_time() >= UNPAGED_IDLE_TIME,
-            Some(ReceiverState::Paging) | None => false,
-        };
         let owners = view.others().filter(|member| member.state == State::Active);
-        owners.filter(|member| !is_done(member)).map(|member| member.name.as_str()).collect()
+        let names = owners.map(|member| member.name.as_str());
+        names.filter(|name| self.by_name.get(*name) != Some(&ReceiverState::Done)).collect()
     }
 }

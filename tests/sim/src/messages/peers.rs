@@ -5,7 +5,7 @@ use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use groupcache_group::clock::Clock;
-use groupcache_group::handoff::{Page, PageError, PageRequest};
+use groupcache_group::handoff::{Page, PageRequest};
 use groupcache_group::peer::{self, Answer, Ask, Call, FetchManyRequest, FetchRequest, PeerError, Peers};
 use groupcache_group::value::Key;
 use groupcache_ring::{Member, Version};
@@ -184,17 +184,16 @@ impl Peers for MessagePeers {
         &'a self,
         peer: &'a Member,
         call: Call<PageRequest>,
-    ) -> BoxFuture<'a, Result<Page, PageError>> {
+    ) -> BoxFuture<'a, Result<Page, PeerError>> {
         Box::pin(async move {
             let Call { group, version, deadline, request } = call;
             let request = Request::Page(group, request);
             let mut call = PeerCall::send(&self.delivery, self.me, node_of(&peer.name), version, request);
-            let page = match timeout_at(deadline, call.answer()).await {
+            match timeout_at(deadline, call.answer()).await {
                 Ok(Some(Reply::Page(page))) => page,
                 Ok(_) => Err(PeerError::Unreachable(format!("{} cannot be reached", peer.name).into())),
                 Err(_) => Err(PeerError::DeadlineExceeded),
-            };
-            page.map_err(PageError::Peer)
+            }
         })
     }
 }
