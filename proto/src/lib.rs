@@ -7,15 +7,15 @@
 //! * [`family`]: `groupcachepb`, the peer protocol of the Go libraries.
 //! * [`galaxy`]: `galaxycachepb`, the peer protocol of galaxycache.
 //! * [`convert`]: converts memberships between the wire format and the types of the ring.
-//! * [`handoff_status`]: the header in which a node reports its handoff.
-//! * [`replicas`]: the header in which a node reports its key-value groups, and the findings in it.
+//! * [`apply_headers`]: the headers in which release 0.3 reports handoffs and key-value groups.
+//! * [`replicas`]: the findings in a node's report on its key-value groups.
 //! * [`reason`]: why a node failed a call.
 //! * [`packed`]: packs many small answers into one message.
 //!
 //! This crate has no server, no client and no policy. `cargo xtask codegen` writes the Rust under `generated/`.
 
+pub mod apply_headers;
 pub mod convert;
-pub mod handoff_status;
 pub mod inspection;
 pub mod packed;
 pub mod reason;
@@ -34,8 +34,8 @@ pub mod cache {
     include!("generated/groupcache.v1.rs");
 }
 
-/// `groupcache.cluster.v1`: between nodes, and between the operator and nodes.
-pub mod cluster {
+/// Packages that refer to each other, for which the generated code needs one module per part of their names.
+mod packages {
     #![allow(
         missing_docs,
         unreachable_pub,
@@ -44,21 +44,24 @@ pub mod cluster {
         clippy::allow_attributes_without_reason,
         reason = "generated; documented in the .proto file"
     )]
-    include!("generated/groupcache.cluster.v1.rs");
+
+    pub mod cluster {
+        /// `groupcache.cluster.v1`: between nodes, and between the operator and nodes.
+        pub mod v1 {
+            include!("generated/groupcache.cluster.v1.rs");
+        }
+    }
+
+    pub mod inspect {
+        /// `groupcache.inspect.v1`: between nodes and the tools that inspect them.
+        pub mod v1 {
+            include!("generated/groupcache.inspect.v1.rs");
+        }
+    }
 }
 
-/// `groupcache.inspect.v1`: between nodes and the tools that inspect them.
-pub mod inspect {
-    #![allow(
-        missing_docs,
-        unreachable_pub,
-        clippy::all,
-        clippy::pedantic,
-        clippy::allow_attributes_without_reason,
-        reason = "generated; documented in the .proto file"
-    )]
-    include!("generated/groupcache.inspect.v1.rs");
-}
+pub use packages::cluster::v1 as cluster;
+pub use packages::inspect::v1 as inspect;
 
 /// `groupcache.loader.v1`: between nodes and loaders.
 pub mod loader {

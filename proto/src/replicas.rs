@@ -1,26 +1,9 @@
-//! A node's report on its key-value groups: the header that carries it, and its findings for the operator and the CLI.
+//! The findings in a node's report on its key-value groups, for the operator and the CLI.
 
-use prost::Message;
-use tonic::Response;
-use tonic::metadata::MetadataValue;
-
-use crate::inspect::{KeyValueGroup, Redundancy, ReplicasResponse};
-
-const HEADER: &str = "groupcache-replicas-bin";
+use crate::inspect::{KeyValueGroup, Redundancy};
 
 /// A larger share is reported. Four nodes in three zones, which cannot be spread better, reach 117%.
 const MAX_SHARE_PERCENT: u32 = 125;
-
-/// Adds the report to a response.
-pub fn attach<T>(response: &mut Response<T>, report: &ReplicasResponse) {
-    response.metadata_mut().insert_bin(HEADER, MetadataValue::from_bytes(&report.encode_to_vec()));
-}
-
-/// The report in a response; `None` from a node of an older release.
-#[must_use]
-pub fn read<T>(response: &Response<T>) -> Option<ReplicasResponse> {
-    ReplicasResponse::decode(response.metadata().get_bin(HEADER)?.to_bytes().ok()?).ok()
-}
 
 /// Says why a group lacks replicas, if it does.
 #[must_use]

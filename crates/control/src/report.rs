@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use groupcache_proto::cluster::HandoffStatus;
+use groupcache_proto::cluster::HandoffProgress;
 use groupcache_proto::inspect::KeyValueGroup;
 use groupcache_ring::Version;
 use parking_lot::Mutex;
@@ -22,7 +22,7 @@ pub struct Report {
     /// Whether it is receiving a handoff from previous owners.
     pub taking_over: bool,
     /// How far its latest handoff has come.
-    pub handoff: HandoffStatus,
+    pub handoff: HandoffProgress,
     /// Whether its release lacks ordered eviction, caller loads and lending.
     pub is_older_release: bool,
     /// The machine that it runs on.

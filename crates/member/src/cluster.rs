@@ -8,13 +8,12 @@ use std::time::Duration;
 use futures::{Stream, stream};
 use groupcache_group::group::{Group, ValueBudget};
 use groupcache_group::groups::Groups;
-use groupcache_group::handoff::progress;
 use groupcache_group::named::GroupName;
 use groupcache_group::peer::{Ask, Call, PeerError, Process, Reply};
 use groupcache_group::trace::{Headers, Span};
 use groupcache_proto::cluster::cluster_service_server::ClusterService;
 use groupcache_proto::cluster::{self as wire, fetch_response};
-use groupcache_proto::{convert, handoff_status, replicas};
+use groupcache_proto::{apply_headers, convert};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
@@ -22,7 +21,6 @@ use crate::cluster::control::Control;
 use crate::cluster::parked::ParkedAnswers;
 use crate::cluster::pending_answer::{PendingAnswer, Progress};
 use crate::cluster::permits::{with_permit, without_permit};
-use crate::wire::pages::progress_to_wire;
 use crate::wire::{Head, RequestMessage, error_status, span_name};
 use groupcache_ports::connection::Connection;
 use groupcache_ports::deadlines::{self, call_deadline};
@@ -282,11 +280,7 @@ impl ClusterService for ClusterServer {
         &self,
         request: Request<wire::ApplyRequest>,
     ) -> Result<Response<wire::ApplyResponse>, Status> {
-        let mut response = Response::new(self.control.apply(request.into_inner()).await);
-        handoff_status::attach(&mut response, progress_to_wire(progress(&self.groups)));
-        let report = crate::replicas::report(self.control.name(), &self.groups, &self.groups.all());
-        replicas::attach(&mut response, &report);
-        Ok(response)
+        Ok(apply_headers::attach(self.control.apply(request.into_inner()).await))
     }
 
     async fn follow(

@@ -12,7 +12,7 @@ use groupcache_group::groups::Groups;
 use groupcache_group::handoff;
 use groupcache_process::readiness::Condition;
 use groupcache_proto::cluster::{
-    ApplyOutcome, ApplyRequest, ApplyResponse, Caller, FollowRequest, FollowResponse, SignedSnapshot,
+    ApplyOutcome, ApplyRequest, ApplyResponse, Caller, Feature, FollowRequest, FollowResponse, SignedSnapshot,
 };
 use groupcache_proto::convert;
 use groupcache_ring::{Member, Version};
@@ -31,6 +31,9 @@ use crate::replicas;
 use crate::wire::pages::progress_to_wire;
 
 mod processes;
+
+/// What this release supports.
+const FEATURES: [Feature; 3] = [Feature::CallerLoads, Feature::Lending, Feature::OrderedEviction];
 
 /// Timeout for fetching a snapshot from peers.
 const PULL_TIMEOUT: Duration = Duration::from_secs(1);
@@ -231,12 +234,12 @@ impl NodeControl {
             taking_over: self.groups.are_taking_over(),
             secrets: self.program.secret_files(),
             draining: self.is_draining(),
+            handoff: Some(progress_to_wire(handoff::progress(&self.groups))),
+            replicas: Some(replicas::report(self.name(), &self.groups, &self.groups.all())),
+            features: FEATURES.map(i32::from).into(),
             state: 0,
         };
-        // These are sent in headers, and end a long poll like the rest of the state.
-        let percent = progress_to_wire(handoff::progress(&self.groups)).percent;
-        let replicas = replicas::report(self.name(), &self.groups, &self.groups.all());
-        ApplyResponse { state: long_poll::state_hash(&response, (percent, replicas.groups)), ..response }
+        ApplyResponse { state: long_poll::state_hash(&response), ..response }
     }
 
     fn target_mismatch(&self, request: &ApplyRequest) -> Option<String> {

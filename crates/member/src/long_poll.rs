@@ -19,12 +19,14 @@ pub(crate) fn requested_wait(millis: u32) -> Duration {
     Duration::from_millis(millis.into()).min(MAX_WAIT)
 }
 
-/// Hashes the state in a response and its headers, without the messages of failing loaders, which may differ each time.
-pub(crate) fn state_hash(answer: &ApplyResponse, headers: impl Hash) -> u64 {
+/// Hashes the state in a response, without the messages of failing loaders, which may differ each time.
+pub(crate) fn state_hash(answer: &ApplyResponse) -> u64 {
     let mut hasher = DefaultHasher::new();
     let version = answer.version.map(|version| (version.epoch, version.sequence));
     (version, answer.ring_hash, answer.boot, &answer.certificate, &answer.authorities).hash(&mut hasher);
-    (answer.taking_over, answer.draining, &answer.secrets, headers).hash(&mut hasher);
+    (answer.taking_over, answer.draining, &answer.secrets).hash(&mut hasher);
+    answer.handoff.map(|handoff| handoff.percent).hash(&mut hasher);
+    answer.replicas.as_ref().map(|replicas| &replicas.groups).hash(&mut hasher);
     for loader in &answer.loaders {
         (&loader.group, &loader.loader, loader.reach, &loader.findings).hash(&mut hasher);
     }
@@ -73,7 +75,7 @@ mod tests {
 
     fn response(boot: u64) -> ApplyResponse {
         let answer = ApplyResponse { boot, ..ApplyResponse::default() };
-        ApplyResponse { state: state_hash(&answer, ()), ..answer }
+        ApplyResponse { state: state_hash(&answer), ..answer }
     }
 
     #[test]
@@ -83,7 +85,7 @@ mod tests {
             let loader = "people".to_owned();
             let failure = failure.to_owned();
             let loader = LoaderState { group, loader, reach: reach.into(), failure, findings: Vec::new() };
-            state_hash(&ApplyResponse { loaders: vec![loader], ..ApplyResponse::default() }, ())
+            state_hash(&ApplyResponse { loaders: vec![loader], ..ApplyResponse::default() })
         };
         assert_eq!(hash(LoaderReach::Fails, "first"), hash(LoaderReach::Fails, "second"));
         assert_ne!(hash(LoaderReach::Fails, ""), hash(LoaderReach::Answers, ""));

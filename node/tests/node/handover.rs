@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use groupcache_node::node::Node;
 use groupcache_proto::cluster::{ApplyRequest, Configuration};
-use groupcache_proto::{convert, handoff_status};
+use groupcache_proto::convert;
 use groupcache_ring::{Ring, Snapshot, State, Version};
 use tokio::time::{sleep, timeout};
 
@@ -64,7 +64,7 @@ async fn an_added_node_receives_its_partition_and_no_key_is_loaded_again() {
     assert!(finished.is_ok(), "{:?} of {moved}", stats(new));
     assert_eq!((stats(new).offered, stats(new).taken_over), (moved, moved));
     let response = cluster_client(new).apply(ApplyRequest::default()).await.unwrap();
-    assert_eq!(handoff_status::read(&response).unwrap().percent, 100);
+    assert_eq!(response.get_ref().handoff.unwrap().percent, 100);
     for key in &keys {
         assert_eq!(value(new, key).await, *key);
         assert_eq!(source.loads_of(key), 1, "{key}");

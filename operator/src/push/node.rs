@@ -7,13 +7,12 @@ use std::time::Duration;
 use groupcache_control::report::{Applied, FeedReport, Reach, Refusal, Report, Reports};
 use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
 use groupcache_proto::cluster::{
-    ApplyOutcome, ApplyRequest, ApplyResponse, FeedState, LoaderReach, LoaderState,
+    ApplyOutcome, ApplyRequest, ApplyResponse, Feature, FeedState, LoaderReach, LoaderState,
 };
-use groupcache_proto::{convert, handoff_status, replicas};
+use groupcache_proto::{apply_headers, convert};
 use groupcache_ring::Version;
 use tokio::sync::watch;
 use tokio::time::Instant;
-use tonic::Response;
 use tonic::transport::Channel;
 
 use crate::names::Key;
@@ -34,7 +33,7 @@ pub(super) const POLL_INTERVAL: Duration = Duration::from_secs(5);
 const MIN_PAUSE: Duration = Duration::from_millis(500);
 /// The initial backoff, jittered to between 50% and 100%. It doubles up to [`POLL_INTERVAL`].
 const INITIAL_BACKOFF: Duration = Duration::from_millis(100);
-/// The maximum response size: a version, error messages, Secret names, and the state of every group's loader.
+/// The maximum response size: a version, error messages, Secret names, and the state of every group and its loader.
 const MAX_ANSWER_BYTES: usize = 128 * 1024;
 /// The maximum number of errors to retain from a rejection.
 const MAX_ERRORS: usize = 8;
@@ -42,6 +41,8 @@ const MAX_ERRORS: usize = 8;
 const MAX_FEEDS: usize = 8;
 /// The maximum number of loaders in a report: one per possible group.
 const MAX_LOADERS: usize = 64;
+/// A node that lacks one of these runs an [older release](Report::is_older_release).
+const REQUIRED_FEATURES: [Feature; 3] = [Feature::CallerLoads, Feature::Lending, Feature::OrderedEviction];
 
 pub(super) struct Task {
     pub(super) key: Key,
@@ -119,11 +120,11 @@ impl Task {
         };
         let limit = ANSWER_TIMEOUT + wait;
         let answer = match tokio::time::timeout(limit, client.apply(request)).await {
-            Ok(Ok(answer)) => Ok(answer),
+            Ok(Ok(response)) => Ok(apply_headers::read(response)),
             Ok(Err(status)) => Err(format!("{:?}: {}", status.code(), truncate(status.message()))),
             Err(_) => Err(format!("timed out after {} s", limit.as_secs())),
         };
-        let (outcome, result) = match answer.as_ref().map(Response::get_ref) {
+        let (outcome, result) = match &answer {
             Err(_) => (Outcome::Failed, PushResult::Unreachable),
             Ok(answer) => match answer.outcome() {
                 ApplyOutcome::Adopted | ApplyOutcome::Unchanged => {
@@ -180,25 +181,20 @@ enum Outcome {
     Failed,
 }
 
-fn update_report(
-    report: &mut Report,
-    snapshot: &VersionedSnapshot,
-    answer: Result<Response<ApplyResponse>, String>,
-) {
-    let answer = match answer {
+fn update_report(report: &mut Report, snapshot: &VersionedSnapshot, answer: Result<ApplyResponse, String>) {
+    let mut answer = match answer {
         Ok(answer) => answer,
         Err(error) => {
             report.unreachable = Some(error);
             return;
         }
     };
-    report.handoff = handoff_status::read(&answer).unwrap_or_default();
-    let replicas = replicas::read(&answer);
-    report.is_older_release = replicas.is_none();
-    let replicas = replicas.unwrap_or_default();
+    report.handoff = answer.handoff.unwrap_or_default();
+    report.is_older_release =
+        REQUIRED_FEATURES.iter().any(|feature| !answer.features.contains(&i32::from(*feature)));
+    let replicas = answer.replicas.take().unwrap_or_default();
     report.machine = replicas.machine;
     report.key_value_groups = replicas.groups;
-    let answer = answer.into_inner();
     report.unreachable = None;
     report.applied = Some(Applied {
         version: convert::version(answer.version.as_ref()),

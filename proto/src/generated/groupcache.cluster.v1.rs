@@ -1065,6 +1065,26 @@ pub struct ApplyResponse {
     /// True if the process is shutting down. Its pod may stay, as in a resize that restarts the container.
     #[prost(bool, tag = "13")]
     pub draining: bool,
+    /// The latest handoff to the node.
+    #[prost(message, optional, tag = "14")]
+    pub handoff: ::core::option::Option<HandoffProgress>,
+    /// The node's key-value groups.
+    #[prost(message, optional, tag = "15")]
+    pub replicas: ::core::option::Option<super::super::inspect::v1::ReplicasResponse>,
+    /// What the node supports. Empty from release 0.3, which sends `handoff` and `replicas` in the response headers
+    /// `groupcache-handoff-bin` (a HandoffStatus) and `groupcache-replicas-bin`. Release 0.4 also sends those headers.
+    #[prost(enumeration = "Feature", repeated, tag = "16")]
+    pub features: ::prost::alloc::vec::Vec<i32>,
+}
+/// HandoffProgress describes the latest handoff to a node.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HandoffProgress {
+    /// How much of it is done, in steps of 10.
+    #[prost(uint32, tag = "1")]
+    pub percent: u32,
+    /// The number of entries that did not fit, or whose previous owner stopped responding.
+    #[prost(uint64, tag = "2")]
+    pub left_behind: u64,
 }
 /// FeedState is the health of a database's change feed.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1219,7 +1239,7 @@ pub struct PeekedEntry {
     #[prost(message, optional, tag = "1")]
     pub value: ::core::option::Option<Entry>,
 }
-/// KeyValueRequest carries a message of a key-value group. It is sent only over Exchange.
+/// KeyValueRequest carries a message of a key-value group. It is sent only on peer streams.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct KeyValueRequest {
     #[prost(message, optional, tag = "1")]
@@ -1699,6 +1719,42 @@ pub struct FollowResponse {
     #[prost(string, tag = "12")]
     pub writer: ::prost::alloc::string::String,
 }
+/// Feature is something that a cluster can use only when all of its members support it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum Feature {
+    Unspecified = 0,
+    /// Groups with `loader: Caller`.
+    CallerLoads = 1,
+    /// Leased copies in the near caches of clients.
+    Lending = 2,
+    /// Key-value groups whose primaries decide on evictions, or that forbid them.
+    OrderedEviction = 3,
+}
+impl Feature {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "FEATURE_UNSPECIFIED",
+            Self::CallerLoads => "FEATURE_CALLER_LOADS",
+            Self::Lending => "FEATURE_LENDING",
+            Self::OrderedEviction => "FEATURE_ORDERED_EVICTION",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "FEATURE_UNSPECIFIED" => Some(Self::Unspecified),
+            "FEATURE_CALLER_LOADS" => Some(Self::CallerLoads),
+            "FEATURE_LENDING" => Some(Self::Lending),
+            "FEATURE_ORDERED_EVICTION" => Some(Self::OrderedEviction),
+            _ => None,
+        }
+    }
+}
 /// LoaderReach is the health of a loader.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -2124,8 +2180,7 @@ pub mod cluster_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// KeysOf lists the keys in the receiver's main cache that the caller now owns, most recently used first, for handoff.
-        /// It is used only with nodes that lack HandoffService.
+        /// KeysOf fails with UNIMPLEMENTED. HandoffService has replaced it.
         pub async fn keys_of(
             &mut self,
             request: impl tonic::IntoRequest<super::KeysOfRequest>,
@@ -2179,7 +2234,7 @@ pub mod cluster_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// Exchange multiplexes Fetch, Peek, Purge, Store and Beat calls on one stream. Large values need a separate call.
+        /// Exchange fails with UNIMPLEMENTED. Nodes send its messages on peer streams, without gRPC.
         pub async fn exchange(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::ExchangeRequest>,
@@ -2369,8 +2424,7 @@ pub mod cluster_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// KeysOf lists the keys in the receiver's main cache that the caller now owns, most recently used first, for handoff.
-        /// It is used only with nodes that lack HandoffService.
+        /// KeysOf fails with UNIMPLEMENTED. HandoffService has replaced it.
         async fn keys_of(
             &self,
             request: tonic::Request<super::KeysOfRequest>,
@@ -2389,7 +2443,7 @@ pub mod cluster_service_server {
             >
             + std::marker::Send
             + 'static;
-        /// Exchange multiplexes Fetch, Peek, Purge, Store and Beat calls on one stream. Large values need a separate call.
+        /// Exchange fails with UNIMPLEMENTED. Nodes send its messages on peer streams, without gRPC.
         async fn exchange(
             &self,
             request: tonic::Request<tonic::Streaming<super::ExchangeRequest>>,
@@ -3316,8 +3370,7 @@ pub struct OfferedKey {
     #[prost(uint32, tag = "3")]
     pub size: u32,
 }
-/// HandoffStatus describes the latest handoff to a node. It is in the header `groupcache-handoff-bin` of the response to
-/// ClusterService.Apply.
+/// HandoffStatus is ApplyResponse.handoff as release 0.3 knows it, in the response header `groupcache-handoff-bin`.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct HandoffStatus {
     /// How much of it is done, in steps of 10.
@@ -3338,7 +3391,7 @@ pub mod handoff_service_client {
     )]
     use tonic::codegen::*;
     use tonic::codegen::http::Uri;
-    /// HandoffService is used by the nodes of a cluster. Release 0.2 lacks it, and is asked with ClusterService.KeysOf.
+    /// HandoffService is used by the nodes of a cluster.
     #[derive(Debug, Clone)]
     pub struct HandoffServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -3472,7 +3525,7 @@ pub mod handoff_service_server {
             tonic::Status,
         >;
     }
-    /// HandoffService is used by the nodes of a cluster. Release 0.2 lacks it, and is asked with ClusterService.KeysOf.
+    /// HandoffService is used by the nodes of a cluster.
     #[derive(Debug)]
     pub struct HandoffServiceServer<T> {
         inner: Arc<T>,

@@ -312,8 +312,7 @@ pub struct GroupPrediction {
 /// ReplicasRequest has no fields.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ReplicasRequest {}
-/// ReplicasResponse is the state of the key-value groups at one node. The operator gets it in the header
-/// `groupcache-replicas-bin` of the response to ClusterService.Apply.
+/// ReplicasResponse is the state of the key-value groups at one node. The operator gets it in ApplyResponse.replicas.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ReplicasResponse {
     /// The node's name.

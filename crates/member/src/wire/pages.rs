@@ -39,7 +39,7 @@ pub(crate) fn page_from_wire(wire::ListPageResponse { keys, total, next }: wire:
 
 pub(crate) fn progress_to_wire(
     Progress { offered, pending, left_behind, .. }: Progress,
-) -> wire::HandoffStatus {
+) -> wire::HandoffProgress {
     let percent = (offered - pending).saturating_mul(100).checked_div(offered).unwrap_or(0);
-    wire::HandoffStatus { percent: (percent - percent % PERCENT_STEP) as u32, left_behind }
+    wire::HandoffProgress { percent: (percent - percent % PERCENT_STEP) as u32, left_behind }
 }

@@ -18,7 +18,7 @@ use crate::cache::usage::Queue;
 const MIN_SMALL_SHARE: f64 = 0.1;
 const MAX_SMALL_SHARE: f64 = 0.9;
 
-/// A used entry that was evicted and returns shortens the queue of new ones by three times its size. More of the
+/// A used entry that was evicted and returns shortens the small queue by three times its size. More of the
 /// entries there are never used again.
 const USED_WEIGHT: f64 = 3.0;
 
