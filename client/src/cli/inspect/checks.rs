@@ -2,7 +2,7 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use groupcache_proto::inspect::{FeedStatus, GroupStatus, StatusResponse};
+use groupcache_proto::inspect::{GroupStatus, StatusResponse};
 use groupcache_proto::inspection::printable;
 use groupcache_ring::snapshot::MAX_VOTERS;
 
@@ -23,50 +23,55 @@ pub(super) fn of(nodes: &NodeResponses<StatusResponse>) -> Vec<Check> {
     if nodes.answers.is_empty() && nodes.failures.is_empty() {
         return Vec::new();
     }
-    let failures = |is_old: bool| {
-        let failures = nodes.failures.iter().filter(move |(_, failure)| failure.is_old == is_old);
-        failures.map(|(address, failure)| format!("{address}: {}", failure.message))
-    };
-    let releases = differences(&nodes.answers, |node| format!("release {}", node.release));
+    let mut silent = Vec::new();
+    let mut other_releases = Vec::new();
+    for (address, failure) in &nodes.failures {
+        let finding = format!("{address}: {}", failure.message);
+        if failure.is_old {
+            other_releases.push(finding);
+        } else {
+            silent.push(finding);
+        }
+    }
+    let silent_count = silent.len();
     let mut checks = vec![Check::new(
         ["every node answers", "a node does not answer"],
         Failed,
-        failures(false),
+        silent,
         "check the address and the token, and read the log of that node",
     )];
-    if !nodes.answers.is_empty() || failures(true).next().is_some() {
-        checks.push(Check::new(
-            ["all nodes run the same release", "the nodes run different releases"],
-            Warning,
-            failures(true).chain(releases),
-            "finish the upgrade",
-        ));
+    if nodes.answers.is_empty() && other_releases.is_empty() {
+        return checks;
     }
-    if !nodes.answers.is_empty() {
-        let remedy = "list all nodes in --address, separated by commas, or use the Service NAME-members";
-        checks.push(Check::new(
-            ["every member of the ring was asked", "a member of the ring was not asked"],
-            Warning,
-            nodes.unasked(),
-            remedy,
-        ));
-        checks.extend(of_ring(&nodes.answers, failures(false).count()));
-        checks.extend(of_groups(&nodes.answers));
-        checks.extend(of_queries(&nodes.answers));
-        checks.extend(of_feeds(&nodes.answers));
+    other_releases.extend(differences(&nodes.answers, |node| format!("release {}", node.release)));
+    checks.push(Check::new(
+        ["all nodes run the same release", "the nodes run different releases"],
+        Warning,
+        other_releases,
+        "finish the upgrade",
+    ));
+    if nodes.answers.is_empty() {
+        return checks;
     }
+    checks.push(Check::new(
+        ["every member of the ring was asked", "a member of the ring was not asked"],
+        Warning,
+        nodes.unasked(),
+        "list all nodes in --address, separated by commas, or use the Service NAME-members",
+    ));
+    checks.extend(of_ring(&nodes.answers, silent_count));
+    checks.extend(of_groups(&nodes.answers));
+    checks.extend(of_queries(&nodes.answers));
+    checks.extend(of_feeds(&nodes.answers));
     checks
 }
 
-fn of_ring(nodes: &[StatusResponse], silent: usize) -> [Check; 5] {
-    let each = |finding: fn(&StatusResponse) -> Option<String>| {
-        nodes.iter().filter_map(move |node| Some(format!("{}: {}", node.node, finding(node)?)))
-    };
-    [
+fn of_ring(nodes: &[StatusResponse], silent: usize) -> Vec<Check> {
+    vec![
         Check::new(
             ["every node is ready", "a node is not ready"],
             Failed,
-            each(|node| (!node.not_ready.is_empty()).then(|| node.not_ready.join("; "))),
+            per_node(nodes, not_ready),
             "wait if it is starting or stopping; else read its log",
         ),
         Check::new(
@@ -78,10 +83,7 @@ fn of_ring(nodes: &[StatusResponse], silent: usize) -> [Check; 5] {
         Check::new(
             ["every node may serve from its memory", "a node cannot serve from its cache"],
             Failed,
-            each(|node| {
-                (!node.serves_copies)
-                    .then(|| "it has no read lease, so every Get calls the loader".to_owned())
-            }),
+            per_node(nodes, no_lease),
             "check that it reaches the cluster port of most other nodes",
         ),
         Check::new(
@@ -93,15 +95,42 @@ fn of_ring(nodes: &[StatusResponse], silent: usize) -> [Check; 5] {
         Check::new(
             ["every node has memory to spare", "a node is close to its memory limit"],
             Warning,
-            each(|node| {
-                let used = node.memory_bytes;
-                let limit = node.memory_limit_bytes;
-                (used > limit / 100 * MEMORY_PERCENT)
-                    .then(|| format!("it uses {} of {}", size(used), size(limit)))
-            }),
+            per_node(nodes, low_memory),
             "raise the memory limit, or lower the groups' maxBytes",
         ),
     ]
+}
+
+/// The finding of each node that has one, after the node's name.
+fn per_node(nodes: &[StatusResponse], finding: fn(&StatusResponse) -> Option<String>) -> Vec<String> {
+    let mut findings = Vec::new();
+    for node in nodes {
+        if let Some(finding) = finding(node) {
+            findings.push(format!("{}: {finding}", node.node));
+        }
+    }
+    findings
+}
+
+fn not_ready(node: &StatusResponse) -> Option<String> {
+    if node.not_ready.is_empty() {
+        return None;
+    }
+    Some(node.not_ready.join("; "))
+}
+
+fn no_lease(node: &StatusResponse) -> Option<String> {
+    if node.serves_copies {
+        return None;
+    }
+    Some("it has no read lease, so every Get calls the loader".to_owned())
+}
+
+fn low_memory(node: &StatusResponse) -> Option<String> {
+    if node.memory_bytes <= node.memory_limit_bytes / 100 * MEMORY_PERCENT {
+        return None;
+    }
+    Some(format!("it uses {} of {}", size(node.memory_bytes), size(node.memory_limit_bytes)))
 }
 
 /// Why one more failure could leave the voters without a majority. `silent` addresses did not answer.
@@ -111,106 +140,92 @@ fn no_spare_node(nodes: &[StatusResponse], silent: usize) -> Option<String> {
     if active.len() < 3 {
         return Some(format!("it has only {} of 3 active members", active.len()));
     }
-    let answers = || active.iter().filter_map(|member| nodes.iter().find(|node| node.node == member.name));
+    let mut without_answer = 0;
+    let mut without_lease = 0;
+    for member in &active {
+        match nodes.iter().find(|node| node.node == member.name) {
+            None => without_answer += 1,
+            Some(node) if !node.serves_copies => without_lease += 1,
+            Some(_) => {}
+        }
+    }
     // A member that was not asked may be healthy. Any that is down may be a voter.
-    let down =
-        (active.len() - answers().count()).min(silent) + answers().filter(|node| !node.serves_copies).count();
+    let down = without_answer.min(silent) + without_lease;
     let tolerated = (active.len().min(MAX_VOTERS) - 1) / 2;
-    (down >= tolerated).then(|| format!("it has already lost {down} of {} members", active.len()))
+    if down < tolerated {
+        return None;
+    }
+    Some(format!("it has already lost {down} of {} members", active.len()))
 }
 
-fn of_groups(nodes: &[StatusResponse]) -> [Check; 3] {
-    let groups = || nodes.iter().flat_map(|node| node.groups.iter().map(move |group| (&*node.node, group)));
-    // Report one finding per group, since the nodes usually agree.
-    let failing: BTreeMap<&String, String> = groups()
-        .filter_map(|(node, group)| {
-            let failure = group.loader.as_ref()?.failure.as_ref()?;
-            Some((&group.name, format!("group {} at {node}: {failure}", group.name)))
-        })
-        .collect();
-    let slow = totals(nodes).into_iter().filter_map(|group| {
-        let p99 = group.load_time(99).filter(|p99| *p99 >= group.load_timeout / 2)?;
-        let loader = group.loader?;
-        let name = group.name;
-        let limit = time(group.load_timeout);
-        Some(format!("loader {loader} of group {name}: p99 is {}, timeout is {limit}", time(p99)))
-    });
-    [
+fn of_groups(nodes: &[StatusResponse]) -> Vec<Check> {
+    vec![
         Check::new(
             ["every loader answers", "a loader fails"],
             Failed,
-            failing.into_values(),
+            failing_loaders(nodes),
             "check the loader's settings, and its log or that of its database; `hot --by loads` names the keys",
         ),
         Check::new(
             ["loads take less than half of their time limit", "loads take more than half of their timeout"],
             Warning,
-            slow,
+            slow_loaders(nodes),
             "`hot --by waits` names the keys that callers wait for",
         ),
         Check::new(
             ["no Remove has failed in the last 15 minutes", "a Remove has failed in the last 15 minutes"],
             Warning,
-            groups().filter_map(|(node, group)| failed_remove(node, group)),
+            groups(nodes).filter_map(|(node, group)| failed_remove(node, group)),
             "the nodes that it names may serve the old value: repeat it once they answer, with a deadline of 8 s or more",
         ),
     ]
 }
 
-/// Returns a check only if it fails, because a status does not say whether a loader is a query.
-fn of_queries(nodes: &[StatusResponse]) -> Option<Check> {
-    let of_group = |group: &GroupStatus| {
-        let findings = group.loader.iter().flat_map(|loader| &loader.findings);
-        findings.map(|finding| format!("group {}: {finding}", group.name)).collect::<Vec<_>>()
-    };
-    let findings: BTreeSet<String> = nodes.iter().flat_map(|node| &node.groups).flat_map(of_group).collect();
-    (!findings.is_empty()).then(|| {
-        Check::new(
-            ["every loader is verified", "values of a loader may be stale or missing"],
-            Failed,
-            findings,
-            "correct the settings as the finding says, or mark it as intended",
-        )
-    })
+/// Every group of every node, with the node's name.
+fn groups(nodes: &[StatusResponse]) -> impl Iterator<Item = (&str, &GroupStatus)> {
+    nodes.iter().flat_map(|node| node.groups.iter().map(move |group| (node.node.as_str(), group)))
 }
 
-/// Returns no checks for a cluster without change feeds.
-fn of_feeds(nodes: &[StatusResponse]) -> Vec<Check> {
-    const LATE: &str = "the feed is starting, or is more than 5 s behind";
-    let feeds = || nodes.iter().flat_map(|node| &node.groups).flat_map(|group| &group.feeds);
-    if feeds().next().is_none() {
-        return Vec::new();
+/// One finding per group, since the nodes usually agree.
+fn failing_loaders(nodes: &[StatusResponse]) -> Vec<String> {
+    let mut by_group = BTreeMap::new();
+    for (node, group) in groups(nodes) {
+        if let Some(loader) = &group.loader
+            && let Some(failure) = &loader.failure
+        {
+            by_group.insert(&group.name, format!("group {} at {node}: {failure}", group.name));
+        }
     }
-    // Deduplicate the findings, which usually repeat across groups and nodes.
-    let findings = |caught_up: bool| -> BTreeSet<String> {
-        let of_feed = |feed: &FeedStatus| {
-            let late = (!caught_up && feed.findings.is_empty()).then_some(LATE);
-            let findings = feed.findings.iter().map(String::as_str).chain(late);
-            findings.map(|finding| format!("database {}: {finding}", feed.database)).collect::<Vec<_>>()
-        };
-        feeds().filter(|feed| feed.whole == caught_up).flat_map(of_feed).collect()
-    };
-    vec![
-        Check::new(
-            ["the changes of every database are followed", "the changes of a database are not followed"],
-            Failed,
-            findings(false),
-            "until this is fixed, loaded values are cached for at most 5 s",
-        ),
-        Check::new(
-            ["every change feed has sound settings", "a change feed has a dangerous setting"],
-            Warning,
-            findings(true),
-            "run the statement in the finding",
-        ),
-    ]
+    by_group.into_values().collect()
+}
+
+fn slow_loaders(nodes: &[StatusResponse]) -> Vec<String> {
+    let mut findings = Vec::new();
+    for group in totals(nodes) {
+        if let Some(loader) = &group.loader
+            && let Some(p99) = group.load_time(99)
+            && p99 >= group.load_timeout / 2
+        {
+            findings.push(format!(
+                "loader {loader} of group {}: p99 is {}, timeout is {}",
+                group.name,
+                time(p99),
+                time(group.load_timeout)
+            ));
+        }
+    }
+    findings
 }
 
 fn failed_remove(node: &str, group: &GroupStatus) -> Option<String> {
-    let failed = group.last_failed_remove.as_ref().filter(|failed| failed.age_ms <= RECENT_REMOVE_MS)?;
-    let call = failed.key.as_ref().map_or("Flush, or Remove by tag or prefix,".to_owned(), |key| {
-        format!("Remove of {}", printable(key))
-    });
+    let failed = group.last_failed_remove.as_ref()?;
+    if failed.age_ms > RECENT_REMOVE_MS {
+        return None;
+    }
+    let call = match &failed.key {
+        Some(key) => format!("Remove of {}", printable(key)),
+        None => "Flush, or Remove by tag or prefix,".to_owned(),
+    };
     Some(format!(
         "{call} in group {}, {} ago at {node}: {}",
         group.name,
@@ -219,14 +234,72 @@ fn failed_remove(node: &str, group: &GroupStatus) -> Option<String> {
     ))
 }
 
+/// Returns a check only if it fails, because a status does not say whether a loader is a query.
+fn of_queries(nodes: &[StatusResponse]) -> Option<Check> {
+    let mut findings = BTreeSet::new();
+    for (_, group) in groups(nodes) {
+        let Some(loader) = &group.loader else { continue };
+        for finding in &loader.findings {
+            findings.insert(format!("group {}: {finding}", group.name));
+        }
+    }
+    if findings.is_empty() {
+        return None;
+    }
+    Some(Check::new(
+        ["every loader is verified", "values of a loader may be stale or missing"],
+        Failed,
+        findings,
+        "correct the settings as the finding says, or mark it as intended",
+    ))
+}
+
+/// Returns no checks for a cluster without change feeds.
+fn of_feeds(nodes: &[StatusResponse]) -> Vec<Check> {
+    let feeds: Vec<_> = groups(nodes).flat_map(|(_, group)| &group.feeds).collect();
+    if feeds.is_empty() {
+        return Vec::new();
+    }
+    // Sets, because the findings usually repeat across groups and nodes.
+    let mut behind = BTreeSet::new();
+    let mut caught_up = BTreeSet::new();
+    for feed in feeds {
+        let database = &feed.database;
+        let findings = feed.findings.iter().map(|finding| format!("database {database}: {finding}"));
+        if feed.whole {
+            caught_up.extend(findings);
+        } else if feed.findings.is_empty() {
+            behind.insert(format!("database {database}: the feed is starting, or is more than 5 s behind"));
+        } else {
+            behind.extend(findings);
+        }
+    }
+    vec![
+        Check::new(
+            ["the changes of every database are followed", "the changes of a database are not followed"],
+            Failed,
+            behind,
+            "until this is fixed, loaded values are cached for at most 5 s",
+        ),
+        Check::new(
+            ["every change feed has sound settings", "a change feed has a dangerous setting"],
+            Warning,
+            caught_up,
+            "run the statement in the finding",
+        ),
+    ]
+}
+
 /// Lists each value of a property with the nodes that have it, or nothing if all nodes agree.
 fn differences(nodes: &[StatusResponse], property: impl Fn(&StatusResponse) -> String) -> Vec<String> {
-    let values: BTreeSet<String> = nodes.iter().map(&property).collect();
-    let finding = |value: &String| {
-        let names = nodes.iter().filter(|node| property(node) == *value).map(|node| &*node.node);
-        format!("{}: {value}", names.collect::<Vec<_>>().join(", "))
-    };
-    if values.len() > 1 { values.iter().map(finding).collect() } else { Vec::new() }
+    let mut names_by_value = BTreeMap::<String, Vec<&str>>::new();
+    for node in nodes {
+        names_by_value.entry(property(node)).or_default().push(&node.node);
+    }
+    if names_by_value.len() <= 1 {
+        return Vec::new();
+    }
+    names_by_value.iter().map(|(value, names)| format!("{}: {value}", names.join(", "))).collect()
 }
 
 #[cfg(test)]
@@ -235,19 +308,26 @@ mod tests {
 
     use super::*;
 
-    #[test]
-    fn members_that_are_down_count_against_the_failures_that_a_ring_tolerates() {
-        let can_lose_one = |states: &[&str], answering: usize, silent: usize| {
-            let member =
-                |(at, state): (usize, &&str)| Member { name: at.to_string(), state: (*state).to_owned() };
-            let status = |at: usize| StatusResponse {
-                node: at.to_string(),
-                members: states.iter().enumerate().map(member).collect(),
+    /// Whether a ring with members in these states can lose one, if only the first `answering` of them answer.
+    fn can_lose_one(states: &[&str], answering: usize, silent: usize) -> bool {
+        let mut members = Vec::new();
+        for (index, state) in states.iter().enumerate() {
+            members.push(Member { name: index.to_string(), state: (*state).to_owned() });
+        }
+        let mut nodes = Vec::new();
+        for member in &members[..answering] {
+            nodes.push(StatusResponse {
+                node: member.name.clone(),
+                members: members.clone(),
                 serves_copies: true,
                 ..StatusResponse::default()
-            };
-            no_spare_node(&(0..answering).map(status).collect::<Vec<_>>(), silent).is_none()
-        };
+            });
+        }
+        no_spare_node(&nodes, silent).is_none()
+    }
+
+    #[test]
+    fn members_that_are_down_count_against_the_failures_that_a_ring_tolerates() {
         assert!(can_lose_one(&["Active"; 3], 3, 0));
         assert!(can_lose_one(&["Active"; 3], 1, 0), "the others were not asked");
         assert!(!can_lose_one(&["Active"; 3], 2, 1));
