@@ -4,7 +4,7 @@
 //! reach a node, it has enough voters *fence* the node, and waits for their earlier renewals to expire. It can then
 //! succeed, because the node no longer serves anything that it had cached.
 //!
-//! [`lease_holder`] tracks this node's lease, and [`voter`] the renewals that it grants.
+//! [`lease_holder`] is the state machine of this node's lease, and [`voter`] tracks the renewals that it grants.
 //! All groups of a node share one lease.
 //!
 //! Internal: shared between this project's crates, with no stable API.
@@ -63,7 +63,7 @@ pub struct Leases {
     /// Members whose process has released its lease, with its boot id. They count as unresponsive until another process
     /// is heard from, because that one still acknowledges purges while its port is closing.
     released_peers: Mutex<BTreeMap<String, u64>>,
-    /// True once this process has released its own lease. Written under the lock of `lease_holder`.
+    /// True once `lease_holder` is released. Groups read it while the lock of `lease_holder` is held.
     is_released: AtomicBool,
 }
 
@@ -224,9 +224,6 @@ impl Leases {
         regain: impl FnOnce(),
     ) {
         let mut lease_holder = self.lease_holder.lock();
-        if self.is_released() {
-            return;
-        }
         let now = self.clock.now();
         if lease_holder.expire_if_due(now) {
             self.serves_until.store(0, Ordering::Release);
@@ -273,7 +270,7 @@ impl Leases {
     pub fn release(&self, expire: impl FnOnce()) {
         let mut lease_holder = self.lease_holder.lock();
         self.is_released.store(true, Ordering::Release);
-        lease_holder.expire();
+        lease_holder.release();
         self.awaited_until.store(0, Ordering::Release);
         self.serves_until.store(0, Ordering::Release);
         expire();
@@ -315,7 +312,7 @@ impl Leases {
     /// The voters to send heartbeats to; `None` while no renewal would help.
     #[must_use]
     pub fn heartbeat_plan(&self) -> Option<HeartbeatPlan> {
-        self.lease_holder.lock().heartbeat_plan().filter(|_| !self.is_released())
+        self.lease_holder.lock().heartbeat_plan()
     }
 
     /// As a voter: answers a heartbeat of a node that has adopted `version` (G3, G4).

@@ -5,7 +5,7 @@
 //! * [`view`]: a membership as seen from one node. [`leases`]: read leases. [`fencing`]: revoking them.
 //!   [`clock`]: their clock.
 //! * [`peer`]: the peer protocol. [`named`]: how it identifies a group. [`handoff`]: its pages of keys.
-//! * [`replica`]: fill locks, and the key-value messages of release 0.1.
+//! * [`replica`]: fill locks.
 //! * [`settings`], [`answer`], [`failure`], [`budget`], [`loader`], [`operation`], [`stats`], [`explanation`],
 //!   [`prediction`], [`selector`]: the types in the interface of a group.
 //! * [`caller`]: the loader that asks waiting applications.

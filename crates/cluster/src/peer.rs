@@ -20,9 +20,10 @@ use crate::named::GroupName;
 mod requests;
 
 pub use requests::{
-    BarRequest, ClientCopies, FetchManyRequest, FetchOutcome, FetchRequest, HeartbeatOutcome, HeartbeatReply,
-    HeartbeatRequest, KeyValueAnswer, KeyValueRequest, PeekManyRequest, PeekRequest, PurgeAck, PurgeRequest,
-    PurgeTarget, RelayRequest, RemoveId, StoreRequest,
+    BarRequest, ClientCopies, ClientCopiesRequest, FetchManyRequest, FetchOutcome, FetchRequest,
+    HeartbeatOutcome, HeartbeatReply, HeartbeatRequest, KeyValueAnswer, KeyValueRequest, LegacyWriteAck,
+    LegacyWriteRequest, PeekManyRequest, PeekRequest, PurgeAck, PurgeOutcome, PurgeReport, PurgeRequest,
+    PurgeRound, PurgeTarget, RelayRequest, RemoveId, StoreRequest,
 };
 
 /// Declares each request with the type of its answer, and its name in metrics.
@@ -70,6 +71,10 @@ requests! {
     FetchMany(FetchManyRequest) -> Vec<FetchOutcome>, "fetch_many";
     /// Drops keys and opens their windows.
     Purge(PurgeRequest) -> PurgeAck, "purge";
+    /// Asks whether clients still have copies of what a Remove has purged (N4). It changes nothing.
+    ClientCopies(ClientCopiesRequest) -> ClientCopies, "purge";
+    /// A write to a key-value group by a node of release 0.1. Nodes answer it, but neither send nor apply it.
+    LegacyWrite(LegacyWriteRequest) -> LegacyWriteAck, "purge";
     /// Stores a value that a client Set at the key's owner. False if a later Remove or Set has won.
     Store(StoreRequest) -> bool, "store";
     /// A key's entry in the receiver's main cache, if it has one and may serve it. Older releases return only values.
@@ -91,7 +96,15 @@ impl Request {
     /// member's name may only read.
     #[must_use]
     pub fn is_of_member(&self) -> bool {
-        matches!(self, Request::Purge(_) | Request::Heartbeat(_) | Request::Bar(_) | Request::KeyValue(_))
+        matches!(
+            self,
+            Request::Purge(_)
+                | Request::ClientCopies(_)
+                | Request::LegacyWrite(_)
+                | Request::Heartbeat(_)
+                | Request::Bar(_)
+                | Request::KeyValue(_)
+        )
     }
 
     /// The entries in the request. Their times are by the sender's clock.

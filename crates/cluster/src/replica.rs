@@ -1,4 +1,4 @@
-//! The types of fill locks, and what a node reads of a key-value write of release 0.1.
+//! The types of fill locks.
 //!
 //! Internal: shared between this project's crates, with no stable API.
 
@@ -6,13 +6,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_store::value::{Key, Outcome};
-
-/// A key-value write of release 0.1, which came with a purge. It is never applied.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub struct Change {
-    /// The write's version.
-    pub number: u64,
-}
 
 /// The value for a fill lock.
 #[derive(Clone, Debug, PartialEq, Eq)]

@@ -64,38 +64,8 @@ pub enum Rule {
     WaitOut,
     /// R3: there is a second round.
     SecondRound,
-    #[deprecated(note = "a rule of the write protocol of release 0.1")]
-    #[doc(hidden)]
-    LaterStays,
-    #[deprecated(note = "a rule of the write protocol of release 0.1")]
-    #[doc(hidden)]
-    Renumber,
-    #[deprecated(note = "a rule of the write protocol of release 0.1")]
-    #[doc(hidden)]
-    FinishForOthers,
-    #[deprecated(note = "a rule of the write protocol of release 0.1")]
-    #[doc(hidden)]
-    WholeFirst,
-    #[deprecated(note = "a rule of the write protocol of release 0.1")]
-    #[doc(hidden)]
-    CopyMissed,
     /// One caller at a time holds a key's fill lock.
     OneTurn,
-    #[deprecated(note = "a rule of the write protocol of release 0.1")]
-    #[doc(hidden)]
-    AllCopies,
-    #[deprecated(note = "a rule of the write protocol of release 0.1")]
-    #[doc(hidden)]
-    ShareFirst,
-    #[deprecated(note = "a rule of the write protocol of release 0.1")]
-    #[doc(hidden)]
-    FetchSkipped,
-    #[deprecated(note = "a rule of the write protocol of release 0.1")]
-    #[doc(hidden)]
-    KeepSurplus,
-    #[deprecated(note = "a rule of the write protocol of release 0.1")]
-    #[doc(hidden)]
-    DropChanged,
     /// Loads and fetches have separate tables of flights.
     TwoTables,
     /// A Get of a key that is being loaded joins that load.
@@ -136,12 +106,6 @@ pub enum Rule {
     TransferFirst,
     /// L5: a node drops the entries of which it has not been a replica throughout.
     SweepFormerReplicas,
-}
-
-/// More rules that the simulation can disable. New ones go here, because [`Rule`] is exhaustive and public.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-#[non_exhaustive]
-pub enum ExtraRule {
     /// E1 and E2: only a key's primary evicts it.
     OrderEvictions,
     /// N1: a node lends only what it has cached itself.
@@ -162,25 +126,6 @@ pub enum ExtraRule {
     AwaitBeforeRelease,
     /// N8: a process assumes that its predecessor's leases are still valid.
     AwaitPredecessor,
-}
-
-impl ExtraRule {
-    /// True if this thread has switched the rule off; never outside the simulation.
-    #[inline]
-    #[must_use]
-    pub fn is_off(self) -> bool {
-        #[cfg(feature = "simulation")]
-        if active::EXTRA_OFF.get() & (1 << self as u32) != 0 {
-            return true;
-        }
-        false
-    }
-
-    /// Switches the rule off for this thread, until the next [`begin`].
-    #[cfg(feature = "simulation")]
-    pub fn switch_off(self) {
-        active::EXTRA_OFF.set(active::EXTRA_OFF.get() | 1 << self as u32);
-    }
 }
 
 /// A flight that calls the loader. The checkers use it to decide which Gets could have joined it.
@@ -237,8 +182,7 @@ mod active {
     use super::{FlightInfo, RandomState, Rule};
 
     thread_local! {
-        static OFF: Cell<u64> = const { Cell::new(0) };
-        pub(super) static EXTRA_OFF: Cell<u32> = const { Cell::new(0) };
+        static OFF: Cell<u128> = const { Cell::new(0) };
         // Random until `begin`, so that real nodes that are built with this feature do not get the same ids.
         static SEED: Cell<u64> = Cell::new(RandomState::new().hash_one(0u8));
         static LEADER: Cell<Option<Instant>> = const { Cell::new(None) };
@@ -248,14 +192,21 @@ mod active {
     /// Switches rules off and seeds the randomness, for this thread from now on.
     pub fn begin(seed: u64, rules_off: &[Rule]) {
         SEED.set(seed);
-        EXTRA_OFF.set(0);
-        OFF.set(rules_off.iter().fold(0, |bits, rule| bits | 1 << *rule as u64));
+        OFF.set(0);
+        for rule in rules_off {
+            switch_off(*rule);
+        }
+    }
+
+    /// Switches a rule off for this thread, until the next [`begin`].
+    pub fn switch_off(rule: Rule) {
+        OFF.set(OFF.get() | 1 << rule as u32);
     }
 
     /// True if this thread has switched the rule off.
     #[inline]
     pub fn is_off(rule: Rule) -> bool {
-        OFF.get() & (1 << rule as u64) != 0
+        OFF.get() & (1 << rule as u32) != 0
     }
 
     /// Derived from this thread's seed.
@@ -294,7 +245,7 @@ mod active {
 }
 
 #[cfg(feature = "simulation")]
-pub use active::{begin, flying};
+pub use active::{begin, flying, switch_off};
 #[cfg(feature = "simulation")]
 pub use active::{is_off, limit_to_leader, random_state, record_flight, set_leader_deadline};
 #[cfg(not(feature = "simulation"))]

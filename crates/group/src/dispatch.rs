@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::group::{GetError, Group, Origin, ServeError, Served, ValueBudget};
 use crate::groups::Groups;
+use crate::invalidation::{answer_legacy_write, answer_purge};
 
 /// How long a peek may wait for this node's lease after a view change. Shorter than the sender's peek timeout.
 const PEEK_WAIT: Duration = Duration::from_millis(40);
@@ -44,7 +45,9 @@ impl Groups {
                 Some(group) => Box::pin(answer_fetch_many(&group, keys, deadline, budget)).await?,
                 None => vec![FetchOutcome::UnknownGroup; keys.len()],
             }),
-            Request::Purge(request) => Answer::Purge(self.purge(&name, &request).await),
+            Request::Purge(request) => Answer::Purge(answer_purge(self, &name, &request).await.into()),
+            Request::ClientCopies(request) => Answer::ClientCopies(self.lender().report_again(request.id)),
+            Request::LegacyWrite(write) => Answer::LegacyWrite(answer_legacy_write(self, &name, write)),
             Request::Store(StoreRequest { key, entry, generation }) => Answer::Store(match group {
                 Some(group) => {
                     check_key(&group, &key)?;

@@ -10,13 +10,13 @@ use ahash::RandomState;
 use arc_swap::ArcSwap;
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::loader::Loader;
-use groupcache_cluster::named::{GroupName, GroupRef};
-use groupcache_cluster::peer::{HeartbeatOutcome, HeartbeatReply, Peers, Process, PurgeAck, PurgeRequest};
+use groupcache_cluster::named::GroupRef;
+use groupcache_cluster::peer::{HeartbeatOutcome, HeartbeatReply, Peers, Process};
 use groupcache_cluster::purges::{Purge, PurgeNotifier};
 use groupcache_cluster::simulation::watch;
 use groupcache_cluster::view::View;
-use groupcache_key_value::{Engine, LeaseEnd};
-use groupcache_read_through::{Lender, Purged, Throttle};
+use groupcache_key_value::LeaseEnd;
+use groupcache_read_through::{Lender, Throttle};
 use groupcache_ring::Version;
 use parking_lot::Mutex;
 use tokio::sync::broadcast::Receiver;
@@ -48,7 +48,7 @@ pub struct Groups {
 struct GroupTable {
     /// All groups, in order of their names.
     all: BTreeMap<Arc<str>, Arc<Group>>,
-    /// The groups by name and alias, each with the number that it is [known as](GroupName::known_as). If
+    /// The groups by name and alias, each with the number that it is [known as](crate::named::GroupName::known_as). If
     /// a name equals an alias of another group, the name counts.
     by_name: HashMap<String, (u64, Arc<Group>), RandomState>,
     view: Option<Arc<View>>,
@@ -303,39 +303,9 @@ impl Groups {
         }
     }
 
-    /// Purges keys for a Remove of another node. Rejects the purge if this node knows the group by other names or not
-    /// at all, because its entries may still be found by the name that was removed. A node without any group holds
-    /// nothing, so it acknowledges.
-    pub(crate) async fn purge(&self, name: &GroupName, request: &PurgeRequest) -> PurgeAck {
-        if request.is_about_clients() {
-            return PurgeAck::default().with_client_copies(self.lender.report_again(request.id));
-        }
-        let group = self.get(name);
-        if group.is_none() && name.known_as() != 0 && !self.table.load().all.is_empty() {
-            return PurgeAck { refused: true, ..PurgeAck::default() };
-        }
-        let mut ack = PurgeAck::default();
-        if let Some(change) = &request.change {
-            // A write in the protocol of release 0.1. While this node serves nothing that the write could outdate, it
-            // acknowledges without storing it, so that the old nodes keep working. Otherwise the write fails.
-            let serves = |group: &Arc<Group>| group.kind.engine().is_none_or(Engine::knows_layout);
-            if !group.as_ref().is_some_and(serves) {
-                ack.highest = change.number;
-            }
-        } else {
-            let PurgeRequest { what, window, source_version, store_follows, .. } = request;
-            let mut purged = Purged::default();
-            if let Some(group) = &group {
-                match group.kind.read_through() {
-                    Some(group) => purged = group.purge(what, *window, *source_version, *store_follows),
-                    None => purged.generation = group.purge(what, *window, *source_version, *store_follows),
-                }
-            }
-            ack.generation = purged.generation;
-            ack = ack.with_client_copies(self.lender.report(request.id, purged.holders, *window).await);
-        }
-        let fenced = if request.round > 1 { self.leases.confirm_fences(request.id) } else { Vec::new() };
-        PurgeAck { barred: fenced, checks_basis: true, knows_tags: true, ..ack }
+    /// True if this node has any group.
+    pub(crate) fn has_groups(&self) -> bool {
+        !self.table.load().all.is_empty()
     }
 
     /// The version of the current view.

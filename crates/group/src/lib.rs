@@ -67,6 +67,7 @@
 //!
 //! * `key_value`: a group without a loader.
 //! * `kind`: the two implementations behind one type. `dispatch`: handles peer requests.
+//! * `invalidation`: answers the purges of other nodes.
 //!
 //! The library does no I/O, and knows nothing of Kubernetes, environment variables or wire formats.
 
@@ -77,6 +78,7 @@ pub mod group;
 pub mod groups;
 pub mod handoff;
 pub mod health;
+mod invalidation;
 mod key_value;
 mod kind;
 pub mod leases;

@@ -24,7 +24,7 @@ use crate::wire::metadata::{metadata_from_wire, metadata_to_wire};
 
 pub mod fetches;
 mod handoff;
-mod invalidation;
+pub(crate) mod invalidation;
 mod key_value;
 mod metadata;
 pub(crate) mod pages;

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use groupcache_cluster::answer::{Served, Source};
 use groupcache_cluster::settings::NearCache;
-use groupcache_cluster::simulation::ExtraRule;
+use groupcache_cluster::simulation::{Rule, is_off};
 use groupcache_store::cache::Record;
 use groupcache_store::timestamp::Timestamp;
 use tokio::time::Instant;
@@ -43,7 +43,7 @@ fn lendable_until(
     answer: &Served,
     now: Instant,
 ) -> Option<Timestamp> {
-    if ExtraRule::LendOnlyCached.is_off() {
+    if is_off(Rule::LendOnlyCached) {
         return Some(answer.entry.expires.map_or(Timestamp::NEVER, Timestamp::of));
     }
     // A Set is about to replace the entry, and its purge has already passed.

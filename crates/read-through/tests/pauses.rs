@@ -9,7 +9,9 @@ use groupcache_cluster::answer::Origin;
 use groupcache_cluster::clock::Clock;
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::loader::{FnLoader, Loaded};
-use groupcache_cluster::peer::{Answer, Call, PeerError, Peers, PurgeAck, PurgeTarget, Reply, Request};
+use groupcache_cluster::peer::{
+    Answer, Call, PeerError, Peers, PurgeOutcome, PurgeReport, PurgeTarget, Reply, Request,
+};
 use groupcache_cluster::settings::Settings;
 use groupcache_cluster::view::View;
 use groupcache_read_through::ReadThrough;
@@ -35,7 +37,10 @@ impl Peers for HealthyPeers {
             assert!(matches!(call.request, Request::Purge(_)), "{call:?}");
             self.purges.fetch_add(1, Ordering::SeqCst);
             sleep(Duration::from_millis(10)).await;
-            Ok(Reply { version: call.version, answer: Answer::Purge(PurgeAck::default()) })
+            Ok(Reply {
+                version: call.version,
+                answer: Answer::Purge(PurgeOutcome::Purged(PurgeReport::default()).into()),
+            })
         })
     }
 }

@@ -10,8 +10,8 @@ use futures::stream;
 use groupcache_group::clock::Clock;
 use groupcache_group::handoff::{Page, PageRequest};
 use groupcache_group::peer::{
-    Answer, Call, FetchManyRequest, FetchOutcome, FetchRequest, PeerError, Peers, PurgeAck, PurgeTarget,
-    RelayRequest, Reply, Request, StoreRequest,
+    Answer, Call, FetchManyRequest, FetchOutcome, FetchRequest, PeerError, Peers, PurgeOutcome, PurgeReport,
+    PurgeTarget, RelayRequest, Reply, Request, StoreRequest,
 };
 use groupcache_group::value::{Key, Outcome};
 use groupcache_member::peers::{TonicPeers, code};
@@ -212,7 +212,7 @@ impl Peers for NodesAndGoProcesses {
                 }
                 Request::Purge(request) => {
                     self.remove_from_process(url, &group, request.what, deadline).await?;
-                    Answer::Purge(PurgeAck::default())
+                    Answer::Purge(PurgeOutcome::Purged(PurgeReport::default()).into())
                 }
                 Request::Store(request) => {
                     self.store_at_process(url, &group, request, deadline).await?;

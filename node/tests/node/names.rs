@@ -1,7 +1,7 @@
 //! Data that nodes send with their calls because invalidation depends on it: group names, and the age of voters.
 
 use groupcache_group::named::GroupName;
-use groupcache_group::peer::{Call, FetchOutcome, HeartbeatRequest};
+use groupcache_group::peer::{Call, FetchOutcome, HeartbeatRequest, PurgeOutcome};
 use tokio::time::{Duration, sleep};
 
 use crate::streams::{call, fetch_request, long_idle_timeout, peers, purge_request, start_node};
@@ -16,7 +16,8 @@ async fn a_node_rejects_calls_for_a_group_that_it_knows_by_other_names() {
     for (aliases, is_known) in [(vec!["old/users".to_owned()], true), (Vec::new(), false)] {
         let group = GroupName::of_kind("users".into(), &aliases, "");
         let purge = Call { group: group.clone(), ..purge_request("k") };
-        assert_eq!(peers.ask(&a, purge).await.unwrap().answer.refused, !is_known, "{aliases:?}");
+        let outcome = peers.ask(&a, purge).await.unwrap().answer.outcome;
+        assert_eq!(outcome == PurgeOutcome::UnknownGroup, !is_known, "{aliases:?}");
         let fetch = Call { group, ..fetch_request("k") };
         let outcome = peers.ask(&a, fetch).await.unwrap().answer;
         assert_eq!(outcome != FetchOutcome::UnknownGroup, is_known, "{aliases:?}: {outcome:?}");

@@ -9,7 +9,8 @@ use groupcache_group::clock::Clock;
 use groupcache_group::group::Served;
 use groupcache_group::peer::{
     Call, FetchManyRequest, FetchOutcome, FetchRequest, HeartbeatRequest, KeyValueAnswer, KeyValueRequest,
-    PeekRequest, PeerError, Peers, PurgeRequest, PurgeTarget, RemoveId, Reply, StoreRequest,
+    PeekRequest, PeerError, Peers, PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget,
+    RemoveId, Reply, StoreRequest,
 };
 use groupcache_group::value::{Entry, Key, Outcome};
 use groupcache_member::cluster::control::Control;
@@ -85,9 +86,8 @@ pub(crate) fn purge_request(of: &str) -> Call<PurgeRequest> {
         window: Duration::from_millis(1),
         source_version: None,
         id: RemoveId(1),
-        round: 1,
+        round: PurgeRound::First,
         store_follows: false,
-        change: None,
     })
 }
 
@@ -310,7 +310,8 @@ async fn a_small_value_does_not_wait_behind_a_large_one() {
     let key = key("large");
     let entry = peers.ask(&a, call(PeekRequest { key: key.clone() })).await.unwrap().answer.unwrap();
     assert_eq!(entry.value_bytes(), LARGE);
-    let generation = peers.ask(&a, purge_request("large")).await.unwrap().answer.generation;
+    let ack = peers.ask(&a, purge_request("large")).await.unwrap().answer;
+    let PurgeOutcome::Purged(PurgeReport { generation, .. }) = ack.outcome else { panic!("{ack:?}") };
     assert!(peers.ask(&a, call(StoreRequest { key, entry, generation })).await.unwrap().answer);
     // One connection each for small calls, large values and purges.
     assert_eq!((proxy.connections(), source.loads_of("large")), (3, 1));

@@ -12,7 +12,7 @@ use groupcache_sim::mutations::{
     REPLICATED_RULES, RULES, TAG_RULES,
 };
 use groupcache_sim::stats::RunStats;
-use groupcache_sim::world::{AnyRule, Options, Outcome, RunSeed};
+use groupcache_sim::world::{Options, Outcome, RunSeed};
 use groupcache_sim::{linearizable, messages};
 
 /// Simulates clusters of real nodes in virtual time, injects faults, and checks the guarantees
@@ -229,14 +229,11 @@ fn run_mutations(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
         eprintln!("--wire has mutations only with --near");
         return false;
     }
-    let search = |rule: AnyRule| mutations::run_without(run, rule, arguments.seed, max_seeds);
-    if arguments.evicting {
-        return search_each(arguments, EVICTING_RULES, jobs, search);
-    }
-    if arguments.no_eviction {
-        return search_each(arguments, NO_EVICTION_RULES, jobs, search);
-    }
-    let rules = if arguments.owned {
+    let rules = if arguments.evicting {
+        EVICTING_RULES
+    } else if arguments.no_eviction {
+        NO_EVICTION_RULES
+    } else if arguments.owned {
         OWNED_RULES
     } else if arguments.replicated {
         REPLICATED_RULES
@@ -247,7 +244,7 @@ fn run_mutations(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
     } else {
         RULES
     };
-    search_each(arguments, rules, jobs, |rule| search(rule.into()))
+    search_each(arguments, rules, jobs, |rule| mutations::run_without(run, rule, arguments.seed, max_seeds))
 }
 
 /// Searches for a violation with each selected mutation; true if there always is one.

@@ -1,9 +1,9 @@
 //! Mutation testing of the checker: with any one rule disabled, some seed must violate a guarantee.
 
-use groupcache_group::simulation::{ExtraRule, Rule};
+use groupcache_group::simulation::Rule;
 
 use crate::plan::NearMutation;
-use crate::world::{AnyRule, Options, Outcome, RunSeed};
+use crate::world::{Options, Outcome, RunSeed};
 
 /// The rules, each with a description of its mutation. The simulation does not detect the absence of the other rules
 /// within 150 seeds, but the model in `tests/model/` does.
@@ -40,11 +40,11 @@ pub const TAG_RULES: &[(Rule, &str)] = &[
 /// The mutations for leased near caches. The model in `tests/model/` covers the other rules.
 pub const NEAR_MUTATIONS: &[(NearMutation, &str)] = &[
     (NearMutation::ClockStops, "a client's clock does not count sleep"),
-    (NearMutation::Node(ExtraRule::LendOnlyCached), "a node lends results that it may not cache"),
-    (NearMutation::Node(ExtraRule::BroadcastTags), "the purge of a tag does not reach clients"),
-    (NearMutation::Node(ExtraRule::OutliveStream), "a holder is forgotten when its stream closes"),
-    (NearMutation::Node(ExtraRule::AwaitHolders), "a Remove does not wait for clients"),
-    (NearMutation::Node(ExtraRule::NestedLease), "a client's lease outlasts that of its node"),
+    (NearMutation::Node(Rule::LendOnlyCached), "a node lends results that it may not cache"),
+    (NearMutation::Node(Rule::BroadcastTags), "the purge of a tag does not reach clients"),
+    (NearMutation::Node(Rule::OutliveStream), "a holder is forgotten when its stream closes"),
+    (NearMutation::Node(Rule::AwaitHolders), "a Remove does not wait for clients"),
+    (NearMutation::Node(Rule::NestedLease), "a client's lease outlasts that of its node"),
 ];
 
 /// The mutations for replicated key-value groups.
@@ -70,15 +70,14 @@ pub const LINEARIZABLE_RULES: &[(Rule, &str)] = &[
 ];
 
 /// The mutations for groups that evict all the time.
-pub const EVICTING_RULES: &[(AnyRule, &str)] = &[
-    (AnyRule::Extra(ExtraRule::OrderEvictions), "each node evicts on its own"),
-    (AnyRule::Base(Rule::RecallCopies), "a write or an eviction leaves the hot copies in place"),
-    (AnyRule::Base(Rule::AwaitBackups), "a write or an eviction commits before its backups have it"),
+pub const EVICTING_RULES: &[(Rule, &str)] = &[
+    (Rule::OrderEvictions, "each node evicts on its own"),
+    (Rule::RecallCopies, "a write or an eviction leaves the hot copies in place"),
+    (Rule::AwaitBackups, "a write or an eviction commits before its backups have it"),
 ];
 
 /// The mutations for full groups that forbid eviction.
-pub const NO_EVICTION_RULES: &[(AnyRule, &str)] =
-    &[(AnyRule::Extra(ExtraRule::OrderEvictions), "each node evicts on its own")];
+pub const NO_EVICTION_RULES: &[(Rule, &str)] = &[(Rule::OrderEvictions, "each node evicts on its own")];
 
 /// The result of the runs with a rule disabled.
 #[derive(Clone, Debug)]
@@ -91,8 +90,8 @@ pub struct MutationResult {
 
 /// Runs seeds from `first` on with a rule disabled, until there is a violation, or `max_seeds` had none.
 #[must_use]
-pub fn run_without(run: RunSeed, rule: impl Into<AnyRule>, first: u64, max_seeds: u64) -> MutationResult {
-    let options = Options { rule_off: Some(rule.into()), keep_journal: false };
+pub fn run_without(run: RunSeed, rule: Rule, first: u64, max_seeds: u64) -> MutationResult {
+    let options = Options { rule_off: Some(rule), keep_journal: false };
     find_violation(|seed| run(seed, &options), first, max_seeds)
 }
 

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_group::group::{Eviction, Mode, QuorumLoss, Settings};
-use groupcache_group::simulation::ExtraRule;
+use groupcache_group::simulation::Rule;
 use groupcache_group::value::Key;
 
 use crate::rng::SeededRng;
@@ -214,7 +214,7 @@ pub struct NearPlan {
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum NearMutation {
     /// Nodes ignore this rule.
-    Node(ExtraRule),
+    Node(Rule),
     /// A client's clock stops while its host is suspended.
     ClockStops,
 }

@@ -126,7 +126,7 @@ impl Network for WireNetwork {
         });
         let near = shared.plan.near.map(|_| Applications::new(shared, &dials));
         if let Some(NearMutation::Node(rule)) = shared.plan.near.and_then(|near| near.mutation) {
-            rule.switch_off();
+            groupcache_group::simulation::switch_off(rule);
         }
         let shared = Arc::clone(shared);
         let links = Links::default();

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 use std::time::Duration;
 
-use groupcache_group::simulation::{self, ExtraRule, Rule};
+use groupcache_group::simulation::{self, Rule};
 use groupcache_group::stats::Sizes;
 use rustix::time::{ClockId, clock_gettime};
 
@@ -46,26 +46,11 @@ const IDLE_TASKS: usize = 2 + 7;
 /// Extra tasks of an idle process with a key-value group: one keeps the group in sync, and may have a call in flight.
 const REPLICATION_TASKS: usize = 2;
 
-/// A rule of either list.
-#[derive(Clone, Copy, Debug)]
-pub enum AnyRule {
-    /// One of [`Rule`].
-    Base(Rule),
-    /// One of [`ExtraRule`].
-    Extra(ExtraRule),
-}
-
-impl From<Rule> for AnyRule {
-    fn from(rule: Rule) -> Self {
-        AnyRule::Base(rule)
-    }
-}
-
 /// The options of a run.
 #[derive(Clone, Debug, Default)]
 pub struct Options {
     /// The rule that is disabled.
-    pub rule_off: Option<AnyRule>,
+    pub rule_off: Option<Rule>,
     /// Whether to keep the journal's events for [`Outcome::journal`].
     pub keep_journal: bool,
 }
@@ -73,14 +58,7 @@ pub struct Options {
 impl Options {
     /// Starts a run on this thread.
     pub(crate) fn begin(&self, seed: u64) {
-        match self.rule_off {
-            None => simulation::begin(seed, &[]),
-            Some(AnyRule::Base(rule)) => simulation::begin(seed, &[rule]),
-            Some(AnyRule::Extra(rule)) => {
-                simulation::begin(seed, &[]);
-                rule.switch_off();
-            }
-        }
+        simulation::begin(seed, self.rule_off.as_slice());
     }
 }
 

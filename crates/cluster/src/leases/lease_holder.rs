@@ -1,5 +1,10 @@
 //! This node's read lease: how long it may serve from its cache, and when it must drop it (G1, G2, K5).
 //!
+//! ```text
+//! Starting --majority--> Held --time, or no longer Active or Draining--> Expired --majority--> Held
+//! any state --graceful stop--> Released
+//! ```
+//!
 //! Internal: shared between this project's crates, with no stable API.
 
 use std::collections::HashMap;
@@ -24,6 +29,20 @@ pub struct HeartbeatPlan {
     pub grantors: Vec<Member>,
 }
 
+/// The state of a node's lease.
+#[derive(Debug)]
+enum LeaseState {
+    /// The process has never had a lease.
+    Starting,
+    /// No Remove can succeed without this node before `covered_until`, the latest time that its renewals have covered.
+    /// It serves only while it has enough of them: a change of the membership or a fence discards some earlier.
+    Held { covered_until: Instant },
+    /// Removes may have succeeded without this node.
+    Expired,
+    /// The process is stopping, and accepts no more renewals (G7).
+    Released,
+}
+
 /// The renewals that a node has received. It reads no clock: callers pass the time in.
 #[derive(Debug)]
 pub struct LeaseHolder {
@@ -35,8 +54,7 @@ pub struct LeaseHolder {
     term: u64,
     /// When each voter's renewal expires.
     leases: HashMap<String, Instant>,
-    /// When the copies must be dropped: the latest time that any lease since the last expiry has covered.
-    covered_until: Option<Instant>,
+    state: LeaseState,
 }
 
 impl LeaseHolder {
@@ -49,7 +67,7 @@ impl LeaseHolder {
             view: None,
             term: 0,
             leases: HashMap::new(),
-            covered_until: None,
+            state: LeaseState::Starting,
         }
     }
 
@@ -82,8 +100,7 @@ impl LeaseHolder {
         self.view = Some(view.clone());
         let expire = !view.may_keep();
         if expire {
-            self.leases.clear();
-            self.covered_until = None;
+            self.end();
         }
         expire
     }
@@ -111,8 +128,20 @@ impl LeaseHolder {
     /// Discards all renewals, including those for heartbeats still in flight.
     pub fn expire(&mut self) {
         self.term += 1;
-        self.covered_until = None;
+        self.end();
+    }
+
+    /// Ends the lease for good (G7).
+    pub fn release(&mut self) {
+        self.expire();
+        self.state = LeaseState::Released;
+    }
+
+    fn end(&mut self) {
         self.leases.clear();
+        if let LeaseState::Held { .. } = self.state {
+            self.state = LeaseState::Expired;
+        }
     }
 
     /// Returns when the lease ends, and extends [`LeaseHolder::covered_until`] to that time. `None` without enough
@@ -125,17 +154,21 @@ impl LeaseHolder {
         let until = view.unsettled().iter().filter(counts).map(|previous| self.majority_until(previous));
         // With no membership in effect, there is no voter to grant a lease.
         let until = until.min()??;
-        self.covered_until = Some(self.covered_until.map_or(until, |covered_until| covered_until.max(until)));
+        let covered_until = match self.state {
+            LeaseState::Starting | LeaseState::Expired => until,
+            LeaseState::Held { covered_until } => covered_until.max(until),
+            LeaseState::Released => return None,
+        };
+        self.state = LeaseState::Held { covered_until };
         Some(until)
     }
 
     /// Returns true if the lease has expired. The caller must then drop all copies before it records another renewal
     /// (K5).
     pub fn expire_if_due(&mut self, now: Instant) -> bool {
-        let due = self.covered_until.is_some_and(|covered_until| covered_until <= now);
+        let due = self.covered_until().is_some_and(|covered_until| covered_until <= now);
         if due {
-            self.covered_until = None;
-            self.leases.clear();
+            self.end();
         }
         due
     }
@@ -143,12 +176,18 @@ impl LeaseHolder {
     /// When the copies must be dropped, unless the lease is renewed.
     #[must_use]
     pub fn covered_until(&self) -> Option<Instant> {
-        self.covered_until
+        match self.state {
+            LeaseState::Held { covered_until } => Some(covered_until),
+            LeaseState::Starting | LeaseState::Expired | LeaseState::Released => None,
+        }
     }
 
     /// The voters of every membership in effect, without duplicates; `None` while no renewal would help.
     #[must_use]
     pub fn heartbeat_plan(&self) -> Option<HeartbeatPlan> {
+        if let LeaseState::Released = self.state {
+            return None;
+        }
         let view = self.view.as_ref().filter(|view| view.may_keep())?;
         let mut names: Vec<&String> =
             view.unsettled().iter().flat_map(|previous| &previous.grantors).collect();

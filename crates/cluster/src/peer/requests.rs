@@ -11,7 +11,6 @@ use tokio::time::Instant;
 use crate::answer::Served;
 use crate::caller::{CallerLoader, is_no_getter};
 use crate::loader::SourceError;
-use crate::replica::Change;
 use crate::selector::Selector;
 
 /// See [`crate::peer::Request::Fetch`].
@@ -96,71 +95,74 @@ pub struct PurgeRequest {
     pub source_version: Option<u64>,
     /// The Remove that this purge belongs to.
     pub id: RemoveId,
-    /// The round of the Remove, 1 or 2. In round 2 a voter also confirms which nodes it fences for the Remove.
-    pub round: u32,
+    /// The round of the Remove.
+    pub round: PurgeRound,
     /// True if the purge belongs to a Set, so that a [`StoreRequest`] may follow.
     pub store_follows: bool,
-    /// Set if this is no purge, but a key-value write in the protocol of release 0.1.
-    pub change: Option<Change>,
 }
 
-impl PurgeRequest {
-    /// The round that follows all purges.
-    const CLIENTS_ROUND: u32 = 3;
-
-    /// Purges nothing, but asks again about the [`ClientCopies`] of a Remove.
-    #[must_use]
-    pub fn about_clients(id: RemoveId) -> Self {
-        PurgeRequest {
-            what: PurgeTarget::Keys(Arc::default()),
-            window: Duration::ZERO,
-            source_version: None,
-            id,
-            round: Self::CLIENTS_ROUND,
-            store_follows: false,
-            change: None,
-        }
-    }
-
-    /// True for the result of [`PurgeRequest::about_clients`].
-    #[must_use]
-    pub fn is_about_clients(&self) -> bool {
-        self.round == Self::CLIENTS_ROUND && matches!(&self.what, PurgeTarget::Keys(keys) if keys.is_empty())
-    }
+/// The round of a Remove that a purge belongs to.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum PurgeRound {
+    /// The only round if all members acknowledge it (R1).
+    First,
+    /// The round after the leases of the unreachable members have expired. Voters confirm their fences in it (R3).
+    Second,
 }
 
 /// Identifies a Remove. It is random, so that nodes need not agree on a counter.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord)]
 pub struct RemoveId(pub u64);
 
-/// The acknowledgement of a purge.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
+/// The answer to a purge.
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct PurgeAck {
-    /// The boot id of the process that acknowledges, which the transport fills in; 0 if it is unknown.
+    /// The boot id of the process that answers, which the transport fills in; 0 if it is unknown.
     pub boot: u64,
-    /// In round 2: the nodes that the peer, as a voter, still fences for this Remove.
-    pub barred: Vec<String>,
+    /// What the process has done.
+    pub outcome: PurgeOutcome,
+}
+
+impl From<PurgeOutcome> for PurgeAck {
+    fn from(outcome: PurgeOutcome) -> Self {
+        PurgeAck { boot: 0, outcome }
+    }
+}
+
+/// What a node has done with a purge.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum PurgeOutcome {
+    /// It has dropped its own copies.
+    Purged(PurgeReport),
+    /// It has dropped nothing, because it knows the group by other names.
+    UnknownGroup,
+}
+
+/// What a node reports after it has purged.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct PurgeReport {
     /// The key's new generation, if a single key was purged; see [`StoreRequest::generation`].
     pub generation: u64,
-    /// For a write ([`Change`]): the highest version that the peer knows; 0 if it did not apply the write.
-    pub highest: u64,
-    /// True if the peer rejected the purge because it knows the group by other names, or if its clients
-    /// [still hold copies](PurgeAck::with_client_copies).
-    pub refused: bool,
-    /// True if the peer's release supports atomic operations.
-    pub checks_basis: bool,
-    /// True if the peer's release supports [`PurgeTarget::Matching`]. An older one acknowledges it, but drops nothing.
+    /// Whether its clients still have copies.
+    pub clients: ClientCopies,
+    /// In the second round: the nodes that it still fences for this Remove, as a voter.
+    pub fenced: Vec<String>,
+    /// True if its release supports [`PurgeTarget::Matching`]. An older one acknowledges it, but drops nothing.
     pub knows_tags: bool,
-    /// For a value in an Owned key-value group: true if the peer counts as one of its replicas.
-    pub holds: bool,
-    /// True if the peer applied the write as the latest one for its keys.
-    pub is_latest: bool,
+}
+
+/// See [`crate::peer::Request::ClientCopies`].
+#[derive(Clone, Copy, Debug)]
+pub struct ClientCopiesRequest {
+    /// The Remove whose purge was answered with [`ClientCopies::Held`].
+    pub id: RemoveId,
 }
 
 /// Whether the clients of a node may still serve leased copies of what it has purged.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub enum ClientCopies {
     /// None does.
+    #[default]
     Dropped,
     /// Some may, for at most this long.
     Held(Duration),
@@ -169,36 +171,34 @@ pub enum ClientCopies {
     OfPredecessor(Duration),
 }
 
-impl PurgeAck {
-    /// Adds the state of the clients, in fields that otherwise only the writes of release 0.1 use. A release without
-    /// lending takes held copies for a refusal, so its Remove tries again or fences the node, which covers the clients.
-    #[must_use]
-    pub fn with_client_copies(self, copies: ClientCopies) -> Self {
-        let millis = |time: Duration| u64::try_from(time.as_millis() + 1).unwrap_or(u64::MAX);
-        match copies {
-            ClientCopies::Dropped => self,
-            ClientCopies::Held(time) => {
-                PurgeAck { refused: true, holds: true, highest: millis(time), ..self }
-            }
-            ClientCopies::OfPredecessor(time) => PurgeAck { highest: millis(time), ..self },
-        }
-    }
+/// See [`crate::peer::Request::LegacyWrite`].
+#[derive(Clone, Copy, Debug)]
+pub struct LegacyWriteRequest {
+    /// The version of the write.
+    pub version: u64,
+    /// The id under which its coordinator fences nodes.
+    pub id: RemoveId,
+    /// Its round.
+    pub round: PurgeRound,
+}
 
-    /// The inverse of [`PurgeAck::with_client_copies`].
-    #[must_use]
-    pub fn client_copies(&self) -> ClientCopies {
-        match Duration::from_millis(self.highest) {
-            Duration::ZERO => ClientCopies::Dropped,
-            time if self.holds => ClientCopies::Held(time),
-            time => ClientCopies::OfPredecessor(time),
-        }
-    }
-
-    /// True if the peer has dropped its own copies, whatever its clients do.
-    #[must_use]
-    pub fn has_purged(&self) -> bool {
-        !self.refused || self.holds
-    }
+/// The answer to a [`LegacyWriteRequest`].
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub enum LegacyWriteAck {
+    /// The node serves nothing that the write could outdate, so the write may succeed without it.
+    Accepted {
+        /// The version of the write.
+        version: u64,
+        /// The nodes that it fences for the write.
+        fenced: Vec<String>,
+    },
+    /// The node serves the group, so the write must fail.
+    Rejected {
+        /// The nodes that it fences for the write.
+        fenced: Vec<String>,
+    },
+    /// The node knows the group by other names.
+    UnknownGroup,
 }
 
 /// See [`crate::peer::Request::Store`].

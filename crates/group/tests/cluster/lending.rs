@@ -5,7 +5,10 @@ use std::time::Duration;
 use futures::future::join_all;
 use groupcache_group::group::{NearCache, Policies, QuorumLoss, RemoveError, Settings};
 use groupcache_group::lending::{Copies, MAX_LEASE};
-use groupcache_group::peer::{Answer, Call, PurgeRequest, PurgeTarget, RemoveId, Request};
+use groupcache_group::peer::{
+    Answer, Call, ClientCopies, PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget, RemoveId,
+    Request,
+};
 use groupcache_group::value::Key;
 use tokio::time::{Instant, sleep};
 
@@ -334,12 +337,22 @@ async fn a_coordinator_of_an_older_release_is_refused_until_the_clients_are_done
     let node = &cluster.nodes[OWNER];
     let is_refused = async || {
         let what = PurgeTarget::Keys([key.clone()].into());
-        let purge =
-            PurgeRequest { what, window: WINDOW, round: 1, ..PurgeRequest::about_clients(RemoveId(1)) };
+        let purge = PurgeRequest {
+            what,
+            window: WINDOW,
+            source_version: None,
+            id: RemoveId(1),
+            round: PurgeRound::First,
+            store_follows: false,
+        };
         let request = Request::Purge(purge);
         let call =
             Call { group: GROUP.into(), version: node.version(), deadline: default_deadline(), request };
-        matches!(node.answer("n0", call, usize::MAX).await.unwrap().answer, Answer::Purge(ack) if ack.refused)
+        // The wire encodes held copies as a refusal.
+        let Answer::Purge(ack) = node.answer("n0", call, usize::MAX).await.unwrap().answer else {
+            panic!("not the answer to a purge");
+        };
+        matches!(ack.outcome, PurgeOutcome::Purged(PurgeReport { clients: ClientCopies::Held(_), .. }))
     };
     client.freeze();
     assert!(is_refused().await);

@@ -10,7 +10,9 @@ use groupcache_group::groups::Groups;
 use groupcache_group::handoff::{self, Page, PageRequest};
 use groupcache_group::leases::{DEFAULT_BOUND, Leases, heartbeats};
 use groupcache_group::loader::{Loader, NoLoader};
-use groupcache_group::peer::{Answer, Call, KeyValueAnswer, PeerError, Peers, Process, Reply, Request};
+use groupcache_group::peer::{
+    Answer, Call, KeyValueAnswer, PeerError, Peers, Process, PurgeOutcome, Reply, Request,
+};
 use groupcache_group::view::View;
 use groupcache_ring::Member;
 
@@ -102,8 +104,10 @@ impl Peers for NetworkPeers {
             if let Ok(Reply { answer: Answer::FetchMany(outcomes), .. }) = &mut answer {
                 outcomes.truncate(self.network.max_fetch_results.load(Ordering::SeqCst));
             }
-            if let Ok(Reply { answer: Answer::Purge(ack), .. }) = &mut answer {
-                ack.knows_tags &= !self.network.without_tags.lock().contains(&peer.name);
+            if let Ok(Reply { answer: Answer::Purge(ack), .. }) = &mut answer
+                && let PurgeOutcome::Purged(report) = &mut ack.outcome
+            {
+                report.knows_tags &= !self.network.without_tags.lock().contains(&peer.name);
             }
             answer
         })
@@ -127,13 +131,14 @@ fn kinds(request: &Request) -> (Message, Option<Message>) {
     match request {
         Request::Fetch(_) => (Message::Fetch, Some(Message::FetchReply)),
         Request::FetchMany(_) => (Message::FetchMany, Some(Message::FetchManyReply)),
-        Request::Purge(_) => (Message::Purge, None),
+        Request::Purge(_) | Request::ClientCopies(_) => (Message::Purge, None),
         Request::Store(_) => (Message::Store, None),
         Request::Peek(_) => (Message::Peek, Some(Message::PeekReply)),
         Request::PeekMany(_) => (Message::PeekMany, Some(Message::PeekManyReply)),
         Request::Heartbeat(_) => (Message::Heartbeat, None),
         Request::Bar(_) => (Message::Fence, None),
         Request::KeyValue(_) => (Message::KeyValue, Some(Message::KeyValueReply)),
+        Request::LegacyWrite(_) => panic!("a node has sent a request of release 0.1"),
     }
 }
 

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use groupcache_group::group::GetError;
-use groupcache_group::peer::{Answer, Call, PurgeAck, PurgeRequest, PurgeTarget, RemoveId, Request};
-use groupcache_group::replica::Change;
+use groupcache_group::peer::{
+    Answer, Call, LegacyWriteAck, LegacyWriteRequest, PurgeRound, RemoveId, Request,
+};
 use tokio::time::sleep;
 
-use crate::network::{Cluster, WINDOW, default_deadline, key};
+use crate::network::{Cluster, default_deadline, key};
 use crate::partitioned::{keys, owned};
 use crate::replicated::replicated;
 
@@ -17,16 +18,9 @@ const ADVICE: &str = "upgrade to 0.2 first";
 const GRACE_PERIODS: Duration = Duration::from_secs(30);
 
 /// The answer of `n0` to a Remove of `key-0` in the old protocol, with version 7.
-async fn old_write(cluster: &Cluster) -> PurgeAck {
-    let request = Request::Purge(PurgeRequest {
-        what: PurgeTarget::Keys([key("key-0")].into()),
-        window: WINDOW,
-        source_version: None,
-        id: RemoveId(1),
-        round: 2,
-        store_follows: false,
-        change: Some(Change { number: 7 }),
-    });
+async fn old_write(cluster: &Cluster) -> LegacyWriteAck {
+    let request =
+        Request::LegacyWrite(LegacyWriteRequest { version: 7, id: RemoveId(1), round: PurgeRound::Second });
     let node = &cluster.nodes[0];
     let call = Call {
         group: cluster.group(0).named(),
@@ -35,7 +29,7 @@ async fn old_write(cluster: &Cluster) -> PurgeAck {
         request,
     };
     match node.answer("n2", call, usize::MAX).await.unwrap().answer {
-        Answer::Purge(ack) => ack,
+        Answer::LegacyWrite(ack) => ack,
         other => panic!("{other:?}"),
     }
 }
@@ -62,7 +56,7 @@ async fn a_majority_of_new_nodes_does_not_start_empty_even_while_the_old_one_is_
         assert_refuses(&cluster).await;
         let ack = old_write(&cluster).await;
         assert!(
-            ack.highest == 7 && !ack.holds,
+            matches!(ack, LegacyWriteAck::Accepted { version: 7, .. }),
             "the old node keeps working, and counts no copy here: {ack:?}"
         );
 
@@ -86,7 +80,7 @@ async fn an_old_node_that_joins_neither_empties_the_group_nor_writes_to_it() {
         cluster.network.release_0_1.lock().insert("n2".to_owned());
         cluster.replace_process(2, 1, &settings);
         sleep(GRACE_PERIODS).await;
-        assert_eq!(old_write(&cluster).await.highest, 0, "the write is rejected");
+        assert!(matches!(old_write(&cluster).await, LegacyWriteAck::Rejected { .. }));
 
         cluster.network.release_0_1.lock().clear();
         cluster.wait_for_partitions().await;

@@ -1,7 +1,7 @@
 //! Computes the primary and the backups of a key from a layout.
 
 use groupcache_cluster::settings::Settings;
-use groupcache_cluster::simulation::ExtraRule;
+use groupcache_cluster::simulation::{Rule, is_off};
 use groupcache_ring::hash::{avalanche, xxh64};
 use smallvec::SmallVec;
 
@@ -137,7 +137,7 @@ impl Placement {
 
     /// True if only primaries evict (E1).
     pub(crate) fn orders_evictions(&self) -> bool {
-        self.layout.protocol >= Protocol::V2 && !ExtraRule::OrderEvictions.is_off()
+        self.layout.protocol >= Protocol::V2 && !is_off(Rule::OrderEvictions)
     }
 }
 

@@ -11,6 +11,7 @@ use crate::peers::exchange::unexpected_answer;
 use crate::peers::many::fetch_many;
 use crate::peers::target::Target;
 use crate::peers::{MARGIN, acquire, call_result, fetch, key_value};
+use crate::wire::invalidation::{PurgeCall, as_client_copies};
 use crate::wire::{LARGE_BYTES, MethodMessage, StreamMessage};
 
 /// Sends any request. Separate gRPC calls are boxed: their futures are several times larger
@@ -22,7 +23,13 @@ pub(super) async fn send(to: &Target<'_>, request: Request) -> Result<Reply, Pee
         Request::FetchMany(request) => Box::pin(fetch_many(to, &request)).await,
         Request::Purge(request) => {
             let _permit = acquire(purge_permits, to.deadline).await?;
-            over_stream::<wire::PurgeRequest>(to, &request, 0).await
+            over_stream::<wire::PurgeRequest>(to, &PurgeCall::Purge(request), 0).await
+        }
+        Request::ClientCopies(request) => {
+            let _permit = acquire(purge_permits, to.deadline).await?;
+            as_client_copies(
+                over_stream::<wire::PurgeRequest>(to, &PurgeCall::ClientCopies(request), 0).await?,
+            )
         }
         Request::Store(request) => {
             let _permit = acquire(purge_permits, to.deadline).await?;
@@ -42,6 +49,9 @@ pub(super) async fn send(to: &Target<'_>, request: Request) -> Result<Reply, Pee
             reply
         }
         Request::Bar(request) => Box::pin(by_method::<wire::BarRequest>(to, &to.link.client, &request)).await,
+        Request::LegacyWrite(_) => {
+            Err(PeerError::Refused("requests of release 0.1 are not supported".into()))
+        }
         Request::Fetch(request) => Box::pin(fetch::fetch(to, &request)).await,
         Request::KeyValue(request) => Box::pin(key_value::send(to, &request)).await,
     }

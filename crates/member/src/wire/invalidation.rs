@@ -2,11 +2,12 @@
 
 use std::time::Duration;
 
+use bytes::Bytes;
 use groupcache_group::peer::{
-    BarRequest, HeartbeatOutcome, HeartbeatReply, HeartbeatRequest, PurgeAck, PurgeRequest, PurgeTarget,
-    RemoveId, Reply, StoreRequest,
+    Answer, Ask, BarRequest, ClientCopies, ClientCopiesRequest, HeartbeatOutcome, HeartbeatReply,
+    HeartbeatRequest, LegacyWriteAck, LegacyWriteRequest, PeerError, PurgeAck, PurgeOutcome, PurgeReport,
+    PurgeRequest, PurgeRound, PurgeTarget, RemoveId, Reply, Request, StoreRequest,
 };
-use groupcache_group::replica::Change;
 use groupcache_group::selector::Selector;
 use groupcache_group::value::Key;
 use groupcache_proto::cluster::{self as wire, beat_response};
@@ -22,111 +23,234 @@ use crate::wire::{
     Head, RequestMessage, check_count, invalid, item_from_wire, item_to_wire, millis, require_caller,
 };
 
+/// The value of `round` that makes a message without keys a [`ClientCopiesRequest`].
+const QUERY_ROUND: u32 = 3;
+
+/// The requests that share the message `PurgeRequest`.
+pub(crate) enum PurgeCall {
+    Purge(PurgeRequest),
+    ClientCopies(ClientCopiesRequest),
+    LegacyWrite(LegacyWriteRequest),
+}
+
+/// The answers that share the message `PurgeResponse`.
+pub(crate) enum PurgeAnswer {
+    Purge(PurgeAck),
+    ClientCopies(ClientCopies),
+    LegacyWrite(LegacyWriteAck),
+}
+
+impl Ask for PurgeCall {
+    type Answer = PurgeAnswer;
+
+    fn into_request(self) -> Request {
+        match self {
+            PurgeCall::Purge(request) => Request::Purge(request),
+            PurgeCall::ClientCopies(request) => Request::ClientCopies(request),
+            PurgeCall::LegacyWrite(request) => Request::LegacyWrite(request),
+        }
+    }
+
+    fn answer(answer: Answer) -> Option<PurgeAnswer> {
+        match answer {
+            Answer::Purge(ack) => Some(PurgeAnswer::Purge(ack)),
+            Answer::ClientCopies(copies) => Some(PurgeAnswer::ClientCopies(copies)),
+            Answer::LegacyWrite(ack) => Some(PurgeAnswer::LegacyWrite(ack)),
+            _ => None,
+        }
+    }
+
+    fn into_answer(answer: PurgeAnswer) -> Answer {
+        match answer {
+            PurgeAnswer::Purge(ack) => Answer::Purge(ack),
+            PurgeAnswer::ClientCopies(copies) => Answer::ClientCopies(copies),
+            PurgeAnswer::LegacyWrite(ack) => Answer::LegacyWrite(ack),
+        }
+    }
+}
+
 impl RequestMessage for wire::PurgeRequest {
-    type Request = PurgeRequest;
+    type Request = PurgeCall;
     type Answer = wire::PurgeResponse;
 
-    fn new(Head { caller, group, .. }: Head, request: &PurgeRequest, _: Instant) -> Self {
-        let (keys, selector) = match &request.what {
-            PurgeTarget::Keys(keys) => (keys.iter().map(Key::to_bytes).collect(), None),
-            PurgeTarget::Group => (Vec::new(), None),
-            PurgeTarget::Matching(selector) => (Vec::new(), Some(selector)),
-        };
-        wire::PurgeRequest {
-            caller,
-            group,
-            keys,
-            whole_group: request.what == PurgeTarget::Group,
-            tags: selector.map(Selector::tags).unwrap_or_default().to_vec(),
-            prefixes: selector.map(Selector::prefixes).unwrap_or_default().to_vec(),
-            window_ms: millis(request.window),
-            round: request.round,
-            purge_id: request.id.0,
-            source_version: request.source_version,
-            store_follows: Some(request.store_follows),
-            change: None,
-        }
-    }
-
-    fn into_request(self, _: Instant) -> Result<(Head, PurgeRequest), Status> {
-        let keys = self.keys.len();
-        check_count(keys, MAX_KEYS, "keys")?;
-        let request = PurgeRequest {
-            what: if self.whole_group {
-                PurgeTarget::Group
-            } else if !self.tags.is_empty() || !self.prefixes.is_empty() {
-                let selector = Selector::new(self.tags, self.prefixes);
-                PurgeTarget::Matching(selector.map_err(|error| invalid(error.to_string()))?)
-            } else {
-                // A key that no group allows cannot be cached.
-                PurgeTarget::Keys(self.keys.into_iter().filter_map(any_key).collect())
+    fn new(Head { caller, group, .. }: Head, call: &PurgeCall, _: Instant) -> Self {
+        let empty = wire::PurgeRequest { caller, group, store_follows: Some(false), ..Default::default() };
+        match call {
+            PurgeCall::Purge(request) => {
+                let (keys, tags, prefixes) = target_to_wire(&request.what);
+                wire::PurgeRequest {
+                    keys,
+                    whole_group: request.what == PurgeTarget::Group,
+                    tags,
+                    prefixes,
+                    window_ms: millis(request.window),
+                    round: round_to_wire(request.round),
+                    purge_id: request.id.0,
+                    source_version: request.source_version,
+                    store_follows: Some(request.store_follows),
+                    ..empty
+                }
+            }
+            PurgeCall::ClientCopies(request) => {
+                wire::PurgeRequest { round: QUERY_ROUND, purge_id: request.id.0, ..empty }
+            }
+            PurgeCall::LegacyWrite(request) => wire::PurgeRequest {
+                round: round_to_wire(request.round),
+                purge_id: request.id.0,
+                change: Some(wire::Change { number: request.version, ..Default::default() }),
+                ..empty
             },
-            window: Duration::from_millis(self.window_ms).min(MAX_PURGE_TIMEOUT),
-            source_version: self.source_version,
-            id: RemoveId(self.purge_id),
-            round: self.round,
-            // Older releases omit this field, so assume that a single-key purge may belong to a Set.
-            store_follows: self.store_follows.unwrap_or(keys == 1),
-            // Such a write is never applied, so only its version matters.
-            change: self.change.map(|change| Change { number: change.number }),
-        };
-        Ok((Head { caller: self.caller, group: self.group, deadline_ms: None }, request))
-    }
-
-    fn new_answer(Reply { version, answer }: Reply<PurgeAck>, _: Instant) -> wire::PurgeResponse {
-        let PurgeAck {
-            boot,
-            barred: fenced,
-            generation,
-            highest,
-            refused,
-            checks_basis,
-            holds,
-            is_latest,
-            knows_tags,
-        } = answer;
-        let version = Some(convert::version_to_wire(version));
-        let is_latest = Some(is_latest);
-        wire::PurgeResponse {
-            version,
-            boot,
-            barred: fenced,
-            generation,
-            highest,
-            refused,
-            checks_basis,
-            holds,
-            is_latest,
-            knows_tags,
         }
     }
 
-    fn read_answer(answer: wire::PurgeResponse, _: Instant) -> Option<Reply<PurgeAck>> {
-        let wire::PurgeResponse {
-            version,
-            boot,
-            barred: fenced,
-            generation,
-            highest,
-            refused,
-            checks_basis,
-            holds,
-            is_latest,
-            knows_tags,
-        } = answer;
-        let is_latest = is_latest.unwrap_or(holds);
-        let answer = PurgeAck {
-            boot,
-            barred: fenced,
-            generation,
-            highest,
-            refused,
-            checks_basis,
-            holds,
-            is_latest,
-            knows_tags,
+    fn into_request(self, _: Instant) -> Result<(Head, PurgeCall), Status> {
+        let key_count = self.keys.len();
+        let what = target_from_wire(self.whole_group, self.keys, self.tags, self.prefixes)?;
+        let id = RemoveId(self.purge_id);
+        let round = if self.round > 1 { PurgeRound::Second } else { PurgeRound::First };
+        let is_empty = matches!(&what, PurgeTarget::Keys(keys) if keys.is_empty());
+        let call = if self.round == QUERY_ROUND && is_empty {
+            PurgeCall::ClientCopies(ClientCopiesRequest { id })
+        } else if let Some(change) = self.change {
+            PurgeCall::LegacyWrite(LegacyWriteRequest { version: change.number, id, round })
+        } else {
+            PurgeCall::Purge(PurgeRequest {
+                what,
+                window: Duration::from_millis(self.window_ms).min(MAX_PURGE_TIMEOUT),
+                source_version: self.source_version,
+                id,
+                round,
+                // Older releases omit this field, so assume that a single-key purge may belong to a Set.
+                store_follows: self.store_follows.unwrap_or(key_count == 1),
+            })
         };
-        Some(Reply { version: convert::version(version.as_ref()), answer })
+        Ok((Head { caller: self.caller, group: self.group, deadline_ms: None }, call))
+    }
+
+    fn new_answer(Reply { version, answer }: Reply<PurgeAnswer>, _: Instant) -> wire::PurgeResponse {
+        let response = match answer {
+            PurgeAnswer::Purge(ack) => wire::PurgeResponse { boot: ack.boot, ..outcome_to_wire(ack.outcome) },
+            PurgeAnswer::ClientCopies(copies) => copies_to_wire(copies),
+            PurgeAnswer::LegacyWrite(ack) => legacy_ack_to_wire(ack),
+        };
+        let version = Some(convert::version_to_wire(version));
+        wire::PurgeResponse { version, is_latest: Some(false), ..response }
+    }
+
+    /// A response does not say what it answers, so it is read as the answer to a purge; see [`as_client_copies`].
+    fn read_answer(response: wire::PurgeResponse, _: Instant) -> Option<Reply<PurgeAnswer>> {
+        let outcome = if response.refused && !response.holds {
+            PurgeOutcome::UnknownGroup
+        } else {
+            PurgeOutcome::Purged(PurgeReport {
+                generation: response.generation,
+                clients: copies_from_wire(&response),
+                fenced: response.barred,
+                knows_tags: response.knows_tags,
+            })
+        };
+        let answer = PurgeAnswer::Purge(PurgeAck { boot: response.boot, outcome });
+        Some(Reply { version: convert::version(response.version.as_ref()), answer })
+    }
+}
+
+/// Converts the decoded response to a [`ClientCopiesRequest`] into its answer.
+pub(crate) fn as_client_copies(Reply { version, answer }: Reply) -> Result<Reply, PeerError> {
+    match answer {
+        Answer::Purge(PurgeAck { outcome: PurgeOutcome::Purged(report), .. }) => {
+            Ok(Reply { version, answer: Answer::ClientCopies(report.clients) })
+        }
+        _ => Err(PeerError::Refused("it cannot report the copies of its clients".into())),
+    }
+}
+
+fn round_to_wire(round: PurgeRound) -> u32 {
+    match round {
+        PurgeRound::First => 1,
+        PurgeRound::Second => 2,
+    }
+}
+
+/// The keys, tags and prefixes of a target.
+fn target_to_wire(what: &PurgeTarget) -> (Vec<Bytes>, Vec<String>, Vec<Bytes>) {
+    match what {
+        PurgeTarget::Keys(keys) => (keys.iter().map(Key::to_bytes).collect(), Vec::new(), Vec::new()),
+        PurgeTarget::Group => (Vec::new(), Vec::new(), Vec::new()),
+        PurgeTarget::Matching(selector) => {
+            (Vec::new(), selector.tags().to_vec(), selector.prefixes().to_vec())
+        }
+    }
+}
+
+fn target_from_wire(
+    whole_group: bool,
+    keys: Vec<Bytes>,
+    tags: Vec<String>,
+    prefixes: Vec<Bytes>,
+) -> Result<PurgeTarget, Status> {
+    check_count(keys.len(), MAX_KEYS, "keys")?;
+    if whole_group {
+        return Ok(PurgeTarget::Group);
+    }
+    if !tags.is_empty() || !prefixes.is_empty() {
+        let selector = Selector::new(tags, prefixes).map_err(|error| invalid(error.to_string()))?;
+        return Ok(PurgeTarget::Matching(selector));
+    }
+    // A key that no group allows cannot be cached.
+    Ok(PurgeTarget::Keys(keys.into_iter().filter_map(any_key).collect()))
+}
+
+fn outcome_to_wire(outcome: PurgeOutcome) -> wire::PurgeResponse {
+    match outcome {
+        PurgeOutcome::Purged(report) => wire::PurgeResponse {
+            generation: report.generation,
+            barred: report.fenced,
+            knows_tags: report.knows_tags,
+            checks_basis: true,
+            ..copies_to_wire(report.clients)
+        },
+        PurgeOutcome::UnknownGroup => wire::PurgeResponse { refused: true, ..Default::default() },
+    }
+}
+
+/// Uses the fields of the writes of release 0.1. A coordinator of a release without lending would ignore a new field,
+/// and succeed while clients hold copies. It takes these for a refusal, so it tries again or fences the node.
+fn copies_to_wire(copies: ClientCopies) -> wire::PurgeResponse {
+    let none = wire::PurgeResponse::default();
+    match copies {
+        ClientCopies::Dropped => none,
+        ClientCopies::Held(time) => wire::PurgeResponse {
+            refused: true,
+            holds: true,
+            highest: millis(time).saturating_add(1),
+            ..none
+        },
+        ClientCopies::OfPredecessor(time) => {
+            wire::PurgeResponse { highest: millis(time).saturating_add(1), ..none }
+        }
+    }
+}
+
+fn copies_from_wire(response: &wire::PurgeResponse) -> ClientCopies {
+    match Duration::from_millis(response.highest) {
+        Duration::ZERO => ClientCopies::Dropped,
+        time if response.holds => ClientCopies::Held(time),
+        time => ClientCopies::OfPredecessor(time),
+    }
+}
+
+fn legacy_ack_to_wire(ack: LegacyWriteAck) -> wire::PurgeResponse {
+    let (highest, fenced) = match ack {
+        LegacyWriteAck::Accepted { version, fenced } => (version, fenced),
+        LegacyWriteAck::Rejected { fenced } => (0, fenced),
+        LegacyWriteAck::UnknownGroup => return outcome_to_wire(PurgeOutcome::UnknownGroup),
+    };
+    wire::PurgeResponse {
+        highest,
+        barred: fenced,
+        checks_basis: true,
+        knows_tags: true,
+        ..Default::default()
     }
 }
 

@@ -3,11 +3,15 @@
 use groupcache_group::group::{Served, Source};
 use groupcache_group::loader::{LoadError, SourceError, SourceStatus};
 use groupcache_group::metadata::Metadata;
-use groupcache_group::peer::FetchOutcome;
+use groupcache_group::peer::{
+    ClientCopies, ClientCopiesRequest, FetchOutcome, LegacyWriteAck, PurgeAck, PurgeOutcome, PurgeReport,
+    RemoveId,
+};
 use groupcache_ring::Version;
 use proptest::prelude::*;
 
 use super::*;
+use crate::wire::invalidation::{PurgeAnswer, PurgeCall};
 
 /// Ages are sent in whole milliseconds, so each hop may take off this much.
 const ROUNDING: Duration = Duration::from_millis(1);
@@ -76,10 +80,50 @@ async fn a_purge_of_one_key_by_an_older_node_may_belong_to_a_set() {
     let read = |keys: &[&'static str], store_follows| {
         let keys = keys.iter().map(|key| Bytes::from_static(key.as_bytes())).collect();
         let message = wire::PurgeRequest { keys, store_follows, ..Default::default() };
-        message.into_request(Instant::now()).unwrap().1.store_follows
+        let PurgeCall::Purge(purge) = message.into_request(Instant::now()).unwrap().1 else {
+            panic!("not a purge");
+        };
+        purge.store_follows
     };
     assert!(read(&["a"], None) && !read(&["a", "b"], None));
     assert!(read(&["a"], Some(true)) && !read(&["a"], Some(false)));
+}
+
+/// Nodes of release 0.3 send and expect exactly these fields.
+#[tokio::test(start_paused = true)]
+async fn answers_to_purges_keep_their_encoding() {
+    let time = Duration::from_millis(40);
+    let purged = |clients| {
+        let report = PurgeReport { clients, knows_tags: true, ..PurgeReport::default() };
+        PurgeAnswer::Purge(PurgeOutcome::Purged(report).into())
+    };
+    let accepted = LegacyWriteAck::Accepted { version: 7, fenced: Vec::new() };
+    // The answer, and the fields `refused`, `holds`, `highest` and `knows_tags`.
+    let cases = [
+        (purged(ClientCopies::Dropped), (false, false, 0, true)),
+        (purged(ClientCopies::Held(time)), (true, true, 41, true)),
+        (purged(ClientCopies::OfPredecessor(time)), (false, false, 41, true)),
+        (PurgeAnswer::Purge(PurgeOutcome::UnknownGroup.into()), (true, false, 0, false)),
+        (PurgeAnswer::ClientCopies(ClientCopies::Dropped), (false, false, 0, false)),
+        (PurgeAnswer::ClientCopies(ClientCopies::Held(time)), (true, true, 41, false)),
+        (PurgeAnswer::LegacyWrite(accepted), (false, false, 7, true)),
+        (PurgeAnswer::LegacyWrite(LegacyWriteAck::Rejected { fenced: Vec::new() }), (false, false, 0, true)),
+    ];
+    for (answer, expected) in cases {
+        let reply = Reply { version: Version::new(1, 1), answer };
+        let sent = wire::PurgeRequest::new_answer(reply, Instant::now());
+        assert_eq!((sent.refused, sent.holds, sent.highest, sent.knows_tags), expected);
+        assert_eq!((sent.checks_basis, sent.is_latest), (sent.knows_tags, Some(false)));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_query_about_clients_is_a_third_round_without_keys() {
+    let head = Head { caller: None, group: "g".into(), deadline_ms: None };
+    let query = PurgeCall::ClientCopies(ClientCopiesRequest { id: RemoveId(7) });
+    let sent = wire::PurgeRequest::new(head, &query, Instant::now());
+    assert_eq!((sent.round, sent.purge_id, sent.keys.len(), sent.whole_group), (3, 7, 0, false));
+    assert!(matches!(sent.into_request(Instant::now()).unwrap().1, PurgeCall::ClientCopies(_)));
 }
 
 /// The answer to a request of this type, as the caller reads it.
@@ -123,7 +167,10 @@ async fn the_tags_of_an_entry_from_an_older_node_are_unknown_at_every_later_node
     let untagged = answered::<wire::PeekRequest>(Some(entry(now, None).into())).unwrap();
     assert_eq!(untagged.metadata, Metadata::NONE);
     let ack = wire::PurgeRequest::read_answer(wire::PurgeResponse::default(), now).unwrap();
-    assert!(!ack.answer.knows_tags);
+    let PurgeAnswer::Purge(PurgeAck { outcome: PurgeOutcome::Purged(report), .. }) = ack.answer else {
+        panic!("not an acknowledgement");
+    };
+    assert!(!report.knows_tags);
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use groupcache_cluster::simulation::ExtraRule;
+use groupcache_cluster::simulation::{Rule, is_off};
 use tokio::time::Instant;
 
 use crate::lending::holder::Holder;
@@ -118,7 +118,7 @@ impl Borrower {
 impl Drop for Borrower {
     fn drop(&mut self) {
         let has_borrowed = self.lease.as_ref().is_some_and(|holder| holder.has_group(|_| true));
-        if !has_borrowed || ExtraRule::OutliveStream.is_off() {
+        if !has_borrowed || is_off(Rule::OutliveStream) {
             self.release();
         }
     }

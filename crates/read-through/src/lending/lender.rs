@@ -12,7 +12,7 @@ use std::time::Duration;
 
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::peer::{ClientCopies, PurgeTarget, RemoveId};
-use groupcache_cluster::simulation::ExtraRule;
+use groupcache_cluster::simulation::{Rule, is_off};
 use parking_lot::{Mutex, MutexGuard};
 use tokio::time::{Instant, timeout};
 
@@ -86,7 +86,7 @@ impl Lender {
             let holders = table.holders_of(|_| true);
             table.broadcast(&holders, &Invalidation::of_everything(self.next_sequence()))
         };
-        if !ExtraRule::AwaitBeforeRelease.is_off() {
+        if !is_off(Rule::AwaitBeforeRelease) {
             pending.wait(self.leases.clock()).await;
             self.table().end_leases(|_| true);
         }
@@ -120,14 +120,14 @@ impl Lender {
     /// How much longer the leases of an earlier process of this node may be valid (N8).
     pub(super) fn predecessor_leases(&self) -> Option<Duration> {
         let remaining = MAX_LEASE.checked_sub(self.leases.uptime())?.min(self.leases.predecessor_lease());
-        (!remaining.is_zero() && !ExtraRule::AwaitPredecessor.is_off()).then_some(remaining)
+        (!remaining.is_zero() && !is_off(Rule::AwaitPredecessor)).then_some(remaining)
     }
 
     /// Extends a lease, or replaces it with a new one if it has expired. Returns its length, which ends within this
     /// node's own lease (N5).
     pub(super) fn renew(&self, lease: &mut Option<Arc<Holder>>) -> Duration {
         let mut table = self.table();
-        let own = if ExtraRule::NestedLease.is_off() { MAX_LEASE } else { self.leases.remaining(table.now) };
+        let own = if is_off(Rule::NestedLease) { MAX_LEASE } else { self.leases.remaining(table.now) };
         let length = own.min(MAX_LEASE);
         if length.is_zero() || !self.lends() {
             return Duration::ZERO;
@@ -139,7 +139,7 @@ impl Lender {
                 let holder = Arc::new(Holder::new(table.unused_id(), lease_end, self.budget.clone()));
                 table.holders.insert(holder.id, holder.clone());
                 // Purges have skipped the client, and an answer with an old loan may still be on its way (N6).
-                if lease.replace(holder.clone()).is_some() && !ExtraRule::RecallAfterExpiry.is_off() {
+                if lease.replace(holder.clone()).is_some() && !is_off(Rule::RecallAfterExpiry) {
                     table.broadcast(&[holder], &Invalidation::of_everything(self.next_sequence()));
                 }
             }
@@ -191,7 +191,7 @@ impl Lender {
                     table.send(&holder, invalidation, &records, pending);
                 }
             }
-        } else if !ExtraRule::BroadcastTags.is_off() {
+        } else if !is_off(Rule::BroadcastTags) {
             // The records stay, because only the holders know which copies match.
             let holders = table.holders_of(|name| *name == *group);
             let sequence = self.next_sequence();
@@ -208,7 +208,7 @@ impl Lender {
         if !directory.needs_rotation(self.budget.max_records()) {
             return true;
         }
-        if !table.recall.remaining(table.now).is_zero() && !ExtraRule::KeepRecords.is_off() {
+        if !table.recall.remaining(table.now).is_zero() && !is_off(Rule::KeepRecords) {
             return false;
         }
         directory.rotate();

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, VecDeque};
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_cluster::simulation::ExtraRule;
+use groupcache_cluster::simulation::{Rule, is_off};
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
@@ -117,7 +117,7 @@ impl HolderTable {
             let mut records = directory.take(hash, room);
             let taken = records.len().min(room);
             room -= taken;
-            if !ExtraRule::KeepRecords.is_off() {
+            if !is_off(Rule::KeepRecords) {
                 records.extend(self.unacknowledged.range(hash.records()).map(|(record, _)| record));
             }
             if records.is_empty() {

@@ -6,8 +6,8 @@ use std::time::Duration;
 use futures::future::{join, join_all};
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::failure::{NodeFailure, RemoveError};
-use groupcache_cluster::peer::{ClientCopies, PurgeRequest};
-use groupcache_cluster::simulation::ExtraRule;
+use groupcache_cluster::peer::{ClientCopies, ClientCopiesRequest};
+use groupcache_cluster::simulation::{Rule, is_off};
 use groupcache_ring::Member;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -43,7 +43,7 @@ impl PendingClients {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        (self.local.is_empty() && self.remote.is_empty()) || ExtraRule::AwaitHolders.is_off()
+        (self.local.is_empty() && self.remote.is_empty()) || is_off(Rule::AwaitHolders)
     }
 
     /// Waits until all have acknowledged or lost their leases, and at most until the Remove's deadline.
@@ -77,9 +77,9 @@ async fn wait_for_member(scope: &Scope, member: &Member, leases_end: Instant) {
             return;
         }
         let deadline = after(Instant::now(), remaining().min(scope.window));
-        let call = cache.call_to_peer(scope.view.version(), deadline, PurgeRequest::about_clients(scope.id));
+        let call = cache.call_to_peer(scope.view.version(), deadline, ClientCopiesRequest { id: scope.id });
         if let Ok(Ok(reply)) = timeout_at(deadline, cache.peers.ask(member, call)).await
-            && !reply.answer.refused
+            && !matches!(reply.answer, ClientCopies::Held(_))
         {
             return;
         }

@@ -1,10 +1,20 @@
 //! The steps of one Remove, in order.
+//!
+//! 1. Purge every member. If all acknowledge within the window, continue with step 5 (R1).
+//! 2. Have the voters fence the others (R2).
+//! 3. Wait until their leases have expired.
+//! 4. Purge again, and have the voters confirm their fences (R3).
+//! 5. Wait for the clients that the members have reported as holders of copies (N4).
+//!
+//! [`Removal::attempt`] is steps 1 to 4, and [`Removal::wait_for_clients`] is step 5. The other modules in this
+//! directory each do one step, and do not decide what comes next.
 
 use std::collections::BTreeMap;
 use std::mem::take;
 use std::sync::Arc;
 
 use groupcache_cluster::failure::{NodeFailure, RemoveError};
+use groupcache_cluster::peer::PurgeRound;
 use groupcache_cluster::rules;
 use groupcache_cluster::stats::Count;
 use groupcache_cluster::view::View;
@@ -101,11 +111,12 @@ impl Removal {
         let Removal { scope, rounds, fences, was_paused } = self;
         scope.restart();
         fences.restart();
-        let mut first = rounds.run(scope, 1, &[].into(), RoundLimit::usual(scope)).await;
+        let mut first = rounds.run(scope, PurgeRound::First, &[].into(), RoundLimit::usual(scope)).await;
         // Only once, so that a node that is always late still gets past members that are really unreachable.
         if first.was_paused && !first.is_complete() && Instant::now() < scope.deadline {
             *was_paused = true;
-            first = Box::pin(rounds.run(scope, 1, &[].into(), RoundLimit::usual(scope))).await;
+            first =
+                Box::pin(rounds.run(scope, PurgeRound::First, &[].into(), RoundLimit::usual(scope))).await;
         }
         if first.is_complete() {
             return Ok(());
@@ -125,7 +136,7 @@ impl Removal {
             if !rules::needs_second_round() {
                 return Ok(());
             }
-            let second = rounds.run(scope, 2, &unreachable, RoundLimit::usual(scope)).await;
+            let second = rounds.run(scope, PurgeRound::Second, &unreachable, RoundLimit::usual(scope)).await;
             // A node that acknowledges the second round is no longer fenced (R4).
             let acknowledged: Vec<String> = unreachable.intersection(&second.acknowledged).cloned().collect();
             unreachable.retain(|node| !second.acknowledged.contains(node));
@@ -153,7 +164,11 @@ async fn repeat_first_round(scope: &mut Scope, rounds: &mut Rounds, leases_end: 
     let remaining = leases_end.saturating_duration_since(scope.cache.leases.clock().now());
     // A failure must still reach the caller before its deadline.
     let time = remaining.min(scope.deadline.saturating_duration_since(Instant::now()) / 2);
-    !time.is_zero() && rounds.run(scope, 1, &[].into(), RoundLimit::for_all(scope, time)).await.is_complete()
+    !time.is_zero()
+        && rounds
+            .run(scope, PurgeRound::First, &[].into(), RoundLimit::for_all(scope, time))
+            .await
+            .is_complete()
 }
 
 /// A Remove that is cancelled also unfences the nodes that it fenced.

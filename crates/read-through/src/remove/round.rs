@@ -10,7 +10,9 @@ use futures::future::{BoxFuture, join_all};
 use futures::stream::FuturesUnordered;
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::failure::NodeFailure;
-use groupcache_cluster::peer::{PeerError, Process, PurgeAck, PurgeRequest, PurgeTarget, Reply};
+use groupcache_cluster::peer::{
+    PeerError, Process, PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget, Reply,
+};
 use groupcache_cluster::rules;
 use groupcache_cluster::view::{MembershipsInEffect, Place};
 use groupcache_ring::Member;
@@ -30,7 +32,7 @@ const PAUSE_THRESHOLD: Duration = Duration::from_millis(100);
 /// rejected.
 const NO_GENERATION: u64 = 1;
 
-type PendingPurge = BoxFuture<'static, (String, Result<Reply<PurgeAck>, PeerError>)>;
+type PendingPurge = BoxFuture<'static, (String, Result<Reply<PurgeReport>, PeerError>)>;
 
 /// What a Remove purges, and the generations that the nodes have returned.
 pub(super) struct Rounds {
@@ -62,7 +64,7 @@ impl Rounds {
     pub(super) async fn run(
         &mut self,
         scope: &mut Scope,
-        number: u32,
+        number: PurgeRound,
         optional: &BTreeSet<String>,
         limit: RoundLimit,
     ) -> Round {
@@ -125,7 +127,7 @@ impl Rounds {
         scope: &Scope,
         before: Option<&MembershipsInEffect>,
         pending: &FuturesUnordered<PendingPurge>,
-        number: u32,
+        number: PurgeRound,
         limit: RoundLimit,
     ) -> Arc<MembershipsInEffect> {
         for (name, member) in &scope.in_effect.members {
@@ -155,7 +157,7 @@ impl Rounds {
     }
 
     /// Purges this node, and begins the round's result with that.
-    fn purge_here(&mut self, scope: &Scope, number: u32) -> Round {
+    fn purge_here(&mut self, scope: &Scope, number: PurgeRound) -> Round {
         let me = scope.me().to_owned();
         let acknowledged = BTreeSet::from([me.clone()]);
         let purged =
@@ -164,7 +166,7 @@ impl Rounds {
         self.note_generation(&me, purged.generation);
         self.clients = PendingClients::new(purged.holders);
         let mut confirmed = BTreeMap::new();
-        if number > 1 {
+        if number == PurgeRound::Second {
             confirmed.insert(me.clone(), scope.cache.leases.confirm_fences(scope.id));
         }
         Round {
@@ -185,7 +187,7 @@ impl Rounds {
         scope: &Scope,
         member: Arc<Member>,
         what: PurgeTarget,
-        number: u32,
+        number: PurgeRound,
         limit: RoundLimit,
     ) -> PendingPurge {
         let cache = scope.cache.clone();
@@ -196,18 +198,22 @@ impl Rounds {
             id: scope.id,
             round: number,
             store_follows: self.store_follows,
-            change: None,
         };
         let call = cache.call_to_peer(scope.view.version(), limit.deadline, request);
         Box::pin(async move {
             loop {
                 let purge = cache.peers.ask(&member, call.clone());
-                let ack = timeout_at(limit.deadline, purge).await.unwrap_or(Err(PeerError::DeadlineExceeded));
-                if let Ok(ack) = &ack {
-                    cache.leases.note_alive(Process { node: &member.name, boot: ack.answer.boot });
-                }
-                let is_refused = ack.as_ref().is_ok_and(|ack| !ack.answer.has_purged());
-                let ack = if is_refused { Err(unknown_group_error()) } else { ack };
+                let ack = match timeout_at(limit.deadline, purge).await {
+                    Ok(Ok(Reply { version, answer: ack })) => {
+                        cache.leases.note_alive(Process { node: &member.name, boot: ack.boot });
+                        match ack.outcome {
+                            PurgeOutcome::Purged(report) => Ok(Reply { version, answer: report }),
+                            PurgeOutcome::UnknownGroup => Err(unknown_group_error()),
+                        }
+                    }
+                    Ok(Err(error)) => Err(error),
+                    Err(_) => Err(PeerError::DeadlineExceeded),
+                };
                 let retries = || limit.allows_retry(&cache, &member.name);
                 match ack {
                     Err(PeerError::Unreachable(_) | PeerError::Refused(_)) if retries() => sleep(PAUSE).await,
@@ -228,19 +234,19 @@ impl Rounds {
         &mut self,
         scope: &mut Scope,
         node: String,
-        ack: Result<Reply<PurgeAck>, PeerError>,
+        ack: Result<Reply<PurgeReport>, PeerError>,
         round: &mut Round,
     ) {
         match ack {
             Ok(Reply { version, answer: ack }) => {
                 scope.note_version(&node, version);
                 self.note_generation(&node, ack.generation);
-                self.clients.note_report(scope, &node, ack.client_copies());
+                self.clients.note_report(scope, &node, ack.clients);
                 if !ack.knows_tags && matches!(self.what, PurgeTarget::Matching(_)) {
                     self.older_nodes.insert(node.clone());
                 }
-                if !ack.barred.is_empty() {
-                    round.confirmed.insert(node.clone(), ack.barred);
+                if !ack.fenced.is_empty() {
+                    round.confirmed.insert(node.clone(), ack.fenced);
                 }
                 round.acknowledged.insert(node);
             }
@@ -260,7 +266,13 @@ impl Rounds {
             let concerned = keys.iter().filter(|key| is_owner(scope, process, key) == owned);
             let keys: Vec<Key> = concerned.cloned().collect();
             (!keys.is_empty()).then(|| {
-                self.send_purge(scope, Arc::new(process.clone()), PurgeTarget::Keys(keys.into()), 1, limit)
+                self.send_purge(
+                    scope,
+                    Arc::new(process.clone()),
+                    PurgeTarget::Keys(keys.into()),
+                    PurgeRound::First,
+                    limit,
+                )
             })
         });
         let acks = join_all(purges).await.into_iter();

@@ -361,5 +361,5 @@ impl Delivery {
 
 fn is_purge(body: &Body) -> bool {
     let Body::Request(_, Request::Peer(sent, _)) = body else { return false };
-    matches!(sent.content.request, peer::Request::Purge(_))
+    matches!(sent.content.request, peer::Request::Purge(_) | peer::Request::ClientCopies(_))
 }

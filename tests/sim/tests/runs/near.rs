@@ -1,6 +1,6 @@
 //! P13: the real Rust client with a leased near cache, over the real transport.
 
-use groupcache_group::simulation::ExtraRule;
+use groupcache_group::simulation::Rule;
 use groupcache_sim::plan::NearMutation;
 use groupcache_sim::world::Options;
 use groupcache_sim::{mutations, wire};
@@ -21,7 +21,7 @@ fn near_caches_return_no_removed_value_with_a_loader_or_with_getters() {
 
 #[test]
 fn a_remove_that_does_not_wait_and_a_clock_that_stops_violate_p13() {
-    for mutation in [NearMutation::Node(ExtraRule::AwaitHolders), NearMutation::ClockStops] {
+    for mutation in [NearMutation::Node(Rule::AwaitHolders), NearMutation::ClockStops] {
         let result = mutations::find_violation(|seed| wire::run_near_with(seed, mutation), 1, MAX_SEEDS);
         assert_eq!(
             result.outcome.map(|outcome| outcome.violations[0].guarantee),

@@ -1,0 +1,63 @@
+//! A member's part in a Remove that another node coordinates: it purges, reports its clients and confirms its fences.
+
+use std::sync::Arc;
+
+use groupcache_cluster::named::GroupName;
+use groupcache_cluster::peer::{
+    LegacyWriteAck, LegacyWriteRequest, PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, RemoveId,
+};
+use groupcache_key_value::Engine;
+use groupcache_read_through::Purged;
+
+use crate::group::Group;
+use crate::groups::Groups;
+
+/// Drops this node's copies, and invalidates those of its clients.
+///
+/// If this node knows the group by other names or not at all, it rejects the purge, because its entries may still be
+/// found by the name that was removed. A node without any group holds nothing, so it acknowledges.
+pub(crate) async fn answer_purge(groups: &Groups, name: &GroupName, request: &PurgeRequest) -> PurgeOutcome {
+    let purged = match groups.get(name) {
+        Some(group) => purge(&group, request),
+        None if groups.has_groups() && name.known_as() != 0 => return PurgeOutcome::UnknownGroup,
+        None => Purged::default(),
+    };
+    let clients = groups.lender().report(request.id, purged.holders, request.window).await;
+    let fenced = confirm_fences(groups, request.id, request.round);
+    PurgeOutcome::Purged(PurgeReport { generation: purged.generation, clients, fenced, knows_tags: true })
+}
+
+fn purge(group: &Arc<Group>, request: &PurgeRequest) -> Purged {
+    let PurgeRequest { what, window, source_version, store_follows, .. } = request;
+    if let Some(group) = group.kind.read_through() {
+        return group.purge(what, *window, *source_version, *store_follows);
+    }
+    Purged { generation: group.purge(what, *window, *source_version, *store_follows), ..Purged::default() }
+}
+
+/// Accepts a write of release 0.1 without storing it, so that the old nodes keep working, but only while this node
+/// serves nothing that the write could outdate.
+pub(crate) fn answer_legacy_write(
+    groups: &Groups,
+    name: &GroupName,
+    write: LegacyWriteRequest,
+) -> LegacyWriteAck {
+    let serves = match groups.get(name) {
+        Some(group) => group.kind.engine().is_none_or(Engine::knows_layout),
+        None if groups.has_groups() && name.known_as() != 0 => return LegacyWriteAck::UnknownGroup,
+        None => false,
+    };
+    let fenced = confirm_fences(groups, write.id, write.round);
+    if serves {
+        LegacyWriteAck::Rejected { fenced }
+    } else {
+        LegacyWriteAck::Accepted { version: write.version, fenced }
+    }
+}
+
+fn confirm_fences(groups: &Groups, id: RemoveId, round: PurgeRound) -> Vec<String> {
+    match round {
+        PurgeRound::First => Vec::new(),
+        PurgeRound::Second => groups.leases().confirm_fences(id),
+    }
+}
