@@ -17,6 +17,7 @@ pub mod guarantee;
 pub mod history;
 mod linearizability;
 pub mod operation;
+pub mod recorder;
 mod stale_reads;
 #[cfg(test)]
 mod tests;

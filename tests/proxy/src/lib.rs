@@ -2,6 +2,8 @@
 //!
 //! It runs on threads of its own until the process ends, so it works with and without an async runtime.
 
+pub mod late;
+
 use std::collections::HashMap;
 use std::io::{self, Read, Write};
 use std::net::{Shutdown, SocketAddr, TcpListener, TcpStream};
