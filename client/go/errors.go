@@ -31,8 +31,9 @@ var (
 	ErrLoader = errors.New("groupcache: loader failed")
 	// ErrPartial means that some nodes may still serve the old value. Repeat the call until it succeeds.
 	ErrPartial = errors.New("groupcache: not every node acknowledged")
-	// ErrOutcomeUnknown means that an atomic operation may have been applied, at most once. Read the key before you
-	// repeat it. Such an error never matches ErrUnavailable or ErrPartial.
+	// ErrOutcomeUnknown means that a write may have been applied, at most once. Repeat a Set or a removal if it should
+	// still hold; its error also matches the cause, such as ErrUnavailable. The error of an atomic operation never
+	// matches ErrUnavailable or ErrPartial: read the key before you repeat it.
 	ErrOutcomeUnknown = errors.New("groupcache: outcome unknown")
 	// ErrOutdated means that the cache knows of a higher source version than that of the Set.
 	ErrOutdated = errors.New("groupcache: outdated source version")
@@ -70,12 +71,16 @@ type Error struct {
 	message string
 	kind    error
 	cause   error
+	// Whether the error matches ErrOutcomeUnknown besides its kind.
+	mayHaveApplied bool
 }
 
 func (e *Error) Error() string { return "groupcache: " + e.message }
 
 // Is reports whether the error is of the kind target, such as [ErrUnavailable].
-func (e *Error) Is(target error) bool { return target == e.kind }
+func (e *Error) Is(target error) bool {
+	return target == e.kind || (e.mayHaveApplied && target == ErrOutcomeUnknown)
+}
 
 // Unwrap returns the context's error, [ErrClosed] or the error of this call's own getter, if that ended the call.
 func (e *Error) Unwrap() error { return e.cause }
@@ -139,6 +144,20 @@ func errorOf(failure *transport.Failure) error {
 		return nil
 	}
 	return newError(failure)
+}
+
+// writeErrorOf is errorOf for a Set or a removal.
+func writeErrorOf(failure *transport.Failure) error {
+	if failure == nil || !failure.MayHaveApplied() {
+		return errorOf(failure)
+	}
+	err := newError(failure)
+	err.mayHaveApplied = true
+	// The node's message for PARTIAL already says so.
+	if failure.Reason != cachepb.ReasonPartial {
+		err.message = "outcome unknown: the write may have been applied: " + err.message
+	}
+	return err
 }
 
 // updateErrorOf is errorOf for an atomic operation.

@@ -1,4 +1,4 @@
-// Set and the removals. They are idempotent, so they are retried like reads.
+// Set and the removals.
 
 package groupcache
 
@@ -6,21 +6,20 @@ import (
 	"cmp"
 	"context"
 
-	"google.golang.org/protobuf/proto"
-
 	"groupcache.example/client/go/internal/cachepb"
 	"groupcache.example/client/go/internal/transport"
 )
 
 // Set stores a value. Once it succeeds, no node serves the old one. It does not write to the data source, so update that
-// first. After an error the value may or may not have been stored.
+// first. In a read-through group, a Set that is slow or loses its reply may only invalidate the key. After
+// [ErrOutcomeUnknown] the value may have been stored, but it cannot replace one that is written afterwards.
 func (g *Group[V]) Set(ctx context.Context, key string, value V, options ...WriteOption) error {
 	o, optionsErr := applyOptions(options)
 	data, codecErr := g.encode(value)
 	if err := cmp.Or(g.checkKey(key), optionsErr, codecErr); err != nil {
 		return g.counters.countWrite(err)
 	}
-	return g.write(ctx, "Set", key, &cachepb.SetRequest{
+	request := &cachepb.SetRequest{
 		Group:         g.name,
 		Key:           []byte(key),
 		Value:         data,
@@ -28,26 +27,29 @@ func (g *Group[V]) Set(ctx context.Context, key string, value V, options ...Writ
 		SourceVersion: o.sourceVersion,
 		ContentType:   o.contentType,
 		Tags:          o.tags,
-	})
+	}
+	return g.write(func() *transport.Failure { return g.client.transport.Set(ctx, request) })
 }
 
 // Remove invalidates a key. Once it succeeds, no node serves the old value, not even from a load that was running.
 // Update the data source first. If it fails, the old value may still be served: repeat it until it succeeds.
 func (g *Group[V]) Remove(ctx context.Context, key string) error {
-	return g.write(ctx, "Remove", key, &cachepb.RemoveRequest{Group: g.name, Key: []byte(key)})
+	request := &cachepb.RemoveRequest{Group: g.name, Key: []byte(key)}
+	return g.write(func() *transport.Failure { return g.client.transport.Remove(ctx, request) })
 }
 
 // RemoveVersioned is like [Group.Remove], but passes the key's new version in the data source. Values with a lower
 // version, as from a lagging replica, are then not cached. It requires a read-through group.
 func (g *Group[V]) RemoveVersioned(ctx context.Context, key string, sourceVersion uint64) error {
 	request := &cachepb.RemoveRequest{Group: g.name, Key: []byte(key), SourceVersion: &sourceVersion}
-	return g.write(ctx, "Remove", key, request)
+	return g.write(func() *transport.Failure { return g.client.transport.Remove(ctx, request) })
 }
 
 // RemoveMany is [Group.Remove] for any number of keys. It is not atomic: a long list takes several calls.
 func (g *Group[V]) RemoveMany(ctx context.Context, keys []string) error {
-	return g.writeChunks(ctx, "RemoveMany", keys, func(keys []string) proto.Message {
-		return &cachepb.RemoveManyRequest{Group: g.name, Keys: transport.AsBytes(keys)}
+	return g.writeChunks(keys, func(keys []string) *transport.Failure {
+		request := &cachepb.RemoveManyRequest{Group: g.name, Keys: transport.AsBytes(keys)}
+		return g.client.transport.RemoveMany(ctx, request)
 	})
 }
 
@@ -57,36 +59,37 @@ func (g *Group[V]) RemoveTags(ctx context.Context, tags ...string) error {
 	if err := checkText("tag", tags...); err != nil {
 		return g.counters.countWrite(err)
 	}
-	return g.writeChunks(ctx, "RemoveMatching", tags, func(tags []string) proto.Message {
-		return &cachepb.RemoveMatchingRequest{Group: g.name, Tags: tags}
+	return g.writeChunks(tags, func(tags []string) *transport.Failure {
+		request := &cachepb.RemoveMatchingRequest{Group: g.name, Tags: tags}
+		return g.client.transport.RemoveMatching(ctx, request)
 	})
 }
 
 // RemovePrefixes is [Group.Remove] for the keys that start with any of these non-empty prefixes. It requires a
 // read-through group.
 func (g *Group[V]) RemovePrefixes(ctx context.Context, prefixes ...string) error {
-	return g.writeChunks(ctx, "RemoveMatching", prefixes, func(prefixes []string) proto.Message {
-		return &cachepb.RemoveMatchingRequest{Group: g.name, Prefixes: transport.AsBytes(prefixes)}
+	return g.writeChunks(prefixes, func(prefixes []string) *transport.Failure {
+		request := &cachepb.RemoveMatchingRequest{Group: g.name, Prefixes: transport.AsBytes(prefixes)}
+		return g.client.transport.RemoveMatching(ctx, request)
 	})
 }
 
 // Flush is [Group.Remove] for all keys of the group.
 func (g *Group[V]) Flush(ctx context.Context) error {
-	return g.write(ctx, "Flush", "", &cachepb.FlushRequest{Group: g.name})
+	request := &cachepb.FlushRequest{Group: g.name}
+	return g.write(func() *transport.Failure { return g.client.transport.Flush(ctx, request) })
 }
 
-func (g *Group[V]) write(ctx context.Context, method, key string, request proto.Message) error {
+func (g *Group[V]) write(send func() *transport.Failure) error {
 	if g.nameErr != nil {
 		return g.counters.countWrite(g.nameErr)
 	}
-	return g.counters.countWrite(errorOf(g.client.transport.Write(ctx, method, key, request)))
+	return g.counters.countWrite(writeErrorOf(send()))
 }
 
-func (g *Group[V]) writeChunks(
-	ctx context.Context, method string, items []string, request func([]string) proto.Message,
-) error {
+func (g *Group[V]) writeChunks(items []string, send func([]string) *transport.Failure) error {
 	for chunk := range transport.Chunks(items) {
-		if err := g.write(ctx, method, "", request(chunk)); err != nil {
+		if err := g.write(func() *transport.Failure { return send(chunk) }); err != nil {
 			return err
 		}
 	}

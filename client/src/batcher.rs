@@ -17,6 +17,7 @@ pub(crate) use crate::batcher::calls::MESSAGE_BYTES;
 pub(crate) use crate::batcher::pending::{CallAnswer, CallError, Loans};
 use crate::error::Failure;
 use crate::getter::Getter;
+use crate::node_clocks::NodeClocks;
 
 mod calls;
 pub(crate) mod connection;
@@ -43,6 +44,8 @@ pub(crate) struct Batcher {
     full: Notify,
     /// The key owners that the node last reported, or `None` until its first response.
     owners: watch::Sender<Option<Arc<wire::Owners>>>,
+    /// The first reading comes with the owners, and later ones with the results of writes.
+    pub(crate) clocks: NodeClocks,
 }
 
 impl Batcher {

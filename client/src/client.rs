@@ -13,9 +13,11 @@ use tonic::{Code, Request, Response, Status};
 
 pub use crate::answer::{Answer, Lookup, Source, Value};
 use crate::batcher::MAX_ANSWER_BYTES;
+use crate::client::abandoned::AbandonedWrites;
 use crate::client::filling::InFlightFills;
+use crate::client::write_request::{Keys, WriteRequest};
 use crate::config::{Builder, MAX_ATTEMPTS};
-use crate::error::{ConnectError, Failure, RemoveError, is_loader_failure, root_cause};
+use crate::error::{ConnectError, Failure, RemoveError, is_loader_failure, is_not_started, root_cause};
 pub use crate::getter::Loaded;
 use crate::leased::LeasedCache;
 pub use crate::leased::NearCacheStats;
@@ -26,10 +28,13 @@ use crate::target::Target;
 use crate::throttle::RetryThrottle;
 use crate::token::Token;
 
+mod abandoned;
 mod filling;
 mod getting;
 mod loading;
 mod updating;
+mod write_request;
+mod writing;
 
 pub use filling::{Expiring, FillError};
 pub use groupcache_ring::etag::ETag;
@@ -44,7 +49,8 @@ const DEADLINE_SLACK: Duration = Duration::from_millis(20);
 /// Create one client and share it: cloning is cheap, and clones use the same connections and near cache. The
 /// connections are closed when the last clone is dropped.
 ///
-/// Every call has a deadline and is retried at most once, on another node. See [`Builder`] for the settings and the
+/// Every call has a deadline and is retried at most once, on another node. A write takes effect at most once, so one
+/// whose reply is lost may fail with an unknown outcome instead. See [`Builder`] for the settings and the
 /// [crate documentation](crate) for an example.
 #[derive(Clone, Debug)]
 pub struct Client {
@@ -62,6 +68,7 @@ struct Inner {
     leased: Option<Arc<LeasedCache>>,
     loads_when_unreachable: bool,
     missing: InFlightFills,
+    abandoned: AbandonedWrites,
     attempts: AtomicU64,
     failed: AtomicU64,
     retries: AtomicU64,
@@ -151,6 +158,7 @@ impl Client {
             leased,
             loads_when_unreachable: config.loads_when_unreachable,
             missing: InFlightFills::default(),
+            abandoned: AbandonedWrites::default(),
             attempts: AtomicU64::new(0),
             failed: AtomicU64::new(0),
             retries: AtomicU64::new(0),
@@ -183,10 +191,8 @@ impl Client {
     ) -> Result<(), RemoveError> {
         let key = key.into();
         let _write = self.inner.near.as_ref().map(|near| near.start_write(std::slice::from_ref(&key)));
-        let request = cache::RemoveRequest { group: group.to_owned(), key, source_version };
-        let call = |mut client: Service, request| async move { client.remove(request).await };
-        self.call(self.inner.change_deadline, request, call).await?;
-        Ok(())
+        let request = cache::RemoveRequest { group: group.to_owned(), key, source_version, attempt: None };
+        self.write(WriteRequest::Remove(request)).await
     }
 
     /// Invalidates up to 1,024 keys of one group on every node.
@@ -195,10 +201,8 @@ impl Client {
     /// Same as [`Client::remove`].
     pub async fn remove_many(&self, group: &str, keys: Vec<Bytes>) -> Result<(), RemoveError> {
         let _write = self.inner.near.as_ref().map(|near| near.start_write(&keys));
-        let request = cache::RemoveManyRequest { group: group.to_owned(), keys };
-        let call = |mut client: Service, request| async move { client.remove_many(request).await };
-        self.call(self.inner.change_deadline, request, call).await?;
-        Ok(())
+        let request = cache::RemoveManyRequest { group: group.to_owned(), keys, attempt: None };
+        self.write(WriteRequest::RemoveMany(request)).await
     }
 
     /// Invalidates the entries that have any of these tags, up to 1,024, on every node. Tags come from the group's
@@ -235,17 +239,21 @@ impl Client {
         prefixes: Vec<Bytes>,
     ) -> Result<(), RemoveError> {
         let _write = self.inner.near.as_ref().map(NearCache::start_flush);
+        // It only invalidates, so it needs no expiry. But it must not be overtaken by an abandoned Set.
+        let deadline = Instant::now() + self.inner.change_deadline;
+        writing::wait_for_abandoned(&self.inner, Keys::All, deadline).await?;
         let request = cache::RemoveMatchingRequest { group: group.to_owned(), tags, prefixes };
         let call = |mut client: Service, request| async move {
             client.remove_matching(request).await.map_err(explain_older_node)
         };
-        self.call(self.inner.change_deadline, request, call).await?;
+        self.call(deadline.saturating_duration_since(Instant::now()), request, call).await?;
         Ok(())
     }
 
     /// Stores a value and invalidates the old one on every node.
     ///
-    /// The cache does not write through to the data source, so update the source first.
+    /// The cache does not write through to the data source, so update the source first. In a read-through group, a Set
+    /// that is slow or loses its reply may only invalidate the key.
     ///
     /// # Errors
     /// See [`RemoveError`].
@@ -296,10 +304,17 @@ impl Client {
         let _write = self.inner.near.as_ref().map(|near| near.start_write(std::slice::from_ref(&key)));
         let group = group.to_owned();
         let content_type = content_type.to_owned();
-        let request = cache::SetRequest { group, key, value, ttl_ms, source_version, content_type, tags };
-        let call = |mut client: Service, request| async move { client.set(request).await };
-        self.call(self.inner.change_deadline, request, call).await?;
-        Ok(())
+        let request = cache::SetRequest {
+            group,
+            key,
+            value,
+            ttl_ms,
+            source_version,
+            content_type,
+            tags,
+            attempt: None,
+        };
+        self.write(WriteRequest::Set(request)).await
     }
 
     /// Invalidates every key of a group on every node.
@@ -308,10 +323,8 @@ impl Client {
     /// Same as [`Client::remove`].
     pub async fn flush(&self, group: &str) -> Result<(), RemoveError> {
         let _write = self.inner.near.as_ref().map(NearCache::start_flush);
-        let request = cache::FlushRequest { group: group.to_owned() };
-        let call = |mut client: Service, request| async move { client.flush(request).await };
-        self.call(self.inner.change_deadline, request, call).await?;
-        Ok(())
+        let request = cache::FlushRequest { group: group.to_owned(), attempt: None };
+        self.write(WriteRequest::Flush(request)).await
     }
 
     /// Returns the request counters of this client and its clones.
@@ -350,6 +363,11 @@ impl Client {
         self.inner.nodes.addresses()
     }
 
+    async fn write(&self, request: WriteRequest) -> Result<(), RemoveError> {
+        writing::write(self, request).await?;
+        Ok(())
+    }
+
     /// Sends the request to the next node in round-robin order, and retries once on another if it is unavailable.
     async fn call<Q, A, F, R>(&self, time_limit: Duration, request: Q, send: F) -> Result<A, Failure>
     where
@@ -369,7 +387,7 @@ impl Client {
         &self,
         time_limit: Duration,
         route: Option<Route<'_>>,
-        is_repeatable: fn(&Failure) -> bool,
+        is_repeatable: impl Fn(&Failure) -> bool,
         attempt: F,
     ) -> Result<A, Failure>
     where
@@ -398,10 +416,12 @@ impl Client {
                 Err(failure) => failure,
             };
             inner.failed.fetch_add(1, Ordering::Relaxed);
-            if let Failure::ConnectionLost(reason) = &failure {
+            if let Failure::ConnectionLost(reason) | Failure::NotStarted(reason) = &failure {
                 inner.nodes.report_broken(&node, reason);
             }
             let may_retry = match failure {
+                // Its retry adds no load.
+                Failure::NotStarted(_) => true,
                 Failure::LostWithOthers(_) => inner.throttle.allows_retry(),
                 _ => inner.throttle.record_failure(),
             };
@@ -472,6 +492,7 @@ fn failure_from(status: Status, deadline: Instant) -> Failure {
         return Failure::Deadline;
     }
     match std::error::Error::source(&status) {
+        Some(source) if is_not_started(source) => Failure::NotStarted(root_cause(source)),
         Some(source) => Failure::ConnectionLost(root_cause(source)),
         // Neither the client nor a node cancels calls, so the connection ended during the call.
         None if status.code() == Code::Cancelled && !is_loader_failure(&status) => {

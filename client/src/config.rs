@@ -209,8 +209,14 @@ mod tests {
         let change = &config["methodConfig"][1];
         assert_eq!(change["retryPolicy"], method["retryPolicy"]);
         assert_eq!(change["timeout"], format!("{}s", Builder::default().change_deadline.as_secs()));
-        let update = &config["methodConfig"][2];
-        assert_eq!((&update["name"][0]["method"], update.get("retryPolicy")), (&"Update".into(), None));
+        assert_eq!(change["name"].as_array().map(Vec::len), Some(1));
+        assert_eq!(change["name"][0]["method"], "RemoveMatching");
+        // A retry of any other write could undo a later one.
+        let writes = &config["methodConfig"][2];
+        let names: Vec<_> = writes["name"].as_array().unwrap().iter().map(|name| &name["method"]).collect();
+        assert_eq!(names, ["Set", "Remove", "RemoveMany", "Flush", "Update"]);
+        assert_eq!(writes["timeout"], change["timeout"]);
+        assert_eq!(writes.get("retryPolicy"), None);
         // An entry without a method applies to all methods without an entry of their own: a stream would end at the
         // deadline of a Get.
         for stream in ["Stream", "Batch"] {

@@ -107,7 +107,8 @@ impl From<Failure> for LookupError {
 /// An error from a Remove, Set or Flush.
 ///
 /// A failed invalidation is not rolled back: some nodes may have dropped the old value while others still serve it.
-/// Retry until the call succeeds, unless the message says that the failure is permanent.
+/// Retry until the call succeeds, unless the message says that the failure is permanent. A write that has failed may
+/// have been applied, at most once, but it cannot undo a write that is called afterwards.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum RemoveError {
     /// The listed nodes did not acknowledge the invalidation and may still serve the old value.
@@ -136,7 +137,7 @@ pub struct NodeFailure {
 }
 
 /// Why an attempt failed.
-#[derive(Debug)]
+#[derive(Clone, Debug)]
 pub(crate) enum Failure {
     /// The node returned an error.
     Status(Status),
@@ -145,8 +146,21 @@ pub(crate) enum Failure {
     /// The connection was lost, and another call has already reported it. The retry throttle ignores this variant so
     /// that one broken connection counts only once.
     LostWithOthers(String),
+    /// The connection ended before the node could start the call, as when a node shuts down gracefully.
+    NotStarted(String),
     /// The deadline passed.
     Deadline,
+}
+
+/// The effect of an attempt of a write that has failed.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Effect {
+    /// It was not applied, and never will be.
+    None,
+    /// It may have been applied. It has ended, so it cannot undo a later write.
+    Unknown,
+    /// It may have been applied, or may still be on its way.
+    MayFollow,
 }
 
 impl Failure {
@@ -161,8 +175,30 @@ impl Failure {
     pub(crate) fn is_unavailable(&self) -> bool {
         match self {
             Failure::Status(status) => status.code() == Code::Unavailable && !is_loader_failure(status),
-            Failure::ConnectionLost(_) | Failure::LostWithOthers(_) => true,
+            Failure::ConnectionLost(_) | Failure::LostWithOthers(_) | Failure::NotStarted(_) => true,
             Failure::Deadline => false,
+        }
+    }
+
+    /// What has become of a write whose attempt ended this way.
+    pub(crate) fn effect(&self) -> Effect {
+        let status = match self {
+            Failure::Status(status) => status,
+            Failure::NotStarted(_) => return Effect::None,
+            Failure::ConnectionLost(_) | Failure::LostWithOthers(_) | Failure::Deadline => {
+                return Effect::MayFollow;
+            }
+        };
+        match (reason(status), status.code()) {
+            (Some(Reason::Partial | Reason::Deadline), _) => Effect::Unknown,
+            (Some(_), _) | (None, Code::Unimplemented) => Effect::None,
+            (None, _) if is_group_full(status) => Effect::None,
+            // A status without a reason comes from a proxy, which may have forwarded the call.
+            (
+                None,
+                Code::Unavailable | Code::DeadlineExceeded | Code::Cancelled | Code::Internal | Code::Unknown,
+            ) => Effect::MayFollow,
+            (None, _) => Effect::Unknown,
         }
     }
 }
@@ -193,9 +229,9 @@ impl From<Failure> for GetError {
                     _ => GetError::from_code(code, message),
                 }
             }
-            Failure::ConnectionLost(reason) | Failure::LostWithOthers(reason) => {
-                GetError::Unavailable(reason)
-            }
+            Failure::ConnectionLost(reason)
+            | Failure::LostWithOthers(reason)
+            | Failure::NotStarted(reason) => GetError::Unavailable(reason),
             Failure::Deadline => GetError::DeadlineExceeded,
         }
     }
@@ -264,6 +300,24 @@ fn failed_nodes(details: &[u8]) -> Option<Vec<NodeFailure>> {
     let detail = PartialDetail::decode(detail.value.as_slice()).ok()?;
     let failures = detail.failures.into_iter();
     Some(failures.map(|failure| NodeFailure { node: failure.node, reason: failure.reason }).collect())
+}
+
+/// True if this transport error proves that the node has not started the call, and never will.
+pub(crate) fn is_not_started(error: &(dyn std::error::Error + 'static)) -> bool {
+    for cause in std::iter::successors(Some(error), |error| error.source()) {
+        if cause.is::<tonic::ConnectError>() {
+            return true;
+        }
+        if cause.downcast_ref::<hyper::Error>().is_some_and(|hyper| hyper.is_canceled() || hyper.is_closed())
+        {
+            return true;
+        }
+        if let Some(h2) = cause.downcast_ref::<h2::Error>() {
+            // A GOAWAY names the last stream that the node processes, and fails only later ones (RFC 9113, 6.8).
+            return h2.is_remote() && (h2.is_go_away() || h2.reason() == Some(h2::Reason::REFUSED_STREAM));
+        }
+    }
+    false
 }
 
 /// Returns the innermost error: "Connection refused" is more useful than "transport error".

@@ -60,6 +60,7 @@ mod getter;
 mod hot_keys;
 mod leased;
 mod near;
+mod node_clocks;
 mod nodes;
 mod owners;
 pub mod resolve;

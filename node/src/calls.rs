@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_group::attempts::{self, WriteDeadlines};
 use groupcache_group::group::{FillError, GetError, GetOrLock, Group, Origin, Served, Update};
 use groupcache_group::groups::Groups;
 use groupcache_group::metadata::Metadata;
@@ -25,16 +26,19 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::access::rules::Verb;
 use crate::access::{Access, Caller};
+use crate::calls::attempt_clock::AttemptClock;
 use crate::calls::incoming::{BudgetExhausted, Incoming};
 use crate::calls::responses::get_response as to_get_response;
 use crate::names::shortened;
 use crate::traces;
 
+mod attempt_clock;
 mod error;
 pub mod incoming;
 pub(crate) mod messages;
 mod new_value;
 pub mod responses;
+pub(crate) mod writes;
 
 pub use error::CallError;
 pub use new_value::NewValue;
@@ -52,6 +56,7 @@ pub struct Calls {
     groups: Arc<Groups>,
     incoming: Incoming,
     access: Access,
+    attempt_clock: AttemptClock,
 }
 
 /// [`Calls`] bound to one caller. Each method checks the caller's permissions.
@@ -62,13 +67,16 @@ pub struct CallerCalls<'a> {
     origin: Origin,
     /// False if a Get of one key may not call the loader.
     loads: bool,
+    /// When the attempt of a write expires, on the groups' clock.
+    attempt_expiry: Option<Instant>,
 }
 
 impl Calls {
     /// Serves `groups` to the callers that `access` allows. Large requests reserve memory from `incoming`.
     #[must_use]
     pub fn new(groups: Arc<Groups>, incoming: Incoming, access: Access) -> Self {
-        Calls { groups, incoming, access }
+        let attempt_clock = AttemptClock::start(groups.leases().clock().now());
+        Calls { groups, incoming, access, attempt_clock }
     }
 
     /// The groups being served.
@@ -91,6 +99,11 @@ impl Calls {
         self.groups.leases().clock().now()
     }
 
+    /// The current time, as clients state it in the attempts of their writes.
+    pub(crate) fn node_time(&self) -> wire::NodeTime {
+        self.attempt_clock.time_at(self.now())
+    }
+
     /// The cached answer for a key, if a caller with these headers may Get it. A rejection is not counted here: the
     /// router will reject the request again.
     pub(crate) fn hit(&self, headers: &HeaderMap, group: &str, key: &[u8]) -> Option<Served> {
@@ -108,7 +121,7 @@ impl Calls {
     /// Binds the calls to a caller (`None` for a caller without a token).
     #[must_use]
     pub fn of(&self, caller: Option<Caller>) -> CallerCalls<'_> {
-        CallerCalls { calls: self, caller, origin: Origin::Client, loads: true }
+        CallerCalls { calls: self, caller, origin: Origin::Client, loads: true, attempt_expiry: None }
     }
 }
 
@@ -138,6 +151,10 @@ impl CallerCalls<'_> {
     #[must_use]
     pub(crate) fn only_if_cached(self) -> Self {
         CallerCalls { loads: false, ..self }
+    }
+
+    fn write_deadlines(&self, call: Instant) -> WriteDeadlines {
+        WriteDeadlines { call, attempt: self.attempt_expiry }
     }
 
     /// Gets one key and acquires a permit to send the response.
@@ -223,10 +240,22 @@ impl CallerCalls<'_> {
         source_version: Option<u64>,
         deadline: Instant,
     ) -> Result<(), CallError> {
+        self.remove_or_skip(group, keys, source_version, deadline).await.map(drop)
+    }
+
+    /// Like [`Self::remove`]. Returns the indexes of the keys that need another attempt.
+    async fn remove_or_skip(
+        &self,
+        group: &str,
+        keys: Vec<Bytes>,
+        source_version: Option<u64>,
+        deadline: Instant,
+    ) -> Result<Vec<usize>, CallError> {
         let (group, keys) = self.removable(group, keys)?;
         check_version(&group, source_version)?;
+        let remove = attempts::remove(&group, keys, source_version, self.write_deadlines(deadline));
         // The Remove continues even if this wait times out.
-        call_result(timeout_at(with_grace(deadline), group.remove(keys, source_version, deadline)).await)
+        Ok(call_result(timeout_at(with_grace(deadline), remove).await)?.skipped)
     }
 
     /// Invalidates the entries with any of these tags or key prefixes on every node.
@@ -252,7 +281,8 @@ impl CallerCalls<'_> {
     /// As [`CallerCalls::remove`].
     pub async fn flush(&self, group: &str, deadline: Instant) -> Result<(), CallError> {
         let group = self.flushable(group)?;
-        call_result(timeout_at(with_grace(deadline), group.flush(deadline)).await)
+        let flush = attempts::flush(&group, self.write_deadlines(deadline));
+        call_result(timeout_at(with_grace(deadline), flush).await)
     }
 
     /// The group, if the caller may flush it.
@@ -279,7 +309,8 @@ impl CallerCalls<'_> {
         let key = Key::new(key, group.settings().max_key_bytes)?;
         check_version(&group, source_version)?;
         check_tags(&group, &metadata)?;
-        let set = group.set_with_metadata(key, value, metadata, ttl, source_version, deadline);
+        let set =
+            attempts::set(&group, key, value, metadata, ttl, source_version, self.write_deadlines(deadline));
         call_result(timeout_at(with_grace(deadline), set).await)
     }
 
@@ -292,6 +323,14 @@ impl CallerCalls<'_> {
         let settings = self.group(group)?.settings();
         Key::new(key.clone(), settings.max_key_bytes)?;
         Ok(settings.max_value_bytes)
+    }
+
+    fn check_value_size(&self, group: &str, key: &Bytes, value: &[u8]) -> Result<(), CallError> {
+        let limit = self.max_value_bytes(group, key)?;
+        if value.len() > limit {
+            return Err(CallError::ValueTooLarge { bytes: Some(value.len() as u64), limit });
+        }
+        Ok(())
     }
 
     /// The group, if the caller may Get its keys.
@@ -405,7 +444,8 @@ impl CallerCalls<'_> {
         let (group, key) = self.updatable(group, key)?;
         check_tags(&group, &metadata)?;
         let metadata = matches!(operation.action, Action::Store(..)).then_some(metadata);
-        let applied = primary::apply(&group, key, operation.clone(), metadata, returning, deadline);
+        let deadlines = self.write_deadlines(deadline);
+        let applied = primary::apply(&group, key, operation.clone(), metadata, returning, deadlines);
         Ok(call_result(timeout_at(with_grace(deadline), applied).await)??)
     }
 
@@ -440,7 +480,7 @@ impl CallerCalls<'_> {
         Ok((group, key))
     }
 
-    /// Removes a key whose new value was rejected, with the permission that would have replaced it.
+    /// Removes a key whose new value is not stored, with the permission that would have replaced it.
     ///
     /// # Errors
     /// As [`CallerCalls::remove`].
@@ -448,12 +488,13 @@ impl CallerCalls<'_> {
         &self,
         group: &str,
         key: Bytes,
+        source_version: Option<u64>,
         deadline: Instant,
     ) -> Result<(), CallError> {
         self.allow(Verb::Set, group)?;
         let group = self.group(group)?;
         let keys = vec![Key::new(key, MAX_KEY_BYTES as usize)?];
-        call_result(timeout_at(with_grace(deadline), group.remove(keys, None, deadline)).await)
+        call_result(timeout_at(with_grace(deadline), group.remove(keys, source_version, deadline)).await)
     }
 
     /// The group of a key that the caller reads and replaces.
@@ -614,10 +655,7 @@ impl CallerCalls<'_> {
         value: Bytes,
         ttl: Option<Duration>,
     ) -> Result<(), CallError> {
-        let limit = self.max_value_bytes(group, &key)?;
-        if value.len() > limit {
-            return Err(CallError::ValueTooLarge { bytes: Some(value.len() as u64), limit });
-        }
+        self.check_value_size(group, &key, &value)?;
         let group = self.read_through_group(group)?;
         group.set_here(&Key::new(key, group.settings().max_key_bytes)?, value, ttl);
         Ok(())

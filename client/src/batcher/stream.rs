@@ -9,7 +9,7 @@ use futures::future::Fuse;
 use groupcache_proto::cache as wire;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, oneshot};
-use tokio::time::{Sleep, sleep, timeout};
+use tokio::time::{Instant, Sleep, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::client::Grpc;
 use tonic::codegen::http::uri::PathAndQuery;
@@ -141,6 +141,9 @@ impl CallStream {
                 Err(status) => break end_reason(&status),
             };
             if let Some(owners) = response.owners {
+                if let Some(time) = owners.time {
+                    self.batcher.clocks.record(time, Instant::now());
+                }
                 self.batcher.calls.lock().open(self.number);
                 self.batcher.owners.send_replace(Some(Arc::new(owners)));
             }

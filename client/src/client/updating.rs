@@ -1,7 +1,5 @@
 //! Atomic operations for key-value groups. They are never retried once a node may have processed them.
 
-use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -13,9 +11,10 @@ use thiserror::Error;
 use tonic::Code;
 
 use crate::answer::invalid_answer;
-use crate::client::{Client, Service, millis};
-use crate::error::{Failure, GetError, is_group_full, reason};
-use crate::nodes::{Connection, Route};
+use crate::client::write_request::WriteRequest;
+use crate::client::writing::{self, WriteError};
+use crate::client::{Client, millis};
+use crate::error::{Failure, GetError, reason};
 
 /// An error from an atomic operation.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -41,33 +40,31 @@ impl UpdateError {
     }
 }
 
-impl From<Failure> for UpdateError {
-    fn from(failure: Failure) -> Self {
-        let Failure::Status(status) = &failure else { return unclear(failure) };
-        match (reason(status), status.code()) {
-            (Some(Reason::NotANumber), _) => UpdateError::NotANumber(status.message().to_owned()),
-            (Some(Reason::Partial), _) => UpdateError::Unclear(status.message().to_owned()),
-            (None, Code::Unimplemented) => UpdateError::Refused(GetError::Failed {
-                code: Code::Unimplemented,
-                message: "the node does not support atomic operations: upgrade it".to_owned(),
-            }),
-            (None, _) if is_group_full(status) => UpdateError::Refused(failure.into()),
-            // A status without a reason comes from a proxy, which may have forwarded the call.
-            (None | Some(Reason::Deadline), _) => unclear(failure),
-            (Some(_), _) => UpdateError::Refused(failure.into()),
+impl From<WriteError> for UpdateError {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::OutcomeUnknown(Failure::Status(status))
+                if reason(&status) == Some(Reason::Partial) =>
+            {
+                UpdateError::Unclear(status.message().to_owned())
+            }
+            WriteError::OutcomeUnknown(failure) => UpdateError::Unclear(GetError::from(failure).to_string()),
+            WriteError::NotApplied(Failure::Status(status))
+                if reason(&status) == Some(Reason::NotANumber) =>
+            {
+                UpdateError::NotANumber(status.message().to_owned())
+            }
+            WriteError::NotApplied(Failure::Status(status))
+                if reason(&status).is_none() && status.code() == Code::Unimplemented =>
+            {
+                UpdateError::Refused(GetError::Failed {
+                    code: Code::Unimplemented,
+                    message: "the node does not support atomic operations: upgrade it".to_owned(),
+                })
+            }
+            WriteError::NotApplied(failure) => UpdateError::Refused(failure.into()),
         }
     }
-}
-
-fn unclear(failure: Failure) -> UpdateError {
-    UpdateError::Unclear(GetError::from(failure).to_string())
-}
-
-/// True if the node reported that it did not start the operation, because it is not ready or runs an older release.
-/// Retrying on another node is then safe.
-fn was_not_begun(failure: &Failure) -> bool {
-    let Failure::Status(status) = failure else { return false };
-    matches!((reason(status), status.code()), (Some(Reason::NotReady), _) | (None, Code::Unimplemented))
 }
 
 fn request(action: Action, ttl: Option<Duration>) -> UpdateRequest {
@@ -211,19 +208,7 @@ impl Client {
         // Invalidate even if nothing is written: a failed condition suggests that the near cache is stale.
         let _write = self.inner.near.as_ref().map(|near| near.start_write(std::slice::from_ref(&key)));
         let request = UpdateRequest { group: group.to_owned(), key, ..request };
-        let was_sent = AtomicBool::new(false);
-        let call = |mut client: Service, request| async move { client.update(request).await };
-        let attempt = |node: Arc<Connection>, deadline| {
-            was_sent.store(true, Ordering::Relaxed);
-            self.inner.send(node.channel.clone(), deadline, request.clone(), call)
-        };
-        let time_limit = self.inner.change_deadline;
-        match self
-            .try_nodes(time_limit, Some(Route::OwnerUnlessHot(&request.key)), was_not_begun, attempt)
-            .await
-        {
-            Err(failure) if !was_sent.load(Ordering::Relaxed) => Err(UpdateError::Refused(failure.into())),
-            result => Ok(result?),
-        }
+        let response = writing::write(self, WriteRequest::Update(request)).await?;
+        Ok(response.update.unwrap_or_default())
     }
 }

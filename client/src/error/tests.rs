@@ -67,6 +67,23 @@ fn a_full_group_is_neither_overload_nor_an_unknown_outcome() {
         let code = Code::ResourceExhausted.into();
         let failure = || Failure::from(cache::Failure { code, reason: reason.into(), ..Default::default() });
         assert_eq!(RemoveError::from(failure()).is_group_full(), is_full);
-        assert_eq!(crate::client::UpdateError::from(failure()).is_group_full(), is_full);
+        assert_eq!(failure().effect(), Effect::None);
+        assert_eq!(crate::client::UpdateError::Refused(failure().into()).is_group_full(), is_full);
+    }
+}
+
+#[test]
+fn only_a_refusal_proves_that_a_write_had_no_effect() {
+    for (code, reason, effect) in [
+        (Code::Unavailable, "NOT_READY", Effect::None),
+        (Code::Unimplemented, "", Effect::None),
+        (Code::Unavailable, "PARTIAL", Effect::Unknown),
+        (Code::DeadlineExceeded, "DEADLINE", Effect::Unknown),
+        (Code::OutOfRange, "", Effect::Unknown),
+        (Code::Unavailable, "", Effect::MayFollow),
+        (Code::DeadlineExceeded, "", Effect::MayFollow),
+    ] {
+        let failure = cache::Failure { code: code.into(), reason: reason.into(), ..Default::default() };
+        assert_eq!(Failure::from(failure).effect(), effect, "{code:?} with the reason {reason:?}");
     }
 }

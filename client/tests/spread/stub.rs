@@ -196,14 +196,14 @@ impl CacheService for Node {
     async fn remove(&self, request: Request<RemoveRequest>) -> Result<Response<RemoveResponse>, Status> {
         self.answer().await?;
         *self.removed.lock() = Some(request.into_inner());
-        Ok(Response::new(RemoveResponse {}))
+        Ok(Response::new(RemoveResponse::default()))
     }
 
     async fn remove_many(
         &self,
         _: Request<RemoveManyRequest>,
     ) -> Result<Response<RemoveManyResponse>, Status> {
-        self.answer().await.map(|_| Response::new(RemoveManyResponse {}))
+        self.answer().await.map(|_| Response::new(RemoveManyResponse::default()))
     }
 
     /// Unimplemented, as at a node of an earlier release.
@@ -217,11 +217,11 @@ impl CacheService for Node {
     async fn set(&self, request: Request<SetRequest>) -> Result<Response<SetResponse>, Status> {
         self.answer().await?;
         *self.stored.lock() = Some(request.into_inner());
-        Ok(Response::new(SetResponse {}))
+        Ok(Response::new(SetResponse::default()))
     }
 
     async fn flush(&self, _: Request<FlushRequest>) -> Result<Response<FlushResponse>, Status> {
-        self.answer().await.map(|_| Response::new(FlushResponse {}))
+        self.answer().await.map(|_| Response::new(FlushResponse::default()))
     }
 
     async fn fill(&self, _: Request<FillRequest>) -> Result<Response<FillResponse>, Status> {
@@ -241,6 +241,7 @@ impl CacheService for Node {
             former_etag: former_value.as_ref().map(|_| String::new()),
             former_value,
             sum: Some(42),
+            attempt: None,
         };
         *self.updated.lock() = Some(request);
         Ok(Response::new(response))

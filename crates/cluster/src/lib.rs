@@ -8,7 +8,7 @@
 //! * [`replica`]: fill locks.
 //! * [`settings`], [`answer`], [`failure`], [`budget`], [`loader`], [`operation`], [`stats`], [`explanation`],
 //!   [`prediction`], [`selector`]: the types in the interface of a group.
-//! * [`caller`]: the loader that asks waiting applications.
+//! * [`caller`]: the loader that asks waiting applications. [`write_deadlines`]: the time limits of a write.
 //! * [`hot`]: which keys get a hot copy. [`expiry`]: TTLs. [`purges`]: purge notifications for client-side caches.
 //! * [`maintenance`]: frees a group's expired entries in the background.
 //! * [`hit`], [`key_list`]: the results and the keys of the fast path. [`activity`]: hot keys and recent loads.
@@ -45,3 +45,4 @@ pub mod simulation;
 pub mod stats;
 pub mod trace;
 pub mod view;
+pub mod write_deadlines;

@@ -96,6 +96,10 @@ pub enum Rule {
     RewriteDoubts,
     /// O7: a write whose outcome is unknown is not sent again.
     AtMostOnce,
+    /// A1: an attempt of a client's write is not applied after it has expired.
+    ExpireAttempts,
+    /// A2: a client's write is not applied again if an earlier attempt may have been.
+    ApplyOnce,
     /// L1: a round waits for the leases of silent members to expire.
     FenceSilent,
     /// L2: a node whose lease has expired serves nothing until another round.

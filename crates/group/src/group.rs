@@ -279,13 +279,7 @@ impl Group {
         source_version: Option<u64>,
         deadline: Instant,
     ) -> Result<(), SetError> {
-        match &self.kind {
-            // Boxed, because this future is much larger than the other, and callers move it several times.
-            Kind::ReadThrough(group) => {
-                Box::pin(group.set_with_metadata(key, value, metadata, ttl, source_version, deadline)).await
-            }
-            Kind::KeyValue(group) => group.engine.set(&key, value, metadata, ttl, deadline).await,
-        }
+        self.kind.set(key, value, metadata, ttl, source_version, deadline.into()).await
     }
 
     /// Invalidates keys on every node by `deadline`. Values loaded later with a source version below `source_version`
@@ -302,10 +296,7 @@ impl Group {
         source_version: Option<u64>,
         deadline: Instant,
     ) -> Result<(), RemoveError> {
-        match &self.kind {
-            Kind::ReadThrough(group) => group.remove(keys, source_version, deadline).await,
-            Kind::KeyValue(group) => group.remove(&keys, deadline).await.map(drop),
-        }
+        self.kind.remove(keys, source_version, deadline.into()).await.map(drop)
     }
 
     /// Invalidates the entries with certain tags or key prefixes on every node, including the results of loads in
@@ -334,13 +325,11 @@ impl Group {
         mut keys: Vec<Key>,
         deadline: Instant,
     ) -> Result<usize, RemoveError> {
-        let count = keys.len();
-        let Kind::KeyValue(group) = &self.kind else {
-            return self.remove(keys, None, deadline).await.map(|()| count);
-        };
-        keys.sort_unstable();
-        keys.dedup();
-        group.remove(&keys, deadline).await
+        if self.is_key_value() {
+            keys.sort_unstable();
+            keys.dedup();
+        }
+        Ok(self.kind.remove(keys, None, deadline.into()).await?.existed)
     }
 
     /// Invalidates all keys of the group on every node; see [`Group::remove`].
@@ -348,7 +337,7 @@ impl Group {
     /// # Errors
     /// See [`RemoveError`].
     pub async fn flush(self: &Arc<Self>, deadline: Instant) -> Result<(), RemoveError> {
-        either!(&self.kind, group => group.flush(deadline).await)
+        self.kind.flush(deadline.into()).await
     }
 
     /// Applies an atomic operation at the key's owner, in one call. A value that it stores gets `metadata`; with
@@ -365,7 +354,7 @@ impl Group {
         deadline: Instant,
     ) -> Result<Result<Effect, AddError>, UpdateError> {
         let applied =
-            self.for_updates()?.apply(&key, operation, metadata, Returning::Value, deadline).await?;
+            self.for_updates()?.apply(&key, operation, metadata, Returning::Value, deadline.into()).await?;
         Ok(applied.map(Applied::into_effect))
     }
 

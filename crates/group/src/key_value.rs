@@ -17,7 +17,9 @@ use groupcache_cluster::settings::Settings;
 use groupcache_cluster::simulation::random_state;
 use groupcache_cluster::stats::{Count, Counters, Sizes, Stats};
 use groupcache_cluster::view::View;
+use groupcache_cluster::write_deadlines::WriteDeadlines;
 use groupcache_key_value::Engine;
+use groupcache_key_value::results::Removed;
 use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
 use parking_lot::Mutex;
@@ -70,17 +72,29 @@ impl KeyValue {
     }
 
     /// Removes keys, and returns how many of them had a value.
-    pub(crate) async fn remove(&self, keys: &[Key], deadline: Instant) -> Result<usize, RemoveError> {
-        let result = self.engine.remove(keys, deadline).await;
-        self.count_remove(keys.first(), result)
+    pub(crate) async fn remove(
+        &self,
+        keys: &[Key],
+        deadlines: WriteDeadlines,
+    ) -> Result<Removed, RemoveError> {
+        let result = self.engine.remove(keys, deadlines).await;
+        self.count_remove(keys.first(), result, deadlines)
     }
 
-    pub(crate) async fn flush(&self, deadline: Instant) -> Result<(), RemoveError> {
-        let result = Box::pin(self.engine.flush(deadline)).await;
-        self.count_remove(None, result)
+    pub(crate) async fn flush(&self, deadlines: WriteDeadlines) -> Result<(), RemoveError> {
+        let result = Box::pin(self.engine.flush(deadlines)).await;
+        self.count_remove(None, result, deadlines)
     }
 
-    fn count_remove<T>(&self, key: Option<&Key>, result: Result<T, RemoveError>) -> Result<T, RemoveError> {
+    fn count_remove<T>(
+        &self,
+        key: Option<&Key>,
+        result: Result<T, RemoveError>,
+        deadlines: WriteDeadlines,
+    ) -> Result<T, RemoveError> {
+        if result.as_ref().is_err_and(|error| deadlines.is_expiry(error, self.leases.clock().now())) {
+            return result;
+        }
         self.counters.add(if result.is_ok() { Count::Removes } else { Count::RemovesPartial });
         result.inspect_err(|error| {
             let failed =

@@ -1,13 +1,18 @@
-//! The two kinds of group, and the calls that a node's own code makes to either: configuration, leases and peers.
+//! The two kinds of group, and the calls that a node's own code makes to either: writes, configuration and peers.
 
 use std::sync::Arc;
+use std::time::Duration;
 
+use bytes::Bytes;
+use groupcache_cluster::failure::{RemoveError, SetError};
 use groupcache_cluster::loader::Loader;
 use groupcache_cluster::purges::PurgeNotifier;
 use groupcache_cluster::settings::Settings;
+use groupcache_cluster::write_deadlines::WriteDeadlines;
+use groupcache_key_value::results::Removed;
 use groupcache_key_value::{Engine, LeaseEnd};
 use groupcache_read_through::{ReadThrough, TooManyChanges};
-use groupcache_store::metadata::Item;
+use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::value::Key;
 
 use crate::key_value::{KeyValue, local};
@@ -53,6 +58,49 @@ impl Kind {
         let present = either!(self, group => group.settings());
         (present.mode, present.copies) == (settings.mode, settings.copies)
             && self.key_value().is_none() == loader.knows_values()
+    }
+
+    pub(crate) async fn set(
+        &self,
+        key: Key,
+        value: Bytes,
+        metadata: Metadata,
+        ttl: Option<Duration>,
+        source_version: Option<u64>,
+        deadlines: WriteDeadlines,
+    ) -> Result<(), SetError> {
+        match self {
+            // Boxed, because this future is much larger than the other, and callers move it several times.
+            Kind::ReadThrough(group) => {
+                Box::pin(group.set_with_metadata(key, value, metadata, ttl, source_version, deadlines)).await
+            }
+            Kind::KeyValue(group) => group.engine.set(&key, value, metadata, ttl, deadlines).await,
+        }
+    }
+
+    /// In a read-through group every key counts as existing, and the attempt does not expire: a late invalidation only
+    /// causes a load.
+    pub(crate) async fn remove(
+        &self,
+        keys: Vec<Key>,
+        source_version: Option<u64>,
+        deadlines: WriteDeadlines,
+    ) -> Result<Removed, RemoveError> {
+        match self {
+            Kind::ReadThrough(group) => {
+                let existed = keys.len();
+                group.remove(keys, source_version, deadlines.call).await?;
+                Ok(Removed { existed, skipped: Vec::new() })
+            }
+            Kind::KeyValue(group) => group.remove(&keys, deadlines).await,
+        }
+    }
+
+    pub(crate) async fn flush(&self, deadlines: WriteDeadlines) -> Result<(), RemoveError> {
+        match self {
+            Kind::ReadThrough(group) => group.flush(deadlines.call).await,
+            Kind::KeyValue(group) => group.flush(deadlines).await,
+        }
     }
 
     /// Sets the notifier for later purges.

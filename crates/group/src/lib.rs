@@ -56,7 +56,7 @@
 //! * [`health`]: the replicas and the memory of key-value groups.
 //! * [`lending`]: leased copies in the near caches of clients.
 //! * [`handoff`]: moves the entries after a ring change.
-//! * [`primary`]: calls that leave a large value at its key's primary.
+//! * [`primary`]: calls that leave a large value at its key's primary. [`attempts`]: writes that may expire.
 //! * [`trace`]: OpenTelemetry spans. [`simulation`]: test hooks.
 //!
 //! # Implementation
@@ -71,6 +71,7 @@
 //!
 //! The library does no I/O, and knows nothing of Kubernetes, environment variables or wire formats.
 
+pub mod attempts;
 pub mod caller;
 mod deprecated;
 mod dispatch;

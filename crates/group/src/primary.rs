@@ -3,6 +3,7 @@
 //! Internal: shared between this project's crates, with no stable API.
 
 use groupcache_cluster::operation::{AddError, Operation};
+use groupcache_cluster::write_deadlines::WriteDeadlines;
 use groupcache_store::metadata::Metadata;
 use groupcache_store::value::{Entry, Key};
 use tokio::time::Instant;
@@ -30,9 +31,9 @@ pub async fn apply(
     operation: Operation,
     metadata: Option<Metadata>,
     returning: Returning,
-    deadline: Instant,
+    deadlines: impl Into<WriteDeadlines>,
 ) -> Result<Result<Applied, AddError>, UpdateError> {
-    Ok(group.for_updates()?.apply(&key, operation, metadata, returning, deadline).await?)
+    Ok(group.for_updates()?.apply(&key, operation, metadata, returning, deadlines.into()).await?)
 }
 
 /// Like [`Group::update`]. If the primary is another node and can run `program`, it does that instead of `decide`.

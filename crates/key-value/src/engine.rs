@@ -4,7 +4,7 @@ use std::sync::{Arc, Weak};
 use std::time::Duration;
 
 use bytes::Bytes;
-use futures::{StreamExt, TryStreamExt, stream};
+use futures::{StreamExt, stream};
 use groupcache_cluster::activity::Activity;
 use groupcache_cluster::activity::recent::Event;
 use groupcache_cluster::answer::{Answer, GetError, Origin, Served, Source};
@@ -22,6 +22,7 @@ use groupcache_cluster::replica::Filling;
 use groupcache_cluster::settings::{Eviction, Settings};
 use groupcache_cluster::stats::{Count, Counters, Stats};
 use groupcache_cluster::view::View;
+use groupcache_cluster::write_deadlines::WriteDeadlines;
 use groupcache_ring::State;
 use groupcache_ring::hash::xxh64;
 use groupcache_store::cache::Caches;
@@ -47,7 +48,7 @@ use crate::node::Node;
 use crate::program::{Decided, Interpreter, Program};
 use crate::read;
 use crate::replication::workers;
-use crate::results::{Applied, FillError, Former, GetOrLock, Returning, Summary};
+use crate::results::{Applied, FillError, Former, GetOrLock, Removed, Returning, Summary};
 use crate::scan;
 use crate::server;
 use crate::summary;
@@ -56,9 +57,7 @@ use crate::wire::codec::{decode, encode};
 use crate::wire::command::{Command, Hint, Reply, Value};
 use crate::wire::message::KeyRange;
 use crate::write::forward::{self, Extras};
-
-/// Commands of one call with many keys that are in flight at a time.
-const CONCURRENT_KEYS: usize = 64;
+use crate::write::removal::{self, CONCURRENT_KEYS, existed};
 
 /// A key-value group on one node. `Group` documents the methods that it has too.
 pub struct Engine {
@@ -247,10 +246,10 @@ impl Engine {
         value: Bytes,
         metadata: Metadata,
         ttl: Option<Duration>,
-        deadline: Instant,
+        deadlines: WriteDeadlines,
     ) -> Result<(), SetError> {
         self.node.table.contents().check_size(key, value.len())?;
-        self.write(key, &Command::Set(Value::new(value, metadata, ttl)), None, deadline).await.map(drop)
+        self.write(key, &Command::Set(Value::new(value, metadata, ttl)), None, deadlines).await.map(drop)
     }
 
     /// Applies an atomic operation at the key's primary.
@@ -263,11 +262,11 @@ impl Engine {
         operation: Operation,
         metadata: Option<Metadata>,
         returning: Returning,
-        deadline: Instant,
+        deadlines: WriteDeadlines,
     ) -> Result<Result<Applied, AddError>, SetError> {
         let extras =
             Extras { decider: None, hint: (returning == Returning::ETag).then_some(Hint::OmitFormer) };
-        match self.write(key, &Command::Apply(operation, metadata), Some(&extras), deadline).await? {
+        match self.write(key, &Command::Apply(operation, metadata), Some(&extras), deadlines).await? {
             Reply::Effect(effect) => Ok(Ok(effect.into())),
             Reply::FormerOmitted { conditions_hold, former } => {
                 Ok(Ok(Applied { conditions_hold, former: Some(Former::Omitted(former)), sum: None }))
@@ -309,7 +308,7 @@ impl Engine {
         let (decider, mut questions) = mpsc::channel(1);
         let extras = Extras { decider: Some(decider), hint: program.map(Hint::Run) };
         let command = Command::Update(metadata);
-        let mut written = Box::pin(self.write(key, &command, Some(&extras), deadline));
+        let mut written = Box::pin(self.write(key, &command, Some(&extras), deadline.into()));
         let mut result = None;
         loop {
             tokio::select! {
@@ -335,9 +334,10 @@ impl Engine {
         key: &Key,
         command: &Command,
         extras: Option<&Extras>,
-        deadline: Instant,
+        deadlines: WriteDeadlines,
     ) -> Result<Reply, SetError> {
-        let result = match forward::run(&self.node, key, command, extras, deadline).await {
+        let result = match forward::run(&self.node, key, command, extras, deadlines).await {
+            Err(forward::Failure::Expired) => return Err(RemoveError::NotReady.into()),
             Ok(Reply::TooLarge { bytes, limit }) => return Err(SetError::TooLarge { bytes, limit }),
             Ok(Reply::Full) => Err(SetError::full()),
             result => result.map_err(|failure| failure.into_error(&self.node, key).into()),
@@ -346,34 +346,32 @@ impl Engine {
         result
     }
 
-    /// Removes keys, each atomically. Returns how many of them had a value.
+    /// Removes keys, each atomically.
     ///
     /// # Errors
     /// See [`RemoveError`].
-    pub async fn remove(&self, keys: &[Key], deadline: Instant) -> Result<usize, RemoveError> {
-        let remove = |at: usize| async move {
-            let reply = forward::run(&self.node, &keys[at], &Command::Remove, None, deadline).await;
-            reply.map(existed).map_err(|failure| failure.into_error(&self.node, &keys[at]))
-        };
-        if keys.len() == 1 {
-            return remove(0).await;
+    pub async fn remove(&self, keys: &[Key], deadlines: WriteDeadlines) -> Result<Removed, RemoveError> {
+        if let [key] = keys {
+            return removal::remove_one(&self.node, key, deadlines).await;
         }
-        let removed = stream::iter(0..keys.len()).map(remove).buffer_unordered(CONCURRENT_KEYS);
-        Box::pin(removed.try_fold(0, |sum, count| std::future::ready(Ok(sum + count)))).await
+        Box::pin(removal::remove_many(&self.node, keys, deadlines)).await
     }
 
     /// Removes all keys in one atomic step.
     ///
     /// # Errors
     /// See [`RemoveError`].
-    pub async fn flush(&self, deadline: Instant) -> Result<(), RemoveError> {
+    pub async fn flush(&self, deadlines: WriteDeadlines) -> Result<(), RemoveError> {
+        if deadlines.has_attempt_expired(self.node.now()) {
+            return Err(RemoveError::NotReady);
+        }
         if self.node.leases.is_standalone() {
             if let Some(view) = self.view() {
                 self.node.replica.start_alone(view.me());
             }
             return Ok(());
         }
-        flush::run(&self.node, deadline).await
+        flush::run(&self.node, deadlines).await
     }
 
     /// How many of these keys have a value, as far as their primaries answer by the deadline.
@@ -386,7 +384,9 @@ impl Engine {
         let (held, others): (Vec<&Key>, Vec<&Key>) = keys.iter().partition(is_held);
         let others = &others;
         let exists = |at: usize| async move {
-            forward::run(&self.node, others[at], &Command::Exists, None, deadline).await.map_or(0, existed)
+            forward::run(&self.node, others[at], &Command::Exists, None, deadline.into())
+                .await
+                .map_or(0, |reply| existed(&reply))
         };
         let answers = stream::iter(0..others.len()).map(exists).buffer_unordered(CONCURRENT_KEYS);
         answers.fold(held.len(), |sum, count| std::future::ready(sum + count)).await
@@ -646,9 +646,4 @@ impl Engine {
     pub fn stats(&self) -> Stats {
         self.node.replica.stats()
     }
-}
-
-#[allow(clippy::needless_pass_by_value, reason = "it maps a Result")]
-fn existed(reply: Reply) -> usize {
-    matches!(reply, Reply::Existed(true)).into()
 }

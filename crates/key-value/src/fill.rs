@@ -102,7 +102,7 @@ impl FillQueues {
             HeldLock { node: node.clone(), key: key.clone(), id: Some(id), duration: Duration::ZERO };
         while Instant::now() < deadline {
             let request = self.requests.fetch_add(1, Ordering::AcqRel);
-            match forward::run(node, key, &Command::Lock(id), None, deadline).await? {
+            match forward::run(node, key, &Command::Lock(id), None, deadline.into()).await? {
                 Reply::Locked(duration) => {
                     held.duration = duration;
                     return Ok(LockOutcome::Acquired(held));
@@ -194,7 +194,7 @@ pub(crate) async fn extend(node: &Node, key: &Key, token: &[u8], deadline: Insta
 }
 
 async fn send(node: &Node, key: &Key, command: Command, deadline: Instant) -> Result<(), FillError> {
-    match forward::run(node, key, &command, None, deadline).await {
+    match forward::run(node, key, &command, None, deadline.into()).await {
         Ok(Reply::Done) => Ok(()),
         Ok(Reply::TooLarge { bytes, limit }) => Err(SetError::TooLarge { bytes, limit }.into()),
         Ok(Reply::Full) => Err(SetError::full().into()),

@@ -90,7 +90,7 @@ pub(crate) fn end(
         Err(_) => Count::DeadlineExceeded,
     });
     let Found { item, source } = result.map_err(|failure| match failure {
-        Failure::NotReady => GetError::NotReady,
+        Failure::NotReady | Failure::Expired => GetError::NotReady,
         Failure::TimedOut | Failure::Unknown => GetError::DeadlineExceeded,
     })?;
     let mut item = item.unwrap_or_else(|| {
@@ -149,7 +149,7 @@ pub(crate) fn is_hot(node: &Node, hash: u64) -> bool {
 
 /// Reads a key with a command, which waits for the key's pending writes.
 async fn forwarded(node: &Node, key: &Key, source: Source, deadline: Instant) -> Result<Found, Failure> {
-    match forward::run(node, key, &Command::Get, None, deadline).await? {
+    match forward::run(node, key, &Command::Get, None, deadline.into()).await? {
         Reply::Found(value) => Ok(Found { item: value.map(|value| value.into_item(node.now())), source }),
         _ => Err(Failure::NotReady),
     }

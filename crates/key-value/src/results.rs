@@ -140,3 +140,12 @@ impl Applied {
         Effect { conditions_hold: self.conditions_hold, former, sum: self.sum }
     }
 }
+
+/// The result of a Remove.
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+pub struct Removed {
+    /// How many of the keys had a value.
+    pub existed: usize,
+    /// The indexes of the keys that were not removed, and need another attempt. Empty if attempts do not expire.
+    pub skipped: Vec<usize>,
+}

@@ -29,7 +29,7 @@ pub(crate) async fn answer(node: &Node, asker: &str, request: Request, deadline:
             .map_or(Response::No, Response::Summary),
         Request::Confirm(id) => {
             node.wait_for_cancellations().await;
-            yes_if(node.callers.is_waiting(id))
+            yes_if(node.callers.is_waiting(id, node.now()))
         }
         Request::Decide(id, value, version) => {
             node.wait_for_cancellations().await;
@@ -88,8 +88,9 @@ async fn execute(
         program: hint.and_then(Hint::program),
         id: Some(forward.id),
         forwarder: Some(Forwarder { name: asker, sent: forward.sent }),
+        deadlines: deadline.into(),
     };
-    let Executed { mut reply, has_written } = primary::execute(node, job, deadline).await;
+    let Executed { mut reply, has_written } = primary::execute(node, job).await;
     if matches!(hint, Some(Hint::OmitFormer)) {
         reply = reply.omit_former();
     }

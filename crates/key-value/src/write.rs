@@ -8,4 +8,5 @@ pub(crate) mod evaluation;
 pub(crate) mod forward;
 pub(crate) mod key_queues;
 pub(crate) mod primary;
+pub(crate) mod removal;
 pub(crate) mod router;

@@ -23,6 +23,7 @@ use groupcache_cluster::selector::{RemoveMatchingError, Selector};
 use groupcache_cluster::settings::{NearCache, Settings};
 use groupcache_cluster::stats::{Count, Sizes, Stats};
 use groupcache_cluster::view::View;
+use groupcache_cluster::write_deadlines::WriteDeadlines;
 use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::value::{IntoKey, Key};
 use tokio::time::Instant;
@@ -463,13 +464,17 @@ impl ReadThrough {
         metadata: Metadata,
         ttl: Option<Duration>,
         source_version: Option<u64>,
-        deadline: Instant,
+        deadlines: WriteDeadlines,
     ) -> Result<(), SetError> {
         self.cache.check_size(&key, value.len())?;
         let called = set::Called::now(&self.removes, &key);
         let entry = Item { entry: self.cache.new_entry(&key, value, ttl, source_version), metadata };
-        let result = set::set(&self.removes, key, entry, called, deadline).await;
-        self.cache.count(if result.is_ok() { Count::Sets } else { Count::SetsFailed });
+        let result = set::set(&self.removes, key, entry, called, deadlines).await;
+        match &result {
+            Ok(()) => self.cache.count(Count::Sets),
+            Err(SetError::Remove(error)) if deadlines.is_expiry(error, self.cache.leases.clock().now()) => {}
+            Err(_) => self.cache.count(Count::SetsFailed),
+        }
         result
     }
 }

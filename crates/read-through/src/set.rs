@@ -14,6 +14,7 @@ use groupcache_cluster::failure::{NodeFailure, RemoveError, SetError};
 use groupcache_cluster::peer::{PeerError, PurgeTarget, StoreRequest};
 use groupcache_cluster::trace;
 use groupcache_cluster::view::Place;
+use groupcache_cluster::write_deadlines::WriteDeadlines;
 use groupcache_ring::SharedRing;
 use groupcache_store::metadata::Item;
 use groupcache_store::timestamp::Timestamp;
@@ -52,8 +53,12 @@ pub(crate) async fn set(
     key: Key,
     entry: Item,
     called: Called,
-    deadline: Instant,
+    deadlines: WriteDeadlines,
 ) -> Result<(), SetError> {
+    if deadlines.has_attempt_expired(called.time) {
+        return Err(RemoveError::NotReady.into());
+    }
+    let deadline = deadlines.call;
     let what = PurgeTarget::Keys(Arc::from([key.clone()]));
     let mut removal = removes.new_removal(what, entry.source_version, true, deadline)?;
     let started = Instant::now();
@@ -66,7 +71,7 @@ pub(crate) async fn set(
     let (mut removal, was_queued) = purge.await.unwrap_or_else(|_| Err(removes.task_failed_error()))?;
     check_for_cancellation(started).await;
     // The value comes first, because a slow client would make it late.
-    let stored = store(&removes.cache, &removal, (key, entry), called, was_queued, deadline).await;
+    let stored = store(&removes.cache, &removal, (key, entry), called, was_queued, deadlines).await;
     removal.wait_for_clients().await?;
     stored
 }
@@ -78,8 +83,9 @@ async fn store(
     (key, entry): (Key, Item),
     called: Called,
     was_queued: bool,
-    deadline: Instant,
+    deadlines: WriteDeadlines,
 ) -> Result<(), SetError> {
+    let deadline = deadlines.call;
     let version = entry.source_version;
     let hash = cache.hasher.hash_one(&key);
     let at_call = called.generation;
@@ -93,7 +99,8 @@ async fn store(
     }
     // More than a window has passed since the call. A Remove called in the meantime may have purged the key on its
     // owner before this Set did, so the value may be outdated.
-    if cache.leases.clock().now() >= after(called.time, cache.settings().purge_timeout) {
+    let now = cache.leases.clock().now();
+    if now >= after(called.time, cache.settings().purge_timeout) {
         let has_peers = view.in_effect().members.len() > 1;
         if has_peers && !was_queued && !removal.was_delayed() {
             return not_stored(view.me(), "this node took longer than the purge timeout; set it again");
@@ -105,6 +112,9 @@ async fn store(
         if has_peers || !removal.generation_at(view.me()).is_some_and(is_only_purge) {
             return Ok(());
         }
+    } else if deadlines.has_attempt_expired(now) {
+        // A1: the caller may have written again, and that purge may have reached the owner before this one.
+        return Err(RemoveError::NotReady.into());
     }
     // Without an owner no member keeps entries. An intervening Remove of a tag or prefix wins, like one of the key.
     let is_purged = cache.tombstone_of(&key, &entry).is_after(called.checkpoint);

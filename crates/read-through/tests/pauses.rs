@@ -102,7 +102,14 @@ async fn set_with_pause(nth: usize, removes: bool) -> Option<bool> {
     });
     let (group, _) = start(&["a"], Arc::default(), clock);
     paused.lock().1 = Some((1 + nth, group.clone()));
-    let set = group.set_with_metadata(key(), "old".into(), Metadata::NONE, None, None, Instant::now() + LONG);
+    let set = group.set_with_metadata(
+        key(),
+        "old".into(),
+        Metadata::NONE,
+        None,
+        None,
+        (Instant::now() + LONG).into(),
+    );
     assert_eq!(set.await, Ok(()));
     let was_paused = paused.lock().1.take().is_none();
     was_paused.then(|| group.serve_cached(key().as_bytes(), Origin::Client).is_some())

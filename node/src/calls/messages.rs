@@ -1,13 +1,11 @@
-//! The gRPC requests that arrive both as calls of their own and on a stream.
-
-use std::time::Duration;
+//! The gRPC Gets that arrive both as calls of their own and on a stream.
 
 use groupcache_ports::outgoing::{SendPermit, UnsentResponses};
 use groupcache_proto::cache::{self as wire, get_response::Outcome};
 use tokio::time::Instant;
 
 use crate::calls::responses::get_response;
-use crate::calls::{CallError, CallerCalls, NewValue, metadata_with};
+use crate::calls::{CallError, CallerCalls};
 
 /// Answers a Get that has `fill_token_wanted` or `only_if_cached`.
 pub(crate) async fn get_with_options(
@@ -31,18 +29,4 @@ pub(crate) async fn get_with_options(
         }
         Err(error) => Err(error),
     }
-}
-
-/// Answers a Set.
-pub(crate) async fn set(
-    calls: CallerCalls<'_>,
-    request: wire::SetRequest,
-    deadline: Instant,
-) -> Result<wire::SetResponse, CallError> {
-    let wire::SetRequest { group, key, value, ttl_ms, source_version, content_type, tags } = request;
-    let mut metadata = metadata_with(content_type.as_bytes())?;
-    let ttl = ttl_ms.map(Duration::from_millis);
-    metadata.set_tags(tags)?;
-    calls.set(&group, key, NewValue { value, metadata, ttl, source_version }, deadline).await?;
-    Ok(wire::SetResponse {})
 }

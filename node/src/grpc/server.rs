@@ -14,7 +14,7 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::access::Caller;
 use crate::calls::responses::{get_response, key_result, status};
-use crate::calls::{CallError, Calls, messages};
+use crate::calls::{CallError, Calls, messages, writes};
 use crate::grpc::batch;
 use crate::grpc::stream::{self, StreamContext};
 use crate::grpc::update;
@@ -95,9 +95,7 @@ impl CacheService for DataServer {
     ) -> Result<Response<wire::RemoveResponse>, Status> {
         let deadline = deadline_of(request.metadata())?;
         let calls = self.calls.of(caller_of(&request));
-        let wire::RemoveRequest { group, key, source_version } = request.into_inner();
-        let removed = calls.remove(&group, vec![key], source_version, deadline).await;
-        into_response(removed.map(|()| (wire::RemoveResponse {}, None)))
+        write_response(writes::remove(calls, request.into_inner(), deadline).await)
     }
 
     async fn remove_many(
@@ -106,9 +104,7 @@ impl CacheService for DataServer {
     ) -> Result<Response<wire::RemoveManyResponse>, Status> {
         let deadline = deadline_of(request.metadata())?;
         let calls = self.calls.of(caller_of(&request));
-        let wire::RemoveManyRequest { group, keys } = request.into_inner();
-        let removed = calls.remove(&group, keys, None, deadline).await;
-        into_response(removed.map(|()| (wire::RemoveManyResponse {}, None)))
+        write_response(writes::remove_many(calls, request.into_inner(), deadline).await)
     }
 
     async fn remove_matching(
@@ -125,9 +121,7 @@ impl CacheService for DataServer {
     async fn set(&self, request: Request<wire::SetRequest>) -> Result<Response<wire::SetResponse>, Status> {
         let deadline = deadline_of(request.metadata())?;
         let calls = self.calls.of(caller_of(&request));
-        into_response(
-            messages::set(calls, request.into_inner(), deadline).await.map(|response| (response, None)),
-        )
+        write_response(writes::set(calls, request.into_inner(), deadline).await)
     }
 
     async fn flush(
@@ -136,8 +130,7 @@ impl CacheService for DataServer {
     ) -> Result<Response<wire::FlushResponse>, Status> {
         let deadline = deadline_of(request.metadata())?;
         let calls = self.calls.of(caller_of(&request));
-        let flushed = calls.flush(&request.into_inner().group, deadline).await;
-        into_response(flushed.map(|()| (wire::FlushResponse {}, None)))
+        write_response(writes::flush(calls, request.into_inner(), deadline).await)
     }
 
     async fn fill(
@@ -203,4 +196,9 @@ pub(crate) fn caller_of<T>(request: &Request<T>) -> Option<Caller> {
 /// Converts the result of a call into a gRPC response.
 fn into_response<T>(result: Result<(T, Option<SendPermit>), CallError>) -> Result<Response<T>, Status> {
     result.map(|(answer, permit)| response_with(answer, permit)).map_err(|error| status(&error))
+}
+
+/// The same for a response that is too small to need a permit.
+fn write_response<T>(result: Result<T, CallError>) -> Result<Response<T>, Status> {
+    into_response(result.map(|response| (response, None)))
 }

@@ -128,7 +128,7 @@ impl Session {
             to_send: VecDeque::new(),
             to_send_charge: connection.unsent.budget().charge(Purpose::Call),
             delayed: None,
-            owners: owners::follow(context.calls.groups()),
+            owners: owners::follow(&context.calls),
             ending: Some(Box::pin(connection.ending.clone().cancelled_owned())),
             context,
             connection,

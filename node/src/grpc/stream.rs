@@ -19,7 +19,7 @@ use tonic::{Status, Streaming};
 
 use crate::access::Caller;
 use crate::calls::responses::{failure, get_response, key_result};
-use crate::calls::{CallError, Calls, messages};
+use crate::calls::{CallError, Calls, messages, writes};
 
 /// Maximum number of concurrent calls per stream. Reading resumes when one of them has been answered.
 const MAX_CONCURRENT_CALLS: usize = 256;
@@ -136,16 +136,11 @@ async fn answer(
                 })
             })
         }
-        Some(Call::Remove(remove)) => {
-            let removed =
-                calls.remove(&remove.group, vec![remove.key], remove.source_version, deadline).await;
-            removed.map(|()| Answer::Remove(wire::RemoveResponse {}))
-        }
+        Some(Call::Remove(remove)) => writes::remove(calls, remove, deadline).await.map(Answer::Remove),
         Some(Call::RemoveMany(many)) => {
-            let removed = calls.remove(&many.group, many.keys, None, deadline).await;
-            removed.map(|()| Answer::RemoveMany(wire::RemoveManyResponse {}))
+            writes::remove_many(calls, many, deadline).await.map(Answer::RemoveMany)
         }
-        Some(Call::Set(set)) => messages::set(calls, set, deadline).await.map(Answer::Set),
+        Some(Call::Set(set)) => writes::set(calls, set, deadline).await.map(Answer::Set),
         None => {
             Err(CallError::Invalid("the call is missing, or of a kind this release does not support".into()))
         }

@@ -10,6 +10,7 @@ use groupcache_ports::outgoing::{SendPermit, UnsentResponses};
 use groupcache_proto::cache::{self as wire, update_request};
 use tokio::time::Instant;
 
+use crate::calls::writes::Attempt;
 use crate::calls::{CallError, CallerCalls, metadata_with};
 
 /// Applies the operation, and returns the response with its send permit.
@@ -22,12 +23,22 @@ pub(super) async fn answer(
     let operation = operation(&request)?;
     let metadata = metadata_with(request.content_type.as_bytes())?;
     let returning = if request.former_value_wanted { Returning::Value } else { Returning::ETag };
-    let effect = calls.apply(&request.group, request.key, &operation, metadata, returning, deadline).await?;
+    let attempt = Attempt::new(calls, &request.group, request.attempt.as_ref());
+    let applied =
+        attempt.calls.apply(&request.group, request.key, &operation, metadata, returning, deadline).await;
+    let effect = match applied {
+        Ok(effect) => effect,
+        Err(error) => {
+            let attempt = attempt.not_applied(error)?;
+            return Ok((wire::UpdateResponse { attempt, ..wire::UpdateResponse::default() }, None));
+        }
+    };
     let response = wire::UpdateResponse {
         condition_holds: effect.conditions_hold,
         former_etag: effect.former.as_ref().map(|former| former.etag().to_string()),
         former_value: effect.former.and_then(Former::into_value).filter(|_| request.former_value_wanted),
         sum: effect.sum,
+        attempt: attempt.applied(),
     };
     let bytes = response.former_value.as_ref().map_or(0, Bytes::len);
     let permit = unsent.reserve_after_write(&request.group, bytes, deadline).await?;

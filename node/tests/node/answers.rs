@@ -57,7 +57,7 @@ async fn a_node_without_a_membership_rejects_every_request_as_not_ready() {
         client.get(get("k")).await.unwrap_err(),
         client.set(set("k", "v")).await.unwrap_err(),
         client.remove(remove("k")).await.unwrap_err(),
-        client.flush(FlushRequest { group: "users".into() }).await.unwrap_err(),
+        client.flush(FlushRequest { group: "users".into(), attempt: None }).await.unwrap_err(),
     ] {
         assert_eq!(status.code(), Code::Unavailable, "{status:?}");
         assert_eq!(status.get_details_error_info().unwrap().reason, "NOT_READY");

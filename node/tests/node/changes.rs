@@ -16,7 +16,7 @@ use crate::support::{
 };
 
 fn flush() -> FlushRequest {
-    FlushRequest { group: "users".into() }
+    FlushRequest { group: "users".into(), attempt: None }
 }
 
 #[tokio::test]
@@ -95,7 +95,7 @@ async fn flush_and_remove_many_reach_every_node() {
             }
             _ => {
                 let keys = keys.iter().cloned().map(Into::into).collect();
-                let many = RemoveManyRequest { group: "users".into(), keys };
+                let many = RemoveManyRequest { group: "users".into(), keys, attempt: None };
                 client(node).await.remove_many(many).await.unwrap();
             }
         }
@@ -275,7 +275,10 @@ async fn keys_that_exceed_a_lowered_limit_can_still_be_removed() {
         client_a.remove(remove(key)).await.unwrap();
     }
     let many = keys[2..4].iter().cloned().map(Into::into).collect();
-    client_a.remove_many(RemoveManyRequest { group: "users".into(), keys: many }).await.unwrap();
+    client_a
+        .remove_many(RemoveManyRequest { group: "users".into(), keys: many, attempt: None })
+        .await
+        .unwrap();
     for key in &keys[4..] {
         let answer = http(cluster.nodes[0].data, "DELETE", &format!("/v1/groups/users/keys/{key}"), "").await;
         assert!(answer.starts_with("HTTP/1.1 204 "), "{answer}");

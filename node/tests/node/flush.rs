@@ -23,7 +23,7 @@ async fn no_port_flushes_a_group_that_forbids_it() {
     for group in ["b", "kept"] {
         let refused = http(data, "DELETE", &format!("/v1/groups/{group}/keys"), "").await;
         assert!(refused.starts_with("HTTP/1.1 403 ") && refused.contains("/flush-forbidden"), "{refused}");
-        let request = FlushRequest { group: group.into() };
+        let request = FlushRequest { group: group.into(), attempt: None };
         let refused = client(&cluster.nodes[0]).await.flush(request).await.unwrap_err();
         assert_eq!(refused.code(), Code::PermissionDenied);
         assert_eq!(refused.get_details_error_info().unwrap().reason, "FLUSH_FORBIDDEN");

@@ -3,6 +3,7 @@
 #![allow(clippy::unwrap_used, reason = "a test should stop at the first unexpected result")]
 
 mod answers;
+mod attempts;
 mod authority;
 mod batches;
 mod changes;

@@ -286,7 +286,12 @@ pub(crate) fn set(key: &str, value: impl Into<Bytes>) -> SetRequest {
 }
 
 pub(crate) fn remove(key: &str) -> RemoveRequest {
-    RemoveRequest { group: "users".into(), key: Bytes::from(key.to_owned()), source_version: None }
+    RemoveRequest {
+        group: "users".into(),
+        key: Bytes::from(key.to_owned()),
+        source_version: None,
+        attempt: None,
+    }
 }
 
 /// The nodes that the error of a Set, Remove or Flush names, sorted.

@@ -101,8 +101,8 @@ async fn make_every_call(node: &Node, token: &str, group: &str) -> Vec<(&'static
     stored.group.clone_from(&group);
     let mut removed = remove("k");
     removed.group.clone_from(&group);
-    let removed_many = RemoveManyRequest { group: group.clone(), keys: vec![key.clone()] };
-    let flushed = FlushRequest { group: group.clone() };
+    let removed_many = RemoveManyRequest { group: group.clone(), keys: vec![key.clone()], attempt: None };
+    let flushed = FlushRequest { group: group.clone(), attempt: None };
     let mut family = GroupCacheClient::new(channel(node.data).await);
     let family_request = family::GetRequest { group: group.into_bytes().into(), key };
     vec![
@@ -318,7 +318,11 @@ async fn each_message_of_a_stream_is_checked_against_the_current_tokens_and_rule
     for call in [
         stream_request::Call::Set(set("k", "v")),
         stream_request::Call::Remove(remove("k")),
-        stream_request::Call::RemoveMany(RemoveManyRequest { group: "users".into(), keys: vec!["k".into()] }),
+        stream_request::Call::RemoveMany(RemoveManyRequest {
+            group: "users".into(),
+            keys: vec!["k".into()],
+            attempt: None,
+        }),
         stream_request::Call::GetMany(GetManyRequest { group: "orders".into(), keys: vec!["k".into()] }),
     ] {
         assert_eq!(reader.call(call).await, Err(Code::PermissionDenied));

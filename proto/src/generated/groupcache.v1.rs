@@ -147,7 +147,7 @@ pub struct SourceStatus {
     pub location: ::prost::alloc::string::String,
 }
 /// SetRequest stores one value.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct SetRequest {
     /// The name of the group, or one of its aliases.
     #[prost(string, tag = "1")]
@@ -172,12 +172,19 @@ pub struct SetRequest {
     /// key-value groups.
     #[prost(string, repeated, tag = "7")]
     pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Optional; see Attempt.
+    #[prost(message, optional, tag = "8")]
+    pub attempt: ::core::option::Option<Attempt>,
 }
 /// SetResponse confirms that no node serves the old value.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct SetResponse {}
-/// RemoveRequest deletes one key from the cache.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct SetResponse {
+    /// Only if the request had an Attempt.
+    #[prost(message, optional, tag = "1")]
+    pub attempt: ::core::option::Option<AttemptResult>,
+}
+/// RemoveRequest deletes one key from the cache.
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RemoveRequest {
     /// The name of the group, or one of its aliases.
     #[prost(string, tag = "1")]
@@ -189,12 +196,19 @@ pub struct RemoveRequest {
     /// Absent: the key's known version is reset. Rejected in key-value groups.
     #[prost(uint64, optional, tag = "3")]
     pub source_version: ::core::option::Option<u64>,
+    /// Optional; see Attempt.
+    #[prost(message, optional, tag = "4")]
+    pub attempt: ::core::option::Option<Attempt>,
 }
 /// RemoveResponse confirms that no node serves the removed value.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RemoveResponse {}
-/// RemoveManyRequest deletes several keys of one group from the cache.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveResponse {
+    /// Only if the request had an Attempt.
+    #[prost(message, optional, tag = "1")]
+    pub attempt: ::core::option::Option<AttemptResult>,
+}
+/// RemoveManyRequest deletes several keys of one group from the cache.
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RemoveManyRequest {
     /// The name of the group, or one of its aliases.
     #[prost(string, tag = "1")]
@@ -202,10 +216,17 @@ pub struct RemoveManyRequest {
     /// At most 1,024 keys, each as in RemoveRequest.
     #[prost(bytes = "bytes", repeated, tag = "2")]
     pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Optional; see Attempt.
+    #[prost(message, optional, tag = "3")]
+    pub attempt: ::core::option::Option<Attempt>,
 }
 /// RemoveManyResponse confirms that no node serves any of the removed values.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RemoveManyResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RemoveManyResponse {
+    /// Only if the request had an Attempt.
+    #[prost(message, optional, tag = "1")]
+    pub attempt: ::core::option::Option<AttemptResult>,
+}
 /// RemoveMatchingRequest deletes the entries that match any of its tags or prefixes. It names 1 to 1,024 of them.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveMatchingRequest {
@@ -223,15 +244,22 @@ pub struct RemoveMatchingRequest {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RemoveMatchingResponse {}
 /// FlushRequest deletes all keys of one group from the cache.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct FlushRequest {
     /// The name of the group, or one of its aliases.
     #[prost(string, tag = "1")]
     pub group: ::prost::alloc::string::String,
+    /// Optional; see Attempt.
+    #[prost(message, optional, tag = "2")]
+    pub attempt: ::core::option::Option<Attempt>,
 }
 /// FlushResponse confirms that no node serves any of the removed values.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct FlushResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FlushResponse {
+    /// Only if the request had an Attempt.
+    #[prost(message, optional, tag = "1")]
+    pub attempt: ::core::option::Option<AttemptResult>,
+}
 /// FillRequest supplies the value for a fill token. Without an outcome, it releases the fill lock to the next caller,
 /// unless `extend` is true.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -272,7 +300,7 @@ pub mod fill_request {
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct FillResponse {}
 /// UpdateRequest is an atomic operation on one key.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct UpdateRequest {
     /// The name of the group, or one of its aliases.
     #[prost(string, tag = "1")]
@@ -297,6 +325,9 @@ pub struct UpdateRequest {
     /// The media type of the value of `set`, as in SetRequest.
     #[prost(string, tag = "12")]
     pub content_type: ::prost::alloc::string::String,
+    /// Optional; see Attempt.
+    #[prost(message, optional, tag = "13")]
+    pub attempt: ::core::option::Option<Attempt>,
     #[prost(oneof = "update_request::Action", tags = "5, 6, 7, 8, 9")]
     pub action: ::core::option::Option<update_request::Action>,
 }
@@ -339,6 +370,44 @@ pub struct UpdateResponse {
     /// The number that `add` has stored.
     #[prost(sint64, optional, tag = "4")]
     pub sum: ::core::option::Option<i64>,
+    /// Only if the request had an Attempt.
+    #[prost(message, optional, tag = "5")]
+    pub attempt: ::core::option::Option<AttemptResult>,
+}
+/// Attempt keeps a write that is delayed or sent again from undoing a later one. A client that sends it must check the
+/// response's AttemptResult. "Resending writes" in docs/protocol.md has the rules for clients.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct Attempt {
+    /// When the attempt expires, on the clock of each process that may receive it. It never takes effect after a write of
+    /// the key that was called later than that. For a process that is not listed, it has already expired.
+    #[prost(message, repeated, tag = "1")]
+    pub expiries: ::prost::alloc::vec::Vec<NodeTime>,
+    /// True if an earlier attempt of this write may have been applied. In a read-through group, a Set then only
+    /// invalidates the key. A key-value group changes nothing, and reports ATTEMPT_OUTCOME_UNKNOWN.
+    #[prost(bool, tag = "2")]
+    pub may_have_applied: bool,
+}
+/// NodeTime is a time on the clock of one node process. The clocks of processes are unrelated.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct NodeTime {
+    /// A random number that identifies the process.
+    #[prost(fixed64, tag = "1")]
+    pub process: u64,
+    /// Milliseconds since the process started.
+    #[prost(uint64, tag = "2")]
+    pub milliseconds: u64,
+}
+/// AttemptResult says what has become of an Attempt.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct AttemptResult {
+    #[prost(enumeration = "AttemptOutcome", tag = "1")]
+    pub outcome: i32,
+    /// The node's current time.
+    #[prost(message, optional, tag = "2")]
+    pub time: ::core::option::Option<NodeTime>,
+    /// With ATTEMPT_OUTCOME_EXPIRED, the indexes of the keys of a RemoveMany that were not removed. Empty: all keys.
+    #[prost(uint32, repeated, tag = "3")]
+    pub remaining_keys: ::prost::alloc::vec::Vec<u32>,
 }
 /// PartialDetail is attached to the status of an invalidation or write that failed with the reason PARTIAL.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -359,7 +428,7 @@ pub struct NodeFailure {
 }
 /// StreamRequest is one call on a Stream. At most 256 calls are in flight; beyond that, the node stops reading until one
 /// completes.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct StreamRequest {
     /// Chosen by the client, and repeated in the response. Unique among the calls in progress on this stream.
     #[prost(uint64, tag = "1")]
@@ -372,7 +441,7 @@ pub struct StreamRequest {
 }
 /// Nested message and enum types in `StreamRequest`.
 pub mod stream_request {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Call {
         #[prost(message, tag = "3")]
         Get(super::GetRequest),
@@ -563,6 +632,9 @@ pub struct Owners {
     /// The names of the nodes that own keys. Empty: send Gets to any node.
     #[prost(string, repeated, tag = "4")]
     pub owners: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The time of the node that sends this, for Attempt. Absent: the node ignores Attempt.
+    #[prost(message, optional, tag = "5")]
+    pub time: ::core::option::Option<NodeTime>,
 }
 /// Source tells where the value of a Get came from.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
@@ -645,6 +717,42 @@ impl Condition {
         }
     }
 }
+/// AttemptOutcome tells whether an Attempt was applied.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum AttemptOutcome {
+    Unspecified = 0,
+    /// The write has succeeded, as described for its response.
+    Applied = 1,
+    /// The attempt was not applied, and never will be. Send a new one.
+    Expired = 2,
+    /// The attempt was not applied, because an earlier one may have been. Report that the outcome is unknown.
+    Unknown = 3,
+}
+impl AttemptOutcome {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ATTEMPT_OUTCOME_UNSPECIFIED",
+            Self::Applied => "ATTEMPT_OUTCOME_APPLIED",
+            Self::Expired => "ATTEMPT_OUTCOME_EXPIRED",
+            Self::Unknown => "ATTEMPT_OUTCOME_UNKNOWN",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ATTEMPT_OUTCOME_UNSPECIFIED" => Some(Self::Unspecified),
+            "ATTEMPT_OUTCOME_APPLIED" => Some(Self::Applied),
+            "ATTEMPT_OUTCOME_EXPIRED" => Some(Self::Expired),
+            "ATTEMPT_OUTCOME_UNKNOWN" => Some(Self::Unknown),
+            _ => None,
+        }
+    }
+}
 /// Generated client implementations.
 pub mod cache_service_client {
     #![allow(
@@ -670,6 +778,9 @@ pub mod cache_service_client {
     ///
     /// A status with the reason LOADER_FAILED comes from the source, whatever its code. The metadata of its ErrorInfo has
     /// the fields of SourceStatus that are set: `about_key` ("true"), `http_status` and `location`.
+    ///
+    /// A write that fails without a reason, or with PARTIAL or DEADLINE, may have been applied. If it was sent again, it could
+    /// undo a later write; see Attempt.
     #[derive(Debug, Clone)]
     pub struct CacheServiceClient<T> {
         inner: tonic::client::Grpc<T>,
@@ -1140,6 +1251,9 @@ pub mod cache_service_server {
     ///
     /// A status with the reason LOADER_FAILED comes from the source, whatever its code. The metadata of its ErrorInfo has
     /// the fields of SourceStatus that are set: `about_key` ("true"), `http_status` and `location`.
+    ///
+    /// A write that fails without a reason, or with PARTIAL or DEADLINE, may have been applied. If it was sent again, it could
+    /// undo a later write; see Attempt.
     #[derive(Debug)]
     pub struct CacheServiceServer<T> {
         inner: Arc<T>,

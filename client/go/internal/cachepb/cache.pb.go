@@ -144,6 +144,62 @@ func (Condition) EnumDescriptor() ([]byte, []int) {
 	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{1}
 }
 
+// AttemptOutcome tells whether an Attempt was applied.
+type AttemptOutcome int32
+
+const (
+	AttemptOutcome_ATTEMPT_OUTCOME_UNSPECIFIED AttemptOutcome = 0
+	// The write has succeeded, as described for its response.
+	AttemptOutcome_ATTEMPT_OUTCOME_APPLIED AttemptOutcome = 1
+	// The attempt was not applied, and never will be. Send a new one.
+	AttemptOutcome_ATTEMPT_OUTCOME_EXPIRED AttemptOutcome = 2
+	// The attempt was not applied, because an earlier one may have been. Report that the outcome is unknown.
+	AttemptOutcome_ATTEMPT_OUTCOME_UNKNOWN AttemptOutcome = 3
+)
+
+// Enum value maps for AttemptOutcome.
+var (
+	AttemptOutcome_name = map[int32]string{
+		0: "ATTEMPT_OUTCOME_UNSPECIFIED",
+		1: "ATTEMPT_OUTCOME_APPLIED",
+		2: "ATTEMPT_OUTCOME_EXPIRED",
+		3: "ATTEMPT_OUTCOME_UNKNOWN",
+	}
+	AttemptOutcome_value = map[string]int32{
+		"ATTEMPT_OUTCOME_UNSPECIFIED": 0,
+		"ATTEMPT_OUTCOME_APPLIED":     1,
+		"ATTEMPT_OUTCOME_EXPIRED":     2,
+		"ATTEMPT_OUTCOME_UNKNOWN":     3,
+	}
+)
+
+func (x AttemptOutcome) Enum() *AttemptOutcome {
+	p := new(AttemptOutcome)
+	*p = x
+	return p
+}
+
+func (x AttemptOutcome) String() string {
+	return protoimpl.X.EnumStringOf(x.Descriptor(), protoreflect.EnumNumber(x))
+}
+
+func (AttemptOutcome) Descriptor() protoreflect.EnumDescriptor {
+	return file_groupcache_goclient_cache_proto_enumTypes[2].Descriptor()
+}
+
+func (AttemptOutcome) Type() protoreflect.EnumType {
+	return &file_groupcache_goclient_cache_proto_enumTypes[2]
+}
+
+func (x AttemptOutcome) Number() protoreflect.EnumNumber {
+	return protoreflect.EnumNumber(x)
+}
+
+// Deprecated: Use AttemptOutcome.Descriptor instead.
+func (AttemptOutcome) EnumDescriptor() ([]byte, []int) {
+	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{2}
+}
+
 // GetRequest asks for one key.
 type GetRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -881,7 +937,9 @@ type SetRequest struct {
 	ContentType string `protobuf:"bytes,6,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
 	// The value's tags, for RemoveMatching: at most 1,024 of 1 to 255 bytes each, and 16 KiB in total. Rejected in
 	// key-value groups.
-	Tags          []string `protobuf:"bytes,7,rep,name=tags,proto3" json:"tags,omitempty"`
+	Tags []string `protobuf:"bytes,7,rep,name=tags,proto3" json:"tags,omitempty"`
+	// Optional; see Attempt.
+	Attempt       *Attempt `protobuf:"bytes,8,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -965,9 +1023,18 @@ func (x *SetRequest) GetTags() []string {
 	return nil
 }
 
+func (x *SetRequest) GetAttempt() *Attempt {
+	if x != nil {
+		return x.Attempt
+	}
+	return nil
+}
+
 // SetResponse confirms that no node serves the old value.
 type SetResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only if the request had an Attempt.
+	Attempt       *AttemptResult `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1002,6 +1069,13 @@ func (*SetResponse) Descriptor() ([]byte, []int) {
 	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{11}
 }
 
+func (x *SetResponse) GetAttempt() *AttemptResult {
+	if x != nil {
+		return x.Attempt
+	}
+	return nil
+}
+
 // RemoveRequest deletes one key from the cache.
 type RemoveRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1012,6 +1086,8 @@ type RemoveRequest struct {
 	// The source's version after the change that caused this Remove. Values with a lower version are no longer cached.
 	// Absent: the key's known version is reset. Rejected in key-value groups.
 	SourceVersion *uint64 `protobuf:"varint,3,opt,name=source_version,json=sourceVersion,proto3,oneof" json:"source_version,omitempty"`
+	// Optional; see Attempt.
+	Attempt       *Attempt `protobuf:"bytes,4,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1067,9 +1143,18 @@ func (x *RemoveRequest) GetSourceVersion() uint64 {
 	return 0
 }
 
+func (x *RemoveRequest) GetAttempt() *Attempt {
+	if x != nil {
+		return x.Attempt
+	}
+	return nil
+}
+
 // RemoveResponse confirms that no node serves the removed value.
 type RemoveResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only if the request had an Attempt.
+	Attempt       *AttemptResult `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1104,13 +1189,22 @@ func (*RemoveResponse) Descriptor() ([]byte, []int) {
 	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{13}
 }
 
+func (x *RemoveResponse) GetAttempt() *AttemptResult {
+	if x != nil {
+		return x.Attempt
+	}
+	return nil
+}
+
 // RemoveManyRequest deletes several keys of one group from the cache.
 type RemoveManyRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of the group, or one of its aliases.
 	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
 	// At most 1,024 keys, each as in RemoveRequest.
-	Keys          [][]byte `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
+	Keys [][]byte `protobuf:"bytes,2,rep,name=keys,proto3" json:"keys,omitempty"`
+	// Optional; see Attempt.
+	Attempt       *Attempt `protobuf:"bytes,3,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1159,9 +1253,18 @@ func (x *RemoveManyRequest) GetKeys() [][]byte {
 	return nil
 }
 
+func (x *RemoveManyRequest) GetAttempt() *Attempt {
+	if x != nil {
+		return x.Attempt
+	}
+	return nil
+}
+
 // RemoveManyResponse confirms that no node serves any of the removed values.
 type RemoveManyResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only if the request had an Attempt.
+	Attempt       *AttemptResult `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1194,6 +1297,13 @@ func (x *RemoveManyResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use RemoveManyResponse.ProtoReflect.Descriptor instead.
 func (*RemoveManyResponse) Descriptor() ([]byte, []int) {
 	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{15}
+}
+
+func (x *RemoveManyResponse) GetAttempt() *AttemptResult {
+	if x != nil {
+		return x.Attempt
+	}
+	return nil
 }
 
 // RemoveMatchingRequest deletes the entries that match any of its tags or prefixes. It names 1 to 1,024 of them.
@@ -1301,7 +1411,9 @@ func (*RemoveMatchingResponse) Descriptor() ([]byte, []int) {
 type FlushRequest struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// The name of the group, or one of its aliases.
-	Group         string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	Group string `protobuf:"bytes,1,opt,name=group,proto3" json:"group,omitempty"`
+	// Optional; see Attempt.
+	Attempt       *Attempt `protobuf:"bytes,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1343,9 +1455,18 @@ func (x *FlushRequest) GetGroup() string {
 	return ""
 }
 
+func (x *FlushRequest) GetAttempt() *Attempt {
+	if x != nil {
+		return x.Attempt
+	}
+	return nil
+}
+
 // FlushResponse confirms that no node serves any of the removed values.
 type FlushResponse struct {
-	state         protoimpl.MessageState `protogen:"open.v1"`
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// Only if the request had an Attempt.
+	Attempt       *AttemptResult `protobuf:"bytes,1,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1378,6 +1499,13 @@ func (x *FlushResponse) ProtoReflect() protoreflect.Message {
 // Deprecated: Use FlushResponse.ProtoReflect.Descriptor instead.
 func (*FlushResponse) Descriptor() ([]byte, []int) {
 	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{19}
+}
+
+func (x *FlushResponse) GetAttempt() *AttemptResult {
+	if x != nil {
+		return x.Attempt
+	}
+	return nil
 }
 
 // FillRequest supplies the value for a fill token. Without an outcome, it releases the fill lock to the next caller,
@@ -1576,7 +1704,9 @@ type UpdateRequest struct {
 	// If true, return the previous value.
 	FormerValueWanted bool `protobuf:"varint,11,opt,name=former_value_wanted,json=formerValueWanted,proto3" json:"former_value_wanted,omitempty"`
 	// The media type of the value of `set`, as in SetRequest.
-	ContentType   string `protobuf:"bytes,12,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	ContentType string `protobuf:"bytes,12,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
+	// Optional; see Attempt.
+	Attempt       *Attempt `protobuf:"bytes,13,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1712,6 +1842,13 @@ func (x *UpdateRequest) GetContentType() string {
 	return ""
 }
 
+func (x *UpdateRequest) GetAttempt() *Attempt {
+	if x != nil {
+		return x.Attempt
+	}
+	return nil
+}
+
 type isUpdateRequest_Action interface {
 	isUpdateRequest_Action()
 }
@@ -1798,7 +1935,9 @@ type UpdateResponse struct {
 	// The value before the call, if there was one and former_value_wanted was set.
 	FormerValue []byte `protobuf:"bytes,3,opt,name=former_value,json=formerValue,proto3,oneof" json:"former_value,omitempty"`
 	// The number that `add` has stored.
-	Sum           *int64 `protobuf:"zigzag64,4,opt,name=sum,proto3,oneof" json:"sum,omitempty"`
+	Sum *int64 `protobuf:"zigzag64,4,opt,name=sum,proto3,oneof" json:"sum,omitempty"`
+	// Only if the request had an Attempt.
+	Attempt       *AttemptResult `protobuf:"bytes,5,opt,name=attempt,proto3" json:"attempt,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -1861,6 +2000,189 @@ func (x *UpdateResponse) GetSum() int64 {
 	return 0
 }
 
+func (x *UpdateResponse) GetAttempt() *AttemptResult {
+	if x != nil {
+		return x.Attempt
+	}
+	return nil
+}
+
+// Attempt keeps a write that is delayed or sent again from undoing a later one. A client that sends it must check the
+// response's AttemptResult. "Resending writes" in docs/protocol.md has the rules for clients.
+type Attempt struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// When the attempt expires, on the clock of each process that may receive it. It never takes effect after a write of
+	// the key that was called later than that. For a process that is not listed, it has already expired.
+	Expiries []*NodeTime `protobuf:"bytes,1,rep,name=expiries,proto3" json:"expiries,omitempty"`
+	// True if an earlier attempt of this write may have been applied. In a read-through group, a Set then only
+	// invalidates the key. A key-value group changes nothing, and reports ATTEMPT_OUTCOME_UNKNOWN.
+	MayHaveApplied bool `protobuf:"varint,2,opt,name=may_have_applied,json=mayHaveApplied,proto3" json:"may_have_applied,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
+}
+
+func (x *Attempt) Reset() {
+	*x = Attempt{}
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[25]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Attempt) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Attempt) ProtoMessage() {}
+
+func (x *Attempt) ProtoReflect() protoreflect.Message {
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[25]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Attempt.ProtoReflect.Descriptor instead.
+func (*Attempt) Descriptor() ([]byte, []int) {
+	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{25}
+}
+
+func (x *Attempt) GetExpiries() []*NodeTime {
+	if x != nil {
+		return x.Expiries
+	}
+	return nil
+}
+
+func (x *Attempt) GetMayHaveApplied() bool {
+	if x != nil {
+		return x.MayHaveApplied
+	}
+	return false
+}
+
+// NodeTime is a time on the clock of one node process. The clocks of processes are unrelated.
+type NodeTime struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// A random number that identifies the process.
+	Process uint64 `protobuf:"fixed64,1,opt,name=process,proto3" json:"process,omitempty"`
+	// Milliseconds since the process started.
+	Milliseconds  uint64 `protobuf:"varint,2,opt,name=milliseconds,proto3" json:"milliseconds,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *NodeTime) Reset() {
+	*x = NodeTime{}
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[26]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *NodeTime) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*NodeTime) ProtoMessage() {}
+
+func (x *NodeTime) ProtoReflect() protoreflect.Message {
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[26]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use NodeTime.ProtoReflect.Descriptor instead.
+func (*NodeTime) Descriptor() ([]byte, []int) {
+	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{26}
+}
+
+func (x *NodeTime) GetProcess() uint64 {
+	if x != nil {
+		return x.Process
+	}
+	return 0
+}
+
+func (x *NodeTime) GetMilliseconds() uint64 {
+	if x != nil {
+		return x.Milliseconds
+	}
+	return 0
+}
+
+// AttemptResult says what has become of an Attempt.
+type AttemptResult struct {
+	state   protoimpl.MessageState `protogen:"open.v1"`
+	Outcome AttemptOutcome         `protobuf:"varint,1,opt,name=outcome,proto3,enum=groupcache.goclient.AttemptOutcome" json:"outcome,omitempty"`
+	// The node's current time.
+	Time *NodeTime `protobuf:"bytes,2,opt,name=time,proto3" json:"time,omitempty"`
+	// With ATTEMPT_OUTCOME_EXPIRED, the indexes of the keys of a RemoveMany that were not removed. Empty: all keys.
+	RemainingKeys []uint32 `protobuf:"varint,3,rep,packed,name=remaining_keys,json=remainingKeys,proto3" json:"remaining_keys,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *AttemptResult) Reset() {
+	*x = AttemptResult{}
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[27]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *AttemptResult) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*AttemptResult) ProtoMessage() {}
+
+func (x *AttemptResult) ProtoReflect() protoreflect.Message {
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[27]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use AttemptResult.ProtoReflect.Descriptor instead.
+func (*AttemptResult) Descriptor() ([]byte, []int) {
+	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{27}
+}
+
+func (x *AttemptResult) GetOutcome() AttemptOutcome {
+	if x != nil {
+		return x.Outcome
+	}
+	return AttemptOutcome_ATTEMPT_OUTCOME_UNSPECIFIED
+}
+
+func (x *AttemptResult) GetTime() *NodeTime {
+	if x != nil {
+		return x.Time
+	}
+	return nil
+}
+
+func (x *AttemptResult) GetRemainingKeys() []uint32 {
+	if x != nil {
+		return x.RemainingKeys
+	}
+	return nil
+}
+
 // PartialDetail is attached to the status of an invalidation or write that failed with the reason PARTIAL.
 type PartialDetail struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -1872,7 +2194,7 @@ type PartialDetail struct {
 
 func (x *PartialDetail) Reset() {
 	*x = PartialDetail{}
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[25]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[28]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1884,7 +2206,7 @@ func (x *PartialDetail) String() string {
 func (*PartialDetail) ProtoMessage() {}
 
 func (x *PartialDetail) ProtoReflect() protoreflect.Message {
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[25]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[28]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1897,7 +2219,7 @@ func (x *PartialDetail) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PartialDetail.ProtoReflect.Descriptor instead.
 func (*PartialDetail) Descriptor() ([]byte, []int) {
-	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{25}
+	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{28}
 }
 
 func (x *PartialDetail) GetFailures() []*NodeFailure {
@@ -1920,7 +2242,7 @@ type NodeFailure struct {
 
 func (x *NodeFailure) Reset() {
 	*x = NodeFailure{}
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[26]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[29]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1932,7 +2254,7 @@ func (x *NodeFailure) String() string {
 func (*NodeFailure) ProtoMessage() {}
 
 func (x *NodeFailure) ProtoReflect() protoreflect.Message {
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[26]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[29]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -1945,7 +2267,7 @@ func (x *NodeFailure) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use NodeFailure.ProtoReflect.Descriptor instead.
 func (*NodeFailure) Descriptor() ([]byte, []int) {
-	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{26}
+	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{29}
 }
 
 func (x *NodeFailure) GetNode() string {
@@ -1984,7 +2306,7 @@ type StreamRequest struct {
 
 func (x *StreamRequest) Reset() {
 	*x = StreamRequest{}
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[27]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[30]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -1996,7 +2318,7 @@ func (x *StreamRequest) String() string {
 func (*StreamRequest) ProtoMessage() {}
 
 func (x *StreamRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[27]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[30]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2009,7 +2331,7 @@ func (x *StreamRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamRequest.ProtoReflect.Descriptor instead.
 func (*StreamRequest) Descriptor() ([]byte, []int) {
-	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{27}
+	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{30}
 }
 
 func (x *StreamRequest) GetId() uint64 {
@@ -2132,7 +2454,7 @@ type StreamResponse struct {
 
 func (x *StreamResponse) Reset() {
 	*x = StreamResponse{}
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[28]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[31]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2144,7 +2466,7 @@ func (x *StreamResponse) String() string {
 func (*StreamResponse) ProtoMessage() {}
 
 func (x *StreamResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[28]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[31]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2157,7 +2479,7 @@ func (x *StreamResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use StreamResponse.ProtoReflect.Descriptor instead.
 func (*StreamResponse) Descriptor() ([]byte, []int) {
-	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{28}
+	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{31}
 }
 
 func (x *StreamResponse) GetId() uint64 {
@@ -2283,7 +2605,7 @@ type BatchRequest struct {
 
 func (x *BatchRequest) Reset() {
 	*x = BatchRequest{}
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[29]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[32]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2295,7 +2617,7 @@ func (x *BatchRequest) String() string {
 func (*BatchRequest) ProtoMessage() {}
 
 func (x *BatchRequest) ProtoReflect() protoreflect.Message {
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[29]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[32]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2308,7 +2630,7 @@ func (x *BatchRequest) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchRequest.ProtoReflect.Descriptor instead.
 func (*BatchRequest) Descriptor() ([]byte, []int) {
-	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{29}
+	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{32}
 }
 
 func (x *BatchRequest) GetGroups() []*GroupCalls {
@@ -2337,7 +2659,7 @@ type GroupCalls struct {
 
 func (x *GroupCalls) Reset() {
 	*x = GroupCalls{}
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[30]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[33]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2349,7 +2671,7 @@ func (x *GroupCalls) String() string {
 func (*GroupCalls) ProtoMessage() {}
 
 func (x *GroupCalls) ProtoReflect() protoreflect.Message {
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[30]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[33]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2362,7 +2684,7 @@ func (x *GroupCalls) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use GroupCalls.ProtoReflect.Descriptor instead.
 func (*GroupCalls) Descriptor() ([]byte, []int) {
-	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{30}
+	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{33}
 }
 
 func (x *GroupCalls) GetGroup() string {
@@ -2397,7 +2719,7 @@ type BatchCall struct {
 
 func (x *BatchCall) Reset() {
 	*x = BatchCall{}
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[31]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[34]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2409,7 +2731,7 @@ func (x *BatchCall) String() string {
 func (*BatchCall) ProtoMessage() {}
 
 func (x *BatchCall) ProtoReflect() protoreflect.Message {
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[31]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[34]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2422,7 +2744,7 @@ func (x *BatchCall) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchCall.ProtoReflect.Descriptor instead.
 func (*BatchCall) Descriptor() ([]byte, []int) {
-	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{31}
+	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{34}
 }
 
 func (x *BatchCall) GetId() uint64 {
@@ -2495,7 +2817,7 @@ type Keys struct {
 
 func (x *Keys) Reset() {
 	*x = Keys{}
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[32]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[35]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2507,7 +2829,7 @@ func (x *Keys) String() string {
 func (*Keys) ProtoMessage() {}
 
 func (x *Keys) ProtoReflect() protoreflect.Message {
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[32]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[35]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2520,7 +2842,7 @@ func (x *Keys) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Keys.ProtoReflect.Descriptor instead.
 func (*Keys) Descriptor() ([]byte, []int) {
-	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{32}
+	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{35}
 }
 
 func (x *Keys) GetKeys() [][]byte {
@@ -2553,7 +2875,7 @@ type BatchResponse struct {
 
 func (x *BatchResponse) Reset() {
 	*x = BatchResponse{}
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[33]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[36]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2565,7 +2887,7 @@ func (x *BatchResponse) String() string {
 func (*BatchResponse) ProtoMessage() {}
 
 func (x *BatchResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[33]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[36]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2578,7 +2900,7 @@ func (x *BatchResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchResponse.ProtoReflect.Descriptor instead.
 func (*BatchResponse) Descriptor() ([]byte, []int) {
-	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{33}
+	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{36}
 }
 
 func (x *BatchResponse) GetOwners() *Owners {
@@ -2621,7 +2943,7 @@ type BatchAnswer struct {
 
 func (x *BatchAnswer) Reset() {
 	*x = BatchAnswer{}
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[34]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[37]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2633,7 +2955,7 @@ func (x *BatchAnswer) String() string {
 func (*BatchAnswer) ProtoMessage() {}
 
 func (x *BatchAnswer) ProtoReflect() protoreflect.Message {
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[34]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[37]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2646,7 +2968,7 @@ func (x *BatchAnswer) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use BatchAnswer.ProtoReflect.Descriptor instead.
 func (*BatchAnswer) Descriptor() ([]byte, []int) {
-	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{34}
+	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{37}
 }
 
 func (x *BatchAnswer) GetId() uint64 {
@@ -2772,7 +3094,7 @@ type Packed struct {
 
 func (x *Packed) Reset() {
 	*x = Packed{}
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[35]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[38]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2784,7 +3106,7 @@ func (x *Packed) String() string {
 func (*Packed) ProtoMessage() {}
 
 func (x *Packed) ProtoReflect() protoreflect.Message {
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[35]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[38]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2797,7 +3119,7 @@ func (x *Packed) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Packed.ProtoReflect.Descriptor instead.
 func (*Packed) Descriptor() ([]byte, []int) {
-	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{35}
+	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{38}
 }
 
 func (x *Packed) GetValues() []byte {
@@ -2868,7 +3190,7 @@ type PackedVersion struct {
 
 func (x *PackedVersion) Reset() {
 	*x = PackedVersion{}
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[36]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[39]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2880,7 +3202,7 @@ func (x *PackedVersion) String() string {
 func (*PackedVersion) ProtoMessage() {}
 
 func (x *PackedVersion) ProtoReflect() protoreflect.Message {
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[36]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[39]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2893,7 +3215,7 @@ func (x *PackedVersion) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use PackedVersion.ProtoReflect.Descriptor instead.
 func (*PackedVersion) Descriptor() ([]byte, []int) {
-	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{36}
+	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{39}
 }
 
 func (x *PackedVersion) GetPlace() uint32 {
@@ -2919,14 +3241,16 @@ type Owners struct {
 	Epoch    uint64 `protobuf:"varint,2,opt,name=epoch,proto3" json:"epoch,omitempty"`
 	Sequence uint64 `protobuf:"varint,3,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	// The names of the nodes that own keys. Empty: send Gets to any node.
-	Owners        []string `protobuf:"bytes,4,rep,name=owners,proto3" json:"owners,omitempty"`
+	Owners []string `protobuf:"bytes,4,rep,name=owners,proto3" json:"owners,omitempty"`
+	// The time of the node that sends this, for Attempt. Absent: the node ignores Attempt.
+	Time          *NodeTime `protobuf:"bytes,5,opt,name=time,proto3" json:"time,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *Owners) Reset() {
 	*x = Owners{}
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[37]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[40]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -2938,7 +3262,7 @@ func (x *Owners) String() string {
 func (*Owners) ProtoMessage() {}
 
 func (x *Owners) ProtoReflect() protoreflect.Message {
-	mi := &file_groupcache_goclient_cache_proto_msgTypes[37]
+	mi := &file_groupcache_goclient_cache_proto_msgTypes[40]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -2951,7 +3275,7 @@ func (x *Owners) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Owners.ProtoReflect.Descriptor instead.
 func (*Owners) Descriptor() ([]byte, []int) {
-	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{37}
+	return file_groupcache_goclient_cache_proto_rawDescGZIP(), []int{40}
 }
 
 func (x *Owners) GetNode() string {
@@ -2978,6 +3302,13 @@ func (x *Owners) GetSequence() uint64 {
 func (x *Owners) GetOwners() []string {
 	if x != nil {
 		return x.Owners
+	}
+	return nil
+}
+
+func (x *Owners) GetTime() *NodeTime {
+	if x != nil {
+		return x.Time
 	}
 	return nil
 }
@@ -3040,7 +3371,7 @@ const file_groupcache_goclient_cache_proto_rawDesc = "" +
 	"\tabout_key\x18\x01 \x01(\bR\baboutKey\x12\x1f\n" +
 	"\vhttp_status\x18\x02 \x01(\rR\n" +
 	"httpStatus\x12\x1a\n" +
-	"\blocation\x18\x03 \x01(\tR\blocation\"\xe7\x01\n" +
+	"\blocation\x18\x03 \x01(\tR\blocation\"\x9f\x02\n" +
 	"\n" +
 	"SetRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x10\n" +
@@ -3049,28 +3380,36 @@ const file_groupcache_goclient_cache_proto_rawDesc = "" +
 	"\x06ttl_ms\x18\x04 \x01(\x04H\x00R\x05ttlMs\x88\x01\x01\x12*\n" +
 	"\x0esource_version\x18\x05 \x01(\x04H\x01R\rsourceVersion\x88\x01\x01\x12!\n" +
 	"\fcontent_type\x18\x06 \x01(\tR\vcontentType\x12\x12\n" +
-	"\x04tags\x18\a \x03(\tR\x04tagsB\t\n" +
+	"\x04tags\x18\a \x03(\tR\x04tags\x126\n" +
+	"\aattempt\x18\b \x01(\v2\x1c.groupcache.goclient.AttemptR\aattemptB\t\n" +
 	"\a_ttl_msB\x11\n" +
-	"\x0f_source_version\"\r\n" +
-	"\vSetResponse\"v\n" +
+	"\x0f_source_version\"K\n" +
+	"\vSetResponse\x12<\n" +
+	"\aattempt\x18\x01 \x01(\v2\".groupcache.goclient.AttemptResultR\aattempt\"\xae\x01\n" +
 	"\rRemoveRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12*\n" +
-	"\x0esource_version\x18\x03 \x01(\x04H\x00R\rsourceVersion\x88\x01\x01B\x11\n" +
-	"\x0f_source_version\"\x10\n" +
-	"\x0eRemoveResponse\"=\n" +
+	"\x0esource_version\x18\x03 \x01(\x04H\x00R\rsourceVersion\x88\x01\x01\x126\n" +
+	"\aattempt\x18\x04 \x01(\v2\x1c.groupcache.goclient.AttemptR\aattemptB\x11\n" +
+	"\x0f_source_version\"N\n" +
+	"\x0eRemoveResponse\x12<\n" +
+	"\aattempt\x18\x01 \x01(\v2\".groupcache.goclient.AttemptResultR\aattempt\"u\n" +
 	"\x11RemoveManyRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
-	"\x04keys\x18\x02 \x03(\fR\x04keys\"\x14\n" +
-	"\x12RemoveManyResponse\"]\n" +
+	"\x04keys\x18\x02 \x03(\fR\x04keys\x126\n" +
+	"\aattempt\x18\x03 \x01(\v2\x1c.groupcache.goclient.AttemptR\aattempt\"R\n" +
+	"\x12RemoveManyResponse\x12<\n" +
+	"\aattempt\x18\x01 \x01(\v2\".groupcache.goclient.AttemptResultR\aattempt\"]\n" +
 	"\x15RemoveMatchingRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x12\n" +
 	"\x04tags\x18\x02 \x03(\tR\x04tags\x12\x1a\n" +
 	"\bprefixes\x18\x03 \x03(\fR\bprefixes\"\x18\n" +
-	"\x16RemoveMatchingResponse\"$\n" +
+	"\x16RemoveMatchingResponse\"\\\n" +
 	"\fFlushRequest\x12\x14\n" +
-	"\x05group\x18\x01 \x01(\tR\x05group\"\x0f\n" +
-	"\rFlushResponse\"\xeb\x01\n" +
+	"\x05group\x18\x01 \x01(\tR\x05group\x126\n" +
+	"\aattempt\x18\x02 \x01(\v2\x1c.groupcache.goclient.AttemptR\aattempt\"M\n" +
+	"\rFlushResponse\x12<\n" +
+	"\aattempt\x18\x01 \x01(\v2\".groupcache.goclient.AttemptResultR\aattempt\"\xeb\x01\n" +
 	"\vFillRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12\x14\n" +
@@ -3081,7 +3420,7 @@ const file_groupcache_goclient_cache_proto_rawDesc = "" +
 	"\x06extend\x18\a \x01(\bR\x06extendB\t\n" +
 	"\aoutcomeB\t\n" +
 	"\a_ttl_ms\"\x0e\n" +
-	"\fFillResponse\"\xe5\x03\n" +
+	"\fFillResponse\"\x9d\x04\n" +
 	"\rUpdateRequest\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12<\n" +
@@ -3095,19 +3434,31 @@ const file_groupcache_goclient_cache_proto_rawDesc = "" +
 	"\x06ttl_ms\x18\n" +
 	" \x01(\x04H\x01R\x05ttlMs\x88\x01\x01\x12.\n" +
 	"\x13former_value_wanted\x18\v \x01(\bR\x11formerValueWanted\x12!\n" +
-	"\fcontent_type\x18\f \x01(\tR\vcontentTypeB\b\n" +
+	"\fcontent_type\x18\f \x01(\tR\vcontentType\x126\n" +
+	"\aattempt\x18\r \x01(\v2\x1c.groupcache.goclient.AttemptR\aattemptB\b\n" +
 	"\x06actionB\t\n" +
 	"\a_ttl_ms\"\r\n" +
-	"\vNoArguments\"\xc7\x01\n" +
+	"\vNoArguments\"\x85\x02\n" +
 	"\x0eUpdateResponse\x12'\n" +
 	"\x0fcondition_holds\x18\x01 \x01(\bR\x0econditionHolds\x12$\n" +
 	"\vformer_etag\x18\x02 \x01(\tH\x00R\n" +
 	"formerEtag\x88\x01\x01\x12&\n" +
 	"\fformer_value\x18\x03 \x01(\fH\x01R\vformerValue\x88\x01\x01\x12\x15\n" +
-	"\x03sum\x18\x04 \x01(\x12H\x02R\x03sum\x88\x01\x01B\x0e\n" +
+	"\x03sum\x18\x04 \x01(\x12H\x02R\x03sum\x88\x01\x01\x12<\n" +
+	"\aattempt\x18\x05 \x01(\v2\".groupcache.goclient.AttemptResultR\aattemptB\x0e\n" +
 	"\f_former_etagB\x0f\n" +
 	"\r_former_valueB\x06\n" +
-	"\x04_sum\"M\n" +
+	"\x04_sum\"n\n" +
+	"\aAttempt\x129\n" +
+	"\bexpiries\x18\x01 \x03(\v2\x1d.groupcache.goclient.NodeTimeR\bexpiries\x12(\n" +
+	"\x10may_have_applied\x18\x02 \x01(\bR\x0emayHaveApplied\"H\n" +
+	"\bNodeTime\x12\x18\n" +
+	"\aprocess\x18\x01 \x01(\x06R\aprocess\x12\"\n" +
+	"\fmilliseconds\x18\x02 \x01(\x04R\fmilliseconds\"\xa8\x01\n" +
+	"\rAttemptResult\x12=\n" +
+	"\aoutcome\x18\x01 \x01(\x0e2#.groupcache.goclient.AttemptOutcomeR\aoutcome\x121\n" +
+	"\x04time\x18\x02 \x01(\v2\x1d.groupcache.goclient.NodeTimeR\x04time\x12%\n" +
+	"\x0eremaining_keys\x18\x03 \x03(\rR\rremainingKeys\"M\n" +
 	"\rPartialDetail\x12<\n" +
 	"\bfailures\x18\x01 \x03(\v2 .groupcache.goclient.NodeFailureR\bfailures\"9\n" +
 	"\vNodeFailure\x12\x12\n" +
@@ -3174,12 +3525,13 @@ const file_groupcache_goclient_cache_proto_rawDesc = "" +
 	"\x05types\x18\b \x03(\rR\x05types\"L\n" +
 	"\rPackedVersion\x12\x14\n" +
 	"\x05place\x18\x01 \x01(\rR\x05place\x12%\n" +
-	"\x0esource_version\x18\x02 \x01(\x04R\rsourceVersion\"f\n" +
+	"\x0esource_version\x18\x02 \x01(\x04R\rsourceVersion\"\x99\x01\n" +
 	"\x06Owners\x12\x12\n" +
 	"\x04node\x18\x01 \x01(\tR\x04node\x12\x14\n" +
 	"\x05epoch\x18\x02 \x01(\x04R\x05epoch\x12\x1a\n" +
 	"\bsequence\x18\x03 \x01(\x04R\bsequence\x12\x16\n" +
-	"\x06owners\x18\x04 \x03(\tR\x06owners*w\n" +
+	"\x06owners\x18\x04 \x03(\tR\x06owners\x121\n" +
+	"\x04time\x18\x05 \x01(\v2\x1d.groupcache.goclient.NodeTimeR\x04time*w\n" +
 	"\x06Source\x12\x16\n" +
 	"\x12SOURCE_UNSPECIFIED\x10\x00\x12\x0f\n" +
 	"\vSOURCE_MAIN\x10\x01\x12\x0e\n" +
@@ -3192,7 +3544,12 @@ const file_groupcache_goclient_cache_proto_rawDesc = "" +
 	"\x15CONDITION_UNSPECIFIED\x10\x00\x12\x15\n" +
 	"\x11CONDITION_MISSING\x10\x01\x12\x15\n" +
 	"\x11CONDITION_PRESENT\x10\x02\x12\x12\n" +
-	"\x0eCONDITION_ETAG\x10\x032\xb0\a\n" +
+	"\x0eCONDITION_ETAG\x10\x03*\x88\x01\n" +
+	"\x0eAttemptOutcome\x12\x1f\n" +
+	"\x1bATTEMPT_OUTCOME_UNSPECIFIED\x10\x00\x12\x1b\n" +
+	"\x17ATTEMPT_OUTCOME_APPLIED\x10\x01\x12\x1b\n" +
+	"\x17ATTEMPT_OUTCOME_EXPIRED\x10\x02\x12\x1b\n" +
+	"\x17ATTEMPT_OUTCOME_UNKNOWN\x10\x032\xb0\a\n" +
 	"\fCacheService\x12H\n" +
 	"\x03Get\x12\x1f.groupcache.goclient.GetRequest\x1a .groupcache.goclient.GetResponse\x12T\n" +
 	"\aGetMany\x12#.groupcache.goclient.GetManyRequest\x1a$.groupcache.goclient.GetManyResponse\x12H\n" +
@@ -3220,114 +3577,132 @@ func file_groupcache_goclient_cache_proto_rawDescGZIP() []byte {
 	return file_groupcache_goclient_cache_proto_rawDescData
 }
 
-var file_groupcache_goclient_cache_proto_enumTypes = make([]protoimpl.EnumInfo, 2)
-var file_groupcache_goclient_cache_proto_msgTypes = make([]protoimpl.MessageInfo, 38)
+var file_groupcache_goclient_cache_proto_enumTypes = make([]protoimpl.EnumInfo, 3)
+var file_groupcache_goclient_cache_proto_msgTypes = make([]protoimpl.MessageInfo, 41)
 var file_groupcache_goclient_cache_proto_goTypes = []any{
 	(Source)(0),                    // 0: groupcache.goclient.Source
 	(Condition)(0),                 // 1: groupcache.goclient.Condition
-	(*GetRequest)(nil),             // 2: groupcache.goclient.GetRequest
-	(*GetResponse)(nil),            // 3: groupcache.goclient.GetResponse
-	(*NotFound)(nil),               // 4: groupcache.goclient.NotFound
-	(*NotCached)(nil),              // 5: groupcache.goclient.NotCached
-	(*FillToken)(nil),              // 6: groupcache.goclient.FillToken
-	(*GetManyRequest)(nil),         // 7: groupcache.goclient.GetManyRequest
-	(*GetManyResponse)(nil),        // 8: groupcache.goclient.GetManyResponse
-	(*KeyResult)(nil),              // 9: groupcache.goclient.KeyResult
-	(*Failure)(nil),                // 10: groupcache.goclient.Failure
-	(*SourceStatus)(nil),           // 11: groupcache.goclient.SourceStatus
-	(*SetRequest)(nil),             // 12: groupcache.goclient.SetRequest
-	(*SetResponse)(nil),            // 13: groupcache.goclient.SetResponse
-	(*RemoveRequest)(nil),          // 14: groupcache.goclient.RemoveRequest
-	(*RemoveResponse)(nil),         // 15: groupcache.goclient.RemoveResponse
-	(*RemoveManyRequest)(nil),      // 16: groupcache.goclient.RemoveManyRequest
-	(*RemoveManyResponse)(nil),     // 17: groupcache.goclient.RemoveManyResponse
-	(*RemoveMatchingRequest)(nil),  // 18: groupcache.goclient.RemoveMatchingRequest
-	(*RemoveMatchingResponse)(nil), // 19: groupcache.goclient.RemoveMatchingResponse
-	(*FlushRequest)(nil),           // 20: groupcache.goclient.FlushRequest
-	(*FlushResponse)(nil),          // 21: groupcache.goclient.FlushResponse
-	(*FillRequest)(nil),            // 22: groupcache.goclient.FillRequest
-	(*FillResponse)(nil),           // 23: groupcache.goclient.FillResponse
-	(*UpdateRequest)(nil),          // 24: groupcache.goclient.UpdateRequest
-	(*NoArguments)(nil),            // 25: groupcache.goclient.NoArguments
-	(*UpdateResponse)(nil),         // 26: groupcache.goclient.UpdateResponse
-	(*PartialDetail)(nil),          // 27: groupcache.goclient.PartialDetail
-	(*NodeFailure)(nil),            // 28: groupcache.goclient.NodeFailure
-	(*StreamRequest)(nil),          // 29: groupcache.goclient.StreamRequest
-	(*StreamResponse)(nil),         // 30: groupcache.goclient.StreamResponse
-	(*BatchRequest)(nil),           // 31: groupcache.goclient.BatchRequest
-	(*GroupCalls)(nil),             // 32: groupcache.goclient.GroupCalls
-	(*BatchCall)(nil),              // 33: groupcache.goclient.BatchCall
-	(*Keys)(nil),                   // 34: groupcache.goclient.Keys
-	(*BatchResponse)(nil),          // 35: groupcache.goclient.BatchResponse
-	(*BatchAnswer)(nil),            // 36: groupcache.goclient.BatchAnswer
-	(*Packed)(nil),                 // 37: groupcache.goclient.Packed
-	(*PackedVersion)(nil),          // 38: groupcache.goclient.PackedVersion
-	(*Owners)(nil),                 // 39: groupcache.goclient.Owners
+	(AttemptOutcome)(0),            // 2: groupcache.goclient.AttemptOutcome
+	(*GetRequest)(nil),             // 3: groupcache.goclient.GetRequest
+	(*GetResponse)(nil),            // 4: groupcache.goclient.GetResponse
+	(*NotFound)(nil),               // 5: groupcache.goclient.NotFound
+	(*NotCached)(nil),              // 6: groupcache.goclient.NotCached
+	(*FillToken)(nil),              // 7: groupcache.goclient.FillToken
+	(*GetManyRequest)(nil),         // 8: groupcache.goclient.GetManyRequest
+	(*GetManyResponse)(nil),        // 9: groupcache.goclient.GetManyResponse
+	(*KeyResult)(nil),              // 10: groupcache.goclient.KeyResult
+	(*Failure)(nil),                // 11: groupcache.goclient.Failure
+	(*SourceStatus)(nil),           // 12: groupcache.goclient.SourceStatus
+	(*SetRequest)(nil),             // 13: groupcache.goclient.SetRequest
+	(*SetResponse)(nil),            // 14: groupcache.goclient.SetResponse
+	(*RemoveRequest)(nil),          // 15: groupcache.goclient.RemoveRequest
+	(*RemoveResponse)(nil),         // 16: groupcache.goclient.RemoveResponse
+	(*RemoveManyRequest)(nil),      // 17: groupcache.goclient.RemoveManyRequest
+	(*RemoveManyResponse)(nil),     // 18: groupcache.goclient.RemoveManyResponse
+	(*RemoveMatchingRequest)(nil),  // 19: groupcache.goclient.RemoveMatchingRequest
+	(*RemoveMatchingResponse)(nil), // 20: groupcache.goclient.RemoveMatchingResponse
+	(*FlushRequest)(nil),           // 21: groupcache.goclient.FlushRequest
+	(*FlushResponse)(nil),          // 22: groupcache.goclient.FlushResponse
+	(*FillRequest)(nil),            // 23: groupcache.goclient.FillRequest
+	(*FillResponse)(nil),           // 24: groupcache.goclient.FillResponse
+	(*UpdateRequest)(nil),          // 25: groupcache.goclient.UpdateRequest
+	(*NoArguments)(nil),            // 26: groupcache.goclient.NoArguments
+	(*UpdateResponse)(nil),         // 27: groupcache.goclient.UpdateResponse
+	(*Attempt)(nil),                // 28: groupcache.goclient.Attempt
+	(*NodeTime)(nil),               // 29: groupcache.goclient.NodeTime
+	(*AttemptResult)(nil),          // 30: groupcache.goclient.AttemptResult
+	(*PartialDetail)(nil),          // 31: groupcache.goclient.PartialDetail
+	(*NodeFailure)(nil),            // 32: groupcache.goclient.NodeFailure
+	(*StreamRequest)(nil),          // 33: groupcache.goclient.StreamRequest
+	(*StreamResponse)(nil),         // 34: groupcache.goclient.StreamResponse
+	(*BatchRequest)(nil),           // 35: groupcache.goclient.BatchRequest
+	(*GroupCalls)(nil),             // 36: groupcache.goclient.GroupCalls
+	(*BatchCall)(nil),              // 37: groupcache.goclient.BatchCall
+	(*Keys)(nil),                   // 38: groupcache.goclient.Keys
+	(*BatchResponse)(nil),          // 39: groupcache.goclient.BatchResponse
+	(*BatchAnswer)(nil),            // 40: groupcache.goclient.BatchAnswer
+	(*Packed)(nil),                 // 41: groupcache.goclient.Packed
+	(*PackedVersion)(nil),          // 42: groupcache.goclient.PackedVersion
+	(*Owners)(nil),                 // 43: groupcache.goclient.Owners
 }
 var file_groupcache_goclient_cache_proto_depIdxs = []int32{
-	4,  // 0: groupcache.goclient.GetResponse.not_found:type_name -> groupcache.goclient.NotFound
-	6,  // 1: groupcache.goclient.GetResponse.fill_token:type_name -> groupcache.goclient.FillToken
-	5,  // 2: groupcache.goclient.GetResponse.not_cached:type_name -> groupcache.goclient.NotCached
+	5,  // 0: groupcache.goclient.GetResponse.not_found:type_name -> groupcache.goclient.NotFound
+	7,  // 1: groupcache.goclient.GetResponse.fill_token:type_name -> groupcache.goclient.FillToken
+	6,  // 2: groupcache.goclient.GetResponse.not_cached:type_name -> groupcache.goclient.NotCached
 	0,  // 3: groupcache.goclient.GetResponse.source:type_name -> groupcache.goclient.Source
-	9,  // 4: groupcache.goclient.GetManyResponse.results:type_name -> groupcache.goclient.KeyResult
-	3,  // 5: groupcache.goclient.KeyResult.response:type_name -> groupcache.goclient.GetResponse
-	10, // 6: groupcache.goclient.KeyResult.failure:type_name -> groupcache.goclient.Failure
-	11, // 7: groupcache.goclient.Failure.source_status:type_name -> groupcache.goclient.SourceStatus
-	4,  // 8: groupcache.goclient.FillRequest.not_found:type_name -> groupcache.goclient.NotFound
-	1,  // 9: groupcache.goclient.UpdateRequest.condition:type_name -> groupcache.goclient.Condition
-	25, // 10: groupcache.goclient.UpdateRequest.expire:type_name -> groupcache.goclient.NoArguments
-	25, // 11: groupcache.goclient.UpdateRequest.remove:type_name -> groupcache.goclient.NoArguments
-	25, // 12: groupcache.goclient.UpdateRequest.read:type_name -> groupcache.goclient.NoArguments
-	28, // 13: groupcache.goclient.PartialDetail.failures:type_name -> groupcache.goclient.NodeFailure
-	2,  // 14: groupcache.goclient.StreamRequest.get:type_name -> groupcache.goclient.GetRequest
-	7,  // 15: groupcache.goclient.StreamRequest.get_many:type_name -> groupcache.goclient.GetManyRequest
-	12, // 16: groupcache.goclient.StreamRequest.set:type_name -> groupcache.goclient.SetRequest
-	14, // 17: groupcache.goclient.StreamRequest.remove:type_name -> groupcache.goclient.RemoveRequest
-	16, // 18: groupcache.goclient.StreamRequest.remove_many:type_name -> groupcache.goclient.RemoveManyRequest
-	3,  // 19: groupcache.goclient.StreamResponse.get:type_name -> groupcache.goclient.GetResponse
-	8,  // 20: groupcache.goclient.StreamResponse.get_many:type_name -> groupcache.goclient.GetManyResponse
-	13, // 21: groupcache.goclient.StreamResponse.set:type_name -> groupcache.goclient.SetResponse
-	15, // 22: groupcache.goclient.StreamResponse.remove:type_name -> groupcache.goclient.RemoveResponse
-	17, // 23: groupcache.goclient.StreamResponse.remove_many:type_name -> groupcache.goclient.RemoveManyResponse
-	10, // 24: groupcache.goclient.StreamResponse.failure:type_name -> groupcache.goclient.Failure
-	32, // 25: groupcache.goclient.BatchRequest.groups:type_name -> groupcache.goclient.GroupCalls
-	33, // 26: groupcache.goclient.GroupCalls.calls:type_name -> groupcache.goclient.BatchCall
-	34, // 27: groupcache.goclient.BatchCall.keys:type_name -> groupcache.goclient.Keys
-	39, // 28: groupcache.goclient.BatchResponse.owners:type_name -> groupcache.goclient.Owners
-	36, // 29: groupcache.goclient.BatchResponse.answers:type_name -> groupcache.goclient.BatchAnswer
-	3,  // 30: groupcache.goclient.BatchAnswer.get:type_name -> groupcache.goclient.GetResponse
-	8,  // 31: groupcache.goclient.BatchAnswer.get_many:type_name -> groupcache.goclient.GetManyResponse
-	10, // 32: groupcache.goclient.BatchAnswer.failure:type_name -> groupcache.goclient.Failure
-	37, // 33: groupcache.goclient.BatchAnswer.packed:type_name -> groupcache.goclient.Packed
-	0,  // 34: groupcache.goclient.Packed.sources:type_name -> groupcache.goclient.Source
-	38, // 35: groupcache.goclient.Packed.source_versions:type_name -> groupcache.goclient.PackedVersion
-	2,  // 36: groupcache.goclient.CacheService.Get:input_type -> groupcache.goclient.GetRequest
-	7,  // 37: groupcache.goclient.CacheService.GetMany:input_type -> groupcache.goclient.GetManyRequest
-	12, // 38: groupcache.goclient.CacheService.Set:input_type -> groupcache.goclient.SetRequest
-	14, // 39: groupcache.goclient.CacheService.Remove:input_type -> groupcache.goclient.RemoveRequest
-	16, // 40: groupcache.goclient.CacheService.RemoveMany:input_type -> groupcache.goclient.RemoveManyRequest
-	18, // 41: groupcache.goclient.CacheService.RemoveMatching:input_type -> groupcache.goclient.RemoveMatchingRequest
-	20, // 42: groupcache.goclient.CacheService.Flush:input_type -> groupcache.goclient.FlushRequest
-	22, // 43: groupcache.goclient.CacheService.Fill:input_type -> groupcache.goclient.FillRequest
-	24, // 44: groupcache.goclient.CacheService.Update:input_type -> groupcache.goclient.UpdateRequest
-	29, // 45: groupcache.goclient.CacheService.Stream:input_type -> groupcache.goclient.StreamRequest
-	31, // 46: groupcache.goclient.CacheService.Batch:input_type -> groupcache.goclient.BatchRequest
-	3,  // 47: groupcache.goclient.CacheService.Get:output_type -> groupcache.goclient.GetResponse
-	8,  // 48: groupcache.goclient.CacheService.GetMany:output_type -> groupcache.goclient.GetManyResponse
-	13, // 49: groupcache.goclient.CacheService.Set:output_type -> groupcache.goclient.SetResponse
-	15, // 50: groupcache.goclient.CacheService.Remove:output_type -> groupcache.goclient.RemoveResponse
-	17, // 51: groupcache.goclient.CacheService.RemoveMany:output_type -> groupcache.goclient.RemoveManyResponse
-	19, // 52: groupcache.goclient.CacheService.RemoveMatching:output_type -> groupcache.goclient.RemoveMatchingResponse
-	21, // 53: groupcache.goclient.CacheService.Flush:output_type -> groupcache.goclient.FlushResponse
-	23, // 54: groupcache.goclient.CacheService.Fill:output_type -> groupcache.goclient.FillResponse
-	26, // 55: groupcache.goclient.CacheService.Update:output_type -> groupcache.goclient.UpdateResponse
-	30, // 56: groupcache.goclient.CacheService.Stream:output_type -> groupcache.goclient.StreamResponse
-	35, // 57: groupcache.goclient.CacheService.Batch:output_type -> groupcache.goclient.BatchResponse
-	47, // [47:58] is the sub-list for method output_type
-	36, // [36:47] is the sub-list for method input_type
-	36, // [36:36] is the sub-list for extension type_name
-	36, // [36:36] is the sub-list for extension extendee
-	0,  // [0:36] is the sub-list for field type_name
+	10, // 4: groupcache.goclient.GetManyResponse.results:type_name -> groupcache.goclient.KeyResult
+	4,  // 5: groupcache.goclient.KeyResult.response:type_name -> groupcache.goclient.GetResponse
+	11, // 6: groupcache.goclient.KeyResult.failure:type_name -> groupcache.goclient.Failure
+	12, // 7: groupcache.goclient.Failure.source_status:type_name -> groupcache.goclient.SourceStatus
+	28, // 8: groupcache.goclient.SetRequest.attempt:type_name -> groupcache.goclient.Attempt
+	30, // 9: groupcache.goclient.SetResponse.attempt:type_name -> groupcache.goclient.AttemptResult
+	28, // 10: groupcache.goclient.RemoveRequest.attempt:type_name -> groupcache.goclient.Attempt
+	30, // 11: groupcache.goclient.RemoveResponse.attempt:type_name -> groupcache.goclient.AttemptResult
+	28, // 12: groupcache.goclient.RemoveManyRequest.attempt:type_name -> groupcache.goclient.Attempt
+	30, // 13: groupcache.goclient.RemoveManyResponse.attempt:type_name -> groupcache.goclient.AttemptResult
+	28, // 14: groupcache.goclient.FlushRequest.attempt:type_name -> groupcache.goclient.Attempt
+	30, // 15: groupcache.goclient.FlushResponse.attempt:type_name -> groupcache.goclient.AttemptResult
+	5,  // 16: groupcache.goclient.FillRequest.not_found:type_name -> groupcache.goclient.NotFound
+	1,  // 17: groupcache.goclient.UpdateRequest.condition:type_name -> groupcache.goclient.Condition
+	26, // 18: groupcache.goclient.UpdateRequest.expire:type_name -> groupcache.goclient.NoArguments
+	26, // 19: groupcache.goclient.UpdateRequest.remove:type_name -> groupcache.goclient.NoArguments
+	26, // 20: groupcache.goclient.UpdateRequest.read:type_name -> groupcache.goclient.NoArguments
+	28, // 21: groupcache.goclient.UpdateRequest.attempt:type_name -> groupcache.goclient.Attempt
+	30, // 22: groupcache.goclient.UpdateResponse.attempt:type_name -> groupcache.goclient.AttemptResult
+	29, // 23: groupcache.goclient.Attempt.expiries:type_name -> groupcache.goclient.NodeTime
+	2,  // 24: groupcache.goclient.AttemptResult.outcome:type_name -> groupcache.goclient.AttemptOutcome
+	29, // 25: groupcache.goclient.AttemptResult.time:type_name -> groupcache.goclient.NodeTime
+	32, // 26: groupcache.goclient.PartialDetail.failures:type_name -> groupcache.goclient.NodeFailure
+	3,  // 27: groupcache.goclient.StreamRequest.get:type_name -> groupcache.goclient.GetRequest
+	8,  // 28: groupcache.goclient.StreamRequest.get_many:type_name -> groupcache.goclient.GetManyRequest
+	13, // 29: groupcache.goclient.StreamRequest.set:type_name -> groupcache.goclient.SetRequest
+	15, // 30: groupcache.goclient.StreamRequest.remove:type_name -> groupcache.goclient.RemoveRequest
+	17, // 31: groupcache.goclient.StreamRequest.remove_many:type_name -> groupcache.goclient.RemoveManyRequest
+	4,  // 32: groupcache.goclient.StreamResponse.get:type_name -> groupcache.goclient.GetResponse
+	9,  // 33: groupcache.goclient.StreamResponse.get_many:type_name -> groupcache.goclient.GetManyResponse
+	14, // 34: groupcache.goclient.StreamResponse.set:type_name -> groupcache.goclient.SetResponse
+	16, // 35: groupcache.goclient.StreamResponse.remove:type_name -> groupcache.goclient.RemoveResponse
+	18, // 36: groupcache.goclient.StreamResponse.remove_many:type_name -> groupcache.goclient.RemoveManyResponse
+	11, // 37: groupcache.goclient.StreamResponse.failure:type_name -> groupcache.goclient.Failure
+	36, // 38: groupcache.goclient.BatchRequest.groups:type_name -> groupcache.goclient.GroupCalls
+	37, // 39: groupcache.goclient.GroupCalls.calls:type_name -> groupcache.goclient.BatchCall
+	38, // 40: groupcache.goclient.BatchCall.keys:type_name -> groupcache.goclient.Keys
+	43, // 41: groupcache.goclient.BatchResponse.owners:type_name -> groupcache.goclient.Owners
+	40, // 42: groupcache.goclient.BatchResponse.answers:type_name -> groupcache.goclient.BatchAnswer
+	4,  // 43: groupcache.goclient.BatchAnswer.get:type_name -> groupcache.goclient.GetResponse
+	9,  // 44: groupcache.goclient.BatchAnswer.get_many:type_name -> groupcache.goclient.GetManyResponse
+	11, // 45: groupcache.goclient.BatchAnswer.failure:type_name -> groupcache.goclient.Failure
+	41, // 46: groupcache.goclient.BatchAnswer.packed:type_name -> groupcache.goclient.Packed
+	0,  // 47: groupcache.goclient.Packed.sources:type_name -> groupcache.goclient.Source
+	42, // 48: groupcache.goclient.Packed.source_versions:type_name -> groupcache.goclient.PackedVersion
+	29, // 49: groupcache.goclient.Owners.time:type_name -> groupcache.goclient.NodeTime
+	3,  // 50: groupcache.goclient.CacheService.Get:input_type -> groupcache.goclient.GetRequest
+	8,  // 51: groupcache.goclient.CacheService.GetMany:input_type -> groupcache.goclient.GetManyRequest
+	13, // 52: groupcache.goclient.CacheService.Set:input_type -> groupcache.goclient.SetRequest
+	15, // 53: groupcache.goclient.CacheService.Remove:input_type -> groupcache.goclient.RemoveRequest
+	17, // 54: groupcache.goclient.CacheService.RemoveMany:input_type -> groupcache.goclient.RemoveManyRequest
+	19, // 55: groupcache.goclient.CacheService.RemoveMatching:input_type -> groupcache.goclient.RemoveMatchingRequest
+	21, // 56: groupcache.goclient.CacheService.Flush:input_type -> groupcache.goclient.FlushRequest
+	23, // 57: groupcache.goclient.CacheService.Fill:input_type -> groupcache.goclient.FillRequest
+	25, // 58: groupcache.goclient.CacheService.Update:input_type -> groupcache.goclient.UpdateRequest
+	33, // 59: groupcache.goclient.CacheService.Stream:input_type -> groupcache.goclient.StreamRequest
+	35, // 60: groupcache.goclient.CacheService.Batch:input_type -> groupcache.goclient.BatchRequest
+	4,  // 61: groupcache.goclient.CacheService.Get:output_type -> groupcache.goclient.GetResponse
+	9,  // 62: groupcache.goclient.CacheService.GetMany:output_type -> groupcache.goclient.GetManyResponse
+	14, // 63: groupcache.goclient.CacheService.Set:output_type -> groupcache.goclient.SetResponse
+	16, // 64: groupcache.goclient.CacheService.Remove:output_type -> groupcache.goclient.RemoveResponse
+	18, // 65: groupcache.goclient.CacheService.RemoveMany:output_type -> groupcache.goclient.RemoveManyResponse
+	20, // 66: groupcache.goclient.CacheService.RemoveMatching:output_type -> groupcache.goclient.RemoveMatchingResponse
+	22, // 67: groupcache.goclient.CacheService.Flush:output_type -> groupcache.goclient.FlushResponse
+	24, // 68: groupcache.goclient.CacheService.Fill:output_type -> groupcache.goclient.FillResponse
+	27, // 69: groupcache.goclient.CacheService.Update:output_type -> groupcache.goclient.UpdateResponse
+	34, // 70: groupcache.goclient.CacheService.Stream:output_type -> groupcache.goclient.StreamResponse
+	39, // 71: groupcache.goclient.CacheService.Batch:output_type -> groupcache.goclient.BatchResponse
+	61, // [61:72] is the sub-list for method output_type
+	50, // [50:61] is the sub-list for method input_type
+	50, // [50:50] is the sub-list for extension type_name
+	50, // [50:50] is the sub-list for extension extendee
+	0,  // [0:50] is the sub-list for field type_name
 }
 
 func init() { file_groupcache_goclient_cache_proto_init() }
@@ -3360,14 +3735,14 @@ func file_groupcache_goclient_cache_proto_init() {
 		(*UpdateRequest_Read)(nil),
 	}
 	file_groupcache_goclient_cache_proto_msgTypes[24].OneofWrappers = []any{}
-	file_groupcache_goclient_cache_proto_msgTypes[27].OneofWrappers = []any{
+	file_groupcache_goclient_cache_proto_msgTypes[30].OneofWrappers = []any{
 		(*StreamRequest_Get)(nil),
 		(*StreamRequest_GetMany)(nil),
 		(*StreamRequest_Set)(nil),
 		(*StreamRequest_Remove)(nil),
 		(*StreamRequest_RemoveMany)(nil),
 	}
-	file_groupcache_goclient_cache_proto_msgTypes[28].OneofWrappers = []any{
+	file_groupcache_goclient_cache_proto_msgTypes[31].OneofWrappers = []any{
 		(*StreamResponse_Get)(nil),
 		(*StreamResponse_GetMany)(nil),
 		(*StreamResponse_Set)(nil),
@@ -3375,11 +3750,11 @@ func file_groupcache_goclient_cache_proto_init() {
 		(*StreamResponse_RemoveMany)(nil),
 		(*StreamResponse_Failure)(nil),
 	}
-	file_groupcache_goclient_cache_proto_msgTypes[31].OneofWrappers = []any{
+	file_groupcache_goclient_cache_proto_msgTypes[34].OneofWrappers = []any{
 		(*BatchCall_Key)(nil),
 		(*BatchCall_Keys)(nil),
 	}
-	file_groupcache_goclient_cache_proto_msgTypes[34].OneofWrappers = []any{
+	file_groupcache_goclient_cache_proto_msgTypes[37].OneofWrappers = []any{
 		(*BatchAnswer_Get)(nil),
 		(*BatchAnswer_GetMany)(nil),
 		(*BatchAnswer_Failure)(nil),
@@ -3391,8 +3766,8 @@ func file_groupcache_goclient_cache_proto_init() {
 		File: protoimpl.DescBuilder{
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_groupcache_goclient_cache_proto_rawDesc), len(file_groupcache_goclient_cache_proto_rawDesc)),
-			NumEnums:      2,
-			NumMessages:   38,
+			NumEnums:      3,
+			NumMessages:   41,
 			NumExtensions: 0,
 			NumServices:   1,
 		},

@@ -186,3 +186,29 @@ func TestAnAtomicOperationIsNotResentWhenItsResponseIsLost(t *testing.T) {
 	equal(t, errors.Is(err, groupcache.ErrUnavailable), false)
 	call(notes.Get(t.Context(), "n")).returns(t, "2")
 }
+
+func TestAKeyValueWriteWhoseResponseIsLostHasAnUnknownOutcome(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1, "")
+	balancer := startBalancer(c)
+	notes := notesOf(c.connect(groupcache.Config{Address: balancer.address}))
+	balancer.dropResponses()
+	err := notes.Set(t.Context(), "n", "first")
+	is(t, err, groupcache.ErrOutcomeUnknown)
+	is(t, err, groupcache.ErrUnavailable)
+	call(notes.Get(t.Context(), "n")).returns(t, "first")
+	balancer.dropResponses()
+	is(t, notes.Remove(t.Context(), "n"), groupcache.ErrOutcomeUnknown)
+	call(notes.Get(t.Context(), "n")).fails(t, groupcache.ErrNotFound)
+}
+
+func TestAReadThroughSetWhoseResponseIsLostOnlyInvalidates(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 1, "")
+	balancer := startBalancer(c)
+	users := usersOf(c.connect(groupcache.Config{Address: balancer.address}))
+	call(users.Get(t.Context(), "a")).returns(t, "a#1")
+	balancer.dropResponses()
+	ok(t, users.Set(t.Context(), "a", "set"))
+	call(users.Get(t.Context(), "a")).returns(t, "a#2")
+}

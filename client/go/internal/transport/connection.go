@@ -64,6 +64,8 @@ type connection struct {
 	// The node's last report. ready is closed after the first.
 	owners atomic.Pointer[cachepb.Owners]
 	ready  chan struct{}
+	// The first reading comes with the owners, and later ones with the results of writes.
+	clocks nodeClocks
 	// Whether the node has responded in the current interval of the monitor.
 	responded atomic.Bool
 
@@ -194,6 +196,7 @@ func (c *connection) checkHealth() {
 }
 
 func (c *connection) setOwners(owners *cachepb.Owners) {
+	c.clocks.record(owners.Time, time.Now())
 	if c.owners.Swap(owners) == nil {
 		close(c.ready)
 	} else {

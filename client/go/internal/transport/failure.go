@@ -48,6 +48,16 @@ func (f *Failure) MayHaveApplied() bool {
 	return f.Reason == "" || f.Reason == cachepb.ReasonPartial || f.Reason == cachepb.ReasonDeadline
 }
 
+// mayBeOnItsWay reports whether a write that may have been applied has got no reply, so that it may still arrive.
+func (f *Failure) mayBeOnItsWay() bool {
+	switch f.Code {
+	case codes.Unavailable, codes.DeadlineExceeded, codes.Canceled, codes.Internal, codes.Unknown:
+		return f.Reason == ""
+	default:
+		return false
+	}
+}
+
 // unavailable reports whether another node may succeed. All nodes would call the same loader.
 func (f *Failure) unavailable() bool {
 	return f.Code == codes.Unavailable && f.Reason != cachepb.ReasonLoaderFailed && f.Cause == nil

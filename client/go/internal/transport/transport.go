@@ -1,6 +1,7 @@
 // Package transport carries calls to the nodes. It knows nothing of codecs or of the public errors.
 //
 //	Transport    deadlines and retries
+//	write        the attempts of one write
 //	pool         name resolution, reconnects and the routing table
 //	connection   one node: admission, failure detection and unary calls
 //	batcher      the streams of one connection
@@ -20,8 +21,6 @@ import (
 
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc/codes"
-	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/emptypb"
 
 	"groupcache.example/client/go/internal/cachepb"
 	"groupcache.example/client/go/internal/near"
@@ -44,10 +43,11 @@ type Config struct {
 
 // Transport calls the nodes of one cluster. Keys and group names must have been validated.
 type Transport struct {
-	pool     *pool
-	hotKeys  hotKeys
-	throttle retryThrottle
-	retries  atomic.Uint64
+	pool      *pool
+	hotKeys   hotKeys
+	throttle  retryThrottle
+	retries   atomic.Uint64
+	abandoned abandonedWrites
 }
 
 // New starts connecting in the background.
@@ -166,34 +166,6 @@ func (t *Transport) LoadDirectly(ctx context.Context, getter Getter, keys []stri
 		}
 	}
 	return outcomes
-}
-
-// Write calls an idempotent method at the owner of key, or at any node if key is empty.
-func (t *Transport) Write(ctx context.Context, method, key string, request proto.Message) *Failure {
-	return t.write(ctx, method, key, request, &emptypb.Empty{}, (*Failure).unavailable)
-}
-
-// Update performs an atomic operation. It is resent only if it is known to have had no effect.
-func (t *Transport) Update(ctx context.Context, request *cachepb.UpdateRequest) (*cachepb.UpdateResponse, *Failure) {
-	response := new(cachepb.UpdateResponse)
-	retryable := func(f *Failure) bool { return f.unavailable() && !f.MayHaveApplied() }
-	if failure := t.write(ctx, "Update", string(request.Key), request, response, retryable); failure != nil {
-		return nil, failure
-	}
-	return response, nil
-}
-
-func (t *Transport) write(
-	ctx context.Context, method, key string, in, out proto.Message, retryable func(*Failure) bool,
-) *Failure {
-	deadline := deadlineOf(ctx, t.pool.config.WriteTimeout)
-	return t.try(ctx, deadline, routeOf(key), retryable, func(c *connection) *Failure {
-		if failure := c.acquire(ctx, deadline, c.writes); failure != nil {
-			return failure
-		}
-		defer c.release(c.writes)
-		return c.invoke(ctx, deadline, method, in, out)
-	})
 }
 
 // try makes an attempt, and at most one more on another connection.

@@ -4,8 +4,9 @@ use std::sync::Arc;
 
 use groupcache_cluster::failure::{NodeFailure, RemoveError};
 use groupcache_cluster::simulation::random_state;
+use groupcache_cluster::write_deadlines::WriteDeadlines;
 use tokio::sync::oneshot;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{sleep, timeout_at};
 
 use crate::layout::monitor::MIN_INTERVAL;
 use crate::layout::plan::Intent;
@@ -14,7 +15,7 @@ use crate::layout::recovery::{self, Base};
 use crate::layout::round::{self, RoundError};
 use crate::node::Node;
 
-pub(crate) async fn run(node: &Arc<Node>, deadline: Instant) -> Result<(), RemoveError> {
+pub(crate) async fn run(node: &Arc<Node>, deadlines: WriteDeadlines) -> Result<(), RemoveError> {
     let failed = |reason: &str| {
         let node = node.router.view().map(|view| view.me().to_owned()).unwrap_or_default();
         RemoveError::Partial(vec![NodeFailure { node, reason: reason.to_owned() }])
@@ -22,8 +23,8 @@ pub(crate) async fn run(node: &Arc<Node>, deadline: Instant) -> Result<(), Remov
     node.wait_for_cancellations().await;
     // In a task, because a round that is dropped would hold up writes until it times out.
     let (result, done) = oneshot::channel();
-    tokio::spawn(flush_until_done(node.clone(), result));
-    match timeout_at(deadline, done).await {
+    tokio::spawn(flush_until_done(node.clone(), deadlines, result));
+    match timeout_at(deadlines.call, done).await {
         Ok(Ok(Ok(()))) => Ok(()),
         Ok(Ok(Err(RoundError::Aborted))) => Err(node.not_ready_error()),
         Ok(_) => Err(failed("outcome unknown: the group may have been flushed")),
@@ -31,17 +32,22 @@ pub(crate) async fn run(node: &Arc<Node>, deadline: Instant) -> Result<(), Remov
     }
 }
 
-async fn flush_until_done(node: Arc<Node>, result: oneshot::Sender<Result<(), RoundError>>) {
+async fn flush_until_done(
+    node: Arc<Node>,
+    deadlines: WriteDeadlines,
+    result: oneshot::Sender<Result<(), RoundError>>,
+) {
+    // A caller that has given up may have written again, and a late Flush would drop those values.
+    let is_wanted = || !result.is_closed() && !deadlines.has_attempt_expired(node.now());
     let outcome = loop {
         let coordinating = node.coordinating.lock().await;
-        if result.is_closed() || !node.is_worth_waiting() {
+        if !is_wanted() || !node.is_worth_waiting() {
             break Err(RoundError::Aborted);
         }
         let Some(cluster) = poll::refresh(&node).await else { break Err(RoundError::Aborted) };
         let base = recovery::base(&cluster);
         if matches!(base, Base::Layout(_)) && recovery::obstacle(&cluster, base).is_none() {
-            // A caller that has given up may have written again, and a late Flush would drop those values.
-            match round::run(&node, &cluster, Intent::Flush, || !result.is_closed()).await {
+            match round::run(&node, &cluster, Intent::Flush, is_wanted).await {
                 Err(RoundError::Aborted) => {}
                 outcome => break outcome,
             }

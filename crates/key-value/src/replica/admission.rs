@@ -20,7 +20,7 @@ pub(crate) enum Admission<'a> {
     Evaluated(Evaluated),
     /// It waits for earlier commands of its key, for its caller, for a round, for a stream or for memory.
     Queued(QueuePlace<'a>, Arrival),
-    /// This node is not the key's primary under the command's layout (O2).
+    /// This node is not the key's primary under the command's layout (O2), or the attempt has expired (A1).
     Rejected,
 }
 
@@ -52,7 +52,7 @@ pub(crate) fn admit<'a>(replica: &'a Replica, job: &'a Job<'a>) -> Admission<'a>
     // Read under the lock, so that arrival times follow the order of arrival.
     let now = replica.now();
     let readiness = readiness(replica, &mut state, job, hash, now);
-    if matches!(readiness, Attempt::Rejected) {
+    if matches!(readiness, Attempt::Rejected) || job.deadlines.has_attempt_expired(now) {
         return Admission::Rejected;
     }
 

@@ -52,7 +52,10 @@ async fn resolve_in_doubt_writes(node: &Node) {
 }
 
 async fn rewrite(node: &Node, key: Key) {
-    while forward::run(node, &key, &Command::Rewrite, None, Instant::now() + REWRITE_TIMEOUT).await.is_err() {
+    while forward::run(node, &key, &Command::Rewrite, None, (Instant::now() + REWRITE_TIMEOUT).into())
+        .await
+        .is_err()
+    {
         sleep(RETRY_INTERVAL).await;
     }
     node.replica.note_rewritten(&key);

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use groupcache_cluster::operation::Update;
 use groupcache_cluster::simulation::random_state;
+use groupcache_cluster::write_deadlines::WriteDeadlines;
 use groupcache_store::metadata::Item;
 use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
@@ -42,12 +43,18 @@ pub(crate) struct Callers {
 #[derive(Default)]
 struct CallersState {
     last_number: u64,
-    /// By the number of the call. An update has a decider until it is asked.
-    waiting: BTreeMap<u64, Option<Decider>>,
+    /// By the number of the call.
+    waiting: BTreeMap<u64, Caller>,
     /// The last reading of each primary's clock.
     clocks: BTreeMap<Instance, ClockReading>,
     /// The writes of which either the answer or the notice has arrived.
     announced: BTreeSet<u64>,
+}
+
+struct Caller {
+    /// An update has one until it is asked.
+    decider: Option<Decider>,
+    deadlines: WriteDeadlines,
 }
 
 struct ClockReading {
@@ -65,7 +72,8 @@ pub(crate) struct Waiting<'a> {
 impl Waiting<'_> {
     /// Ends the wait. Returns true if this is an update whose caller has made no decision.
     pub(crate) fn cancel_undecided(self) -> bool {
-        self.callers.state.lock().waiting.remove(&self.id.number).flatten().is_some()
+        let caller = self.callers.state.lock().waiting.remove(&self.id.number);
+        caller.is_some_and(|caller| caller.decider.is_some())
     }
 }
 
@@ -91,16 +99,19 @@ impl Callers {
         u64::try_from(at.saturating_duration_since(self.started).as_micros()).unwrap_or(0) + 1
     }
 
-    pub(crate) fn register(&self, decider: Option<&Decider>) -> Waiting<'_> {
+    pub(crate) fn register(&self, decider: Option<&Decider>, deadlines: WriteDeadlines) -> Waiting<'_> {
         let mut state = self.state.lock();
         state.last_number += 1;
         let number = state.last_number;
-        state.waiting.insert(number, decider.cloned());
+        state.waiting.insert(number, Caller { decider: decider.cloned(), deadlines });
         Waiting { callers: self, id: CallId { origin: self.origin, number } }
     }
 
-    pub(crate) fn is_waiting(&self, id: CallId) -> bool {
-        id.origin == self.origin && self.state.lock().waiting.contains_key(&id.number)
+    /// A caller whose attempt has expired counts as gone, because this node may not have noticed that it is (A1).
+    pub(crate) fn is_waiting(&self, id: CallId, now: Instant) -> bool {
+        let state = self.state.lock();
+        let caller = state.waiting.get(&id.number);
+        id.origin == self.origin && caller.is_some_and(|caller| !caller.deadlines.has_attempt_expired(now))
     }
 
     /// The decision of an update's caller; `None` if it has given up.
@@ -109,7 +120,7 @@ impl Callers {
             return None;
         }
         // Taken under the lock, so that either this call or `cancel_undecided` gets it, never both.
-        let decider = self.state.lock().waiting.get_mut(&id.number)?.take()?;
+        let decider = self.state.lock().waiting.get_mut(&id.number)?.decider.take()?;
         let (decision, decided) = oneshot::channel();
         decider.send((present, decision)).await.ok()?;
         decided.await.ok()

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_cluster::operation::{Expiry, Update};
+use groupcache_cluster::write_deadlines::WriteDeadlines;
 use groupcache_store::cache::{ManualCache, Size};
 use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::value::{Entry, Key, Outcome};
@@ -32,6 +33,8 @@ pub(crate) struct Job<'a> {
     pub(crate) id: Option<CallId>,
     /// `None` for a caller on this node.
     pub(crate) forwarder: Option<Forwarder<'a>>,
+    /// The attempt of a forwarded command expires at its origin, not here.
+    pub(crate) deadlines: WriteDeadlines,
 }
 
 /// The node that has forwarded a command.

@@ -5,6 +5,7 @@ use std::pin::pin;
 use futures::future::join_all;
 use groupcache_cluster::failure::{NodeFailure, RemoveError};
 use groupcache_cluster::simulation::{Rule, is_off};
+use groupcache_cluster::write_deadlines::WriteDeadlines;
 use groupcache_ring::hash::xxh64;
 use groupcache_store::value::Key;
 use tokio::sync::futures::Notified;
@@ -35,12 +36,15 @@ pub(crate) enum Failure {
     TimedOut,
     /// The write may have been applied.
     Unknown,
+    /// The client's attempt has expired, and nothing was changed.
+    Expired,
 }
 
 impl Failure {
     pub(crate) fn into_error(self, node: &Node, key: &Key) -> RemoveError {
         let reason = match self {
             Failure::NotReady => return node.not_ready_error(),
+            Failure::Expired => return RemoveError::NotReady,
             Failure::TimedOut => "timed out waiting for the key's replicas; nothing was changed",
             Failure::Unknown => "outcome unknown: the write may have been applied",
         };
@@ -86,8 +90,9 @@ pub(crate) async fn run(
     key: &Key,
     command: &Command,
     extras: Option<&Extras>,
-    deadline: Instant,
+    deadlines: WriteDeadlines,
 ) -> Result<Reply, Failure> {
+    let deadline = deadlines.call;
     let hash = xxh64(key.as_bytes());
     let decider = extras.and_then(|extras| extras.decider.as_ref());
     let hint = extras.and_then(|extras| extras.hint.as_ref());
@@ -100,19 +105,19 @@ pub(crate) async fn run(
         let changed = node.replica.changed();
         let reply = match node.router.route(hash) {
             Route::Local(epoch) => {
-                let waiting = decider.map(|decider| node.callers.register(Some(decider)));
+                let waiting = decider.map(|decider| node.callers.register(Some(decider), deadlines));
                 let id = waiting.as_ref().map(|waiting| waiting.id);
-                primary::execute(node, Job { epoch, key, command, program, id, forwarder: None }, deadline)
-                    .await
-                    .reply
+                let job = Job { epoch, key, command, program, id, forwarder: None, deadlines };
+                primary::execute(node, job).await.reply
             }
-            Route::Remote(hop) => Box::pin(send(node, hop, key, command, decider, hint, deadline)).await,
+            Route::Remote(hop) => Box::pin(send(node, hop, key, command, decider, hint, deadlines)).await,
             Route::None => Reply::NotApplied,
         };
         match reply {
             Reply::Unknown if !command.is_repeatable(program) && !is_off(Rule::AtMostOnce) => {
                 return Err(Failure::Unknown);
             }
+            Reply::NotApplied if deadlines.has_attempt_expired(node.now()) => return Err(Failure::Expired),
             Reply::NotApplied | Reply::Unknown => {}
             reply => return Ok(reply),
         }
@@ -128,13 +133,20 @@ async fn send(
     command: &Command,
     decider: Option<&Decider>,
     hint: Option<&Hint>,
-    deadline: Instant,
+    deadlines: WriteDeadlines,
 ) -> Reply {
-    let waiting = node.callers.register(decider);
+    // A1: one reading serves both, so that any write that is called after the expiry arrives after `sent`. If it
+    // overtakes this one, the primary asks for a confirmation (O4), and does not get it.
+    let now = node.now();
+    if deadlines.has_attempt_expired(now) {
+        return Reply::NotApplied;
+    }
+    let deadline = deadlines.call;
+    let waiting = node.callers.register(decider, deadlines);
     let primary = hop.participant().instance;
     let id = waiting.id;
     let epoch = hop.placement.layout.epoch;
-    let sent = node.callers.clock_of(primary, node.now());
+    let sent = node.callers.clock_of(primary, now);
     let hint = hint.filter(|_| hop.placement.layout.protocol != Protocol::V1);
     let forward = Forward { epoch, id, sent, key: key.clone(), command: command.clone() };
     let request = match hint {

@@ -26,7 +26,8 @@ pub(crate) struct Executed {
 struct NotApplied;
 
 /// The waits are boxed, so that the future of a command that needs none has no room for timers.
-pub(crate) async fn execute(node: &Node, job: Job<'_>, deadline: Instant) -> Executed {
+pub(crate) async fn execute(node: &Node, job: Job<'_>) -> Executed {
+    let deadline = job.deadlines.call;
     let evaluated = match admission::admit(&node.replica, &job) {
         Admission::Evaluated(evaluated) => evaluated,
         Admission::Queued(place, arrival) => {

@@ -187,7 +187,7 @@ async fn a_revalidation_that_starts_during_a_flush_is_not_cached() {
     let ttl = Duration::from_secs(1);
     metadata.set_etag("1").unwrap();
     group
-        .set_with_metadata(key(0), "old".into(), metadata, Some(ttl), None, Instant::now() + ttl)
+        .set_with_metadata(key(0), "old".into(), metadata, Some(ttl), None, (Instant::now() + ttl).into())
         .await
         .unwrap();
     tokio::time::advance(ttl).await;

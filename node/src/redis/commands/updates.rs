@@ -71,7 +71,7 @@ pub(super) async fn after_failed_set(call: &Call, name: &Bytes, error: CallError
             return draft.update(|_| (Update::Remove, ()));
         }
         let (group, key) = call.split_key(name)?;
-        call.calls().remove_outdated(&group, key, deadlines::deadline(None)).await
+        call.calls().remove_outdated(&group, key, None, deadlines::deadline(None)).await
     };
     // Boxed, so that this rare case does not enlarge the future of every SET.
     Failure::Refused(Reply::error(match Box::pin(remove).await {

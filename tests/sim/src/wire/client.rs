@@ -99,10 +99,11 @@ impl Client for Application {
         let group = GROUP.to_owned();
         let mut client = self.connect(deadline).await?;
         if let [key] = &keys[..] {
-            let remove = RemoveRequest { group, key: key.to_bytes(), source_version: None };
+            let remove = RemoveRequest { group, key: key.to_bytes(), source_version: None, attempt: None };
             return with_timeout(client.remove(request(remove, deadline)), deadline).await.map(drop);
         }
-        let remove = RemoveManyRequest { group, keys: keys.iter().map(Key::to_bytes).collect() };
+        let remove =
+            RemoveManyRequest { group, keys: keys.iter().map(Key::to_bytes).collect(), attempt: None };
         with_timeout(client.remove_many(request(remove, deadline)), deadline).await.map(drop)
     }
 
@@ -127,7 +128,9 @@ impl Client for Application {
     async fn flush(&self, deadline: Instant) -> Result<(), Failure> {
         let group = GROUP.to_owned();
         let mut client = self.connect(deadline).await?;
-        with_timeout(client.flush(request(FlushRequest { group }, deadline)), deadline).await.map(drop)
+        with_timeout(client.flush(request(FlushRequest { group, attempt: None }, deadline)), deadline)
+            .await
+            .map(drop)
     }
 }
 

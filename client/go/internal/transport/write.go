@@ -1,0 +1,257 @@
+// Sends a write so that it takes effect at most once, and never after a later one. docs/design/resent-writes.md states
+// the rules, A1 to A4.
+
+package transport
+
+import (
+	"cmp"
+	"context"
+	"time"
+
+	"google.golang.org/grpc/codes"
+	"google.golang.org/protobuf/proto"
+
+	"groupcache.example/client/go/internal/cachepb"
+)
+
+const (
+	// How long the first attempt of a small write is valid. A write without a reply waits this long before it returns.
+	attemptLifetime = time.Second
+	// A large write gets as much time again for each this many bytes.
+	bytesPerLifetime = 1 << 20
+)
+
+// refused ends a write that must not be applied a second time. The caller gets the failure of the earlier attempt.
+var refused = &Failure{Code: codes.Unknown, Message: "an earlier attempt may have been applied"}
+
+type writeKind int
+
+const (
+	// It cannot bring a value back.
+	removal writeKind = iota
+	set
+	update
+)
+
+type writeResponse interface {
+	proto.Message
+	GetAttempt() *cachepb.AttemptResult
+}
+
+// A write is a call in progress.
+type write struct {
+	kind     writeKind
+	method   string
+	request  proto.Message
+	response writeResponse
+	// The request's field for the attempt.
+	attempt **cachepb.Attempt
+	// nil stands for all keys.
+	keys [][]byte
+
+	// How long the next attempt is valid.
+	lifetime time.Duration
+	// The latest expiry of the attempts that ended without a reply.
+	unanswered time.Time
+	// The last failure after which the write may have been applied.
+	doubt *Failure
+	// Whether an attempt without a reply went to a node that does not let it expire.
+	mayNeverExpire bool
+}
+
+// Set stores a value.
+func (t *Transport) Set(ctx context.Context, request *cachepb.SetRequest) *Failure {
+	return t.write(ctx, routeOf(string(request.Key)), &write{
+		kind: set, method: "Set", request: request, response: new(cachepb.SetResponse),
+		attempt: &request.Attempt, keys: [][]byte{request.Key},
+	})
+}
+
+// Remove invalidates a key.
+func (t *Transport) Remove(ctx context.Context, request *cachepb.RemoveRequest) *Failure {
+	return t.write(ctx, routeOf(string(request.Key)), &write{
+		kind: removal, method: "Remove", request: request, response: new(cachepb.RemoveResponse),
+		attempt: &request.Attempt, keys: [][]byte{request.Key},
+	})
+}
+
+// RemoveMany invalidates keys that fit into one request.
+func (t *Transport) RemoveMany(ctx context.Context, request *cachepb.RemoveManyRequest) *Failure {
+	return t.write(ctx, route{}, &write{
+		kind: removal, method: "RemoveMany", request: request, response: new(cachepb.RemoveManyResponse),
+		attempt: &request.Attempt, keys: request.Keys,
+	})
+}
+
+// Flush invalidates all keys of a group.
+func (t *Transport) Flush(ctx context.Context, request *cachepb.FlushRequest) *Failure {
+	return t.write(ctx, route{}, &write{
+		kind: removal, method: "Flush", request: request, response: new(cachepb.FlushResponse),
+		attempt: &request.Attempt,
+	})
+}
+
+// Update performs an atomic operation.
+func (t *Transport) Update(ctx context.Context, request *cachepb.UpdateRequest) (*cachepb.UpdateResponse, *Failure) {
+	response := new(cachepb.UpdateResponse)
+	failure := t.write(ctx, routeOf(string(request.Key)), &write{
+		kind: update, method: "Update", request: request, response: response,
+		attempt: &request.Attempt, keys: [][]byte{request.Key},
+	})
+	if failure != nil {
+		return nil, failure
+	}
+	return response, nil
+}
+
+// RemoveMatching invalidates by tag or prefix. Only read-through groups can, so it needs no expiry. But it must not be
+// overtaken by an abandoned Set.
+func (t *Transport) RemoveMatching(ctx context.Context, request *cachepb.RemoveMatchingRequest) *Failure {
+	deadline := deadlineOf(ctx, t.pool.config.WriteTimeout)
+	if failure := t.awaitAbandoned(ctx, deadline, nil); failure != nil {
+		return failure
+	}
+	return t.try(ctx, deadline, route{}, (*Failure).unavailable, func(c *connection) *Failure {
+		if failure := c.acquire(ctx, deadline, c.writes); failure != nil {
+			return failure
+		}
+		defer c.release(c.writes)
+		return c.invoke(ctx, deadline, "RemoveMatching", request, new(cachepb.RemoveMatchingResponse))
+	})
+}
+
+// write sends a write, and retries it once on another node where that is safe.
+func (t *Transport) write(ctx context.Context, to route, w *write) *Failure {
+	deadline := deadlineOf(ctx, t.pool.config.WriteTimeout)
+	if failure := t.awaitAbandoned(ctx, deadline, w.keys); failure != nil {
+		return failure
+	}
+	w.lifetime = attemptLifetime * time.Duration(1+proto.Size(w.request)/bytesPerLifetime)
+	failure := t.try(ctx, deadline, to, w.mayResend, func(c *connection) *Failure {
+		return w.sendTo(ctx, deadline, c)
+	})
+	// Only a read-through group accepts a second attempt, and a late invalidation does no harm there.
+	if failure == nil && w.kind == removal {
+		return nil
+	}
+	// A3: return only when no attempt can be applied any more.
+	if interruption := t.sleepUntil(ctx, w.unanswered); interruption != nil {
+		t.abandoned.add(w.keys, w.unanswered, time.Now())
+		if failure == nil {
+			return interruption
+		}
+	}
+	if failure != nil && w.doubt != nil {
+		doubt := *w.doubt
+		doubt.Cause = cmp.Or(doubt.Cause, failure.Cause)
+		return &doubt
+	}
+	return failure
+}
+
+// awaitAbandoned waits until no write of these keys that this client has abandoned can be applied any more (A4).
+func (t *Transport) awaitAbandoned(ctx context.Context, deadline time.Time, keys [][]byte) *Failure {
+	expiry := t.abandoned.expiry(keys, time.Now())
+	if failure := t.sleepUntil(ctx, earlier(expiry, deadline)); failure != nil {
+		return failure.asUnsent()
+	}
+	if expiry.After(deadline) {
+		return timedOut().asUnsent()
+	}
+	return nil
+}
+
+// sleepUntil fails if the context ends or the client is closed before this time.
+func (t *Transport) sleepUntil(ctx context.Context, until time.Time) *Failure {
+	if !until.After(time.Now()) {
+		return nil
+	}
+	select {
+	case <-time.After(time.Until(until)):
+		return nil
+	case <-ctx.Done():
+		// The context's deadline may be this very time.
+		if !until.After(time.Now()) {
+			return nil
+		}
+		return interrupted(ctx.Err())
+	case <-t.pool.ctx.Done():
+		return interrupted(ErrClosed)
+	}
+}
+
+// sendTo sends attempts to one node until one does not expire.
+func (w *write) sendTo(ctx context.Context, deadline time.Time, c *connection) *Failure {
+	for {
+		if failure := w.sendAttempt(ctx, deadline, c); failure != nil {
+			return failure
+		}
+		result := w.response.GetAttempt()
+		c.clocks.record(result.GetTime(), time.Now())
+		switch {
+		case result == nil || result.Outcome == cachepb.AttemptOutcome_ATTEMPT_OUTCOME_APPLIED:
+			return nil
+		case result.Outcome == cachepb.AttemptOutcome_ATTEMPT_OUTCOME_EXPIRED:
+			w.keepRemaining(result.RemainingKeys)
+			w.lifetime = min(2*w.lifetime, time.Until(deadline))
+		default:
+			return refused
+		}
+	}
+}
+
+func (w *write) sendAttempt(ctx context.Context, deadline time.Time, c *connection) *Failure {
+	if failure := c.acquire(ctx, deadline, c.writes); failure != nil {
+		return failure
+	}
+	defer c.release(c.writes)
+	expiry := earlier(time.Now().Add(w.lifetime), deadline)
+	expiries := c.clocks.reachedBy(expiry)
+	// A node that has not told its time may be of a release that ignores attempts.
+	expires := len(expiries) > 0
+	if w.doubt != nil && !expires && w.kind != removal {
+		return refused
+	}
+	*w.attempt = &cachepb.Attempt{Expiries: expiries, MayHaveApplied: w.doubt != nil}
+	failure := c.invoke(ctx, deadline, w.method, w.request, w.response)
+	if failure == nil || !failure.MayHaveApplied() {
+		return failure
+	}
+	w.doubt = failure
+	switch {
+	case !failure.mayBeOnItsWay():
+		// The attempt has ended, so it cannot undo a later write.
+	case expires:
+		w.unanswered = later(w.unanswered, expiry)
+	default:
+		w.mayNeverExpire = true
+	}
+	return failure
+}
+
+// mayResend reports whether another node may be tried after this failure.
+func (w *write) mayResend(failure *Failure) bool {
+	switch w.kind {
+	case update:
+		return failure.unavailable() && w.doubt == nil
+	case set:
+		return failure.unavailable() && !w.mayNeverExpire
+	default:
+		return failure.unavailable()
+	}
+}
+
+// keepRemaining leaves out the keys that an expired attempt has removed.
+func (w *write) keepRemaining(indexes []uint32) {
+	request, ok := w.request.(*cachepb.RemoveManyRequest)
+	if !ok || len(indexes) == 0 {
+		return
+	}
+	var remaining [][]byte
+	for _, index := range indexes {
+		if int64(index) < int64(len(request.Keys)) {
+			remaining = append(remaining, request.Keys[index])
+		}
+	}
+	request.Keys = remaining
+}

@@ -1,0 +1,119 @@
+//! The requests whose attempts expire, and what distinguishes them when they are resent.
+
+use bytes::Bytes;
+use groupcache_proto::cache::{
+    Attempt, AttemptResult, FlushRequest, RemoveManyRequest, RemoveRequest, SetRequest, UpdateRequest,
+    UpdateResponse,
+};
+use prost::Message;
+use tonic::{Request, Response, Status};
+
+use crate::client::Service;
+
+#[derive(Clone, Debug)]
+pub(super) enum WriteRequest {
+    Set(SetRequest),
+    Remove(RemoveRequest),
+    RemoveMany(RemoveManyRequest),
+    Flush(FlushRequest),
+    Update(UpdateRequest),
+}
+
+/// The keys that a write changes.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Keys<'a> {
+    These(&'a [Bytes]),
+    All,
+}
+
+/// The response to any write.
+#[derive(Debug, Default)]
+pub(super) struct WriteResponse {
+    /// `None` from a node that ignores attempts.
+    pub(super) attempt: Option<AttemptResult>,
+    /// Only for an update.
+    pub(super) update: Option<UpdateResponse>,
+}
+
+impl WriteRequest {
+    pub(super) fn keys(&self) -> Keys<'_> {
+        match self {
+            WriteRequest::Set(SetRequest { key, .. })
+            | WriteRequest::Remove(RemoveRequest { key, .. })
+            | WriteRequest::Update(UpdateRequest { key, .. }) => Keys::These(std::slice::from_ref(key)),
+            WriteRequest::RemoveMany(request) => Keys::These(&request.keys),
+            WriteRequest::Flush(_) => Keys::All,
+        }
+    }
+
+    /// True if the write cannot bring a value back.
+    pub(super) fn is_removal(&self) -> bool {
+        matches!(self, WriteRequest::Remove(_) | WriteRequest::RemoveMany(_) | WriteRequest::Flush(_))
+    }
+
+    pub(super) fn bytes(&self) -> usize {
+        match self {
+            WriteRequest::Set(request) => request.encoded_len(),
+            WriteRequest::Remove(request) => request.encoded_len(),
+            WriteRequest::RemoveMany(request) => request.encoded_len(),
+            WriteRequest::Flush(request) => request.encoded_len(),
+            WriteRequest::Update(request) => request.encoded_len(),
+        }
+    }
+
+    /// Leaves out the keys that an expired attempt has removed.
+    pub(super) fn keep_remaining(&mut self, result: &AttemptResult) {
+        if let WriteRequest::RemoveMany(request) = self
+            && !result.remaining_keys.is_empty()
+        {
+            let remaining =
+                result.remaining_keys.iter().filter_map(|index| request.keys.get(*index as usize));
+            request.keys = remaining.cloned().collect();
+        }
+    }
+
+    pub(super) fn with_attempt(&self, attempt: Attempt) -> Self {
+        let mut request = self.clone();
+        let field = match &mut request {
+            WriteRequest::Set(request) => &mut request.attempt,
+            WriteRequest::Remove(request) => &mut request.attempt,
+            WriteRequest::RemoveMany(request) => &mut request.attempt,
+            WriteRequest::Flush(request) => &mut request.attempt,
+            WriteRequest::Update(request) => &mut request.attempt,
+        };
+        *field = Some(attempt);
+        request
+    }
+}
+
+/// Calls the method that a request is for.
+pub(super) async fn call(
+    mut service: Service,
+    request: Request<WriteRequest>,
+) -> Result<Response<WriteResponse>, Status> {
+    let (metadata, extensions, message) = request.into_parts();
+    let mut update = None;
+    let attempt = match message {
+        WriteRequest::Set(message) => {
+            service.set(Request::from_parts(metadata, extensions, message)).await?.into_inner().attempt
+        }
+        WriteRequest::Remove(message) => {
+            service.remove(Request::from_parts(metadata, extensions, message)).await?.into_inner().attempt
+        }
+        WriteRequest::RemoveMany(message) => {
+            service
+                .remove_many(Request::from_parts(metadata, extensions, message))
+                .await?
+                .into_inner()
+                .attempt
+        }
+        WriteRequest::Flush(message) => {
+            service.flush(Request::from_parts(metadata, extensions, message)).await?.into_inner().attempt
+        }
+        WriteRequest::Update(message) => {
+            let response = service.update(Request::from_parts(metadata, extensions, message)).await?;
+            update.insert(response.into_inner()).attempt.take()
+        }
+    };
+    Ok(Response::new(WriteResponse { attempt, update }))
+}

@@ -1,0 +1,203 @@
+//! Sends a write so that it takes effect at most once, and never after a later one.
+//!
+//! `docs/design/resent-writes.md` states the rules, A1 to A4.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use groupcache_proto::cache::{Attempt, AttemptOutcome};
+use parking_lot::Mutex;
+use tokio::time::{Instant, sleep_until};
+use tonic::Code;
+
+use crate::client::write_request::{self, Keys, WriteRequest, WriteResponse};
+use crate::client::{Client, Inner};
+use crate::error::{Effect, Failure, GetError, RemoveError};
+use crate::nodes::{Connection, Route};
+
+/// How long the first attempt of a small write is valid. A write without a reply waits this long before it returns.
+const ATTEMPT_LIFETIME: Duration = Duration::from_secs(1);
+
+/// A large write gets as much time again for each this many bytes.
+const BYTES_PER_LIFETIME: usize = 1 << 20;
+
+/// Why a write has failed.
+#[derive(Debug)]
+pub(super) enum WriteError {
+    /// No attempt was applied.
+    NotApplied(Failure),
+    /// The attempt that ended this way may have been applied.
+    OutcomeUnknown(Failure),
+}
+
+impl From<WriteError> for RemoveError {
+    fn from(error: WriteError) -> Self {
+        match error {
+            WriteError::NotApplied(failure) => failure.into(),
+            WriteError::OutcomeUnknown(failure) => match failure.into() {
+                RemoveError::Call(GetError::Unavailable(why)) => RemoveError::Call(GetError::Unavailable(
+                    format!("outcome unknown: the write may have been applied: {why}"),
+                )),
+                error => error,
+            },
+        }
+    }
+}
+
+/// A write in progress. If it is dropped, later writes of its keys wait for its attempts instead (A4).
+struct Write<'a> {
+    client: &'a Inner,
+    state: Mutex<WriteState>,
+}
+
+struct WriteState {
+    request: WriteRequest,
+    /// How long the next attempt is valid.
+    lifetime: Duration,
+    /// The expiry of the attempt that is waiting for its reply.
+    in_flight: Option<Instant>,
+    /// The latest expiry of the attempts that ended without a reply.
+    unanswered: Option<Instant>,
+    /// The last failure after which the write may have been applied.
+    doubt: Option<Failure>,
+    /// True if an attempt without a reply went to a node that does not let it expire.
+    may_never_expire: bool,
+}
+
+/// Sends a write, and retries it once on another node where that is safe.
+pub(super) async fn write(client: &Client, request: WriteRequest) -> Result<WriteResponse, WriteError> {
+    let deadline = Instant::now() + client.inner.change_deadline;
+    wait_for_abandoned(&client.inner, request.keys(), deadline).await.map_err(WriteError::NotApplied)?;
+    let owned_key = if let WriteRequest::Update(update) = &request { Some(update.key.clone()) } else { None };
+    let route = owned_key.as_deref().map(Route::OwnerUnlessHot);
+
+    let write = Write::new(&client.inner, request);
+    let time_limit = deadline.saturating_duration_since(Instant::now());
+    let attempt = |node, deadline| write.send_to(node, deadline);
+    let result = client.try_nodes(time_limit, route, |failure| write.may_resend(failure), attempt).await;
+    write.finish(result).await
+}
+
+/// A4: waits until no write of these keys that this client has abandoned can be applied any more.
+pub(super) async fn wait_for_abandoned(
+    client: &Inner,
+    keys: Keys<'_>,
+    deadline: Instant,
+) -> Result<(), Failure> {
+    let Some(expiry) = client.abandoned.expiry(keys, Instant::now()) else { return Ok(()) };
+    sleep_until(expiry.min(deadline)).await;
+    if expiry < deadline { Ok(()) } else { Err(Failure::Deadline) }
+}
+
+impl<'a> Write<'a> {
+    fn new(client: &'a Inner, request: WriteRequest) -> Self {
+        let lifetimes = u32::try_from(1 + request.bytes() / BYTES_PER_LIFETIME).unwrap_or(u32::MAX);
+        let state = WriteState {
+            request,
+            lifetime: ATTEMPT_LIFETIME * lifetimes,
+            in_flight: None,
+            unanswered: None,
+            doubt: None,
+            may_never_expire: false,
+        };
+        Write { client, state: Mutex::new(state) }
+    }
+
+    /// Sends attempts to one node until one does not expire.
+    async fn send_to(&self, node: Arc<Connection>, deadline: Instant) -> Result<WriteResponse, Failure> {
+        let clocks = &node.batcher.clocks;
+        loop {
+            let expiry = deadline.min(Instant::now() + self.state.lock().lifetime);
+            let expiries = clocks.reached_by(expiry);
+            // A node that has not told its time may be of a release that ignores attempts.
+            let expires = !expiries.is_empty();
+            let request = {
+                let mut state = self.state.lock();
+                let may_have_applied = state.doubt.is_some();
+                if may_have_applied && !expires && !state.request.is_removal() {
+                    return Err(refused());
+                }
+                state.in_flight = Some(expiry);
+                state.request.with_attempt(Attempt { expiries, may_have_applied })
+            };
+            let reply = self.client.send(node.channel.clone(), deadline, request, write_request::call).await;
+
+            let mut state = self.state.lock();
+            state.in_flight = None;
+            let response = reply.inspect_err(|failure| state.note_failure(failure, expiry, expires))?;
+            let Some(result) = &response.attempt else { return Ok(response) };
+            if let Some(time) = result.time {
+                clocks.record(time, Instant::now());
+            }
+            match result.outcome() {
+                AttemptOutcome::Applied => return Ok(response),
+                AttemptOutcome::Expired => {
+                    state.request.keep_remaining(result);
+                    state.lifetime = state.lifetime.saturating_mul(2).min(self.client.change_deadline);
+                }
+                AttemptOutcome::Unknown | AttemptOutcome::Unspecified => {
+                    state.doubt.get_or_insert_with(refused);
+                    return Err(refused());
+                }
+            }
+        }
+    }
+
+    /// Whether another node may be tried after this failure.
+    fn may_resend(&self, failure: &Failure) -> bool {
+        let state = self.state.lock();
+        if let WriteRequest::Update(_) = state.request {
+            let is_older_node =
+                matches!(failure, Failure::Status(status) if status.code() == Code::Unimplemented);
+            return state.doubt.is_none() && (failure.is_unavailable() || is_older_node);
+        }
+        failure.is_unavailable() && (state.request.is_removal() || !state.may_never_expire)
+    }
+
+    /// A3: returns only when no attempt can be applied any more.
+    async fn finish(&self, result: Result<WriteResponse, Failure>) -> Result<WriteResponse, WriteError> {
+        let unanswered = {
+            let mut state = self.state.lock();
+            // Only a read-through group accepts a second attempt, and a late invalidation does no harm there.
+            if result.is_ok() && state.request.is_removal() {
+                state.unanswered = None;
+            }
+            state.unanswered
+        };
+        if let Some(expiry) = unanswered {
+            sleep_until(expiry).await;
+        }
+        result.map_err(|failure| match self.state.lock().doubt.take() {
+            Some(doubt) => WriteError::OutcomeUnknown(doubt),
+            None => WriteError::NotApplied(failure),
+        })
+    }
+}
+
+impl WriteState {
+    fn note_failure(&mut self, failure: &Failure, expiry: Instant, expires: bool) {
+        match failure.effect() {
+            Effect::None => return,
+            Effect::Unknown => {}
+            Effect::MayFollow if expires => self.unanswered = self.unanswered.max(Some(expiry)),
+            Effect::MayFollow => self.may_never_expire = true,
+        }
+        self.doubt = Some(failure.clone());
+    }
+}
+
+impl Drop for Write<'_> {
+    fn drop(&mut self) {
+        let state = self.state.get_mut();
+        let Some(expiry) = state.in_flight.max(state.unanswered) else { return };
+        let now = Instant::now();
+        if expiry > now {
+            self.client.abandoned.add(state.request.keys(), expiry, now);
+        }
+    }
+}
+
+/// Ends a write that must not be applied a second time. The caller gets the failure of the earlier attempt.
+fn refused() -> Failure {
+    Failure::Status(tonic::Status::unknown("an earlier attempt may have been applied"))
+}

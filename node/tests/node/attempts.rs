@@ -1,0 +1,121 @@
+//! The attempts of gRPC writes, as a client in another language would send them.
+
+use groupcache_proto::cache::cache_service_client::CacheServiceClient;
+use groupcache_proto::cache::get_response::Outcome;
+use groupcache_proto::cache::update_request::Action;
+use groupcache_proto::cache::{
+    Attempt, AttemptOutcome, FlushRequest, GetRequest, NodeTime, RemoveManyRequest, RemoveRequest,
+    SetRequest, UpdateRequest,
+};
+use tonic::Code;
+use tonic::transport::Channel;
+
+use crate::redis_commands::start_owned;
+use crate::support::{Cluster, Source, client, get, remove, set, text, users, value};
+
+const GROUP: &str = "sessions";
+
+type Service = CacheServiceClient<Channel>;
+
+/// Learns the node's time from an attempt that names none.
+async fn time_of(service: &mut Service, group: &str) -> NodeTime {
+    let request = SetRequest { group: group.into(), attempt: Some(Attempt::default()), ..set("unused", "v") };
+    let result = service.set(request).await.unwrap().into_inner().attempt.unwrap();
+    assert_eq!(result.outcome(), AttemptOutcome::Expired);
+    result.time.unwrap()
+}
+
+fn expiring_at(time: NodeTime) -> Attempt {
+    Attempt { expiries: vec![time], may_have_applied: false }
+}
+
+fn valid_after(time: NodeTime) -> Attempt {
+    expiring_at(NodeTime { milliseconds: time.milliseconds + 600_000, ..time })
+}
+
+/// Sends every kind of write of a key with this attempt.
+async fn write_in_every_way(service: &mut Service, key: &str, attempt: Attempt) -> Vec<AttemptOutcome> {
+    let attempt = Some(attempt);
+    let group = GROUP.to_owned();
+    let set = SetRequest { group: group.clone(), attempt: attempt.clone(), ..set(key, "late") };
+    let update = UpdateRequest {
+        group: group.clone(),
+        key: set.key.clone(),
+        action: Some(Action::Set("late".into())),
+        attempt: attempt.clone(),
+        ..UpdateRequest::default()
+    };
+    let remove = RemoveRequest { group: group.clone(), attempt: attempt.clone(), ..remove(key) };
+    let keys = vec![set.key.clone(), "other".into()];
+    let remove_many = RemoveManyRequest { group: group.clone(), keys, attempt: attempt.clone() };
+    let results = [
+        service.set(set).await.unwrap().into_inner().attempt,
+        service.update(update).await.unwrap().into_inner().attempt,
+        service.remove(remove).await.unwrap().into_inner().attempt,
+        service.remove_many(remove_many).await.unwrap().into_inner().attempt,
+        service.flush(FlushRequest { group, attempt }).await.unwrap().into_inner().attempt,
+    ];
+    results.into_iter().map(|result| result.unwrap().outcome()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_key_value_group_applies_only_a_first_attempt_that_has_not_expired() {
+    let cluster = start_owned(3, 2).await;
+    let mut service = client(&cluster.nodes[0]).await;
+    let time = time_of(&mut service, GROUP).await;
+    let other_time = time_of(&mut client(&cluster.nodes[1]).await, GROUP).await;
+    for primary in 0..2 {
+        let key = cluster.key_of(primary, "k");
+        let read = GetRequest { group: GROUP.into(), ..get(key.clone()) };
+        let plain = SetRequest { group: GROUP.into(), ..set(&key, "new") };
+        assert_eq!(service.set(plain).await.unwrap().into_inner().attempt, None);
+
+        for (attempt, expected) in [
+            (expiring_at(time), AttemptOutcome::Expired),
+            (valid_after(other_time), AttemptOutcome::Expired),
+            (Attempt { may_have_applied: true, ..valid_after(time) }, AttemptOutcome::Unknown),
+        ] {
+            assert_eq!(write_in_every_way(&mut service, &key, attempt).await, [expected; 5]);
+            assert_eq!(text(&service.get(read.clone()).await.unwrap().into_inner()), "new");
+        }
+
+        assert_eq!(
+            write_in_every_way(&mut service, &key, valid_after(time)).await,
+            [AttemptOutcome::Applied; 5]
+        );
+        assert!(matches!(service.get(read).await.unwrap().into_inner().outcome, Some(Outcome::NotFound(_))));
+    }
+    let stats = cluster.nodes[0].groups().get(GROUP).unwrap().stats();
+    assert_eq!([stats.sets_failed, stats.removes_partial], [0, 0], "a refused attempt is no failure");
+}
+
+#[tokio::test]
+async fn a_read_through_group_stores_no_late_value_and_accepts_any_invalidation() {
+    let source = Source::start().await;
+    let cluster = Cluster::start(2, users(source.address)).await;
+    let node = &cluster.nodes[0];
+    let mut service = client(node).await;
+    let time = time_of(&mut service, "users").await;
+    let second = Attempt { may_have_applied: true, ..valid_after(time) };
+
+    for (attempt, expected, read) in [
+        (valid_after(time), AttemptOutcome::Applied, "set"),
+        (expiring_at(time), AttemptOutcome::Expired, "before"),
+        (second.clone(), AttemptOutcome::Applied, "k"),
+    ] {
+        service.set(set("k", "before")).await.unwrap();
+        let response = service.set(SetRequest { attempt: Some(attempt), ..set("k", "set") }).await.unwrap();
+        assert_eq!(response.into_inner().attempt.unwrap().outcome(), expected);
+        assert_eq!(value(node, "k").await, read);
+    }
+
+    for attempt in [expiring_at(time), second.clone()] {
+        service.set(set("k", "before")).await.unwrap();
+        let response = service.remove(RemoveRequest { attempt: Some(attempt), ..remove("k") }).await.unwrap();
+        assert_eq!(response.into_inner().attempt.unwrap().outcome(), AttemptOutcome::Applied);
+        assert_eq!(value(node, "k").await, "k");
+    }
+
+    let too_large = SetRequest { attempt: Some(second), ..set("k", vec![0; (1 << 20) + 1]) };
+    assert_eq!(service.set(too_large).await.unwrap_err().code(), Code::InvalidArgument);
+}
