@@ -102,6 +102,16 @@ impl Driver {
                     .set_tagged(group, key.clone(), value.clone(), "", tags(key), SetOptions::default())
                     .await?;
             }
+            ("read", [key]) => return Ok(vec![word(client.get(group, key.clone()).await?)]),
+            ("put", [key, value, ttl]) => {
+                let ttl = Duration::from_millis(ttl.parse()?);
+                let options =
+                    SetOptions { ttl: if ttl.is_zero() { None } else { Some(ttl) }, source_version: None };
+                client.set(group, key.clone(), value.clone(), options).await?;
+            }
+            ("add", [key, amount]) => {
+                return Ok(vec![client.add(group, key.clone(), amount.parse()?, None).await?.to_string()]);
+            }
             ("remove", [key]) => client.remove(group, key.clone()).await?,
             ("remove-tag", [tag]) => client.remove_tags(group, [tag.clone()]).await?,
             ("remove-prefix", [prefix]) => client.remove_prefix(group, prefix.clone()).await?,

@@ -14,7 +14,7 @@ use anyhow::{Context, Result, anyhow, ensure};
 use crate::child_process::ChildProcess;
 use crate::settings;
 
-/// The group that drivers use.
+/// The group that drivers use by default.
 pub const GROUP: &str = "app";
 
 /// Longer than the timeouts of a driver's calls.
@@ -74,11 +74,26 @@ impl Driver {
         near_bytes: u64,
         loads: Sender<Load>,
     ) -> Result<Self> {
+        Self::start_for(GROUP, scenario, language, addresses, near_bytes, loads)
+    }
+
+    /// Like [`Driver::start`], for any group.
+    ///
+    /// # Errors
+    /// When it does not connect.
+    pub fn start_for(
+        group: &str,
+        scenario: &str,
+        language: Language,
+        addresses: &str,
+        near_bytes: u64,
+        loads: Sender<Load>,
+    ) -> Result<Self> {
         let mut command = Command::new(settings::path(match language {
             Language::Rust => "RUST_DRIVER",
             Language::Go => "GO_DRIVER",
         })?);
-        command.args([addresses, GROUP, &near_bytes.to_string()]);
+        command.args([addresses, group, &near_bytes.to_string()]);
         let (stdin, input) = pipe()?;
         let (output, stdout) = pipe()?;
         let process = ChildProcess::start_piped(&format!("{scenario}-{language:?}"), command, stdin, stdout)?;

@@ -11,6 +11,7 @@ pub mod caller;
 pub mod cgroup;
 pub mod checker;
 pub mod child_process;
+pub mod client_histories;
 pub mod cluster_network;
 pub mod collector;
 pub mod counting;

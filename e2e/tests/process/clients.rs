@@ -1,6 +1,8 @@
 //! The Rust and Go clients run one getter per cluster, whatever happens to the caller that runs it.
 
 mod frozen;
+mod late_writes;
+mod rolling_restart;
 mod stale_reads;
 
 use std::sync::mpsc::{self, Receiver};

@@ -45,6 +45,9 @@ struct Arguments {
     /// Read through the real Rust client, with leased near caches and getters
     #[arg(long, requires = "wire")]
     near: bool,
+    /// Write through the real Rust client, over routes that stall and deliver late
+    #[arg(long, requires = "wire", conflicts_with = "near")]
+    writes: bool,
     /// Remove by tag and by key prefix
     #[arg(long, conflicts_with_all = ["wire", "replicated", "owned", "linearizable"])]
     tags: bool,
@@ -82,6 +85,8 @@ fn main() -> ExitCode {
     let run: RunSeed = match (arguments.wire, arguments.replicated) {
         #[cfg(feature = "wire")]
         (true, _) if arguments.near => groupcache_sim::wire::run_near,
+        #[cfg(feature = "wire")]
+        (true, _) if arguments.writes => groupcache_sim::wire::writes::run,
         #[cfg(feature = "wire")]
         (true, _) => groupcache_sim::wire::run,
         #[cfg(not(feature = "wire"))]
@@ -193,6 +198,7 @@ fn print_violations(outcome: &Outcome, arguments: &Arguments) {
     }
     let network = match (arguments.wire, arguments.replicated) {
         (true, _) if arguments.near => " --wire --near",
+        (true, _) if arguments.writes => " --wire --writes",
         (true, _) => " --wire",
         (false, true) => " --replicated",
         (false, false) if arguments.owned => " --owned",
@@ -225,8 +231,8 @@ fn run_mutations(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
             mutations::find_violation(run, arguments.seed, max_seeds)
         });
     }
-    if arguments.wire {
-        eprintln!("--wire has mutations only with --near");
+    if arguments.wire && !arguments.writes {
+        eprintln!("--wire has mutations only with --near or --writes");
         return false;
     }
     let rules = if arguments.evicting {
@@ -241,6 +247,8 @@ fn run_mutations(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
         LINEARIZABLE_RULES
     } else if arguments.tags {
         TAG_RULES
+    } else if arguments.writes {
+        mutations::WRITE_RULES
     } else {
         RULES
     };

@@ -47,6 +47,12 @@ pub const NEAR_MUTATIONS: &[(NearMutation, &str)] = &[
     (NearMutation::Node(Rule::NestedLease), "a client's lease outlasts that of its node"),
 ];
 
+/// The mutations for the writes of clients.
+pub const WRITE_RULES: &[(Rule, &str)] = &[
+    (Rule::ExpireAttempts, "an attempt of a write is applied however late it arrives"),
+    (Rule::ApplyOnce, "a write whose reply was lost is applied again"),
+];
+
 /// The mutations for replicated key-value groups.
 pub const REPLICATED_RULES: &[(Rule, &str)] = &[(Rule::OneTurn, "every caller gets the fill lock")];
 

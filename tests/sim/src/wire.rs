@@ -29,6 +29,7 @@ pub mod links;
 pub mod near;
 pub mod ports;
 pub mod process;
+pub mod writes;
 
 /// Slots for nodes that join later.
 const SPARE_SLOTS: usize = 1;

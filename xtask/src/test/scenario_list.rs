@@ -53,6 +53,10 @@ const PROCESS: &[Entry] = &[
     with_all("browser", Behavior, "a node's status page works in Chromium, at phone width, and with markup in keys"),
     always("clients", Guarantee, "P4: 1,000 callers in Rust or Go run one getter, even if it fails or is killed"),
     always("clients::frozen", Guarantee, "P13: a frozen client delays only its own keys, once"),
+    always("clients::late_writes", Guarantee, "P3, P9: no late or resent write of a client undoes a later one")
+        .waits(),
+    with_all("clients::late_writes::long", Guarantee, "P3, P9: the same for ten minutes, with failing nodes"),
+    with_all("clients::rolling_restart", Guarantee, "P3, P9, and no write of a client fails in a rolling restart"),
     always("clients::stale_reads", Guarantee, "P13: no stale read from a near cache under faults").waits(),
     with_all("clients::stale_reads::long", Guarantee, "P13: the same for ten minutes, with scaling"),
     with_all(

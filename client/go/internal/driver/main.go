@@ -96,11 +96,22 @@ func (d *driver) dispatch(id, verb string, arguments []string) {
 func (d *driver) call(ctx context.Context, verb string, arguments []string) ([]string, error) {
 	switch verb {
 	case "get":
-		value, err := d.group.GetOrLoad(ctx, arguments[0], d.loadOne)
-		if errors.Is(err, groupcache.ErrNotFound) {
-			return []string{"missing"}, nil
+		return resultOf(d.group.GetOrLoad(ctx, arguments[0], d.loadOne))
+	case "read":
+		return resultOf(d.group.Get(ctx, arguments[0]))
+	case "put":
+		ttl, err := time.ParseDuration(arguments[2] + "ms")
+		if err != nil {
+			return nil, err
 		}
-		return []string{"=" + value}, err
+		return nil, d.group.Set(ctx, arguments[0], arguments[1], groupcache.WithTTL(ttl))
+	case "add":
+		amount, err := strconv.ParseInt(arguments[1], 10, 64)
+		if err != nil {
+			return nil, err
+		}
+		sum, err := d.group.Add(ctx, arguments[0], amount)
+		return []string{fmt.Sprint(sum)}, err
 	case "get-many":
 		return d.getMany(ctx, arguments), nil
 	case "set":
@@ -117,6 +128,13 @@ func (d *driver) call(ctx context.Context, verb string, arguments []string) ([]s
 		return []string{fmt.Sprint(d.group.Stats().NearHits)}, nil
 	}
 	return nil, fmt.Errorf("unknown command %q", verb)
+}
+
+func resultOf(value string, err error) ([]string, error) {
+	if errors.Is(err, groupcache.ErrNotFound) {
+		return []string{"missing"}, nil
+	}
+	return []string{"=" + value}, err
 }
 
 func (d *driver) getMany(ctx context.Context, keys []string) []string {

@@ -8,7 +8,7 @@ use groupcache_group::clock::Clock;
 use groupcache_group::group::{NearCache, Policies};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::{Leases, heartbeats};
-use groupcache_group::loader::Loader;
+use groupcache_group::loader::{Loader, NoLoader};
 use groupcache_group::peer::Peers;
 use groupcache_member::cluster;
 use groupcache_member::cluster::control::Control;
@@ -171,7 +171,11 @@ fn install(groups: &Arc<Groups>, peers: &Arc<TonicPeers>, shared: &Arc<Shared>, 
             let loader = Arc::clone(loader.get_or_init(make));
             Some((group, loader))
         });
-        groups.configure(configured.collect());
+        if shared.plan.is_key_value {
+            groups.configure(vec![(shared.plan.settings(), Arc::new(NoLoader))]);
+        } else {
+            groups.configure(configured.collect());
+        }
         peers.members(view.snapshot().members());
         groups.adopt(view);
     })

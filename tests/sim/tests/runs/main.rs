@@ -4,6 +4,7 @@ mod exemption;
 mod healing;
 mod near;
 mod wire;
+mod writes;
 
 use groupcache_group::simulation::Rule;
 use groupcache_sim::world::{Options, Outcome};
