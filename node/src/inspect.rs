@@ -2,6 +2,7 @@
 //!
 //! `service` serves it on the data port, and `page` on the admin port. Both decide which groups a caller may see.
 
+use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,11 +10,13 @@ use groupcache_group::explanation::HotKey;
 use groupcache_group::group::Group;
 use groupcache_group::value::Key;
 use groupcache_member::cluster::control::Control;
+use groupcache_member::config::Config;
 use groupcache_member::program::Program;
 use groupcache_process::process_metrics::resident_bytes;
 use groupcache_process::readiness::Readiness;
 use groupcache_proto::cluster::{FeedState, LoaderReach, LoaderState};
 use groupcache_proto::inspect as wire;
+use groupcache_ring::Member;
 use tokio::time::Instant;
 
 use crate::calls::Calls;
@@ -33,6 +36,9 @@ pub(crate) struct Inspector {
     program: Arc<NodeProgram>,
     readiness: Readiness,
     memory_limit: u64,
+    /// The zone and the machine from the flags; empty if they are not set.
+    zone: String,
+    machine: String,
     started: Instant,
 }
 
@@ -42,18 +48,46 @@ impl Inspector {
         control: Arc<dyn Control>,
         program: &Arc<NodeProgram>,
         readiness: &Readiness,
-        memory_limit: u64,
+        config: &Config,
     ) -> Self {
-        let calls = calls.clone();
-        let program = Arc::clone(program);
-        let readiness = readiness.clone();
-        Inspector { calls, control, program, readiness, memory_limit, started: Instant::now() }
+        Inspector {
+            calls: calls.clone(),
+            control,
+            program: Arc::clone(program),
+            readiness: readiness.clone(),
+            memory_limit: config.memory.limit,
+            zone: config.zone.clone(),
+            machine: config.machine.clone(),
+            started: Instant::now(),
+        }
+    }
+
+    /// A static membership has no zones, so the flag is the only source there.
+    fn zone(&self, me: Option<&Member>) -> String {
+        match me {
+            Some(me) if !me.zone.is_empty() => me.zone.clone(),
+            _ => self.zone.clone(),
+        }
+    }
+
+    /// A loopback address names no machine, so that a cluster for development gets no warning about it.
+    fn machine(&self, me: Option<&Member>) -> String {
+        if !self.machine.is_empty() {
+            return self.machine.clone();
+        }
+        let Some((host, _)) = me.and_then(|me| me.address.rsplit_once(':')) else { return String::new() };
+        let address = host.trim_matches(['[', ']']).parse::<IpAddr>();
+        if host == "localhost" || address.is_ok_and(|address| address.is_loopback()) {
+            return String::new();
+        }
+        host.to_owned()
     }
 
     fn node_status(&self, groups: &[Arc<Group>]) -> wire::StatusResponse {
         let view = self.calls.groups().view();
         let loaders = self.program.loader_states();
         let members = view.iter().flat_map(|view| view.snapshot().members());
+        let me = view.as_ref().and_then(|view| view.snapshot().member(view.me()));
         let sees_all_groups = groups.len() == self.calls.groups().all().len();
         let missing = self.readiness.missing().into_iter().map(|missing| {
             // The reason of this condition names a group.
@@ -78,6 +112,9 @@ impl Inspector {
             memory_bytes: resident_bytes().unwrap_or_default(),
             memory_limit_bytes: self.memory_limit,
             groups: groups.iter().map(|group| self.group_status(group, &loaders)).collect(),
+            voters: view.as_ref().map(|view| view.snapshot().voters().to_vec()).unwrap_or_default(),
+            zone: self.zone(me),
+            machine: self.machine(me),
         }
     }
 

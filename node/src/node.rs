@@ -92,7 +92,7 @@ impl Node {
         let calls = Calls::new(Arc::clone(&parts.groups), program.incoming.clone(), program.access.clone());
         let control = Arc::clone(&parts.control) as Arc<dyn Control>;
         let (mut endpoints, health) = endpoints::data(&calls, Arc::clone(&control), &program.go)?;
-        let inspector = Inspector::new(&calls, control, &program, &readiness, config.member.memory.limit);
+        let inspector = Inspector::new(&calls, control, &program, &readiness, &config.member);
         endpoints.router = endpoints.router.merge(inspect::service::routes(inspector.clone()));
         let certificate = program.data_certificate.as_ref();
         let acceptor = encrypted::acceptor(data, certificate);

@@ -169,6 +169,7 @@ mod tests {
             pod_uid: "has an address".into(),
             address: "10.0.0.1:8081".into(),
             zone: String::new(),
+            machine: String::new(),
             serving: false,
             terminating: true,
         };

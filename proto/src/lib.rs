@@ -9,6 +9,7 @@
 //! * [`convert`]: converts memberships between the wire format and the types of the ring.
 //! * [`apply_headers`]: the headers in which release 0.3 reports handoffs and key-value groups.
 //! * [`replicas`]: the findings in a node's report on its key-value groups.
+//! * [`quorum`]: finds a zone or machine with a majority of the voters.
 //! * [`reason`]: why a node failed a call.
 //! * [`packed`]: packs many small answers into one message.
 //!
@@ -18,6 +19,7 @@ pub mod apply_headers;
 pub mod convert;
 pub mod inspection;
 pub mod packed;
+pub mod quorum;
 pub mod reason;
 pub mod replicas;
 

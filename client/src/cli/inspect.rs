@@ -21,6 +21,7 @@ mod stats;
 mod status;
 mod terminal;
 mod top;
+mod voters;
 
 pub(crate) async fn run(shared: &SharedArgs, command: &InspectCommand) -> anyhow::Result<Outcome> {
     let fanout = Fanout::new(shared).await?;

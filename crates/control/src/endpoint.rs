@@ -11,6 +11,8 @@ pub struct Endpoint {
     pub address: String,
     /// The zone in which it runs; empty if unknown.
     pub zone: String,
+    /// The machine that it runs on; empty if unknown.
+    pub machine: String,
     /// Whether its readiness probe succeeds. The endpoint's `ready` field cannot be used: it is always true on a
     /// Service that publishes not-ready addresses.
     pub serving: bool,

@@ -69,6 +69,8 @@ pub struct WantedLedger {
     pub cluster_uid: String,
     /// The members.
     pub members: Vec<Member>,
+    /// The machines and the health of the members, for the choice of the voters.
+    pub nodes: voters::Nodes,
     /// The groups and loaders; `None` if the spec is invalid, which keeps the current configuration.
     pub configuration: Option<cluster::Configuration>,
     /// The newest version that is settled.
@@ -189,7 +191,7 @@ impl Draft {
             .configuration
             .or_else(|| ledger.map(|ledger| ledger.configuration.clone()))
             .unwrap_or_else(empty_configuration);
-        let voters = voters::choose(&wanted.members, ledger.map(|ledger| &ledger.snapshot));
+        let voters = voters::choose(&wanted.members, &wanted.nodes, ledger.map(|ledger| &ledger.snapshot));
         let Some(ledger) = ledger else {
             let longest_bound = bound_of(&configuration);
             let members = wanted.members;

@@ -8,6 +8,7 @@ use tokio::time::Instant;
 
 use crate::endpoint::Endpoint;
 use crate::ledger::settle::{SettleInput, SettlementTracker};
+use crate::ledger::voters::Nodes;
 use crate::ledger::{self, Ledger, LedgerError, ObservedVersions, WantedLedger, chain};
 use crate::report::Report;
 use crate::roster::{Roster, RosterInput, RosterTimers, roster, serving_members};
@@ -86,9 +87,11 @@ pub fn step(
         staying: seen.staying,
     };
     let roster = roster(&input, timers);
+    let in_effect = ledger.map(|ledger| chain::since(ledger, settled)).unwrap_or_default();
     let wanted = WantedLedger {
         cluster_uid: seen.cluster_uid,
         members: roster.members.clone(),
+        nodes: Nodes::observe(endpoints, reports, &in_effect),
         configuration: seen.configuration,
         settled,
         signer: seen.signer,

@@ -47,6 +47,8 @@ pub struct Cache {
     name: String,
     listen: SocketAddr,
     advertise: Option<String>,
+    zone: String,
+    machine: String,
     join: Option<(Vec<String>, String)>,
     ring_file: Option<PathBuf>,
     list: Arc<GroupList>,
@@ -70,6 +72,8 @@ impl Cache {
             name: name.to_owned(),
             listen: SocketAddr::from(([0, 0, 0, 0], PORT)),
             advertise: None,
+            zone: String::new(),
+            machine: String::new(),
             join: None,
             ring_file: None,
             list: Arc::default(),
@@ -125,6 +129,20 @@ impl Cache {
     #[must_use]
     pub fn advertise(self, address: impl Into<String>) -> Self {
         Cache { advertise: Some(address.into()), ..self }
+    }
+
+    /// Names the zone in which this instance runs. With instances in three zones or more, the cluster keeps its quorum
+    /// when one zone is lost. The backups of key-value groups are placed in other zones, too.
+    #[must_use]
+    pub fn zone(self, name: impl Into<String>) -> Self {
+        Cache { zone: name.into(), ..self }
+    }
+
+    /// Names the machine that this instance runs on, which counts like a [zone](Cache::zone) where zones do not
+    /// suffice. Default: the instance's IP address, so set it if each container has its own.
+    #[must_use]
+    pub fn machine(self, name: impl Into<String>) -> Self {
+        Cache { machine: name.into(), ..self }
     }
 
     /// Adds a read-through group with JSON values, and returns its handle.
@@ -208,6 +226,8 @@ impl Cache {
         Ok(Some(Config {
             cluster_address: self.listen,
             advertise: self.advertise.take(),
+            zone: self.zone.clone(),
+            machine: self.machine.clone(),
             join: Some(Join { ring_file: self.ring_file.take(), ..join }),
             idle_timeout: PEER_IDLE_TIMEOUT,
             ..Config::local(&self.name)

@@ -16,6 +16,8 @@ pub struct Config {
     pub name: String,
     /// The pod's uid; empty outside Kubernetes.
     pub pod_uid: String,
+    /// The zone in which it runs; empty if unknown. The operator does not need it.
+    pub zone: String,
     /// The machine that it runs on; if empty, the host of its address.
     pub machine: String,
     /// Address of the cluster port, for other nodes and the operator.
@@ -45,6 +47,7 @@ impl Config {
         Config {
             name: name.to_owned(),
             pod_uid: String::new(),
+            zone: String::new(),
             machine: String::new(),
             cluster_address: SocketAddr::from(([127, 0, 0, 1], 0)),
             advertise: None,

@@ -152,7 +152,9 @@ pub(crate) fn build(
         Arc::clone(&groups),
     );
     let (control, gossip) = match pending_join {
-        Some(pending_join) => start_gossip(pending_join, control, peers, (&membership, &groups), background),
+        Some(pending_join) => {
+            start_gossip(config, pending_join, control, peers, (&membership, &groups), background)
+        }
         None => (control, None),
     };
     let parts = Parts {
@@ -203,6 +205,7 @@ fn installer(
 
 /// Starts gossip and leader election.
 fn start_gossip(
+    config: &Config,
     pending_join: PendingJoin,
     control: NodeControl,
     peers: Arc<TonicPeers>,
@@ -212,10 +215,14 @@ fn start_gossip(
     let draining = Arc::<AtomicBool>::default();
     let groups = Arc::clone(groups);
     let is_draining = Arc::clone(&draining);
+    let zone = config.zone.clone();
+    let machine = config.machine.clone();
     let local_status = move || LocalStatus {
         serves: groups.leases().serves_now(),
         taking_over: groups.are_taking_over(),
         draining: is_draining.load(Ordering::Relaxed),
+        zone: zone.clone(),
+        machine: machine.clone(),
     };
     let (gossip, leader) =
         pending_join.start(Arc::clone(membership), peers, Box::new(local_status), background);

@@ -182,6 +182,7 @@ impl Slot {
             pod_uid: self.uid.clone(),
             address: self.cluster?.to_string(),
             zone: String::new(),
+            machine: String::new(),
             serving: self.is_ready(),
             terminating: self.leaving_since.is_some(),
         })

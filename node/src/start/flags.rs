@@ -71,8 +71,13 @@ pub struct Args {
     #[arg(long, value_name = "UID", env = "POD_UID", default_value = "")]
     pub pod_uid: String,
 
-    /// The machine that this node runs on. The replicas of a key are placed on different machines. Default: the host
-    /// of the node's address.
+    /// The zone in which this node runs. With --join, the voters and the replicas of a key are spread over zones. The
+    /// operator takes the zone from Kubernetes instead.
+    #[arg(long, value_name = "NAME", env = "GROUPCACHE_ZONE")]
+    pub zone: Option<String>,
+
+    /// The machine that this node runs on. The replicas of a key, and with --join the voters, are spread over machines.
+    /// Default: the host of the node's address.
     #[arg(long, value_name = "NAME", env = "GROUPCACHE_MACHINE")]
     pub machine: Option<String>,
 
@@ -251,6 +256,7 @@ impl Args {
         let member = member::Config {
             name,
             pod_uid: self.pod_uid,
+            zone: self.zone.unwrap_or_default(),
             machine: self.machine.unwrap_or_default(),
             cluster_address: self.cluster_address,
             advertise: host.map(|host| with_port(&host, self.cluster_address.port())),

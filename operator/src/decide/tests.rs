@@ -238,6 +238,7 @@ impl World {
             pod_uid: pod.uid.clone(),
             address: format!("{}:8081", pod.uid),
             zone: String::new(),
+            machine: String::new(),
             serving: pod.ready,
             terminating: pod.terminating,
         };

@@ -48,6 +48,7 @@ fn parse(endpoint: &SliceEndpoint, port: i32) -> Option<Endpoint> {
         pod_uid: pod.uid.clone()?,
         address: if host.contains(':') { format!("[{host}]:{port}") } else { format!("{host}:{port}") },
         zone: endpoint.zone.clone().unwrap_or_default(),
+        machine: endpoint.node_name.clone().unwrap_or_default(),
         serving: conditions.and_then(|c| c.serving).unwrap_or(true),
         terminating: conditions.and_then(|c| c.terminating).unwrap_or(false),
     })
@@ -75,6 +76,7 @@ mod tests {
             "conditions": {"ready": true, "serving": serving, "terminating": terminating},
             "targetRef": {"kind": "Pod", "name": name, "uid": format!("uid-of-{name}")},
             "zone": "west",
+            "nodeName": "host-1",
         })
     }
 
@@ -93,6 +95,7 @@ mod tests {
                 pod_uid: "uid-of-a".into(),
                 address: "10.0.0.1:8081".into(),
                 zone: "west".into(),
+                machine: "host-1".into(),
                 serving: true,
                 terminating: false,
             }

@@ -30,6 +30,8 @@ pub const QUERIES_VERIFIED: &str = "QueriesVerified";
 pub const REPLICATED: &str = "Replicated";
 /// Present only while a feature of a group waits for nodes of an older release.
 pub const FEATURES_ACTIVE: &str = "FeaturesActive";
+/// No zone or host has a majority of the voters. Absent while the ring has no voters.
+pub const VOTERS_SPREAD: &str = "VotersSpread";
 
 /// The cluster matches its spec. A summary of the others, like the next two.
 pub const READY: &str = "Ready";
@@ -138,6 +140,14 @@ pub mod reason {
     pub const NOT_IN_SYNC: &str = "NotInSync";
     /// FeaturesActive, ConfigurationApplied: nodes of an older release lack a feature.
     pub const OLDER_NODES: &str = "OlderNodes";
+    /// VotersSpread: the loss of any zone leaves a majority.
+    pub const ACROSS_ZONES: &str = "AcrossZones";
+    /// VotersSpread: the loss of any host leaves a majority, and zones are unknown.
+    pub const ACROSS_HOSTS: &str = "AcrossHosts";
+    /// VotersSpread: one zone has a majority, but no host has.
+    pub const MAJORITY_IN_ONE_ZONE: &str = "MajorityInOneZone";
+    /// VotersSpread: one host has a majority.
+    pub const MAJORITY_ON_ONE_HOST: &str = "MajorityOnOneHost";
     /// Degraded: nothing is wrong.
     pub const AS_EXPECTED: &str = "AsExpected";
 }

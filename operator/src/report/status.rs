@@ -81,6 +81,7 @@ pub fn status(facts: &Facts<'_>) -> CacheClusterStatus {
         facts.loaders_reachable(),
         facts.paused(),
     ];
+    findings.extend(voters::spread(&facts.ledger.snapshot, facts.endpoints));
     findings.extend(facts.changes_followed());
     findings.extend(facts.queries_verified());
     findings.extend(facts.promises());
@@ -366,6 +367,7 @@ mod readiness;
 mod secured;
 mod served;
 mod shared;
+mod voters;
 
 #[cfg(test)]
 mod tests;

@@ -1718,6 +1718,12 @@ pub struct FollowResponse {
     /// The uid of the leader that it has accepted. Empty: none yet.
     #[prost(string, tag = "12")]
     pub writer: ::prost::alloc::string::String,
+    /// The zone in which it runs. Empty: unknown.
+    #[prost(string, tag = "13")]
+    pub zone: ::prost::alloc::string::String,
+    /// The machine that it runs on. Empty: the host of its address.
+    #[prost(string, tag = "14")]
+    pub machine: ::prost::alloc::string::String,
 }
 /// Feature is something that a cluster can use only when all of its members support it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

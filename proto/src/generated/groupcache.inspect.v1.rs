@@ -38,6 +38,15 @@ pub struct StatusResponse {
     /// The groups that the caller may read, in the order of their names.
     #[prost(message, repeated, tag = "11")]
     pub groups: ::prost::alloc::vec::Vec<GroupStatus>,
+    /// The names of the voters of its membership. Empty: there are none, or the release is older than 0.4.
+    #[prost(string, repeated, tag = "12")]
+    pub voters: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// The zone in which it runs. Empty: unknown.
+    #[prost(string, tag = "13")]
+    pub zone: ::prost::alloc::string::String,
+    /// The machine that it runs on. Empty: unknown.
+    #[prost(string, tag = "14")]
+    pub machine: ::prost::alloc::string::String,
 }
 /// Member is a node in a membership.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -67,6 +67,7 @@ impl Operator {
         let membership = WantedLedger {
             cluster_uid: CLUSTER.into(),
             members: pods.iter().map(member).collect(),
+            nodes: ledger::voters::Nodes::default(),
             configuration: Some(configuration(plan)),
             settled: Version::PROVISIONAL,
             signer: None,
@@ -125,6 +126,7 @@ impl Operator {
             pod_uid: uid.clone(),
             address: address(slot),
             zone: String::new(),
+            machine: String::new(),
             serving: true,
             terminating: false,
         });

@@ -10,6 +10,7 @@ use crate::cli::check_list::Check;
 use crate::cli::check_list::Verdict::{Failed, Warning};
 use crate::cli::inspect::responses::NodeResponses;
 use crate::cli::inspect::stats::totals;
+use crate::cli::inspect::voters;
 use crate::cli::screen::{millis, size, time};
 
 /// Failed Removes older than this are not reported.
@@ -60,6 +61,7 @@ pub(super) fn of(nodes: &NodeResponses<StatusResponse>) -> Vec<Check> {
         "list all nodes in --address, separated by commas, or use the Service NAME-members",
     ));
     checks.extend(of_ring(&nodes.answers, silent_count));
+    checks.extend(voters::checks(&nodes.answers));
     checks.extend(of_groups(&nodes.answers));
     checks.extend(of_queries(&nodes.answers));
     checks.extend(of_feeds(&nodes.answers));
@@ -151,7 +153,12 @@ fn no_spare_node(nodes: &[StatusResponse], silent: usize) -> Option<String> {
     }
     // A member that was not asked may be healthy. Any that is down may be a voter.
     let down = without_answer.min(silent) + without_lease;
-    let tolerated = (active.len().min(MAX_VOTERS) - 1) / 2;
+    let voters = match voters::of_ring(nodes).len() {
+        // Nodes of an older release do not report their voters.
+        0 => active.len().min(MAX_VOTERS),
+        reported => reported,
+    };
+    let tolerated = (voters - 1) / 2;
     if down < tolerated {
         return None;
     }
@@ -334,5 +341,19 @@ mod tests {
         assert!(!can_lose_one(&["Active", "Active", "Joining"], 2, 0));
         assert!(!can_lose_one(&["Active"; 4], 3, 1), "three of them vote");
         assert!(can_lose_one(&["Active"; 5], 4, 1));
+    }
+
+    #[test]
+    fn a_ring_with_fewer_voters_for_its_zones_tolerates_fewer_failures() {
+        let names = ["0", "1", "2", "3", "4"].map(str::to_owned);
+        let members = names.clone().map(|name| Member { name, state: "Active".to_owned() });
+        let node = StatusResponse {
+            node: "0".to_owned(),
+            members: members.into(),
+            voters: names[..3].into(),
+            serves_copies: true,
+            ..StatusResponse::default()
+        };
+        assert_eq!(no_spare_node(&[node], 1).as_deref(), Some("it has already lost 1 of 5 members"));
     }
 }

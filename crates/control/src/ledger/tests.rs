@@ -17,6 +17,7 @@ fn wanted(names: &[&str]) -> WantedLedger {
     WantedLedger {
         cluster_uid: "uid".into(),
         members: names.iter().map(|name| member(name)).collect(),
+        nodes: voters::Nodes::default(),
         configuration: Some(configuration(1)),
         settled: Version::PROVISIONAL,
         signer: None,
@@ -29,7 +30,7 @@ fn configuration(marker: u64) -> cluster::Configuration {
 
 fn ledger(version: Version, names: &[&str]) -> Ledger {
     let members: Vec<Member> = names.iter().map(|name| member(name)).collect();
-    let voters = super::voters::choose(&members, None);
+    let voters = super::voters::choose(&members, &voters::Nodes::default(), None);
     let snapshot = Snapshot::new("uid", version, Version::PROVISIONAL, voters, members).unwrap();
     Ledger::new(snapshot, configuration(1))
 }

@@ -13,6 +13,7 @@ fn endpoint(name: &str) -> Endpoint {
         pod_uid: format!("{name}-uid"),
         address: format!("{name}:8081"),
         zone: String::new(),
+        machine: String::new(),
         serving: true,
         terminating: false,
     }

@@ -50,7 +50,7 @@ const ACTIVE_PAUSE: Duration = Duration::from_millis(250);
 const IDLE_PAUSE: Duration = Duration::from_secs(1);
 
 /// The part of a process's status that others must know.
-#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
 pub struct LocalStatus {
     /// It holds a read lease.
     pub serves: bool,
@@ -58,6 +58,10 @@ pub struct LocalStatus {
     pub taking_over: bool,
     /// It is draining.
     pub draining: bool,
+    /// The zone in which it runs; empty if unknown.
+    pub zone: String,
+    /// The machine that it runs on; if empty, the host of its address.
+    pub machine: String,
 }
 
 /// This process's part in leader election and, while it is the leader, in writing memberships.

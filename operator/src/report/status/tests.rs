@@ -10,6 +10,7 @@ mod readiness;
 mod served;
 mod settling;
 mod shared;
+mod voters;
 
 use groupcache_control::ledger::settle::Wait;
 use groupcache_control::report::{Applied, Refusal};
@@ -32,6 +33,7 @@ struct World {
     outdated: usize,
     endpoints: Vec<Endpoint>,
     members: Vec<Member>,
+    voters: Vec<String>,
     configuration: Configuration,
     reports: HashMap<String, Report>,
     guarded: Vec<String>,
@@ -69,6 +71,7 @@ impl World {
             outdated: 0,
             endpoints: names.iter().map(|name| endpoint(name)).collect(),
             members,
+            voters: Vec::new(),
             configuration: Configuration { staleness_bound_ms: 2000, ..Configuration::default() },
             reports: names.iter().map(|name| ((*name).to_owned(), report())).collect(),
             guarded: Vec::new(),
@@ -94,7 +97,7 @@ impl World {
             grantors: Vec::new(),
             members: self.members.clone(),
         };
-        let snapshot = Snapshot::new("uid", V, self.settled, Vec::new(), self.members.clone())
+        let snapshot = Snapshot::new("uid", V, self.settled, self.voters.clone(), self.members.clone())
             .and_then(|snapshot| {
                 snapshot.with_previous((1..=self.previous_memberships).map(previous).collect())
             })
@@ -178,6 +181,7 @@ fn endpoint(name: &str) -> Endpoint {
         pod_uid: name.into(),
         address: format!("{name}:8081"),
         zone: String::new(),
+        machine: String::new(),
         serving: true,
         terminating: false,
     }

@@ -7,7 +7,7 @@ use groupcache_ring::{Member, PreviousMembership, Snapshot, Version};
 
 use super::*;
 use crate::ledger::settle::{SettleInput, SettlementTracker};
-use crate::ledger::{ObservedVersions, WantedLedger, empty_configuration, next};
+use crate::ledger::{ObservedVersions, WantedLedger, empty_configuration, next, voters};
 use crate::report::{Applied, Report};
 
 fn v(epoch: u64, sequence: u64) -> Version {
@@ -40,6 +40,7 @@ fn wanted(names: &str) -> WantedLedger {
     WantedLedger {
         cluster_uid: "uid".into(),
         members: members(names),
+        nodes: voters::Nodes::default(),
         configuration: None,
         settled: Version::PROVISIONAL,
         signer: None,

@@ -151,6 +151,8 @@ impl Leader {
             configured: self.own_configuration.is_some(),
             wanted: self.own_configuration.clone().filter(|own| should_propose(ring.as_ref(), own)),
             faults,
+            zone: local_status.zone,
+            machine: local_status.machine,
         }
     }
 }

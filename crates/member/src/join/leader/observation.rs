@@ -34,7 +34,8 @@ pub(super) fn endpoints(
     log_limiter: &LogLimiter,
 ) -> Vec<Endpoint> {
     let members = ledger.map_or(&[][..], |ledger| ledger.snapshot.members());
-    let is_member = |uid: &str| members.iter().any(|member| member.pod_uid == uid);
+    let member = |uid: &str| members.iter().find(|member| member.pod_uid == uid);
+    let is_member = |uid: &str| member(uid).is_some();
     let mut endpoints: Vec<Endpoint> = Vec::new();
     for process in alive {
         let uid = process.uid();
@@ -62,11 +63,14 @@ pub(super) fn endpoints(
             }
             endpoints.retain(|endpoint| endpoint.name != process.name);
         }
+        // A member that misses a round keeps its zone, or key-value groups would move their backups.
+        let zone = status.map(|status| &status.zone).or_else(|| member(&uid).map(|member| &member.zone));
         endpoints.push(Endpoint {
             name: process.name.clone(),
             pod_uid: uid,
             address: process.address.to_string(),
-            zone: String::new(),
+            zone: zone.cloned().unwrap_or_default(),
+            machine: machine(process, status),
             serving: true,
             terminating: status.is_some_and(|status| status.draining),
         });
@@ -86,13 +90,23 @@ pub(super) fn endpoints(
                 name: member.name.clone(),
                 pod_uid: member.pod_uid.clone(),
                 address: member.address.clone(),
-                zone: String::new(),
+                zone: member.zone.clone(),
+                machine: String::new(),
                 serving: false,
                 terminating: false,
             });
         }
     }
     endpoints
+}
+
+/// The machine of a process; empty if it has not responded.
+fn machine(process: &Process, status: Option<&FollowResponse>) -> String {
+    match status {
+        Some(status) if status.machine.is_empty() => process.address.ip().to_string(),
+        Some(status) => status.machine.clone(),
+        None => String::new(),
+    }
 }
 
 /// The snapshots that the processes of this ring have adopted.

@@ -3,6 +3,7 @@
 mod configuration;
 mod network;
 mod second_loss;
+mod zones;
 
 use std::time::Duration;
 

@@ -51,6 +51,7 @@ fn a_cluster_without_a_valid_first_spec_is_not_available() {
     let wanted = WantedLedger {
         cluster_uid: "uid".into(),
         members: Vec::new(),
+        nodes: ledger::voters::Nodes::default(),
         configuration: None,
         settled: Version::PROVISIONAL,
         signer: None,

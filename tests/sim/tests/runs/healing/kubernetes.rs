@@ -200,6 +200,7 @@ impl Kubernetes {
             pod_uid: pod.uid.clone(),
             address: format!("{}:8081", pod.uid),
             zone: String::new(),
+            machine: String::new(),
             serving: pod.is_ready(),
             terminating: pod.is_terminating,
         };

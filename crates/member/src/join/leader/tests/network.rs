@@ -57,6 +57,8 @@ pub(super) struct Network {
     /// The file with which processes start.
     pub(super) configuration: Option<Configuration>,
     random: StdRng,
+    /// The zone and the machine of the processes that start next.
+    pub(super) location: LocalStatus,
     authority: Authority,
     /// The last memberships of the processes that were killed, as in their files.
     ring_files: BTreeMap<u16, Snapshot>,
@@ -83,6 +85,7 @@ impl Network {
             nodes: BTreeMap::new(),
             seeds: join.iter().map(|port| at(*port)).collect(),
             configuration: None,
+            location: LocalStatus::default(),
             random: StdRng::seed_from_u64(seed),
             authority: Authority::of_shared_key(KEY).unwrap(),
             ring_files: BTreeMap::new(),
@@ -114,10 +117,11 @@ impl Network {
         let address = process.address;
         let draining = Arc::<AtomicBool>::default();
         let is_draining = Arc::clone(&draining);
+        let location = self.location.clone();
         let local_status = Box::new(move || LocalStatus {
             serves: shared.lock().serves(address),
             draining: is_draining.load(Ordering::Relaxed),
-            ..LocalStatus::default()
+            ..location.clone()
         });
         let earlier = self.ring_files.get(&port).cloned();
         let earlier = earlier.map(|snapshot| EarlierRing { snapshot, file: "key.ring".into() });
