@@ -42,7 +42,7 @@ pub const MAX_NAME_LENGTH: usize = 40;
     doc = "A distributed read-through cache. Keys are partitioned across its nodes, and concurrent misses are coalesced into one load.",
     scale(
         spec_replicas_path = ".spec.replicas",
-        status_replicas_path = ".status.replicas",
+        status_replicas_path = ".status.scaleReplicas",
         label_selector_path = ".status.selector"
     ),
     printcolumn(

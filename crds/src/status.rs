@@ -17,6 +17,11 @@ pub struct CacheClusterStatus {
     /// Total number of pods, including the surge pod of a rolling update.
     pub replicas: i32,
 
+    /// Number of pods that autoscalers see. It is never above `spec.replicas`, so it omits a surge pod and the excess
+    /// pods of a scale-down.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub scale_replicas: Option<i32>,
+
     /// Number of ready pods.
     pub ready_replicas: i32,
 
@@ -48,9 +53,9 @@ pub struct CacheClusterStatus {
     pub groups: Vec<GroupStatus>,
 
     /// Conditions of the cluster: Available, RingConverged, Progressing, Degraded, ConfigurationApplied,
-    /// CertificatesReady, LoadersReachable, Paused, ChangesFollowed (with `changeFeeds`), QueriesVerified (while it is
-    /// False) and PromisesHold (with `goPeers`). Ready summarizes them; while it is False, Reconciling or Stalled is
-    /// set.
+    /// CertificatesReady, LoadersReachable, Paused, VotersSpread, ChangesFollowed (with `changeFeeds`), QueriesVerified
+    /// (while it is False) and PromisesHold (with `goPeers`). Ready summarizes them; while it is False, Reconciling or
+    /// Stalled is set.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 16))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]

@@ -29,6 +29,8 @@ struct ServerState {
     refused: &'static str,
     /// The kind whose objects another client changes after each read.
     contested: &'static str,
+    /// The field of the status that the CRD lacks.
+    undeclared: &'static str,
 }
 
 impl ApiServer {
@@ -79,6 +81,11 @@ impl ApiServer {
     /// Rejects all further objects of this kind.
     pub(crate) fn reject(&self, kind: &'static str) {
         self.state.lock().refused = kind;
+    }
+
+    /// Rejects every status with this field, as with an outdated CRD.
+    pub(crate) fn undeclare(&self, field: &'static str) {
+        self.state.lock().undeclared = field;
     }
 
     /// From now on another client changes each object of this kind after it was read.
@@ -141,6 +148,11 @@ impl ServerState {
         let now = &present["metadata"];
         if ["resourceVersion", "uid"].iter().any(|of| !over[of].is_null() && over[of] != now[of]) {
             return failure(StatusCode::CONFLICT, "Conflict");
+        }
+        if status && !body["status"][self.undeclared].is_null() {
+            let (code, mut answer) = failure(StatusCode::INTERNAL_SERVER_ERROR, "");
+            answer["message"] = json!(format!(".status.{}: field not declared in schema", self.undeclared));
+            return (code, answer);
         }
         if status {
             let status_field = body["status"].take();

@@ -193,6 +193,21 @@ pub async fn apply_status(
     if cluster.status.as_ref() == Some(status) {
         return Ok(StatusWrite::Unchanged);
     }
+    match patch_status(client, cluster, status).await {
+        // Server-side apply rejects a field that an outdated CRD lacks, instead of pruning it.
+        Err(kube::Error::Api(error)) if error.message.contains(".status.scaleReplicas") => {
+            patch_status(client, cluster, &CacheClusterStatus { scale_replicas: None, ..status.clone() })
+                .await
+        }
+        result => result,
+    }
+}
+
+async fn patch_status(
+    client: &Client,
+    cluster: &CacheCluster,
+    status: &CacheClusterStatus,
+) -> kube::Result<StatusWrite> {
     // Parse only the metadata of the response, because the spec may have values that this release does not know.
     let api = names::api::<PartialObjectMeta<CacheCluster>>(client, cluster);
     let patch = json!({

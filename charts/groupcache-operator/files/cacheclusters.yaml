@@ -2734,9 +2734,9 @@ spec:
               conditions:
                 description: |-
                   Conditions of the cluster: Available, RingConverged, Progressing, Degraded, ConfigurationApplied,
-                  CertificatesReady, LoadersReachable, Paused, ChangesFollowed (with `changeFeeds`), QueriesVerified (while it is
-                  False) and PromisesHold (with `goPeers`). Ready summarizes them; while it is False, Reconciling or Stalled is
-                  set.
+                  CertificatesReady, LoadersReachable, Paused, VotersSpread, ChangesFollowed (with `changeFeeds`), QueriesVerified
+                  (while it is False) and PromisesHold (with `goPeers`). Ready summarizes them; while it is False, Reconciling or
+                  Stalled is set.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:
@@ -2897,6 +2897,13 @@ spec:
                 description: Total number of pods, including the surge pod of a rolling update.
                 format: int32
                 type: integer
+              scaleReplicas:
+                description: |-
+                  Number of pods that autoscalers see. It is never above `spec.replicas`, so it omits a surge pod and the excess
+                  pods of a scale-down.
+                format: int32
+                nullable: true
+                type: integer
               selector:
                 description: Label selector of the cluster's pods, used by autoscalers.
                 maxLength: 512
@@ -2923,5 +2930,5 @@ spec:
       scale:
         labelSelectorPath: .status.selector
         specReplicasPath: .spec.replicas
-        statusReplicasPath: .status.replicas
+        statusReplicasPath: .status.scaleReplicas
       status: {}

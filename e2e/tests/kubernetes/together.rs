@@ -15,4 +15,5 @@ mod ready;
 mod refused_objects;
 mod reverted;
 mod secrets;
+mod stuck_surge;
 mod upkeep;

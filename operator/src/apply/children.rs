@@ -108,7 +108,7 @@ async fn apply_changes(
         surge.record(set);
     }
     if let Some(budget) = &mut wanted.budget {
-        plan::disruption::do_without(budget, state.capacity.room.pods_without());
+        plan::disruption::do_without(budget, state.capacity.pods_outside_budget());
     }
     state.pinned = choice.pinned;
     errors.keep_error(orphans::remove(client, cluster, &wanted, &context.children).await);

@@ -24,6 +24,8 @@ pub struct Capacity {
     surge: Option<Surge>,
     /// Since when a pod has been missing or unschedulable during the surge.
     short_since: Option<Instant>,
+    /// Whether a pod is broken during the surge.
+    is_surge_stuck: bool,
 }
 
 impl Capacity {
@@ -31,6 +33,13 @@ impl Capacity {
     #[must_use]
     pub fn surge(&self, present: Option<&StatefulSet>) -> Surge {
         self.surge.clone().or_else(|| present.map(Surge::of)).unwrap_or_default()
+    }
+
+    /// How many pods the disruption budget must do without. The budget counts the surge pod, so a surge that is stuck
+    /// would use it up, and block every drain although the cluster has as many nodes as its spec says.
+    #[must_use]
+    pub fn pods_outside_budget(&self) -> usize {
+        self.room.pods_without() + usize::from(self.is_surge_stuck)
     }
 
     /// Looks at the pods, and tells the rollout what it must wait for or do without. `problems` are the reasons why
@@ -60,8 +69,15 @@ impl Capacity {
         rollout.is_resizing = next != current;
         // If the StatefulSet is rejected, the usual retries apply.
         let is_new = rollout.is_resizing && self.surge.as_ref() != Some(&next);
+        let was_stuck = self.is_surge_stuck;
+        self.is_surge_stuck =
+            current == Surge::Added && next == Surge::Added && rollout.pods.iter().any(PodFacts::is_broken);
         self.surge = Some(next);
-        if is_new { Some(Duration::ZERO) } else { left.filter(|left| !left.is_zero()) }
+        if is_new || self.is_surge_stuck != was_stuck {
+            Some(Duration::ZERO)
+        } else {
+            left.filter(|left| !left.is_zero())
+        }
     }
 }
 

@@ -76,7 +76,7 @@ impl<'a> Rollout<'a> {
     }
 
     /// The pods with the newest template.
-    fn updated(&self) -> impl Iterator<Item = &PodFacts> {
+    pub fn updated(&self) -> impl Iterator<Item = &PodFacts> {
         self.pods.iter().filter(|pod| self.update_revision == Some(pod.revision.as_str()))
     }
 
@@ -114,7 +114,7 @@ impl<'a> Rollout<'a> {
     fn next_broken(&self) -> Option<&PodFacts> {
         let broken = || {
             let staying = self.outdated().filter(|pod| !is_excess(&pod.name, self.replicas));
-            staying.filter(|pod| !pod.ready && (pod.stuck || pod.problem.is_some()))
+            staying.filter(|pod| pod.is_broken())
         };
         if let Some(pod) = broken().find(|pod| has_never_started(pod)) {
             return Some(pod);

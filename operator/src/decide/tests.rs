@@ -295,7 +295,7 @@ impl World {
 
     fn budget_allows(&self) -> bool {
         let Some(mut budget) = disruption::budget(&self.cluster) else { return true };
-        disruption::do_without(&mut budget, self.state.capacity.room.pods_without());
+        disruption::do_without(&mut budget, self.state.capacity.pods_outside_budget());
         let allowed = json!(budget)["spec"]["maxUnavailable"].as_u64().expect("a number");
         self.replicas().saturating_sub(self.ready()) < usize::try_from(allowed).expect("a count")
     }
@@ -419,6 +419,33 @@ async fn a_bad_image_reaches_only_the_surge_pod() {
         assert_eq!(fewest_ready(&mut world), 3, "{image:?}");
         assert!(world.heals_within(1));
     }
+}
+
+/// Catches: a surge pod that uses up the disruption budget, so that no host can be drained until the spec is fixed.
+#[tokio::test]
+async fn one_healthy_pod_can_be_evicted_beside_a_broken_surge_pod() {
+    for image in BAD_IMAGES {
+        let mut world = World { image, ..World::new(2) };
+        assert!(!world.heals_within(90));
+        assert!(world.budget_allows(), "{image:?}");
+        world.lose_pods(1);
+        assert!(!world.heals_within(90));
+        assert!(!world.budget_allows(), "{image:?}: the replacement is broken, too");
+        world.image = Image::Good;
+        assert!(world.heals_within(300));
+        assert_eq!(world.state.capacity.pods_outside_budget(), 0);
+    }
+}
+
+#[tokio::test]
+async fn a_healthy_rollout_does_not_raise_the_disruption_budget() {
+    let mut world = World::new(2);
+    world.resize(100);
+    for _ in 0..300 {
+        world.tick();
+        assert_eq!(world.state.capacity.pods_outside_budget(), 0);
+    }
+    assert!(world.heals_within(1));
 }
 
 #[tokio::test]

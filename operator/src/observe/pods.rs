@@ -50,6 +50,14 @@ pub struct PodFacts {
     pub problem: Option<Problem>,
 }
 
+impl PodFacts {
+    /// Whether it does not serve, and is not merely starting.
+    #[must_use]
+    pub fn is_broken(&self) -> bool {
+        !self.ready && (self.stuck || self.problem.is_some())
+    }
+}
+
 /// Why a pod does not run, or cannot be created.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Problem {

@@ -94,6 +94,9 @@ pub fn status(facts: &Facts<'_>) -> CacheClusterStatus {
     CacheClusterStatus {
         observed_generation: generation,
         replicas: count(alive.clone().count()),
+        // An autoscaler copies this number into the spec while its metric is within the tolerance. It must therefore
+        // neither rise with a surge pod or an excess pod, nor fall while a pod terminates for its replacement.
+        scale_replicas: Some(count(facts.pods.len()).min(facts.cluster.spec.replicas)),
         ready_replicas: count(alive.clone().filter(|pod| pod.ready).count()),
         updated_replicas: count(alive.count().saturating_sub(facts.outdated)),
         selector: Some(selector.join(",")),

@@ -323,6 +323,11 @@ const KUBERNETES: &[Entry] = &[
     always("together::ready", Behavior, "`helm --wait` waits until a CacheCluster is ready"),
     always("together::refused_objects", Behavior, "the API server rejects invalid CacheClusters"),
     with_all("together::reverted", Behavior, "a cluster recovers when a bad image on all pods is reverted"),
+    with_all(
+        "together::stuck_surge",
+        Behavior,
+        "a surge pod with a bad image neither counts for autoscalers nor blocks a drain",
+    ),
     always(
         "together::full_single_node",
         Guarantee,
