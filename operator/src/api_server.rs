@@ -54,6 +54,13 @@ impl ApiServer {
         self.state.lock().objects.get(path).cloned()
     }
 
+    /// The recorded events with this reason.
+    pub(crate) fn events(&self, reason: &str) -> Vec<Value> {
+        let state = self.state.lock();
+        let events = state.objects.iter().filter(|(path, _)| path.starts_with("events/"));
+        events.map(|(_, event)| event).filter(|event| event["reason"] == reason).cloned().collect()
+    }
+
     /// Writes an object as another client.
     pub(crate) fn put(&self, path: &str, object: Value) {
         self.state.lock().store(path, object);

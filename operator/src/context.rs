@@ -31,6 +31,7 @@ use crate::observe::pods::{self, Problem};
 use crate::observe::stale::KnownVersions;
 use crate::push::Push;
 use crate::report::conditions::reason::RECONCILE_FAILED;
+use crate::report::cpu_request::CpuRequestWarning;
 use crate::report::metrics::Metrics;
 
 /// A CacheCluster, or the error if it cannot be parsed.
@@ -103,6 +104,8 @@ pub struct ReconcileState {
     pub hold: Hold,
     /// The surge pod of a rollout, and the pods for which it is making room.
     pub capacity: Capacity,
+    /// The warning about nodes without a CPU request.
+    pub cpu_request: CpuRequestWarning,
     /// When pods were first found to be missing.
     pub missing_since: Option<Instant>,
     /// The object's generation, and when reconciles began polling for something that triggers no event.

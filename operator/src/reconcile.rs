@@ -96,6 +96,7 @@ pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Acti
     let mut rollout = Rollout::of(cluster, &observed.pods, &statefulset, (&ledger, &reports), waits);
     let surge_timer =
         state.capacity.update(cluster, &statefulset, &mut rollout, missing.as_slice(), Instant::now());
+    state.cpu_request.update(&context.recorder, cluster, &rollout).await;
     // A quota that only leaves no room for a surge pod needs no action.
     let has_all_pods = usize::try_from(cluster.spec.replicas).is_ok_and(|all| observed.pods.len() >= all);
     problems.extend(missing.filter(|problem| !(has_all_pods && room::is_over_quota(problem))));

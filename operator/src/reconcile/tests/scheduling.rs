@@ -52,3 +52,16 @@ async fn the_disruption_budget_is_raised_while_the_surge_pod_is_broken() {
     world.server.put("pods/c-3", healthy);
     world.until("lowered", |world| max_unavailable(world) == 1).await;
 }
+
+#[tokio::test(start_paused = true)]
+async fn pods_without_a_cpu_request_cause_one_warning() {
+    for (requests, warnings) in [(json!({}), 1), (json!({"cpu": "0"}), 1), (json!({"cpu": "50m"}), 0)] {
+        let mut spec = spec("256Mi", 70, "64Mi");
+        spec["resources"]["requests"] = requests;
+        let mut world = World::new(&spec).await;
+        world.until("created", is_done).await;
+        let events = world.server.events("NoCpuRequest");
+        assert_eq!(events.len(), warnings, "{spec}");
+        assert!(events.iter().all(|event| event["series"].is_null()), "it was repeated: {events:?}");
+    }
+}
