@@ -107,7 +107,7 @@ impl Calls {
             return CallError::NoStream;
         }
         CallError::Failed(Failure::Status(match &self.rejection {
-            Some(status) if status.code() == Code::Unimplemented => Status::unavailable(
+            Some(status) if lacks_method(status) => Status::unavailable(
                 "getters need groupcache.v1.SessionService: upgrade the node, or route that service through your proxy",
             ),
             Some(status) => status.clone(),
@@ -302,6 +302,12 @@ impl Calls {
         let lost: BTreeMap<_, _> = self.pending.extract_if(|_, call| is_lost(call)).collect();
         lost.into_values().collect()
     }
+}
+
+/// Whether a stream was rejected because its method is not offered. A node authorizes each call and not the stream, so
+/// `PERMISSION_DENIED` comes from a proxy that allows only some methods.
+pub(super) fn lacks_method(rejection: &Status) -> bool {
+    matches!(rejection.code(), Code::Unimplemented | Code::PermissionDenied)
 }
 
 fn group_calls(group: &str, has_getter: bool, calls: Vec<wire::BatchCall>) -> wire::SessionCalls {

@@ -1,4 +1,4 @@
-//! Keeps a stream to one node open: a Session, or a Batch if the node is older.
+//! Keeps a stream to one node open: a Session, or a Batch if the node or a proxy does not offer Sessions.
 //!
 //! The stream is replaced when the token changes or the node announces that it will close the connection. Calls and
 //! getters that are in flight finish on the old one. A Batch is also replaced when Gets that wait for loads hold all of
@@ -12,6 +12,7 @@ use tonic::Code;
 use tonic::transport::Channel;
 
 use crate::batcher::Batcher;
+use crate::batcher::calls::lacks_method;
 use crate::batcher::stream::{CallStream, StreamEnd, end_reason};
 use crate::batcher::stream_state::Method;
 use crate::leased::{Lease, LeasedCache};
@@ -77,9 +78,10 @@ pub(crate) async fn run(
             }
             Err(status) => {
                 let is_old_release = status.code() == Code::Unimplemented;
+                let tries_batch = method == Method::Session && lacks_method(&status);
                 // The unary calls will return the node's own error to the application.
                 batcher.calls.lock().reject(status);
-                if is_old_release && method == Method::Session {
+                if tries_batch {
                     method = Method::Batch;
                     continue;
                 }

@@ -71,7 +71,7 @@ async fn until(condition: impl Fn() -> bool) {
 
 #[tokio::test]
 async fn a_node_without_sessions_gets_batches_in_which_slow_calls_block_no_others() {
-    let stub = Stub::start(Reply::Batched);
+    let stub = Stub::start(Reply::Batched(Code::Unimplemented));
     let builder = quick_builder().connect_timeout(Duration::from_secs(10)).leased_near_cache(1 << 20);
     let client = builder.connect_resolved(Name::of(&[&stub])).await.unwrap();
     let mut slow: Vec<_> = (0..600).map(|_| Box::pin(client.get("g", "slow"))).collect();
@@ -80,6 +80,18 @@ async fn a_node_without_sessions_gets_batches_in_which_slow_calls_block_no_other
     assert!(slow.iter_mut().all(|get| get.now_or_never().is_none()));
     let loaded = client.get_or_load("g", "k", |_| async { Ok::<_, String>(Loaded::value("v")) }).await;
     assert!(matches!(&loaded, Err(GetError::Unavailable(why)) if why.contains("upgrade")), "{loaded:?}");
+}
+
+/// The stub fails every unary Get.
+#[tokio::test]
+async fn a_proxy_that_denies_sessions_gets_batches() {
+    let stub = Stub::start(Reply::Batched(Code::PermissionDenied));
+    let builder = quick_builder().connect_timeout(Duration::from_secs(10));
+    let client = builder.connect_resolved(Name::of(&[&stub])).await.unwrap();
+
+    assert_eq!(client.get("g", "k").await, Ok(None));
+    let loaded = client.get_or_load("g", "k", |_| async { Ok::<_, String>(Loaded::value("v")) }).await;
+    assert!(matches!(&loaded, Err(GetError::Unavailable(why)) if why.contains("proxy")), "{loaded:?}");
 }
 
 #[tokio::test]

@@ -8,6 +8,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
 use groupcache_proto::cache::cache_service_server::{CacheService, CacheServiceServer};
+use groupcache_proto::cache::session_service_server::{SessionService, SessionServiceServer};
 use groupcache_proto::cache::*;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
@@ -28,8 +29,8 @@ pub(crate) enum Reply {
     Nothing,
     /// The source has answered 403, with control characters in its text.
     Forbidden,
-    /// "Not found", but only on a Batch stream, as at a node of release 0.2.
-    Batched,
+    /// "Not found", but only on a Batch stream. A Session is rejected with this code.
+    Batched(Code),
 }
 
 #[derive(Clone)]
@@ -64,10 +65,12 @@ impl Stub {
             updated: Arc::default(),
             authorization: Arc::default(),
         };
-        let service = CacheServiceServer::new(node.clone());
+        let server = tonic::transport::Server::builder()
+            .add_service(CacheServiceServer::new(node.clone()))
+            .add_service(SessionServiceServer::new(node.clone()));
         runtime.spawn(async move {
             let incoming = TcpListenerStream::new(TcpListener::from_std(listener).unwrap());
-            tonic::transport::Server::builder().add_service(service).serve_with_incoming(incoming).await
+            server.serve_with_incoming(incoming).await
         });
         Stub { node, runtime: Some(runtime) }
     }
@@ -125,7 +128,7 @@ impl Node {
         let outcome = match reply {
             Reply::Value => get_response::Outcome::Value(Bytes::from(self.address.to_string())),
             Reply::NotFound => get_response::Outcome::NotFound(NotFound {}),
-            Reply::Batched => return Err(Status::internal("expected a Batch")),
+            Reply::Batched(_) => return Err(Status::internal("expected a Batch")),
             Reply::Error(code) => return Err(Status::new(code, "simulated failure")),
             Reply::Failed(code, reason) => {
                 let details = ErrorDetails::with_error_info(reason, "groupcache.dev", []);
@@ -263,7 +266,7 @@ impl CacheService for Node {
         &self,
         requests: Request<tonic::Streaming<BatchRequest>>,
     ) -> Result<Response<Self::BatchStream>, Status> {
-        if !matches!(*self.reply.lock(), Reply::Batched) {
+        if !matches!(*self.reply.lock(), Reply::Batched(_)) {
             return Err(Status::unimplemented("it does not know the call"));
         }
         let first = BatchResponse { owners: Some(Owners::default()), ..Default::default() };
@@ -277,5 +280,20 @@ impl CacheService for Node {
             BatchResponse { answers, ..Default::default() }
         });
         Ok(Response::new(stream::iter([Ok(first)]).chain(responses).boxed()))
+    }
+}
+
+#[tonic::async_trait]
+impl SessionService for Node {
+    type SessionStream = stream::Empty<Result<SessionResponse, Status>>;
+
+    async fn session(
+        &self,
+        _: Request<tonic::Streaming<SessionRequest>>,
+    ) -> Result<Response<Self::SessionStream>, Status> {
+        match *self.reply.lock() {
+            Reply::Batched(code) => Err(Status::new(code, "")),
+            _ => Err(Status::unimplemented("")),
+        }
     }
 }
