@@ -94,6 +94,11 @@ mod tests {
     use super::*;
 
     #[test]
+    fn the_reference_of_flags_is_fresh() {
+        groupcache_process::flag_reference::check(&Args::command());
+    }
+
+    #[test]
     fn the_flags_are_sound_and_only_a_check_needs_no_image() {
         Args::command().debug_assert();
         let parsed = |flags: &[&str]| Args::try_parse_from([&["groupcache-operator"], flags].concat());

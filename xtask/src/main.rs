@@ -7,10 +7,10 @@ mod demo;
 mod deny;
 mod fuzz;
 mod go_module;
-mod metrics;
 mod package;
 mod publish;
 mod quickstart;
+mod reference;
 mod scale;
 mod sim;
 mod test;
@@ -88,8 +88,9 @@ enum Command {
         #[arg(long)]
         check: bool,
     },
-    /// Generate the tables of docs/operations/metrics.md from the declared metrics
-    Metrics,
+    /// Generate the reference pages of metrics and flags from their declarations
+    #[command(alias = "metrics")]
+    Reference,
 }
 
 fn main() -> ExitCode {
@@ -113,7 +114,7 @@ fn main() -> ExitCode {
         Command::Deny => deny::run(&progress),
         Command::Codegen { check } => codegen::run(check),
         Command::Crds { check } => crds::run(check),
-        Command::Metrics => metrics::run(),
+        Command::Reference => reference::run(),
     };
     progress.finish(result)
 }

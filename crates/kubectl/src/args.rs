@@ -113,3 +113,22 @@ fn object_name(text: &str) -> Result<String, &'static str> {
         !text.is_empty() && text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
     is_valid.then(|| text.to_owned()).ok_or("a name has only lowercase letters, digits and '-'")
 }
+
+#[cfg(test)]
+mod tests {
+    use clap::Args as _;
+    use groupcache_process::flag_reference;
+
+    use super::*;
+
+    /// This test also covers `groupcachectl`, because the client does not depend on the crate that generates the page.
+    #[test]
+    fn the_reference_of_flags_is_fresh() {
+        flag_reference::check(&groupcache_client::cli::args::Args::command());
+
+        let about = "The plugin has the commands and flags of groupcachectl, and these. `check --pre` checks whether the \
+            operator can be installed";
+        let plugin = KubernetesArgs::augment_args(clap::Command::new("kubectl groupcache"));
+        flag_reference::check(&plugin.about(about));
+    }
+}

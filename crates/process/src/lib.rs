@@ -8,6 +8,7 @@
 //! * [`causes`]: formats an error chain on one line. [`log_limiter`]: rate-limits repeated warnings.
 //! * [`listen`]: opens a dual-stack port.
 //! * [`mod@metrics`]: declares, updates and lists metrics.
+//! * [`flag_reference`]: generates the reference page of flags.
 //! * [`exposition`]: the Prometheus text formats.
 //! * [`process_metrics`] and [`build_info`]: metrics that every process has.
 //! * [`shutdown`]: the first signal drains, the second aborts.
@@ -18,6 +19,8 @@ pub mod admin;
 pub mod build_info;
 pub mod causes;
 pub mod exposition;
+pub mod flag_reference;
+mod generated_page;
 pub mod listen;
 pub mod log_limiter;
 pub mod metrics;

@@ -339,6 +339,11 @@ mod tests {
     }
 
     #[test]
+    fn the_reference_of_flags_is_fresh() {
+        groupcache_process::flag_reference::check(&Args::command());
+    }
+
+    #[test]
     fn the_flags_are_sound() {
         Args::command().debug_assert();
     }

@@ -1,31 +1,16 @@
 //! The tables of `docs/operations/metrics.md`, generated from the declarations of the metrics.
 
-use std::path::Path;
-use std::{env, fs};
-
 use prometheus_client::metrics::MetricType;
 
+use crate::generated_page;
 use crate::metrics::Metric;
-
-/// The environment variable that makes the tests write the page instead of checking it. `cargo xtask metrics` sets it.
-const WRITE: &str = "GROUPCACHE_WRITE_REFERENCE";
 
 /// Checks in a test that the table under `heading` is that of these metrics.
 ///
 /// # Panics
 /// If the table differs, or the page cannot be read or written.
 pub fn check(heading: &str, metrics: Vec<Metric>) {
-    let path = Path::new(env!("CARGO_MANIFEST_DIR")).join("../../docs/operations/metrics.md");
-    let page = fs::read_to_string(&path).expect("docs/operations/metrics.md");
-    let updated = with_table(&page, heading, metrics).expect("a table under the heading");
-    if env::var_os(WRITE).is_some() {
-        fs::write(path, updated).expect("docs/operations/metrics.md is written");
-    } else {
-        assert!(
-            page == updated,
-            "docs/operations/metrics.md is stale under {heading}; run `cargo xtask metrics`"
-        );
-    }
+    generated_page::check("docs/operations/metrics.md", heading, |page| with_table(page, heading, metrics));
 }
 
 /// The page with the table under `heading` replaced.
