@@ -162,7 +162,9 @@ impl Settings {
     /// Warnings about settings that are valid, but probably mistakes, each with the path of its field.
     #[must_use]
     pub fn warnings(&self) -> Vec<String> {
-        self.loaders.iter().filter_map(Loader::warning).collect()
+        let mut warnings: Vec<String> = self.loaders.iter().filter_map(Loader::warning).collect();
+        warnings.extend(self.groups.iter().filter_map(|group| self.implicit_loader_warning(group)));
+        warnings
     }
 
     /// The memory that each node must have for all groups, in bytes: see [`Group::required_bytes`].
@@ -191,6 +193,41 @@ impl Settings {
     pub fn secrets(&self) -> Vec<SecretUse<'_>> {
         let logins = self.databases.iter().flat_map(Database::secrets);
         logins.chain(self.loaders.iter().flat_map(Loader::secrets)).collect()
+    }
+
+    /// Without `loaderName` and `loader`, an Owned group uses the only loader, and a Replicated group none. Warns if
+    /// the other groups suggest that the opposite was meant.
+    fn implicit_loader_warning(&self, group: &Group) -> Option<String> {
+        let [loader] = self.loaders.as_slice() else { return None };
+        if group.loader.is_some() || group.loader_name.is_some() {
+            return None;
+        }
+        let path = entry("groups", &group.name);
+        let name = quoted(&loader.name);
+        let others: Vec<&Group> = self
+            .groups
+            .iter()
+            .filter(|other| other.name != group.name && other.needs_named_loader())
+            .collect();
+        if group.is_key_value() {
+            if !others.is_empty() {
+                return None;
+            }
+            return Some(format!(
+                "{path} is Replicated and has no loaderName, so it is a key-value group, and no group uses the \
+                 loader {name}: write loaderName: {name}, or loader: None"
+            ));
+        }
+        let other = others.first()?;
+        let is_named_by_others = others.iter().any(|other| other.loader_name.is_some());
+        if group.name == loader.name || (loader.is_told_the_group() && !is_named_by_others) {
+            return None;
+        }
+        Some(format!(
+            "{path} has no loaderName, so it serves the values of the only loader, {name}, as the group {} does: \
+             write loader: None for a key-value group, or loaderName: {name}",
+            quoted(&other.name)
+        ))
     }
 
     fn has_no_tags(&self, group: &Group) -> bool {

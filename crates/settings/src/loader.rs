@@ -8,7 +8,7 @@ use crate::ca_bundle;
 use crate::credentials::Credentials;
 use crate::intended::Intended;
 use crate::secret::SecretUse;
-use crate::url::UrlTemplate;
+use crate::url::{self, UrlTemplate};
 use crate::validation::{ValidationErrors, entry};
 
 /// Maximum length of the name of a loader or tag header, in bytes.
@@ -106,6 +106,11 @@ impl Loader {
     pub(crate) fn warning(&self) -> Option<String> {
         let typo = UrlTemplate::parse(&self.http.as_ref()?.url).ok()?.likely_typo()?;
         Some(format!("{}.http.url {typo}", entry("loaders", &self.name)))
+    }
+
+    /// Whether a load names its group, so that the loader can give each group other values.
+    pub(crate) fn is_told_the_group(&self) -> bool {
+        self.grpc.is_some() || self.http.as_ref().is_some_and(|http| http.url.contains(url::GROUP))
     }
 
     /// Validates the loader settings.

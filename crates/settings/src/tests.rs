@@ -21,6 +21,35 @@ fn assert_errors(yaml: &str, expected: &[&str]) {
 }
 
 #[test]
+fn a_group_whose_loader_is_implied_gets_a_warning_if_that_is_likely_a_mistake() {
+    let http = "{name: users, http: {url: 'http://a/{key}'}}";
+    let by_group = "{name: users, http: {url: 'http://a/{group}/{key}'}}";
+    let grpc = "{name: users, grpc: {target: 'a:1'}}";
+    let shares =
+        Some("groups[sessions] has no loaderName, so it serves the values of the only loader, users");
+    let unused = Some("groups[sessions] is Replicated and has no loaderName");
+    for (loader, groups, expected) in [
+        (http, "{name: sessions}", None),
+        (http, "{name: people, loaderName: users}, {name: sessions}", shares),
+        (grpc, "{name: people, loaderName: users}, {name: sessions}", shares),
+        (http, "{name: users}, {name: sessions}", shares),
+        (by_group, "{name: users}, {name: sessions}", None),
+        (grpc, "{name: users}, {name: sessions}", None),
+        (http, "{name: users}, {name: sessions, loaderName: users}", None),
+        (http, "{name: people}, {name: sessions, loader: None}, {name: pages, loader: Caller}", None),
+        (http, "{name: people}, {name: sessions, mode: Replicated}", None),
+        (http, "{name: sessions, mode: Replicated}", unused),
+    ] {
+        let yaml = format!("{{loaders: [{loader}], groups: [{groups}]}}");
+        let warnings = serde_yaml::from_str::<Settings>(&yaml).expect("settings").warnings();
+        assert_eq!(warnings.len(), usize::from(expected.is_some()), "{yaml}: {warnings:?}");
+        if let Some(expected) = expected {
+            assert!(warnings[0].starts_with(expected), "{warnings:?}");
+        }
+    }
+}
+
+#[test]
 fn every_error_is_reported() {
     assert_errors(VALID, &[]);
     assert_errors(

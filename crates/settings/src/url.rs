@@ -19,7 +19,7 @@ const ENCODED: &AsciiSet = &NON_ALPHANUMERIC.remove(b'-').remove(b'.').remove(b'
 
 const KEY: &str = "{key}";
 const RESERVED_KEY: &str = "{+key}";
-const GROUP: &str = "{group}";
+pub(crate) const GROUP: &str = "{group}";
 
 /// The placeholder for a part of a URL that may be a secret.
 const HIDDEN: &str = "[hidden]";

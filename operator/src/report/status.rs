@@ -242,7 +242,12 @@ impl Facts<'_> {
             let message = format!("{} not acknowledged version {since} yet", subject(&behind));
             return finding(False, reason::PENDING, message);
         }
-        finding(True, reason::APPLIED, format!("{} nodes use the configuration", self.live().count()))
+        let mut message = format!("{} nodes use the configuration", self.live().count());
+        for warning in self.cluster.spec.settings().warnings() {
+            message.push_str("; warning: ");
+            message.push_str(&warning);
+        }
+        finding(True, reason::APPLIED, message)
     }
 
     fn membership(&self) -> Membership {

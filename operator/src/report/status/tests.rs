@@ -376,6 +376,21 @@ fn a_node_with_an_old_version_is_named_with_the_cause() {
 }
 
 #[test]
+fn a_likely_mistake_in_an_applied_spec_is_reported() {
+    let mut world = World::healthy();
+    assert_eq!(world.message(CONFIGURATION_APPLIED), "3 nodes use the configuration");
+
+    let spec = json!({
+        "groups": [{"name": "users", "loaderName": "people"}, {"name": "sessions"}],
+        "loaders": [{"name": "people", "http": {"url": "http://people/{key}"}}],
+    });
+    world.cluster.spec = serde_json::from_value(spec).expect("a spec");
+    let message = world.message(CONFIGURATION_APPLIED);
+    let expected = "3 nodes use the configuration; warning: groups[sessions] has no loaderName";
+    assert!(message.starts_with(expected), "{message}");
+}
+
+#[test]
 fn the_time_of_a_condition_is_that_of_its_last_change() {
     let first = World::healthy().status();
     let later = World::healthy().with(|w| {
