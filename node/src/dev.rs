@@ -51,8 +51,8 @@ pub struct DevArgs {
     /// input.
     file: Option<PathBuf>,
 
-    /// Only validate the file, which may be any that a node's --config accepts, and warn about likely typos. Exits
-    /// with 1 if it is invalid.
+    /// Only validate the file, and warn about likely mistakes. A CacheCluster is checked as by Kubernetes, and a spec
+    /// or the short form as by a node's --config. Exits with 1 if it is invalid.
     #[arg(long, requires = "file")]
     check: bool,
 

@@ -109,7 +109,8 @@ mod tests {
 
     #[test]
     fn only_the_section_of_the_command_is_replaced() {
-        let get = Command::new("get").about("Read a key").arg(Arg::new("key").value_name("KEY").help("The key"));
+        let get =
+            Command::new("get").about("Read a key").arg(Arg::new("key").value_name("KEY").help("The key"));
         let output = Arg::new("output").short('o').long("output").value_name("FORMAT").help("Text | JSON");
         let command = Command::new("tool")
             .arg(output.env("TOOL_OUTPUT").default_value("text").value_parser(["text", "json"]))

@@ -1,11 +1,11 @@
 //! Reads the cluster file: a `CacheCluster` and the Secrets it references.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, bail, ensure};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD as BASE64;
-use groupcache_control::configuration::{configuration, settings, to_wire};
+use groupcache_control::configuration::{settings, to_wire};
 use groupcache_control::secrets::{self, Values as Files};
 use groupcache_proto::cluster::Configuration;
 use groupcache_settings::Settings;
@@ -13,7 +13,7 @@ use groupcache_tls::credentials::{CHAIN_FILE, KEY_FILE};
 use groupcache_tls::server_certificate::ServerCertificate;
 use serde_json::Value;
 
-use crate::start::cluster_object::{self, ClusterFile, invalid};
+use crate::start::cluster_object::{self, ClusterFile, Rules};
 use crate::start::config_file;
 
 /// Fields of a spec that have no effect here, because they are about pods and Services.
@@ -33,14 +33,17 @@ const ONLY_IN_KUBERNETES: [&str; 13] = [
     "serviceMetadata",
 ];
 
+/// The least memory limit of a node whose file has none. The host's memory would not do, because all nodes share it.
+const DEFAULT_MEMORY_LIMIT: u64 = 256 << 20;
+
 /// The desired state of a cluster.
 #[derive(Clone, Debug, PartialEq)]
 pub(super) struct ClusterSpec {
     pub(super) name: String,
     pub(super) replicas: usize,
     pub(super) configuration: Configuration,
-    /// `resources.limits.memory` of each node, in bytes.
-    pub(super) memory_limit: Option<u64>,
+    /// The memory limit of each node, in bytes.
+    pub(super) memory_limit: u64,
     pub(super) cache_percent: u32,
     /// The tokens of callers; `None`: no token is required.
     pub(super) tokens: Option<Files>,
@@ -52,6 +55,8 @@ pub(super) struct ClusterSpec {
     pub(super) secrets: Files,
     /// The fields of the file that have no effect here.
     pub(super) without_effect: Vec<&'static str>,
+    /// Settings that are valid, but probably mistakes.
+    pub(super) warnings: Vec<String>,
     /// The object with the CRD's defaults applied.
     object: Value,
 }
@@ -81,9 +86,36 @@ pub(super) fn check(text: &str) -> anyhow::Result<Vec<String>> {
             Err(errors) => bail!("the configuration is invalid:\n* {}", errors.join("\n* ")),
         };
     }
-    let ClusterFile { object, checked, .. } = cluster_object::read(documents, None)?;
-    let settings = serde_json::from_value::<Settings>(checked["spec"].clone())?;
-    configuration(&settings).map(|_| settings.warnings()).map_err(|errors| invalid(&object, &errors))
+    let file = cluster_object::read(documents, None, Rules::Kubernetes)?;
+    file.configuration()?;
+    let mut warnings = warnings(&file);
+    for name in secret_names(&file) {
+        if let Some(found) = find_secret(&file.documents, name)
+            && let Err(error) = secret_files(found, name)
+        {
+            warnings.push(error.to_string());
+        }
+    }
+    Ok(warnings)
+}
+
+fn warnings(file: &ClusterFile) -> Vec<String> {
+    let mut warnings = file.settings.warnings();
+    if file.memory_limit().is_none() && !file.settings.groups.is_empty() {
+        warnings.push(format!(
+            "resources.limits.memory is not set, which Kubernetes requires: dev gives each node {}Mi, and a node \
+             with --config takes --memory-limit, or the memory of its container or host",
+            default_memory_limit(&file.settings) >> 20
+        ));
+    }
+    warnings
+}
+
+/// Enough for the budgets of the groups, in whole MiB.
+fn default_memory_limit(settings: &Settings) -> u64 {
+    let percent = u64::from(settings.memory.cache_percent.unsigned_abs().max(1));
+    let needed = settings.budgets().div_ceil(percent).saturating_mul(100);
+    needed.next_multiple_of(1 << 20).max(DEFAULT_MEMORY_LIMIT)
 }
 
 /// Reads a file; `before` is its previous content.
@@ -96,35 +128,51 @@ pub(super) fn read(
     before: Option<&ClusterSpec>,
 ) -> anyhow::Result<ClusterSpec> {
     let documents = cluster_object::documents(text)?;
-    let ClusterFile { documents, object, checked } =
-        cluster_object::read(documents, before.map(|before| &before.object))?;
-    let mut settings = serde_json::from_value::<Settings>(checked["spec"].clone())?;
-    replace_addresses(&mut settings, addresses)?;
-    let configuration = configuration(&settings).map_err(|errors| invalid(&object, &errors))?;
-    let limit = settings.resources.as_ref().and_then(|resources| resources.limits.get("memory"));
-    let secret = |name: Option<&str>| name.map(|name| secret(&documents, name)).transpose();
-    let certificate = secret(checked["spec"]["tls"]["data"]["secretName"].as_str())?;
-    if let Some(files) = &certificate {
-        let file = |name: &str| files.get(name).map_or(&[][..], |bytes| bytes);
-        ServerCertificate::from_pem(file(CHAIN_FILE), file(KEY_FILE)).context("the Secret of tls.data")?;
-    }
-    let fields = object["spec"].as_object();
+    let mut file = cluster_object::read(documents, before.map(|before| &before.object), Rules::Kubernetes)?;
+    replace_addresses(&mut file.settings, addresses)?;
+    let configuration = file.configuration()?;
+    let spec = &file.checked["spec"];
+    let written = &file.object["spec"];
+    let tokens = match &file.settings.access {
+        Some(access) => Some(secret(&file.documents, &access.secret_name)?),
+        None => None,
+    };
     Ok(ClusterSpec {
-        name: object["metadata"]["name"].as_str().unwrap_or_default().to_owned(),
-        replicas: usize::try_from(checked["spec"]["replicas"].as_u64().unwrap_or_default())?,
+        name: file.object["metadata"]["name"].as_str().unwrap_or_default().to_owned(),
+        replicas: usize::try_from(spec["replicas"].as_u64().unwrap_or_default())?,
         configuration,
-        memory_limit: limit.and_then(groupcache_settings::quantity::Quantity::whole),
-        cache_percent: u32::try_from(settings.memory.cache_percent)?,
-        tokens: secret(settings.access.as_ref().map(|access| access.secret_name.as_str()))?,
-        redis: checked["spec"]["redis"].is_object(),
-        certificate,
-        secrets: values(&documents, &settings)?,
-        without_effect: ONLY_IN_KUBERNETES
-            .into_iter()
-            .filter(|field| fields.is_some_and(|fields| fields.contains_key(*field)))
-            .collect(),
-        object: checked,
+        memory_limit: file.memory_limit().unwrap_or_else(|| default_memory_limit(&file.settings)),
+        cache_percent: u32::try_from(file.settings.memory.cache_percent)?,
+        tokens,
+        redis: spec["redis"].is_object(),
+        certificate: certificate(&file)?,
+        secrets: values(&file.documents, &file.settings)?,
+        without_effect: ONLY_IN_KUBERNETES.into_iter().filter(|field| written.get(field).is_some()).collect(),
+        warnings: warnings(&file),
+        object: file.checked,
     })
+}
+
+fn certificate_secret(file: &ClusterFile) -> Option<&str> {
+    file.checked["spec"]["tls"]["data"]["secretName"].as_str()
+}
+
+/// The certificate of the data port, if it uses TLS.
+fn certificate(file: &ClusterFile) -> anyhow::Result<Option<Files>> {
+    let Some(name) = certificate_secret(file) else { return Ok(None) };
+    let files = secret(&file.documents, name)?;
+    let chain = files.get(CHAIN_FILE).map_or(&[][..], Vec::as_slice);
+    let key = files.get(KEY_FILE).map_or(&[][..], Vec::as_slice);
+    ServerCertificate::from_pem(chain, key).context("the Secret of tls.data")?;
+    Ok(Some(files))
+}
+
+/// The Secrets that `dev` reads.
+fn secret_names(file: &ClusterFile) -> BTreeSet<&str> {
+    let mut names: BTreeSet<&str> = file.settings.secrets().into_iter().map(|wanted| wanted.secret).collect();
+    names.extend(file.settings.access.as_ref().map(|access| access.secret_name.as_str()));
+    names.extend(certificate_secret(file));
+    names
 }
 
 /// Replaces the addresses of loaders and databases: those of the cluster's Services are not valid here.
@@ -180,12 +228,20 @@ fn values(documents: &[Value], settings: &Settings) -> anyhow::Result<Files> {
 
 /// The content of a Secret in the same file.
 fn secret(documents: &[Value], name: &str) -> anyhow::Result<Files> {
-    let found = documents.iter().find(|one| one["kind"] == "Secret" && one["metadata"]["name"] == name);
-    let found = found
+    let found = find_secret(documents, name)
         .with_context(|| format!("the Secret {name} is missing: add it to the file with the CacheCluster"))?;
+    secret_files(found, name)
+}
+
+fn find_secret<'a>(documents: &'a [Value], name: &str) -> Option<&'a Value> {
+    documents.iter().find(|one| one["kind"] == "Secret" && one["metadata"]["name"] == name)
+}
+
+fn secret_files(found: &Value, name: &str) -> anyhow::Result<Files> {
     let mut files = Files::new();
     for (file, text) in found["data"].as_object().into_iter().flatten() {
-        let bytes = text.as_str().and_then(|text| BASE64.decode(text.trim()).ok());
+        // Like Kubernetes, accept the line breaks that the `base64` command writes.
+        let bytes = text.as_str().and_then(|text| BASE64.decode(text.trim().replace(['\r', '\n'], "")).ok());
         files.insert(
             file.clone(),
             bytes.with_context(|| format!("data.{file} of the Secret {name} is not base64"))?,
@@ -193,6 +249,10 @@ fn secret(documents: &[Value], name: &str) -> anyhow::Result<Files> {
     }
     // As in Kubernetes, `stringData` takes precedence over `data`.
     for (file, text) in found["stringData"].as_object().into_iter().flatten() {
+        ensure!(
+            text.is_string() || text.is_null(),
+            "stringData.{file} of the Secret {name} is not a string: put it in quotes"
+        );
         files.insert(file.clone(), text.as_str().unwrap_or_default().as_bytes().to_vec());
     }
     for file in files.keys() {
@@ -233,7 +293,7 @@ spec:
     #[test]
     fn a_cluster_may_be_among_other_objects_or_a_spec_alone() {
         let shop = parse(&format!("kind: Service\n---{VALID_FILE}")).unwrap();
-        assert_eq!((shop.name.as_str(), shop.replicas, shop.memory_limit), ("shop", 2, Some(256 << 20)));
+        assert_eq!((shop.name.as_str(), shop.replicas, shop.memory_limit), ("shop", 2, 256 << 20));
         assert_eq!(settings(&shop.configuration).unwrap().groups[0].ttl_seconds.unwrap().millis(), 60_000);
         assert_eq!(shop.without_effect, ["drainSeconds"]);
         let spec = VALID_FILE.split_once("spec:\n").unwrap().1;
@@ -257,6 +317,56 @@ spec:
         assert!(parse(&format!("{VALID_FILE}---{VALID_FILE}")).unwrap_err().contains("2 CacheClusters"));
         let old = parse(&VALID_FILE.replace("v1alpha1", "v1")).unwrap_err();
         assert!(old.contains("it must be \"groupcache.dev/v1alpha1\""), "{old}");
+    }
+
+    #[test]
+    fn a_file_without_a_cluster_is_told_what_it_has() {
+        for (text, expected) in [
+            ("# nothing\n", "it is empty"),
+            ("hello", "it is neither one CacheCluster nor one spec"),
+            (&VALID_FILE.replace("kind: CacheCluster", "kind: Cachecluster"), r#"only of ["Cachecluster"]"#),
+            (&VALID_FILE.replace("kind: CacheCluster", ""), "write `kind: CacheCluster`"),
+            ("spec: {replicas: 1}", "write `kind: CacheCluster`"),
+            (&VALID_FILE.replace("apiVersion", "# "), "has no apiVersion"),
+            (
+                &VALID_FILE.replace("metadata", "# "),
+                "the CacheCluster is invalid:\n* metadata.name: Required",
+            ),
+            ("replicas: many", "the spec is invalid:\n* spec.replicas"),
+            ("resources: 256Mi", "the spec is invalid:\n* spec.resources: Invalid value"),
+        ] {
+            let error = parse(text).unwrap_err();
+            assert!(error.contains(expected), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn only_a_whole_object_needs_a_memory_limit() {
+        let object = VALID_FILE.replace("resources", "# ");
+        let error = format!("{:#}", check(&object).unwrap_err());
+        assert!(error.contains("resources.limits.memory must be set") && error.contains("hint"), "{error}");
+
+        let spec = object.split_once("spec:\n").unwrap().1;
+        assert!(check(spec).unwrap()[0].contains("dev gives each node 256Mi"));
+        assert_eq!(parse(spec).unwrap().memory_limit, 256 << 20);
+        let large = parse(&spec.replace("64Mi", "1Gi")).unwrap();
+        let memory = groupcache_member::memory::Memory::detect(Some(large.memory_limit), large.cache_percent);
+        assert!((1 << 30..1025 << 20).contains(&memory.groups), "{memory:?}");
+    }
+
+    /// Catches: a password of digits that becomes an empty one.
+    #[test]
+    fn the_values_of_a_secret_are_read_as_by_kubernetes() {
+        let spec = "access: { secretName: tokens, tokens: [{ name: app, verbs: [Get] }] }";
+        let file =
+            |fields: &str| format!("{spec}\n---\nkind: Secret\nmetadata: {{ name: tokens }}\n{fields}");
+
+        let wrapped = parse(&file("data:\n  app: |\n    YWJj\n    ZGVm\n")).unwrap();
+        assert_eq!(wrapped.tokens.unwrap()["app"], b"abcdef");
+        let digits = file("stringData: { app: 1234567890123456 }");
+        let expected = "stringData.app of the Secret tokens is not a string: put it in quotes";
+        assert_eq!(parse(&digits).unwrap_err(), expected);
+        assert_eq!(check(&digits).unwrap(), [expected]);
     }
 
     #[test]

@@ -38,7 +38,7 @@ impl Output {
     }
 
     pub(super) fn starting(&self, spec: &ClusterSpec) -> anyhow::Result<()> {
-        self.without_effect(spec)?;
+        self.remarks(spec)?;
         let nodes = spec.replicas;
         self.line(
             &format!("starting cluster {} with {nodes} nodes", spec.name),
@@ -46,7 +46,11 @@ impl Output {
         )
     }
 
-    fn without_effect(&self, spec: &ClusterSpec) -> anyhow::Result<()> {
+    /// Prints the warnings about a file, and its fields that have no effect.
+    fn remarks(&self, spec: &ClusterSpec) -> anyhow::Result<()> {
+        for warning in &spec.warnings {
+            self.line(&format!("warning: {warning}"), &json!({"event": "warning", "text": warning}))?;
+        }
         let fields = &spec.without_effect;
         if fields.is_empty() {
             return Ok(());
@@ -87,7 +91,7 @@ impl Output {
 
     pub(super) fn changed(&mut self, spec: &ClusterSpec) -> anyhow::Result<()> {
         self.printed_nodes = None;
-        self.without_effect(spec)?;
+        self.remarks(spec)?;
         self.line("the file has changed: applying it", &json!({"event": "changed"}))
     }
 

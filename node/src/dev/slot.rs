@@ -36,7 +36,7 @@ pub(super) struct Ports {
 /// Settings that require a new node when they change.
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) struct StartSettings {
-    pub(super) memory_limit: Option<u64>,
+    pub(super) memory_limit: u64,
     pub(super) cache_percent: u32,
     pub(super) tokens: Option<PathBuf>,
     pub(super) certificate: Option<PathBuf>,
@@ -88,7 +88,7 @@ impl Slot {
             admin: address(ports.admin)?,
             redis: settings.redis.then(|| address(ports.redis)).transpose()?,
             cluster: None,
-            memory: Memory::detect(settings.memory_limit, settings.cache_percent),
+            memory: Memory::detect(Some(settings.memory_limit), settings.cache_percent),
             settings,
             node: None,
             restart_at: start_at,

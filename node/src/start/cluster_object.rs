@@ -1,10 +1,36 @@
 //! Finds the `CacheCluster` among the objects of a file, and validates it as an API server does.
 
-use anyhow::{bail, ensure};
+use anyhow::{anyhow, bail, ensure};
+use groupcache_control::configuration::{configuration, to_wire};
+use groupcache_proto::cluster::Configuration;
+use groupcache_settings::Settings;
 use serde_json::{Value, json};
 
 use crate::start::file_text;
 use crate::start::schema;
+
+const API_VERSION: &str = "groupcache.dev/v1alpha1";
+const KIND: &str = "CacheCluster";
+
+/// Stands in for a missing memory limit during validation. A node compares the groups with its real memory when it
+/// adopts them.
+const ANY_MEMORY: &str = "1024Ti";
+
+/// Whose rules a whole `CacheCluster` has to meet. A `spec` alone is never applied to Kubernetes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Rules {
+    /// Groups require `resources.limits.memory`.
+    Kubernetes,
+    /// The memory limit is optional, because a node also knows it from its flags, its container or its host.
+    Node,
+}
+
+/// What a file has of a `CacheCluster`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Form {
+    Object,
+    SpecAlone,
+}
 
 /// The `CacheCluster` of a file, and the other objects there.
 #[derive(Clone, Debug)]
@@ -15,6 +41,32 @@ pub(crate) struct ClusterFile {
     pub(crate) object: Value,
     /// The `CacheCluster` with the CRD's defaults applied.
     pub(crate) checked: Value,
+    /// The settings of `checked`.
+    pub(crate) settings: Settings,
+    form: Form,
+}
+
+impl ClusterFile {
+    /// `resources.limits.memory` in bytes, if the file has it.
+    pub(crate) fn memory_limit(&self) -> Option<u64> {
+        if lacks_memory_limit(&self.object) {
+            return None;
+        }
+        self.settings.resources.as_ref()?.limits.get("memory")?.whole()
+    }
+
+    /// Converts the settings to the configuration of the nodes.
+    ///
+    /// # Errors
+    /// The validation errors that the CRD cannot express.
+    pub(crate) fn configuration(&self) -> anyhow::Result<Configuration> {
+        let configuration =
+            configuration(&self.settings).map_err(|errors| invalid(&self.object, self.form, &errors))?;
+        if lacks_memory_limit(&self.object) {
+            return Ok(to_wire(&Settings { resources: None, ..self.settings.clone() }));
+        }
+        Ok(configuration)
+    }
 }
 
 /// Parses the objects of a file.
@@ -29,53 +81,93 @@ pub(crate) fn documents(text: &str) -> anyhow::Result<Vec<Value>> {
 ///
 /// # Errors
 /// All validation errors, formatted as an API server would.
-pub(crate) fn read(documents: Vec<Value>, before: Option<&Value>) -> anyhow::Result<ClusterFile> {
-    let object = find_cluster(&documents)?;
-    let checked = schema::check(&object, before).map_err(|errors| invalid(&object, &errors))?;
-    Ok(ClusterFile { documents, object, checked })
+pub(crate) fn read(
+    documents: Vec<Value>,
+    before: Option<&Value>,
+    rules: Rules,
+) -> anyhow::Result<ClusterFile> {
+    let (object, form) = find_cluster(&documents)?;
+    let mut complete = object.clone();
+    if lacks_memory_limit(&object) && (rules == Rules::Node || form == Form::SpecAlone) {
+        complete["spec"]["resources"]["limits"]["memory"] = json!(ANY_MEMORY);
+    }
+    let checked = schema::check(&complete, before).map_err(|errors| invalid(&object, form, &errors))?;
+    let settings = serde_json::from_value(checked["spec"].clone())?;
+    Ok(ClusterFile { documents, object, checked, settings, form })
 }
 
-/// The objects of a `List`, as written by `kubectl get --output yaml`; else the document itself.
-fn items(document: Value) -> Vec<Value> {
+/// False if a field on the way to the limit has the wrong type, which the schema reports.
+fn lacks_memory_limit(object: &Value) -> bool {
+    let spec = &object["spec"];
+    let resources = &spec["resources"];
+    let limits = &resources["limits"];
+    spec.is_object()
+        && (resources.is_object() || resources.is_null())
+        && (limits.is_object() || limits.is_null())
+        && limits["memory"].is_null()
+}
+
+/// The objects of a list, as written by kubectl, the API server or `jq --slurp`; else the document itself.
+fn items(mut document: Value) -> Vec<Value> {
+    if document["kind"] == "List" || document["kind"] == "CacheClusterList" {
+        document = document["items"].take();
+    }
     match document {
-        Value::Object(mut fields) if fields.get("kind").is_some_and(|kind| kind == "List") => {
-            fields.remove("items").and_then(|items| items.as_array().cloned()).unwrap_or_default()
-        }
+        Value::Array(items) => items,
+        Value::Null => Vec::new(),
         document => vec![document],
     }
 }
 
-/// Finds the only `CacheCluster`; a `spec` alone is accepted, too.
-fn find_cluster(documents: &[Value]) -> anyhow::Result<Value> {
-    let clusters: Vec<&Value> = documents.iter().filter(|one| one["kind"] == "CacheCluster").collect();
-    match (clusters.as_slice(), documents) {
-        ([one], _) => {
-            let version = &one["apiVersion"];
-            ensure!(
-                *version == "groupcache.dev/v1alpha1",
-                "its apiVersion is {version}; it must be \"groupcache.dev/v1alpha1\""
-            );
-            let mut one = (*one).clone();
-            // The status is written by a server and is not part of the desired state.
-            one.as_object_mut().map(|fields| fields.remove("status"));
-            Ok(one)
-        }
-        ([], [spec]) if spec.is_object() && spec.get("kind").is_none() => {
-            let metadata = json!({"name": "dev"});
-            Ok(
-                json!({"apiVersion": "groupcache.dev/v1alpha1", "kind": "CacheCluster", "metadata": metadata, "spec": spec}),
-            )
-        }
-        ([], _) => bail!("it has no object of the kind CacheCluster"),
-        (many, _) => {
-            let names: Vec<String> = many.iter().map(|one| one["metadata"]["name"].to_string()).collect();
-            bail!("it has {} CacheClusters ({}); keep only one", many.len(), names.join(", "))
-        }
+/// Finds the only `CacheCluster`, or else the only document without a kind, which is its `spec`.
+fn find_cluster(documents: &[Value]) -> anyhow::Result<(Value, Form)> {
+    let clusters: Vec<&Value> = documents.iter().filter(|one| one["kind"] == KIND).collect();
+    if clusters.len() > 1 {
+        let names: Vec<String> = clusters.iter().map(|one| one["metadata"]["name"].to_string()).collect();
+        bail!("it has {} CacheClusters ({}); keep only one", clusters.len(), names.join(", "));
     }
+    if let Some(&cluster) = clusters.first() {
+        let version = &cluster["apiVersion"];
+        ensure!(!version.is_null(), "its CacheCluster has no apiVersion; it must be {API_VERSION:?}");
+        ensure!(*version == API_VERSION, "its apiVersion is {version}; it must be {API_VERSION:?}");
+        let mut cluster = cluster.clone();
+        // The status is written by a server and is not part of the desired state.
+        cluster.as_object_mut().map(|fields| fields.remove("status"));
+        return Ok((cluster, Form::Object));
+    }
+    let specs: Vec<&Value> =
+        documents.iter().filter(|one| one.is_object() && one["kind"].is_null()).collect();
+    let [spec] = specs[..] else { return Err(no_cluster(documents)) };
+    ensure!(
+        spec.get("spec").is_none() && spec.get("apiVersion").is_none(),
+        "its object has no kind: write `kind: {KIND}`, or only the fields of the spec"
+    );
+    let object = json!({"apiVersion": API_VERSION, "kind": KIND, "metadata": {"name": "dev"}, "spec": spec});
+    Ok((object, Form::SpecAlone))
+}
+
+/// Says what a file has instead of a `CacheCluster`.
+fn no_cluster(documents: &[Value]) -> anyhow::Error {
+    if documents.is_empty() {
+        return anyhow!("it is empty; `groupcache-node dev --example` prints an example");
+    }
+    let mut kinds: Vec<&str> = documents.iter().filter_map(|one| one["kind"].as_str()).collect();
+    kinds.sort_unstable();
+    kinds.dedup();
+    if kinds.is_empty() {
+        return anyhow!(
+            "it is neither one {KIND} nor one spec; `groupcache-node dev --example` prints an example"
+        );
+    }
+    anyhow!("it has no object of the kind {KIND}, only of {kinds:?}")
 }
 
 /// Combines validation errors in the format of `kubectl apply`.
-pub(crate) fn invalid(object: &Value, errors: &[String]) -> anyhow::Error {
-    let name = object["metadata"]["name"].as_str().unwrap_or_default();
-    anyhow::anyhow!("the CacheCluster {name:?} is invalid:\n* {}", errors.join("\n* "))
+fn invalid(object: &Value, form: Form, errors: &[String]) -> anyhow::Error {
+    let subject = match (form, object["metadata"]["name"].as_str()) {
+        (Form::SpecAlone, _) => "the spec".to_owned(),
+        (Form::Object, Some(name)) => format!("the {KIND} {name:?}"),
+        (Form::Object, None) => format!("the {KIND}"),
+    };
+    anyhow!("{subject} is invalid:\n* {}", errors.join("\n* "))
 }

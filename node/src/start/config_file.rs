@@ -5,13 +5,12 @@ mod short;
 use std::path::Path;
 
 use anyhow::{Context, bail};
-use groupcache_control::configuration::{configuration, to_wire};
+use groupcache_control::configuration::to_wire;
 use groupcache_proto::cluster::Configuration;
 use groupcache_settings::Settings;
-use groupcache_settings::quantity::Quantity;
 use serde_json::Value;
 
-use crate::start::cluster_object;
+use crate::start::cluster_object::{self, Rules};
 use crate::start::file_text;
 
 /// The contents of a node's configuration file.
@@ -27,6 +26,8 @@ pub struct ConfigFile {
     pub secures_data: bool,
     /// `redis` is set: a port for Redis clients is wanted.
     pub opens_redis: bool,
+    /// Settings that are valid, but probably mistakes.
+    pub warnings: Vec<String>,
 }
 
 /// The port options that only flags can provide, not the file.
@@ -62,6 +63,9 @@ impl ConfigFile {
                 "--config has redis, but there is no port for its clients: set --redis-address to open one"
             );
         }
+        for warning in &self.warnings {
+            tracing::warn!("--config: {warning}");
+        }
         Ok(())
     }
 }
@@ -83,22 +87,20 @@ pub fn parse(text: &str) -> anyhow::Result<ConfigFile> {
     if let Some(settings) = short_form(&documents)? {
         return Ok(ConfigFile {
             configuration: without_open_access(to_wire(&settings)),
+            warnings: settings.warnings(),
             ..ConfigFile::default()
         });
     }
-    let cluster = cluster_object::read(documents, None)?;
-    let settings: Settings = serde_json::from_value(cluster.checked["spec"].clone())?;
-    let configuration =
-        configuration(&settings).map_err(|errors| cluster_object::invalid(&cluster.object, &errors))?;
-    let limit = settings.resources.as_ref().and_then(|resources| resources.limits.get("memory"));
+    let cluster = cluster_object::read(documents, None, Rules::Node)?;
     // Only an explicit value: the CRD's default is for pods, and lower than that of a node without Kubernetes.
     let cache_percent = &cluster.object["spec"]["memory"]["cachePercent"];
     Ok(ConfigFile {
-        configuration: without_open_access(configuration),
-        memory_limit: limit.and_then(Quantity::whole),
+        configuration: without_open_access(cluster.configuration()?),
+        memory_limit: cluster.memory_limit(),
         cache_percent: cache_percent.as_u64().and_then(|percent| percent.try_into().ok()),
         secures_data: cluster.checked["spec"]["tls"]["data"].is_object(),
         opens_redis: cluster.checked["spec"]["redis"].is_object(),
+        warnings: cluster.settings.warnings(),
     })
 }
 
@@ -171,6 +173,36 @@ loaders: [{ name: people, http: { url: 'http://people/{key}' } }]
         }
         let error = parse(&spec.replace("ttlSeconds", "ttl")).unwrap_err().to_string();
         assert!(error.contains("unknown field \"spec.groups[0].ttl\""), "{error}");
+    }
+
+    #[test]
+    fn the_memory_limit_may_come_from_elsewhere() {
+        let groups = "groups: [{name: a, loader: Caller}, {name: b, loader: None, maxBytes: 64Gi}]";
+        let header = "apiVersion: groupcache.dev/v1alpha1\nkind: CacheCluster\nmetadata: {name: c}";
+        let expected = parse(groups).unwrap();
+        assert_eq!(expected.memory_limit, None);
+        for resources in ["null", "{}", "{limits: null}", "{limits: {cpu: 1}}", "{requests: {memory: 1Gi}}"] {
+            let spec = format!("{{resources: {resources}, {groups}}}");
+            assert_eq!(parse(&spec).unwrap(), expected, "{spec}");
+            assert_eq!(parse(&format!("{header}\nspec: {spec}")).unwrap(), expected, "{spec}");
+        }
+
+        let check = groupcache_member::configuration::check;
+        assert!(check(&expected.configuration, 65 << 30).is_ok());
+        let errors = check(&expected.configuration, 1 << 30).unwrap_err();
+        assert!(errors[0].contains("this node has only"), "{errors:?}");
+    }
+
+    #[test]
+    fn a_spec_that_names_its_loader_in_the_wrong_field_is_not_taken_for_the_short_form() {
+        let loaders = "loaders: [{name: people, http: {url: 'http://people/{key}'}}]";
+        for rest in [
+            "replicas: 3\ngroups: [{name: users, loader: people}]",
+            "groups: [{name: users, loader: people, ttlSeconds: 60}]",
+        ] {
+            let error = parse(&format!("{loaders}\n{rest}")).unwrap_err().to_string();
+            assert!(error.contains("write loaderName: people"), "{error}");
+        }
     }
 
     /// Catches: a file in UTF-16 or with a byte-order mark, as some editors on Windows save it, that is read as

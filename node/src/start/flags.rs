@@ -169,8 +169,8 @@ pub struct Args {
     #[arg(long, value_name = "FILE", requires = "standalone", help_heading = "Membership")]
     pub config: Option<PathBuf>,
 
-    /// Memory that the process may use, for example 512Mi. A lower container limit takes precedence. Defaults to the
-    /// container's limit, or else the host's memory.
+    /// Memory that the process may use, for example 512Mi. A lower container limit takes precedence. Defaults to
+    /// resources.limits.memory of --config, or else the container's limit or the host's memory.
     #[arg(long, value_name = "BYTES", value_parser = memory::parse_bytes, help_heading = "Limits")]
     pub memory_limit: Option<u64>,
 

@@ -18,6 +18,11 @@ const SCHEMA: &str = include_str!("schema/cachecluster.json");
 static PARSED: LazyLock<Value> = LazyLock::new(|| serde_json::from_str(SCHEMA).unwrap_or_default());
 static RULES: LazyLock<CompiledSchema> = LazyLock::new(|| compile_schema(&PARSED));
 
+/// The schemas of the fields of a `spec`, by name.
+pub(crate) fn spec_fields() -> &'static Value {
+    &PARSED["properties"]["spec"]["properties"]
+}
+
 /// Validates an object, and returns it with the CRD's defaults applied.
 ///
 /// `before` is the object that it replaces: some fields are immutable.
@@ -30,7 +35,8 @@ pub(crate) fn check(object: &Value, before: Option<&Value>) -> Result<Value, Vec
     let mut object = object.clone();
     remove_nulls(&mut object);
     let object = kube_cel::apply_defaults(schema, &object);
-    let errors = structure::errors(schema, &object);
+    let mut errors = Vec::from_iter(name_error(&object));
+    errors.extend(structure::errors(schema, &object));
     // Like an API server: rules are evaluated only if the structure is valid.
     if !errors.is_empty() {
         return Err(errors);
@@ -41,10 +47,21 @@ pub(crate) fn check(object: &Value, before: Option<&Value>) -> Result<Value, Vec
         Err(broken) => Err(broken
             .iter()
             .map(|rule| {
-                let error = format!("{}: Invalid value: {}", rule.field_path, rule.message);
+                // The rules of the whole object are about its name.
+                let path = if rule.field_path.is_empty() { "metadata.name" } else { &rule.field_path };
+                let error = format!("{path}: Invalid value: {}", rule.message);
                 hints::with(error, hints::broken_rule(&rule.field_path, &rule.message, written))
             })
             .collect()),
+    }
+}
+
+/// An API server checks the name before the definition's rules, which read it.
+fn name_error(object: &Value) -> Option<String> {
+    match &object["metadata"]["name"] {
+        Value::String(name) if !name.is_empty() => None,
+        Value::String(_) | Value::Null => Some("metadata.name: Required value".to_owned()),
+        name => Some(format!("metadata.name: Invalid value: {name}: must be of type string")),
     }
 }
 
@@ -106,6 +123,23 @@ mod tests {
         assert_eq!(errors.len(), 2, "{errors:?}");
         let errors = check(&object(&json!({"replica": 3})), None).unwrap_err();
         assert_eq!(errors, ["unknown field \"spec.replica\"\n  hint: did you mean replicas?"]);
+    }
+
+    #[test]
+    fn a_missing_or_invalid_name_is_reported_with_its_field() {
+        for (metadata, expected) in [
+            (Value::Null, "metadata.name: Required value"),
+            (json!("shop"), "metadata.name: Required value"),
+            (json!({"namespace": "shop"}), "metadata.name: Required value"),
+            (json!({"name": ""}), "metadata.name: Required value"),
+            (json!({"name": 7}), "metadata.name: Invalid value: 7: must be of type string"),
+            (json!({"name": "Shop"}), "metadata.name: Invalid value: metadata.name must start with"),
+        ] {
+            let mut object = object(&valid_spec());
+            object["metadata"] = metadata;
+            let errors = check(&object, None).unwrap_err();
+            assert!(errors.len() == 1 && errors[0].starts_with(expected), "{errors:?}");
+        }
     }
 
     #[test]

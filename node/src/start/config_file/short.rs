@@ -12,6 +12,8 @@ use groupcache_settings::quantity::Quantity;
 use groupcache_settings::seconds::Seconds;
 use serde_json::{Map, Value, json};
 
+use crate::start::schema;
+
 /// A field's name in the short form, its path in a spec, and the form of its value.
 type Field = (&'static str, &'static str, Form);
 
@@ -90,14 +92,29 @@ const BREAKER: &[Field] = &[
 const TOKEN: &[Field] =
     &[("name", "/name", Form::Same), ("groups", "/groups", Form::Same), ("verbs", "/verbs", Form::Same)];
 
-/// True for a file in the short form: its groups name a `loader`. In a `spec` that field can only be `None`, which is
-/// no valid name.
+/// True for a file in the short form: its groups name a `loader`, and it has no field that only a `spec` has. In a
+/// `spec`, `loader` can only be `None` or `Caller`, which are no valid names.
 pub(super) fn is_short(document: &Value) -> bool {
-    let is_spec =
-        |group: &Value| group.get("loader").is_none_or(|loader| loader == "None" || loader == "Caller");
+    let Some(groups) = document["groups"].as_array() else { return false };
+    let spec_fields = schema::spec_fields();
+    let group_fields = &spec_fields["groups"]["items"]["properties"];
     document.get("kind").is_none()
         && document["loaders"].is_array()
-        && document["groups"].as_array().is_some_and(|groups| !groups.iter().any(is_spec))
+        && !has_field_of_spec(document, FILE, spec_fields)
+        && groups.iter().all(|group| names_loader(group) && !has_field_of_spec(group, GROUP, group_fields))
+}
+
+fn names_loader(group: &Value) -> bool {
+    group.get("loader").is_some_and(|loader| loader != "None" && loader != "Caller")
+}
+
+/// Whether an object sets one of the `spec_fields` that is not among the `short_fields`.
+fn has_field_of_spec(object: &Value, short_fields: &[Field], spec_fields: &Value) -> bool {
+    object.as_object().into_iter().flatten().any(|(name, value)| {
+        !value.is_null()
+            && spec_fields.get(name).is_some()
+            && !short_fields.iter().any(|(known, ..)| known == name)
+    })
 }
 
 /// Converts a document into settings.

@@ -60,6 +60,9 @@ pub(super) fn broken_rule(path: &str, message: &str, spec: &Value) -> Option<Str
             kinds.into_iter().find(|(kind, _)| loader.get(kind).is_some_and(Value::is_null))?;
         return Some(format!("{kind} is empty: indent its {fields} below it"));
     }
+    if message.starts_with("resources.limits.memory must be set") {
+        return Some("add to the spec, for example, resources: {limits: {memory: 256Mi}}".to_owned());
+    }
     if !message.contains("loaderName must name") {
         return None;
     }
