@@ -70,16 +70,20 @@ impl Check {
 
 /// Prints all checks. The outcome is a failure if one has failed.
 pub(crate) fn print(checks: &[Check], output: Output) -> io::Result<Outcome> {
-    let count = |result| checks.iter().filter(|check| check.result == result).count();
-    let warnings = count(Verdict::Warning);
-    let failed = count(Verdict::Failed);
+    let ok = count(checks, Verdict::Ok);
+    let warnings = count(checks, Verdict::Warning);
+    let failed = count(checks, Verdict::Failed);
     if output == Output::Json {
         writeln!(stdout(), "{}", json!({ "passed": failed == 0, "checks": checks }))?;
     } else {
         let mut screen = Screen::new();
         checks.iter().for_each(|check| check.show(&mut screen));
-        screen.heading(&format!("{} ok, {warnings} with a warning, {failed} failed", count(Verdict::Ok)));
+        screen.heading(&format!("{ok} ok, {warnings} with a warning, {failed} failed"));
         screen.print()?;
     }
     Ok(if failed == 0 { Outcome::Done } else { Outcome::Failed })
+}
+
+fn count(checks: &[Check], result: Verdict) -> usize {
+    checks.iter().filter(|check| check.result == result).count()
 }

@@ -43,10 +43,12 @@ pub(crate) struct NodeError {
 impl<'a> Fanout<'a> {
     /// Finds the nodes.
     pub(crate) async fn new(shared: &'a SharedArgs) -> anyhow::Result<Self> {
-        let Some(nodes) = shared.found.nodes.clone() else { return resolve(shared).await };
+        let Some(found) = shared.found.nodes.clone() else { return resolve(shared).await };
         let builder = shared.builder()?;
-        let connect = |(address, name)| Ok((name, dial_later(&builder, address)?));
-        let nodes = nodes.into_iter().map(connect).collect::<anyhow::Result<_>>()?;
+        let mut nodes = Vec::new();
+        for (address, name) in found {
+            nodes.push((name, dial_later(&builder, address)?));
+        }
         Ok(Fanout { shared, builder, nodes })
     }
 
@@ -56,20 +58,23 @@ impl<'a> Fanout<'a> {
         message: Q,
         call: impl AsyncFn(Channel, Request<Q>) -> Result<Response<A>, Status>,
     ) -> Vec<Reply<A>> {
+        let replies = self.nodes.iter().map(async |(address, channel)| {
+            let response = call(channel.clone(), self.builder.authorized(message.clone()));
+            Reply { address: address.clone(), answer: self.wait_for(response).await }
+        });
+        join_all(replies).await
+    }
+
+    async fn wait_for<A>(
+        &self,
+        response: impl Future<Output = Result<Response<A>, Status>>,
+    ) -> Result<A, NodeError> {
         let time_limit = self.shared.deadline.unwrap_or(DEFAULT_TIMEOUT);
-        let ask = async |(address, channel): &(String, Channel)| {
-            let answer =
-                match timeout(time_limit, call(channel.clone(), self.builder.authorized(message.clone())))
-                    .await
-                {
-                    Ok(answer) => answer.map(Response::into_inner).map_err(|status| self.node_error(&status)),
-                    Err(_) => {
-                        Err(NodeError { message: format!("no answer within {time_limit:?}"), is_old: false })
-                    }
-                };
-            Reply { address: address.clone(), answer }
-        };
-        join_all(self.nodes.iter().map(ask)).await
+        match timeout(time_limit, response).await {
+            Ok(Ok(response)) => Ok(response.into_inner()),
+            Ok(Err(status)) => Err(self.node_error(&status)),
+            Err(_) => Err(NodeError { message: format!("no answer within {time_limit:?}"), is_old: false }),
+        }
     }
 
     fn node_error(&self, status: &Status) -> NodeError {
@@ -90,12 +95,12 @@ async fn resolve(shared: &SharedArgs) -> anyhow::Result<Fanout<'_>> {
     let targets: Vec<Target> = targets.collect::<Result<_, _>>().context("--address")?;
     let builder = shared.builder()?.for_targets(&targets).context("--address")?;
     let dns = Dns::new(targets);
-    let nodes = BTreeSet::from_iter(dns.resolve().await?);
+    let mut nodes = Vec::new();
+    for address in BTreeSet::from_iter(dns.resolve().await?) {
+        nodes.push((address.to_string(), dial_later(&builder.for_address(&dns, address), address)?));
+    }
     if nodes.is_empty() {
         bail!("{addresses} has no address");
     }
-    let connect =
-        |address| Ok((format!("{address}"), dial_later(&builder.for_address(&dns, address), address)?));
-    let nodes = nodes.into_iter().map(connect).collect::<anyhow::Result<_>>()?;
     Ok(Fanout { shared, builder, nodes })
 }

@@ -210,8 +210,9 @@ impl Caller {
 
     /// Takes one call's Gets from the shared budget. Returns 0 if it is exhausted.
     fn take_from_budget(&self) -> u64 {
-        let take = |left: u64| (left > 0).then(|| left.saturating_sub(self.batch));
-        let left = self.budget.fetch_update(Ordering::Relaxed, Ordering::Relaxed, take);
-        left.map_or(0, |left| left.min(self.batch))
+        let before = self.budget.fetch_update(Ordering::Relaxed, Ordering::Relaxed, |left| {
+            if left > 0 { Some(left.saturating_sub(self.batch)) } else { None }
+        });
+        before.map_or(0, |left| left.min(self.batch))
     }
 }

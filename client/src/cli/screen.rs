@@ -78,24 +78,26 @@ impl Screen {
         let rows: Vec<[String; N]> = rows.collect();
         let mut widths: Vec<usize> =
             (0..N).map(|at| rows.iter().map(|row| row[at].width()).max().unwrap_or(0)).collect();
-        let others = |widths: &[usize]| widths[1..].iter().map(|width| width + GAP).sum::<usize>();
-        while widths[0].min(self.width / 3) + others(&widths) > self.width {
+        while widths[0].min(self.width / 3) + width_after_first(&widths) > self.width {
             widths.pop();
         }
-        widths[0] = widths[0].min(self.width - others(&widths));
-        let padded_to = |width: usize| if self.width == usize::MAX { width.min(MAX_PADDED) } else { width };
+        widths[0] = widths[0].min(self.width - width_after_first(&widths));
         for row in rows {
-            let cells = row.iter().zip(&widths).zip(titles).map(|((cell, width), title)| {
-                let cell = if cell.width() > *width {
-                    format!("{}…", beginning(cell, width - 1))
-                } else {
-                    cell.clone()
-                };
-                let padding = " ".repeat(padded_to(*width).saturating_sub(cell.width()));
-                if title.starts_with('>') { padding + &cell } else { cell + &padding }
-            });
-            self.lines.push(cells.collect::<Vec<_>>().join(&" ".repeat(GAP)).trim_end().to_owned());
+            let mut cells = Vec::new();
+            for (column, width) in widths.iter().enumerate() {
+                cells.push(self.fitted(&row[column], *width, titles[column].starts_with('>')));
+            }
+            self.lines.push(cells.join(&" ".repeat(GAP)).trim_end().to_owned());
         }
+    }
+
+    /// A cell, cut or padded to the width of its column.
+    fn fitted(&self, cell: &str, width: usize, is_right_aligned: bool) -> String {
+        let cell =
+            if cell.width() > width { format!("{}…", beginning(cell, width - 1)) } else { cell.to_owned() };
+        let padded_width = if self.width == usize::MAX { width.min(MAX_PADDED) } else { width };
+        let padding = " ".repeat(padded_width.saturating_sub(cell.width()));
+        if is_right_aligned { padding + &cell } else { cell + &padding }
     }
 
     pub(crate) fn print(&self) -> io::Result<()> {
@@ -103,10 +105,19 @@ impl Screen {
     }
 }
 
+/// The width of all columns but the first, with the gaps before them.
+fn width_after_first(widths: &[usize]) -> usize {
+    widths[1..].iter().map(|width| width + GAP).sum()
+}
+
 /// Text of another program, without the characters that control a terminal, break a line or reorder text.
 pub(crate) fn without_controls(text: &str) -> String {
-    let moves_text = |c| matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     text.replace(|c: char| c.is_control() || moves_text(c), " ")
+}
+
+/// Line separators and Unicode's bidirectional controls.
+fn moves_text(c: char) -> bool {
+    matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 /// Returns the longest prefix of `text` that fits in `columns`.

@@ -7,7 +7,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_group::group::{Answer, Origin, Settings};
-use groupcache_group::groups::Groups;
 use groupcache_group::metadata::Metadata;
 use groupcache_group::named::GroupRef;
 use groupcache_group::operation::ETag;
@@ -221,8 +220,9 @@ impl<T, F: Format<T>> Group<T, F> {
     }
 
     async fn answer(&self, key: &str) -> Result<Answer, Error> {
-        let cached = |groups: &Arc<Groups>| groups.cached(&self.name, key.as_bytes(), Origin::Client);
-        if let Some(answer) = self.running_groups.get().and_then(cached) {
+        if let Some(groups) = self.running_groups.get()
+            && let Some(answer) = groups.cached(&self.name, key.as_bytes(), Origin::Client)
+        {
             return Ok(answer);
         }
         let (group, key) = self.group_and_key(key)?;

@@ -49,13 +49,7 @@ impl Running {
     /// trying, so call this method again to wait longer.
     pub async fn ready(&self) -> Result<(), Error> {
         let Some(member) = &self.member else { return Ok(()) };
-        let is_ready = || async {
-            let mut changes = self.readiness.follow();
-            while !self.readiness.is_ready() || !self.readiness.remarks().is_empty() {
-                changes.next().await;
-            }
-        };
-        while timeout(MAX_JOINING, is_ready()).await.is_err() {
+        while timeout(MAX_JOINING, self.ready_without_remarks()).await.is_err() {
             // Syncing groups can take arbitrarily long, so it does not count toward the timeout.
             let missing = self.readiness.missing().into_iter().filter(|missing| missing.name != "groups");
             let remarks = self.readiness.remarks().into_iter().map(|(_, remark)| remark);
@@ -81,6 +75,13 @@ impl Running {
             }
         }
         Ok(())
+    }
+
+    async fn ready_without_remarks(&self) {
+        let mut changes = self.readiness.follow();
+        while !self.readiness.is_ready() || !self.readiness.remarks().is_empty() {
+            changes.next().await;
+        }
     }
 
     /// Adds a group to the running cache, and returns its handle.

@@ -111,7 +111,7 @@ impl Args {
 fn object_name(text: &str) -> Result<String, &'static str> {
     let is_valid =
         !text.is_empty() && text.bytes().all(|byte| matches!(byte, b'a'..=b'z' | b'0'..=b'9' | b'-'));
-    is_valid.then(|| text.to_owned()).ok_or("a name has only lowercase letters, digits and '-'")
+    if is_valid { Ok(text.to_owned()) } else { Err("a name has only lowercase letters, digits and '-'") }
 }
 
 #[cfg(test)]

@@ -63,9 +63,6 @@ pub(crate) async fn of_installation(client: &Client) -> anyhow::Result<Vec<Check
         Err(error) if is_missing(&error) => Some(format!("the API server does not serve {api_version}")),
         served => served.map(|_| None).map_err(plain)?,
     };
-    let is_down = |operator: &&Deployment| {
-        operator.status.as_ref().and_then(|status| status.available_replicas).unwrap_or(0) == 0
-    };
     let name = ["the operator is running", "no running operator was found"];
     let operators = operators(client).await;
     let rollout = operators.as_deref().ok().filter(|operators| !operators.is_empty()).map(of_rollouts);
@@ -79,7 +76,7 @@ pub(crate) async fn of_installation(client: &Client) -> anyhow::Result<Vec<Check
         Ok(operators) => {
             let down = operators
                 .iter()
-                .filter(is_down)
+                .filter(|operator| is_down(operator))
                 .map(|operator| format!("{} has no available pod", full_name(operator)));
             Check::new(name, Failed, down, "see `kubectl describe pods` and the log in its namespace")
         }
@@ -100,6 +97,10 @@ pub(crate) async fn of_installation(client: &Client) -> anyhow::Result<Vec<Check
     Ok(checks)
 }
 
+fn is_down(operator: &Deployment) -> bool {
+    operator.status.as_ref().and_then(|status| status.available_replicas).unwrap_or(0) == 0
+}
+
 fn of_rollouts(operators: &[Deployment]) -> Check {
     let unfinished: Vec<String> = operators.iter().filter_map(unfinished_rollout).collect();
     Check::new(
@@ -114,11 +115,12 @@ fn of_rollouts(operators: &[Deployment]) -> Check {
 fn unfinished_rollout(operator: &Deployment) -> Option<String> {
     let status = operator.status.as_ref()?;
     let old = status.replicas? - status.updated_replicas.unwrap_or(0);
+    if old <= 0 {
+        return None;
+    }
     let causes = status.conditions.iter().flatten().filter(|condition| condition.type_ != "Available");
     let causes: Vec<&str> = causes.filter_map(|condition| condition.message.as_deref()).collect();
-    (old > 0).then(|| {
-        format!("{} has pods with an old template ({old}): {}", full_name(operator), causes.join(" "))
-    })
+    Some(format!("{} has pods with an old template ({old}): {}", full_name(operator), causes.join(" ")))
 }
 
 /// Checks one cluster. `waiting` lists the pods that are not running, with their states.

@@ -6,7 +6,7 @@ use anyhow::Context;
 use groupcache_client::tls::Tls;
 use groupcache_client::token::Token;
 use groupcache_crds::CacheCluster;
-use groupcache_settings::access::{Token as Rule, Verb};
+use groupcache_settings::access::{Access, Token as Rule, Verb};
 use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client, ResourceExt};
@@ -16,37 +16,50 @@ use crate::args::Args;
 
 /// Adds to the arguments what the cluster's data port requires.
 pub(crate) async fn add(client: &Client, cluster: &CacheCluster, args: &mut Args) -> anyhow::Result<()> {
-    if let Some(access) = cluster.spec.access.as_ref().filter(|_| args.shared.token_file.is_none()) {
-        let name = &access.secret_name;
-        let verbs = args.verbs();
-        // Access rules use group names, but the command may use an alias.
-        let aliased = |alias| cluster.spec.groups.iter().find(|group| group.aliases.contains(alias));
-        let group = args.group.as_ref().map(|name| aliased(name).map_or(name, |group| &group.name));
-        let token = async {
-            let tokens = read(client, name).await?;
-            let rules = access.tokens.iter().filter(|rule| tokens.contains_key(&rule.name));
-            let rule = choose(rules, verbs, group).context("it has none of the tokens of spec.access")?;
-            anyhow::Ok(Token::new(&String::from_utf8_lossy(&tokens[&rule.name].0))?)
-        };
-        let token = token
-            .await
-            .with_context(|| format!("no token from the Secret {name}; give one with --token-file"))?;
+    if let Some(access) = &cluster.spec.access
+        && args.shared.token_file.is_none()
+    {
+        let group = args.group.as_ref().map(|name| group_name(cluster, name));
+        let token = token(client, access, args.verbs(), group).await.with_context(|| {
+            format!("no token from the Secret {}; give one with --token-file", access.secret_name)
+        })?;
         args.shared.found.token = Some(token);
     }
     let Some(tls) = &cluster.spec.tls.data else { return Ok(()) };
     if args.shared.ca_file.is_some() || args.shared.server_name.is_some() {
-        let service = || format!("{}.{}.svc", cluster.name_any(), client.default_namespace());
-        args.shared.server_name.get_or_insert_with(service);
+        let service = format!("{}.{}.svc", cluster.name_any(), client.default_namespace());
+        args.shared.server_name.get_or_insert(service);
         return Ok(());
     }
-    // Pin the certificate: such Secrets often lack the CA, and the certificate's names are unknown.
-    let pinned = async {
-        let files = read(client, &tls.secret_name).await?;
-        anyhow::Ok(Tls::pinned(&files.get("tls.crt").context("it has no tls.crt")?.0)?)
-    };
-    let remedy = || format!("no certificate from the Secret {}; pass its CA with --ca-file", tls.secret_name);
-    args.shared.found.tls = Some(pinned.await.with_context(remedy)?);
+    let pinned = pinned_certificate(client, &tls.secret_name).await.with_context(|| {
+        format!("no certificate from the Secret {}; pass its CA with --ca-file", tls.secret_name)
+    })?;
+    args.shared.found.tls = Some(pinned);
     Ok(())
+}
+
+/// Access rules use group names, but the command may use an alias.
+fn group_name<'a>(cluster: &'a CacheCluster, name: &'a String) -> &'a String {
+    let aliased = cluster.spec.groups.iter().find(|group| group.aliases.contains(name));
+    aliased.map_or(name, |group| &group.name)
+}
+
+async fn token(
+    client: &Client,
+    access: &Access,
+    verbs: &[Verb],
+    group: Option<&String>,
+) -> anyhow::Result<Token> {
+    let tokens = read(client, &access.secret_name).await?;
+    let rules = access.tokens.iter().filter(|rule| tokens.contains_key(&rule.name));
+    let rule = choose(rules, verbs, group).context("it has none of the tokens of spec.access")?;
+    Ok(Token::new(&String::from_utf8_lossy(&tokens[&rule.name].0))?)
+}
+
+/// Pins the certificate, because such Secrets often lack the CA, and the certificate's names are unknown.
+async fn pinned_certificate(client: &Client, secret: &str) -> anyhow::Result<Tls> {
+    let files = read(client, secret).await?;
+    Ok(Tls::pinned(&files.get("tls.crt").context("it has no tls.crt")?.0)?)
 }
 
 async fn read(client: &Client, name: &str) -> anyhow::Result<BTreeMap<String, ByteString>> {

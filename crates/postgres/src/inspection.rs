@@ -129,7 +129,9 @@ impl Inspection<'_> {
         let checks_keys = intended.keys != Some(Acceptance::Accepted);
         if checks_keys {
             findings.extend(self.key_type().await?);
-            findings.extend(plan.has_limit.then(|| LIMITED.to_owned()));
+            if plan.has_limit {
+                findings.push(LIMITED.to_owned());
+            }
         }
         let Some(followed) = followed else { return Ok(findings) };
         findings.extend(self.unfollowed(&tables, followed));
@@ -199,25 +201,30 @@ impl Inspection<'_> {
     }
 
     fn unfollowed(&self, tables: &[ReadTable], followed: &[Table]) -> Vec<String> {
-        let is_child = |table: &ReadTable| {
-            table.lineage.iter().skip(1).any(|ancestor| tables.iter().any(|other| other.name() == ancestor))
-        };
-        let is_covered = |table: &ReadTable| {
-            let intended = self.expected.intended.unfollowed_tables.iter();
-            followed.iter().map(|entry| &entry.name).chain(intended).any(|name| table.is_named(name))
-        };
-        let finding = |table: &ReadTable| {
+        let intended = &self.expected.intended.unfollowed_tables;
+        let mut findings = Vec::new();
+        for table in tables {
+            let is_child = table
+                .lineage
+                .iter()
+                .skip(1)
+                .any(|ancestor| tables.iter().any(|other| other.name() == ancestor));
+            let is_covered =
+                followed.iter().map(|entry| &entry.name).chain(intended).any(|name| table.is_named(name));
+            if is_child || is_covered {
+                continue;
+            }
             let (problem, remedy) = if table.is_publishable {
                 ("which no change feed follows for this group", "list it with the group in changeFeeds")
             } else {
                 ("whose changes PostgreSQL cannot publish", "read the underlying tables")
             };
-            format!(
+            findings.push(format!(
                 "the query reads {}, {problem}: {remedy}, or add it to sql.intended.unfollowedTables",
                 table.name()
-            )
-        };
-        tables.iter().filter(|table| !is_child(table) && !is_covered(table)).map(finding).collect()
+            ));
+        }
+        findings
     }
 
     async fn functions(&self, plan: &Plan) -> Result<Vec<String>, Error> {
@@ -227,14 +234,15 @@ impl Inspection<'_> {
             return Ok(Vec::new());
         }
         let rows = self.connection.query(LIMITS, FUNCTIONS, &[(&names, Type::TEXT_ARRAY)]).await?;
-        let finding = |row: &Row| -> Result<String, Error> {
-            Ok(format!(
-                "the query calls {}, and PostgreSQL cannot tell which tables that reads: list them in changeFeeds, and \
-                 add the function to sql.intended.functions",
-                row.try_get::<_, &str>(0)?
-            ))
-        };
-        rows.iter().map(finding).collect()
+        let mut findings = Vec::new();
+        for row in &rows {
+            let function: &str = row.try_get(0)?;
+            findings.push(format!(
+                "the query calls {function}, and PostgreSQL cannot tell which tables that reads: list them in \
+                 changeFeeds, and add the function to sql.intended.functions"
+            ));
+        }
+        Ok(findings)
     }
 }
 

@@ -27,9 +27,12 @@ pub fn find_cause<'a, T: Error + 'static>(error: &'a (dyn Error + 'static)) -> O
 /// Converts another program's output to a single log line that cannot reorder the text around it.
 #[must_use]
 pub fn one_line(text: &[u8]) -> String {
-    // Line separators and Unicode's bidirectional controls.
-    let moves_text = |c| matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}');
     String::from_utf8_lossy(text).trim().replace(|c: char| c.is_control() || moves_text(c), " ")
+}
+
+/// Line separators and Unicode's bidirectional controls.
+fn moves_text(c: char) -> bool {
+    matches!(c, '\u{61c}' | '\u{200e}' | '\u{200f}' | '\u{2028}'..='\u{202e}' | '\u{2066}'..='\u{2069}')
 }
 
 fn chain<'a>(error: &'a (dyn Error + 'static)) -> impl Iterator<Item = &'a (dyn Error + 'static)> {

@@ -68,11 +68,13 @@ impl Readiness {
     /// Problems reported by conditions that still hold, by condition name.
     #[must_use]
     pub fn remarks(&self) -> Vec<(&'static str, String)> {
-        let remark = |(name, state): (&&'static str, &ConditionState)| match state {
-            ConditionState::Met(remark) => Some((*name, remark.clone()?)),
-            ConditionState::Unmet(_) => None,
-        };
-        self.conditions.borrow().iter().filter_map(remark).collect()
+        let mut remarks = Vec::new();
+        for (name, state) in self.conditions.borrow().iter() {
+            if let ConditionState::Met(Some(remark)) = state {
+                remarks.push((*name, remark.clone()));
+            }
+        }
+        remarks
     }
 
     /// Whether no condition is missing.

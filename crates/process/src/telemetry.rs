@@ -122,10 +122,11 @@ fn with_moved_modules(filter: &str) -> String {
 /// Finds a bare word that is not a level, in a filter without a global level. It would be parsed as a module name, and
 /// the process would log nothing else.
 fn misspelt_level(filter: &str) -> Option<&str> {
-    let is_level = |word: &&str| LEVELS.iter().any(|level| level.eq_ignore_ascii_case(word));
-    let words = || filter.split(',').map(str::trim).filter(|word| !word.is_empty());
-    let mut plain = words().filter(|word| word.bytes().all(|b| b.is_ascii_alphabetic()));
-    if words().any(|word| is_level(&word)) { None } else { plain.next() }
+    let words: Vec<&str> = filter.split(',').map(str::trim).filter(|word| !word.is_empty()).collect();
+    if words.iter().any(|word| LEVELS.iter().any(|level| level.eq_ignore_ascii_case(word))) {
+        return None;
+    }
+    words.into_iter().find(|word| word.bytes().all(|byte| byte.is_ascii_alphabetic()))
 }
 
 #[cfg(test)]

@@ -60,9 +60,10 @@ impl Access {
             errors.require(token.groups.as_ref().is_none_or(|groups| !groups.is_empty()), || {
                 format!("{path}.groups must not be empty; omit it to allow all groups")
             });
-            let is_known = |name: &String| groups.iter().any(|group| group.name == *name);
-            for unknown in token.groups.iter().flatten().filter(|name| !is_known(name)) {
-                errors.0.push(format!("{path}.groups has {}, which is not in groups", quoted(unknown)));
+            for name in token.groups.iter().flatten() {
+                errors.require(groups.iter().any(|group| group.name == *name), || {
+                    format!("{path}.groups has {}, which is not in groups", quoted(name))
+                });
             }
         }
     }

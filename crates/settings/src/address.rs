@@ -9,10 +9,10 @@ use http::uri::Authority;
 #[must_use]
 pub fn host_and_port(target: &str) -> Option<&str> {
     let address = target.strip_prefix("dns:///").unwrap_or(target);
-    let allowed = |c: char| c.is_ascii_alphanumeric() || "-._:[]".contains(c);
     let (host, port) = address.rsplit_once(':')?;
-    let port = port.parse::<u16>().is_ok_and(|port| port > 0);
-    (port && !host.is_empty() && host.chars().all(allowed)).then_some(address)
+    let is_port = port.parse::<u16>().is_ok_and(|port| port > 0);
+    let is_host = !host.is_empty() && host.chars().all(|c| c.is_ascii_alphanumeric() || "-._:[]".contains(c));
+    if is_host && is_port { Some(address) } else { None }
 }
 
 /// Whether `text` is a valid URI authority: a host with an optional port.

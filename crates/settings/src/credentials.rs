@@ -207,11 +207,12 @@ impl SecretKey {
 /// Returns why `value` is not a valid header value, if it is not. The message omits the value, which may be secret.
 #[must_use]
 pub fn value_fault(value: &[u8]) -> Option<String> {
-    let is_visible = |byte: &u8| byte.is_ascii_graphic() || *byte == b' ';
-    let is_padded = value.first() == Some(&b' ') || value.last() == Some(&b' ');
     if !(1..=MAX_HEADER_BYTES).contains(&value.len()) {
         return Some(format!("must have 1 to {MAX_HEADER_BYTES} characters to be a header"));
     }
-    (is_padded || !value.iter().all(is_visible))
-        .then(|| "must be printable ASCII without leading or trailing spaces to be a header".to_owned())
+    let is_printable = value.iter().all(|byte| byte.is_ascii_graphic() || *byte == b' ');
+    if !is_printable || value.starts_with(b" ") || value.ends_with(b" ") {
+        return Some("must be printable ASCII without leading or trailing spaces to be a header".to_owned());
+    }
+    None
 }

@@ -129,7 +129,7 @@ impl DatabaseUrl {
 /// Decodes a part of a URL. An empty one counts as missing.
 fn decoded(text: &str) -> Result<Option<String>, String> {
     let text = percent_decode_str(text).decode_utf8().map_err(|_| "has a part that is not UTF-8")?;
-    Ok(Some(text.into_owned()).filter(|text| !text.is_empty()))
+    Ok(if text.is_empty() { None } else { Some(text.into_owned()) })
 }
 
 fn ssl_mode(name: &str) -> Result<SslMode, String> {

@@ -186,6 +186,11 @@ pub(crate) fn is_loader_name(name: &str) -> bool {
     (1..=MAX_NAME_BYTES).contains(&name.len()) && name.bytes().all(allowed)
 }
 
+fn is_header_name(name: &str) -> bool {
+    (1..=MAX_NAME_BYTES).contains(&name.len())
+        && name.bytes().all(|byte| byte.is_ascii_alphanumeric() || b"_-".contains(&byte))
+}
+
 /// The address of a gRPC loader.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
@@ -254,10 +259,8 @@ impl HttpLoader {
     fn check(&self, path: &str, errors: &mut ValidationErrors) {
         let template = UrlTemplate::parse(&self.url);
         errors.0.extend(template.err().map(|error| format!("{path}.http.url: {error}")));
-        let allowed = |byte: u8| byte.is_ascii_alphanumeric() || b"_-".contains(&byte);
-        let is_name = |name: &String| (1..=MAX_NAME_BYTES).contains(&name.len()) && name.bytes().all(allowed);
         let names = self.tag_headers.as_deref().unwrap_or_default();
-        errors.require(names.len() <= MAX_TAG_HEADERS && names.iter().all(is_name), || {
+        errors.require(names.len() <= MAX_TAG_HEADERS && names.iter().all(|name| is_header_name(name)), || {
             format!(
                 "{path}.http.tagHeaders must have at most {MAX_TAG_HEADERS} names, each 1 to {MAX_NAME_BYTES} of [A-Za-z0-9_-]"
             )

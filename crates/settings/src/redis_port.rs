@@ -52,12 +52,8 @@ impl RedisPort {
     }
 
     pub(crate) fn check(&self, groups: &[Group], errors: &mut ValidationErrors) {
-        let require_group = |path: &str, name: &String, errors: &mut ValidationErrors| {
-            let is_known = groups.iter().any(|group| group.name == *name);
-            errors.require(is_known, || format!("{path}.group is {}, which is not in groups", quoted(name)));
-        };
         match &self.group {
-            Some(name) => require_group("redis", name, errors),
+            Some(name) => require_group("redis", name, groups, errors),
             // Otherwise database 0 would be all groups, and its FLUSHDB would empty the other databases.
             None => errors.require(self.databases.is_empty(), || {
                 "redis.group must be set together with redis.databases: it is database 0".to_owned()
@@ -72,7 +68,12 @@ impl RedisPort {
             let path = format!("redis.databases[{number}]");
             errors.require_range(&path, "number", *number, (1, MAX_NUMBER));
             errors.require(numbers.insert(number), || format!("redis.databases: {number} is listed twice"));
-            require_group(&path, group, errors);
+            require_group(&path, group, groups, errors);
         }
     }
+}
+
+fn require_group(path: &str, name: &str, groups: &[Group], errors: &mut ValidationErrors) {
+    let is_known = groups.iter().any(|group| group.name == name);
+    errors.require(is_known, || format!("{path}.group is {}, which is not in groups", quoted(name)));
 }

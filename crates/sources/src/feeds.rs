@@ -146,17 +146,19 @@ impl Feeds {
         view: &View,
     ) {
         let former = self.in_use.borrow().clone();
-        let feed = |(database, settings): (Database, ChangeFeed)| {
+        let mut feeds: Vec<Arc<Feed>> = Vec::new();
+        for (database, settings) in wanted {
             let new = self.feed(database, settings, view);
-            match former.iter().find(|feed| feed.slot == new.slot) {
+            feeds.push(match former.iter().find(|feed| feed.slot == new.slot) {
                 Some(same) if same.database == new.database => Arc::clone(same),
                 // A new address may lead to a server with another history.
                 Some(moved) => Arc::new(Feed { seen: Arc::clone(&moved.seen), ..new }),
                 None => Arc::new(new),
-            }
-        };
-        let feeds: Vec<Arc<Feed>> = wanted.into_iter().map(feed).collect();
-        feeds.iter().for_each(|feed| feed.note_loads(groups, &self.databases));
+            });
+        }
+        for feed in &feeds {
+            feed.note_loads(groups, &self.databases);
+        }
         for removed in former.iter().filter(|feed| !feeds.iter().any(|new| new.own_slots == feed.own_slots)) {
             self.metrics.end(&[&removed.database.name]);
         }

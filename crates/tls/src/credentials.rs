@@ -139,9 +139,17 @@ impl CertifiedChain {
 
 /// Loads a key. One that lacks its public part gets it from its certificate.
 fn signing_key(key: &PrivateKeyDer<'_>, chain: &[X509Certificate<'_>]) -> Option<Arc<dyn SigningKey>> {
-    let load = |key: &PrivateKeyDer<'_>| provider::sign::any_supported_type(key).ok();
-    let completed = chain.iter().filter_map(|certificate| to_pkcs8(key, certificate.public_key().raw).ok());
-    load(key).or_else(|| completed.map(|key| PrivateKeyDer::Pkcs8(key.into())).find_map(|key| load(&key)))
+    if let Ok(key) = provider::sign::any_supported_type(key) {
+        return Some(key);
+    }
+    for certificate in chain {
+        if let Ok(completed) = to_pkcs8(key, certificate.public_key().raw)
+            && let Ok(key) = provider::sign::any_supported_type(&PrivateKeyDer::Pkcs8(completed.into()))
+        {
+            return Some(key);
+        }
+    }
+    None
 }
 
 impl Credentials {
@@ -251,10 +259,12 @@ pub fn not_after(certificate: &CertificateDer<'_>) -> Result<SystemTime, Identit
 /// The certificate's validity period.
 pub(crate) fn valid(certificate: &CertificateDer<'_>) -> Result<Range<SystemTime>, IdentityError> {
     let certificate = parse(certificate)?;
-    let at = |time: ASN1Time| {
-        SystemTime::UNIX_EPOCH + Duration::from_secs(time.timestamp().try_into().unwrap_or_default())
-    };
-    Ok(at(certificate.validity().not_before)..at(certificate.validity().not_after))
+    let validity = certificate.validity();
+    Ok(system_time(validity.not_before)..system_time(validity.not_after))
+}
+
+fn system_time(time: ASN1Time) -> SystemTime {
+    SystemTime::UNIX_EPOCH + Duration::from_secs(time.timestamp().try_into().unwrap_or_default())
 }
 
 fn parse<'a>(certificate: &'a CertificateDer<'_>) -> Result<X509Certificate<'a>, IdentityError> {

@@ -99,7 +99,7 @@ impl Identity {
     fn parse(uri: &str) -> Option<Self> {
         let (cluster, role) = uri.strip_prefix(PREFIX)?.split_once('/')?;
         let role = [Role::Node, Role::Operator].into_iter().find(|candidate| candidate.as_str() == role)?;
-        (!cluster.is_empty()).then(|| Identity::new(cluster, role))
+        if cluster.is_empty() { None } else { Some(Identity::new(cluster, role)) }
     }
 }
 

@@ -48,9 +48,11 @@ pub trait Renewable: Sized + Send + Sync + 'static {
         let Range { start, end } = self.valid();
         let warning_time = WARNING_TIME.min(end.duration_since(start).unwrap_or_default() / WARNING_FRACTION);
         let left = self.remaining();
-        let hours = self.remaining().as_secs() / 3600;
-        (left < warning_time)
-            .then(|| format!("the certificate expires in {hours} hours and has not been renewed"))
+        if left >= warning_time {
+            return None;
+        }
+        let hours = left.as_secs() / 3600;
+        Some(format!("the certificate expires in {hours} hours and has not been renewed"))
     }
 }
 
@@ -91,18 +93,19 @@ impl<T: Renewable> Reloader<T> {
 
     /// Reads the files of the directory repeatedly, and uses new valid ones. Runs as long as it is polled.
     pub async fn follow(self, folder: PathBuf) {
-        let reload = |folder: &Path| {
-            let result = self.reload(folder);
-            result.map_err(|error| {
-                format!("the new certificates cannot be used, the old ones stay in use: {error}")
-            })?;
-            let current = self.current();
-            if let Some(Err(error)) = current.chain_validity().map(ChainValidity::check) {
-                return Err(format!("clients may reject the certificate in use: {error}"));
-            }
-            current.expiry_warning().map_or(Ok(()), Err)
-        };
-        mounted::follow(folder, reload).await;
+        mounted::follow(folder, |folder: &Path| self.reload_and_check(folder)).await;
+    }
+
+    /// The error is a warning for the log.
+    fn reload_and_check(&self, folder: &Path) -> Result<(), String> {
+        if let Err(error) = self.reload(folder) {
+            return Err(format!("the new certificates cannot be used, the old ones stay in use: {error}"));
+        }
+        let current = self.current();
+        if let Some(Err(error)) = current.chain_validity().map(ChainValidity::check) {
+            return Err(format!("clients may reject the certificate in use: {error}"));
+        }
+        current.expiry_warning().map_or(Ok(()), Err)
     }
 
     /// Reads the files of the directory once.

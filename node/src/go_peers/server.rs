@@ -156,7 +156,6 @@ impl GoPeerServer {
             SetRequest::decode(body)
                 .map_err(|error| CallError::Invalid(format!("the body is not a valid SetRequest: {error}")))
         });
-        let too_large = |error: &CallError| matches!(error, CallError::ValueTooLarge { .. });
         let stored = set.and_then(|set| {
             let ttl = match expiry(set.expire.unwrap_or_default(), SystemTime::now()) {
                 Expiry::Never => None,
@@ -171,7 +170,7 @@ impl GoPeerServer {
             calls.set_here(group, set.key, set.value.unwrap_or_default(), ttl)
         });
         stored.inspect_err(|error| {
-            if too_large(error) {
+            if matches!(error, CallError::ValueTooLarge { .. }) {
                 self.go.problems.report(GoPeerProblem::TooLarge, group, || {
                     format!("a Go process Set a value that was rejected: {error}")
                 });

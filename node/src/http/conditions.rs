@@ -12,21 +12,34 @@ use crate::calls::CallError;
 /// # Errors
 /// If they have characters that no tag has.
 pub(super) fn of(headers: &HeaderMap) -> Result<Vec<Condition>, CallError> {
-    let condition = |name: HeaderName, any: Condition, listed: fn(Vec<ETag>) -> Condition| {
-        let texts: Result<Vec<_>, _> = headers.get_all(&name).iter().map(|value| value.to_str()).collect();
-        let invalid = |_| CallError::Invalid(format!("invalid {name}: use the ETag of a GET, or *"));
-        let items: Vec<_> =
-            texts.map_err(invalid)?.iter().flat_map(|text| text.split(',')).map(str::trim).collect();
-        // A tag of another server is valid, and no value here has it.
-        let tags = items.iter().filter_map(|tag| tag.trim_start_matches("W/").parse().ok());
-        Ok::<_, CallError>(match items[..] {
-            [] => None,
-            _ if items.contains(&"*") => Some(any),
-            _ => Some(listed(tags.collect())),
-        })
-    };
-    let if_match = condition(IF_MATCH, Condition::Present, Condition::OneOf)?;
-    Ok(if_match.into_iter().chain(condition(IF_NONE_MATCH, Condition::Missing, Condition::NoneOf)?).collect())
+    let if_match = condition(headers, &IF_MATCH, Condition::Present, Condition::OneOf)?;
+    let if_none_match = condition(headers, &IF_NONE_MATCH, Condition::Missing, Condition::NoneOf)?;
+    Ok(if_match.into_iter().chain(if_none_match).collect())
+}
+
+/// The condition of one header: `any` for `*`, or else `listed` with its tags.
+fn condition(
+    headers: &HeaderMap,
+    name: &HeaderName,
+    any: Condition,
+    listed: fn(Vec<ETag>) -> Condition,
+) -> Result<Option<Condition>, CallError> {
+    let mut items = Vec::new();
+    for value in headers.get_all(name) {
+        let Ok(text) = value.to_str() else {
+            return Err(CallError::Invalid(format!("invalid {name}: use the ETag of a GET, or *")));
+        };
+        items.extend(text.split(',').map(str::trim));
+    }
+    if items.is_empty() {
+        return Ok(None);
+    }
+    if items.contains(&"*") {
+        return Ok(Some(any));
+    }
+    // A tag of another server is valid, and no value here has it.
+    let tags = items.iter().filter_map(|tag| tag.trim_start_matches("W/").parse().ok());
+    Ok(Some(listed(tags.collect())))
 }
 
 /// True if the condition lists this tag or is `*`.

@@ -55,11 +55,14 @@ impl Selection {
 /// Evaluates If-Modified-Since. The time of the load cannot stand in for the source's date, because the previous value
 /// may have been served after it.
 fn is_unmodified(headers: &HeaderMap, metadata: &Metadata) -> bool {
-    let date = |text| parse_http_date(text).ok();
-    let since = headers.get(IF_MODIFIED_SINCE).and_then(|since| since.to_str().ok()).and_then(date);
-    since.is_some_and(|since| {
-        metadata.last_modified().and_then(date).is_some_and(|modified| modified <= since)
-    })
+    let Some(since) = headers.get(IF_MODIFIED_SINCE).and_then(|since| since.to_str().ok()) else {
+        return false;
+    };
+    let Some(modified) = metadata.last_modified() else { return false };
+    match (parse_http_date(modified), parse_http_date(since)) {
+        (Ok(modified), Ok(since)) => modified <= since,
+        _ => false,
+    }
 }
 
 fn etag(value: &[u8]) -> BytesMut {

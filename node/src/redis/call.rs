@@ -394,9 +394,16 @@ impl Call {
         }
         let now = self.connection.server.calls.now();
         let here = Instant::now();
-        let until = |answer: &Served| here.checked_add(answer.entry.remaining(now)?);
-        let expiring = read.into_iter().filter_map(|(name, answer)| Some((name, until(answer)?)));
-        expiring.filter_map(|(name, until)| Some((self.tracked_name(name)?, until))).collect()
+        let mut copies = Vec::new();
+        for (name, answer) in read {
+            if let Some(remaining) = answer.entry.remaining(now)
+                && let Some(until) = here.checked_add(remaining)
+                && let Some(name) = self.tracked_name(name)
+            {
+                copies.push((name, until));
+            }
+        }
+        copies
     }
 
     /// The keys to track for a read of these names: those that the client may read.
@@ -407,7 +414,7 @@ impl Call {
     fn tracked_name(&self, name: &Bytes) -> Option<TrackedName> {
         let (group, _) = self.split_name(name).ok()?;
         let group = self.connection.server.calls.canonical_name(&group)?;
-        self.calls().may_read(&group).then(|| TrackedName { group, name: name.clone() })
+        if self.calls().may_read(&group) { Some(TrackedName { group, name: name.clone() }) } else { None }
     }
 
     /// Sorts the keys by group, with their positions in the command.

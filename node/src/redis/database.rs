@@ -54,9 +54,9 @@ impl Database {
     /// The name of the group, if [`Database::groups`] has exactly one.
     pub(super) fn only_group(&self) -> Option<String> {
         match self.chosen.0.load().group_of(self.number) {
-            Some(name) => self.groups.contains(name).then(|| name.to_owned()),
+            Some(name) if self.groups.contains(name) => Some(name.to_owned()),
             None if self.has_prefixes() => self.groups.only_name(),
-            None => None,
+            _ => None,
         }
     }
 
@@ -73,8 +73,12 @@ impl Database {
     /// The groups whose keys need no prefix in one of the databases.
     pub(super) fn groups_without_prefix(&self) -> Vec<Arc<Group>> {
         let chosen = self.chosen.0.load();
-        let others = chosen.databases.iter().filter_map(|database| self.groups.get(database.group.as_str()));
-        let first = Some(self.select(0).groups()).filter(|groups| groups.len() == 1);
-        first.into_iter().flatten().chain(others).collect()
+        let mut groups = self.select(0).groups();
+        if groups.len() > 1 {
+            groups.clear();
+        }
+        groups
+            .extend(chosen.databases.iter().filter_map(|database| self.groups.get(database.group.as_str())));
+        groups
     }
 }

@@ -67,10 +67,8 @@ impl Draft {
                 let shortest = ttl.into_iter().chain(self.settings.ttl).min();
                 let expires = shortest.and_then(|ttl| self.now.checked_add(ttl));
                 let entry = self.entry(Outcome::Value(value.clone()), expires);
-                (
-                    Some(entry).filter(|entry| !entry.is_expired(self.now)),
-                    Update::Store(value, Expiry::After(ttl)),
-                )
+                let entry = if entry.is_expired(self.now) { None } else { Some(entry) };
+                (entry, Update::Store(value, Expiry::After(ttl)))
             }
         };
         Ok(result)

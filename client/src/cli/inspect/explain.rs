@@ -29,22 +29,31 @@ impl<'a> Summary<'a> {
             nodes.iter().map(|node| &node.owners[..]).find(|owners| !owners.is_empty()).unwrap_or_default();
         let loads = nodes.iter().filter_map(|node| Some((&*node.node, node.last_load.as_ref()?)));
         let last_load = loads.min_by_key(|(_, load)| load.age_ms);
-        // Prefer the owner's reason. While the owner is down, another node loads the key.
-        let named = |name: &str| nodes.iter().find(|node| node.node == name);
-        let best_informed = owners.first().and_then(|owner| named(owner)).or_else(|| named(last_load?.0));
-        let not_cached = match (best_informed, owners.first()) {
-            _ if nodes.iter().any(|node| node.not_cached.is_none()) => None,
-            (Some(best_informed), _) => best_informed.not_cached.clone(),
-            (None, Some(owner)) => Some(NotCached {
-                code: "owner_unknown".to_owned(),
-                message: format!(
-                    "not at the nodes that answered; its owner {owner} is not among them (--address)"
-                ),
-            }),
-            (None, None) => nodes.first().and_then(|node| node.not_cached.clone()),
-        };
+        let not_cached = why_not_cached(nodes, owners.first(), last_load.map(|(node, _)| node));
         Summary { owners, not_cached, last_load }
     }
+}
+
+/// The reason of the node that knows the key best; `None` if a node has a fresh copy.
+fn why_not_cached(
+    nodes: &[ExplainResponse],
+    owner: Option<&String>,
+    loader: Option<&str>,
+) -> Option<NotCached> {
+    if nodes.iter().any(|node| node.not_cached.is_none()) {
+        return None;
+    }
+    // While the owner is down, another node loads the key.
+    for name in owner.map(String::as_str).into_iter().chain(loader) {
+        if let Some(node) = nodes.iter().find(|node| node.node == name) {
+            return node.not_cached.clone();
+        }
+    }
+    let Some(owner) = owner else { return nodes.first()?.not_cached.clone() };
+    Some(NotCached {
+        code: "owner_unknown".to_owned(),
+        message: format!("not at the nodes that answered; its owner {owner} is not among them (--address)"),
+    })
 }
 
 pub(super) async fn explain(
@@ -92,16 +101,22 @@ pub(super) async fn explain(
 }
 
 fn describe_state(not_cached: Option<&NotCached>, nodes: &[ExplainResponse]) -> String {
-    let has_value = |node: &ExplainResponse, is_stale: bool| {
-        node.copy.is_some_and(|copy| copy.value_bytes.is_some() && (copy.ttl_ms == Some(0)) == is_stale)
-    };
-    let has_no_such_key = |node: &ExplainResponse| node.copy.is_some_and(|copy| copy.value_bytes.is_none());
-    match not_cached {
-        None if nodes.iter().any(has_no_such_key) && !nodes.iter().any(|node| has_value(node, false)) => {
-            "yes, as \"no such key\"".to_owned()
+    let mut has_fresh_value = false;
+    let mut has_stale_value = false;
+    let mut has_no_such_key = false;
+    for copy in nodes.iter().filter_map(|node| node.copy) {
+        if copy.value_bytes.is_none() {
+            has_no_such_key = true;
+        } else if copy.ttl_ms == Some(0) {
+            has_stale_value = true;
+        } else {
+            has_fresh_value = true;
         }
+    }
+    match not_cached {
+        None if has_no_such_key && !has_fresh_value => "yes, as \"no such key\"".to_owned(),
         None => "yes".to_owned(),
-        Some(reason) if nodes.iter().any(|node| has_value(node, true)) => {
+        Some(reason) if has_stale_value => {
             format!("only a stale value (returned where the stale settings allow): {}", reason.message)
         }
         Some(reason) => format!("no: {}", reason.message),
@@ -112,8 +127,11 @@ fn describe_tags(node: &ExplainResponse) -> Option<String> {
     if node.tags_unknown {
         return Some("unknown, so removing any tag removes it".to_owned());
     }
+    if node.tags.is_empty() {
+        return None;
+    }
     let tags: Vec<String> = node.tags.iter().map(|tag| printable(tag.as_bytes())).collect();
-    (!tags.is_empty()).then(|| tags.join(", "))
+    Some(tags.join(", "))
 }
 
 fn describe_load((node, load): (&str, &LastLoad)) -> String {
@@ -135,22 +153,19 @@ fn describe_response(request: &LastRequest) -> String {
 }
 
 fn node_row(node: &ExplainResponse) -> [String; 6] {
-    let [kind, age, ttl, bytes] = node.copy.map_or_else(
-        || ["none", "-", "-", "-"].map(str::to_owned),
-        |copy| {
-            let ttl = copy
-                .ttl_ms
-                .map_or("never".to_owned(), |ttl| if ttl == 0 { "stale".to_owned() } else { millis(ttl) });
-            let kind = if copy.is_hot { "hot" } else { "main" };
-            [
-                kind.to_owned(),
-                millis(copy.age_ms),
-                ttl,
-                copy.value_bytes.map_or("no such key".to_owned(), size),
-            ]
-        },
-    );
-    [node.node.clone(), kind, age, ttl, node.waiting.to_string(), bytes]
+    let name = node.node.clone();
+    let waiting = node.waiting.to_string();
+    let Some(copy) = node.copy else {
+        return [name, "none".to_owned(), "-".to_owned(), "-".to_owned(), waiting, "-".to_owned()];
+    };
+    let kind = if copy.is_hot { "hot" } else { "main" };
+    let ttl = match copy.ttl_ms {
+        None => "never".to_owned(),
+        Some(0) => "stale".to_owned(),
+        Some(ttl) => millis(ttl),
+    };
+    let bytes = copy.value_bytes.map_or("no such key".to_owned(), size);
+    [name, kind.to_owned(), millis(copy.age_ms), ttl, waiting, bytes]
 }
 
 fn reason_json(reason: &NotCached) -> Value {

@@ -62,24 +62,22 @@ pub(super) async fn hot(
             screen.heading(&format!("{heading}: no key in the last 30 seconds"));
             continue;
         }
-        let row = |key: &HotKey| {
-            let text = printable(&key.key) + if key.is_cut { "…" } else { "" };
-            [
-                text,
-                amount(rate(key)),
-                key.group.clone(),
-                or_dash(key.value_bytes.map(size)),
-                key.owner.clone(),
-            ]
-        };
         screen.heading(heading);
-        screen.table(["KEY", column, "GROUP", ">SIZE", "OWNER"], first.into_iter().map(row));
+        screen.table(
+            ["KEY", column, "GROUP", ">SIZE", "OWNER"],
+            first.into_iter().map(|key| row(key, rate(key))),
+        );
     }
     match output {
         Output::Json => writeln!(stdout(), "{report}")?,
         Output::Text => screen.print()?,
     }
     Ok(nodes.outcome())
+}
+
+fn row(key: &HotKey, rate: f64) -> [String; 5] {
+    let text = printable(&key.key) + if key.is_cut { "…" } else { "" };
+    [text, amount(rate), key.group.clone(), or_dash(key.value_bytes.map(size)), key.owner.clone()]
 }
 
 /// Sums the rates of each key across nodes.

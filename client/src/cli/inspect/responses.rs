@@ -84,8 +84,10 @@ impl NodeResponses<StatusResponse> {
         let members = self.answers.iter().flat_map(|node| &node.members).map(|member| &*member.name);
         let mut members: BTreeSet<&str> = members.collect();
         members.retain(|member| self.answers.iter().all(|node| node.node != *member));
-        let names = Vec::from_iter(members);
-        (names.len() > self.failures.len()).then(|| format!("the stats exclude {}", names.join(", ")))
+        if members.len() <= self.failures.len() {
+            return None;
+        }
+        Some(format!("the stats exclude {}", Vec::from_iter(members).join(", ")))
     }
 
     /// Prints the nodes that are missing from the stats.

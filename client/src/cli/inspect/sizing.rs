@@ -11,7 +11,7 @@ use serde_json::{Value, json};
 use crate::cli::fanout::Fanout;
 use crate::cli::inspect::responses::NodeResponses;
 use crate::cli::output::{Outcome, Output};
-use crate::cli::screen::{Screen, or_dash, size};
+use crate::cli::screen::{Screen, size};
 
 pub(super) async fn sizing(fanout: &Fanout<'_>, output: Output) -> anyhow::Result<Outcome> {
     let replies = fanout.ask(PredictRequest {}, async |channel, request| {
@@ -41,29 +41,34 @@ pub(super) async fn sizing(fanout: &Fanout<'_>, output: Output) -> anyhow::Resul
 
 /// Sums each group over the nodes, so that a node's weight is its number of Gets.
 fn summed(nodes: &[PredictResponse]) -> Vec<GroupPrediction> {
-    let mut sums = BTreeMap::new();
+    let mut sums = BTreeMap::<&str, GroupPrediction>::new();
     for group in nodes.iter().flat_map(|node| &node.groups) {
-        let add = |sum: &mut GroupPrediction| {
-            sum.bytes += group.bytes;
-            sum.max_bytes += group.max_bytes;
-            sum.gets += group.gets;
-            sum.loads.iter_mut().zip(&group.loads).for_each(|(sum, loads)| *sum += loads);
+        let Some(sum) = sums.get_mut(group.name.as_str()) else {
+            sums.insert(&group.name, group.clone());
+            continue;
         };
-        sums.entry(&group.name).and_modify(add).or_insert_with(|| group.clone());
+        sum.bytes += group.bytes;
+        sum.max_bytes += group.max_bytes;
+        sum.gets += group.gets;
+        for (sum, loads) in sum.loads.iter_mut().zip(&group.loads) {
+            *sum += loads;
+        }
     }
     sums.into_values().collect()
 }
 
 fn row(group: &GroupPrediction) -> [String; 8] {
-    let ratio = |at: usize| or_dash(hit_ratios(group).map(|ratios| format!("{:.1}%", ratios[at] * 100.0)));
+    let [half, now, double, quadruple] = match hit_ratios(group) {
+        Some(ratios) => ratios.map(|ratio| format!("{:.1}%", ratio * 100.0)),
+        None => ["-"; 4].map(str::to_owned),
+    };
     let budget = if group.is_pooled { "pooled" } else { "fixed" };
-    let name = group.name.clone();
     [
-        name,
-        ratio(0),
-        ratio(1),
-        ratio(2),
-        ratio(3),
+        group.name.clone(),
+        half,
+        now,
+        double,
+        quadruple,
         size(group.bytes),
         size(group.max_bytes),
         budget.to_owned(),
@@ -71,7 +76,6 @@ fn row(group: &GroupPrediction) -> [String; 8] {
 }
 
 fn as_json(group: &GroupPrediction) -> Value {
-    let by_memory = |[half, now, double, quadruple]: [f64; 4]| json!({ "0.5x": half, "1x": now, "2x": double, "4x": quadruple });
     json!({
         "name": group.name,
         "pooled": group.is_pooled,
@@ -79,6 +83,10 @@ fn as_json(group: &GroupPrediction) -> Value {
         "max_bytes": group.max_bytes,
         "hit_ratios": hit_ratios(group).map(by_memory),
     })
+}
+
+fn by_memory([half, now, double, quadruple]: [f64; 4]) -> Value {
+    json!({ "0.5x": half, "1x": now, "2x": double, "4x": quadruple })
 }
 
 #[cfg(test)]

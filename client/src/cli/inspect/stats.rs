@@ -34,7 +34,7 @@ pub(super) struct Stats {
 impl Stats {
     pub(super) fn hit_ratio(&self) -> Option<f64> {
         let gets = self.gets + self.peer_gets;
-        (gets > 0.0).then(|| (self.hits / gets).min(1.0))
+        if gets > 0.0 { Some((self.hits / gets).min(1.0)) } else { None }
     }
 
     /// Returns a percentile of the recent load latency.

@@ -51,16 +51,9 @@ pub(super) fn print(
 
 fn show_groups(screen: &mut Screen, mut groups: Vec<Stats>) {
     groups.sort_by(|one, other| other.gets.total_cmp(&one.gets));
-    let row = |group: &Stats| {
-        let [hits, ..] = group.cells();
-        let name = group.name.clone();
-        let [gets, loads, failures, entries] =
-            [group.gets, group.loads, group.failures, group.entries as f64].map(amount);
-        [name, gets, hits, loads, failures, entries, size(group.bytes), size(group.max_bytes)]
-    };
     screen.space();
     let titles = ["GROUP", ">GETS", ">HITS", ">LOADS", ">FAILED", ">ENTRIES", ">BYTES", ">LIMIT"];
-    screen.table(titles, groups.iter().take(SHOWN_GROUPS).map(row));
+    screen.table(titles, groups.iter().take(SHOWN_GROUPS).map(group_row));
     if groups.len() > SHOWN_GROUPS {
         screen.line(&format!(
             "and {} groups with fewer Gets; --output json has all",
@@ -68,22 +61,39 @@ fn show_groups(screen: &mut Screen, mut groups: Vec<Stats>) {
         ));
     }
     groups.sort_by_cached_key(|group| Reverse((group.failing_nodes, group.load_time(99))));
-    let row = |group: &Stats| {
-        let [_, p50, p99] = group.cells();
-        let state = match (group.failing_nodes, group.load_time(99)) {
-            (0, None) => "idle".to_owned(),
-            (0, Some(_)) => "answers".to_owned(),
-            (nodes, _) => format!("fails at {nodes}"),
-        };
-        Some([group.loader.clone()?, p50, p99, group.name.clone(), state, time(group.load_timeout)])
-    };
     if groups.iter().any(|group| group.loader.is_some()) {
         screen.space();
         screen.table(
             ["LOADER", ">P50", ">P99", "GROUP", "STATE", ">TIMEOUT"],
-            groups.iter().filter_map(row).take(SHOWN_GROUPS),
+            groups.iter().filter_map(loader_row).take(SHOWN_GROUPS),
         );
     }
+}
+
+fn group_row(group: &Stats) -> [String; 8] {
+    let [hits, ..] = group.cells();
+    [
+        group.name.clone(),
+        amount(group.gets),
+        hits,
+        amount(group.loads),
+        amount(group.failures),
+        amount(group.entries as f64),
+        size(group.bytes),
+        size(group.max_bytes),
+    ]
+}
+
+/// `None` for a group without a loader.
+fn loader_row(group: &Stats) -> Option<[String; 6]> {
+    let loader = group.loader.clone()?;
+    let [_, p50, p99] = group.cells();
+    let state = match (group.failing_nodes, group.load_time(99)) {
+        (0, None) => "idle".to_owned(),
+        (0, Some(_)) => "answers".to_owned(),
+        (nodes, _) => format!("fails at {nodes}"),
+    };
+    Some([loader, p50, p99, group.name.clone(), state, time(group.load_timeout)])
 }
 
 /// The node's state in its own membership.

@@ -26,13 +26,9 @@ const CTRL_D: u8 = 4;
 pub(super) async fn top(fanout: &Fanout<'_>, mut args: TopArgs, output: Output) -> anyhow::Result<Outcome> {
     let mut now = NodeResponses::statuses(fanout).await.require_any()?;
     let interval = args.interval;
-    let next = async || {
-        sleep(interval).await;
-        NodeResponses::statuses(fanout).await
-    };
     if output == Output::Json || !stdout().is_terminal() || !stdin().is_terminal() {
         let before = now.answers;
-        let now = next().await.require_any()?;
+        let now = read_after(interval, fanout).await.require_any()?;
         if output == Output::Json {
             let rows: Value =
                 rows(&before, &now.answers, args).iter().map(|row| row.as_json("_per_second")).collect();
@@ -47,7 +43,7 @@ pub(super) async fn top(fanout: &Fanout<'_>, mut args: TopArgs, output: Output) 
     let mut resizes = Resizes::listen()?;
     let mut terminal = Terminal::open()?;
     let mut before = Vec::new();
-    let mut readings = pin!(stream::repeat(()).then(|()| next()));
+    let mut readings = pin!(stream::repeat(()).then(|()| read_after(interval, fanout)));
     loop {
         let mut screen = Screen::new();
         let order =
@@ -66,6 +62,11 @@ pub(super) async fn top(fanout: &Fanout<'_>, mut args: TopArgs, output: Output) 
     }
 }
 
+async fn read_after(interval: Duration, fanout: &Fanout<'_>) -> NodeResponses<StatusResponse> {
+    sleep(interval).await;
+    NodeResponses::statuses(fanout).await
+}
+
 fn name(order: Order) -> String {
     format!("{order:?}").to_lowercase()
 }
@@ -79,17 +80,21 @@ fn press(args: &mut TopArgs, key: u8) {
 }
 
 fn rows(before: &[StatusResponse], now: &[StatusResponse], args: TopArgs) -> Vec<Stats> {
-    let weight = |row: &Stats| match args.sort {
+    let mut rows = rates(before, now, args.by);
+    rows.sort_by(|one, other| weight(other, args.sort).total_cmp(&weight(one, args.sort)));
+    rows
+}
+
+/// Rows with a higher weight come first.
+fn weight(row: &Stats, order: Order) -> f64 {
+    match order {
         Order::Gets => row.gets,
         Order::Hits => row.hit_ratio().map_or(-1.0, |ratio| 1.0 - ratio),
         Order::Loads => row.loads,
         Order::Failures => row.failures,
         Order::P99 => row.load_time(99).as_ref().map_or(0.0, Duration::as_secs_f64),
         Order::Bytes => row.bytes as f64,
-    };
-    let mut rows: Vec<_> = rates(before, now, args.by).into_iter().map(|row| (weight(&row), row)).collect();
-    rows.sort_by(|one, other| other.0.total_cmp(&one.0));
-    rows.into_iter().map(|(_, row)| row).collect()
+    }
 }
 
 fn add_table(
@@ -100,13 +105,14 @@ fn add_table(
 ) -> Screen {
     now.show_failures(&mut screen);
     now.show_unasked(&mut screen);
-    let row = |row: Stats| {
-        let [hits, p50, p99] = row.cells();
-        [row.name, amount(row.gets), hits, amount(row.loads), amount(row.failures), p50, p99, size(row.bytes)]
-    };
     let first = if args.by == Rows::Node { "NODE" } else { "GROUP" };
     screen.space();
     let titles = [first, ">GETS/S", ">HITS", ">LOADS/S", ">FAILED/S", ">LOAD P50", ">LOAD P99", ">BYTES"];
-    screen.table(titles, rows(before, &now.answers, args).into_iter().map(row));
+    screen.table(titles, rows(before, &now.answers, args).into_iter().map(cells));
     screen
+}
+
+fn cells(row: Stats) -> [String; 8] {
+    let [hits, p50, p99] = row.cells();
+    [row.name, amount(row.gets), hits, amount(row.loads), amount(row.failures), p50, p99, size(row.bytes)]
 }

@@ -83,8 +83,10 @@ impl KeySequence {
 fn unicode() -> impl Iterator<Item = Bytes> {
     ('\0'..=char::MAX).filter_map(|character| {
         let name = unicode_names2::name(character)?.to_string();
-        let generated = GENERATED_NAMES.iter().any(|generated| name.starts_with(generated));
-        (!generated).then(|| Bytes::from(format!("U+{:04X}", u32::from(character))))
+        if GENERATED_NAMES.iter().any(|generated| name.starts_with(generated)) {
+            return None;
+        }
+        Some(Bytes::from(format!("U+{:04X}", u32::from(character))))
     })
 }
 

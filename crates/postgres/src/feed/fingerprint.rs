@@ -180,8 +180,6 @@ async fn type_stamps(observer: &Observer, relations: &Relations) -> Result<HashM
 /// Everything in a query that could be an identifier. Asking the server would lock the tables, and a word too many
 /// costs at most a needless Flush.
 fn names_in(query: &str) -> BTreeSet<String> {
-    let is_letter =
-        |letter: char| letter.is_ascii_alphanumeric() || "_$".contains(letter) || !letter.is_ascii();
     let words = query.split(|letter| !is_letter(letter)).map(str::to_ascii_lowercase);
     // A quote in a comment or a string can shift the pairs, so the text between any two quotes counts.
     let unescaped = query.replace("\"\"", "\0");
@@ -189,6 +187,11 @@ fn names_in(query: &str) -> BTreeSet<String> {
     let quoted =
         parts.get(1..parts.len() - 1).unwrap_or_default().iter().map(|name| name.replace('\0', "\""));
     words.chain(quoted).filter(|name| !name.is_empty()).collect()
+}
+
+/// Whether an identifier without quotes can have this character.
+fn is_letter(letter: char) -> bool {
+    letter.is_ascii_alphanumeric() || "_$".contains(letter) || !letter.is_ascii()
 }
 
 #[cfg(test)]

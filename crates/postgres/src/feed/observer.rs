@@ -114,8 +114,12 @@ impl Observer {
             }
             row => row?,
         };
-        let position = |column| row.try_get::<_, Option<i64>>(column).map(|at| at.map(i64::unsigned_abs));
-        Ok(Run { recovered_to: position(0)?, shut_down_at: position(1)?, identity, statistics_since })
+        Ok(Run {
+            recovered_to: position(&row, 0)?,
+            shut_down_at: position(&row, 1)?,
+            identity,
+            statistics_since,
+        })
     }
 
     /// Makes the server write out the end of its WAL, by committing an empty transaction.
@@ -145,16 +149,17 @@ impl Observer {
         let rows = self.query(query, &[name, &unfinished]).await?;
         let mut state = SlotState::default();
         for row in rows {
-            let position = |column| row.try_get::<_, Option<i64>>(column);
-            let Some(written) = position(4)? else { return Err(Error::Query(REPLICA.to_owned())) };
-            (state.written, state.may_fail_over) = (written.unsigned_abs(), row.try_get(6)?);
-            state.inserted = position(9)?.unwrap_or_default().unsigned_abs();
+            let Some(written) = position(&row, 4)? else { return Err(Error::Query(REPLICA.to_owned())) };
+            state.written = written;
+            state.may_fail_over = row.try_get(6)?;
+            state.inserted = position(&row, 9)?.unwrap_or_default();
             state.may_be_standby = may_be_standby(row.try_get(8)?);
             let Some(found) = row.try_get::<_, Option<&str>>(0)? else { continue };
             state.is_in_use |= row.try_get::<_, bool>(1)?;
             if found == name && !row.try_get::<_, bool>(2)? {
-                (state.exists, state.confirmed) = (true, position(3)?.unwrap_or_default().unsigned_abs());
-                state.restart = position(7)?.unwrap_or_default().unsigned_abs();
+                state.exists = true;
+                state.confirmed = position(&row, 3)?.unwrap_or_default();
+                state.restart = position(&row, 7)?.unwrap_or_default();
                 state.fails_over = row.try_get(5)?;
             }
         }
@@ -232,6 +237,11 @@ impl Observer {
         let parameters = if query.contains("$1") { &parameters[..] } else { &[] };
         with_timeout(self.connection.query(Limits::CATALOG, query, parameters)).await
     }
+}
+
+/// Reads a position in the write-ahead log.
+fn position(row: &Row, column: usize) -> Result<Option<u64>, Error> {
+    Ok(row.try_get::<_, Option<i64>>(column)?.map(i64::unsigned_abs))
 }
 
 impl Snapshot {

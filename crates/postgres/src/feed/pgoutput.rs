@@ -126,30 +126,32 @@ fn relation(body: &mut Bytes) -> Result<Relation, TryGetError> {
     let _name = text(body)?;
     skip(body, 1)?;
     let count = body.try_get_u16()?;
-    let mut column = || {
-        let is_identity = body.try_get_u8()? & 1 == 1;
-        let name = text(body)?;
-        let kind = body.try_get_u32()?;
-        skip(body, 4)?;
-        Ok(Column { name, kind, is_identity })
-    };
-    let columns = (0..count).map(|_| column()).collect::<Result<_, _>>()?;
+    let columns = (0..count).map(|_| column(body)).collect::<Result<_, _>>()?;
     Ok(Relation { id, columns })
+}
+
+fn column(body: &mut Bytes) -> Result<Column, TryGetError> {
+    let is_identity = body.try_get_u8()? & 1 == 1;
+    let name = text(body)?;
+    let kind = body.try_get_u32()?;
+    skip(body, 4)?;
+    Ok(Column { name, kind, is_identity })
 }
 
 fn row(body: &mut Bytes) -> Result<Row, TryGetError> {
     let count = body.try_get_u16()?;
-    let mut value = || {
-        Ok(match body.try_get_u8()? {
-            b'n' => Value::Null,
-            b'u' => Value::Unchanged,
-            _ => {
-                let length = body.try_get_u32()? as usize;
-                Value::Text(split(body, length)?)
-            }
-        })
-    };
-    (0..count).map(|_| value()).collect()
+    (0..count).map(|_| value(body)).collect()
+}
+
+fn value(body: &mut Bytes) -> Result<Value, TryGetError> {
+    Ok(match body.try_get_u8()? {
+        b'n' => Value::Null,
+        b'u' => Value::Unchanged,
+        _ => {
+            let length = body.try_get_u32()? as usize;
+            Value::Text(split(body, length)?)
+        }
+    })
 }
 
 /// Reads a NUL-terminated string.

@@ -107,25 +107,24 @@ impl<'a> Repair<'a> {
 
     /// Makes the publication include these columns of a replica identity, or returns why that would not be enough.
     fn allow(&mut self, table: &Relation, identity: &[&Column], is_full: bool) -> Result<(), &'static str> {
-        let any = |fact: fn(&Relation) -> bool| self.relations.ancestors(table).any(fact);
-        let has = |origin| {
-            self.publication.server_version >= CHECKS_GENERATED
-                && identity.iter().any(|column| column.origin == origin)
-        };
-        if is_full && any(|relation| relation.has_other_list) {
+        let ancestors: Vec<&Relation> = self.relations.ancestors(table).collect();
+        let checks_generated = self.publication.server_version >= CHECKS_GENERATED;
+        let has_virtual = checks_generated && identity.iter().any(|column| column.origin == Origin::Virtual);
+        let has_stored = checks_generated && identity.iter().any(|column| column.origin == Origin::Stored);
+        if is_full && ancestors.iter().any(|relation| relation.has_other_list) {
             return Err("another publication has a column list for it");
         }
-        if has(Origin::Virtual) {
+        if has_virtual {
             return Err("it has a virtual generated column");
         }
-        if is_full && has(Origin::Stored) && any(|relation| relation.has_other_publication) {
+        if is_full && has_stored && ancestors.iter().any(|relation| relation.has_other_publication) {
             return Err("another publication leaves out its generated columns");
         }
-        let mut lists = self.relations.ancestors(table).filter_map(|relation| relation.column_list.as_ref());
+        let mut lists = ancestors.iter().filter_map(|relation| relation.column_list.as_ref());
         let is_short =
             lists.any(|list| is_full || identity.iter().any(|column| !list.contains(&column.name)));
-        self.publishes_generated |= has(Origin::Stored) && !self.publication.has_generated;
-        if is_short || any(|relation| relation.is_filtered) {
+        self.publishes_generated |= has_stored && !self.publication.has_generated;
+        if is_short || ancestors.iter().any(|relation| relation.is_filtered) {
             self.publish_entirely(table);
         }
         Ok(())
@@ -144,8 +143,6 @@ impl<'a> Repair<'a> {
 
     fn statements(&self) -> Vec<String> {
         const GENERATED: &str = "(publish_generated_columns = stored)";
-        let list =
-            |tables: &BTreeSet<String>| tables.iter().map(String::as_str).collect::<Vec<_>>().join(", ");
         let name = &self.publication.quoted;
         let mut statements = Vec::new();
         if self.publication.exists && self.publishes_generated {
@@ -156,13 +153,17 @@ impl<'a> Repair<'a> {
         }
         statements.extend(self.identities.iter().cloned());
         let added = list(&self.added);
-        statements.extend((!added.is_empty()).then(|| {
-            match (self.publication.exists, self.publishes_generated) {
+        if !added.is_empty() {
+            statements.push(match (self.publication.exists, self.publishes_generated) {
                 (true, _) => format!("alter publication {name} add table {added}"),
                 (false, false) => format!("create publication {name} for table {added}"),
                 (false, true) => format!("create publication {name} for table {added} with {GENERATED}"),
-            }
-        }));
+            });
+        }
         statements
     }
+}
+
+fn list(tables: &BTreeSet<String>) -> String {
+    tables.iter().map(String::as_str).collect::<Vec<_>>().join(", ")
 }

@@ -92,17 +92,19 @@ impl Dependents {
 impl Key {
     fn new(parts: Vec<KeyPart>, relation: &Relation, has_old_keys: Option<bool>) -> Option<Self> {
         let mut is_in_old_rows = true;
-        let mut part = |part| match part {
-            KeyPart::Text(text) => Some(Part::Text(text)),
-            KeyPart::Column(name) => {
-                let at = relation.columns.iter().position(|column| column.name == name)?;
-                let column = &relation.columns[at];
-                is_in_old_rows &= column.is_identity;
-                Some(Part::Column { at, kind: column.kind })
+        let mut resolved = Vec::new();
+        for part in parts {
+            match part {
+                KeyPart::Text(text) => resolved.push(Part::Text(text)),
+                KeyPart::Column(name) => {
+                    let at = relation.columns.iter().position(|column| column.name == name)?;
+                    let column = &relation.columns[at];
+                    is_in_old_rows &= column.is_identity;
+                    resolved.push(Part::Column { at, kind: column.kind });
+                }
             }
-        };
-        let parts = parts.into_iter().map(&mut part).collect::<Option<_>>()?;
-        Some(Key { parts, is_in_old_rows: has_old_keys.unwrap_or(is_in_old_rows) })
+        }
+        Some(Key { parts: resolved, is_in_old_rows: has_old_keys.unwrap_or(is_in_old_rows) })
     }
 
     /// The keys of the old and of the new row.

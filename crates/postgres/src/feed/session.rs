@@ -259,13 +259,9 @@ pub(super) fn may_be_standby(names: &str) -> bool {
 
 /// Parses an ErrorResponse, whose fields each start with a type letter and end with a NUL.
 fn server_error(fields: &[u8], user: &str) -> Error {
-    let field = |letter: u8| {
-        let found = fields.split(|byte| *byte == 0).find(|field| field.first() == Some(&letter));
-        found.map(|field| String::from_utf8_lossy(&field[1..]).into_owned()).unwrap_or_default()
-    };
-    let severity = field(b'V');
-    let code = field(b'C');
-    let error = Error::from(Failure::of(&code, &field(b'M'), severity != "ERROR"));
+    let severity = field(fields, b'V');
+    let code = field(fields, b'C');
+    let error = Error::from(Failure::of(&code, &field(fields, b'M'), severity != "ERROR"));
     if code == INSUFFICIENT_PRIVILEGE && !user.is_empty() {
         let user = user.replace('"', "\"\"");
         return Error::Unavailable(format!(
@@ -273,6 +269,12 @@ fn server_error(fields: &[u8], user: &str) -> Error {
         ));
     }
     error
+}
+
+/// The field of an error message that has this type; empty if there is none.
+fn field(fields: &[u8], letter: u8) -> String {
+    let found = fields.split(|byte| *byte == 0).find(|field| field.first() == Some(&letter));
+    found.map(|field| String::from_utf8_lossy(&field[1..]).into_owned()).unwrap_or_default()
 }
 
 fn broken(error: impl std::fmt::Display) -> Error {

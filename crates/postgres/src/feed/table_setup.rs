@@ -93,14 +93,9 @@ impl<'a> TableSetup<'a> {
 
     /// Checks a table that is published.
     fn check_rows(&self, name: &str, leaves: &[&Relation], findings: &mut Findings) {
-        let needs_repair = |leaf: &&&Relation| {
-            let mut repair = self.repair();
-            repair.identify(leaf, &[]);
-            !repair.is_empty()
-        };
         let mut repair = self.repair();
         let mut is_filtered = false;
-        for leaf in leaves.iter().filter(needs_repair).take(MAX_LEAVES) {
+        for leaf in leaves.iter().filter(|leaf| self.needs_repair(leaf)).take(MAX_LEAVES) {
             is_filtered |= self.relations.ancestors(leaf).any(|relation| relation.is_filtered);
             repair.identify(leaf, &[]);
         }
@@ -112,6 +107,12 @@ impl<'a> TableSetup<'a> {
                 "the database rejects updates and deletes of {name}, because it is published without a usable replica identity: {advice}"
             ));
         }
+    }
+
+    fn needs_repair(&self, leaf: &Relation) -> bool {
+        let mut repair = self.repair();
+        repair.identify(leaf, &[]);
+        !repair.is_empty()
     }
 
     fn check_key(&self, table: &Table, found: &Relation, leaves: &[&Relation], findings: &mut Findings) {

@@ -85,25 +85,32 @@ impl Plan {
     /// True if a template over a scanned row builds the key of the result that the row contributes to.
     /// `is_in_hierarchy` means that the table has a parent or children.
     pub(super) fn has_key(&self, scan: &Scan, is_in_hierarchy: bool, template: &[KeyPart]) -> bool {
-        let equals = |column: &str, other: &str| {
-            // The children of `users` are `users_1` and so on, and joins use the parent's alias.
-            let parent = scan.alias.rsplit_once('_').map(|(parent, _)| parent).filter(|_| is_in_hierarchy);
-            let mut names: Vec<String> =
-                [&*scan.alias].into_iter().chain(parent).map(|alias| format!("{alias}.{column}")).collect();
-            // A query of a single table leaves the alias out.
-            names.extend((self.scans.len() == 1).then(|| column.to_owned()));
-            self.are_equal(names.iter().map(|name| name.replace('"', "")).collect(), other)
-        };
         if let [KeyPart::Column(column)] = template {
-            return equals(column, PARAMETER);
+            return self.column_equals(scan, is_in_hierarchy, column, PARAMETER);
         }
         let parts = expression::concatenated(&self.key);
         parts.len() == template.len()
             && template.iter().zip(&parts).all(|pair| match pair {
                 (KeyPart::Text(text), Part::Text(other)) => text == other,
-                (KeyPart::Column(column), Part::Expression(other)) => equals(column, other),
+                (KeyPart::Column(column), Part::Expression(other)) => {
+                    self.column_equals(scan, is_in_hierarchy, column, other)
+                }
                 _ => false,
             })
+    }
+
+    /// Whether the query's conditions make a column of the scan equal to the expression `other`.
+    fn column_equals(&self, scan: &Scan, is_in_hierarchy: bool, column: &str, other: &str) -> bool {
+        let mut names = vec![format!("{}.{column}", scan.alias)];
+        // The children of `users` are `users_1` and so on, and joins use the parent's alias.
+        if is_in_hierarchy && let Some((parent, _)) = scan.alias.rsplit_once('_') {
+            names.push(format!("{parent}.{column}"));
+        }
+        // A query of a single table leaves the alias out.
+        if self.scans.len() == 1 {
+            names.push(column.to_owned());
+        }
+        self.are_equal(names.iter().map(|name| name.replace('"', "")).collect(), other)
     }
 
     /// True if a chain of equalities leads from one of these expressions to the other one.

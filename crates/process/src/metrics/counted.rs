@@ -90,11 +90,13 @@ impl<N: Clone + EncodeMetric + TypedMetric> MetricFamily<N> {
         }
         let mut combinations = vec![first.iter().map(ToString::to_string).collect::<Vec<_>>()];
         for (_, label_values) in self.metric.labels.iter().skip(first.len()) {
-            let extended = |values: &Vec<String>| {
-                let values = values.clone();
-                label_values.iter().map(move |value| [&values[..], &[value.to_string()]].concat())
-            };
-            combinations = combinations.iter().flat_map(extended).collect();
+            let mut longer = Vec::new();
+            for values in &combinations {
+                for value in *label_values {
+                    longer.push([&values[..], &[value.to_string()]].concat());
+                }
+            }
+            combinations = longer;
         }
         let mut series = self.series.write();
         for values in combinations {

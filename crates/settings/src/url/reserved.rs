@@ -81,24 +81,21 @@ fn parameters(query: &[u8], own: &str) -> Result<String, &'static str> {
     let query = encoded(query, IN_QUERY);
     let added = names(&query)?;
     let own = names(own)?;
-    // `a[b]` and `a.b` are parts of `a` for many frameworks, and `a_b` for PHP.
-    let is_same = |one: &Name, other: &Name| {
-        one.starts_with(other) || other.starts_with(one) || one.concat() == other.concat()
-    };
     if added.iter().any(|added| own.iter().any(|own| is_same(added, own))) {
         return Err("it has a query parameter that the URL already sets");
     }
     Ok(query)
 }
 
+/// `a[b]` and `a.b` are parts of `a` for many frameworks, and `a_b` for PHP.
+fn is_same(one: &Name, other: &Name) -> bool {
+    one.starts_with(other) || other.starts_with(one) || one.concat() == other.concat()
+}
+
 /// The parts of a parameter's name, reduced to what no server ignores: `Page[Max_Size]` is `page` and `maxsize`.
 type Name = Vec<Vec<u8>>;
 
 fn names(query: &str) -> Result<Vec<Name>, &'static str> {
-    let reduced = |part: &[u8]| -> Vec<u8> {
-        let significant = part.iter().filter(|byte| byte.is_ascii_alphanumeric() || !byte.is_ascii());
-        significant.map(u8::to_ascii_lowercase).collect()
-    };
     let mut names = Vec::new();
     for pair in query.split('&') {
         let name = decoded(pair.split('=').next().unwrap_or_default())?;
@@ -107,6 +104,12 @@ fn names(query: &str) -> Result<Vec<Name>, &'static str> {
     }
     names.retain(|name| !name.is_empty());
     Ok(names)
+}
+
+/// A part of a name in lower case, without ASCII punctuation.
+fn reduced(part: &[u8]) -> Vec<u8> {
+    let significant = part.iter().filter(|byte| byte.is_ascii_alphanumeric() || !byte.is_ascii());
+    significant.map(u8::to_ascii_lowercase).collect()
 }
 
 /// Percent-encodes all bytes but letters, digits, those in `kept`, and existing percent-encodings.

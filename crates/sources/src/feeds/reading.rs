@@ -176,8 +176,11 @@ async fn remove_changes(
         }
         if removal.is_none() && (is_due || !waiting.has_capacity()) {
             let left = waiting.left();
-            (is_due, count) = (false, left.len());
-            removal = (!left.is_empty()).then(|| remove_seen(feed, observer, groups, left, pause).boxed());
+            is_due = false;
+            count = left.len();
+            if !left.is_empty() {
+                removal = Some(remove_seen(feed, observer, groups, left, pause).boxed());
+            }
         }
     }
 }

@@ -149,12 +149,17 @@ impl Balancer {
 impl AddressTable {
     /// Follows the resolver. Addresses that remain keep their state.
     fn update(&mut self, addresses: &[SocketAddr]) {
-        if !self.backends.iter().map(|backend| &backend.address).eq(addresses) {
-            let backend = |address: &SocketAddr| {
-                self.find(*address).map_or_else(|| Backend::new(*address), |known| known.clone())
-            };
-            self.backends = addresses.iter().map(backend).collect();
+        if self.backends.iter().map(|backend| &backend.address).eq(addresses) {
+            return;
         }
+        let mut backends = Vec::with_capacity(addresses.len());
+        for address in addresses {
+            backends.push(match self.find(*address) {
+                Some(known) => known.clone(),
+                None => Backend::new(*address),
+            });
+        }
+        self.backends = backends;
     }
 
     fn find(&mut self, address: SocketAddr) -> Option<&mut Backend> {
@@ -225,7 +230,7 @@ impl Route<'_> {
         if addresses.len() == 1 {
             // The usual case, a Service's virtual address: there is nothing to balance or to eject.
             self.balancer.state.lock().backends.clear();
-            return Some(0).filter(is_usable);
+            return if is_usable(&0) { Some(0) } else { None };
         }
         let mut route = self.state.lock();
         let mut table = self.balancer.state.lock();
@@ -279,8 +284,10 @@ impl Route<'_> {
     /// Records that the chosen address has failed.
     pub(crate) fn record_failure(&self, failure: &Failure) {
         let Some(Choice { address, .. }) = self.state.lock().choice else { return };
-        let record = |backend: &mut Backend| backend.record_failure(failure.status.retry_after);
-        let is_ejected = self.balancer.state.lock().find(address).is_some_and(record);
+        let is_ejected = match self.balancer.state.lock().find(address) {
+            Some(backend) => backend.record_failure(failure.status.retry_after),
+            None => false,
+        };
         if is_ejected {
             // Not the message, which may contain the key.
             let cause = failure.verdict.cause().map(Cause::label);

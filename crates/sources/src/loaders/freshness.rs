@@ -50,25 +50,24 @@ impl Freshness {
     }
 
     fn of_directives(headers: &HeaderMap, header: &HeaderName) -> Self {
-        // With an argument, a list of header names, `private` and `no-cache` apply to those headers only.
-        let has = |name| arguments(headers, header, name).any(str::is_empty);
-        // The shortest value applies, and an invalid one means that the response is already stale (4.2.1).
-        let time = |name| {
-            arguments(headers, header, name).map(|it| seconds(it.trim_matches('"')).unwrap_or_default()).min()
-        };
-        let may_store =
-            !has("no-store") && !has("private") && elements(headers, VARY).all(|name| name != "*");
-        let is_never_fresh = !may_store || has("no-cache");
-        let is_never_stale = is_never_fresh || has("must-revalidate") || has("proxy-revalidate");
-        let zero_if = |condition: bool| condition.then_some(Duration::ZERO);
-        let s_maxage = time("s-maxage");
-        // `s-maxage` implies `proxy-revalidate` (5.2.2.10), but is commonly sent together with an explicit allowance.
-        let stale = |name| zero_if(is_never_stale).or(time(name)).or(zero_if(s_maxage.is_some()));
+        let directives = Directives { headers, header };
+        let may_store = !directives.has("no-store")
+            && !directives.has("private")
+            && elements(headers, VARY).all(|name| name != "*");
+        let is_never_fresh = !may_store || directives.has("no-cache");
+        let is_never_stale =
+            is_never_fresh || directives.has("must-revalidate") || directives.has("proxy-revalidate");
+        let lifetime = directives.time("s-maxage").or(directives.time("max-age"));
+        let never = Some(Duration::ZERO);
         Freshness {
             may_store,
-            lifetime: zero_if(is_never_fresh).or(s_maxage).or(time("max-age")),
-            stale_while_revalidate: stale("stale-while-revalidate"),
-            stale_if_error: stale("stale-if-error"),
+            lifetime: if is_never_fresh { never } else { lifetime },
+            stale_while_revalidate: if is_never_stale {
+                never
+            } else {
+                directives.stale_time("stale-while-revalidate")
+            },
+            stale_if_error: if is_never_stale { never } else { directives.stale_time("stale-if-error") },
             age: elements(headers, AGE).next().and_then(seconds).unwrap_or_default(),
         }
     }
@@ -92,6 +91,34 @@ impl Freshness {
         // Without an age the caller applies the default itself.
         let lifetime = self.lifetime.or(default.filter(|_| !self.age.is_zero()));
         lifetime.map(|lifetime| lifetime.saturating_sub(self.age))
+    }
+}
+
+/// The directives of one header, such as `Cache-Control`.
+struct Directives<'a> {
+    headers: &'a HeaderMap,
+    header: &'a HeaderName,
+}
+
+impl Directives<'_> {
+    /// With an argument, a list of header names, `private` and `no-cache` apply to those headers only.
+    fn has(&self, name: &'static str) -> bool {
+        arguments(self.headers, self.header, name).any(str::is_empty)
+    }
+
+    /// The shortest value applies, and an invalid one means that the response is already stale (4.2.1).
+    fn time(&self, name: &'static str) -> Option<Duration> {
+        arguments(self.headers, self.header, name)
+            .map(|it| seconds(it.trim_matches('"')).unwrap_or_default())
+            .min()
+    }
+
+    /// `s-maxage` implies `proxy-revalidate` (5.2.2.10), but is commonly sent together with an explicit allowance.
+    fn stale_time(&self, name: &'static str) -> Option<Duration> {
+        match self.time(name) {
+            None if self.time("s-maxage").is_some() => Some(Duration::ZERO),
+            time => time,
+        }
     }
 }
 
@@ -142,8 +169,10 @@ pub(crate) fn elements(headers: &HeaderMap, name: impl AsHeaderName) -> impl Ite
 
 /// Parses whole seconds. A number that is too large counts as the longest duration.
 pub(crate) fn seconds(text: &str) -> Option<Duration> {
-    let is_number = !text.is_empty() && text.bytes().all(|byte| byte.is_ascii_digit());
-    is_number.then(|| text.parse().map_or(Duration::MAX, Duration::from_secs))
+    if text.is_empty() || !text.bytes().all(|byte| byte.is_ascii_digit()) {
+        return None;
+    }
+    Some(text.parse().map_or(Duration::MAX, Duration::from_secs))
 }
 
 #[cfg(test)]

@@ -19,8 +19,10 @@ pub(crate) fn requested(status: StatusCode, headers: &HeaderMap) -> Option<Durat
     if !matches!(status, StatusCode::TOO_MANY_REQUESTS | StatusCode::SERVICE_UNAVAILABLE) {
         return None;
     }
-    let until_date = || date(headers, RETRY_AFTER)?.duration_since(sent_at(headers)).ok();
-    let wait = seconds(headers.get(RETRY_AFTER)?.to_str().ok()?).or_else(until_date)?;
+    let wait = match seconds(headers.get(RETRY_AFTER)?.to_str().ok()?) {
+        Some(wait) => wait,
+        None => date(headers, RETRY_AFTER)?.duration_since(sent_at(headers)).ok()?,
+    };
     limited(wait)
 }
 

@@ -124,8 +124,10 @@ impl LoadQueue {
             None => wait.await?,
         };
         drop(queued);
-        let is_too_late = |average: Duration| Instant::now() + average.mul_f64(HEADROOM) > deadline();
-        if self.queued.load(Ordering::Relaxed) > 0 && self.average().is_some_and(is_too_late) {
+        if self.queued.load(Ordering::Relaxed) > 0
+            && let Some(average) = self.average()
+            && Instant::now() + average.mul_f64(HEADROOM) > deadline()
+        {
             return Err(Rejection::TooLate);
         }
         Ok(permit)

@@ -124,7 +124,8 @@ impl Resolver {
 
 impl Shared {
     fn known(&self) -> Option<Arc<[SocketAddr]>> {
-        Some(Arc::clone(&self.cache.lock().addresses)).filter(|addresses| !addresses.is_empty())
+        let addresses = Arc::clone(&self.cache.lock().addresses);
+        if addresses.is_empty() { None } else { Some(addresses) }
     }
 
     fn is_stale(&self) -> bool {

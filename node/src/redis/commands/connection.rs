@@ -80,7 +80,10 @@ fn hello(client: &mut Client, server: &RedisServer, words: &[Bytes]) -> Result<R
         };
     }
     client.check_token(server).map_err(|_| Reply::error("NOAUTH HELLO must be called with the client already authenticated, otherwise the HELLO <proto> AUTH <user> <pass> option can be used to authenticate the client and select the RESP protocol version at the same time"))?;
-    (client.version, client.name) = (version, name.unwrap_or_else(|| client.name.clone()));
+    client.version = version;
+    if let Some(name) = name {
+        client.name = name;
+    }
     let pair = |name: &str, value: Reply| (Reply::text(name), value);
     Ok(Reply::Map(vec![
         pair("server", Reply::text("redis")),

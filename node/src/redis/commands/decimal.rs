@@ -18,8 +18,11 @@ pub(super) fn add(left: &[u8], right: &[u8]) -> Result<String, Reply> {
         let text = format!("{sign}{}.{:0places$}", size / ONE, size % ONE, places = PLACES as usize);
         return Ok(text.trim_end_matches('0').trim_end_matches('.').to_owned());
     }
-    let sum = Some(left_float + right_float).filter(|sum| sum.is_finite());
-    sum.map(|sum| sum.to_string()).ok_or_else(|| Reply::error("ERR increment would produce NaN or Infinity"))
+    let sum = left_float + right_float;
+    if !sum.is_finite() {
+        return Err(Reply::error("ERR increment would produce NaN or Infinity"));
+    }
+    Ok(sum.to_string())
 }
 
 /// The number in fixed point if it fits, and as a float.

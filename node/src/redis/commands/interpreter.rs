@@ -65,13 +65,10 @@ impl Interpreter for CommandInterpreter {
         let key = (Arc::clone(&settings.name), key.to_bytes());
         let draft = Arc::new(Draft::new(present, settings, self.server.calls.now()));
         let call = self.call(&code, Arc::clone(&draft));
-        let to_words = |words: &Vec<&[u8]>| {
-            (!words.is_empty()).then(|| words.iter().map(|word| bytes.slice_ref(word)).collect::<Words>())
-        };
         let result = match &code.task {
             Task::Watch => return Some((Update::Keep, program::encode(&KeyState::of(present))?)),
             Task::Command(words) => {
-                let words = to_words(words)?;
+                let words = to_words(bytes, words)?;
                 // While the configuration changes, a name may mean another key here.
                 let command = Command::find(&words)
                     .ok()
@@ -79,7 +76,8 @@ impl Interpreter for CommandInterpreter {
                 command.run_on_draft(&call, words)
             }
             Task::Transaction { watched, commands } => {
-                let commands: VecDeque<Words> = commands.iter().map(to_words).collect::<Option<_>>()?;
+                let commands: VecDeque<Words> =
+                    commands.iter().map(|words| to_words(bytes, words)).collect::<Option<_>>()?;
                 let steps = transactions::steps(&call, &key, &commands).ok()?;
                 transactions::run_steps(&call, group, *watched, &steps)
             }
@@ -100,4 +98,12 @@ impl Interpreter for CommandInterpreter {
         };
         Some((update, program::encode(&output)?))
     }
+}
+
+/// The words of a command as slices of the program's `bytes`; `None` if it has none.
+fn to_words(bytes: &Bytes, words: &[&[u8]]) -> Option<Words> {
+    if words.is_empty() {
+        return None;
+    }
+    Some(words.iter().map(|word| bytes.slice_ref(word)).collect())
 }

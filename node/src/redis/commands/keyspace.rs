@@ -135,7 +135,7 @@ async fn list(call: &Call, from: u64, limit: usize, pattern: Bytes) -> Result<Ve
             return Some(Bytes::copy_from_slice(key));
         }
         let name = [group.as_bytes(), b":", key].concat();
-        (has_prefixes && matches(&pattern, &name)).then(|| name.into())
+        if has_prefixes && matches(&pattern, &name) { Some(name.into()) } else { None }
     };
     call.calls().keys(from, limit, &prefix, name).await.map_err(|error| Reply::failure(&error))
 }

@@ -146,9 +146,11 @@ pub(super) fn self_contained(call: &Call, command: &Command, words: &Words) -> O
 
 /// The command as EVAL or EVAL_RO; `None` if the script is too long to be quick.
 fn with_text(words: &[Bytes], script: &Bytes, mode: Mode) -> Option<Words> {
+    if script.len() > MAX_QUICK_SCRIPT_BYTES {
+        return None;
+    }
     let name = Bytes::from(if mode == Mode::ReadOnly { "eval_ro" } else { "eval" });
-    let words = [name, script.clone()].into_iter().chain(words[2..].iter().cloned());
-    (script.len() <= MAX_QUICK_SCRIPT_BYTES).then(|| words.collect())
+    Some([name, script.clone()].into_iter().chain(words[2..].iter().cloned()).collect())
 }
 
 /// Runs a script on the draft of its key.

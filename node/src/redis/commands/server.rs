@@ -1,10 +1,9 @@
 //! Commands about the node: INFO, TIME and ROLE. They ask no other node, because clients send INFO when they connect.
 
-use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use groupcache_group::group::{Eviction, Group};
+use groupcache_group::group::Eviction;
 use groupcache_group::health;
 
 use crate::calls::CallerCalls;
@@ -54,12 +53,24 @@ const SECTIONS: [(&str, Lines); 8] = [
 ];
 
 fn info(server: &RedisServer, calls: CallerCalls<'_>, wanted: &[Bytes]) -> Reply {
-    let names = |name: &str| wanted.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()));
-    let wants_all = wanted.is_empty() || ["all", "default", "everything"].into_iter().any(names);
-    let sections = SECTIONS.iter().filter(|(name, _)| wants_all || names(name)).map(|(name, lines)| {
-        lines(server, calls).iter().fold(format!("# {name}\r\n"), |section, line| section + line + "\r\n")
-    });
-    Reply::text(sections.collect::<Vec<_>>().join("\r\n"))
+    let wants_all =
+        wanted.is_empty() || ["all", "default", "everything"].iter().any(|name| has_word(wanted, name));
+    let mut sections = Vec::new();
+    for (name, lines) in &SECTIONS[..] {
+        if wants_all || has_word(wanted, name) {
+            let mut section = format!("# {name}\r\n");
+            for line in lines(server, calls) {
+                section.push_str(&line);
+                section.push_str("\r\n");
+            }
+            sections.push(section);
+        }
+    }
+    Reply::text(sections.join("\r\n"))
+}
+
+fn has_word(words: &[Bytes], name: &str) -> bool {
+    words.iter().any(|word| word.eq_ignore_ascii_case(name.as_bytes()))
 }
 
 fn process(server: &RedisServer) -> Vec<String> {
@@ -121,13 +132,24 @@ fn stats(server: &RedisServer, calls: CallerCalls<'_>) -> Vec<String> {
 
 /// The entries at this node. The store does not count those with a TTL, so only groups with a TTL count as `expires`.
 fn keyspace(server: &RedisServer, calls: CallerCalls<'_>) -> Vec<String> {
-    let entries = |group: &Arc<Group>| group.sizes().main_entries;
-    let line = |number: i32| {
-        let mut groups = server.database.select(number).groups();
-        groups.retain(|group| calls.may_read(&group.settings().name));
-        let keys: u64 = groups.iter().map(entries).sum();
-        let expires: u64 = groups.iter().filter(|group| group.settings().ttl.is_some()).map(entries).sum();
-        (keys > 0).then(|| format!("db{number}:keys={keys},expires={expires},avg_ttl=0"))
-    };
-    server.database.numbers().into_iter().filter_map(line).collect()
+    let mut lines = Vec::new();
+    for number in server.database.numbers() {
+        let mut keys = 0;
+        let mut expires = 0;
+        for group in server.database.select(number).groups() {
+            let settings = group.settings();
+            if !calls.may_read(&settings.name) {
+                continue;
+            }
+            let entries = group.sizes().main_entries;
+            keys += entries;
+            if settings.ttl.is_some() {
+                expires += entries;
+            }
+        }
+        if keys > 0 {
+            lines.push(format!("db{number}:keys={keys},expires={expires},avg_ttl=0"));
+        }
+    }
+    lines
 }

@@ -127,13 +127,18 @@ type Step = (&'static Command, Words);
 
 /// Checks that the commands use no other key than this one.
 pub(super) fn steps(call: &Call, key: &GroupKey, commands: &VecDeque<Words>) -> Result<Vec<Step>, Reply> {
-    let step = |words: &Words| match Command::find(words)? {
-        command if command.stays_within(call, Some(key), words) => Ok((command, Arc::clone(words))),
-        Command { name, .. } => Err(Reply::error(format!(
-            "EXECABORT Transaction discarded: after WATCH each command must use the watched key and no other, unlike '{name}'"
-        ))),
-    };
-    commands.iter().map(step).collect()
+    let mut steps = Vec::with_capacity(commands.len());
+    for words in commands {
+        let command = Command::find(words)?;
+        if !command.stays_within(call, Some(key), words) {
+            return Err(Reply::error(format!(
+                "EXECABORT Transaction discarded: after WATCH each command must use the watched key and no other, unlike '{}'",
+                command.name
+            )));
+        }
+        steps.push((command, Arc::clone(words)));
+    }
+    Ok(steps)
 }
 
 /// Runs the commands on the draft, and gathers their replies, unless the key has changed since it was `watched`.

@@ -135,13 +135,14 @@ async fn add(call: Call, amount: fn(&Call) -> Result<i64, Reply>) -> CallResult 
 
 /// INCRBYFLOAT. Replies with the new number.
 async fn add_float(call: Call) -> CallResult {
-    let sum =
-        |present: Option<&Entry>| decimal::add(value_of(present).map_or(b"0", |value| value), &call.words[2]);
-    let decide = |present: Option<&Entry>| match sum(present) {
-        Ok(sum) => (Update::Store(sum.clone().into(), Expiry::Keep), Reply::text(sum)),
-        Err(error) => (Update::Keep, error),
-    };
-    call.update(decide).await
+    call.update(|present| {
+        let value = value_of(present).map_or(&b"0"[..], |value| value);
+        match decimal::add(value, &call.words[2]) {
+            Ok(sum) => (Update::Store(sum.clone().into(), Expiry::Keep), Reply::text(sum)),
+            Err(error) => (Update::Keep, error),
+        }
+    })
+    .await
 }
 
 fn overflow() -> Reply {
