@@ -115,10 +115,11 @@ reasons! {
     Overtaken, "overtaken": "its last load may be outdated: a Remove or Set arrived during the load, or a higher source version is known";
     Removed, "removed": "a Remove or Set dropped it after its last load";
     Emptied, "emptied": "the whole group was dropped after its last load: by a Flush or lease expiry";
-    Expired, "expired": "its TTL has expired; the next Get loads it again";
+    Expired, "expired": "its TTL has expired, and it has not been loaded again";
     Evicted, "evicted": "it was evicted to make room for other keys; raise the group's maxBytes or maxKeys, or the memory limit";
     NotOwner, "not_owner": "the node does not own it, and keeps hot copies only of keys that are requested repeatedly";
     NotLoaded, "not_loaded": "it was never requested, or its last load is no longer on record";
     NotSet, "not_set": "this is a key-value group, and the key was never Set, or has expired, or was removed or evicted";
     InvalidTags, "invalid_tags": "its tags are over the limits, so it could not be invalidated: at most 1,024 tags of 1 to 255 bytes of UTF-8, and 16 KiB in total";
+    NoGetter, "no_getter": "the group has loader: Caller, and no getter has loaded the key recently; a Get without a getter, as over HTTP or Redis, does not load it";
 }

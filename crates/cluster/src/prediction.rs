@@ -20,9 +20,10 @@ pub struct Prediction {
 #[derive(Clone, Copy, Debug, Default, PartialEq)]
 #[non_exhaustive]
 pub struct Curve {
-    /// The Gets of clients and peers, without those that were fetched from another node.
+    /// The Gets of clients and peers, without those that count at another node.
     pub gets: f64,
-    /// The loads for each of the [`MEMORY_FACTORS`]. Those at [`CURRENT`] are counted, and the others predicted.
+    /// The loads for each of the [`MEMORY_FACTORS`]. Those at [`CURRENT`] are counted, and the others predicted. A Get
+    /// that ends without an answer counts as a load.
     pub loads: [f64; MEMORY_FACTORS.len()],
 }
 

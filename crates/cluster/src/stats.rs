@@ -28,6 +28,13 @@ macro_rules! counters {
             PeerMainHits,
             /// A client's fast-path hit in the hot cache.
             HotHits,
+            /// A client's Get that ended without an answer from the cache or the source: it failed, timed out, was
+            /// abandoned or found no getter.
+            Unanswered,
+            /// The same for a peer's Get.
+            PeerUnanswered,
+            /// A key for which its owner returned an entry, fresh or stale, to a Get or a refresh.
+            FetchesAnswered,
             /// A Get that missed the fast path but was still served from the main cache: by its flight's lookup, or
             /// while a refresh was due.
             LateMainHits,
@@ -384,37 +391,58 @@ impl FreedEntries {
 #[derive(Debug)]
 pub struct GetInProgress<'a> {
     counters: &'a Counters,
-    /// The events that are counted when the Get ends.
-    counts: [Option<Count>; 2],
+    // The events that are counted when the Get ends.
+    first: Option<Count>,
+    end: Option<Count>,
+    unanswered: Option<Count>,
 }
 
 impl<'a> GetInProgress<'a> {
     /// Starts counting a Get.
     pub fn new(counters: &'a Counters, first: Count) -> Self {
         counters.add(first);
-        GetInProgress { counters, counts: [None, Some(Count::Abandoned)] }
+        let mut get = GetInProgress::one_of_many(counters, first);
+        get.first = None;
+        get
     }
 
     /// Starts counting a Get for one key of a batch. Whether it counts is known only at the end: see
     /// [`GetInProgress::discard`].
     pub fn one_of_many(counters: &'a Counters, first: Count) -> Self {
-        GetInProgress { counters, counts: [Some(first), Some(Count::Abandoned)] }
+        let unanswered =
+            if matches!(first, Count::PeerMisses) { Count::PeerUnanswered } else { Count::Unanswered };
+        GetInProgress {
+            counters,
+            first: Some(first),
+            end: Some(Count::Abandoned),
+            unanswered: Some(unanswered),
+        }
     }
 
     /// Ends the Get with this event.
     pub fn end_with(mut self, end: Count) {
-        self.counts[1] = Some(end);
+        self.end = Some(end);
+        self.unanswered = None;
+    }
+
+    /// Ends the Get with this event, and also counts it as [unanswered](Count::Unanswered).
+    pub fn end_unanswered(mut self, end: Count) {
+        self.end = Some(end);
     }
 
     /// Counts nothing: the caller gets no answer for the key, and asks again.
     pub fn discard(mut self) {
-        self.counts = [None, None];
+        self.first = None;
+        self.end = None;
+        self.unanswered = None;
     }
 }
 
 impl Drop for GetInProgress<'_> {
     fn drop(&mut self) {
-        self.counts.into_iter().flatten().for_each(|count| self.counters.add(count));
+        for count in [self.first, self.end, self.unanswered].into_iter().flatten() {
+            self.counters.add(count);
+        }
     }
 }
 

@@ -31,7 +31,13 @@ const MEMORY: [&str; MEMORY_FACTORS.len()] = ["0.5x", "1x", "2x", "4x"];
 const PREDICTED_LOADS: Metric = Metric::read(
     "groupcache_predicted_loads_total",
     &[("group", &[]), ("memory", &MEMORY)],
-    "Loads that a read-through group would have made with 0.5x, 1x (measured), 2x or 4x its memory budget",
+    "Loads that a read-through group would have made with 0.5x, 1x (measured), 2x or 4x its memory budget. A Get that ends without an answer counts as a load",
+);
+
+const PREDICTED_GETS: Metric = Metric::read(
+    "groupcache_predicted_gets_total",
+    &[("group", &[])],
+    "The Gets to which groupcache_predicted_loads_total refers. A forwarded Get counts at only one node",
 );
 
 const PREDICTED_HIT_RATIO: Metric = Metric::read(
@@ -163,7 +169,7 @@ impl GroupMetrics {
     pub fn declared() -> impl Iterator<Item = Metric> {
         stats::metrics()
             .map(of_group)
-            .chain([PREDICTED_LOADS, PREDICTED_HIT_RATIO])
+            .chain([PREDICTED_GETS, PREDICTED_LOADS, PREDICTED_HIT_RATIO])
             .chain(KEY_VALUE_METRICS.iter().map(|(metric, _)| *metric))
             .chain(RING_METRICS.iter().map(|(metric, _)| *metric))
     }
@@ -200,14 +206,17 @@ impl GroupMetrics {
     }
 
     fn encode_predictions(&self, to: &mut DescriptorEncoder<'_>) -> fmt::Result {
+        let mut gets = Vec::new();
         let mut loads = Vec::new();
         let mut hit_ratios = Vec::new();
         for group in self.0.all() {
             let Some(prediction) = group.prediction() else { continue };
             let labels = MEMORY.map(|memory| vec![group.settings().name.to_string(), memory.to_owned()]);
+            gets.push((vec![group.settings().name.to_string()], prediction.total.gets as u64));
             loads.extend(labels.clone().into_iter().zip(prediction.total.loads.map(|loads| loads as u64)));
             hit_ratios.extend(labels.into_iter().zip(prediction.recent.hit_ratios().into_iter().flatten()));
         }
+        PREDICTED_GETS.encode_read(to, gets)?;
         PREDICTED_LOADS.encode_read(to, loads)?;
         PREDICTED_HIT_RATIO.encode_read(to, hit_ratios)
     }

@@ -304,6 +304,7 @@ impl Fetches {
     ) -> Option<FlightOutcome> {
         match outcome {
             FetchOutcome::Found(Served { entry, keep, metadata, is_hit, .. }) => {
+                self.cache.count(Count::FetchesAnswered);
                 if rank > 0 {
                     self.cache.count(Count::SecondOwnerFetches);
                 }

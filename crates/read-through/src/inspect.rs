@@ -56,8 +56,9 @@ pub(crate) fn explain(cache: &LocalCache, key: &Key) -> Explanation {
         (Some(_), _) => Some(NotCached::Expired),
         (None, _) if state.caches.is_hidden(key.as_bytes()) => Some(NotCached::Removed),
         (None, Some(load)) => Some(why_gone(load, emptied, now)),
-        (None, None) if state.view().is_some_and(|view| is_mine(view, key)) => Some(NotCached::NotLoaded),
-        (None, None) => Some(NotCached::NotOwner),
+        (None, None) if !state.view().is_some_and(|view| is_mine(view, key)) => Some(NotCached::NotOwner),
+        (None, None) if state.getters.loader().is_some() => Some(NotCached::NoGetter),
+        (None, None) => Some(NotCached::NotLoaded),
     };
     let mut explanation = Explanation::default();
     explanation.owners = state.view().map(|view| owners(view, key)).unwrap_or_default();

@@ -171,12 +171,11 @@ impl Predictor {
         simulation.miniatures.resize(main_limits(state), now);
         self.publish_thresholds(simulation);
 
-        let stats = counters.read();
-        let loads = (stats.loads + stats.load_failures) as f64;
+        let loads = measured_loads(counters) as f64;
         let max_gap = MAX_GAP / simulation.miniatures.rate();
         let Prediction { total, recent, .. } = &mut simulation.prediction;
         let before = *total;
-        total.gets = total.gets.max((stats.gets + stats.peer_gets).saturating_sub(stats.fetches) as f64);
+        total.gets = total.gets.max(own_gets(counters) as f64);
         for (total, extra) in total.loads.iter_mut().zip(&mut simulation.extra_loads) {
             *extra = extra.max(*total - loads - max_gap);
             *total = total.max(loads + *extra);
@@ -238,6 +237,21 @@ impl Simulation {
 #[inline(always)]
 fn repeat_index(hash: u64) -> usize {
     hash as usize % REPEAT_COUNTERS
+}
+
+/// The Gets that count at this node, so that each counts once in the cluster: at the owner if that has answered it, and
+/// otherwise at the node that the client called.
+fn own_gets(counters: &Counters) -> u64 {
+    let stats = counters.read();
+    let elsewhere = counters.total(Count::FetchesAnswered) + counters.total(Count::PeerUnanswered);
+    (stats.gets + stats.peer_gets).saturating_sub(elsewhere)
+}
+
+/// The loads at the current size. A failure counts by what it has cost: each Get that it left unanswered, or else the
+/// attempt itself. The number of failed loads would not do, because an open circuit breaker fails Gets without any.
+fn measured_loads(counters: &Counters) -> u64 {
+    let stats = counters.read();
+    stats.loads + counters.total(Count::Unanswered) + stats.stale_on_error + stats.refresh_failures
 }
 
 fn main_hits(counters: &Counters) -> u64 {

@@ -42,7 +42,10 @@ impl Recorder {
         if matches!(&result, Ok(answer) if answer.entry.outcome == Outcome::NotFound) {
             self.counters.add(Count::NotFound);
         }
-        get.end_with(end);
+        match &result {
+            Ok(answer) if !answer.lacks_getter => get.end_with(end),
+            _ => get.end_unanswered(end),
+        }
         result
     }
 

@@ -14,7 +14,7 @@ use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode};
 use tokio::time::Instant;
 
 use crate::http::conditions::put_tag;
-use crate::http::problem::{gone, new_response, no_such_key};
+use crate::http::problem::{gone, new_response, no_getter, no_such_key};
 use crate::http::selection::Selection;
 
 /// Enough memory for the headers that are formatted for most responses.
@@ -33,6 +33,7 @@ static SANDBOX: HeaderValue = HeaderValue::from_static("sandbox");
 static NO_SNIFF: HeaderValue = HeaderValue::from_static("nosniff");
 
 static GONE: LazyLock<Response<Bytes>> = LazyLock::new(gone);
+static NO_GETTER: LazyLock<Response<Bytes>> = LazyLock::new(no_getter);
 static NO_SUCH_KEY: LazyLock<Response<Bytes>> = LazyLock::new(no_such_key);
 static NO_BODY: Bytes = Bytes::new();
 
@@ -169,7 +170,13 @@ impl<'a> KeyResponse<'a> {
 
 /// The response for "no such key".
 fn without_value(answer: &Served) -> &'static Response<Bytes> {
-    if answer.metadata.http_status() == Some(410) { &GONE } else { &NO_SUCH_KEY }
+    if answer.lacks_getter {
+        &NO_GETTER
+    } else if answer.metadata.http_status() == Some(410) {
+        &GONE
+    } else {
+        &NO_SUCH_KEY
+    }
 }
 
 fn put_content_range(text: &mut BytesMut, selection: &Selection, total: usize) {

@@ -52,6 +52,13 @@ pub(super) fn no_such_key<B: From<Bytes>>() -> http::Response<B> {
     problem(StatusCode::NOT_FOUND, "no-such-key", "No such key", "there is no such key")
 }
 
+/// The response if a key is not cached, and only a caller's getter could load it.
+pub(super) fn no_getter() -> http::Response<Bytes> {
+    let detail = "the key is not cached, and a Get over HTTP cannot load it: the group has loader: Caller, so only \
+        the getters of applications load its keys";
+    problem(StatusCode::NOT_FOUND, "no-such-key", "No such key", detail)
+}
+
 /// The response if the source says that a key has no value any more.
 pub(super) fn gone() -> http::Response<Bytes> {
     let mut response =

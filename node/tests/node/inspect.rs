@@ -1,9 +1,14 @@
 //! Node status and key introspection, and which callers may see them.
 
 use groupcache_control::configuration::to_wire;
+use groupcache_proto::cluster::Configuration;
 use groupcache_proto::inspect::inspect_service_client::InspectServiceClient;
 use groupcache_proto::inspect::sizing_service_client::SizingServiceClient;
-use groupcache_proto::inspect::{ExplainRequest, HotKeysRequest, PredictRequest, StatusRequest};
+use groupcache_proto::inspect::{
+    ExplainRequest, GroupPrediction, HotKeysRequest, PredictRequest, StatusRequest,
+};
+use groupcache_proto::inspection::hit_ratios;
+use serde_json::{Value, json};
 use tonic::Code;
 
 use crate::support::{Cluster, Source, channel, client, config, get, http, users, value};
@@ -112,7 +117,7 @@ async fn the_admin_port_shows_keys_only_for_a_token_that_may_read_them() {
 #[tokio::test]
 async fn a_group_without_a_budget_gets_the_rest_of_the_memory_and_reports_its_curve() {
     let source = Source::start().await;
-    let settings = serde_json::json!({
+    let settings = json!({
         "groups": [{"name": "users"}, {"name": "sessions", "loader": "None", "maxBytes": "1.5Mi"}],
         "loaders": [{"name": "source", "grpc": {"target": source.address.to_string()}}],
     });
@@ -126,6 +131,68 @@ async fn a_group_without_a_budget_gets_the_rest_of_the_memory_and_reports_its_cu
     assert!(users.is_pooled && users.gets > users.loads[0]);
     assert_eq!(users.max_bytes, config("a").member.memory.groups - (3 << 19));
     let metrics = http(node.admin, "GET", "/metrics", "").await;
+    assert!(metrics.contains("groupcache_predicted_gets_total{group=\"users\"} 4\n"));
     assert!(metrics.contains("groupcache_predicted_loads_total{group=\"users\",memory=\"4x\"} 1\n"));
     assert!(metrics.contains(r#"groupcache_predicted_hit_ratio{group="users",memory="0.5x"} 0.7"#));
+}
+
+async fn start_three_nodes(settings: Value) -> Cluster {
+    let configuration = to_wire(&serde_json::from_value(settings).unwrap());
+    Cluster::start(3, Configuration { staleness_bound_ms: 2_000, ..configuration }).await
+}
+
+/// The Gets and the hit ratio of the only group, summed over the nodes as by `groupcachectl sizing`.
+async fn gets_and_hit_ratio(cluster: &Cluster) -> (f64, f64) {
+    let mut sum = GroupPrediction { loads: vec![0.0; 4], ..GroupPrediction::default() };
+    for node in &cluster.nodes {
+        let predicted = SizingServiceClient::new(channel(node.data).await).predict(PredictRequest {}).await;
+        let group = predicted.unwrap().into_inner().groups.remove(0);
+        sum.gets += group.gets;
+        sum.loads[1] += group.loads[1];
+    }
+    (sum.gets, hit_ratios(&sum).unwrap()[1])
+}
+
+/// Catches: a failed Get that counts at two nodes, and one that counts as a hit because the open breaker made no load.
+#[tokio::test]
+async fn gets_that_fail_are_no_hits() {
+    let source = Source::start().await;
+    let cluster = start_three_nodes(json!({
+        "groups": [{"name": "users"}],
+        "loaders": [{"name": "source", "grpc": {"target": source.address.to_string()}}],
+    }))
+    .await;
+    let node = &cluster.nodes[0];
+    value(node, "popular").await;
+    for number in 0..99 {
+        client(node).await.get(get(format!("fail-{number}"))).await.unwrap_err();
+    }
+    let (_, ratio) = gets_and_hit_ratio(&cluster).await;
+    assert!(ratio < 0.01, "{ratio}");
+
+    for _ in 0..100 {
+        value(node, "popular").await;
+    }
+    // The sums decay, by 5% in 20 s.
+    let (gets, ratio) = gets_and_hit_ratio(&cluster).await;
+    assert!((180.0..=200.0).contains(&gets) && (ratio - 0.5).abs() < 0.03, "{gets} {ratio}");
+}
+
+#[tokio::test]
+async fn a_key_that_only_a_getter_can_load_is_a_miss_that_names_its_cause() {
+    let cluster = start_three_nodes(json!({"groups": [{"name": "users", "loader": "Caller"}]})).await;
+    let mut codes = Vec::new();
+    for node in &cluster.nodes {
+        let response = http(node.data, "GET", "/v1/groups/users/keys/ada", "").await;
+        assert!(response.starts_with("HTTP/1.1 404 ") && response.contains("no-such-key"), "{response}");
+        assert!(response.contains("the group has loader: Caller"), "{response}");
+
+        let request = ExplainRequest { group: "users".into(), key: "ada".into() };
+        let explained = InspectServiceClient::new(channel(node.data).await).explain(request).await;
+        codes.push(explained.unwrap().into_inner().not_cached.unwrap().code);
+    }
+    codes.sort();
+    assert_eq!(codes, ["no_getter", "not_owner", "not_owner"]);
+    let (_, ratio) = gets_and_hit_ratio(&cluster).await;
+    assert!(ratio < 0.01, "{ratio}");
 }
