@@ -28,13 +28,21 @@ pub(super) struct Output {
     /// The nodes as printed last; `None`: something has changed since.
     printed_nodes: Option<Vec<NodeStatus>>,
     has_printed_help: bool,
+    has_printed_lag: bool,
     /// The last error of a change that is not applied yet.
     last_error: String,
 }
 
 impl Output {
     pub(super) fn new(format: OutputFormat, names: Option<SocketAddr>) -> Self {
-        Output { format, names, printed_nodes: None, has_printed_help: false, last_error: String::new() }
+        Output {
+            format,
+            names,
+            printed_nodes: None,
+            has_printed_help: false,
+            has_printed_lag: false,
+            last_error: String::new(),
+        }
     }
 
     pub(super) fn starting(&self, spec: &ClusterSpec) -> anyhow::Result<()> {
@@ -62,12 +70,24 @@ impl Output {
         )
     }
 
-    /// Prints the nodes when all are ready, unless they are the same as before.
+    /// Prints the nodes when all are ready and cache, unless they are the same as before.
     pub(super) fn ready(&mut self, ring: &Ring) -> anyhow::Result<()> {
         if !ring.is_ready() {
             return Ok(());
         }
         self.last_error.clear();
+        let lagging = Vec::from_iter(ring.lagging_groups());
+        if !lagging.is_empty() {
+            if !self.has_printed_lag {
+                self.has_printed_lag = true;
+                let groups = lagging.join(", ");
+                self.message(&format!(
+                    "waiting for sourceLagSeconds, before which these groups cache nothing: {groups}"
+                ))?;
+            }
+            return Ok(());
+        }
+        self.has_printed_lag = false;
         let nodes = ring.nodes();
         if self.printed_nodes.as_ref() == Some(&nodes) {
             return Ok(());

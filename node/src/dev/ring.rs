@@ -2,7 +2,7 @@
 //!
 //! As in the operator, `groupcache-control` makes the decisions. Slots take the place of pods.
 
-use std::collections::{BTreeMap, HashMap, HashSet};
+use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::net::SocketAddr;
 use std::time::Duration;
 
@@ -120,6 +120,11 @@ impl Ring {
             && self.nodes().iter().all(|node| node.ready)
     }
 
+    /// The groups that some node does not cache yet, because of their `sourceLagSeconds`.
+    pub(super) fn lagging_groups(&self) -> BTreeSet<&str> {
+        self.nodes.values().flat_map(Slot::lagging_groups).collect()
+    }
+
     /// Stops a node like a crash. It restarts with an empty cache, like a container.
     ///
     /// # Errors
@@ -146,6 +151,7 @@ impl Ring {
         let started = self.start_missing_nodes(now).await;
         self.update_reports();
         let pushed = self.advance(now).and_then(|()| self.push());
+        self.nodes.values_mut().for_each(Slot::note_new_groups);
         self.replace_outdated(now);
         created.and(started).and(pushed)
     }

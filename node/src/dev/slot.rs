@@ -1,7 +1,9 @@
 //! A slot for a node, with the name, uid and ports that a pod would have. It is empty while the node restarts.
 
+use std::collections::HashMap;
 use std::net::{IpAddr, SocketAddr};
 use std::path::PathBuf;
+use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_control::endpoint::Endpoint;
@@ -60,6 +62,8 @@ pub(super) struct Slot {
     /// When an empty slot gets a new node.
     restart_at: Instant,
     leaving_since: Option<Instant>,
+    /// When each group of the node begins to cache. A new group caches nothing for its `sourceLagSeconds`.
+    lag_ends: HashMap<Arc<str>, Instant>,
 }
 
 impl Slot {
@@ -93,6 +97,7 @@ impl Slot {
             node: None,
             restart_at: start_at,
             leaving_since: None,
+            lag_ends: HashMap::new(),
         })
     }
 
@@ -136,6 +141,7 @@ impl Slot {
     /// Stops the node like a crash. A new one is started at `restart_at`.
     pub(super) async fn crash(&mut self, restart_at: Instant) {
         self.restart_at = restart_at;
+        self.lag_ends.clear();
         if let Some(node) = self.node.take() {
             node.kill().await;
         }
@@ -168,6 +174,25 @@ impl Slot {
     /// A ready node lacks its lease for a moment when the membership changes.
     pub(super) fn has_lease(&self) -> bool {
         self.node.as_ref().is_some_and(|node| node.groups().leases().serves_now())
+    }
+
+    /// Starts the lag of the groups that the node has created since the last call.
+    pub(super) fn note_new_groups(&mut self) {
+        let Some(node) = &self.node else { return };
+        let mut lag_ends = HashMap::new();
+        for group in node.groups().all() {
+            let settings = group.settings();
+            let known = self.lag_ends.get(&settings.name).copied();
+            lag_ends
+                .insert(Arc::clone(&settings.name), known.unwrap_or(Instant::now() + settings.source_lag));
+        }
+        self.lag_ends = lag_ends;
+    }
+
+    /// The groups that do not cache yet because of their `sourceLagSeconds`.
+    pub(super) fn lagging_groups(&self) -> impl Iterator<Item = &str> {
+        let now = Instant::now();
+        self.lag_ends.iter().filter(move |(_, end)| now < **end).map(|(name, _)| &**name)
     }
 
     /// The maximum sum of the groups' budgets.

@@ -1,4 +1,4 @@
-//! `groupcache-node dev` as a process: the address that it listens on, and the traces that its variables ask for.
+//! `groupcache-node dev` as a process: its address, what it announces, and the traces that its variables ask for.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::SocketAddr;
@@ -18,7 +18,7 @@ use tokio::time::{Duration, sleep};
 
 use crate::drain::Process;
 use crate::fixtures::free_port;
-use crate::support::http;
+use crate::support::{Source, http};
 
 const PARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-03";
 
@@ -106,6 +106,35 @@ async fn it_listens_on_the_given_address_and_needs_no_tmp_directory() {
     assert_eq!(dev.data.ip().to_string(), "127.0.0.2");
     assert_eq!(dev.get("context").await, format!("{PARENT} shop=1"), "passed on without a collector");
     dev.stop().await;
+}
+
+/// The source lag is longer than the wait for the first lease.
+#[tokio::test]
+async fn a_spec_without_resources_runs_and_is_announced_when_it_caches() {
+    let source = Source::start().await;
+    let data = free_port();
+    let mut command = Command::new(env!("CARGO_BIN_EXE_groupcache-node"));
+    command.args(["dev", "-", "--admin-port=0", &format!("--port={}", data.port())]);
+    let mut process = Process(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
+    let spec = json!({
+        "replicas": 1,
+        "invalidation": {"stalenessBoundSeconds": 2},
+        "groups": [{"name": "users", "sourceLagSeconds": 5}],
+        "loaders": [{"name": "source", "grpc": {"target": source.address.to_string()}}],
+    });
+    process.0.stdin.take().unwrap().write_all(spec.to_string().as_bytes()).unwrap();
+    let (_process, printed) = spawn_blocking(move || {
+        let lines = BufReader::new(process.0.stdout.as_mut().unwrap()).lines().map(Result::unwrap);
+        let printed: String = lines.take_while(|line| !line.contains("nodes are serving")).collect();
+        (process, printed)
+    })
+    .await
+    .unwrap();
+
+    assert!(printed.contains("warning: resources.limits.memory is not set"), "{printed}");
+    http(data, "GET", "/v1/groups/users/keys/ada", "").await;
+    let second = http(data, "GET", "/v1/groups/users/keys/ada", "").await;
+    assert!(second.contains("groupcache; hit"), "{second}");
 }
 
 #[test]
