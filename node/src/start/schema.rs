@@ -78,6 +78,10 @@ fn remove_nulls(value: &mut Value) {
 }
 
 #[cfg(test)]
+#[path = "../../tests/node/spec_edits/edits.rs"]
+mod edits;
+
+#[cfg(test)]
 mod tests {
     use serde_json::json;
 
@@ -181,6 +185,19 @@ mod tests {
         let mut spec = valid_spec();
         spec["groups"][0]["mode"] = Value::Null;
         assert_eq!(check(&object(&spec), None).unwrap()["spec"]["groups"][0]["mode"], "Owned");
+    }
+
+    #[test]
+    fn the_rejected_edits_are_those_that_the_reference_lists() {
+        for edit in edits::documented("Entries", "source:80") {
+            if !edit.field.starts_with("groups[]") {
+                continue;
+            }
+            let before = check(&object(&edit.before), None).unwrap();
+            let result = check(&object(&edit.after), Some(&before));
+            let is_rejected = result.is_err_and(|errors| errors[0].contains("must not change"));
+            assert_eq!(is_rejected, edit.effect == "Rejected", "{}", edit.field);
+        }
     }
 
     #[test]

@@ -18,7 +18,7 @@ async fn each_edit_does_to_the_entries_what_the_reference_says() {
     let mut checks = JoinSet::new();
     let mut results = Vec::new();
     for edit in edits::documented("Entries", &source.address.to_string()) {
-        if ["Kept", "Dropped"].contains(&edit.effect) {
+        if ["Kept", "Dropped", "Rejected"].contains(&edit.effect) {
             checks.spawn(check(edit));
         }
         // Each check has a node of its own.
@@ -57,7 +57,9 @@ async fn check(edit: Edit) {
 
     let answer = read(node.data, &after.groups[0].name).await;
     let effect = if answer.ends_with("the value") { "Kept" } else { "Dropped" };
-    assert_eq!(effect, edit.effect, "{}: {answer}", edit.field);
+    // A node still gets a rejected edit if it misses the snapshot between the group's removal and its return.
+    let expected = if edit.effect == "Rejected" { "Dropped" } else { edit.effect };
+    assert_eq!(effect, expected, "{}: {answer}", edit.field);
 }
 
 #[tokio::test]

@@ -1,4 +1,4 @@
-//! Pairs an edit of each field with its documented effect. The tests of the operator include this file, too.
+//! Pairs an edit of each field with its documented effect. Unit tests of the node and the operator include this file.
 
 use serde_json::Value;
 
