@@ -4,12 +4,15 @@ use std::fs;
 use std::io::Read;
 use std::path::Path;
 
-use anyhow::{Context, bail};
+use anyhow::{Context, anyhow, bail};
 use serde::Deserialize;
 use serde_json::Value;
 
 /// Larger files are rejected. An API server accepts no larger objects either.
 const MAX_BYTES: u64 = 3 << 20;
+
+/// From here on, not every integer is a floating-point number.
+const MAX_EXACT_FLOAT: f64 = (1_u64 << f64::MANTISSA_DIGITS) as f64;
 
 /// Reads a file as text; `-` is standard input.
 ///
@@ -63,20 +66,74 @@ pub(crate) fn parse(text: &str) -> anyhow::Result<Vec<Value>> {
     // Both are read as a YAML value, because a JSON value keeps only the last of two equal keys.
     // JSON may be indented with tabs, which YAML does not allow.
     match serde_json::from_str::<serde_yaml::Value>(text) {
-        Ok(value) => return Ok(vec![serde_json::to_value(value)?]),
+        Ok(value) => return Ok(vec![to_json(value)?]),
         Err(error) if error.is_data() => return Err(error).context("it is not valid JSON"),
         Err(_) => {}
     }
     let mut documents = Vec::new();
     for document in serde_yaml::Deserializer::from_str(text) {
-        let value = serde_yaml::Value::deserialize(document).context("it is not valid YAML or JSON")?;
-        let mut value = serde_json::to_value(value)?;
+        let value = serde_yaml::Value::deserialize(document).map_err(|error| syntax_error(text, &error))?;
+        let mut value = to_json(value)?;
         merge(&mut value)?;
         if !value.is_null() {
             documents.push(value);
         }
     }
     Ok(documents)
+}
+
+/// Adds the likely cause to an error of the parser. It often notices a mistake only on the next line.
+fn syntax_error(text: &str, error: &serde_yaml::Error) -> anyhow::Error {
+    let reported = error.location().map_or(1, |location| location.line()).max(1);
+    for number in [reported, reported - 1] {
+        if let Some(index) = number.checked_sub(1)
+            && let Some(hint) = text.lines().nth(index).and_then(syntax_hint)
+        {
+            return anyhow!("it is not valid YAML or JSON: {error}\n  hint: line {number} {hint}");
+        }
+    }
+    anyhow!("it is not valid YAML or JSON: {error}")
+}
+
+fn syntax_hint(line: &str) -> Option<&'static str> {
+    let content = line.trim_start();
+    if line.contains('\u{a0}') {
+        Some("has a no-break space, as in text from a web page: replace it with a space")
+    } else if line.trim_start_matches(' ').starts_with('\t') {
+        Some("is indented with a tab: use spaces")
+    } else if content.starts_with("```") {
+        Some("is a Markdown fence: delete it")
+    } else if content.starts_with("//") || content.starts_with("/*") {
+        Some("is a comment, which starts with # in YAML")
+    } else if content.contains("{{") {
+        Some("looks like a template: render it first")
+    } else if content.contains("url: http") && content.contains("key}") {
+        Some("has a URL with braces: put it in quotes")
+    } else {
+        None
+    }
+}
+
+fn to_json(value: serde_yaml::Value) -> anyhow::Result<Value> {
+    let mut value = serde_json::to_value(value)
+        .context("a value starts with {{, or a key is a list: render a template first, or add quotes")?;
+    convert_whole_numbers(&mut value);
+    Ok(value)
+}
+
+/// Turns a number such as `300.0`, which some generators write, into an integer, as kubectl does.
+fn convert_whole_numbers(value: &mut Value) {
+    match value {
+        Value::Array(items) => items.iter_mut().for_each(convert_whole_numbers),
+        Value::Object(fields) => fields.values_mut().for_each(convert_whole_numbers),
+        Value::Number(number) if number.is_f64() => {
+            let float = number.as_f64().unwrap_or_default();
+            if float.fract() == 0.0 && float.abs() < MAX_EXACT_FLOAT {
+                *value = Value::from(float as i64);
+            }
+        }
+        _ => {}
+    }
 }
 
 /// Resolves merge keys. The library's own function misses those within a merged mapping.
@@ -132,6 +189,29 @@ mod tests {
         let error = decode(b"a: 1\nname: K\xE4se\n").unwrap_err().to_string();
         assert!(error.starts_with("line 2 has an invalid UTF-8 byte (0xe4)"), "{error}");
         assert!(decode(&[0xFF, 0xFE, 0x00, 0xD8, 0x41, 0x00]).unwrap_err().to_string().contains("UTF-16"));
+    }
+
+    #[test]
+    fn a_syntax_error_names_its_likely_cause() {
+        for (text, expected) in [
+            ("a:\n\tb: 1\n", "line 2 is indented with a tab"),
+            ("a:\u{a0}1\nb: 2\n", "line 1 has a no-break space"),
+            ("```yaml\na: 1\n```\n", "line 1 is a Markdown fence"),
+            ("{\n  // the size\n  \"a\": 1\n}", "line 2 is a comment"),
+            ("a: {{ .Values.a }}\n", "render a template first"),
+            ("a: 1\n{{- if .Values.b }}\nb: 2\n", "line 2 looks like a template"),
+            ("http: {url: http://users/{key}}\n", "line 1 has a URL with braces"),
+        ] {
+            let error = format!("{:#}", parse(text).unwrap_err());
+            assert!(error.contains(expected), "{text}: {error}");
+        }
+    }
+
+    #[test]
+    fn a_whole_number_with_a_point_is_an_integer() {
+        for text in ["a: [300.0, 1.0e+3, 0.5, 1.0e+30]", r#"{"a": [300.0, 1e3, 0.5, 1e30]}"#] {
+            assert_eq!(parse(text).unwrap(), [json!({"a": [300, 1000, 0.5, 1e30]})]);
+        }
     }
 
     #[test]

@@ -151,6 +151,9 @@ mod tests {
         for (list, field, value, hint) in [
             ("groups", "maxBytes", json!("32MB"), "such as 32Mi"),
             ("groups", "ttl", json!("5m"), "did you mean ttlSeconds? It is a number of seconds"),
+            ("groups", "ttlSeconds", json!("300"), "without quotes: 300"),
+            ("groups", "ttlSeconds", json!("3_600"), "only the digits, without quotes: 3600"),
+            ("groups", "name", json!(2024), "put it in quotes"),
             ("groups", "maxbytes", json!(1), "did you mean maxBytes?"),
             ("groups", "ttlSeconds", json!("5m"), "a number of seconds without a unit, such as 300"),
             ("groups", "loaderName", json!("poeple"), "the loader \"poeple\"; did you mean \"people\"?"),
@@ -170,6 +173,14 @@ mod tests {
             assert!(errors.split_once("\n  hint: ").is_some_and(|(_, text)| text.contains(hint)), "{errors}");
             assert!(!errors.contains("Arc<") && !errors.contains("[0-9]"), "{errors}");
         }
+    }
+
+    #[test]
+    fn a_memory_limit_in_thousandths_of_a_byte_gets_a_hint() {
+        let mut spec = valid_spec();
+        spec["resources"]["limits"]["memory"] = json!("256m");
+        let errors = check(&object(&spec), None).unwrap_err();
+        assert!(errors[0].ends_with("write 256Mi"), "{errors:?}");
     }
 
     #[test]

@@ -32,6 +32,20 @@ pub(super) fn unknown_field(name: &str, known: &Map<String, Value>, outer: &Valu
     })
 }
 
+/// The hint for a value that is not of the `expected` type.
+pub(super) fn wrong_type(path: &str, value: &Value, expected: &str) -> Option<String> {
+    if expected == "string" && (value.is_number() || value.is_boolean()) {
+        return Some(format!("put it in quotes: \"{value}\""));
+    }
+    if expected == "integer"
+        && let Some(text) = value.as_str()
+        && let Ok(number) = text.replace('_', "").parse::<i64>()
+    {
+        return Some(format!("write only the digits, without quotes: {number}"));
+    }
+    wrong_value(path, value)
+}
+
 /// The hint for a value of the wrong type, or one that is not among the choices.
 pub(super) fn wrong_value(path: &str, value: &Value) -> Option<String> {
     let text = value.as_str()?;
@@ -62,6 +76,10 @@ pub(super) fn broken_rule(path: &str, message: &str, spec: &Value) -> Option<Str
     }
     if message.starts_with("resources.limits.memory must be set") {
         return Some("add to the spec, for example, resources: {limits: {memory: 256Mi}}".to_owned());
+    }
+    if message.contains("of resources.limits.memory") {
+        let amount = spec["resources"]["limits"]["memory"].as_str()?.strip_suffix('m')?;
+        return Some(format!("the unit m is a thousandth of a byte: write {amount}Mi"));
     }
     if !message.contains("loaderName must name") {
         return None;

@@ -29,7 +29,7 @@ fn check(schema: &Value, outer: &Value, value: &Value, path: &str, errors: &mut 
     if let Some(expected) = wrong_type(schema, value) {
         let kind = kind(value);
         let error = invalid(path, &format!("{kind:?}"), &format!("must be of type {expected}: {kind:?}"));
-        errors.push(hints::with(error, hints::wrong_value(path, value)));
+        errors.push(hints::with(error, hints::wrong_type(path, value, expected)));
         return;
     }
     if let Some(allowed) = schema["enum"].as_array().filter(|allowed| !allowed.contains(value)) {
@@ -210,7 +210,7 @@ mod tests {
                 "count: Invalid value: -1: count in body should be greater than or equal to 0",
             ),
             (
-                r#""count": "1""#,
+                r#""count": "one""#,
                 r#"count: Invalid value: "string": count in body must be of type integer: "string""#,
             ),
             (r#""mode": "on""#, r#"mode: Unsupported value: "on": supported values: "On", "Off""#),
