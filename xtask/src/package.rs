@@ -17,6 +17,7 @@ use clap::Args;
 use groupcache_local_kubernetes::images::archive::{self, Archive, Content, append};
 use groupcache_local_kubernetes::images::build::IMAGES;
 use groupcache_local_kubernetes::progress::Progress;
+use groupcache_local_kubernetes::tools::distribution::Distribution;
 use groupcache_local_kubernetes::tools::{self, cargo, host};
 use tar::Builder;
 
@@ -74,7 +75,7 @@ pub(crate) fn write(
     build: &BuildOptions,
     progress: &Progress,
 ) -> Result<Vec<Archive>> {
-    let helm = tools::ensure_clients(progress)?.helm;
+    let helm = tools::ensure_clients(Distribution::quickest(), progress)?.helm;
     let built = build.binaries(progress)?;
     progress.step(&format!("writing {}", folder.display()), || {
         let mut output = Output::create(folder)?;

@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 use clap::Args;
 use groupcache_local_kubernetes::images::push;
 use groupcache_local_kubernetes::progress::Progress;
+use groupcache_local_kubernetes::tools::distribution::Distribution;
 use groupcache_local_kubernetes::tools::{self, host, run};
 
 use crate::package;
@@ -83,7 +84,7 @@ pub(crate) fn push_to_registry(folder: &Path, progress: &Progress) -> Result<Vec
     );
     let is_local = push::is_local(registry);
     tools::ensure_skopeo(progress)?;
-    let mut helm = Command::new(tools::ensure_clients(progress)?.helm);
+    let mut helm = Command::new(tools::ensure_clients(Distribution::quickest(), progress)?.helm);
     for Image { registry, name, .. } in &images {
         let to = format!("docker://{registry}/{name}:{VERSION}");
         let mut skopeo = push::skopeo("copy", &["--all", "--preserve-digests"]);

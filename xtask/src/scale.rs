@@ -10,6 +10,7 @@ use groupcache_local_kubernetes::images::build::{self, ImageDefinition};
 use groupcache_local_kubernetes::install;
 use groupcache_local_kubernetes::output::Output;
 use groupcache_local_kubernetes::progress::Progress;
+use groupcache_local_kubernetes::tools::distribution::Distribution;
 use groupcache_local_kubernetes::tools::interrupt::Interrupt;
 use groupcache_local_kubernetes::tools::{host, run};
 
@@ -97,7 +98,7 @@ fn run_round(
     interrupt: &Interrupt,
     progress: &Progress,
 ) -> Result<()> {
-    let cluster = Cluster::up(CLUSTER, Some(1), progress)?;
+    let cluster = Cluster::up(CLUSTER, Some(1), Distribution::quickest(), progress)?;
     // The route is only in the network namespace of the control plane, and is removed with it.
     run::output(cluster.inside("ip").args(["route", "add", "local", PODS, "dev", "lo"]))?;
     install::without_operator(cluster.helm(), progress)?;

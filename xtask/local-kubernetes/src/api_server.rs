@@ -14,7 +14,8 @@ use tempfile::TempDir;
 
 use crate::cluster::certificates::{random_token, write_private};
 use crate::progress::Progress;
-use crate::tools::{self, KubernetesClients, conda, go, run};
+use crate::tools::distribution::Distribution;
+use crate::tools::{self, KubernetesClients, conda, run};
 
 /// How long a server may take to become ready.
 const START_TIMEOUT: Duration = Duration::from_secs(180);
@@ -27,8 +28,8 @@ const QUOTED_LINES: usize = 12;
 pub enum Release {
     /// The oldest one that the chart accepts.
     Oldest,
-    /// The one that local clusters run.
-    Newest,
+    /// The one that a local cluster of this distribution runs.
+    Newest(Distribution),
 }
 
 impl Release {
@@ -37,15 +38,18 @@ impl Release {
     pub fn version(self) -> &'static str {
         match self {
             Self::Oldest => "1.30",
-            Self::Newest => go::KUBERNETES_VERSION.trim_start_matches('v'),
+            Self::Newest(distribution) => distribution.version(),
         }
     }
 
-    /// The directory with its kube-apiserver.
-    fn ensure(self, progress: &Progress) -> Result<PathBuf> {
+    /// Returns the directory with its kube-apiserver, after installing or building it if necessary.
+    ///
+    /// # Errors
+    /// When that fails.
+    pub fn ensure(self, progress: &Progress) -> Result<PathBuf> {
         match self {
             Self::Oldest => conda::ensure(&format!("kubernetes-server={}", self.version()), progress),
-            Self::Newest => go::ensure_built(&go::SERVERS, progress),
+            Self::Newest(distribution) => distribution.ensure_servers(progress),
         }
     }
 }
@@ -67,7 +71,7 @@ impl ApiServer {
     pub fn start(release: Release, progress: &Progress) -> Result<Self> {
         let etcd = tools::ensure_etcd(progress)?;
         let programs = release.ensure(progress)?;
-        let clients = tools::ensure_clients(progress)?;
+        let clients = tools::ensure_clients(Distribution::quickest(), progress)?;
         let folder = tempfile::tempdir()?;
         let mut server = ApiServer { release, clients, processes: Vec::new(), folder };
         let [port, store, peers] = free_ports()?;

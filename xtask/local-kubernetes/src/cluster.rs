@@ -25,7 +25,8 @@ use anyhow::{Context, Result, bail};
 use crate::cluster::plan::{NodePlan, Plan};
 use crate::images::archive::Archive;
 use crate::progress::Progress;
-use crate::tools::{self, KubernetesTools};
+use crate::tools::distribution::Distribution;
+use crate::tools::{self, KubernetesTools, host};
 
 /// The default name of clusters.
 pub const DEFAULT_NAME: &str = "groupcache";
@@ -40,16 +41,22 @@ pub struct Cluster {
 }
 
 impl Cluster {
-    /// Starts a cluster unless it is already running. Leftovers of a crashed cluster are removed first.
+    /// Starts a cluster unless it is already running, with any distribution. Leftovers of a crashed cluster are
+    /// removed first.
     ///
     /// # Errors
     /// When this machine cannot run a cluster, a running cluster has a different number of nodes, or a component fails
     /// to start. In the last case, everything except the logs is removed.
-    pub fn up(name: &str, nodes: Option<u8>, progress: &Progress) -> Result<Self> {
+    pub fn up(
+        name: &str,
+        nodes: Option<u8>,
+        distribution: Distribution,
+        progress: &Progress,
+    ) -> Result<Self> {
         plan::check_name(name)?;
         // Checks the number of nodes before the tools are built, which may take minutes.
         Plan::new(name, 0, nodes.unwrap_or(DEFAULT_NODES))?;
-        let tools = tools::ensure_cluster_tools(progress)?;
+        host::require_root_on_linux()?;
         let _lock = registry::lock(name, progress)?;
         if let Some(plan) = registry::find(name)?.filter(status::all_components_running) {
             if let Some(requested) = nodes.filter(|requested| *requested != plan.nodes) {
@@ -59,6 +66,7 @@ impl Cluster {
                     plan.nodes
                 );
             }
+            let tools = tools::ensure_cluster_tools(plan.distribution, progress)?;
             progress.set_logs(&plan.paths().logs);
             boot::make_ready(&plan, &tools, progress)?;
             return Ok(Self { plan, tools });
@@ -67,11 +75,12 @@ impl Cluster {
             progress.say(&format!("some components of cluster {name} have exited: recreating the cluster"));
             teardown::stop(name, progress)?;
         }
-        Self::boot(name, nodes.unwrap_or(DEFAULT_NODES), tools, progress)
+        Self::boot(name, nodes.unwrap_or(DEFAULT_NODES), distribution, progress)
     }
 
-    fn boot(name: &str, nodes: u8, tools: KubernetesTools, progress: &Progress) -> Result<Self> {
-        let (plan, listener) = registry::register(name, nodes)?;
+    fn boot(name: &str, nodes: u8, distribution: Distribution, progress: &Progress) -> Result<Self> {
+        let tools = tools::ensure_cluster_tools(distribution, progress)?;
+        let (plan, listener) = registry::register(name, nodes, distribution)?;
         let paths = plan.paths();
         progress.set_logs(&paths.logs);
         let booted = rotate_logs(&paths)
@@ -95,7 +104,7 @@ impl Cluster {
         let plan = registry::find(name)?.with_context(|| {
             format!("there is no cluster {name}: start it with `cargo xtask cluster up --name {name}`")
         })?;
-        let tools = tools::ensure_cluster_tools(progress)?;
+        let tools = tools::ensure_cluster_tools(plan.distribution, progress)?;
         let _lock = registry::lock(name, progress)?;
         boot::repair(&plan, &tools, progress)
     }
@@ -111,7 +120,7 @@ impl Cluster {
         if !status::all_components_running(&plan) {
             bail!("some components of cluster {name} have exited: {start}");
         }
-        let cluster = Self { plan, tools: tools::ensure_kubernetes(progress)? };
+        let cluster = Self { tools: tools::ensure_kubernetes(plan.distribution, progress)?, plan };
         progress.set_logs(&cluster.logs());
         Ok(cluster)
     }
@@ -127,7 +136,7 @@ impl Cluster {
     /// When a part of the cluster could not be removed.
     pub fn down(name: &str, keep_logs: bool, progress: &Progress) -> Result<()> {
         plan::check_name(name)?;
-        tools::host::require_root_on_linux()?;
+        host::require_root_on_linux()?;
         let _lock = registry::lock(name, progress)?;
         if teardown::exists(name) {
             teardown::stop(name, progress)?;

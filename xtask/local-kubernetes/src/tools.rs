@@ -4,6 +4,7 @@ pub(crate) mod apt;
 pub mod cached_build;
 pub mod cargo;
 pub mod conda;
+pub mod distribution;
 pub mod go;
 pub mod go_bench;
 pub mod go_fleet;
@@ -22,6 +23,7 @@ use anyhow::{Context, Result};
 
 use crate::progress::Progress;
 use crate::tools::apt::Package;
+use crate::tools::distribution::Distribution;
 
 /// The paths of the clients, which work with any Kubernetes cluster.
 pub struct KubernetesClients {
@@ -33,12 +35,12 @@ pub struct KubernetesClients {
 
 /// The paths of the binaries of a local cluster.
 #[derive(Clone, Debug)]
-pub(crate) struct KubernetesTools {
-    /// The directory with kube-apiserver, kube-controller-manager, kube-scheduler, kube-proxy, kubelet and pause.
+pub struct KubernetesTools {
+    /// The directory with kube-apiserver, kube-controller-manager, kube-scheduler, kube-proxy, kubelet and coredns.
     pub(crate) components: PathBuf,
-    pub kubectl: PathBuf,
-    pub(crate) coredns: PathBuf,
-    pub helm: PathBuf,
+    pub(crate) kubectl: PathBuf,
+    pub(crate) pause: PathBuf,
+    pub(crate) helm: PathBuf,
 }
 
 const ETCD: Package = Package { name: "etcd-server", probe: "etcd", why: "stores the cluster's objects" };
@@ -308,38 +310,41 @@ pub(crate) fn ensure_etcd(progress: &Progress) -> Result<PathBuf> {
 ///
 /// # Errors
 /// When not running as root on Linux, or an installation or a build fails; the message names alternatives.
-pub(crate) fn ensure_cluster_tools(progress: &Progress) -> Result<KubernetesTools> {
+pub fn ensure_cluster_tools(distribution: Distribution, progress: &Progress) -> Result<KubernetesTools> {
     host::require_root_on_linux()?;
     apt::ensure(CLUSTER_PACKAGES, progress).context(host::ALTERNATIVES)?;
-    ensure_kubernetes(progress)
+    ensure_kubernetes(distribution, progress)
 }
 
-/// Builds the binaries of a local cluster, unless they are in the user's cache.
+/// Installs or builds the binaries of a local cluster, unless they are cached.
 ///
 /// # Errors
-/// When Go is missing or too old, or a build fails.
-pub(crate) fn ensure_kubernetes(progress: &Progress) -> Result<KubernetesTools> {
-    let KubernetesClients { kubectl, helm } = ensure_clients(progress)?;
-    let components = go::ensure_built(&go::SERVERS, progress)?;
-    Ok(KubernetesTools { coredns: components.join("coredns"), components, kubectl, helm })
+/// When Go is missing or too old, or an installation or a build fails.
+pub(crate) fn ensure_kubernetes(distribution: Distribution, progress: &Progress) -> Result<KubernetesTools> {
+    let KubernetesClients { kubectl, helm } = ensure_clients(distribution, progress)?;
+    let components = distribution.ensure_servers(progress)?;
+    let pause = go::ensure_built(&go::PAUSE, progress)?.join("pause");
+    Ok(KubernetesTools { components, kubectl, pause, helm })
 }
 
-/// Builds kubectl and Helm, unless they are in the user's cache. This works on any system with Go.
+/// Installs or builds kubectl and Helm, unless they are cached. The build works on any system with Go.
 ///
 /// # Errors
-/// When Go is missing or too old, or the build fails.
-pub fn ensure_clients(progress: &Progress) -> Result<KubernetesClients> {
-    let folder = go::ensure_built(&go::CLIENTS, progress)?;
+/// When Go is missing or too old, or the installation or the build fails.
+pub fn ensure_clients(distribution: Distribution, progress: &Progress) -> Result<KubernetesClients> {
+    let folder = distribution.ensure_clients(progress)?;
     Ok(KubernetesClients { kubectl: folder.join("kubectl"), helm: folder.join("helm") })
 }
 
-/// The user's own kubectl and Helm. If one is missing and Go is installed, both are built instead.
+/// The user's own kubectl and Helm. If one is missing and Go is installed, both are installed or built instead.
 ///
 /// # Errors
 /// When one is missing and cannot be built; the message names it.
 pub fn find_clients(progress: &Progress) -> Result<KubernetesClients> {
     match installed_clients(host::find_program) {
-        Err(missing) if host::find_program("go").is_some() => ensure_clients(progress).context(missing),
+        Err(missing) if host::find_program("go").is_some() => {
+            ensure_clients(Distribution::quickest(), progress).context(missing)
+        }
         installed => installed,
     }
 }

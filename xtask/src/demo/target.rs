@@ -11,6 +11,7 @@ use groupcache_local_kubernetes::images::{docker, push};
 use groupcache_local_kubernetes::install;
 use groupcache_local_kubernetes::kind::{self, Availability};
 use groupcache_local_kubernetes::progress::Progress;
+use groupcache_local_kubernetes::tools::distribution::Distribution;
 use groupcache_local_kubernetes::tools::{self, KubernetesClients, host, run};
 
 use crate::quickstart::{self, CLUSTER_FILE, FILES};
@@ -57,9 +58,9 @@ impl Choice {
                 Availability::Unresponsive if host::require_root_on_linux().is_err() => {
                     bail!("Docker is not responding, and kind needs it: start Docker and try again")
                 }
-                Availability::Unresponsive | Availability::NotInstalled => {
-                    Ok(Target::Local(Box::new(Cluster::up(DEFAULT_NAME, nodes, progress)?)))
-                }
+                Availability::Unresponsive | Availability::NotInstalled => Ok(Target::Local(Box::new(
+                    Cluster::up(DEFAULT_NAME, nodes, Distribution::quickest(), progress)?,
+                ))),
             },
             Self::Context { name, registry } => {
                 let target = Target::Context { name, registry, tools: tools::find_clients(progress)? };

@@ -148,7 +148,7 @@ const REJECTED: &[(&str, &str)] = &[
     ("dashboard.lables.team=cache", "lables"),
 ];
 
-/// Checks the chart and the examples with the oldest and the newest supported Kubernetes.
+/// Checks the chart and the examples with the oldest supported Kubernetes, and with that of the test cluster.
 ///
 /// # Errors
 /// When a check fails; the message names the values.
@@ -156,11 +156,11 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     let progress = world.progress;
     let programs = world.programs()?;
     let node = programs.get("groupcache-node").context("the node was built")?;
-    for release in [Release::Oldest, Release::Newest] {
+    for release in [Release::Oldest, Release::Newest(world.distribution())] {
         world.interrupt.check()?;
         progress.step(&format!("Kubernetes {}", release.version()), || {
             let server = ApiServer::start(release, progress)?;
-            if release == Release::Newest {
+            if release != Release::Oldest {
                 check_templates(&server, progress)?;
             }
             check_objects(&server, progress)?;

@@ -7,6 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result, bail};
 use groupcache_local_kubernetes::api_server::{ApiServer, Release};
 use groupcache_local_kubernetes::progress::Progress;
+use groupcache_local_kubernetes::tools::distribution::Distribution;
 use groupcache_local_kubernetes::tools::run;
 use serde_json::{Value, json};
 
@@ -95,8 +96,18 @@ fn reports(release: Release, server_errors: &str, error_line: &str) -> bool {
             let rule = cause.strip_prefix("Invalid value: ").filter(|text| text.contains(" must "));
             server_errors.contains(field) && rule.is_none_or(|message| server_errors.contains(message))
         }
+        (Release::Newest(Distribution::Packaged), _) => without_types(server_errors).contains(error_line),
         _ => server_errors.contains(error_line),
     }
+}
+
+/// Before 1.35, the API server names the type of a value that violates a rule.
+fn without_types(server_errors: &str) -> String {
+    let mut text = server_errors.to_owned();
+    for name in ["object", "array"] {
+        text = text.replace(&format!("Invalid value: \"{name}\": "), "Invalid value: ");
+    }
+    text
 }
 
 /// The error output of a command that must fail.

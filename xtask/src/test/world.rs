@@ -10,6 +10,7 @@ use anyhow::{Context, Result};
 use groupcache_local_kubernetes::cluster::Cluster;
 use groupcache_local_kubernetes::images::build::{self, IMAGES, Images};
 use groupcache_local_kubernetes::progress::Progress;
+use groupcache_local_kubernetes::tools::distribution::Distribution;
 use groupcache_local_kubernetes::tools::interrupt::Interrupt;
 use groupcache_local_kubernetes::tools::{cargo, host};
 
@@ -106,6 +107,11 @@ impl<'a> World<'a> {
         Ok(compiled)
     }
 
+    /// Whether this run has finished a build.
+    pub(crate) fn has_compiled(&self, build: Build) -> bool {
+        self.compiled.contains_key(&build)
+    }
+
     /// The paths of the images' binaries, by name: those compiled with the tests, or with `--all` the static, optimized
     /// binaries of a release.
     ///
@@ -123,6 +129,11 @@ impl<'a> World<'a> {
             .collect()
     }
 
+    /// The Kubernetes of the tests. Only `--all` can afford to build the newest supported release.
+    pub(crate) fn distribution(&self) -> Distribution {
+        if self.all { Distribution::Source } else { Distribution::quickest() }
+    }
+
     /// The test cluster, which is started on first use.
     ///
     /// # Errors
@@ -132,7 +143,7 @@ impl<'a> World<'a> {
             self.interrupt.check()?;
             host::require_root_on_linux()?;
             self.started_cluster = true;
-            self.cluster = Some(Cluster::up(CLUSTER, Some(NODES), self.progress)?);
+            self.cluster = Some(Cluster::up(CLUSTER, Some(NODES), self.distribution(), self.progress)?);
         }
         self.cluster.as_ref().context("the cluster was just brought up")
     }

@@ -240,7 +240,7 @@ pub(crate) fn ready_nodes(list: &Value) -> Vec<String> {
 /// The pause image, whose container holds a pod's namespaces: one static binary that sleeps.
 fn pause_image(tools: &KubernetesTools) -> Result<Archive> {
     let mut content = Content::new(&["/pause"]);
-    content.add_file("/pause", &tools.components.join("pause"), 0o755)?;
+    content.add_file("/pause", &tools.pause, 0o755)?;
     archive::pack("pause", &content)
 }
 

@@ -8,6 +8,7 @@ use clap::{Args, Subcommand};
 use crate::cluster::{Cluster, DEFAULT_NAME, api_proxy, registry, status};
 use crate::output::Output;
 use crate::progress::Progress;
+use crate::tools::distribution::Distribution;
 use crate::tools::run;
 
 /// A command for a local cluster.
@@ -86,7 +87,7 @@ pub fn run(command: ClusterCommand, progress: &Progress) -> Result<()> {
     let name = &command.name;
     match command.action {
         Action::Up { nodes } => {
-            let cluster = Cluster::up(name, nodes, progress)?;
+            let cluster = Cluster::up(name, nodes, Distribution::quickest(), progress)?;
             print!("{}", status::read(name, progress)?.text()?);
             println!("  to use it:  {}", cluster.shell_setup());
             Ok(())

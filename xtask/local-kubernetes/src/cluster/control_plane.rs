@@ -99,7 +99,7 @@ pub(crate) fn scheduler(plan: &Plan, tools: &KubernetesTools) -> Component {
 /// CoreDNS runs next to the control plane instead of in a pod, so that it keeps working when a test disconnects or
 /// drains a node.
 pub(crate) fn coredns(plan: &Plan, tools: &KubernetesTools) -> Component {
-    Component::new("coredns", &plan.control_plane_namespace(), tools.coredns.clone())
+    Component::new("coredns", &plan.control_plane_namespace(), tools.components.join("coredns"))
         .argument("-conf")
         .argument(plan.paths().state.join("Corefile"))
 }

@@ -6,6 +6,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Result, bail};
 use serde::{Deserialize, Serialize};
 
+use crate::tools::distribution::Distribution;
+
 /// The maximum number of clusters per machine. Each uses one /24 and two /16 networks in 10.0.0.0/8, and one host port.
 pub(crate) const MAX_CLUSTERS: u8 = 32;
 /// The maximum number of nodes per cluster. Each needs about 150 MB of memory.
@@ -22,13 +24,16 @@ const FIRST_HOST_PORT: u16 = 16_443;
 /// Names are part of socket paths, which may have at most 107 bytes.
 const MAX_NAME_LENGTH: usize = 20;
 
-/// A cluster's layout. All names, addresses and paths are derived from these three fields.
+/// A cluster's layout. All names, addresses and paths are derived from its name, index and size.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Plan {
     pub(crate) name: String,
     /// Unique among the clusters on this machine.
     pub(crate) index: u8,
     pub(crate) nodes: u8,
+    /// A component that is restarted must be of the same release as the others.
+    #[serde(default)]
+    pub(crate) distribution: Distribution,
 }
 
 /// A node of a cluster.
@@ -69,7 +74,7 @@ impl Plan {
                  `cargo xtask cluster down --name NAME`"
             );
         }
-        Ok(Self { name: name.to_owned(), index, nodes })
+        Ok(Self { name: name.to_owned(), index, nodes, distribution: Distribution::default() })
     }
 
     pub(crate) fn node(&self, number: u8) -> NodePlan {

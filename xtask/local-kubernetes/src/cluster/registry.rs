@@ -8,6 +8,7 @@ use anyhow::{Context, Result, bail};
 
 use crate::cluster::plan::{MAX_CLUSTERS, Paths, Plan};
 use crate::progress::Progress;
+use crate::tools::distribution::Distribution;
 
 /// The parent of all clusters' state directories.
 const STATE: &str = "/var/lib/groupcache";
@@ -73,13 +74,13 @@ pub(crate) fn names() -> Vec<String> {
 ///
 /// # Errors
 /// When no index is free, or the plan cannot be written.
-pub(crate) fn register(name: &str, nodes: u8) -> Result<(Plan, TcpListener)> {
+pub(crate) fn register(name: &str, nodes: u8, distribution: Distribution) -> Result<(Plan, TcpListener)> {
     let guard = File::create(Path::new(LOCKS).join("groupcache-clusters.lock"))?;
     guard.lock()?;
     let used_indexes: Vec<u8> =
         names().iter().filter_map(|name| find(name).ok().flatten()).map(|plan| plan.index).collect();
     for index in (0..MAX_CLUSTERS).filter(|index| !used_indexes.contains(index)) {
-        let plan = Plan::new(name, index, nodes)?;
+        let plan = Plan { distribution, ..Plan::new(name, index, nodes)? };
         // If the port is in use, try the next index.
         let Ok(listener) = TcpListener::bind(("127.0.0.1", plan.host_port())) else { continue };
         fs::create_dir_all(plan.paths().state)?;

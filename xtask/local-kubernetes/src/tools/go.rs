@@ -13,7 +13,7 @@ use crate::tools::run;
 /// The oldest version of Go that builds the pinned module: (major, minor).
 const OLDEST_GO: (u32, u32) = (1, 26);
 
-/// The version of Kubernetes that local clusters run.
+/// The version of Kubernetes in the pinned module.
 pub(crate) const KUBERNETES_VERSION: &str = "v1.35.4";
 
 /// Binaries that one command builds from the same module, so that shared packages are compiled once.
@@ -30,7 +30,7 @@ pub struct Programs {
 pub(crate) const CLIENTS: Programs = Programs {
     name: "clients",
     packages: &["k8s.io/kubernetes/cmd/kubectl", "helm.sh/helm/v4/cmd/helm"],
-    about: "kubectl and Helm",
+    about: "kubectl and Helm, which takes minutes",
 };
 
 /// The binaries that a local cluster runs.
@@ -43,10 +43,13 @@ pub(crate) const SERVERS: Programs = Programs {
         "k8s.io/kubernetes/cmd/kube-scheduler",
         "k8s.io/kubernetes/cmd/kubelet",
         "./coredns",
-        "./pause",
     ],
-    about: "the control plane, kubelet and DNS",
+    about: "the Kubernetes control plane, kubelet and DNS, which takes minutes",
 };
+
+/// The process that holds the namespaces of a pod. It needs only Go's standard library.
+pub(crate) const PAUSE: Programs =
+    Programs { name: "pause", packages: &["./pause"], about: "the pause container" };
 
 /// Flags that reduce the compiler's work by a third: no debug information, because Kubernetes is not debugged here, and
 /// inlining only in the standard library, because the binaries serve only a few nodes.
@@ -70,11 +73,9 @@ const FLAGS: &[&str] = &[
 pub fn ensure_built(programs: &Programs, progress: &Progress) -> Result<PathBuf> {
     let source = source();
     let version = format!("{KUBERNETES_VERSION}-{}", fingerprint(programs, FLAGS, &source)?);
-    let title = format!("building Kubernetes {KUBERNETES_VERSION} (once): {}", programs.about);
-    CachedBuild { name: programs.name, version: &version, title: &title }.ensure(progress, |folder| {
-        progress.say("this takes minutes if Go has not built these packages before");
-        build(programs, &source, folder)
-    })
+    let title = format!("building {} (once)", programs.about);
+    CachedBuild { name: programs.name, version: &version, title: &title }
+        .ensure(progress, |folder| build(programs, &source, folder))
 }
 
 /// The directory of the Go module.
@@ -150,6 +151,7 @@ mod tests {
             "examples/grpc/go",
             "e2e/languages/go",
             "e2e/redis-clients/go",
+            "xtask/apidiff",
             "xtask/local-kubernetes/kubernetes",
         ] {
             let text = fs::read_to_string(host::workspace().join(module).join("go.mod")).unwrap();
@@ -196,6 +198,6 @@ mod tests {
 
         assert_eq!(of(&CLIENTS, FLAGS), of(&CLIENTS, FLAGS));
         assert_ne!(of(&CLIENTS, FLAGS), of(&CLIENTS, &["-ldflags=-X other=1"]));
-        assert_ne!(of(&CLIENTS, FLAGS), of(&Programs { packages: &["./pause"], ..CLIENTS }, FLAGS));
+        assert_ne!(of(&CLIENTS, FLAGS), of(&PAUSE, FLAGS));
     }
 }

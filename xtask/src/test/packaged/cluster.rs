@@ -6,6 +6,7 @@ use anyhow::{Result, ensure};
 use groupcache_local_kubernetes::cluster::Cluster;
 use groupcache_local_kubernetes::install::{self, NAMESPACE, RELEASE};
 use groupcache_local_kubernetes::progress::Progress;
+use groupcache_local_kubernetes::tools::distribution::Distribution;
 use groupcache_local_kubernetes::tools::run;
 
 use crate::package::output::{self, INSTALL, QUICKSTART, VERSION};
@@ -20,7 +21,7 @@ const KEY: &str =
 
 /// `storage` is the directory of the registry, to which the package has been pushed.
 pub(super) fn check(package: &Path, registry: &Registry, storage: &Path, progress: &Progress) -> Result<()> {
-    let checked = Cluster::up(CLUSTER, Some(1), progress).and_then(|cluster| {
+    let checked = Cluster::up(CLUSTER, Some(1), Distribution::quickest(), progress).and_then(|cluster| {
         let _mirror = registry.mirror(storage, &cluster, &cluster.nodes()[0])?;
         progress.step("from kubectl apply to a served key", || with_kubectl(&cluster, package))?;
         progress.step("from helm install to a served key", || with_helm(&cluster, package, registry))?;
