@@ -73,7 +73,8 @@ fn import_path(repository: &str) -> Result<String> {
     Ok(format!("{root}/{FOLDER}"))
 }
 
-fn declared_path(root: &Path) -> Result<String> {
+/// The import path of the module in the repository at `root`.
+pub(crate) fn declared_path(root: &Path) -> Result<String> {
     let manifest = fs::read_to_string(root.join(FOLDER).join("go.mod"))?;
     let path = manifest.lines().find_map(|line| line.strip_prefix("module "));
     Ok(path.context("go.mod names no module")?.to_owned())

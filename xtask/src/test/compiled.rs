@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use cargo_metadata::Message;
 use cargo_metadata::diagnostic::DiagnosticLevel;
+use cargo_metadata::{Artifact, Message, PackageId};
 use groupcache_local_kubernetes::tools::interrupt::Interrupt;
 use groupcache_local_kubernetes::tools::{cargo, run};
 
@@ -24,6 +24,8 @@ pub(crate) enum Build {
     Unit,
     /// The simulation, which needs the cache with test hooks that no other binary may have.
     Simulation,
+    /// The same without optimizing the simulation itself, which takes most of the time. It is only linted, not run.
+    SimulationLints,
     /// The tests and binaries of all crates except the simulation. It reuses the output of [`Build::Unit`].
     Main,
     /// The node's tests with PostgreSQL, which cargo builds only by name.
@@ -44,13 +46,15 @@ pub(crate) const MAIN_PACKAGES: &str =
 pub(crate) const TEST_FEATURES: &str = "--example=protogen";
 
 impl Build {
+    /// The builds that cover all code. Those of the simulation write the same file, so the one that is run comes last.
     pub(crate) const ALL: [Self; 6] =
-        [Self::Unit, Self::Simulation, Self::Main, Self::Postgres, Self::Transport, Self::Schedules];
+        [Self::Unit, Self::SimulationLints, Self::Main, Self::Postgres, Self::Transport, Self::Schedules];
 
     pub(crate) fn name(self) -> &'static str {
         match self {
             Self::Unit => "the unit and integration tests",
             Self::Simulation => "the simulation",
+            Self::SimulationLints => "the simulation, for its lints",
             Self::Main => "all crates",
             Self::Postgres => "the tests with PostgreSQL",
             Self::Transport => "the simulation with the real transport",
@@ -63,6 +67,9 @@ impl Build {
         match self {
             Self::Unit => "build --keep-going --tests".to_owned(),
             Self::Simulation => format!("build --workspace --bin sim {TEST_FEATURES}"),
+            Self::SimulationLints => {
+                format!("{} --config=profile.dev.package.groupcache-sim.opt-level=0", Self::Simulation.arguments())
+            }
             Self::Main => format!("build --keep-going --all-targets {MAIN_PACKAGES}"),
             Self::Postgres => format!("build {MAIN_PACKAGES} --test postgres {TEST_FEATURES}"),
             Self::Transport => {
@@ -90,6 +97,8 @@ pub(crate) struct Compiled {
     pub(crate) tests: Vec<TestProgram>,
     /// The path of each binary, by name.
     pub(crate) programs: BTreeMap<String, PathBuf>,
+    /// The libraries and macros, including those of third parties.
+    pub(crate) libraries: BTreeMap<PackageId, Artifact>,
     /// The number of compiler and lint warnings.
     pub(crate) warnings: usize,
 }
@@ -134,6 +143,10 @@ impl Compiled {
                     let diagnostic = diagnostic.message;
                     compiled.warnings += usize::from(diagnostic.level == DiagnosticLevel::Warning);
                     eprint!("{}", diagnostic.rendered.unwrap_or(diagnostic.message));
+                }
+                Message::CompilerArtifact(artifact) if artifact.target.is_custom_build() => {}
+                Message::CompilerArtifact(artifact) if artifact.executable.is_none() => {
+                    compiled.libraries.insert(artifact.package_id.clone(), artifact);
                 }
                 Message::CompilerArtifact(artifact) => {
                     let Some(path) = artifact.executable.map(PathBuf::from) else { continue };

@@ -1,7 +1,10 @@
 //! The tier `process`: the scenarios of `e2e/tests/process`, which run the binaries as local processes.
 
+use std::path::PathBuf;
+
 use anyhow::{Context, Result};
 use groupcache_local_kubernetes::images::build::{self, IMAGES};
+use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{self, cargo, go, go_fleet, host, previous_release, run};
 
 use crate::go_module;
@@ -32,47 +35,17 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     }
     // Before the build, which takes minutes, so that a misspelled `--only` fails immediately.
     let mut scenarios = Scenarios::find("process", world)?;
-    tools::ensure_test_tools(world.progress)?;
-    if WITH_NAMESPACES.iter().any(|module| scenarios.has(module)) {
-        tools::ensure_network_tools(world.progress)?;
-    }
-    if ["alerts", "dashboard", "metrics"].iter().any(|module| scenarios.has(module)) {
-        tools::ensure_promtool(world.progress)?;
-    }
-    if scenarios.has("browser") {
-        tools::ensure_chromium(world.progress)?;
+    for (variable, path) in install_tools(|module| scenarios.has(module), world.progress)? {
+        scenarios.set(variable, path);
     }
     if scenarios.has("clients") {
         scenarios.set("RUST_DRIVER", world.compiled(Build::Main)?.program("driver")?);
-        let driver = cargo::target_folder()?.join("go-driver");
-        let mut go = go::command(&go_module::folder())?;
-        run::output(go.args(["build", "-buildvcs=false", "-o"]).arg(&driver).arg("./internal/driver"))?;
-        scenarios.set("GO_DRIVER", driver);
-    }
-    if scenarios.has("connections") || scenarios.has("traces::from_go") {
-        scenarios.set("LANGUAGES", tools::ensure_languages(world.progress)?);
-    }
-    if scenarios.has("existing_api") {
-        tools::ensure_nginx(world.progress)?;
-    }
-    if scenarios.has("frameworks") || scenarios.has("existing_api") {
-        scenarios.set("FRAMEWORKS", tools::ensure_frameworks(world.progress)?);
-    }
-    if scenarios.has("rails_and_laravel") {
-        tools::ensure_rails_and_laravel(world.progress)?;
-    }
-    if scenarios.has("redis_clients") {
-        scenarios.set("REDIS_CLIENTS", tools::ensure_redis_clients(world.progress)?);
-    }
-    if scenarios.has("traces") {
-        scenarios.set("TRACES", tools::ensure_opentelemetry(world.progress)?);
-    }
-    if scenarios.has("go_fleet") {
-        scenarios.set("GO_FLEET", go_fleet::ensure_built(world.progress)?);
     }
     for (module, variable, release) in [
         ("upgrade", "PREVIOUS_RELEASE_NODE", previous_release::PREVIOUS),
         ("upgrade::first_release", "FIRST_RELEASE_NODE", previous_release::FIRST),
+        ("upgrade::first_release", "SECOND_RELEASE_NODE", previous_release::SECOND),
+        ("upgrade::new_settings", "SECOND_RELEASE_NODE", previous_release::SECOND),
     ] {
         if scenarios.has(module) {
             let node = "groupcache-node";
@@ -92,4 +65,57 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     scenarios
         .run(world)
         .with_context(|| format!("the logs of the scenarios are in {}", scenarios.logs().display()))
+}
+
+/// Installs the tools of the modules that are to run. Returns the settings that tell the scenarios where they are.
+///
+/// # Errors
+/// When a tool cannot be installed or built.
+pub(crate) fn install_tools(
+    runs: impl Fn(&str) -> bool,
+    progress: &Progress,
+) -> Result<Vec<(&'static str, PathBuf)>> {
+    let mut settings = Vec::new();
+    tools::ensure_test_tools(progress)?;
+    if WITH_NAMESPACES.iter().any(|module| runs(module)) {
+        tools::ensure_network_tools(progress)?;
+    }
+    if runs("alerts") || runs("dashboard") || runs("metrics") {
+        tools::ensure_promtool(progress)?;
+    }
+    if runs("browser") {
+        tools::ensure_chromium(progress)?;
+    }
+    if runs("clients") {
+        settings.push(("GO_DRIVER", progress.step("building the driver of the Go client", build_go_driver)?));
+    }
+    if runs("connections") || runs("traces::from_go") {
+        settings.push(("LANGUAGES", tools::ensure_languages(progress)?));
+    }
+    if runs("existing_api") {
+        tools::ensure_nginx(progress)?;
+    }
+    if runs("frameworks") || runs("existing_api") {
+        settings.push(("FRAMEWORKS", tools::ensure_frameworks(progress)?));
+    }
+    if runs("rails_and_laravel") {
+        tools::ensure_rails_and_laravel(progress)?;
+    }
+    if runs("redis_clients") {
+        settings.push(("REDIS_CLIENTS", tools::ensure_redis_clients(progress)?));
+    }
+    if runs("traces") {
+        settings.push(("TRACES", tools::ensure_opentelemetry(progress)?));
+    }
+    if runs("go_fleet") {
+        settings.push(("GO_FLEET", go_fleet::ensure_built(progress)?));
+    }
+    Ok(settings)
+}
+
+fn build_go_driver() -> Result<PathBuf> {
+    let driver = cargo::target_folder()?.join("go-driver");
+    let mut go = go::command(&go_module::folder())?;
+    run::output(go.args(["build", "-buildvcs=false", "-o"]).arg(&driver).arg("./internal/driver"))?;
+    Ok(driver)
 }

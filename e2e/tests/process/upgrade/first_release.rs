@@ -1,4 +1,4 @@
-//! A cluster of release 0.1 upgrades through 0.2. A node that skips 0.2 refuses to serve, and no entry is lost.
+//! A cluster of 0.1 upgrades through each release. A node that skips 0.2 refuses to serve, and no entry is lost.
 
 use std::time::Duration;
 
@@ -51,8 +51,9 @@ fn wait_for_switch(nodes: &mut Nodes) -> Result<()> {
     })
 }
 
-fn upgrade_twice(name: &str, discovery: Discovery) -> Result<String> {
+fn upgrade_in_steps(name: &str, discovery: Discovery) -> Result<String> {
     let first = settings::path("FIRST_RELEASE_NODE")?;
+    let second = settings::path("SECOND_RELEASE_NODE")?;
     let previous = settings::path("PREVIOUS_RELEASE_NODE")?;
     let current = settings::path("GROUPCACHE_NODE")?;
     let lan = Lan::create(name, NODES)?;
@@ -75,9 +76,10 @@ fn upgrade_twice(name: &str, discovery: Discovery) -> Result<String> {
     entries.ensure_readable(&data[1..], "beside a node that skipped 0.2")?;
 
     // This replaces the refusing node first.
-    roll_out(&previous, &mut nodes, &mut entries, "after the upgrade to 0.2")?;
+    roll_out(&second, &mut nodes, &mut entries, "after the upgrade to 0.2")?;
     wait_for_switch(&mut nodes)?;
-    roll_out(&current, &mut nodes, &mut entries, "after the upgrade from 0.2")?;
+    roll_out(&previous, &mut nodes, &mut entries, "after the upgrade from 0.2")?;
+    roll_out(&current, &mut nodes, &mut entries, "after the upgrade to this release")?;
     Ok(format!(
         "a node that skipped 0.2 refused; the upgrade through 0.2 kept all {} entries",
         entries.count()
@@ -87,11 +89,11 @@ fn upgrade_twice(name: &str, discovery: Discovery) -> Result<String> {
 /// Catches: a node that takes a group of 0.1 for empty; one that cannot continue a layout that 0.2 took over from 0.1.
 #[test]
 fn nodes_of_0_1_with_a_static_member_list_are_upgraded_through_0_2() {
-    run("upgrade_twice_static", |name| upgrade_twice(name, Discovery::List));
+    run("upgrade_in_steps_static", |name| upgrade_in_steps(name, Discovery::List));
 }
 
 /// Catches: nodes of 0.1 that give up entries to the node that refuses them.
 #[test]
 fn nodes_of_0_1_that_use_gossip_are_upgraded_through_0_2() {
-    run("upgrade_twice_gossip", |name| upgrade_twice(name, Discovery::Gossip));
+    run("upgrade_in_steps_gossip", |name| upgrade_in_steps(name, Discovery::Gossip));
 }

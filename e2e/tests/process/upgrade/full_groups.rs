@@ -61,7 +61,7 @@ impl FullGroups {
         Ok(())
     }
 
-    /// What both releases guarantee: no group was emptied, and no deleted page is back.
+    /// Checks that no group was emptied, and no deleted page is back.
     pub(super) fn ensure_intact(&self, when: &str) -> Result<()> {
         for node in 0..NODES {
             let back = self.deleted.len() - self.applications[0].lacking(node, &self.deleted, &page())?.len();
@@ -75,7 +75,7 @@ impl FullGroups {
         Ok(())
     }
 
-    /// What only this release guarantees, also for the entries that it has taken over.
+    /// Checks that all nodes evict the same entries and keep those in use, also among those taken over.
     pub(super) fn ensure_ordered_eviction(&mut self) -> Result<()> {
         for application in &mut self.applications {
             let pages = application.pages();

@@ -11,7 +11,7 @@ use crate::progress::Progress;
 use crate::tools::host;
 
 /// A build and its directory in the cache.
-pub(crate) struct CachedBuild<'a> {
+pub struct CachedBuild<'a> {
     /// The first part of the directory's name. Builds with the same name run one at a time.
     pub name: &'a str,
     /// The fingerprint of everything that affects the build.
@@ -25,11 +25,7 @@ impl CachedBuild<'_> {
     ///
     /// # Errors
     /// When the cache cannot be written, or the build fails.
-    pub(crate) fn ensure(
-        &self,
-        progress: &Progress,
-        build: impl FnOnce(&Path) -> Result<()>,
-    ) -> Result<PathBuf> {
+    pub fn ensure(&self, progress: &Progress, build: impl FnOnce(&Path) -> Result<()>) -> Result<PathBuf> {
         let cache = host::cache_folder()?.join("tools");
         let target = cache.join(format!("{}-{}", self.name, self.version));
         if target.is_dir() {
@@ -63,7 +59,7 @@ fn publish(fresh: &Path, target: &Path) -> Result<()> {
 ///
 /// # Errors
 /// When a file cannot be read.
-pub(crate) fn fingerprint(files: &[PathBuf], texts: &[&str]) -> Result<String> {
+pub fn fingerprint(files: &[PathBuf], texts: &[&str]) -> Result<String> {
     let mut hash = Sha256::new();
     hash.update(std::env::consts::ARCH);
     for file in files {

@@ -7,7 +7,6 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use cargo_metadata::MetadataCommand;
 
-use crate::progress::Progress;
 use crate::tools::host;
 use crate::tools::run;
 
@@ -26,29 +25,6 @@ pub fn command() -> Command {
         }
     }
     command
-}
-
-/// The path of a tool from crates.io. It is built into the user's cache directory on first use.
-///
-/// # Errors
-/// When the tool cannot be downloaded or built.
-pub fn ensure_installed(name: &str, version: &str, progress: &Progress) -> Result<PathBuf> {
-    let root = host::cache_folder()?.join(format!("{name}-{version}"));
-    let program = root.join("bin").join(name);
-    if program.is_file() {
-        return Ok(program);
-    }
-    progress.step(&format!("building {name} {version} (once)"), || {
-        let mut install = command();
-        // Unoptimized, the tools build in half the time and are still fast enough.
-        install.args(["install", "--quiet", "--locked", "--debug", "--root"]).arg(&root);
-        install.arg(format!("{name}@{version}"));
-        install.env("CARGO_PROFILE_DEV_DEBUG", "false").env("CARGO_INCREMENTAL", "0");
-        // Cargo then builds in a temporary directory, not in the workspace's.
-        install.env_remove("CARGO_TARGET_DIR");
-        run::inherit_output(&mut install)
-    })?;
-    Ok(program)
 }
 
 /// Builds binaries for the host, each given as a package name and a binary name. Returns their paths.

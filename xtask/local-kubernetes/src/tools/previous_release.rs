@@ -11,7 +11,10 @@ use crate::tools::cached_build::{self, CachedBuild};
 use crate::tools::{cargo, host, run};
 
 /// The previous release. Update it after each release.
-pub const PREVIOUS: Release = Release { version: "0.2", commit: "0eb6bde6bee1e896ceed0763e81547aea87dbd65" };
+pub const PREVIOUS: Release = Release { version: "0.3", commit: "577b46941e6c79ec755de0f0d6d4d32f9f41238b" };
+
+/// The release through which a cluster of 0.1 is upgraded.
+pub const SECOND: Release = Release { version: "0.2", commit: "0eb6bde6bee1e896ceed0763e81547aea87dbd65" };
 
 /// The first release, which cannot be upgraded to this version directly.
 pub const FIRST: Release = Release { version: "0.1", commit: "d1707d0902288d51781d02b7701640a482ad225e" };
@@ -57,7 +60,12 @@ impl Release {
         run::output(Command::new("tar").arg("xf").arg(archive.path()).arg("-C").arg(into)).map(drop)
     }
 
-    fn build(self, binaries: &[&str], into: &Path) -> Result<()> {
+    /// Extracts the release into the target directory. Returns its sources, and a `cargo build` that shares compiled
+    /// third-party crates with the tests. The caller adds the targets.
+    ///
+    /// # Errors
+    /// When the Git history does not contain the commit.
+    pub fn prepare_build(self) -> Result<(PathBuf, Command)> {
         let shared = cargo::target_folder()?;
         let sources = shared.join("releases").join(self.commit);
         self.extract(&sources)?;
@@ -66,18 +74,22 @@ impl Release {
         fs::write(&manifest, with_profiles_of(&current, &fs::read_to_string(&manifest)?))?;
 
         let mut command = cargo::command();
-        command.current_dir(&sources).args(["build", "--locked"]).args(AS_IN_THE_TESTS);
-        command.args(binaries.iter().flat_map(|binary| ["--bin", binary]));
+        command.current_dir(&sources).arg("build").args(AS_IN_THE_TESTS);
         // Compiled crates are shared, but the binaries go elsewhere, so that they do not replace the current ones.
-        let target = sources.join("target");
-        command.env("CARGO_BUILD_BUILD_DIR", &shared).env("CARGO_TARGET_DIR", &target);
+        command.env("CARGO_BUILD_BUILD_DIR", &shared).env("CARGO_TARGET_DIR", sources.join("target"));
         // Cargo keeps the output of each wrapper apart. Without one that does nothing, it would mistake the release's
         // crates for the current ones while both have the same version.
         command.env("RUSTC_WORKSPACE_WRAPPER", "env").env("CARGO_INCREMENTAL", "0");
+        Ok((sources, command))
+    }
+
+    fn build(self, binaries: &[&str], into: &Path) -> Result<()> {
+        let (sources, mut command) = self.prepare_build()?;
+        command.arg("--locked").args(binaries.iter().flat_map(|binary| ["--bin", binary]));
         run::inherit_output(&mut command)?;
 
         for binary in binaries {
-            fs::copy(target.join("debug").join(binary), into.join(binary))?;
+            fs::copy(sources.join("target/debug").join(binary), into.join(binary))?;
         }
         let chart = sources.join("charts/groupcache-operator");
         run::output(Command::new("cp").arg("-r").arg(chart).arg(into.join("chart"))).map(drop)
