@@ -20,7 +20,7 @@ jobs:
       volumes: [/var/lib/groupcache]
     steps:
       - uses: actions/checkout@v5
-        # The upgrade test builds the previous release from the history.
+        # The upgrade and compatibility tests build the previous release from the history.
         with: { persist-credentials: false, fetch-depth: 0 }
       # In a container, the checkout belongs to another user.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
@@ -28,11 +28,7 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with:
           cache-directories: ~/.cache/groupcache
-      - run: cargo xtask test
-        env:
-          # The next command lints while it compiles. With the same wrapper here, it reuses this build.
-          RUSTC_WORKSPACE_WRAPPER: clippy-driver
-      - run: cargo xtask test --system
+      - run: cargo xtask test --ci
 
   macos:
     runs-on: macos-15

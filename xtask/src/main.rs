@@ -41,6 +41,8 @@ enum Command {
     Demo(demo::DemoCommand),
     /// Run the default test tiers, or the named ones
     Test(test::TestCommand),
+    /// Install the tools that the system tests need; otherwise each tier installs its own
+    Tools,
     /// Benchmark this cache against other caches on this machine
     ///
     /// Compares it with golang/groupcache, mailgun/groupcache, groupcache-go, the Rust crate groupcache, redis-server,
@@ -102,6 +104,7 @@ fn main() -> ExitCode {
     let result = match arguments.command {
         Command::Demo(command) => demo::run(&command, &progress),
         Command::Test(command) => test::run(&command, &progress),
+        Command::Tools => test::build::install_tools(&progress),
         Command::Bench(command) => bench::run(&command, &progress),
         Command::Sim(command) => sim::run(&command),
         Command::Scale(command) => scale::run(&command, &progress),

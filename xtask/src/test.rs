@@ -1,6 +1,7 @@
-//! `cargo xtask test`: runs the tests in tiers. `--system` runs the rest of CI, and `--all` adds the long tests.
+//! `cargo xtask test`: runs the tests in tiers. `--ci` adds the system tests, and `--all` the long tests too.
 
 mod batch;
+pub(crate) mod build;
 mod chart;
 mod checks;
 mod clients;
@@ -47,9 +48,12 @@ pub(crate) struct TestCommand {
     /// The tiers to run [default: unit, docs and simulation, which need only Rust, make and a C compiler]
     #[arg(value_enum)]
     tiers: Vec<Tier>,
-    /// Run the rest of CI instead. Needs Debian, root and Go, and installs the other tools
+    /// Run the system tests instead. Needs Debian, root, Go and micromamba, and installs the other tools
     #[arg(long, conflicts_with_all = ["tiers", "all"])]
     system: bool,
+    /// Run the default tiers and the system tests, as CI does
+    #[arg(long, conflicts_with_all = ["tiers", "system", "all", "only"])]
+    ci: bool,
     /// Run every tier, and the long tests: more seeds and every scenario, with release binaries
     #[arg(long)]
     all: bool,
@@ -71,6 +75,7 @@ pub(crate) struct TestCommand {
 
 fn run_tier(tier: Tier, world: &mut World<'_>) -> Result<()> {
     match tier {
+        Tier::Build => build::run(world),
         Tier::Unit => rust::unit(world),
         Tier::Docs => rust::docs(world),
         Tier::Simulation => simulation::run(world),
@@ -96,6 +101,7 @@ fn run_tier(tier: Tier, world: &mut World<'_>) -> Result<()> {
 pub(crate) fn run(command: &TestCommand, progress: &Progress) -> Result<()> {
     let level = match command {
         TestCommand { all: true, .. } => Level::All,
+        TestCommand { ci: true, .. } => Level::Ci,
         TestCommand { system: true, .. } => Level::System,
         _ => Level::Quick,
     };
@@ -113,13 +119,16 @@ pub(crate) fn run(command: &TestCommand, progress: &Progress) -> Result<()> {
     });
     // Also runs after a failure or an interrupt, so that no test cluster is left behind.
     let cleaned = if command.keep { Ok(()) } else { world.clean_up() };
+    print!("{}", report::steps(&progress.step_times()));
     print!("{}", report::table(&rows));
     if !command.all {
         let added = rows.iter().map(|row| (row.tier.name(), row.tier.added_by_all()));
         print!("{}", report::added_by_all(added));
     }
     if level == Level::Quick && command.tiers.is_empty() {
-        println!("\nCI also runs `cargo xtask test --system`, which needs root and installs more tools.");
+        println!(
+            "\nCI also runs the tiers of `cargo xtask test --system`, which needs root and installs more tools."
+        );
     }
     print!("{}", report::flaky(&world.flaky));
     cleaned?;

@@ -3,7 +3,7 @@
 use std::path::Path;
 use std::process::ExitCode;
 use std::sync::mpsc::{self, RecvTimeoutError};
-use std::sync::{Mutex, MutexGuard, PoisonError};
+use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -18,7 +18,21 @@ const INDENT: usize = 4;
 /// Prints the steps of one command to standard error. Standard output is for the result of the command.
 pub struct Progress {
     started: Instant,
+    /// Marks the lines of steps that run beside the others.
+    prefix: &'static str,
     state: Mutex<ProgressState>,
+    steps: Arc<Mutex<Vec<StepTime>>>,
+}
+
+/// A step that has ended.
+#[derive(Clone, Debug)]
+pub struct StepTime {
+    /// The title, indented as it was printed.
+    pub title: String,
+    /// The time from the start of the command to that of the step.
+    pub start: Duration,
+    /// How long the step took.
+    pub duration: Duration,
 }
 
 struct ProgressState {
@@ -33,11 +47,30 @@ struct ProgressState {
 impl Default for Progress {
     fn default() -> Self {
         let started = Instant::now();
-        Self { started, state: Mutex::new(ProgressState { last_line: started, depth: 0, logs: None }) }
+        let state = Mutex::new(ProgressState { last_line: started, depth: 0, logs: None });
+        Self { started, prefix: "", state, steps: Arc::default() }
     }
 }
 
 impl Progress {
+    /// For the steps of another thread, which have their own nesting.
+    #[must_use]
+    pub fn in_background(&self) -> Self {
+        Self {
+            started: self.started,
+            prefix: "(background) ",
+            steps: Arc::clone(&self.steps),
+            ..Self::default()
+        }
+    }
+
+    /// The steps that have ended, also in the background, in the order of their start.
+    pub fn step_times(&self) -> Vec<StepTime> {
+        let mut steps = self.steps().clone();
+        steps.sort_by_key(|step| step.start);
+        steps
+    }
+
     /// Runs one step. Prints its title, a line at least every ten seconds, and the duration.
     ///
     /// # Errors
@@ -47,12 +80,15 @@ impl Progress {
         self.state().depth += 1;
         let started = Instant::now();
         let result = self.with_heartbeat(title, started, work);
-        let seconds = started.elapsed().as_secs_f64();
+        let duration = started.elapsed();
+        let seconds = duration.as_secs_f64();
         match &result {
             Ok(_) => self.say(&format!("done in {seconds:.1} s")),
             Err(_) => self.say(&format!("FAILED after {seconds:.1} s")),
         }
         self.state().depth -= 1;
+        let indented = self.indented(self.state().depth, title);
+        self.steps().push(StepTime { title: indented, start: started - self.started, duration });
         result.with_context(|| title.to_owned())
     }
 
@@ -102,14 +138,16 @@ impl Progress {
     fn line(&self, text: &str) {
         let mut state = self.state();
         let elapsed = self.started.elapsed().as_secs();
-        eprintln!(
-            "[{:>3}:{:02}] {:indent$}{text}",
-            elapsed / 60,
-            elapsed % 60,
-            "",
-            indent = state.depth * INDENT
-        );
+        eprintln!("[{:>3}:{:02}] {}", elapsed / 60, elapsed % 60, self.indented(state.depth, text));
         state.last_line = Instant::now();
+    }
+
+    fn indented(&self, depth: usize, text: &str) -> String {
+        format!("{}{}{text}", self.prefix, " ".repeat(depth * INDENT))
+    }
+
+    fn steps(&self) -> MutexGuard<'_, Vec<StepTime>> {
+        self.steps.lock().unwrap_or_else(PoisonError::into_inner)
     }
 
     fn state(&self) -> MutexGuard<'_, ProgressState> {
@@ -132,6 +170,18 @@ mod tests {
 
         let chain: Vec<String> = result.unwrap_err().chain().map(ToString::to_string).collect();
         assert_eq!(chain, ["outer", "inner", "no disk"]);
+    }
+
+    #[test]
+    fn step_times_include_nested_steps_and_those_in_the_background() {
+        let progress = Progress::default();
+        let background = progress.in_background();
+
+        progress.step("outer", || progress.step("inner", || background.step("other", || Ok(())))).unwrap();
+
+        let mut titles: Vec<String> = progress.step_times().into_iter().map(|step| step.title).collect();
+        titles.sort();
+        assert_eq!(titles, ["    inner", "(background) other", "outer"]);
     }
 
     #[test]

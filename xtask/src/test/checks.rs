@@ -4,11 +4,19 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
+use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{cargo, conda, host, run};
 
 use crate::test::compiled::{Build, MAIN_PACKAGES};
 use crate::test::world::World;
 use crate::{deny, tidy};
+
+const ACTIONLINT: &str = "actionlint=1.7.12";
+
+pub(crate) fn install_tools(progress: &Progress) -> Result<()> {
+    conda::ensure(ACTIONLINT, progress)?;
+    deny::install(progress).map(drop)
+}
 
 /// Runs every check, even after a failure, so that a developer sees all problems of a change in one run.
 ///
@@ -42,7 +50,7 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
 }
 
 fn check_workflows(world: &World<'_>) -> Result<()> {
-    let mut actionlint = Command::new(conda::ensure("actionlint=1.7.12", world.progress)?.join("actionlint"));
+    let mut actionlint = Command::new(conda::ensure(ACTIONLINT, world.progress)?.join("actionlint"));
     // Named explicitly, because actionlint finds them only in a Git checkout.
     let files =
         std::fs::read_dir(host::workspace().join(".github/workflows"))?.collect::<Result<Vec<_>, _>>()?;

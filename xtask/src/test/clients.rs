@@ -26,6 +26,13 @@ const OPENAPI_CHECK: &str = "e2e/openapi/check.py";
 /// The test programs that use Redis clients, with a directory for each language.
 const REDIS_TESTS: [&str; 2] = ["e2e/redis-clients", "e2e/frameworks"];
 
+pub(crate) fn install_tools(progress: &Progress) -> Result<()> {
+    for package in [COMPOSE, SHELLCHECK, go_client::STATICCHECK] {
+        conda::ensure(package, progress)?;
+    }
+    grpc_examples::ensure_built(progress).map(drop)
+}
+
 /// Runs all checks.
 ///
 /// # Errors

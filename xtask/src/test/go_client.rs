@@ -12,7 +12,7 @@ use groupcache_local_kubernetes::tools::{conda, go, run};
 
 use crate::go_module::{self, FOLDER};
 
-const STATICCHECK: &str = "staticcheck=2026.1";
+pub(super) const STATICCHECK: &str = "staticcheck=2026.1";
 
 /// Runs the module's tests with the race detector.
 pub(super) fn test(node: &Path) -> Result<()> {

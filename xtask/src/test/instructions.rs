@@ -8,6 +8,8 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
+use groupcache_local_kubernetes::progress::Progress;
+use groupcache_local_kubernetes::tools::interrupt::Interrupt;
 use groupcache_local_kubernetes::tools::{self, cargo, run};
 
 use crate::test::compiled::{Build, Compiled};
@@ -53,9 +55,7 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         world.progress.say(&format!("skipping the instruction counts: {missing:#}"));
         return Ok(());
     }
-    let mut command = cargo::command();
-    command.args(["build", "--release", "--package", "groupcache-group", "--example", "hits"]);
-    let optimised = Compiled::run(&mut command, &world.interrupt)?;
+    let optimised = build_optimized(&world.interrupt, world.progress)?;
     let tested = world.compiled(Build::Main)?;
     let mut ways = vec![(optimised.program("hits")?, IN_THE_PROCESS)];
     for way in OVER_PROTOCOLS {
@@ -77,6 +77,13 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         changed.join("; ")
     );
     Ok(())
+}
+
+/// Builds the binary that makes hits in its own process.
+pub(crate) fn build_optimized(interrupt: &Interrupt, progress: &Progress) -> Result<Compiled> {
+    let mut command = cargo::command();
+    command.args(["build", "--release", "--package", "groupcache-group", "--example", "hits"]);
+    progress.step("compiling an optimized group", || Compiled::run(&mut command, interrupt))
 }
 
 fn instructions(program: &Path, arguments: &[&str], gets: u64) -> Result<u64> {

@@ -1,12 +1,16 @@
-//! The result of a test run: a table of the tiers, and a list of the failures.
+//! The result of a test run: tables of the steps and the tiers, and a list of the failures.
 
 use std::fmt::Write;
 use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Error;
+use groupcache_local_kubernetes::progress::StepTime;
 
 use crate::test::tier::Tier;
+
+/// Shorter steps are left out of the table.
+const LONG_STEP: Duration = Duration::from_secs(5);
 
 /// The result of one tier.
 pub(crate) struct Row {
@@ -33,7 +37,18 @@ impl Outcome {
     }
 }
 
-/// The table for the end of a run.
+/// The table of the long steps.
+pub(crate) fn steps(steps: &[StepTime]) -> String {
+    let mut text = String::from("\n start  seconds  step\n");
+    for StepTime { title, start, duration } in steps.iter().filter(|step| step.duration >= LONG_STEP) {
+        let start = start.as_secs();
+        // Writing to a string cannot fail.
+        writeln!(text, "{:>3}:{:02}  {:>7}  {title}", start / 60, start % 60, duration.as_secs()).ok();
+    }
+    text
+}
+
+/// The table of the tiers.
 pub(crate) fn table(rows: &[Row]) -> String {
     let mut text = String::from("\ntier         minutes  result\n");
     let mut line = |name: &str, elapsed: Duration, outcome: &str| {
@@ -127,6 +142,20 @@ mod tests {
 
         assert_eq!(added_by_all(tiers.into_iter()), "\n--all would add\ndocs         pages\n");
         assert_eq!(added_by_all([("unit".to_owned(), String::new())].into_iter()), "");
+    }
+
+    #[test]
+    fn only_long_steps_are_listed() {
+        let step = |title: &str, seconds| StepTime {
+            title: title.to_owned(),
+            start: Duration::from_secs(65),
+            duration: Duration::from_secs(seconds),
+        };
+
+        assert_eq!(
+            steps(&[step("long", 90), step("short", 1)]),
+            "\n start  seconds  step\n  1:05       90  long\n"
+        );
     }
 
     #[test]

@@ -101,7 +101,8 @@ impl Scenarios {
         for scenario in self.selected.iter().filter(|scenario| batch.tests.contains(&scenario.name)) {
             world.progress.say(&format!("{}: {}", scenario.name, scenario.proves));
         }
-        let failed = batch.run(&self.logs, true, &world.interrupt)?;
+        let title = format!("the scenarios that run {}", batch.name);
+        let failed = world.progress.step(&title, || batch.run(&self.logs, true, &world.interrupt))?;
         let flaky = retry(failed, &self.selected, |tests| {
             world.progress.say(&format!("retrying failed scenarios: {}", tests.join(", ")));
             let again = Batch { tests: tests.to_vec(), ..batch.clone() };

@@ -34,7 +34,9 @@ const KINDS: [(Option<&str>, u64); 7] = [
 /// When a guarantee was violated, or a disabled rule went unnoticed. The simulation prints the command that reproduces
 /// the failure.
 pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
-    let program = program(world, Build::Simulation)?;
+    // The build with the real transport can do everything, but takes longer.
+    let build = if world.has_compiled(Build::Transport) { Build::Transport } else { Build::Simulation };
+    let program = program(world, build)?;
     for (kind, seeds) in KINDS {
         world
             .run(Command::new(&program).args(kind).args(limit(world, seeds)))

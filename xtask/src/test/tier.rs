@@ -1,6 +1,7 @@
 //! The tiers of tests, and which of them each level of `cargo xtask test` runs.
 
 use clap::ValueEnum;
+use groupcache_local_kubernetes::tools::distribution::Distribution;
 
 use crate::test::scenario_list;
 
@@ -11,13 +12,28 @@ pub(crate) enum Level {
     Quick,
     /// `--system`: the rest of CI, which needs root and installs its tools.
     System,
+    /// `--ci`: both, after one build for all of them.
+    Ci,
     /// `--all`: both, and the long tests.
     All,
+}
+
+impl Level {
+    fn includes(self, other: Self) -> bool {
+        match self {
+            Self::Quick | Self::System => other == self,
+            Self::Ci => other != Self::All,
+            // It runs other builds than CI.
+            Self::All => other != Self::Ci,
+        }
+    }
 }
 
 /// Tests that need the same environment.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, ValueEnum)]
 pub(crate) enum Tier {
+    /// No tests: compiles everything for CI, and meanwhile installs its tools (--ci)
+    Build,
     /// Unit and integration tests, as in `cargo test`
     Unit,
     /// Doc tests
@@ -26,6 +42,8 @@ pub(crate) enum Tier {
     Simulation,
     /// Format, lints, tidy, dependencies, generated files (--system)
     Checks,
+    /// The Rust and Go APIs and the .proto files, compared with the previous release (--system)
+    Compatibility,
     /// Tests with PostgreSQL, and those of xtask, the examples, benchmarks and test tools (--system)
     Services,
     /// The cache under thousands of thread interleavings (--system)
@@ -38,14 +56,12 @@ pub(crate) enum Tier {
     Process,
     /// The examples in Go, Python and Node.js, the OpenAPI description and the Compose file (--system)
     Clients,
-    /// The Helm chart and the examples, validated by the oldest and the newest supported API server (--system)
+    /// The Helm chart and the examples, validated by an old and a recent API server (--system)
     Chart,
     /// Scenarios on a real Kubernetes cluster (--system)
     Kubernetes,
     /// Model checking of invalidation and key-value writes (--all)
     Model,
-    /// The Rust API and the .proto files, compared with the previous release (--all)
-    Compatibility,
     /// The files of a release on amd64, arm64 and Kubernetes, the crates, and the minimum Rust version (--all)
     Package,
 }
@@ -54,7 +70,7 @@ impl Tier {
     /// The named tiers, or those of the level if none is named, each once and in the order of [`Tier`].
     pub(crate) fn selected(named: &[Self], level: Level) -> Vec<Self> {
         let is_selected = |tier: &Self| match named {
-            [] => level == Level::All || tier.level() == level,
+            [] => level.includes(tier.level()),
             _ => named.contains(tier),
         };
         Self::value_variants().iter().copied().filter(is_selected).collect()
@@ -68,7 +84,8 @@ impl Tier {
     pub(crate) fn level(self) -> Level {
         match self {
             Self::Unit | Self::Docs | Self::Simulation => Level::Quick,
-            Self::Model | Self::Compatibility | Self::Package => Level::All,
+            Self::Build => Level::Ci,
+            Self::Model | Self::Package => Level::All,
             _ => Level::System,
         }
     }
@@ -81,8 +98,10 @@ impl Tier {
             Self::Services => "long tests, PostgreSQL 18 and a recent PgBouncer".to_owned(),
             Self::Transport => "10 seeds".to_owned(),
             Self::Process => scenario_list::added_by_all("process"),
+            Self::Chart => format!("Kubernetes {}", Distribution::Source.version()),
             Self::Kubernetes => format!(
-                "operator upgrades, a registry, unused permissions, {}",
+                "Kubernetes {}, operator upgrades, a registry, unused permissions, {}",
+                Distribution::Source.version(),
                 scenario_list::added_by_all("kubernetes")
             ),
             _ => String::new(),
@@ -106,14 +125,15 @@ mod tests {
         assert_eq!(Tier::selected(&named, Level::Quick), [Tier::Unit, Tier::Checks]);
     }
 
-    /// Catches: a tier that drops out of CI, or runs twice there.
+    /// Catches: a tier that drops out of CI.
     #[test]
-    fn the_two_commands_of_ci_run_every_tier_except_the_long_ones() {
-        let [quick, system, all] =
-            [Level::Quick, Level::System, Level::All].map(|level| Tier::selected(&[], level));
+    fn ci_runs_every_tier_except_the_long_ones() {
+        let [quick, system, ci, all] =
+            [Level::Quick, Level::System, Level::Ci, Level::All].map(|level| Tier::selected(&[], level));
 
         assert_eq!(quick, [Tier::Unit, Tier::Docs, Tier::Simulation]);
-        assert_eq!([quick, system, vec![Tier::Model, Tier::Compatibility, Tier::Package]].concat(), all);
-        assert_eq!(all, Tier::value_variants());
+        assert_eq!([vec![Tier::Build], quick, system].concat(), ci);
+        assert_eq!([&ci[1..], &[Tier::Model, Tier::Package]].concat(), all);
+        assert_eq!(all, Tier::value_variants()[1..]);
     }
 }

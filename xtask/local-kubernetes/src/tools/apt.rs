@@ -5,6 +5,7 @@ use std::io::ErrorKind;
 use std::os::unix::fs::PermissionsExt;
 use std::path::Path;
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, bail};
 
@@ -17,6 +18,9 @@ const POLICY: &str = "/usr/sbin/policy-rc.d";
 /// A policy that forbids starting any service. The comment identifies the file if an interrupted installation leaves it
 /// behind.
 const NO_SERVICES: &str = "#!/bin/sh\n# Written by `cargo xtask` while it installs packages.\nexit 101\n";
+
+/// Whether this process has updated the package lists.
+static IS_UPDATED: AtomicBool = AtomicBool::new(false);
 
 /// A Debian package.
 #[derive(Debug)]
@@ -73,7 +77,10 @@ pub(crate) fn ensure(packages: &[Package], progress: &Progress) -> Result<()> {
             progress.say(&format!("{}: {}", package.name, package.why));
         }
         let _guard = ServiceGuard::new()?;
-        run::output(apt_get().arg("update"))?;
+        if !IS_UPDATED.load(Ordering::Relaxed) {
+            run::output(apt_get().arg("update"))?;
+            IS_UPDATED.store(true, Ordering::Relaxed);
+        }
         run::output(apt_get().args(["install", "--yes", "--no-install-recommends"]).args(&names))?;
         if let Some(package) = missing.iter().find(|package| host::find_program(package.probe).is_none()) {
             bail!("package {} is installed, but {} is still missing", package.name, package.probe);
