@@ -22,11 +22,14 @@ const GOODPUT: &str = "goodput";
 /// The benchmark of the Go client, which has tables of its own and runs only if it is named.
 const GO_CLIENT: &str = "go-client";
 
+/// The benchmark of hits during handoffs, which also runs only if it is named.
+const HANDOFF: &str = "handoff";
+
 /// The rows that measure node processes, and need no Go.
 const NODE_ROWS: [&str; 4] = ["entries", "loads", "costs", "scripts"];
 
 /// The rows that `--only` accepts. Validated here because the benchmark binary takes minutes to build.
-const ROWS: [&str; 17] = [
+const ROWS: [&str; 18] = [
     "hit",
     "memory",
     "entries",
@@ -44,12 +47,13 @@ const ROWS: [&str; 17] = [
     "scripts",
     GOODPUT,
     GO_CLIENT,
+    HANDOFF,
 ];
 
 /// The options of `cargo xtask bench`.
 #[derive(Args)]
 pub(crate) struct BenchCommand {
-    /// Run only these benchmarks (rows of the results table, `goodput`, or `go-client` by itself)
+    /// Run only these benchmarks (rows of the results table, `goodput`, or `go-client` or `handoff` by itself)
     #[arg(long, value_name = "ROW", value_delimiter = ',', value_parser = ROWS)]
     only: Vec<String>,
     /// Number of rounds. The caches alternate, and the table shows each one's median
@@ -59,7 +63,7 @@ pub(crate) struct BenchCommand {
     /// skips `entries`, `loads`, `cluster`, `costs`, `scripts`, `languages` and `goodput` unless named
     #[arg(long)]
     quick: bool,
-    /// Measure this node binary in `entries`, `loads`, `costs`, `scripts` and `go-client`, instead of building one
+    /// Measure this node binary in `entries`, `loads`, `costs`, `scripts`, `go-client` and `handoff`
     #[arg(long, value_name = "PROGRAM", conflicts_with = "write")]
     node: Option<PathBuf>,
     /// Compare with this binary of Redis or Valkey in the rows `entries` and `loads`, instead of redis-server
@@ -94,6 +98,9 @@ pub(crate) fn run(command: &BenchCommand, progress: &Progress) -> Result<()> {
         cargo::local_programs(&[("groupcache-bench", "bench")], true)
     })?;
     let program = built.first().context("cargo reported no binary for groupcache-bench")?;
+    if rows.contains(&HANDOFF) {
+        return measure_handoffs(program, command, &interrupt, progress);
+    }
     if command.only.is_empty() || !rows.is_empty() {
         let mut bench = comparison(program, command, &rows, progress)?;
         progress.step("running the benchmarks", || interrupt.run(&mut bench))?;
@@ -119,6 +126,23 @@ fn compare_go_client(command: &BenchCommand, interrupt: &Interrupt, progress: &P
         let mut bench = go::command(&host::workspace().join("tests/bench/go-client"))?;
         bench.args(["run", ".", &format!("-rounds={rounds}"), "-node"]).arg(&node).args(flags);
         interrupt.run(&mut bench)?;
+    }
+    Ok(())
+}
+
+fn measure_handoffs(
+    program: &Path,
+    command: &BenchCommand,
+    interrupt: &Interrupt,
+    progress: &Progress,
+) -> Result<()> {
+    ensure!(
+        command.only.len() == 1 && command.output == Output::Text,
+        "{HANDOFF} cannot be combined with other rows or with --output json"
+    );
+    let node = command.node.clone().map_or_else(|| build_node(progress), Ok)?;
+    for size in [["--entries=5000000", "--value-bytes=40"], ["--entries=65536", "--value-bytes=32768"]] {
+        interrupt.run(Command::new(program).args([HANDOFF, "--node"]).arg(&node).args(size))?;
     }
     Ok(())
 }

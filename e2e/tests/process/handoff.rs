@@ -11,7 +11,7 @@ use anyhow::{Context, Result, ensure};
 use groupcache_e2e::node::{Node, Nodes};
 use groupcache_e2e::redis::Connection;
 use groupcache_e2e::scenario::{Scenario, format_count, format_time};
-use groupcache_e2e::{settings, sized, wait};
+use groupcache_e2e::{background, settings, sized, wait};
 use serde_json::json;
 
 use crate::joined::wait_for_owners;
@@ -26,12 +26,9 @@ const BATCH_KEYS: u64 = 500;
 const BATCH_BYTES: u64 = 256 << 10;
 /// The number of keys that are read at the end.
 const SAMPLE: u64 = 2_000;
-/// The key of the timed hits, which the source answers with 100 bytes.
+/// A key that is read throughout, and that the source answers with 100 bytes.
 const PROBE: &str = "100-probe";
-/// With a pause, slow periods get as many of the timed hits as fast ones.
 const PROBE_PAUSE: Duration = Duration::from_millis(1);
-/// How long hits are timed without a handoff.
-const QUIET_TIME: Duration = Duration::from_secs(2);
 
 /// The source would answer these keys with one byte.
 fn key(index: u64) -> String {
@@ -51,35 +48,18 @@ fn fill(node: SocketAddr, keys: u64, value: &str) -> Result<()> {
     Ok(())
 }
 
-/// The latency of hits during some work.
-struct Timing {
-    duration: Duration,
-    p99: Duration,
-}
-
-fn time_hits(node: SocketAddr, work: impl FnOnce() -> Result<()>) -> Result<Timing> {
-    let is_done = AtomicBool::new(false);
-    let read = || -> Result<Duration> {
+/// Fails if a Get at this node fails during the work.
+fn with_gets(node: SocketAddr, work: impl FnOnce() -> Result<()>) -> Result<()> {
+    let read = |is_over: &AtomicBool| {
         let mut connection = Connection::open(node, LIMIT)?;
-        let mut times = Vec::new();
-        while times.is_empty() || !is_done.load(Ordering::Relaxed) {
-            let sent = Instant::now();
+        while !is_over.load(Ordering::Relaxed) {
             let reply = connection.call(&["GET", PROBE])?;
-            times.push(sent.elapsed());
             ensure!(reply.starts_with('='), "{reply}");
             thread::sleep(PROBE_PAUSE);
         }
-        times.sort_unstable();
-        Ok(times[times.len() * 99 / 100])
+        Ok(())
     };
-    thread::scope(|scope| {
-        let reader = scope.spawn(read);
-        let started = Instant::now();
-        let result = work();
-        is_done.store(true, Ordering::Relaxed);
-        result?;
-        Ok(Timing { duration: started.elapsed(), p99: reader.join().expect("the reader panicked")? })
-    })
+    background::during(read, work).map(drop)
 }
 
 fn metric(node: &Node, name: &str) -> Result<u64> {
@@ -87,8 +67,7 @@ fn metric(node: &Node, name: &str) -> Result<u64> {
     Ok(value.with_context(|| format!("there is no {name}"))? as u64)
 }
 
-/// Runs the scenario. Returns by which factor the handoffs raise the 99th percentile of hits.
-fn join_and_stop(name: &'static str, keys: u64, value_bytes: u64) -> Result<f64> {
+fn join_and_stop(name: &'static str, keys: u64, value_bytes: u64) -> Result<()> {
     let scenario = Scenario::begin(name);
     let max_mib = 16 + ((keys * (value_bytes * 5 / 4 + OVERHEAD_BYTES)) >> 20);
     let configuration = json!({
@@ -103,16 +82,13 @@ fn join_and_stop(name: &'static str, keys: u64, value_bytes: u64) -> Result<f64>
     fill(first, keys, &value)?;
     let filled = nodes.nodes[0].main_entries("items")?;
     ensure!(filled == keys, "{filled} entries after {keys} Sets");
-    let quiet = time_hits(first, || {
-        thread::sleep(QUIET_TIME);
-        Ok(())
-    })?;
 
     nodes.nodes.push(Node::on_loopback("b")?);
     nodes.launch(1)?;
     wait_for_owners(&nodes, 2, &[1])?;
     let second = &nodes.nodes[1];
-    let join = time_hits(first, || {
+    let started = Instant::now();
+    with_gets(first, || {
         wait::until("the handoff", LIMIT, || {
             ensure!(metric(second, "offered_total")? > 0, "it has not started");
             let pending = metric(second, "handoff_pending_entries")?;
@@ -120,6 +96,7 @@ fn join_and_stop(name: &'static str, keys: u64, value_bytes: u64) -> Result<f64>
             Ok(())
         })
     })?;
+    let join = started.elapsed();
     let moved = metric(second, "offered_total")?;
     let arrived = second.main_entries("items")?;
     ensure!(
@@ -129,12 +106,14 @@ fn join_and_stop(name: &'static str, keys: u64, value_bytes: u64) -> Result<f64>
 
     second.wait_ready()?;
     let second = second.redis();
-    let stop = time_hits(second, || {
+    let started = Instant::now();
+    with_gets(second, || {
         let process = nodes.nodes[0].process()?;
         process.signal("TERM")?;
         ensure!(process.wait(LIMIT)?.success(), "the node has failed");
         Ok(())
     })?;
+    let stop = started.elapsed();
     let mut connection = Connection::open(second, LIMIT)?;
     let mut reloaded = 0;
     for index in (0..SAMPLE).map(|at| at * keys / SAMPLE) {
@@ -144,17 +123,14 @@ fn join_and_stop(name: &'static str, keys: u64, value_bytes: u64) -> Result<f64>
     ensure!(reloaded * 100 <= SAMPLE / 2, "{reloaded} of {SAMPLE} keys were reloaded");
     scenario.end(&format!(
         "{} entries of {value_bytes} bytes; a join moved {} of {} in {}; a stop took {}, and {reloaded} of {SAMPLE} keys were \
-         reloaded; p99 of hits: usually {:?}, {:?} at the donor, {:?} at the receiver",
+         reloaded",
         format_count(keys),
         format_count(arrived),
         format_count(moved),
-        format_time(join.duration),
-        format_time(stop.duration),
-        quiet.p99,
-        join.p99,
-        stop.p99,
+        format_time(join),
+        format_time(stop),
     ));
-    Ok(join.p99.max(stop.p99).div_duration_f64(quiet.p99))
+    Ok(())
 }
 
 /// Catches: a handoff that ends after some pages; a node that exits before its entries are copied.

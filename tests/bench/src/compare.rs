@@ -3,7 +3,7 @@
 //! * `workloads`: the workloads and systems under test. `rounds`: runs the rounds, and computes medians and ratios.
 //! * `process`: starts drivers and servers. `connections` and `calls`: the load generators.
 //! * [`command`]: the command line. `table`: formats the results. `page`: writes the table into the documentation.
-//! * [`goodput`]: a node alone, beyond its capacity.
+//! * [`goodput`]: a node alone, beyond its capacity. [`handoff`]: hits while entries move between two nodes.
 
 use std::path::PathBuf;
 use std::time::Duration;
@@ -18,6 +18,7 @@ mod calls;
 pub mod command;
 mod connections;
 pub mod goodput;
+pub mod handoff;
 mod page;
 mod process;
 mod protocol;

@@ -5,6 +5,7 @@ use std::path::PathBuf;
 use clap::{Parser, Subcommand, ValueEnum};
 use groupcache_bench::compare::command::Compare;
 use groupcache_bench::compare::goodput::Goodput;
+use groupcache_bench::compare::handoff::Handoff;
 use groupcache_bench::copy::CopyResult;
 use groupcache_bench::driver::{self, Role};
 use groupcache_bench::trace::{HitRatios, PERCENT};
@@ -27,6 +28,8 @@ enum Bench {
     Compare(Compare),
     /// Measure how many Gets a node answers in time as the load rises beyond its capacity.
     Goodput(Goodput),
+    /// Measure the latency of hits while a node joins and another one stops.
+    Handoff(Handoff),
     /// Run as the driver of one system under test. Started by `compare`.
     #[command(subcommand, hide = true)]
     Driver(Role),
@@ -79,6 +82,7 @@ fn main() -> anyhow::Result<()> {
     match &args.bench {
         Bench::Compare(compare) => compare.run(args.output == Output::Json)?,
         Bench::Goodput(goodput) => goodput.run(args.output == Output::Json)?,
+        Bench::Handoff(handoff) => handoff.run(args.output == Output::Json)?,
         Bench::Driver(role) => driver::run(role)?,
         Bench::Copy { entries } => {
             let runtime = tokio::runtime::Builder::new_multi_thread().enable_all().build()?;

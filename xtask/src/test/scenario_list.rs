@@ -93,7 +93,7 @@ const PROCESS: &[Entry] = &[
         "the same with 100,000 Gets for each Go library, and with rolling restarts",
     ),
     always("handoff", Guarantee, "P12: entries survive a join and a graceful stop").waits(),
-    with_all("handoff::large", Guarantee, "P12: the same with 5 million entries and with 2 GiB, and hits stay fast"),
+    with_all("handoff::large", Guarantee, "P12: the same with 5 million entries and with 2 GiB"),
     always("herd", Guarantee, "P4: one load for 1,000 callers"),
     with_all("herd::ten_thousand", Guarantee, "P4: one load for 10,000 callers at five nodes"),
     always("ipv6", Behavior, "nodes with only IPv6 addresses serve on every port").waits(),

@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
 use clap::builder::PossibleValue;
+use rustix::process::{Pid, Signal, kill_process};
 
 use crate::driver::{Ready, Round};
 
@@ -46,6 +47,14 @@ impl ChildProcess {
             std::thread::sleep(Duration::from_millis(5));
         }
         Ok(program)
+    }
+
+    /// Asks the process to shut down gracefully, and waits until it has.
+    pub(super) fn terminate(&mut self) -> anyhow::Result<()> {
+        kill_process(Pid::from_child(&self.0), Signal::TERM)?;
+        let status = self.0.wait()?;
+        ensure!(status.success(), "a process has failed to shut down: {status}");
+        Ok(())
     }
 
     /// The CPU time that the process has used, in seconds.

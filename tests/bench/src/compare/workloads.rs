@@ -13,8 +13,8 @@ use crate::driver::Round;
 use crate::driver::hits::Store;
 use crate::keys;
 
-mod capacity;
-mod costs;
+pub(super) mod capacity;
+pub(super) mod costs;
 mod languages;
 mod large;
 mod owner;

@@ -11,9 +11,9 @@ use crate::compare::workloads::capacity::server::{GroupKind, Server, System};
 use crate::compare::workloads::capacity::source::{SizedKey, Source};
 use crate::trace;
 
-mod client;
-mod server;
-mod source;
+pub(crate) mod client;
+pub(crate) mod server;
+pub(crate) mod source;
 
 /// The memory limits of the two rows. The second is small, so that short traces exceed it.
 const ENTRIES_MIB: usize = 256;

@@ -16,7 +16,7 @@ use crate::keys;
 mod nodes;
 mod redis_cluster;
 pub(super) mod scripts;
-pub(super) mod servers;
+pub(crate) mod servers;
 
 const REDIS_CLUSTER: &str = "Redis Cluster";
 const WITH_REPLICAS: &str = "Redis Cluster, replicas, WAIT 1";

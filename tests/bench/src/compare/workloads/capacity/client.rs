@@ -12,16 +12,16 @@ use crate::compare::workloads::costs::servers::connect;
 /// Every entry has a TTL, which costs memory in Redis, but none expires during a run.
 pub(super) const TTL_SECONDS: u32 = 3_600;
 
-pub(super) struct Client(BufReader<TcpStream>);
+pub(crate) struct Client(BufReader<TcpStream>);
 
 impl Client {
-    pub(super) fn connect(address: SocketAddr) -> anyhow::Result<Self> {
+    pub(crate) fn connect(address: SocketAddr) -> anyhow::Result<Self> {
         let stream = connect(address)?;
         stream.set_nodelay(true)?;
         Ok(Client(BufReader::with_capacity(64 << 10, stream)))
     }
 
-    pub(super) fn redis_set(&mut self, prefix: &str, keys: &[SizedKey]) -> anyhow::Result<()> {
+    pub(crate) fn redis_set(&mut self, prefix: &str, keys: &[SizedKey]) -> anyhow::Result<()> {
         let ttl = TTL_SECONDS.to_string();
         let set = |key: &SizedKey| command(&["SETEX", &format!("{prefix}{key}"), &ttl, &value(key)]);
         self.send(&keys.iter().map(set).collect::<String>())?;
@@ -29,7 +29,7 @@ impl Client {
     }
 
     /// Returns the keys that have no value.
-    pub(super) fn redis_get(&mut self, prefix: &str, keys: &[SizedKey]) -> anyhow::Result<Vec<SizedKey>> {
+    pub(crate) fn redis_get(&mut self, prefix: &str, keys: &[SizedKey]) -> anyhow::Result<Vec<SizedKey>> {
         let names: Vec<String> = keys.iter().map(|key| format!("{prefix}{key}")).collect();
         let words: Vec<&str> = ["MGET"].into_iter().chain(names.iter().map(String::as_str)).collect();
         self.send(&command(&words))?;

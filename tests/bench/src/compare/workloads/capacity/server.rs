@@ -99,7 +99,7 @@ impl Server {
     }
 }
 
-fn metric(admin: SocketAddr, series: &str) -> anyhow::Result<u64> {
+pub(crate) fn metric(admin: SocketAddr, series: &str) -> anyhow::Result<u64> {
     let metrics = http_get(admin, "/metrics")?;
     let value = metrics.lines().find_map(|line| line.strip_prefix(series));
     Ok(value.with_context(|| format!("the node does not export {series}"))?.parse()?)

@@ -18,9 +18,9 @@ const SIZE_DIGITS: usize = 6;
 
 /// A key of 20 bytes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(super) struct SizedKey {
-    pub(super) number: u64,
-    pub(super) value_bytes: usize,
+pub(crate) struct SizedKey {
+    pub(crate) number: u64,
+    pub(crate) value_bytes: usize,
 }
 
 impl fmt::Display for SizedKey {
@@ -30,14 +30,14 @@ impl fmt::Display for SizedKey {
 }
 
 /// The loader, which runs until this is dropped.
-pub(super) struct Source {
-    pub(super) address: SocketAddr,
+pub(crate) struct Source {
+    pub(crate) address: SocketAddr,
     loader: Arc<CountingLoader>,
     _runtime: Runtime,
 }
 
 impl Source {
-    pub(super) fn start() -> anyhow::Result<Self> {
+    pub(crate) fn start() -> anyhow::Result<Self> {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)))?;
         let address = listener.local_addr()?;

@@ -100,7 +100,7 @@ impl RedisClient {
 }
 
 /// The whole response, which must have status 200.
-pub(in crate::compare::workloads) fn http_get(address: SocketAddr, path: &str) -> anyhow::Result<String> {
+pub(crate) fn http_get(address: SocketAddr, path: &str) -> anyhow::Result<String> {
     let mut stream = connect(address)?;
     let mut response = String::new();
     stream.write_all(format!("GET {path} HTTP/1.0\r\nHost: localhost\r\n\r\n").as_bytes())?;
@@ -109,16 +109,14 @@ pub(in crate::compare::workloads) fn http_get(address: SocketAddr, path: &str) -
     Ok(response)
 }
 
-pub(in crate::compare::workloads) fn connect(address: SocketAddr) -> anyhow::Result<TcpStream> {
+pub(crate) fn connect(address: SocketAddr) -> anyhow::Result<TcpStream> {
     let stream = TcpStream::connect(address).with_context(|| format!("connecting to {address}"))?;
     stream.set_read_timeout(Some(TIMEOUT))?;
     Ok(stream)
 }
 
 /// Repeats a step until it succeeds. Returns its last error after a timeout.
-pub(in crate::compare::workloads) fn retry<T>(
-    mut step: impl FnMut() -> anyhow::Result<T>,
-) -> anyhow::Result<T> {
+pub(crate) fn retry<T>(mut step: impl FnMut() -> anyhow::Result<T>) -> anyhow::Result<T> {
     let started = Instant::now();
     loop {
         match step() {
