@@ -20,13 +20,21 @@ pub(super) type Call = Box<dyn Future<Output = ()> + Send + Unpin>;
 #[derive(Clone)]
 pub(super) struct CallTasks(Arc<Shared>);
 
+/// Where a call starts.
+#[derive(Clone, Copy, Default)]
+pub(super) enum Placement {
+    #[default]
+    OwnTask,
+    /// In the connection's task. It moves to its own unless it completes immediately or is waiting for its message.
+    Inline,
+    /// It is a stream of Gets, which the connection takes with [`CallTasks::take_streaming`].
+    Streaming,
+}
+
 struct Shared {
     unsent: UnsentResponses,
-    /// The next call starts in the connection's task.
-    starts_here: AtomicBool,
-    /// The next call is a stream of Gets.
-    is_streaming: AtomicBool,
-    /// Such a call, until the connection takes it.
+    next_call: Mutex<Placement>,
+    /// A call that is a stream of Gets, until the connection takes it.
     streaming: Mutex<Option<Call>>,
     /// The call that is being polled waits for its message.
     waits: AtomicBool,
@@ -41,8 +49,7 @@ impl CallTasks {
     pub(super) fn new(unsent: UnsentResponses) -> Self {
         CallTasks(Arc::new(Shared {
             unsent,
-            starts_here: AtomicBool::new(false),
-            is_streaming: AtomicBool::new(false),
+            next_call: Mutex::default(),
             streaming: Mutex::default(),
             waits: AtomicBool::new(false),
             leaves: AtomicBool::new(false),
@@ -50,20 +57,14 @@ impl CallTasks {
         }))
     }
 
-    /// Keeps the next call for [`CallTasks::take_streaming`].
-    pub(super) fn mark_next_as_streaming(&self) {
-        self.0.is_streaming.store(true, Ordering::Relaxed);
+    /// Sets where the next call starts. Later ones get their own tasks again.
+    pub(super) fn place_next(&self, placement: Placement) {
+        *self.0.next_call.lock() = placement;
     }
 
     /// A stream of Gets that has not been polled yet.
     pub(super) fn take_streaming(&self) -> Option<Call> {
         self.0.streaming.lock().take()
-    }
-
-    /// Starts the next call inline. It moves to its own task unless it completes immediately or is waiting for its
-    /// message.
-    pub(super) fn start_next_here(&self) {
-        self.0.starts_here.store(true, Ordering::Relaxed);
     }
 
     /// Waits in the connection's task, which polls this call again when it has read more.
@@ -131,14 +132,21 @@ impl CallTasks {
 
 impl<F: Future<Output = ()> + Send + Unpin + 'static> Executor<F> for CallTasks {
     fn execute(&self, call: F) {
-        if self.0.is_streaming.swap(false, Ordering::Relaxed) {
-            if let Some(earlier) = self.0.streaming.lock().replace(Box::new(call)) {
-                tokio::spawn(earlier);
+        let placement = mem::take(&mut *self.0.next_call.lock());
+        match placement {
+            Placement::OwnTask => {
+                tokio::spawn(call);
             }
-        } else if !self.0.starts_here.swap(false, Ordering::Relaxed) {
-            tokio::spawn(call);
-        } else if let Some(call) = self.poll_here(call) {
-            self.0.waiting.lock().push(Box::new(call));
+            Placement::Inline => {
+                if let Some(call) = self.poll_here(call) {
+                    self.0.waiting.lock().push(Box::new(call));
+                }
+            }
+            Placement::Streaming => {
+                if let Some(earlier) = self.0.streaming.lock().replace(Box::new(call)) {
+                    tokio::spawn(earlier);
+                }
+            }
         }
     }
 }

@@ -21,7 +21,7 @@ use hyper::service::Service;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
-use crate::call_tasks::CallTasks;
+use crate::call_tasks::{CallTasks, Placement};
 use crate::connection::Connection;
 use crate::deadlines::{self, Refusal, Refuse};
 use crate::http1_messages::{PlainRequest, Responses};
@@ -175,18 +175,18 @@ impl Service<Request<Incoming>> for ConnectionService {
         let mut request = request.map(PeekedBody::new);
         match hits.answer(&mut request) {
             Poll::Ready(Some(hit)) => {
-                self.0.tasks.start_next_here();
+                self.0.tasks.place_next(Placement::Inline);
                 let last = is_http1 && self.0.connection.ending.is_cancelled();
                 Either::Left(ready(self.hit(hit).map(|hit| with_connection_close(hit, last))))
             }
             Poll::Pending if !is_http1 => {
-                self.0.tasks.start_next_here();
+                self.0.tasks.place_next(Placement::Inline);
                 Either::Right(Box::pin(self.clone().answer_when_complete(hits.clone(), request, arrived)))
             }
             _ => match self.begin_call() {
                 Ok(call) => {
                     if !is_http1 && hits.is_stream(request.uri().path()) {
-                        self.0.tasks.mark_next_as_streaming();
+                        self.0.tasks.place_next(Placement::Streaming);
                     }
                     Either::Right(Box::pin(self.clone().route(
                         self.track_input(request),
@@ -196,7 +196,7 @@ impl Service<Request<Incoming>> for ConnectionService {
                 }
                 Err(_) if is_http1 => Either::Left(ready(Ok(self.exhausted(request.headers())))),
                 Err(refused) => {
-                    self.0.tasks.start_next_here();
+                    self.0.tasks.place_next(Placement::Inline);
                     Either::Left(ready(Err(refused)))
                 }
             },

@@ -22,6 +22,10 @@ const SMALL_BYTES: u64 = 4 << 10;
 /// A request is large if it needs more than 1/8 of the budget. Large requests together leave 1/8 free.
 const LARGE_DIVISOR: u64 = 8;
 
+/// Incomplete messages of sessions may exceed the budget by 1/8. They cannot be rejected without ending their stream,
+/// and the budget may be full of the getter results that they complete.
+const OVERDRAFT_DIVISOR: u64 = 8;
+
 /// While other requests are being rejected, an incomplete request must receive this many bytes per interval.
 const MIN_BYTES_PER_INTERVAL: usize = 1 << 20;
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -33,6 +37,8 @@ pub struct Incoming {
     /// The part of the budget that large requests may use together.
     large: ByteBudget,
     large_threshold: u64,
+    overdraft: ByteBudget,
+    may_overdraw: bool,
     /// The number of requests rejected because the budget was exhausted.
     rejections: Arc<AtomicU64>,
 }
@@ -57,6 +63,7 @@ pub(crate) struct Reservation {
     incoming: Incoming,
     reserved: Reserved,
     reserved_as_large: Reserved,
+    overdrawn: Reserved,
     progress: Option<Progress>,
 }
 
@@ -79,20 +86,32 @@ impl Incoming {
             budget: ByteBudget::new(bytes),
             large: ByteBudget::new(bytes - large_threshold),
             large_threshold,
+            overdraft: ByteBudget::new(bytes / OVERDRAFT_DIVISOR),
+            may_overdraw: false,
             rejections: Arc::default(),
         }
+    }
+
+    /// The same budget, for requests that may [exceed it](OVERDRAFT_DIVISOR).
+    pub(crate) fn with_overdraft(&self) -> Self {
+        Incoming { may_overdraw: true, ..self.clone() }
     }
 
     /// The bytes currently reserved by incoming requests.
     #[must_use]
     pub fn taken(&self) -> u64 {
-        self.budget.taken()
+        self.budget.taken() + self.overdraft.taken()
     }
 
     /// An empty reservation for a new request.
     pub(crate) fn reservation(&self) -> Reservation {
-        let (reserved, reserved_as_large) = Default::default();
-        Reservation { incoming: self.clone(), reserved, reserved_as_large, progress: None }
+        Reservation {
+            incoming: self.clone(),
+            reserved: Reserved::default(),
+            reserved_as_large: Reserved::default(),
+            overdrawn: Reserved::default(),
+            progress: None,
+        }
     }
 }
 
@@ -104,7 +123,7 @@ impl Reservation {
 
     /// The same without the exemption for small requests.
     pub(crate) fn grow_exactly_to(&mut self, bytes: u64) -> Result<(), BudgetExhausted> {
-        let Incoming { budget, large, large_threshold, rejections } = &self.incoming;
+        let Incoming { budget, large, large_threshold, overdraft, may_overdraw, rejections } = &self.incoming;
         let fits = if bytes <= *large_threshold {
             budget.grow(&mut self.reserved, bytes)
         } else {
@@ -112,11 +131,11 @@ impl Reservation {
             let bytes = bytes.min(large_threshold * (LARGE_DIVISOR - 1));
             large.grow(&mut self.reserved_as_large, bytes) && budget.grow(&mut self.reserved, bytes)
         };
-        if !fits {
-            rejections.fetch_add(1, Ordering::Relaxed);
-            return Err(BudgetExhausted);
+        if fits || (*may_overdraw && overdraft.grow(&mut self.overdrawn, bytes)) {
+            return Ok(());
         }
-        Ok(())
+        rejections.fetch_add(1, Ordering::Relaxed);
+        Err(BudgetExhausted)
     }
 
     /// Polls for a receive timeout. Call it whenever the rest of a request is pending, with the bytes `received` so
@@ -135,7 +154,7 @@ impl Reservation {
             if now >= progress.deadline {
                 break ReceiveError::Timeout;
             }
-            if !self.reserved.is_empty()
+            if !(self.reserved.is_empty() && self.overdrawn.is_empty())
                 && rejections != progress.rejections
                 && received < progress.received + MIN_BYTES_PER_INTERVAL
             {
@@ -156,7 +175,9 @@ impl Reservation {
 
     /// Releases all of the memory.
     pub(crate) fn release(&mut self) {
-        (self.reserved, self.reserved_as_large) = Default::default();
+        self.reserved = Reserved::default();
+        self.reserved_as_large = Reserved::default();
+        self.overdrawn = Reserved::default();
     }
 }
 

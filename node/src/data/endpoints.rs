@@ -110,7 +110,10 @@ pub fn data(
     let batches = Router::new()
         .route_service(BATCH, cache(session::MAX_MESSAGE_BYTES))
         .route(SESSION, any(session::serve).with_state(calls.clone()))
-        .layer(streaming(session::MAX_MESSAGE_BYTES));
+        .layer(from_fn_with_state(
+            (incoming.with_overdraft(), session::MAX_MESSAGE_BYTES),
+            stream_body::reserve_memory,
+        ));
     let cluster = ClusterServer::new(Arc::clone(calls.groups()), control);
     let describe = any(describe::serve).with_state((calls.clone(), cluster));
     let describe_route = Router::new().route(DESCRIBE, describe).layer(streaming(MAX_QUERY_BYTES));

@@ -1,10 +1,18 @@
 //! Leased copies over real connections: between nodes, at a graceful stop, and after a token is revoked.
 
+use std::sync::Arc;
 use std::time::Duration;
 
+use axum::Extension;
 use futures::channel::mpsc;
+use groupcache_node::access::Access as NodeAccess;
+use groupcache_node::calls::Calls;
+use groupcache_node::calls::incoming::Incoming;
+use groupcache_node::data::endpoints;
 use groupcache_node::node::Node;
+use groupcache_ports::connection::Connection;
 use groupcache_process::shutdown::Shutdown;
+use groupcache_proto::cache::batch_answer::Answer;
 use groupcache_proto::cache::batch_call::Wanted;
 use groupcache_proto::cache::session_service_client::SessionServiceClient;
 use groupcache_proto::cache::{
@@ -18,6 +26,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::Streaming;
 
 use crate::session_stub::TIMEOUT;
+use crate::streams::StubControl;
 use crate::support::{Cluster, Source, apply, channel, client, config, metric, remove, set, users};
 use crate::tokens::{READER, authorized, rule, start_without_snapshot};
 
@@ -39,6 +48,16 @@ impl Holder {
         let (requests, sent) = mpsc::unbounded();
         let responses =
             SessionServiceClient::new(channel(node.data).await).session(authorized(token, sent)).await;
+        Holder { requests, responses: responses.unwrap().into_inner() }
+    }
+
+    /// A stream that belongs to this connection, without a socket.
+    async fn on_connection(node: &Node, connection: Connection) -> Self {
+        let calls = Calls::new(Arc::clone(node.groups()), Incoming::new(1 << 20), NodeAccess::open());
+        let (endpoints, _) = endpoints::data(&calls, Arc::new(StubControl), &Arc::default()).unwrap();
+        let (requests, sent) = mpsc::unbounded();
+        let responses =
+            SessionServiceClient::new(endpoints.router.layer(Extension(connection))).session(sent).await;
         Holder { requests, responses: responses.unwrap().into_inner() }
     }
 
@@ -116,6 +135,52 @@ async fn a_remove_at_another_node_waits_for_the_acknowledgement_or_the_lease() {
     assert!(Instant::now() >= lease_end, "a broken stream releases nothing");
     assert_eq!(cluster.nodes[1].groups().get("users").unwrap().stats().removes_barred, 0);
     assert_eq!(metric(&cluster.nodes[0], "groupcache_near_cache_loans_total").await, 2);
+}
+
+#[tokio::test]
+async fn a_full_budget_fails_the_calls_of_a_message_and_keeps_the_stream_and_its_lease() {
+    const CALLS: u64 = 2_000;
+    let source = Source::start().await;
+    source.put("k", "v");
+    let cluster = Cluster::start(1, lending(&source)).await;
+    let connection = Connection::of(&http::Extensions::new());
+    let budget = connection.unsent.budget().clone();
+    let mut holder = Holder::on_connection(&cluster.nodes[0], connection).await;
+    holder.renew().await.unwrap();
+    holder.borrow(&["k"]).await;
+
+    budget.set_limit(0);
+    let calls =
+        (100..100 + CALLS).map(|id| BatchCall { id, deadline_ms: 0, wanted: Some(Wanted::Key("k".into())) });
+    let groups = vec![SessionCalls { group: "users".into(), calls: calls.collect(), ..Default::default() }];
+    let lease = Some(LeaseRequest { heartbeat: true, ..Default::default() });
+    holder.requests.unbounded_send(SessionRequest { groups, lease, ..Default::default() }).unwrap();
+    let mut failed = Vec::new();
+    let mut renewal = None;
+    while failed.len() < CALLS as usize {
+        let response = timeout(TIMEOUT, holder.responses.message()).await.unwrap().unwrap().unwrap();
+        renewal = renewal.or(response.lease.and_then(|lease| lease.renewal));
+        for answer in response.answers {
+            assert!(
+                matches!(&answer.answer, Some(Answer::Failure(failure)) if failure.reason == "NO_ROOM"),
+                "{answer:?}"
+            );
+            failed.push(answer.id);
+        }
+    }
+    assert!(failed.into_iter().eq(100..100 + CALLS));
+    assert!(renewal.unwrap().lease_ms > 0, "the heartbeat in that message is answered");
+
+    // The copy is still lent on this stream, so a Remove invalidates it there.
+    let mut writer = client(&cluster.nodes[0]).await;
+    let acknowledge = async {
+        let invalidation = holder.invalidation().await;
+        assert_eq!(invalidation.keys, ["k"]);
+        holder.send(LeaseRequest { acknowledged: invalidation.sequence, ..Default::default() });
+    };
+    let (removed, ()) = tokio::join!(writer.remove(remove("k")), acknowledge);
+    removed.unwrap();
+    assert_eq!(budget.taken(), 0);
 }
 
 #[tokio::test]

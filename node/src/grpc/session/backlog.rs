@@ -14,7 +14,7 @@ use tokio::time::{Instant, Sleep, sleep_until};
 
 use crate::calls::incoming::{BudgetExhausted, Reservation};
 use crate::grpc::session::answer_parts::AnswerParts;
-use crate::grpc::session::call::SlowCall;
+use crate::grpc::session::slow_call::SlowCall;
 use crate::grpc::stream::StreamContext;
 
 /// Maximum number of running calls of a `Batch`, as for `Stream`. Its clients open further streams.
@@ -178,12 +178,12 @@ impl Backlog {
 
     /// One call may always run, whose end is also the signal to ask again.
     fn may_start(&self) -> bool {
-        let allows_backlog = || self.charge.budget().allows_backlog();
+        let budget = self.charge.budget();
         match (self.protocol, self.running.len()) {
             (_, 0) => true,
-            (Protocol::Batch, calls) => calls < MAX_BATCH_CALLS && allows_backlog(),
+            (Protocol::Batch, calls) => calls < MAX_BATCH_CALLS && budget.allows_backlog(),
             (Protocol::Session, ..MIN_SESSION_CALLS) => self.has_headroom(0),
-            (Protocol::Session, calls) => calls < MAX_SESSION_CALLS && allows_backlog(),
+            (Protocol::Session, calls) => calls < MAX_SESSION_CALLS && budget.allows_backlog(),
         }
     }
 

@@ -68,9 +68,10 @@ impl Getters {
         if context.calls.of(context.caller).allow(Verb::Set, &group).is_err() {
             return self.attempts.decline(id);
         }
-        let empty =
-            || IncomingValue { bytes: Vec::new(), reservation: context.calls.incoming().reservation() };
-        let mut value = earlier_parts.unwrap_or_else(empty);
+        let mut value = match earlier_parts {
+            Some(value) => value,
+            None => IncomingValue { bytes: Vec::new(), reservation: context.calls.incoming().reservation() },
+        };
         let tag_bytes = result.tags.iter().map(String::len).sum();
         let outcome = match result.outcome.take() {
             None | Some(getter_result::Outcome::Declined(_)) => return self.attempts.decline(id),
@@ -122,8 +123,8 @@ fn request_to_wire(request: &GetterRequest) -> wire::GetterRequest {
 }
 
 fn source_answer(outcome: Outcome, result: &wire::GetterResult) -> Result<SourceAnswer, LoadError> {
-    let invalid = |error| failed(Code::Internal, &format!("its content_type is not valid: {error}"));
-    let mut metadata = metadata_with(result.content_type.as_bytes()).map_err(invalid)?;
+    let mut metadata = metadata_with(result.content_type.as_bytes())
+        .map_err(|error| failed(Code::Internal, &format!("its content_type is not valid: {error}")))?;
     metadata.set_source_tags(&result.tags);
     let ttl = result.ttl_ms.map(Duration::from_millis);
     Ok(SourceAnswer::new(Loaded { outcome, ttl, version: result.source_version }, metadata))

@@ -3,9 +3,8 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use groupcache_group::caller::{CallerLoader, Getter, Offer};
-use groupcache_group::group::{Group, Served};
-use groupcache_group::trace::Headers;
+use groupcache_group::caller::{Getter, Offer};
+use groupcache_group::group::Served;
 use groupcache_group::value::Key;
 use groupcache_member::configuration::MAX_KEY_BYTES;
 use groupcache_ports::outgoing::UnsentResponses;
@@ -14,34 +13,13 @@ use tokio::time::Instant;
 
 use crate::calls::CallError;
 use crate::calls::responses::{failure, key_result as result_of};
-use crate::grpc::lending::StreamLease;
 use crate::grpc::session::answer_parts::AnswerParts;
+use crate::grpc::session::options::CallOptions;
 use crate::grpc::stream::StreamContext;
 use crate::traces;
 
 /// The memory for a key's offer and attempt.
 const OFFER_BYTES: usize = 256;
-
-/// What the calls of one `SessionCalls` share.
-pub(super) struct CallOptions {
-    /// The name or alias that the client has used.
-    pub(super) name: String,
-    pub(super) group: Arc<Group>,
-    /// Set if the calls have getters, and the group uses them.
-    pub(super) loader: Option<CallerLoader>,
-    /// Set if the calls ask for loans.
-    pub(super) lease: Option<StreamLease>,
-    pub(super) trace: Headers,
-}
-
-impl CallOptions {
-    /// Lends the answer for the key at `index` of a call, if that is wanted and possible.
-    pub(super) fn lend(&self, key: &[u8], answer: &Served, call: u64, index: usize) {
-        if let Some(lease) = &self.lease {
-            lease.lend(&self.group, &self.name, key, answer, call, index);
-        }
-    }
-}
 
 /// The keys that are still to be answered. They are copies, because slices would keep their message in memory.
 pub(super) enum MissingKeys {
@@ -51,6 +29,12 @@ pub(super) enum MissingKeys {
         answered: usize,
         keys: Vec<Bytes>,
     },
+}
+
+impl MissingKeys {
+    pub(super) fn of_get(key: &[u8]) -> Self {
+        MissingKeys::Get(Bytes::copy_from_slice(key))
+    }
 }
 
 /// A call that has to wait for a load, a fetch or memory.

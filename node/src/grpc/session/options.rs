@@ -1,0 +1,62 @@
+//! What the calls of one `SessionCalls` share, and whether their caller may make them.
+
+use std::sync::Arc;
+
+use groupcache_group::caller::{self, CallerLoader};
+use groupcache_group::group::{Group, Served};
+use groupcache_group::trace::Headers;
+use groupcache_proto::cache as wire;
+
+use crate::access::rules::Verb;
+use crate::calls::CallError;
+use crate::grpc::lending::StreamLease;
+use crate::grpc::stream::StreamContext;
+
+/// A longer trace context is ignored. W3C Trace Context requires room for a state of 512 bytes.
+const MAX_TRACE_BYTES: usize = 1 << 10;
+
+pub(super) struct CallOptions {
+    /// The name or alias that the client has used.
+    pub(super) name: String,
+    pub(super) group: Arc<Group>,
+    /// Set if the calls have getters, and the group uses them.
+    pub(super) loader: Option<CallerLoader>,
+    /// Set if the calls ask for loans.
+    pub(super) lease: Option<StreamLease>,
+    pub(super) trace: Headers,
+}
+
+impl CallOptions {
+    pub(super) fn new(
+        wanted: wire::SessionCalls,
+        context: &StreamContext,
+        lease: Option<&StreamLease>,
+    ) -> Result<Self, CallError> {
+        let calls = context.calls.of(context.caller);
+        let name = wanted.group;
+        let group = calls.readable(&name)?;
+        if wanted.has_getter && group.is_key_value() {
+            let advice = "use a group with loader: Caller";
+            return Err(CallError::Invalid(format!(
+                "the group {name} is a key-value group, which runs no getters: {advice}"
+            )));
+        }
+        let loader = if wanted.has_getter { caller::loader_of(&group) } else { None };
+        if loader.is_some() {
+            calls.allow(Verb::Set, &name)?;
+        }
+        let lease = if wanted.borrow { lease.cloned() } else { None };
+        let mut trace = Headers { parent: wanted.traceparent, state: wanted.tracestate };
+        if trace.parent.len() + trace.state.len() > MAX_TRACE_BYTES {
+            trace = Headers::default();
+        }
+        Ok(CallOptions { name, group, loader, lease, trace })
+    }
+
+    /// Lends the answer for the key at `index` of a call, if that is wanted and possible.
+    pub(super) fn lend(&self, key: &[u8], answer: &Served, call: u64, index: usize) {
+        if let Some(lease) = &self.lease {
+            lease.lend(&self.group, &self.name, key, answer, call, index);
+        }
+    }
+}
