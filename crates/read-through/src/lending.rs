@@ -16,3 +16,6 @@ pub(crate) mod lender;
 pub(crate) mod messages;
 pub(crate) mod pending;
 pub(crate) mod table;
+
+#[cfg(test)]
+mod tests;

@@ -67,3 +67,6 @@ fn lendable_until(
     };
     state.caches.both().find_map(|cache| cache.read(key, if_same))
 }
+
+#[cfg(test)]
+mod tests;

@@ -59,6 +59,7 @@ struct WantedKey<'a> {
 }
 
 /// What became of a pulled entry.
+#[derive(Debug, PartialEq, Eq)]
 enum Insertion {
     Cached,
     /// It has taken the place of another entry, which is lost instead.
@@ -227,3 +228,6 @@ fn keys_in_one_call(keys: &[WantedKey<'_>]) -> usize {
     });
     fitting.count().max(1)
 }
+
+#[cfg(test)]
+mod tests;

@@ -153,3 +153,6 @@ fn advance(cursor: &mut Cursor, next: Option<Position>) {
 fn size_of_all(keys: &[OfferedKey]) -> usize {
     keys.iter().map(|offered| offered.size).sum()
 }
+
+#[cfg(test)]
+mod tests;

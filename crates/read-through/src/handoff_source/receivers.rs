@@ -48,3 +48,42 @@ impl Receivers {
         names.filter(|name| self.by_name.get(*name) != Some(&ReceiverState::Done)).collect()
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::sync::Arc;
+
+    use groupcache_ring::{Member, Snapshot, Version};
+
+    use super::ReceiverState::{Done, Paging};
+    use super::*;
+
+    #[test]
+    fn a_donor_waits_for_each_active_member_until_its_last_page() {
+        let states = [
+            ("a", State::Active),
+            ("b", State::Active),
+            ("joining", State::Joining),
+            ("me", State::Draining),
+        ];
+        let members =
+            states.map(|(name, state)| Member { state, ..Member::active(name, format!("{name}:1")) });
+        let version = Version::new(1, 1);
+        let snapshot = Snapshot::new("u", version, version, Vec::new(), members.into()).unwrap();
+        let view = View::new("me", Arc::new(snapshot));
+        for (requests, unfinished) in [
+            (vec![], vec!["a", "b"]),
+            (vec![("a", Paging), ("stranger", Done)], vec!["a", "b"]),
+            (vec![("a", Paging), ("a", Done)], vec!["b"]),
+            (vec![("a", Done), ("b", Done)], vec![]),
+            // It has started over.
+            (vec![("a", Done), ("b", Done), ("a", Paging)], vec!["a"]),
+        ] {
+            let mut receivers = Receivers::new();
+            for (name, state) in requests {
+                receivers.note_listed(&view, name, state);
+            }
+            assert_eq!(receivers.unfinished(&view), unfinished);
+        }
+    }
+}
