@@ -403,24 +403,36 @@ impl LocalCache {
         origin: Origin,
         at: LookupTime,
     ) -> Option<A> {
-        let main_hash = state.caches.main.hash(key);
-        let ((hit, extra), source) = state.look_up::<A>(main_hash, key, origin, at)?;
-        self.count(match (source, origin) {
-            (Source::Hot, _) => Count::HotHits,
-            (_, Origin::Peer) => Count::PeerMainHits,
-            (_, Origin::Client) => Count::MainHits,
-        });
-        if hit.outcome == Outcome::NotFound {
-            self.count(Count::NotFound);
-        }
-        if origin == Origin::Client && self.recorder.activity.samples_hit(hit.entry_number()) {
-            self.recorder.note_sampled_hit(key);
-        }
-        if self.predictor.samples_hit(main_hash) && source == Source::Main {
-            self.predictor.note_hit(key, main_hash, state, &self.recorder.counters);
+        let main = &state.caches.main;
+        let hash = main.hash(key);
+        let Some((hit, extra)) = state.look_up::<A>(main, hash, key, at) else {
+            return self.hot_copy(state, key, origin, at);
+        };
+        let count = if origin == Origin::Client { Count::MainHits } else { Count::PeerMainHits };
+        self.recorder.count_hit(count, &hit, key, origin);
+        if self.predictor.samples_hit(hash) {
+            self.predictor.note_hit(key, hash, state, &self.recorder.counters);
         }
         // Built last, so that the compiler constructs the entry in place of the return value.
-        Some(A::from_hit(hit.entry(), source, true, extra))
+        Some(A::from_hit(hit.entry(), Source::Main, true, extra))
+    }
+
+    /// The fast path in the hot cache, which answers only clients (K6).
+    #[inline(never)]
+    fn hot_copy<A: FromHit>(
+        &self,
+        state: &GroupState,
+        key: &[u8],
+        origin: Origin,
+        at: LookupTime,
+    ) -> Option<A> {
+        if !rules::may_answer_from_hot(origin == Origin::Client) {
+            return None;
+        }
+        let hot = &state.caches.hot;
+        let (hit, extra) = state.look_up::<A>(hot, hot.hash(key), key, at)?;
+        self.recorder.count_hit(Count::HotHits, &hit, key, origin);
+        Some(A::from_hit(hit.entry(), Source::Hot, true, extra))
     }
 
     /// A call about this group to another node.

@@ -11,6 +11,7 @@ use groupcache_cluster::failure::RemoveError;
 use groupcache_cluster::peer::PurgeTarget;
 use groupcache_cluster::simulation;
 use groupcache_cluster::stats::{Count, Counters, GetInProgress};
+use groupcache_store::cache::Hit;
 use groupcache_store::value::{Key, Outcome};
 
 /// The result of a Get.
@@ -29,6 +30,18 @@ pub(crate) struct Recorder {
 impl Recorder {
     pub(crate) fn new(clock: Clock) -> Self {
         Recorder { counters: Counters::new(), activity: Activity::new(simulation::random_state()), clock }
+    }
+
+    /// Counts a Get that the fast path has answered.
+    #[inline(always)]
+    pub(crate) fn count_hit(&self, count: Count, hit: &Hit, key: &[u8], origin: Origin) {
+        self.counters.add(count);
+        if hit.outcome == Outcome::NotFound {
+            self.counters.add(Count::NotFound);
+        }
+        if origin == Origin::Client && self.activity.samples_hit(hit.entry_number()) {
+            self.note_sampled_hit(key);
+        }
     }
 
     /// Starts counting a Get that misses the fast path.
@@ -59,7 +72,7 @@ impl Recorder {
     /// Records a hit that belongs to the sample.
     #[cold]
     #[inline(never)]
-    pub(crate) fn note_sampled_hit(&self, key: &[u8]) {
+    fn note_sampled_hit(&self, key: &[u8]) {
         self.activity.note_sampled_hit(key, self.clock.now());
     }
 

@@ -7,7 +7,6 @@ use groupcache_cluster::hit::FromHit;
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::loader::Loader;
 use groupcache_cluster::named::GroupName;
-use groupcache_cluster::rules;
 use groupcache_cluster::settings::{NearCache, QuorumLoss, Settings};
 use groupcache_cluster::view::View;
 use groupcache_store::cache::{Cache, Caches, Hit};
@@ -105,24 +104,17 @@ impl GroupState {
         Some(LookupTime { now: Some(Timestamp::of(now)), second: self.leases.second(now) })
     }
 
-    /// The key's entry if it is a fast-path hit, and where it was found. The hot cache answers only clients (K6).
-    /// `main_hash` is the key's hash in the main cache.
-    #[inline]
+    /// The key's entry in one of the caches, if it is a fast-path hit. `hash` is the key's hash in that cache.
+    #[inline(always)]
     pub(crate) fn look_up<A: FromHit>(
         &self,
-        main_hash: u64,
+        cache: &Cache,
+        hash: u64,
         key: &[u8],
-        origin: Origin,
         at: LookupTime,
-    ) -> Option<((Hit, A::Extra), Source)> {
+    ) -> Option<(Hit, A::Extra)> {
         let now = || at.now.unwrap_or_else(|| Timestamp::of(self.leases.clock().now()));
-        if let Some(hit) = self.caches.main.get_hashed(main_hash, key, at.second, now, A::extra) {
-            return Some((hit, Source::Main));
-        }
-        if !rules::may_answer_from_hot(origin == Origin::Client) {
-            return None;
-        }
-        Some((self.caches.hot.get_with(key, at.second, now, A::extra)?, Source::Hot))
+        cache.get_hashed(hash, key, at.second, now, A::extra)
     }
 
     /// The key's entry if it is of any use: fresh ones before stale ones, and hot copies only for clients (K6).

@@ -124,7 +124,7 @@ impl Cache {
     }
 
     /// Like [`Cache::get_with`], for a caller that has the key's [hash](Cache::hash).
-    #[inline]
+    #[inline(always)]
     pub fn get_hashed<T>(
         &self,
         hash: u64,
@@ -133,13 +133,17 @@ impl Cache {
         now: impl Fn() -> Timestamp,
         read: impl FnOnce(&Record<'_>) -> T,
     ) -> Option<(Hit, T)> {
-        self.store.read_hashed(hash, key, |entry| {
-            if self.hiding.hides(entry) {
-                return None;
-            }
-            entry.header.counter.note(second);
-            entry.freshness().is_plain_hit(&now).then(|| (entry.hit(), read(entry)))
-        })
+        // Without a closure, which the compiler would not inline.
+        let shard = self.store.lock_shard(hash);
+        let (_, entry) = shard.find(hash, key)?;
+        if self.hiding.hides(&entry) {
+            return None;
+        }
+        entry.header.counter.note(second);
+        if !entry.freshness().is_plain_hit(now) {
+            return None;
+        }
+        Some((entry.hit(), read(&entry)))
     }
 
     /// Like [`Cache::get_with`] in a cache that hides no entries. Also returns when the entry was used before.

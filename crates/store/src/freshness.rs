@@ -84,7 +84,7 @@ impl Freshness {
     }
 
     /// True if the entry is fresh and no refresh is due. `now` is called only if the entry expires at all.
-    #[inline]
+    #[inline(always)]
     pub(crate) fn is_plain_hit(&self, now: impl FnOnce() -> Timestamp) -> bool {
         self.expires == Timestamp::NEVER || now() < self.expires.min(self.refresh_at())
     }

@@ -32,12 +32,12 @@ impl Hiding {
     /// Call it under the lock of the entry's shard, so that no sweep can end between the lookup and this check.
     #[inline]
     pub(super) fn hides(&self, record: &Record<'_>) -> bool {
-        record.loaded() <= self.newest.load() && self.matches(record)
+        record.loaded() <= self.newest.load() && self.matches(*record)
     }
 
     #[cold]
     #[inline(never)]
-    fn matches(&self, record: &Record<'_>) -> bool {
+    fn matches(&self, record: Record<'_>) -> bool {
         self.hidden_by(record.key_bytes(), record.tags(), record.loaded()).is_some()
     }
 

@@ -65,12 +65,20 @@ impl Shard {
     /// The key's record, and where it is.
     #[inline(always)]
     pub(super) fn find(&self, hash: u64, key: &[u8]) -> Option<(Place, Record<'_>)> {
-        let mut found = None;
-        let place = self
-            .index
-            .table(hash)
-            .find(hash, |place| found.insert(self.pages.record(*place)).key_bytes() == key)?;
-        Some((*place, found?))
+        // The first candidate is nearly always the right one, and a search that compares no keys is inlined.
+        let first = *self.index.table(hash).find(hash, |_| true)?;
+        let record = self.pages.record(first);
+        if record.key_bytes() == key {
+            return Some((first, record));
+        }
+        let place = self.search_all_candidates(hash, key)?;
+        Some((place, self.pages.record(place)))
+    }
+
+    #[cold]
+    #[inline(never)]
+    fn search_all_candidates(&self, hash: u64, key: &[u8]) -> Option<Place> {
+        self.index.table(hash).find(hash, |place| self.pages.record(*place).key_bytes() == key).copied()
     }
 
     /// A record that probably has this hash, without a look at it.

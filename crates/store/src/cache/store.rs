@@ -8,6 +8,7 @@
 
 use std::array::from_fn;
 use std::borrow::Borrow;
+use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ahash::RandomState;
@@ -16,7 +17,7 @@ use crate::cache::eviction::{evict_beyond, evict_least_used, free_useless};
 use crate::cache::index::SUFFIX_BITS;
 use crate::cache::place::Place;
 use crate::cache::record::{PreparedEntry, Record};
-use crate::cache::shard::Shards;
+use crate::cache::shard::{Shard, Shards};
 use crate::cache::size::Size;
 use crate::cache::sync::Mutex;
 use crate::cache::usage::{Queue, Usage, UseCounter};
@@ -74,7 +75,10 @@ impl Store {
     /// Returns what `visit` reads of the key's entry.
     #[inline(always)]
     pub(super) fn read<T>(&self, key: &[u8], visit: impl FnOnce(&Record<'_>) -> Option<T>) -> Option<T> {
-        self.read_hashed(self.hash(key), key, visit)
+        let hash = self.hash(key);
+        let shard = self.lock_shard(hash);
+        let (_, record) = shard.find(hash, key)?;
+        visit(&record)
     }
 
     #[inline(always)]
@@ -82,17 +86,10 @@ impl Store {
         self.shards.hasher.hash_one(key)
     }
 
-    /// Like [`Store::read`], for a caller that has the key's hash.
+    /// Locks the shard of this hash for reading.
     #[inline(always)]
-    pub(super) fn read_hashed<T>(
-        &self,
-        hash: u64,
-        key: &[u8],
-        visit: impl FnOnce(&Record<'_>) -> Option<T>,
-    ) -> Option<T> {
-        let shard = self.shards.of_hash(hash).read();
-        let (_, record) = shard.find(hash, key)?;
-        visit(&record)
+    pub(super) fn lock_shard(&self, hash: u64) -> impl Deref<Target = Shard> {
+        self.shards.of_hash(hash).read()
     }
 
     /// Brings the entries of these keys into the CPU's cache. A read waits for memory several times in a row: for the
