@@ -36,8 +36,8 @@ pub mod cache {
     include!("generated/groupcache.v1.rs");
 }
 
-/// Packages that refer to each other, for which the generated code needs one module per part of their names.
-mod packages {
+/// `groupcache.cluster.v1`: between nodes, and between the operator and nodes.
+pub mod cluster {
     #![allow(
         missing_docs,
         unreachable_pub,
@@ -46,24 +46,28 @@ mod packages {
         clippy::allow_attributes_without_reason,
         reason = "generated; documented in the .proto file"
     )]
-
-    pub mod cluster {
-        /// `groupcache.cluster.v1`: between nodes, and between the operator and nodes.
-        pub mod v1 {
-            include!("generated/groupcache.cluster.v1.rs");
-        }
+    // The generated code refers to another package as `super::super::inspect::v1`.
+    mod v1 {
+        include!("generated/groupcache.cluster.v1.rs");
     }
-
-    pub mod inspect {
-        /// `groupcache.inspect.v1`: between nodes and the tools that inspect them.
-        pub mod v1 {
-            include!("generated/groupcache.inspect.v1.rs");
-        }
-    }
+    pub use v1::*;
 }
 
-pub use packages::cluster::v1 as cluster;
-pub use packages::inspect::v1 as inspect;
+/// `groupcache.inspect.v1`: between nodes and the tools that inspect them.
+pub mod inspect {
+    #![allow(
+        missing_docs,
+        unreachable_pub,
+        clippy::all,
+        clippy::pedantic,
+        clippy::allow_attributes_without_reason,
+        reason = "generated; documented in the .proto file"
+    )]
+    pub(crate) mod v1 {
+        include!("generated/groupcache.inspect.v1.rs");
+    }
+    pub use v1::*;
+}
 
 /// `groupcache.loader.v1`: between nodes and loaders.
 pub mod loader {

@@ -1,7 +1,7 @@
 //! A Get that the fast path has not answered, from start to end.
 //!
 //! 1. [`Gets::serve`] answers with an entry that is stale or due for a refresh, if there is one.
-//! 2. [`Gets::join_flights`] joins the key's flight, or starts it: a load at the owner, a fetch from the owner elsewhere.
+//! 2. [`Gets::join_flights`] joins the key's flight, or starts it: a load at the owner, and a fetch elsewhere.
 //! 3. The flight runs in its own task (`load`, `fetch`). It caches its result, and ends with a [`FlightOutcome`].
 //! 4. [`Gets::wait`] turns that outcome into the Get's result, or returns to step 2.
 

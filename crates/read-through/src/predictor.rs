@@ -34,9 +34,9 @@ const REPEAT_COUNTERS: usize = 8_192;
 /// The counters are reset when this fraction of the smallest miniature has been replaced.
 const TURNOVER_SHARE: u64 = 16;
 
-/// The predicted loads in [`Prediction::total`] are exported as counters, which must not decrease. If an estimate falls,
-/// its counter stays flat until the estimate has caught up. The estimate may fall at most this many sampled misses
-/// behind, or the counter would hide later loads for too long.
+/// The predicted loads in [`Prediction::total`] are counters, which must not decrease. If an estimate falls, its
+/// counter stays flat until the estimate has caught up. The estimate may fall at most this many sampled misses behind,
+/// or the counter would hide later loads for too long.
 const MAX_GAP: f64 = 64.0;
 
 /// Why an entry was inserted.

@@ -271,7 +271,8 @@ async fn n6_a_renewal_follows_all_invalidations_or_a_recall() {
 #[tokio::test(start_paused = true)]
 async fn n7_a_node_that_stops_recalls_all_copies_and_waits_for_their_holders() {
     // The steps before the stop, those during it, how long it takes, and what the client is told.
-    let cases: &[(&[Step], &[Step], u64, &[&str])] = &[
+    type Case = (&'static [Step], &'static [Step], u64, &'static [&'static str]);
+    let cases: &[Case] = &[
         (&[], &[Receive], 0, &[]),
         (&[Borrow("a")], &[Wait(100), Receive, Acknowledge], 100, &["recall"]),
         (&[Borrow("a")], &[Wait(100), Release], 100, &[]),
