@@ -250,6 +250,7 @@ fn command(key: &Key, call: Call) -> Vec<String> {
         Call::CompareAndSet(expected, value) => script(COMPARE_AND_SET, &[expected, value]),
         Call::CompareAndDelete(expected) => script(COMPARE_AND_DELETE, &[expected]),
         Call::Increment(amount) => on_key("INCRBY", &[&amount.to_string()]),
+        Call::Expire(ttl) => on_key("PEXPIRE", &[&ttl.as_millis().to_string()]),
         Call::Delete | Call::DeleteAndCount => on_key("DEL", &[]),
         Call::GetAndDelete => on_key("GETDEL", &[]),
         Call::Flush => vec!["FLUSHDB".to_owned()],
@@ -261,7 +262,7 @@ fn parse(call: Call, reply: &str) -> Reply {
     match (call, reply) {
         (Call::Set(..) | Call::Flush, "+OK") | (Call::Delete, ":0" | ":1") => Reply::Done,
         (Call::SetIfAbsent(..) | Call::SetIfPresent(_), "+OK" | "$-1") => Reply::Flag(reply == "+OK"),
-        (Call::CompareAndSet(..) | Call::CompareAndDelete(_) | Call::DeleteAndCount, ":0" | ":1") => {
+        (Call::CompareAndSet(..) | Call::CompareAndDelete(_) | Call::DeleteAndCount | Call::Expire(_), ":0" | ":1") => {
             Reply::Flag(reply == ":1")
         }
         (_, "$-1") => Reply::Value(None),

@@ -68,11 +68,10 @@ fn is_valid(operations: &[Operation], guarantee: &Guarantee) -> Option<bool> {
     if !guarantee.is_replicated {
         return is_linearizable(operations, guarantee);
     }
-    // A read that overlaps no write has only one correct result, so it takes part in the search.
-    let writes = Writes::of(operations);
+    let writes = Writes::of(operations, guarantee);
     let (overlapping, others): (Vec<Operation>, Vec<Operation>) =
-        operations.iter().partition(|operation| operation.call == Call::Get && writes.overlap(operation));
-    if !overlapping.iter().all(|read| writes.explain(read, guarantee)) {
+        operations.iter().partition(|operation| operation.call == Call::Get && !writes.must_order(operation));
+    if !overlapping.iter().all(|read| writes.explain(read)) {
         return Some(false);
     }
     is_linearizable(&others, guarantee)

@@ -91,12 +91,12 @@ impl Step<'_> {
         let miss = |left| Some(Lookup { found: None, left });
         let miss = match stored {
             None => miss(None),
-            // Nodes may disagree on these, so a later operation may still find the entry.
-            Some(entry) if has_come(entry.expiry.0) => miss(stored),
+            // Nodes may disagree on a loss, so a later operation may still find the entry.
             Some(entry) if has_come(entry.earliest_loss) && !self.is_loss_final() => miss(stored),
             Some(entry) if has_come(entry.earliest_loss.min(entry.earliest_eviction)) => {
                 miss(self.after_eviction(entry))
             }
+            Some(entry) if has_come(entry.expiry.0) => miss(None),
             Some(_) => None,
         };
         hit.into_iter().chain(miss)

@@ -23,6 +23,8 @@ pub enum Call {
     CompareAndDelete(Value),
     /// Adds to the value and keeps its TTL; replies with the sum. A missing key counts as 0.
     Increment(Value),
+    /// Gives the value a new TTL; replies whether the key has one.
+    Expire(Duration),
     /// Deletes the key.
     Delete,
     /// Deletes the key; replies whether it had a value.
@@ -78,6 +80,15 @@ impl Call {
                 | Call::SetIfPresent(_)
                 | Call::CompareAndSet(..)
                 | Call::Increment(_)
+                | Call::Expire(_)
+        )
+    }
+
+    /// True if it may remove the key.
+    pub(crate) fn is_delete(self) -> bool {
+        matches!(
+            self,
+            Call::Delete | Call::DeleteAndCount | Call::GetAndDelete | Call::CompareAndDelete(_) | Call::Flush
         )
     }
 
@@ -100,6 +111,7 @@ impl Call {
                 let sum = present.unwrap_or(0) + amount;
                 (Reply::Value(Some(sum)), Change::Update(sum))
             }
+            Call::Expire(ttl) => store_if(present.is_some(), present.unwrap_or(0), Some(ttl)),
             Call::Delete | Call::Flush => (Reply::Done, Change::Remove),
             Call::DeleteAndCount => (Reply::Flag(present.is_some()), Change::Remove),
             Call::GetAndDelete => (Reply::Value(present), Change::Remove),
@@ -137,7 +149,8 @@ impl Operation {
             Call::SetIfAbsent(..)
             | Call::SetIfPresent(_)
             | Call::CompareAndSet(..)
-            | Call::CompareAndDelete(_) => self.reply() != Some(Reply::Flag(false)),
+            | Call::CompareAndDelete(_)
+            | Call::Expire(_) => self.reply() != Some(Reply::Flag(false)),
             _ => true,
         }
     }
@@ -189,6 +202,7 @@ impl fmt::Display for Call {
             Call::SetIfPresent(value) => write!(f, "set-if-present {value}"),
             Call::CompareAndDelete(expected) => write!(f, "compare-and-delete {expected}"),
             Call::Increment(amount) => write!(f, "increment by {amount}"),
+            Call::Expire(time) => write!(f, "expire in {time:?}"),
             Call::Delete => write!(f, "delete"),
             Call::DeleteAndCount => write!(f, "delete-and-count"),
             Call::GetAndDelete => write!(f, "get-and-delete"),

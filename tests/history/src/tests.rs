@@ -5,7 +5,7 @@ use std::time::Duration;
 use crate::check::{Anomaly, check};
 use crate::guarantee::{Eviction, Guarantee};
 use crate::operation::Call::{
-    CompareAndDelete, CompareAndSet, Delete, DeleteAndCount, Flush, Get, GetAndDelete, Increment, Set,
+    CompareAndDelete, CompareAndSet, Delete, DeleteAndCount, Expire, Flush, Get, GetAndDelete, Increment, Set,
     SetIfAbsent, SetIfPresent,
 };
 use crate::operation::{Call, Operation, Outcome, Reply, Value};
@@ -127,6 +127,36 @@ fn an_entry_lives_for_its_ttl() {
         [(9, NIL), (10, NIL), (18, is(2)), (19, is(2))].map(read),
         [BAD_READS, VALID, VALID, BAD_READS]
     );
+}
+
+#[test]
+fn an_entry_that_was_found_expired_never_returns() {
+    let set = (0, 0, Set(1, Some(Duration::from_secs(10))), OK);
+    let renew = Expire(Duration::from_secs(60));
+    let after_miss = |row| anomalies(&[set, (10, 10, Get, NIL), row]);
+    assert_eq!(after_miss((11, 11, Get, is(1))), BAD_READS);
+    assert_eq!(after_miss((11, 11, Increment(1), is(2))), BAD_READS);
+    assert_eq!(after_miss((11, 11, Increment(1), is(1))), VALID);
+    assert_eq!(after_miss((11, 11, renew, YES)), BAD_READS);
+    assert_eq!(anomalies(&[set, (10, 10, renew, NO), (11, 11, Get, is(1))]), BAD_READS);
+
+    let beside_a_write = [set, (9, 20, Set(2, None), OK), (10, 10, Get, NIL), (11, 11, Get, is(1))];
+    assert_eq!(anomalies(&beside_a_write), BAD_READS);
+}
+
+#[test]
+fn an_entry_is_not_missing_while_its_ttl_is_renewed() {
+    let set = (0, 0, Set(1, Some(Duration::from_secs(10))), OK);
+    let renew = (9, 12, Expire(Duration::from_secs(60)), YES);
+    let read = |outcome| anomalies(&[set, renew, (11, 11, Get, outcome), (30, 30, Get, is(1))]);
+    assert_eq!([is(1), NIL].map(read), [VALID, BAD_READS]);
+}
+
+#[test]
+fn a_shorter_ttl_replaces_the_former_one() {
+    let writes = [(0, 0, Set(1, None), OK), (1, 1, Expire(Duration::from_secs(10)), YES)];
+    let read = |(at, outcome)| anomalies(&[&writes[..], &[(at, at, Get, outcome)]].concat());
+    assert_eq!([(9, NIL), (11, NIL), (17, is(1))].map(read), [BAD_READS, VALID, BAD_READS]);
 }
 
 #[test]

@@ -10,7 +10,7 @@ use std::time::Duration;
 use groupcache_group::group::Eviction;
 use groupcache_history::check::{Anomaly, check};
 use groupcache_history::guarantee::{self, Guarantee};
-use groupcache_history::operation::{self, Operation};
+use groupcache_history::operation::{self, Call, Operation};
 
 use crate::checker::Violation;
 use crate::faults::Fault;
@@ -37,6 +37,9 @@ const BOUND: u64 = 1000;
 
 /// The number of episodes in a run.
 const EPISODES: usize = 4;
+
+/// The fraction (per mille) of them that begin with [`Run::restart_after_expiry`].
+const EXPIRY_EPISODES: u64 = 150;
 
 /// The cluster has healed once it has looked healthy for this many milliseconds. Right after a fault, nodes may not
 /// have noticed it yet.
@@ -203,7 +206,11 @@ impl Run {
     fn run_episode(&mut self) -> Result<(), String> {
         let began = self.now();
         let mut victims = Vec::new();
-        let first = self.disrupt(&Disruption::SINGLE, &mut victims);
+        let first = if self.rng.permille(EXPIRY_EPISODES) {
+            self.restart_after_expiry(&mut victims)
+        } else {
+            self.disrupt(&Disruption::SINGLE, &mut victims)
+        };
         let mut loses_from = (self.shared.plan.copies == Some(1) && !first.is_scaling()).then_some(began);
         if self.overlaps && self.rng.permille(400) {
             loses_from.get_or_insert(self.now());
@@ -243,10 +250,33 @@ impl Run {
         let primary = nodes[at];
         let backup = nodes[(at + 1) % nodes.len()];
         self.cluster.add_fault(Fault::OneWayCut(primary, backup), BOUND);
-        self.callers.set_cold_keys(&self.cluster);
+        self.callers.call_cold_keys(&self.cluster, |value| Call::Set(value, None));
         self.run_for(BOUND / 20);
         self.cluster.add_fault(Fault::Crashed(primary), BOUND);
         victims.push(primary);
+    }
+
+    /// Restarts a node just after its entries have expired. Their last writes have reached one backup late, which would
+    /// keep them for that much longer. The delay is shorter than a timeout, so the restart is the only failure.
+    fn restart_after_expiry(&mut self, victims: &mut Vec<usize>) -> Disruption {
+        let nodes = self.cluster.running_nodes();
+        let at = self.rng.index(nodes.len());
+        let primary = nodes[at];
+        let backup = nodes[(at + 1) % nodes.len()];
+        let delay = self.shared.plan.window * 3 / 4;
+        let round_trips = BOUND / 20;
+        let ttl = Duration::from_millis(round_trips + delay);
+        self.callers.call_cold_keys(&self.cluster, |value| Call::Set(value, Some(ttl)));
+        self.run_for(round_trips);
+        self.cluster.add_fault(Fault::HeldLink(primary, backup), delay);
+        self.callers.call_cold_keys(&self.cluster, |_| Call::Increment(1));
+        self.run_for(delay + round_trips / 2);
+        self.callers.call_cold_keys(&self.cluster, |_| Call::Get);
+        self.run_for(round_trips / 2);
+        self.cluster.add_fault(Fault::Crashed(primary), 1);
+        victims.push(primary);
+        self.callers.call_cold_keys(&self.cluster, |_| Call::Get);
+        Disruption::QuickRestart
     }
 
     /// Injects one of these faults while calls are in progress.

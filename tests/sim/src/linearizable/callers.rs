@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use groupcache_group::value::Key;
 use groupcache_history::history::History;
-use groupcache_history::operation::{Call, Operation, Outcome, Reply};
+use groupcache_history::operation::{Call, Operation, Outcome, Reply, Value};
 use groupcache_history::workload::Usage;
 use groupcache_ring::hash::xxh64;
 use parking_lot::Mutex;
@@ -103,7 +103,7 @@ pub(super) struct Callers {
     histories: Vec<History>,
     /// The keys that keep the group full; none if it has free memory.
     pages: Range<usize>,
-    usages: [Usage; 4],
+    usages: [Usage; 5],
     /// Sets of hot keys, with one key for each of the usages.
     hot: Vec<usize>,
     /// The index in `hot` of the set that is in use.
@@ -157,11 +157,11 @@ impl Callers {
         (1..self.histories.len()).map(key_of)
     }
 
-    /// Sets the keys that are used rarely, so that what becomes of these writes stays visible.
-    pub(super) fn set_cold_keys(&mut self, cluster: &Cluster) {
+    /// Calls the keys that are used rarely, so that what becomes of these calls stays visible. `call` gets a new value.
+    pub(super) fn call_cold_keys(&mut self, cluster: &Cluster, call: impl Fn(Value) -> Call) {
         for key in 1..=COLD_KEYS {
             if let Some(node) = self.random_node(cluster, None) {
-                let call = Call::Set(self.histories[key].new_value(), None);
+                let call = call(self.histories[key].new_value());
                 self.begin(cluster, node, key, call, Caller::Patient);
             }
         }

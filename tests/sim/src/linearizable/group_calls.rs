@@ -100,6 +100,9 @@ pub(super) async fn run(
             Reply::Flag(apply(Action::Remove.only_if([equals(expected)])).await?.conditions_hold)
         }
         Call::Increment(amount) => Reply::Value(apply(Action::Add { amount, ttl: None }.into()).await?.sum),
+        Call::Expire(ttl) => {
+            Reply::Flag(apply(Action::Expire(Some(ttl)).only_if([Condition::Present])).await?.conditions_hold)
+        }
         Call::Delete => group.remove(vec![key], None, deadline).await.map(|()| Reply::Done)?,
         Call::DeleteAndCount => Reply::Flag(group.remove_and_count(vec![key], deadline).await? == 1),
         Call::GetAndDelete => Reply::Value(apply(Action::Remove.into()).await?.former.as_ref().map(decode)),
