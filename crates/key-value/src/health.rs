@@ -5,7 +5,6 @@ use std::sync::Arc;
 use groupcache_cluster::settings::{Eviction, Settings};
 use groupcache_ring::shares::{self, Location};
 
-use crate::layout::domains::reported;
 use crate::layout::history::LayoutChanges;
 use crate::layout::placement::Placement;
 use crate::layout::{Layout, Protocol};
@@ -105,10 +104,8 @@ fn share_percent(layout: &Layout, name: &str, settings: &Settings) -> Option<u32
     if settings.is_replicated() || settings.copies < 2 {
         return Some(100);
     }
-    let locations = layout
-        .current
-        .iter()
-        .map(|slot| Location { zone: reported(&slot.zone), machine: reported(&slot.machine) });
+    let locations =
+        layout.current.iter().map(|slot| Location { zone: &slot.zone.name, machine: &slot.machine.name });
     let shares = shares::with_backups(&locations.collect::<Vec<_>>());
     let even = shares.iter().sum::<f64>() / shares.len() as f64;
     Some((shares[at] / even * 100.0).round() as u32)

@@ -10,6 +10,7 @@
 use groupcache_ring::Version;
 use serde::{Deserialize, Serialize};
 
+use crate::layout::domains::Domain;
 use crate::wire::codec;
 
 pub(crate) mod agreement;
@@ -111,8 +112,8 @@ pub(crate) struct Participant {
 #[derive(Clone, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
 pub(crate) struct Slot {
     pub(crate) name: String,
-    pub(crate) zone: String,
-    pub(crate) machine: String,
+    pub(crate) zone: Domain,
+    pub(crate) machine: Domain,
     /// Also set for a slot that stays vacant after its node has stopped.
     pub(crate) has_failed: bool,
 }

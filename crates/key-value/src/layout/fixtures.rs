@@ -8,6 +8,7 @@ use groupcache_ring::{Member, Snapshot, State, Version};
 use tokio::time::Instant;
 
 use crate::layout::cluster_status::ClusterStatus;
+use crate::layout::domains::Domain;
 use crate::layout::{Epoch, Instance, Layout, Participant, Slot};
 use crate::wire::message::{Held, Status};
 
@@ -25,7 +26,10 @@ pub(crate) fn instance(node: char) -> Instance {
 }
 
 pub(crate) fn slots(nodes: &str) -> Vec<Slot> {
-    nodes.chars().map(|node| Slot { name: node.into(), machine: node.into(), ..Slot::default() }).collect()
+    nodes
+        .chars()
+        .map(|node| Slot { name: node.into(), machine: Domain::named(node), ..Slot::default() })
+        .collect()
 }
 
 /// A layout of the first generation, in which these nodes hold the entries.

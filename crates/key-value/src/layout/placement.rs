@@ -50,8 +50,8 @@ impl Site {
     fn new(slot: &Slot, node: Option<usize>) -> Self {
         Site {
             name: xxh64(slot.name.as_bytes()),
-            zone: xxh64(slot.zone.as_bytes()),
-            machine: xxh64(slot.machine.as_bytes()),
+            zone: xxh64(String::from(slot.zone.clone()).as_bytes()),
+            machine: xxh64(String::from(slot.machine.clone()).as_bytes()),
             node: node.filter(|_| !slot.has_failed),
         }
     }
@@ -181,9 +181,10 @@ mod tests {
     fn placement(places: &[(&str, &str)], failed: Option<usize>) -> Placement {
         let mut layout = Layout::default();
         for (at, (zone, machine)) in places.iter().enumerate() {
+    use crate::layout::domains::Domain;
             let name = format!("n{at}");
-            let zone = (*zone).to_owned();
-            let machine = (*machine).to_owned();
+            let zone = Domain::named(*zone);
+            let machine = Domain::named(*machine);
             let instance = at as u64;
             let address = String::new();
             layout.participants.push(Participant { name: name.clone(), instance, address, listens: false });

@@ -6,6 +6,7 @@ use groupcache_cluster::simulation::{Rule, is_off};
 use groupcache_ring::State;
 
 use crate::layout::cluster_status::ClusterStatus;
+use crate::layout::domains::Domain;
 use crate::layout::recovery::{Base, held_by};
 use crate::layout::target::{Target, TargetChoice};
 use crate::layout::{Epoch, Instance, Layout, Participant, Protocol, Slot};
@@ -240,8 +241,8 @@ fn slot(cluster: &ClusterStatus, name: &str) -> Slot {
     let host = address.rsplit_once(':').map_or(address, |(host, _)| host);
     Slot {
         name: name.to_owned(),
-        zone: cluster.view.member(name).map(|member| member.zone.clone()).unwrap_or_default(),
-        machine: if machine.is_empty() { host } else { machine }.to_owned(),
+        zone: cluster.view.member(name).map(|member| Domain::named(&member.zone)).unwrap_or_default(),
+        machine: Domain::named(if machine.is_empty() { host } else { machine }),
         has_failed: false,
     }
 }
