@@ -232,3 +232,11 @@ groups:
         annotations:
           summary: "group {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.cluster }} lacks replicas: another failure can lose entries"
           runbook_url: docs/operations/alerts.md#groupcachereplicasmissing
+      # A write needs memory at all replicas of its key, so the fullest node counts.
+      - alert: GroupcacheGroupFull
+        expr: max by (namespace, cluster, group) (groupcache_key_value_utilization_percent) >= 90
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "group {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.cluster }} forbids eviction and is {{ $value }}% full: at 100% it rejects writes"
+          runbook_url: docs/operations/alerts.md#groupcachegroupfull

@@ -443,6 +443,24 @@ tests:
               summary: 20 reconciles failed in 10 minutes
               runbook_url: docs/operations/alerts.md#groupcachereconcilesfail
 
+  - name: a group that forbids eviction fires for its fullest node, unless that lasts only briefly
+    interval: 1m
+    input_series:
+      - { series: 'groupcache_key_value_utilization_percent{namespace="shop", cluster="c", instance="a", group="locks"}', values: "97x20 60x10" }
+      - { series: 'groupcache_key_value_utilization_percent{namespace="shop", cluster="c", instance="b", group="locks"}', values: "80x30" }
+      - { series: 'groupcache_key_value_utilization_percent{namespace="shop", cluster="c", instance="a", group="burst"}', values: "50x7 95 95 95 50x20" }
+    alert_rule_test:
+      - eval_time: 10m
+        alertname: GroupcacheGroupFull
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: shop, cluster: c, group: locks }
+            exp_annotations:
+              summary: "group locks of shop/c forbids eviction and is 97% full: at 100% it rejects writes"
+              runbook_url: docs/operations/alerts.md#groupcachegroupfull
+      - eval_time: 22m
+        alertname: GroupcacheGroupFull
+        exp_alerts: []
+
   - name: missing replicas fire once per group, unless they are restored soon
     interval: 1m
     input_series:

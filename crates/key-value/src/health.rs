@@ -28,6 +28,16 @@ pub struct Health {
     pub replication: Option<Replication>,
 }
 
+impl Health {
+    /// How much of `maxBytes` or of `maxKeys` this node's entries take, whichever is more.
+    #[must_use]
+    pub fn utilization_percent(&self) -> u64 {
+        let of_bytes = self.bytes * 100 / self.settings.max_bytes.max(1);
+        let of_keys = self.settings.max_keys.map_or(0, |max_keys| self.entries * 100 / max_keys.max(1));
+        of_bytes.max(of_keys)
+    }
+}
+
 /// How the entries are replicated under the active layout.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 #[non_exhaustive]

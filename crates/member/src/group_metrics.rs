@@ -3,7 +3,7 @@
 use std::fmt;
 use std::sync::Arc;
 
-use groupcache_group::group::Group;
+use groupcache_group::group::{Eviction, Group};
 use groupcache_group::groups::Groups;
 use groupcache_group::health::{self, Health};
 use groupcache_group::prediction::MEMORY_FACTORS;
@@ -86,6 +86,14 @@ const KEY_VALUE_METRICS: &[(Metric, HealthReader)] = &[
             "1 while the entries of a key-value group are copied to a new set of nodes, otherwise 0",
         ),
         |health| Some(health.replication?.is_migrating.into()),
+    ),
+    (
+        Metric::read(
+            "groupcache_key_value_utilization_percent",
+            &[("group", &[])],
+            "How much of maxBytes or maxKeys is used, whichever is more; absent unless the group forbids eviction",
+        ),
+        |health| (health.eviction == Eviction::Forbidden).then(|| health.utilization_percent()),
     ),
 ];
 
