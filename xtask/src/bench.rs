@@ -26,14 +26,15 @@ const GO_CLIENT: &str = "go-client";
 const HANDOFF: &str = "handoff";
 
 /// The rows that measure node processes, and need no Go.
-const NODE_ROWS: [&str; 4] = ["entries", "loads", "costs", "scripts"];
+const NODE_ROWS: [&str; 5] = ["entries", "loads", "full", "costs", "scripts"];
 
 /// The rows that `--only` accepts. Validated here because the benchmark binary takes minutes to build.
-const ROWS: [&str; 18] = [
+const ROWS: [&str; 19] = [
     "hit",
     "memory",
     "entries",
     "loads",
+    "full",
     "wire",
     "languages",
     "many",
@@ -60,13 +61,16 @@ pub(crate) struct BenchCommand {
     #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u32).range(1..=1_000))]
     rounds: u32,
     /// Get rough results within a minute: at most 2 short rounds;
-    /// skips `entries`, `loads`, `cluster`, `costs`, `scripts`, `languages` and `goodput` unless named
+    /// skips `entries`, `loads`, `full`, `cluster`, `costs`, `scripts`, `languages` and `goodput` unless named
     #[arg(long)]
     quick: bool,
-    /// Measure this node binary in `entries`, `loads`, `costs`, `scripts`, `go-client` and `handoff`
+    /// Measure this node binary in `entries`, `loads`, `full`, `costs`, `scripts`, `go-client` and `handoff`
     #[arg(long, value_name = "PROGRAM", conflicts_with = "write")]
     node: Option<PathBuf>,
-    /// Compare with this binary of Redis or Valkey in the rows `entries` and `loads`, instead of redis-server
+    /// Compare with this node binary, such as an earlier release, in the row `full`, instead of Redis
+    #[arg(long, value_name = "PROGRAM", conflicts_with = "write")]
+    baseline_node: Option<PathBuf>,
+    /// Compare with this binary of Redis or Valkey in the rows `entries`, `loads` and `full`, instead of redis-server
     #[arg(long, value_name = "PROGRAM")]
     redis: Option<PathBuf>,
     /// Also replay this trace in the row `loads`: each key is a big-endian word of 4 bytes. Repeatable
@@ -174,6 +178,9 @@ fn comparison(program: &Path, command: &BenchCommand, rows: &[&str], progress: &
     let includes = |row| rows.contains(&row) || (rows.is_empty() && !command.quick);
     if NODE_ROWS.into_iter().any(includes) {
         bench.arg("--node").arg(command.node.clone().map_or_else(|| build_node(progress), Ok)?);
+    }
+    if let Some(node) = &command.baseline_node {
+        bench.arg("--baseline-node").arg(node);
     }
     if let Some(redis) = &command.redis {
         bench.arg("--redis").arg(redis);

@@ -37,6 +37,8 @@ pub enum Row {
     Entries,
     /// The loads per 100 reads of one server with a memory limit.
     Loads,
+    /// The CPU time of one server for a SET of a large value, for which it has to evict.
+    Full,
     /// Gets from one node or server over the network.
     Wire,
     /// Gets over gRPC by clients in Go, Java and Python.
@@ -78,7 +80,9 @@ pub struct Settings {
     pub languages: Option<PathBuf>,
     /// The node binary for the rows that measure node processes.
     pub node: Option<PathBuf>,
-    /// The binary of Redis or Valkey for [`Row::Entries`] and [`Row::Loads`].
+    /// Another node binary, with which [`Row::Full`] compares in place of Redis.
+    pub baseline_node: Option<PathBuf>,
+    /// The binary of Redis or Valkey for [`Row::Entries`], [`Row::Loads`] and [`Row::Full`].
     pub redis: PathBuf,
     /// Recorded traces for [`Row::Loads`].
     pub traces: Vec<PathBuf>,

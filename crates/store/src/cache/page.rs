@@ -1,9 +1,15 @@
 //! A page: the records of one size class, without gaps.
 
 use crate::cache::classes::{
-    Buffer, Class, PAGE_OVERHEAD, buffer_size, new_capacity, set_capacity, vector_size,
+    Buffer, Class, PAGE_OVERHEAD, allocated_size, buffer_size, new_capacity, set_capacity, vector_size,
 };
 use crate::cache::record::{Header, PreparedEntry, Record};
+
+/// A page with at most this many cells would be reallocated, and so copied, for almost each record that comes or goes.
+const FEW_CELLS: usize = 32;
+
+/// So it gets all its cells at once if this many pages of its class precede it, beside which the spare ones are little.
+const PAGES_BEFORE_PREALLOCATION: usize = 32;
 
 pub(super) struct Page {
     /// Apart from the cells, because hits update them under a read lock, and because expiry reads nothing else.
@@ -17,10 +23,12 @@ pub(super) struct Page {
     pub(super) class: Class,
     /// The page of this class that was filled before this one.
     pub(super) previous: Option<usize>,
+    /// The number of such pages.
+    pub(super) predecessors: usize,
 }
 
 impl Page {
-    pub(super) fn new(class: Class, previous: Option<usize>) -> Self {
+    pub(super) fn new(class: Class, previous: Option<usize>, predecessors: usize) -> Self {
         Page {
             headers: Vec::new(),
             cells: Vec::new(),
@@ -29,6 +37,7 @@ impl Page {
             allocated: 0,
             class,
             previous,
+            predecessors,
         }
     }
 
@@ -118,17 +127,59 @@ impl Page {
         let Some(capacity) = new_capacity(cells, self.headers.capacity(), self.class) else { return };
         self.allocated -= self.size_without_buffers();
         set_capacity(&mut self.headers, capacity);
-        set_capacity(&mut self.cells, capacity * self.cell_bytes);
+        let allocated_cells = if self.is_preallocated() { self.class.cells() } else { capacity };
+        set_capacity(&mut self.cells, allocated_cells * self.cell_bytes);
         if self.class == Class::BUFFERED {
             set_capacity(&mut self.buffers, capacity);
         }
         self.allocated += self.size_without_buffers();
     }
 
+    fn is_preallocated(&self) -> bool {
+        self.class.cells() <= FEW_CELLS && self.predecessors >= PAGES_BEFORE_PREALLOCATION
+    }
+
+    /// Only the last page of a class has spare cells. The first preallocated page is charged for the most that there can
+    /// be, so that a store's size still falls with each removal.
     fn size_without_buffers(&self) -> usize {
         if self.headers.capacity() == 0 {
             return 0;
         }
-        PAGE_OVERHEAD + vector_size(&self.headers) + vector_size(&self.cells) + vector_size(&self.buffers)
+        let mut cells = allocated_size(self.headers.capacity() * self.cell_bytes);
+        if self.is_preallocated() && self.predecessors == PAGES_BEFORE_PREALLOCATION {
+            cells += vector_size(&self.cells);
+        }
+        PAGE_OVERHEAD + vector_size(&self.headers) + cells + vector_size(&self.buffers)
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::Instant;
+
+    use super::*;
+    use crate::freshness::{AgingPolicy, Freshness};
+    use crate::metadata::Item;
+    use crate::value::{Entry, Key, Outcome};
+
+    #[test]
+    fn a_page_of_a_common_class_is_not_reallocated_and_its_spare_cells_are_charged() {
+        let now = Instant::now();
+        let key = Key::new("key", 3).unwrap();
+        let outcome = Outcome::Value(vec![7; 10_000].into());
+        let item = Item::from(Entry { outcome, loaded: now, expires: None, source_version: None });
+        let entry = PreparedEntry::new(&key, &item, Freshness::new(&item, AgingPolicy::default(), now), 0);
+        let class = Class::packed(10_003);
+        let mut page = Page::new(class, None, PAGES_BEFORE_PREALLOCATION);
+        while !page.is_full() {
+            let before = page.allocated();
+            page.push(&entry, None);
+            assert_eq!(page.cells.capacity(), class.cells() * class.cell_bytes());
+            assert!(page.allocated() > before.max(vector_size(&page.cells)));
+        }
+        while !page.headers().is_empty() {
+            page.swap_remove(0);
+        }
+        assert_eq!(page.allocated(), 0);
     }
 }

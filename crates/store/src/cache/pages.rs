@@ -51,7 +51,10 @@ impl Pages {
         let last = &mut self.last[class.number()];
         let slot = match *last {
             Some(slot) if !self.pages[slot].is_full() => slot,
-            previous => *last.insert(self.pages.insert(Page::new(class, previous))),
+            previous => {
+                let predecessors = previous.map_or(0, |slot| self.pages[slot].predecessors + 1);
+                *last.insert(self.pages.insert(Page::new(class, previous, predecessors)))
+            }
         };
         let cell = self.change(slot, |page| page.push(entry, buffer));
         self.place(slot, cell)

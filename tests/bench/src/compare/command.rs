@@ -40,11 +40,14 @@ pub struct Compare {
     /// The directory with the binary and the libraries of e2e/languages. Without it, the `languages` row is skipped
     #[arg(long, value_name = "FOLDER")]
     languages: Option<PathBuf>,
-    /// The node binary for the rows `entries`, `loads`, `scripts` and `costs` (which needs redis-server 7). Without it,
-    /// they are skipped
+    /// The node binary for the rows `entries`, `loads`, `full`, `scripts` and `costs` (which needs redis-server 7).
+    /// Without it, they are skipped
     #[arg(long, value_name = "PROGRAM")]
     node: Option<PathBuf>,
-    /// The binary of Redis or Valkey for the rows `entries` and `loads`
+    /// Another node binary, such as an earlier release, with which the `full` row compares in place of Redis
+    #[arg(long, value_name = "PROGRAM")]
+    baseline_node: Option<PathBuf>,
+    /// The binary of Redis or Valkey for the rows `entries`, `loads` and `full`
     #[arg(long, value_name = "PROGRAM", default_value = "redis-server")]
     redis: PathBuf,
     /// Also replay this trace in the `loads` row: each key is a big-endian word of 4 bytes. Repeatable
@@ -71,7 +74,9 @@ impl Compare {
             // Its fifty nodes need half a minute to start and to connect.
             Row::Cluster => self.quick,
             Row::Languages => self.languages.is_none(),
-            Row::Entries | Row::Loads | Row::Costs | Row::Scripts => self.quick || self.node.is_none(),
+            Row::Entries | Row::Loads | Row::Full | Row::Costs | Row::Scripts => {
+                self.quick || self.node.is_none()
+            }
             _ => false,
         };
         let only = match self.only.as_slice() {
@@ -87,6 +92,7 @@ impl Compare {
             go: self.go.clone(),
             languages: self.languages.clone(),
             node: self.node.clone(),
+            baseline_node: self.baseline_node.clone(),
             redis: self.redis.clone(),
             traces: self.trace.clone(),
             cluster_sizes: self.cluster_sizes.iter().copied().map(usize::from).collect(),

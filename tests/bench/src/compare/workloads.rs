@@ -53,6 +53,7 @@ pub(super) fn measure(bench: &Bench, row: Row, done: &mut dyn FnMut(Workload)) -
         Row::Memory => memory(bench).map(done),
         Row::Entries => capacity::entries(bench, done),
         Row::Loads => capacity::loads(bench, done),
+        Row::Full => capacity::sets::measure(bench, done),
         Row::Wire => wire::gets(bench, done),
         Row::Languages => languages::measure(bench, done),
         Row::Many => wire::many(bench).map(done),

@@ -13,6 +13,7 @@ use crate::trace;
 
 pub(crate) mod client;
 pub(crate) mod server;
+pub(super) mod sets;
 pub(crate) mod source;
 
 /// The memory limits of the two rows. The second is small, so that short traces exceed it.

@@ -1,6 +1,7 @@
 //! A node, Redis or memcached, set up for a pod with a memory limit.
 
 use std::net::SocketAddr;
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, ensure};
@@ -51,14 +52,25 @@ pub(super) struct Server {
     client: Client,
     /// Only a node listens here.
     admin: SocketAddr,
-    _process: ChildProcess,
+    process: ChildProcess,
 }
 
 impl Server {
     pub(super) fn start(bench: &Bench, system: System, mib: usize, kind: GroupKind) -> anyhow::Result<Self> {
+        Self::start_with(bench, bench.settings.node.as_deref(), system, mib, kind)
+    }
+
+    /// `program`: the binary of a node.
+    pub(super) fn start_with(
+        bench: &Bench,
+        program: Option<&Path>,
+        system: System,
+        mib: usize,
+        kind: GroupKind,
+    ) -> anyhow::Result<Self> {
         let ports = free_ports(PORT_FLAGS.len())?;
         let mut command = match system {
-            System::Node => node(bench, mib, kind, &ports)?,
+            System::Node => node(bench, program.context("this row needs --node")?, mib, kind, &ports)?,
             System::Redis => redis(bench, mib, ports[0]),
             System::Memcached => memcached(mib, ports[0]),
         };
@@ -70,7 +82,12 @@ impl Server {
                 http_get(admin, "/readyz")
             })?;
         }
-        Ok(Server { system, client: Client::connect(ports[0])?, admin, _process: process })
+        Ok(Server { system, client: Client::connect(ports[0])?, admin, process })
+    }
+
+    /// In seconds.
+    pub(super) fn cpu_time(&self) -> anyhow::Result<f64> {
+        self.process.cpu_time_of_threads()
     }
 
     pub(super) fn set(&mut self, keys: &[SizedKey]) -> anyhow::Result<()> {
@@ -105,7 +122,13 @@ pub(crate) fn metric(admin: SocketAddr, series: &str) -> anyhow::Result<u64> {
     Ok(value.with_context(|| format!("the node does not export {series}"))?.parse()?)
 }
 
-fn node(bench: &Bench, mib: usize, kind: GroupKind, ports: &[SocketAddr]) -> anyhow::Result<Command> {
+fn node(
+    bench: &Bench,
+    program: &Path,
+    mib: usize,
+    kind: GroupKind,
+    ports: &[SocketAddr],
+) -> anyhow::Result<Command> {
     let mut settings = json!({
         "resources": {"limits": {"memory": format!("{mib}Mi")}},
         "memory": {"cachePercent": NODE_PERCENT},
@@ -123,7 +146,7 @@ fn node(bench: &Bench, mib: usize, kind: GroupKind, ports: &[SocketAddr]) -> any
     }
     let config = bench.folder.path().join("capacity.json");
     std::fs::write(&config, settings.to_string())?;
-    let mut command = Command::new(bench.settings.node.as_ref().context("this row needs --node")?);
+    let mut command = Command::new(program);
     command.args(["--name", "node", "--members", &format!("node={}", ports[2])]);
     command.args(["--log", "error", "--config"]).arg(config);
     for (flag, address) in PORT_FLAGS.iter().zip(ports) {
