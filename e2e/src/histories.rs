@@ -262,9 +262,10 @@ fn parse(call: Call, reply: &str) -> Reply {
     match (call, reply) {
         (Call::Set(..) | Call::Flush, "+OK") | (Call::Delete, ":0" | ":1") => Reply::Done,
         (Call::SetIfAbsent(..) | Call::SetIfPresent(_), "+OK" | "$-1") => Reply::Flag(reply == "+OK"),
-        (Call::CompareAndSet(..) | Call::CompareAndDelete(_) | Call::DeleteAndCount | Call::Expire(_), ":0" | ":1") => {
-            Reply::Flag(reply == ":1")
-        }
+        (
+            Call::CompareAndSet(..) | Call::CompareAndDelete(_) | Call::DeleteAndCount | Call::Expire(_),
+            ":0" | ":1",
+        ) => Reply::Flag(reply == ":1"),
         (_, "$-1") => Reply::Value(None),
         _ => Reply::Value(Some(number_in(reply).unwrap_or(-1))),
     }

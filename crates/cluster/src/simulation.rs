@@ -112,6 +112,8 @@ pub enum Rule {
     SweepFormerReplicas,
     /// E1 and E2: only a key's primary evicts it.
     OrderEvictions,
+    /// O11: an entry is missing only when the delete that follows its expiry has committed.
+    OrderExpiry,
     /// N1: a node lends only what it has cached itself.
     LendOnlyCached,
     /// N2: purges of tags, prefixes and groups go to all holders.

@@ -569,14 +569,10 @@ impl Engine {
         if is_holder || !should_be_holder || node.leases.is_standalone() {
             None
         } else if placement.layout.uses(view.me()) {
-            let caches = self.caches();
-            let is_full = node.table.eviction() == Eviction::Forbidden
-                && caches.manual().size().exceeds(caches.manual().limit());
-            Some(if is_full {
-                "memory for its share of the entries: raise maxBytes or delete entries"
-            } else {
-                "its share of the entries from the other nodes"
-            })
+            // Only a person can make room, and the node's other groups must not wait for that. It forwards the calls
+            // to this one meanwhile.
+            let is_full = node.table.eviction() == Eviction::Forbidden && node.replica.has_refused_entries();
+            (!is_full).then_some("its share of the entries from the other nodes")
         } else {
             Some("connections to and from all other nodes")
         }

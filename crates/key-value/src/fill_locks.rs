@@ -143,6 +143,11 @@ impl FillLocks {
         true
     }
 
+    /// True if [`FillLocks::fill`] would accept a result for this lock.
+    pub(crate) fn is_current(&self, key: &Key, id: u64) -> bool {
+        self.locks.get(key).and_then(|lock| lock.holder(id)).is_some_and(|holder| !holder.is_outdated)
+    }
+
     /// Takes the result for a lock. If it is current, all locks of the key end, and the waiters see `end`.
     pub(crate) fn fill(&mut self, key: &Key, id: u64, end: LockState) -> FillResult {
         let Some(lock) = self.locks.get(key) else { return FillResult::UnknownLock };

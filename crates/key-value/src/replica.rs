@@ -13,7 +13,6 @@ use groupcache_cluster::leases::Leases;
 use groupcache_cluster::settings::{Eviction, Settings};
 use groupcache_cluster::simulation::watch;
 use groupcache_cluster::stats::Stats;
-use groupcache_store::cache::ManualCache;
 use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
 use parking_lot::{Mutex, MutexGuard};
@@ -30,7 +29,7 @@ use crate::memory::context::Context;
 use crate::memory::manager::MemoryManager;
 use crate::replica::state::ReplicaState;
 use crate::replication::log::Log;
-use crate::table::{Access, Found, Table};
+use crate::table::{Access, Found, Table, entry_size};
 use crate::wire::command::CallId;
 use crate::wire::message::{MemoryStatus, Status};
 use crate::write::callers::Callers;
@@ -152,7 +151,12 @@ impl Replica {
         }
     }
 
-    /// Reports uses, and continues evictions.
+    /// True if this node has refused entries of the migration, because it is full.
+    pub(crate) fn has_refused_entries(&self) -> bool {
+        self.state.lock().memory.as_ref().is_some_and(MemoryManager::has_refused)
+    }
+
+    /// Reports uses, deletes expired entries, and continues evictions.
     pub(crate) fn maintain_memory(&self) {
         self.with_memory(&mut self.state.lock(), MemoryManager::maintain);
     }
@@ -298,7 +302,7 @@ impl Replica {
     pub(crate) fn write_here(&self, key: &Key, item: Option<Item>) -> bool {
         let mut state = self.state.lock();
         if let Some(item) = &item {
-            let size = ManualCache::entry_size(key.as_bytes().len(), item.metadata.len(), item.value_bytes());
+            let size = entry_size(key, item);
             let fits =
                 self.with_memory(&mut state, |memory, context| memory.admits_local(context, key, size));
             if fits == Some(false) {

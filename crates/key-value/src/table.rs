@@ -20,7 +20,7 @@ use groupcache_cluster::settings::{Eviction, Settings};
 use groupcache_cluster::simulation::{Rule, USES_BLOCKING_THREADS, is_off};
 use groupcache_cluster::stats::{Count, Counters, FreedEntries, Stats};
 use groupcache_ring::hash::xxh64;
-use groupcache_store::cache::{Cache, Caches, Hit};
+use groupcache_store::cache::{Cache, Caches, Hit, ManualCache, Record, Size};
 use groupcache_store::freshness::AgingPolicy;
 use groupcache_store::metadata::Item;
 use groupcache_store::timestamp::Timestamp;
@@ -40,6 +40,8 @@ pub(crate) struct Table {
     freed: FreedEntries,
     /// The evictions that this node has ordered as a primary.
     evictions: AtomicU64,
+    /// The expired entries that it has deleted as a primary.
+    expirations: AtomicU64,
     pub(crate) recency: Recency,
     leases: Arc<Leases>,
     pub(crate) counters: Arc<Counters>,
@@ -97,6 +99,11 @@ impl From<TooLarge> for SetError {
     }
 }
 
+/// What an item takes when it is stored under this key.
+pub(crate) fn entry_size(key: &Key, item: &Item) -> Size {
+    ManualCache::entry_size(key.as_bytes().len(), item.metadata.len(), item.value_bytes())
+}
+
 impl Contents {
     /// L5: an entry is valid only if this node has been a replica of its key in every layout since it was stored.
     #[inline]
@@ -113,6 +120,10 @@ impl Contents {
 
     fn orders_evictions(&self) -> bool {
         self.placement.as_ref().is_some_and(|placement| placement.orders_evictions())
+    }
+
+    pub(crate) fn orders_expiry(&self) -> bool {
+        self.placement.as_ref().is_some_and(|placement| placement.orders_expiry())
     }
 
     pub(crate) fn needs_sweep(&self) -> bool {
@@ -153,6 +164,7 @@ impl Table {
             forbids_eviction: AtomicBool::new(false),
             freed: FreedEntries::default(),
             evictions: AtomicU64::new(0),
+            expirations: AtomicU64::new(0),
             recency: Recency::default(),
             leases,
             counters,
@@ -252,6 +264,33 @@ impl Table {
 
     pub(crate) fn count_eviction(&self) {
         self.evictions.fetch_add(1, Ordering::Relaxed);
+    }
+
+    pub(crate) fn count_expiration(&self) {
+        self.expirations.fetch_add(1, Ordering::Relaxed);
+    }
+
+    /// When the key's entry expires or has expired; `None` if there is none, or it has no TTL.
+    pub(crate) fn expiry(&self, key: &[u8]) -> Option<Instant> {
+        self.read_stored(key, |entry| entry.freshness().expires().unless_never())?
+    }
+
+    /// The key's entry in the main cache, even if it has expired.
+    #[expect(
+        clippy::redundant_closure_for_method_calls,
+        reason = "the method is not generic over the lifetime"
+    )]
+    pub(crate) fn stored(&self, key: &[u8]) -> Option<Item> {
+        self.read_stored(key, |entry| entry.item())
+    }
+
+    /// Returns what `read` takes from the key's entry in the main cache, even if that has expired.
+    pub(crate) fn read_stored<T>(&self, key: &[u8], read: impl FnOnce(&Record<'_>) -> T) -> Option<T> {
+        let contents = self.contents();
+        contents
+            .caches
+            .main
+            .read(key, |entry| contents.is_valid(key, entry.source_version()).then(|| read(entry)))
     }
 
     /// The key's entry in the main cache, whether or not this node answers reads of it.
@@ -380,6 +419,7 @@ impl Table {
         let mut stats = self.counters.read();
         self.freed.fill_in(&self.contents().caches, &mut stats);
         stats.evictions += self.evictions.load(Ordering::Relaxed);
+        stats.expirations += self.expirations.load(Ordering::Relaxed);
         stats
     }
 
@@ -404,6 +444,7 @@ impl Table {
         let mut next = Contents::clone(&former);
         change(&mut next);
         next.caches.set_manual(next.orders_evictions());
+        next.caches.set_keeps_expired(next.orders_expiry());
         next.number = self.published.fetch_add(1, Ordering::AcqRel) + 1;
         let replaces_caches = !Arc::ptr_eq(&former.caches, &next.caches);
         self.contents.store(Arc::new(next));

@@ -263,7 +263,7 @@ fn main_limits(state: &GroupState) -> Limits {
     let limits = state.settings.limits(false);
     Limits {
         max_bytes: limits.max_bytes.saturating_sub(state.caches.hot.bytes()),
-        max_keys: limits.max_keys.map(|keys| keys - keys / 100 * u64::from(limits.hot_percent.min(50))),
+        max_keys: limits.max_keys.map(|keys| keys.saturating_sub(state.caches.hot.entries())),
         ..Limits::default()
     }
 }

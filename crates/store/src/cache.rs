@@ -27,6 +27,7 @@ mod classes;
 mod deadlines;
 mod entry;
 mod eviction;
+mod expired;
 mod ghosts;
 mod hiding;
 mod index;
@@ -48,6 +49,7 @@ mod writer;
 
 pub use classes::pack_medium_entries;
 pub use entry::{Hit, StoredEntry};
+pub use expired::{Expired, Listing};
 pub use hiding::Invalidations;
 pub use limits::Limits;
 pub use manual::ManualCache;
@@ -279,13 +281,15 @@ impl Cache {
     /// Like [`Cache::insert`], for a caller that orders the writes of a key itself.
     pub fn replace(&self, prepared: PreparedEntry<'_>, now: Instant) -> bool {
         let now = Timestamp::of(now);
-        let before = self.bytes();
-        if self.takes_free_memory_only() && prepared.charge(prepared.class()) > self.capacity().bytes {
+        let before = self.store.size();
+        if self.takes_free_memory_only()
+            && Size::of_entry(prepared.charge(prepared.class())).exceeds(self.capacity())
+        {
             return false;
         }
         let is_inserted = self.store.insert(&prepared, self.capacity(), now);
         if let Role::Hot { main, main_limit } = &self.role {
-            main.make_room(self.bytes().saturating_sub(before), main_capacity(main_limit, &self.store), now);
+            main.make_room(self.store.size() - before, main_capacity(main_limit, &self.store), now);
         }
         is_inserted
     }
@@ -344,8 +348,7 @@ impl Cache {
         match &self.role {
             Role::Main { hot } => main_capacity(&self.limit, hot),
             Role::Hot { main, main_limit } if main_limit.is_manual() => {
-                let limit = self.limit.size();
-                Size { bytes: limit.bytes.min((main_limit.size() - main.size()).bytes), ..limit }
+                self.limit.size().min(main_limit.size() - main.size())
             }
             Role::Hot { .. } => self.limit.size(),
         }
@@ -356,7 +359,7 @@ impl Cache {
     }
 
     fn maintain(&self, second: u32, now: Timestamp) -> bool {
-        self.store.maintain(self.capacity(), second, now)
+        !self.limit.keeps_expired() && self.store.maintain(self.capacity(), second, now)
     }
 }
 
@@ -365,8 +368,7 @@ fn main_capacity(limit: &CacheLimit, hot: &Store) -> Size {
     if limit.is_manual() {
         return Size { bytes: u64::MAX, entries: u64::MAX };
     }
-    let limit = limit.size();
-    Size { bytes: limit.bytes.saturating_sub(hot.size().bytes), ..limit }
+    limit.size() - hot.size()
 }
 
 /// True if the new entry is older than the current one: by the source's versions, or if one has none, by the start of
@@ -420,6 +422,11 @@ impl Caches {
     /// expired entries by itself, and the hot cache has the memory that it leaves.
     pub fn set_manual(&self, is_manual: bool) {
         self.main.limit.set_manual(is_manual);
+    }
+
+    /// Sets whether that owner also [finds](ManualCache::list_expired) and removes the expired entries.
+    pub fn set_keeps_expired(&self, keeps_expired: bool) {
+        self.main.limit.set_keeps_expired(keeps_expired);
     }
 
     /// The main cache, for an owner that evicts its entries.

@@ -88,7 +88,11 @@ impl Call {
     pub(crate) fn is_delete(self) -> bool {
         matches!(
             self,
-            Call::Delete | Call::DeleteAndCount | Call::GetAndDelete | Call::CompareAndDelete(_) | Call::Flush
+            Call::Delete
+                | Call::DeleteAndCount
+                | Call::GetAndDelete
+                | Call::CompareAndDelete(_)
+                | Call::Flush
         )
     }
 

@@ -48,7 +48,8 @@ impl<'a> Writes<'a> {
     pub(crate) fn explain(&self, read: &Operation) -> bool {
         // A new TTL leaves the value of an earlier write in place.
         let writes = self.all.iter().map(|(write, _)| *write);
-        let acknowledged = writes.filter(|write| write.reply().is_some() && !matches!(write.call, Call::Expire(_)));
+        let acknowledged =
+            writes.filter(|write| write.reply().is_some() && !matches!(write.call, Call::Expire(_)));
         let last_write = last_called_before(acknowledged, read);
         if let Some(Reply::Value(Some(value))) = read.reply() {
             let last_miss = last_called_before(self.final_misses.iter().copied(), read);
@@ -64,7 +65,8 @@ impl<'a> Writes<'a> {
             Some(_) => replaced_at.is_some_and(|at| write.ended < at),
             None => effective_by < read.called,
         };
-        let visible = self.all.iter().filter(|(write, by)| write.called <= read.ended && !is_replaced(write, *by));
+        let visible =
+            self.all.iter().filter(|(write, by)| write.called <= read.ended && !is_replaced(write, *by));
         visible.map(|(write, _)| *write).collect()
     }
 
@@ -94,7 +96,10 @@ impl<'a> Writes<'a> {
 }
 
 /// The latest call of those operations that have ended before the read began.
-fn last_called_before<'a>(operations: impl Iterator<Item = &'a Operation>, read: &Operation) -> Option<Duration> {
+fn last_called_before<'a>(
+    operations: impl Iterator<Item = &'a Operation>,
+    read: &Operation,
+) -> Option<Duration> {
     operations.filter(|operation| operation.ended < read.called).map(|operation| operation.called).max()
 }
 

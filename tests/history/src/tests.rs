@@ -5,8 +5,8 @@ use std::time::Duration;
 use crate::check::{Anomaly, check};
 use crate::guarantee::{Eviction, Guarantee};
 use crate::operation::Call::{
-    CompareAndDelete, CompareAndSet, Delete, DeleteAndCount, Expire, Flush, Get, GetAndDelete, Increment, Set,
-    SetIfAbsent, SetIfPresent,
+    CompareAndDelete, CompareAndSet, Delete, DeleteAndCount, Expire, Flush, Get, GetAndDelete, Increment,
+    Set, SetIfAbsent, SetIfPresent,
 };
 use crate::operation::{Call, Operation, Outcome, Reply, Value};
 

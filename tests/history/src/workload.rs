@@ -26,10 +26,12 @@ pub enum Usage {
 
 impl Usage {
     /// The usages of the hot keys in a group with free memory.
-    pub const WITH_FREE_MEMORY: [Usage; 5] = [Usage::Value, Usage::Lock, Usage::Counter, Usage::Mixed, Usage::Expiring];
+    pub const WITH_FREE_MEMORY: [Usage; 5] =
+        [Usage::Value, Usage::Lock, Usage::Counter, Usage::Mixed, Usage::Expiring];
 
     /// Those in a full group.
-    pub const WHEN_FULL: [Usage; 5] = [Usage::Session, Usage::Lock, Usage::Counter, Usage::Mixed, Usage::Expiring];
+    pub const WHEN_FULL: [Usage; 5] =
+        [Usage::Session, Usage::Lock, Usage::Counter, Usage::Mixed, Usage::Expiring];
 
     /// The next call. `random(n)` returns a number below `n`.
     pub fn next_call(self, history: &History, mut random: impl FnMut(u64) -> u64) -> Call {

@@ -73,6 +73,7 @@ pub const LINEARIZABLE_RULES: &[(Rule, &str)] = &[
     (Rule::ProveLatest, "a round continues a layout that may not be the latest"),
     (Rule::TransferFirst, "a migration completes before its entries have arrived"),
     (Rule::SweepFormerReplicas, "a former replica keeps its entries"),
+    (Rule::OrderExpiry, "entries expire by the clock of each node"),
 ];
 
 /// The mutations for groups that evict all the time.

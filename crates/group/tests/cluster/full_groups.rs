@@ -6,10 +6,11 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use groupcache_group::group::{Eviction, Policies, SetError, Settings};
+use groupcache_group::group::{Eviction, GetOrLock, Policies, SetError, Settings};
 use groupcache_group::leases::DEFAULT_BOUND;
 use groupcache_group::loader::NoLoader;
-use groupcache_group::value::Key;
+use groupcache_group::replica::Filling;
+use groupcache_group::value::{Key, Outcome};
 use groupcache_ring::State;
 use tokio::time::{Instant, sleep};
 
@@ -255,6 +256,108 @@ async fn a_full_group_serves_the_keys_that_a_frozen_node_does_not_hold() {
         set_pages(&cluster, some).await;
     }
     assert!(began.elapsed() < Duration::from_secs(2), "{:?}", began.elapsed());
+}
+
+/// The writes that succeed one after another in three seconds.
+async fn count_writes(cluster: &Cluster, keys: &[Key]) -> usize {
+    let end = Instant::now() + Duration::from_secs(3);
+    let mut count = 0;
+    while Instant::now() < end {
+        set_page(cluster, &keys[count], None).await.unwrap();
+        count += 1;
+    }
+    count
+}
+
+/// Lets the node 4 get its messages only at this interval.
+async fn stall(cluster: &Cluster, interval: Duration) {
+    loop {
+        cluster.network.hold(Message::KeyValue, "n4");
+        sleep(interval).await;
+        cluster.network.release(Message::KeyValue, "n4");
+        tokio::task::yield_now().await;
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_slow_node_neither_delays_the_writes_of_other_keys_nor_empties_their_nodes() {
+    const MAX_BYTES: u64 = 4 * LIMIT;
+    let mut counts = Vec::new();
+    for milliseconds in [1, 300, 4_000] {
+        let cluster = Cluster::key_value_cluster(5, Settings { max_bytes: MAX_BYTES, ..owned(2) }).await;
+        for some in named("page", 0..3_000).chunks(50) {
+            set_pages(&cluster, some).await;
+        }
+        cluster.network.wire.set(Duration::from_millis(4), 1_000_000_000);
+        let keys = cluster.keys_owned_by(&[0, 1], 1_000);
+        tokio::select! {
+            biased;
+            () = stall(&cluster, Duration::from_millis(milliseconds)) => {}
+            count = count_writes(&cluster, &keys) => counts.push(count),
+        }
+        cluster.network.release(Message::KeyValue, "n4");
+        sleep(Duration::from_secs(1)).await;
+        for at in [0, 1] {
+            let bytes = cluster.group(at).sizes().main_bytes;
+            assert!((MAX_BYTES * 9 / 10..=MAX_BYTES).contains(&bytes), "{bytes} after {milliseconds} ms");
+        }
+    }
+    assert!(counts.iter().all(|count| count * 10 >= counts[0] * 9), "{counts:?}");
+}
+
+#[tokio::test(start_paused = true)]
+async fn entries_can_take_all_of_max_keys_and_hot_copies_give_way() {
+    let settings = Settings { max_keys: Some(100), ..owned(1) };
+    for is_forbidden in [false, true] {
+        let cluster = Cluster::key_value_cluster(3, settings.clone()).await;
+        if is_forbidden {
+            forbid_eviction(&cluster);
+        }
+        let popular = cluster.keys_owned_by(&[1], 10);
+        set_pages(&cluster, &popular).await;
+        for _ in 0..3 {
+            assert_eq!(missing(&cluster, 0, &popular).await, 0);
+        }
+        assert_eq!(cluster.group(0).sizes().hot_entries, 10);
+        set_pages(&cluster, &cluster.keys_owned_by(&[0], 100)).await;
+        assert_eq!(missing(&cluster, 0, &popular).await, 0);
+        let sizes = cluster.group(0).sizes();
+        assert_eq!((sizes.main_entries, sizes.hot_entries), (100, 0));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_without_memory_for_its_share_is_ready_and_forwards_calls() {
+    let settings = Settings { max_bytes: 4 << 20, ..owned(2) };
+    let mut cluster = Cluster::key_value_cluster(3, settings.clone()).await;
+    forbid_eviction(&cluster);
+    let keys = named("page", 0..3_000);
+    set_pages(&cluster, &keys).await;
+    cluster.stop_gracefully(2).await;
+    cluster.start_again(2, &small(settings));
+    forbid_eviction(&cluster);
+    cluster.wait_until(|| cluster.group(2).waiting_for().is_none()).await;
+    assert!(cluster.group(2).is_taking_over());
+    assert_eq!(missing(&cluster, 2, &keys).await, 0);
+
+    cluster.group(2).remove(keys[200..].to_vec(), None, default_deadline()).await.unwrap();
+    cluster.wait_for_partitions().await;
+    assert_eq!(with_copies(&cluster, &[0, 1, 2], &keys, 2), 200);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_fill_that_a_write_has_outdated_needs_no_memory() {
+    let cluster = Cluster::key_value_cluster(1, small(owned(1))).await;
+    forbid_eviction(&cluster);
+    let key = key("filled");
+    let group = cluster.group(0);
+    let GetOrLock::Turn(turn) = group.get_or_lock(key.clone(), default_deadline()).await.unwrap() else {
+        panic!("the key is missing");
+    };
+    cluster.remove(0, &key).await.unwrap();
+    fill_up(&cluster, "page").await;
+    let outcome = Some(Outcome::Value(vec![7; 2 * PAGE.len()].into()));
+    group.fill(Filling { key, token: turn.token, outcome, ttl: None }, default_deadline()).await.unwrap();
 }
 
 #[tokio::test(start_paused = true)]

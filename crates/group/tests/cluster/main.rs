@@ -9,6 +9,7 @@ mod batches;
 mod callers;
 mod distance;
 mod edits;
+mod expiry;
 mod failover;
 mod fill_locks;
 mod full_groups;

@@ -139,6 +139,11 @@ impl Placement {
     pub(crate) fn orders_evictions(&self) -> bool {
         self.layout.protocol >= Protocol::V2 && !is_off(Rule::OrderEvictions)
     }
+
+    /// True if an expired entry stays until its primary has deleted it (O11). One node alone has only one clock.
+    pub(crate) fn orders_expiry(&self) -> bool {
+        self.orders_evictions() && self.layout.participants.len() > 1 && !is_off(Rule::OrderExpiry)
+    }
 }
 
 /// The replicas of a sample of keys, as indexes of these slots.
@@ -176,12 +181,12 @@ mod tests {
 
     use super::*;
     use crate::layout::Participant;
+    use crate::layout::domains::Domain;
 
     /// Nodes `n0`, `n1` and so on, with these zones and machines.
     fn placement(places: &[(&str, &str)], failed: Option<usize>) -> Placement {
         let mut layout = Layout::default();
         for (at, (zone, machine)) in places.iter().enumerate() {
-    use crate::layout::domains::Domain;
             let name = format!("n{at}");
             let zone = Domain::named(*zone);
             let machine = Domain::named(*machine);

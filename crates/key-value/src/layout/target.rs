@@ -141,3 +141,45 @@ impl TargetChoice<'_> {
         self.cluster.answers.values().filter_map(|status| status.memory)
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::layout::fixtures::{Event, layout, poll, slots};
+
+    /// Whether the slot of the failed node `c` stays vacant, if the others are so full.
+    fn stays_vacant(used_percent: u64, may_evict: bool, is_scaled_down: bool) -> bool {
+        let mut cluster = poll("abc", &[Event::Silent("c")]);
+        for status in cluster.answers.values_mut() {
+            status.memory = Some(MemoryStatus {
+                used: Size { bytes: used_percent << 20, entries: 1 },
+                limit: Size { bytes: 100 << 20, entries: 1 << 30 },
+                copies: Some(2),
+                may_evict,
+                is_migration_stalled: false,
+            });
+        }
+        let mut current = slots("abc");
+        current[2].has_failed = true;
+        let choice =
+            TargetChoice { cluster: &cluster, before: &layout(1, "abc"), current: &current, is_scaled_down };
+        let Target { slots: chosen, shortage } = choice.choose(slots("ab"));
+        assert_eq!(chosen, if shortage.is_some() { current } else { slots("ab") });
+        shortage.is_some()
+    }
+
+    #[test]
+    fn e5_a_missing_copy_is_restored_only_if_it_fits() {
+        let cases = [
+            ("it fits", 55, true, false, false),
+            ("it would evict", 75, true, false, true),
+            ("it might evict, because entries differ in size", 65, true, false, true),
+            ("the node is gone for good", 75, true, true, false),
+            ("the same without eviction", 75, false, true, true),
+            ("the same within the overdraft", 68, false, true, false),
+        ];
+        for (case, used_percent, may_evict, is_scaled_down, expected) in cases {
+            assert_eq!(stays_vacant(used_percent, may_evict, is_scaled_down), expected, "{case}");
+        }
+    }
+}

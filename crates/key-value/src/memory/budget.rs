@@ -9,6 +9,9 @@ use crate::wire::memory::MemoryMessage;
 /// A full node keeps this fraction of its limit free, so that writes do not wait for evictions at other nodes.
 const HEADROOM_SHARE: u64 = 32;
 
+/// Another node is granted at most this fraction in advance. If it then hangs, that much is out of reach.
+const GRANT_SHARE: u64 = 16;
+
 /// It is no longer full when this fraction is free.
 const FREE_SHARE: u64 = 8;
 
@@ -20,11 +23,17 @@ pub(super) type Outbox = VecDeque<(usize, MemoryMessage)>;
 pub(super) struct Occupancy {
     /// The entries, and what this node's pending writes will add.
     pub(super) used: Size,
-    pub(super) hot_bytes: u64,
+    pub(super) hot: Size,
+    /// The part of `used` that deletes of expired entries may be about to free.
+    pub(super) expiring: Size,
     pub(super) limit: Size,
     /// What other primaries may reserve beyond the limit, so that a migration can complete.
     pub(super) overdraft: Size,
     pub(super) may_evict: bool,
+}
+
+pub(super) fn headroom(limit: Size) -> Size {
+    limit / HEADROOM_SHARE
 }
 
 pub(super) struct Budget {
@@ -38,6 +47,8 @@ pub(super) struct Budget {
     ceiling: Size,
     /// True while the node evicts to keep its headroom.
     is_full: bool,
+    /// True once another primary has been refused.
+    has_refused: bool,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -45,6 +56,14 @@ struct Account {
     /// It includes what the primary has spent but not reported, which so counts twice for a while.
     granted: Size,
     unanswered_recalls: usize,
+    is_slow: bool,
+}
+
+impl Account {
+    /// True if its grant should return soon. E6: evicting for that of a slow node is better than waiting.
+    fn is_awaited(&self, may_evict: bool) -> bool {
+        self.unanswered_recalls > 0 && !(self.is_slow && may_evict)
+    }
 }
 
 #[derive(Clone, Copy)]
@@ -64,6 +83,7 @@ impl Budget {
             limit: Size::ZERO,
             ceiling: Size::ZERO,
             is_full: false,
+            has_refused: false,
         }
     }
 
@@ -73,6 +93,16 @@ impl Budget {
 
     pub(super) fn has_requests(&self) -> bool {
         !self.waiting.is_empty()
+    }
+
+    pub(super) fn has_refused(&self) -> bool {
+        self.has_refused
+    }
+
+    pub(super) fn set_slow_nodes(&mut self, slow_nodes: &[usize]) {
+        for (node, account) in self.accounts.iter_mut().enumerate() {
+            account.is_slow = slow_nodes.contains(&node);
+        }
     }
 
     pub(super) fn note_request(&mut self, from: usize, needed: Size, released: Size) {
@@ -97,11 +127,18 @@ impl Budget {
         let mut wanted = self.needed();
         if self.is_full && self.has_requests() {
             // A grant that is being recalled may be large, and is no reason to evict.
-            let settled = self.accounts.iter().filter(|account| account.unanswered_recalls == 0);
-            wanted += settled.map(|account| account.granted).sum();
+            let mut out_of_reach = Size::ZERO;
+            for account in &self.accounts {
+                if account.unanswered_recalls == 0 {
+                    wanted += account.granted;
+                } else if !account.is_awaited(occupancy.may_evict) {
+                    out_of_reach += account.granted;
+                }
+            }
+            wanted += out_of_reach.min(occupancy.limit / GRANT_SHARE);
         }
         if self.is_full && self.accounts.len() > 1 {
-            wanted = wanted.max(occupancy.limit / HEADROOM_SHARE);
+            wanted = wanted.max(headroom(occupancy.limit));
         }
         self.used(occupancy) + wanted - occupancy.limit
     }
@@ -123,6 +160,7 @@ impl Budget {
             && let Some(answer) = self.decide(request, occupancy, outbox)
         {
             self.waiting.pop_front();
+            self.has_refused |= request.from != self.me && matches!(answer, MemoryMessage::Full(_));
             outbox.push_back((request.from, answer));
         }
     }
@@ -132,7 +170,7 @@ impl Budget {
             return occupancy.limit;
         }
         let used = self.used(occupancy);
-        let spare = self.ceiling - (used + self.needed() + occupancy.limit / HEADROOM_SHARE);
+        let spare = self.ceiling - (used + self.needed() + headroom(occupancy.limit));
         (self.ceiling - spare).max(used).max(occupancy.limit)
     }
 
@@ -148,13 +186,20 @@ impl Budget {
         let available = free - self.granted();
         if !needed.exceeds(available) {
             let granted = self.accounts[from].granted;
-            let share = (available - self.needed() + granted) / self.accounts.len() as u64;
+            let mut share = (available - self.needed() + granted) / self.accounts.len() as u64;
+            if from != self.me {
+                share = share.min(occupancy.limit / GRANT_SHARE);
+            }
             let grant = needed + (share - granted);
             self.accounts[from].granted += grant;
             return Some(MemoryMessage::Grant(grant));
         }
         if needed.exceeds(limit) {
             return Some(MemoryMessage::Full(limit));
+        }
+        let fits_soon = !(self.used(occupancy) - occupancy.expiring + needed).exceeds(limit);
+        if !occupancy.may_evict && occupancy.expiring != Size::ZERO && fits_soon {
+            return None;
         }
 
         let is_only_reserved = !needed.exceeds(free);
@@ -163,7 +208,7 @@ impl Budget {
                 self.waiting[0].has_recalled = true;
                 self.recall(outbox);
             }
-            if self.accounts.iter().any(|account| account.unanswered_recalls > 0) {
+            if self.accounts.iter().any(|account| account.is_awaited(occupancy.may_evict)) {
                 return None;
             }
         }
@@ -199,7 +244,7 @@ impl Budget {
 
     /// Hot copies give way to entries, unless entries are being evicted anyway.
     fn used(&self, occupancy: &Occupancy) -> Size {
-        occupancy.used + Size { bytes: if self.is_full { occupancy.hot_bytes } else { 0 }, entries: 0 }
+        if self.is_full { occupancy.used + occupancy.hot } else { occupancy.used }
     }
 }
 
@@ -225,11 +270,11 @@ mod tests {
     fn an_unspent_grant_is_recalled_before_anything_is_evicted() {
         let mut budget = Budget::new(0, 2);
         budget.note_request(1, Size::ZERO, Size::ZERO);
-        assert_eq!(answers(&mut budget, 0, 1_000), [(1, MemoryMessage::Grant(bytes(500)))]);
+        assert_eq!(answers(&mut budget, 0, 1_000), [(1, MemoryMessage::Grant(bytes(62)))]);
         budget.note_request(0, bytes(500), Size::ZERO);
         assert_eq!(answers(&mut budget, 500, 1_000), [(1, MemoryMessage::Recall)]);
         assert_eq!(budget.shortfall(&occupancy(500, 1_000)), Size::ZERO);
-        budget.note_release(1, bytes(500));
+        budget.note_release(1, bytes(62));
         assert_eq!(answers(&mut budget, 500, 1_000), [(0, MemoryMessage::Grant(bytes(500)))]);
     }
 

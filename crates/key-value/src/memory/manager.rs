@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use groupcache_ring::hash::xxh64;
-use groupcache_store::cache::Size;
+use groupcache_store::cache::{Listing, Size};
 use groupcache_store::value::Key;
 use smallvec::SmallVec;
 use tokio::time::Instant;
@@ -14,13 +14,19 @@ use crate::memory::budget::{Budget, Occupancy, Outbox};
 use crate::memory::clock::ClockSync;
 use crate::memory::context::Context;
 use crate::memory::eviction::Evictions;
+use crate::memory::expiry::{self, Progress};
+use crate::memory::removals::{Cause, MAX_IN_FLIGHT, Removals};
 use crate::memory::repair::Repair;
 use crate::memory::reservations::{NoMemory, RequestCount, Reservations};
+use crate::memory::slow_nodes;
 use crate::recency::Recency;
 use crate::wire::memory::MemoryMessage;
 
 /// How many entries are freed or nominated at a time under the replica's lock.
 const STEPS: usize = 256;
+
+/// How many of these steps it takes to look through a part of the cache for expired entries.
+const LISTING_STEPS: usize = 8;
 
 /// How long a node that is full because of uneven failure domains waits for a better layout before it evicts.
 const REBALANCE_WAIT: Duration = Duration::from_secs(5);
@@ -30,6 +36,9 @@ pub(crate) struct MemoryManager {
     reservations: Reservations,
     budget: Budget,
     evictions: Evictions,
+    removals: Removals,
+    /// True until the routine search for expired entries has found them all.
+    is_expiry_due: bool,
     clock: ClockSync,
     outbox: Outbox,
     waiters: Waiters,
@@ -65,7 +74,9 @@ impl MemoryManager {
             me,
             reservations,
             budget: Budget::new(me, participants),
-            evictions: Evictions::new(participants),
+            evictions: Evictions::default(),
+            removals: Removals::default(),
+            is_expiry_due: false,
             outbox,
             clock: ClockSync::new(recency),
             waiters: Waiters::None,
@@ -96,7 +107,12 @@ impl MemoryManager {
             self.reservations.spend(self.me, size, &mut self.outbox);
             return Ok(size);
         }
-        let growth = size - context.log.latest_size(key, context.now).unwrap_or_default();
+        let former = match context.log.latest_size(key, context.now) {
+            // The replicas still have that entry, and the write replaces it.
+            None if context.log.awaits_delete(key, context.now) => context.stored_size(key),
+            former => former,
+        };
+        let growth = size - former.unwrap_or_default();
         if growth == Size::ZERO && placement.layout.target.is_empty() {
             return Ok(growth);
         }
@@ -110,8 +126,11 @@ impl MemoryManager {
 
     /// Whether an entry may be written on this node only, outside the protocol. Such a write cannot wait for memory.
     pub(crate) fn admits_local(&mut self, context: &mut Context<'_>, key: &Key, size: Size) -> bool {
-        let growth = size - context.cache().size_of(key.as_bytes(), context.now).unwrap_or_default();
-        context.may_evict() || self.reserve(context, &[(self.me, growth)], self.requests()).is_ok()
+        if context.may_evict() {
+            return true;
+        }
+        let growth = size - context.stored_size(key).unwrap_or_default();
+        self.reserve(context, &[(self.me, growth)], self.requests()).is_ok()
     }
 
     /// Reserves memory for the key's entry at the nodes that become its replicas, and sends it to them.
@@ -121,7 +140,7 @@ impl MemoryManager {
         key: &Key,
         arrival: RequestCount,
     ) -> Result<(), NoMemory> {
-        let Some(size) = context.log.latest_size(key, context.now) else { return Ok(()) };
+        let Some(size) = context.stored_size(key) else { return Ok(()) };
         let newcomers = context.log.placement().newcomers(xxh64(key.as_bytes()));
         let needs: SmallVec<[_; 4]> = newcomers.into_iter().map(|node| (node, size)).collect();
         let result = self.reserve(context, &needs, arrival);
@@ -171,7 +190,9 @@ impl MemoryManager {
             MemoryMessage::Nominate(entries) => self.evictions.note_nomination(from, entries),
             MemoryMessage::Kept(entries) => {
                 context.note_uses(&entries);
-                self.evictions.note_answer(from, entries.len());
+                if let Some((Cause::Eviction, nominated)) = self.removals.note_answer(from) {
+                    self.evictions.note_answer(nominated, entries.len());
+                }
             }
             MemoryMessage::Clock(ticks) => self.clock.follow(&context.table.recency, ticks),
             MemoryMessage::Holds(keys) => self.repair.note_list(from, keys),
@@ -183,9 +204,11 @@ impl MemoryManager {
     /// Answers requests, and frees memory for them. What takes too long is left to [`MemoryManager::maintain`].
     pub(crate) fn settle(&mut self, context: &mut Context<'_>) {
         if context.may_write {
-            self.evictions.answer(context);
+            self.evictions.answer(context, &mut self.removals);
             self.repair.advance(context);
         }
+        let slow_nodes = slow_nodes::find(context);
+        self.budget.set_slow_nodes(&slow_nodes);
         let mut steps = STEPS;
         loop {
             self.deliver(context);
@@ -193,9 +216,12 @@ impl MemoryManager {
                 context.table.recency.has_work.notify_one();
                 return;
             }
-            let occupancy = occupancy(context);
-            if self.budget.lacks_memory(&occupancy) && context.cache().free_expired(context.now) {
-                steps -= 1;
+            let expiring = self.removals.in_flight(context.log, &slow_nodes).expired;
+            let occupancy = occupancy(context, expiring);
+            if self.budget.lacks_memory(&Occupancy { used: occupancy.used - expiring, ..occupancy })
+                && let Some(taken) = self.free_expired(context, &slow_nodes)
+            {
+                steps = steps.saturating_sub(taken);
                 continue;
             }
             self.budget.answer(&occupancy, &mut self.outbox);
@@ -206,9 +232,44 @@ impl MemoryManager {
             if shortfall == Size::ZERO || !self.may_evict_now(context) {
                 break;
             }
-            match self.evictions.start(context, shortfall, steps) {
+            // More expired entries may be waiting for their turn.
+            if expiring.entries >= MAX_IN_FLIGHT {
+                break;
+            }
+            match self.evictions.start(context, &mut self.removals, &slow_nodes, shortfall, steps) {
                 0 => break,
                 tried => steps -= tried,
+            }
+        }
+        self.continue_expiry(context, &slow_nodes);
+    }
+
+    /// Frees expired entries for their memory, or starts to. Returns the steps taken; `None` if there are no more now.
+    fn free_expired(&mut self, context: &mut Context<'_>, slow_nodes: &[usize]) -> Option<usize> {
+        if !context.contents.orders_expiry() {
+            return context.cache().free_expired(context.now).then_some(1);
+        }
+        if !context.may_write {
+            return None;
+        }
+        match expiry::step(context, &mut self.removals, slow_nodes, Listing::ForMemory) {
+            Progress::Started(removals) => Some(LISTING_STEPS + removals),
+            Progress::Busy | Progress::Done => None,
+        }
+    }
+
+    /// Continues the routine search for expired entries.
+    fn continue_expiry(&mut self, context: &mut Context<'_>, slow_nodes: &[usize]) {
+        let mut steps = 0;
+        while self.is_expiry_due && context.may_write {
+            if steps >= STEPS {
+                context.table.recency.has_work.notify_one();
+                return;
+            }
+            match expiry::step(context, &mut self.removals, slow_nodes, Listing::Routine) {
+                Progress::Started(removals) => steps += LISTING_STEPS + removals,
+                Progress::Busy => return,
+                Progress::Done => self.is_expiry_due = false,
             }
         }
     }
@@ -224,13 +285,14 @@ impl MemoryManager {
             }
         }
         self.evictions.resume();
-        self.evictions.forget_finished();
+        self.is_expiry_due = context.contents.orders_expiry();
+        context.log.confirm_deletes();
         self.settle(context);
     }
 
-    /// True if a commit may let this node answer a request, or start more evictions.
+    /// True if a commit may let this node answer a request, or start more removals.
     pub(crate) fn awaits_commits(&self) -> bool {
-        self.budget.has_requests() || self.budget.is_full()
+        self.budget.has_requests() || self.budget.is_full() || self.is_expiry_due
     }
 
     /// Returns true once after an answer that a write or a copy may be waiting for.
@@ -244,6 +306,11 @@ impl MemoryManager {
 
     pub(crate) fn is_repairing(&self) -> bool {
         !self.repair.is_complete()
+    }
+
+    /// True if this node has refused memory to another one under this layout.
+    pub(crate) fn has_refused(&self) -> bool {
+        self.budget.has_refused()
     }
 
     pub(crate) fn is_migration_stalled(&self) -> bool {
@@ -321,13 +388,18 @@ impl MemoryManager {
     }
 }
 
-fn occupancy(context: &Context<'_>) -> Occupancy {
+/// `expiring`: what the deletes of expired entries in flight will free.
+fn occupancy(context: &Context<'_>, expiring: Size) -> Occupancy {
     let cache = context.cache();
+    let hot = &context.contents.caches.hot;
+    let knows_all_expired =
+        !context.contents.orders_expiry() || (context.may_write && expiring.entries < MAX_IN_FLIGHT);
     let may_evict = context.may_evict();
     let is_migrating = !context.log.placement().layout.target.is_empty();
     Occupancy {
         used: cache.size() + context.log.growth(),
-        hot_bytes: context.contents.caches.hot.bytes(),
+        hot: Size { bytes: hot.bytes(), entries: hot.entries() },
+        expiring: if knows_all_expired { expiring } else { cache.size() },
         limit: cache.limit(),
         overdraft: if is_migrating && !may_evict { target::overdraft(cache.limit()) } else { Size::ZERO },
         may_evict,

@@ -1,4 +1,4 @@
-//! The background task that advances the clock of uses, reports them, and continues evictions.
+//! The background task that advances the clock of uses, reports them, deletes expired entries and continues evictions.
 
 use std::sync::Arc;
 use std::time::Duration;

@@ -92,7 +92,8 @@ fn readiness(
         return Attempt::Rejected;
     }
     let is_open = match job.command {
-        Command::Get | Command::Exists => may_read,
+        // O11: a read of an expired entry has to delete it.
+        Command::Get | Command::Exists if !log.awaits_delete(job.key, now) => may_read,
         _ => may_write && !log.is_blocked(hash),
     };
     if is_open && replica.leases.serves(now) { Attempt::Ready(()) } else { Attempt::Blocked }

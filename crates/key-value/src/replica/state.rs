@@ -81,13 +81,27 @@ impl ReplicaState {
         {
             return Some(Found { item: Some(Item { entry: hit.entry(), metadata }), source });
         }
-        // A missing entry proves nothing while a write is pending: it may be an in-doubt write that the failed primary
-        // had committed, and that callers have seen (O6).
-        let is_pending = self.log.as_ref().is_none_or(|log| log.is_pending(key.as_bytes()));
-        // Nor does one that has expired since an update read it, because the update may renew it.
-        let is_pinned = self.key_queues.is_pinned(key.as_bytes());
-        let is_missing = contents.answers(key.as_bytes()) && !is_pending && !is_pinned;
+        let is_missing = contents.answers(key.as_bytes())
+            && !self.is_being_written(key)
+            && (contents.access == Access::Stale || !self.may_be_live_elsewhere(key));
         is_missing.then_some(Found { item: None, source: Source::Main })
+    }
+
+    /// A missing entry proves nothing while a write is pending: it may be an in-doubt write that the failed primary had
+    /// committed, and that callers have seen (O6). Nor does one that has expired since an update read it, because the
+    /// update may renew it.
+    fn is_being_written(&self, key: &Key) -> bool {
+        self.log.as_ref().is_none_or(|log| log.is_pending(key.as_bytes()))
+            || self.key_queues.is_pinned(key.as_bytes())
+    }
+
+    /// O11: for a key without a live entry here, true if another replica may have one. Its TTL may end later there, or
+    /// may have been renewed, and the delete that this node has applied may not have reached it.
+    fn may_be_live_elsewhere(&self, key: &Key) -> bool {
+        self.table.contents().orders_expiry()
+            && (self.table.expiry(key.as_bytes()).is_some()
+                || self.inboxes.is_delete_in_doubt(key)
+                || self.in_doubt.contains(key))
     }
 
     /// Installs the layout of the open round, and stops serving. Returns false if that round is not open.

@@ -35,10 +35,23 @@ struct Inbox {
     next: u64,
     /// The writes that other recipients may lack, with their numbers.
     in_doubt: VecDeque<(u64, Key)>,
+    /// Those among them that have deleted an entry with a TTL in a Replicated group.
+    deletes_in_doubt: BTreeMap<Key, u64>,
     /// The highest number of a call from each origin.
     calls: BTreeMap<Instance, u64>,
     /// The layout in which the sender last failed.
     failed_in: Option<Epoch>,
+}
+
+impl Inbox {
+    /// Records that the writes with lower numbers have reached all their recipients.
+    fn note_delivered(&mut self, delivered: u64) {
+        while let Some((number, key)) = self.in_doubt.pop_front_if(|(number, _)| *number < delivered) {
+            if self.deletes_in_doubt.get(&key) == Some(&number) {
+                self.deletes_in_doubt.remove(&key);
+            }
+        }
+    }
 }
 
 /// A committed write, for this node's tracking clients.
@@ -79,7 +92,7 @@ impl Inboxes {
         messages: &mut Vec<MemoryMessage>,
     ) -> Receipt {
         let inbox = self.senders.entry(batch.sender).or_default();
-        while inbox.in_doubt.pop_front_if(|(number, _)| *number < batch.delivered).is_some() {}
+        inbox.note_delivered(batch.delivered);
         // A batch that has timed out can arrive after its retry, and would then undo the writes that have followed.
         let repeated = usize::try_from(inbox.next.saturating_sub(batch.first)).unwrap_or(usize::MAX);
         for record in batch.records.into_iter().skip(repeated) {
@@ -90,6 +103,13 @@ impl Inboxes {
             }
             match record {
                 Record::Write { key, value, call, shared } => {
+                    if value.is_none()
+                        && let Some(number) = shared
+                        && table.contents().settings.is_replicated()
+                        && table.expiry(key.as_bytes()).is_some()
+                    {
+                        inbox.deletes_in_doubt.insert(key.clone(), number);
+                    }
                     table.write(&key, value.map(|value| value.into_item(now)), now);
                     table.counters.add(Count::PurgedKeys);
                     inbox.in_doubt.extend(shared.map(|number| (number, key)));
@@ -110,6 +130,11 @@ impl Inboxes {
             inbox.next += 1;
         }
         Receipt::Applied
+    }
+
+    /// O11: true if this node has deleted the key's entry, which had a TTL, and other backups may still serve it.
+    pub(crate) fn is_delete_in_doubt(&self, key: &Key) -> bool {
+        self.senders.values().any(|inbox| inbox.deletes_in_doubt.contains_key(key))
     }
 
     /// A number that changes when the key's hot copy is invalidated.
@@ -142,6 +167,7 @@ impl Inboxes {
             if next.has_lost(instance) {
                 inbox.failed_in = Some(next.epoch);
                 in_doubt.extend(inbox.in_doubt.drain(..).map(|(_, key)| key));
+                inbox.deletes_in_doubt.clear();
             }
         }
         self.senders.retain(|instance, inbox| {

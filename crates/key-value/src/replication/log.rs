@@ -96,6 +96,8 @@ pub(crate) struct Log {
     streams: Vec<Stream>,
     hot_copies: HotCopyDirectory,
     next_number: u64,
+    /// The last delete of an entry with a TTL in a Replicated group, until the backups know that it is delivered.
+    unconfirmed_delete: Option<u64>,
     /// The sum for all pending writes.
     growth: Size,
 }
@@ -114,6 +116,7 @@ impl Log {
             placement,
             hot_copies: HotCopyDirectory::default(),
             next_number: 1,
+            unconfirmed_delete: None,
             growth: Size::ZERO,
         }
     }
@@ -136,6 +139,21 @@ impl Log {
             Some(Change::Write(draft)) => draft.as_ref().filter(|draft| !draft.is_expired(now)).cloned(),
             _ => self.table.get(key.as_bytes(), now).map(|item| Draft { item, ttl: Ttl::Running }),
         }
+    }
+
+    /// O11: true if that value has expired, and its delete is not ordered yet.
+    pub(crate) fn awaits_delete(&self, key: &Key, now: Instant) -> bool {
+        let has_expired = match self.last_write(key) {
+            Some(Change::Write(draft)) => draft.as_ref().is_some_and(|draft| draft.is_expired(now)),
+            _ => self.table.expiry(key.as_bytes()).is_some_and(|expiry| expiry <= now),
+        };
+        has_expired && self.placement.orders_expiry()
+    }
+
+    /// Orders that delete.
+    pub(crate) fn expire(&mut self, key: &Key, now: Instant) -> Commit {
+        self.table.count_expiration();
+        self.append(key, Change::Write(None), None, now)
     }
 
     /// What the key's entry takes after all pending writes.
@@ -188,8 +206,14 @@ impl Log {
         if !self.streams.iter().any(Stream::is_blocked) {
             return false;
         }
-        let recipients = self.placement.recipients(hash);
-        recipients.iter().chain(self.hot_copies.borrowers(hash)).any(|node| self.streams[*node].is_blocked())
+        self.awaited_nodes(hash).iter().any(|node| self.streams[*node].is_blocked())
+    }
+
+    /// The nodes that would have to acknowledge a write of the key.
+    pub(crate) fn awaited_nodes(&self, hash: u64) -> Nodes {
+        let mut nodes = self.placement.recipients(hash);
+        nodes.extend_from_slice(self.hot_copies.borrowers(hash));
+        nodes
     }
 
     /// Orders a change after all earlier ones of its key.
@@ -232,6 +256,13 @@ impl Log {
         if let Change::Write(draft) = change {
             recipients = self.placement.recipients(hash);
             let is_shared = recipients.len() > 1;
+            if draft.is_none()
+                && is_shared
+                && self.placement.copies().is_none()
+                && self.table.expiry(key.as_bytes()).is_some()
+            {
+                self.unconfirmed_delete = Some(number);
+            }
             let sent = draft.as_ref().filter(|_| !recipients.is_empty());
             let prefix = sent.and_then(|draft| self.known_prefix(key, draft, now));
             for node in &recipients {
@@ -337,6 +368,20 @@ impl Log {
         self.streams.iter().filter_map(Stream::oldest_write).min().unwrap_or(self.next_number)
     }
 
+    /// O11: the backups of a Replicated group ask this node about a deleted key until a batch tells them that the
+    /// delete is delivered. An idle stream has no batch, so it gets one with an empty report of uses.
+    pub(crate) fn confirm_deletes(&mut self) {
+        if self.unconfirmed_delete.is_none_or(|number| number >= self.delivered()) {
+            return;
+        }
+        self.unconfirmed_delete = None;
+        for node in 0..self.streams.len() {
+            if Some(node) != self.placement.me {
+                self.tell(node, MemoryMessage::Used(Vec::new()));
+            }
+        }
+    }
+
     /// Records that a node keeps a hot copy. Returns false if it must not.
     pub(crate) fn lend(&mut self, key: &Key, node: usize, now: Instant) -> bool {
         let hash = xxh64(key.as_bytes());
@@ -368,8 +413,13 @@ impl Log {
     }
 
     /// Sends an entry whose transfer is due to the nodes that become its replicas.
+    ///
+    /// O11: that includes an expired one. A new primary without it would not delete it at the backups that stay.
     pub(crate) fn transfer(&mut self, key: &Key, now: Instant) {
-        let Some(item) = self.table.get(key.as_bytes(), now) else { return };
+        let Some(item) = self.table.stored(key.as_bytes()) else { return };
+        if item.is_expired(now) && !self.placement.orders_expiry() {
+            return;
+        }
         let idle = self.table.contents().caches.manual().idle(key.as_bytes(), self.table.recency.tick());
         let idle = idle.filter(|_| self.placement.orders_evictions());
         for node in self.placement.newcomers(xxh64(key.as_bytes())) {
@@ -381,7 +431,11 @@ impl Log {
     /// primary are replicated again, so that they outlast the failure of a backup. All hot copies end.
     pub(crate) fn advance(&mut self, next: Arc<Placement>, now: Instant) {
         let keeps_entries = self.placement.layout.generation == next.layout.generation;
-        let next = Log { next_number: self.next_number, ..Log::new(self.table.clone(), next) };
+        let next = Log {
+            next_number: self.next_number,
+            unconfirmed_delete: self.unconfirmed_delete,
+            ..Log::new(self.table.clone(), next)
+        };
         let before = std::mem::replace(self, next);
         for (participant, stream) in before.placement.layout.participants.iter().zip(before.streams) {
             let node = self.placement.layout.index_of(&participant.name);

@@ -5,13 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_cluster::expiry::after;
-use groupcache_store::cache::{ManualCache, Size};
+use groupcache_store::cache::Size;
 use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::replication::window::{InFlight, Window};
+use crate::table::entry_size;
 use crate::wire::command::{CallId, Value};
 use crate::wire::memory::MemoryMessage;
 use crate::wire::message::{Prefix, Record};
@@ -48,7 +49,7 @@ impl Draft {
 
     /// What its entry takes under this key.
     pub(crate) fn size(&self, key: &Key) -> Size {
-        ManualCache::entry_size(key.as_bytes().len(), self.item.metadata.len(), self.item.value_bytes())
+        entry_size(key, &self.item)
     }
 
     /// The item as it would be if it were committed now.
@@ -134,6 +135,13 @@ impl Queued {
 }
 
 #[derive(Debug)]
+struct SentBatch {
+    /// The position after its last record.
+    end: u64,
+    at: Instant,
+}
+
+#[derive(Debug)]
 pub(crate) struct Stream {
     /// The records that are not acknowledged.
     queue: VecDeque<Queued>,
@@ -142,8 +150,10 @@ pub(crate) struct Stream {
     /// The numbers of the writes that wait for these records.
     writes: VecDeque<u64>,
     window: Window,
-    /// The position after each batch in flight.
-    batch_ends: VecDeque<u64>,
+    /// The batches in flight.
+    batches: VecDeque<SentBatch>,
+    /// How long the last acknowledgement has taken.
+    last_round_trip: Option<Duration>,
     in_flight_bytes: usize,
     unsent_bytes: usize,
     /// What has been acknowledged since the window was last adapted.
@@ -164,7 +174,8 @@ impl Stream {
             acknowledged: 0,
             writes: VecDeque::new(),
             window,
-            batch_ends: VecDeque::new(),
+            batches: VecDeque::new(),
+            last_round_trip: None,
             in_flight_bytes: 0,
             unsent_bytes: 0,
             acknowledged_bytes: 0,
@@ -195,7 +206,7 @@ impl Stream {
     }
 
     fn is_batch_due(&self) -> bool {
-        let in_flight = InFlight { batches: self.batch_ends.len(), bytes: self.in_flight_bytes };
+        let in_flight = InFlight { batches: self.batches.len(), bytes: self.in_flight_bytes };
         self.unsent_bytes > 0 && self.window.admits(in_flight, self.unsent_bytes)
     }
 
@@ -205,7 +216,7 @@ impl Stream {
             return None;
         }
         let now = now();
-        let first = self.batch_ends.back().copied().unwrap_or(self.acknowledged);
+        let first = self.batches.back().map_or(self.acknowledged, |batch| batch.end);
         let mut records = Vec::new();
         let mut bytes = 0;
         for record in self.queue.range((first - self.acknowledged) as usize..) {
@@ -215,7 +226,7 @@ impl Stream {
             bytes += record.sent_bytes();
             records.push(record.record(now));
         }
-        self.batch_ends.push_back(first + records.len() as u64);
+        self.batches.push_back(SentBatch { end: first + records.len() as u64, at: now });
         self.unsent_bytes -= bytes;
         self.in_flight_bytes += bytes;
         Some((first, records))
@@ -225,14 +236,14 @@ impl Stream {
     pub(crate) fn pop(&mut self) -> Option<Queued> {
         let record = self.queue.pop_front()?;
         self.bytes -= record.bytes();
-        if self.batch_ends.is_empty() {
+        if self.batches.is_empty() {
             self.unsent_bytes -= record.sent_bytes();
         } else {
             self.in_flight_bytes -= record.sent_bytes();
         }
         self.acknowledged_bytes += record.sent_bytes();
         self.acknowledged += 1;
-        self.batch_ends.pop_front_if(|end| *end == self.acknowledged);
+        self.batches.pop_front_if(|batch| batch.end == self.acknowledged);
         if record.write().is_some() {
             self.writes.pop_front();
         }
@@ -245,8 +256,15 @@ impl Stream {
 
     /// Records how long the acknowledgement of the records that were just removed has taken.
     pub(crate) fn note_round_trip(&mut self, time: Duration) {
+        self.last_round_trip = Some(time);
         let bytes = std::mem::take(&mut self.acknowledged_bytes);
         self.window.note_acknowledged(bytes, self.in_flight_bytes + self.unsent_bytes, time);
+    }
+
+    /// How long an acknowledgement takes at present; `None` before the first batch.
+    pub(crate) fn latency(&self, now: Instant) -> Option<Duration> {
+        let unanswered = self.batches.front().map(|batch| now.saturating_duration_since(batch.at));
+        unanswered.max(self.last_round_trip)
     }
 
     /// The round trip of the idle link; zero until it is known.
@@ -272,7 +290,7 @@ impl Stream {
     }
 
     fn rewind(&mut self) {
-        self.batch_ends.clear();
+        self.batches.clear();
         self.unsent_bytes += std::mem::take(&mut self.in_flight_bytes);
     }
 

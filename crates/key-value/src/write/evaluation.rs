@@ -124,7 +124,9 @@ impl Evaluator<'_> {
     fn order(&mut self, job: &Job<'_>, decision: Option<&Decision>) -> Result<Evaluated, NoMemory> {
         let mut growth = Size::ZERO;
         // A fill ends its lock, so it could not be evaluated a second time.
-        if let Command::Fill(_, Some(value)) = job.command {
+        if let Command::Fill(id, Some(value)) = job.command
+            && self.fill_locks.is_current(job.key, *id)
+        {
             let size =
                 ManualCache::entry_size(job.key.as_bytes().len(), value.metadata.len(), value.bytes.len());
             growth = self.reserve(job.key, size)?;
@@ -152,6 +154,10 @@ impl Evaluator<'_> {
             // O6 must not fail for lack of memory.
             (_, Command::Fill(..) | Command::Rewrite) | (Change::Write(None) | Change::Recall, _) => {}
             (Change::Write(Some(draft)), _) => growth = self.reserve(job.key, draft.size(job.key))?,
+            // O11: the reply may say that the key is missing, so it waits until no replica has the entry.
+            (Change::Keep, _) if self.context.log.awaits_delete(job.key, self.context.now) => {
+                self.context.log.expire(job.key, self.context.now);
+            }
             (Change::Keep, _) => self.context.table.note_use(self.context.contents, job.key.as_bytes()),
         }
         let has_written = matches!(change, Change::Write(_));

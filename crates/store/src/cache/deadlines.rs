@@ -9,14 +9,24 @@ use crate::timestamp::Timestamp;
 pub(super) struct Deadlines {
     earliest: Vec<Timestamp>,
     order: BTreeSet<(Timestamp, usize)>,
+    /// A deadline up to this time is noted as `deferred_to`.
+    passed: Timestamp,
+    deferred_to: Timestamp,
 }
 
 impl Deadlines {
     /// Records that the page has a record with this deadline.
     pub(super) fn note(&mut self, page: usize, at: Timestamp) {
+        let at = if at <= self.passed { self.deferred_to } else { at };
         if at < self.earliest.get(page).copied().unwrap_or(Timestamp::NEVER) {
             self.set(page, at);
         }
+    }
+
+    /// From now on, a record whose deadline is not after `passed` makes its page due only at `to`.
+    pub(super) fn defer(&mut self, passed: Timestamp, to: Timestamp) {
+        self.passed = passed;
+        self.deferred_to = to;
     }
 
     /// Replaces the page's deadline, after all its records were read.

@@ -26,7 +26,7 @@ pub struct Limits {
     pub hot_percent: u32,
     /// Bytes of the largest key and value together that the group allows.
     pub largest_entry: usize,
-    /// The number of entries.
+    /// The number of entries, which the caches share like the memory.
     pub max_keys: Option<u64>,
 }
 
@@ -39,7 +39,7 @@ impl Limits {
         let hot_entries = share(entries);
         // With very few keys all of them go into main.
         let hot_bytes = if hot_entries == 0 { 0 } else { share(bytes) };
-        main.set(Size { bytes, entries: entries - hot_entries }, self.max_entry_bytes(bytes - hot_bytes));
+        main.set(Size { bytes, entries }, self.max_entry_bytes(bytes - hot_bytes));
         hot.set(Size { bytes: hot_bytes, entries: hot_entries }, self.max_entry_bytes(hot_bytes));
     }
 
@@ -58,6 +58,8 @@ pub(super) struct CacheLimit {
     entry_bytes: AtomicU64,
     /// True if the owner keeps the cache within these limits.
     is_manual: AtomicBool,
+    /// True if the owner also removes the expired entries.
+    keeps_expired: AtomicBool,
 }
 
 impl CacheLimit {
@@ -77,6 +79,14 @@ impl CacheLimit {
 
     pub(super) fn set_manual(&self, is_manual: bool) {
         self.is_manual.store(is_manual, Ordering::Relaxed);
+    }
+
+    pub(super) fn keeps_expired(&self) -> bool {
+        self.keeps_expired.load(Ordering::Relaxed)
+    }
+
+    pub(super) fn set_keeps_expired(&self, keeps_expired: bool) {
+        self.keeps_expired.store(keeps_expired, Ordering::Relaxed);
     }
 
     fn set(&self, size: Size, entry_bytes: u64) {

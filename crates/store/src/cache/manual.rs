@@ -1,9 +1,12 @@
 //! A main cache whose owner decides what is evicted, as the replicas of a key-value group must agree on that.
 
+use std::time::Duration;
+
 use tokio::time::Instant;
 
 use crate::cache::classes::Class;
 use crate::cache::eviction::evict_expired;
+use crate::cache::expired::{self, Expired, Listing};
 use crate::cache::limits::CacheLimit;
 use crate::cache::recency::{Search, Victim};
 use crate::cache::record::{FIELD_BYTES, PreparedEntry, body_bytes};
@@ -51,10 +54,8 @@ impl ManualCache<'_> {
         let class = entry.class();
         let before = self.size();
         self.main.write(|writer| writer.insert(&entry, class));
-        let hot = self.hot.size();
-        if hot.entries > 0 {
-            let left = Size { bytes: (self.limit() - self.size()).bytes, ..hot };
-            self.hot.make_room((self.size() - before).bytes, left, Timestamp::of(now));
+        if self.hot.size().entries > 0 {
+            self.hot.make_room(self.size() - before, self.limit() - self.size(), Timestamp::of(now));
         }
     }
 
@@ -83,6 +84,17 @@ impl ManualCache<'_> {
     /// One of the least recently used among the eligible entries. `is_eligible` must not use the cache.
     pub fn victim(self, time: u32, is_eligible: &dyn Fn(&[u8]) -> bool) -> Option<Victim> {
         self.main.write(|writer| Search { writer, time, is_eligible }.run())
+    }
+
+    /// Some of the expired entries that `is_wanted` accepts; `None` if no more are due. They stay in the cache, and are
+    /// due again a little later. `is_wanted` gets a key and the time since its expiry, and must not use the cache.
+    pub fn list_expired(
+        self,
+        listing: Listing,
+        now: Instant,
+        is_wanted: &dyn Fn(&[u8], Duration) -> bool,
+    ) -> Option<Vec<Expired>> {
+        self.main.write(|writer| expired::list_page(writer, listing, now, is_wanted))
     }
 
     /// Frees an entry that has expired. Returns false if it finds none.

@@ -34,6 +34,13 @@ impl Size {
     pub fn max(self, other: Size) -> Size {
         Size { bytes: self.bytes.max(other.bytes), entries: self.entries.max(other.entries) }
     }
+
+    /// The largest size that exceeds neither.
+    #[inline]
+    #[must_use]
+    pub fn min(self, other: Size) -> Size {
+        Size { bytes: self.bytes.min(other.bytes), entries: self.entries.min(other.entries) }
+    }
 }
 
 impl Add for Size {

@@ -145,10 +145,9 @@ impl Store {
         })
     }
 
-    /// Evicts up to about `bytes` if the store is over the limit.
-    pub(super) fn make_room(&self, bytes: u64, limit: Size, now: Timestamp) {
+    /// Evicts up to about `step` if the store is over the limit.
+    pub(super) fn make_room(&self, step: Size, limit: Size, now: Timestamp) {
         if self.size().exceeds(limit) {
-            let step = Size { bytes, entries: 0 };
             self.write(|writer| evict_beyond(writer, approach(limit, writer.size(), step), now));
         }
     }

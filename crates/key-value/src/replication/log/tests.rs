@@ -259,6 +259,26 @@ fn l4_a_copied_entry_never_follows_a_newer_write() {
 }
 
 #[test]
+fn o11_an_expired_entry_stays_until_its_delete_and_moves_with_a_migration() {
+    let expired = [SetWith(Ttl::Own(SECOND)), Ack(BACKUP), WaitSeconds(1)];
+    let cases: &[(&str, &[Step], bool)] = &[
+        ("expired", &[], true),
+        ("its delete is pending", &[Remove], false),
+        ("overwritten", &[Set("1")], false),
+    ];
+    for (case, steps, expected) in cases {
+        let primary = Primary::after(&[&expired, *steps].concat());
+        assert_eq!(primary.log.awaits_delete(&primary.key, primary.now), *expected, "{case}");
+    }
+    let mut primary = Primary::after(&[&expired[..], &[NextLayout(MIGRATION), Migrate]].concat());
+    let (_, records) = primary.log.stream_mut(NEWCOMER).next_batch(|| primary.now).unwrap();
+    assert!(
+        matches!(records[..], [Record::CopyWithUse(_, Value { ttl: Some(Duration::ZERO), .. }, _)]),
+        "{records:?}"
+    );
+}
+
+#[test]
 fn o6_a_write_counts_as_delivered_when_all_its_recipients_have_it() {
     let cases: &[(&[Step], u64)] = &[(&[], 1), (&[Ack(BACKUP)], 1), (&[Ack(BACKUP), Ack(NEWCOMER)], 2)];
     for (acks, first_in_doubt) in cases {
