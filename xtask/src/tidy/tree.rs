@@ -140,7 +140,7 @@ impl Location {
     }
 
     pub(crate) fn is_test(&self) -> bool {
-        self.module.last().is_some_and(|name| name == "tests")
+        self.module.iter().any(|name| name == "tests")
     }
 }
 

@@ -139,8 +139,8 @@ impl Page {
         self.class.cells() <= FEW_CELLS && self.predecessors >= PAGES_BEFORE_PREALLOCATION
     }
 
-    /// Only the last page of a class has spare cells. The first preallocated page is charged for the most that there can
-    /// be, so that a store's size still falls with each removal.
+    /// Only the last page of a class has spare cells. The first preallocated page is charged for the most that there
+    /// can be, so that a store's size still falls with each removal.
     fn size_without_buffers(&self) -> usize {
         if self.headers.capacity() == 0 {
             return 0;
