@@ -114,6 +114,7 @@ impl Nodes {
     /// # Errors
     /// When it does not get ready; the error names its log.
     pub fn start_in(
+        binary: &Path,
         cgroup: &MemoryCgroup,
         workers: usize,
         scenario: &str,
@@ -121,7 +122,7 @@ impl Nodes {
     ) -> Result<Self> {
         let script = format!(r#"echo $$ > "$0" && TOKIO_WORKER_THREADS={workers} exec "$@""#);
         let [members, binary] =
-            [cgroup.members_file(), current_binary()?].map(|path| path.display().to_string());
+            [cgroup.members_file(), binary.to_owned()].map(|path| path.display().to_string());
         Self::start_on_loopback(
             Path::new("sh"),
             &["-c", &script, &members, &binary],

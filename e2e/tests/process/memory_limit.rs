@@ -1,11 +1,13 @@
 //! A full node under a limit that the kernel enforces: the size of its values shifts, and every port
 //! has idle, slow and waiting clients.
 
+mod large_pages;
 mod long;
 
 use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
+use std::path::Path;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -16,7 +18,7 @@ use groupcache_e2e::node::{Node, Nodes};
 use groupcache_e2e::redis::Connection;
 use groupcache_e2e::scenario::Scenario;
 use groupcache_e2e::sized::{self, SLOW_PREFIX};
-use groupcache_e2e::{http, http2, wait};
+use groupcache_e2e::{http, http2, settings, wait};
 use serde_json::{Value, json};
 
 const LIMIT_MIB: u64 = 256;
@@ -49,21 +51,21 @@ struct LimitedNode {
 
 impl LimitedNode {
     fn start(scenario: &str, workers: usize) -> Result<Self> {
-        Self::with_group(
-            scenario,
-            workers,
-            &json!({"name": "g", "loader": "sized", "maxBytes": CACHE_BYTES.to_string()}),
-        )
+        Self::with_group(scenario, workers, &fixed_group())
     }
 
     fn with_group(scenario: &str, workers: usize, group: &Value) -> Result<Self> {
+        Self::with_binary(&settings::path("GROUPCACHE_NODE")?, scenario, workers, group)
+    }
+
+    fn with_binary(binary: &Path, scenario: &str, workers: usize, group: &Value) -> Result<Self> {
         let source = sized::start()?;
         let configuration = json!({
             "groups": [group],
             "loaders": [{"name": "sized", "http": {"url": format!("http://{source}/{{key}}")}, "timeout": "30s"}],
         });
         let cgroup = MemoryCgroup::create(scenario, LIMIT_MIB << 20)?;
-        let nodes = Nodes::start_in(&cgroup, workers, scenario, &configuration)?;
+        let nodes = Nodes::start_in(binary, &cgroup, workers, scenario, &configuration)?;
         nodes.wait_serving()?;
         Ok(LimitedNode { nodes, next_key: AtomicUsize::new(0), _cgroup: cgroup })
     }
@@ -347,6 +349,10 @@ fn send_buffer_bytes(port: SocketAddr) -> Result<u64> {
         }
     }
     Ok(bytes)
+}
+
+fn fixed_group() -> Value {
+    json!({"name": "g", "loader": "sized", "maxBytes": CACHE_BYTES.to_string()})
 }
 
 fn http_get(key: &str) -> String {

@@ -8,7 +8,7 @@ use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{self, cargo, go, go_fleet, host, previous_release, run};
 
 use crate::go_module;
-use crate::test::compiled::Build;
+use crate::test::compiled::{Build, Compiled};
 use crate::test::scenarios::Scenarios;
 use crate::test::world::World;
 
@@ -51,6 +51,9 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
             let node = "groupcache-node";
             scenarios.set(variable, release.ensure_built(&[node], world.progress)?.join(node));
         }
+    }
+    if scenarios.has("memory_limit::large_pages") {
+        scenarios.set("LARGE_PAGE_NODE", build_large_page_node(world)?);
     }
     // `memory::mixed` needs a release build, as in the images. The code of a debug build adds about 16 MiB to a node's
     // resident memory, which is more than the scenario's margin. `many_near_caches` also measures CPU time.
@@ -111,6 +114,18 @@ pub(crate) fn install_tools(
         settings.push(("GO_FLEET", go_fleet::ensure_built(progress)?));
     }
     Ok(settings)
+}
+
+/// Builds a node whose allocator has the page size of arm64, which works on any kernel.
+fn build_large_page_node(world: &World<'_>) -> Result<PathBuf> {
+    let mut command = cargo::command();
+    command.args(["build", "--package=groupcache-node", "--bin=groupcache-node"]);
+    // In the usual directory, it would replace the node of the other scenarios.
+    command.arg("--target-dir").arg(cargo::target_folder()?.join("large-pages"));
+    command.env("JEMALLOC_SYS_WITH_LG_PAGE", "16");
+    let title = "compiling a node with pages of 64 KiB";
+    let compiled = world.progress.step(title, || Compiled::run(&mut command, &world.interrupt))?;
+    compiled.program("groupcache-node").cloned()
 }
 
 fn build_go_driver() -> Result<PathBuf> {

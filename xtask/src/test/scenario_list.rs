@@ -165,6 +165,7 @@ const PROCESS: &[Entry] = &[
         "P6: the same for a minute at full load, with values of 1 byte to 8 MiB",
     ),
     always("memory_limit", Guarantee, "P6: the kernel does not kill a full node with thousands of clients"),
+    with_all("memory_limit::large_pages", Guarantee, "P6: the same with the allocator's page size on arm64"),
     with_all("memory_limit::long", Guarantee, "P6: the same through seven turnovers of the cache"),
     always("metrics", Behavior, "Prometheus accepts a node's metrics").waits(),
     always(

@@ -6,14 +6,15 @@ use bytes::Bytes;
 
 use crate::cache::place::MAX_CELLS;
 
-/// The largest cell. Longer records fill whole pages of the operating system, which the allocator can return.
-const MAX_CELL_BYTES: usize = 16 << 10;
+/// The largest cell. Longer records take whole pages of the allocator. If they shared those, a few popular records
+/// would keep the memory of their evicted neighbors.
+const MAX_CELL_BYTES: usize = if OS_PAGE_BYTES > 32 << 10 { 32 << 10 } else { 16 << 10 };
 
 /// Copying up to this many bytes costs about as much as the cache miss on the way to a separate buffer.
 const CHEAP_COPY_BYTES: usize = 256;
 
 /// The limit for the cells of one page together.
-const MAX_PAGE_BYTES: usize = 64 << 10;
+const MAX_PAGE_BYTES: usize = if OS_PAGE_BYTES > 32 << 10 { 512 << 10 } else { 64 << 10 };
 
 /// Cell sizes grow by `MIN_STEP` bytes, and later in `STEPS` steps per doubling, which wastes 2 % on average.
 const MIN_STEP: usize = 8;
@@ -35,9 +36,15 @@ const BUFFER_CELL_BYTES: usize = 24;
 /// `Bytes` allocates its reference count separately.
 const REFERENCE_COUNT_BYTES: usize = 32;
 
-/// The page size for which the node's allocator is built.
-const OS_PAGE_BYTES: usize =
-    if cfg!(all(target_os = "linux", target_arch = "aarch64")) { 64 << 10 } else { 4 << 10 };
+/// The page size for which the node's allocator is built. On arm64 its default is the largest that kernels have.
+const OS_PAGE_BYTES: usize = match option_env!("JEMALLOC_SYS_WITH_LG_PAGE") {
+    Some(exponent) => match u32::from_str_radix(exponent, 10) {
+        Ok(exponent) => 1 << exponent,
+        Err(_) => panic!("JEMALLOC_SYS_WITH_LG_PAGE is not a number"),
+    },
+    None if cfg!(all(target_os = "linux", target_arch = "aarch64")) => 64 << 10,
+    None => 4 << 10,
+};
 
 const PACKED_CLASSES: usize = class_number(MAX_CELL_BYTES) + 1;
 
@@ -45,7 +52,7 @@ static MAX_PACKED_BYTES: AtomicUsize = AtomicUsize::new(CHEAP_COPY_BYTES);
 
 static LAYOUTS: [Layout; Class::COUNT] = layouts();
 
-/// Makes all caches of this process pack entries of up to 16 KiB into pages, instead of only those of up to 256 bytes.
+/// Makes all caches of this process pack entries up to the largest cell, instead of only those of up to 256 bytes.
 ///
 /// Then no mix of sizes can fragment the heap, but hits on these entries copy the value. That suits a server, which has
 /// a memory limit and copies each value to a socket anyway.
@@ -108,11 +115,12 @@ impl Class {
     }
 }
 
-/// What the allocator takes for a block. jemalloc has four sizes per doubling, and whole pages for large blocks.
+/// What the allocator takes for a block. jemalloc has four sizes per doubling, and whole pages for large blocks: with
+/// the node's settings, for all above 32 KiB.
 pub(super) const fn allocated_size(bytes: usize) -> usize {
     let step = match bytes.next_power_of_two() / 8 {
         0..16 => 16,
-        step @ 16..OS_PAGE_BYTES => step,
+        step @ 16..=4096 => step,
         _ => OS_PAGE_BYTES,
     };
     (bytes + step - 1) & !(step - 1)

@@ -23,6 +23,8 @@ pub const FIRST: Release = Release { version: "0.1", commit: "d1707d0902288d5178
 /// example is built, those of its dev-dependencies.
 const AS_IN_THE_TESTS: [&str; 5] = ["--workspace", "--exclude", "groupcache-sim", "--example", "protogen"];
 
+const CARGO_CONFIG: &str = ".cargo/config.toml";
+
 /// A released version.
 #[derive(Clone, Copy, Debug)]
 pub struct Release {
@@ -72,6 +74,8 @@ impl Release {
         let manifest = sources.join("Cargo.toml");
         let current = fs::read_to_string(host::workspace().join("Cargo.toml"))?;
         fs::write(&manifest, with_profiles_of(&current, &fs::read_to_string(&manifest)?))?;
+        // With other settings, the two builds would each compile the allocator again.
+        fs::copy(host::workspace().join(CARGO_CONFIG), sources.join(CARGO_CONFIG))?;
 
         let mut command = cargo::command();
         command.current_dir(&sources).arg("build").args(AS_IN_THE_TESTS);
