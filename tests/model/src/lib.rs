@@ -17,6 +17,7 @@ pub mod rules;
 pub mod scenario;
 pub mod search;
 mod states;
+pub mod suspension;
 pub mod view;
 mod voter;
 pub mod world;

@@ -14,6 +14,7 @@ use groupcache_model::model::Model;
 use groupcache_model::rules::{Rule, Rules};
 use groupcache_model::scenario::Scenario;
 use groupcache_model::search::{Outcome, Verdict};
+use groupcache_model::suspension;
 
 /// Searches the invalidation protocol for a Get that returns a removed value, or key-value writes for a violation.
 ///
@@ -80,6 +81,9 @@ fn run(arguments: &Arguments) -> Result<bool> {
     if let Some(scenario) = lending::named(&arguments.scenario) {
         return search_lending(scenario, arguments);
     }
+    if let Some(scenario) = suspension::named(&arguments.scenario) {
+        return search_suspension(scenario, arguments);
+    }
     let off = arguments.without.iter().map(|name| rule(name)).collect::<Result<Vec<_>>>()?;
     if arguments.list {
         list();
@@ -132,6 +136,17 @@ fn search_lending(scenario: &lending::Scenario, arguments: &Arguments) -> Result
     Ok(outcome.violation.is_none())
 }
 
+fn search_suspension(scenario: &suspension::Scenario, arguments: &Arguments) -> Result<bool> {
+    let rule = |name: &String| {
+        suspension::rules::Rule::named(name)
+            .ok_or_else(|| anyhow!("unknown suspension rule {name:?}: --list shows the rules"))
+    };
+    let off = arguments.without.iter().map(rule).collect::<Result<Vec<_>>>()?;
+    let outcome = scenario.search(&off, arguments.states);
+    println!("{}: {outcome}", scenario.name);
+    Ok(outcome.violation.is_none())
+}
+
 /// The selected scenario, with the overrides from the other arguments.
 fn scenario(arguments: &Arguments) -> Result<Scenario> {
     let mut scenario = catalogue::named(&arguments.scenario)
@@ -172,6 +187,14 @@ fn list() {
     println!("Rules:");
     for rule in Rule::ALL {
         println!("  {:<18} {}", rule.name(), rule.text());
+    }
+    println!("Suspension scenarios:");
+    for scenario in suspension::ALL {
+        println!("  {:<18} {}", scenario.name, scenario.text);
+    }
+    println!("Suspension rules:");
+    for rule in suspension::rules::Rule::ALL {
+        println!("  {:<18} {}", format!("{rule:?}"), rule.text());
     }
     println!("Near cache scenarios:");
     for scenario in lending::ALL {

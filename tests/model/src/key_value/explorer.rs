@@ -1,4 +1,4 @@
-//! Breadth-first search of any model of key-value writes or near caches, for the shortest counterexample.
+//! Breadth-first search of any model of key-value writes, near caches or suspension, for the shortest counterexample.
 
 use std::fmt::{self, Debug, Display};
 use std::hash::Hash;
