@@ -274,6 +274,7 @@ async fn update_ring(
         reported: report::highest(reports),
         written: state.written,
         recovered: false,
+        claimed_epoch: 0,
     };
     let targets = targets(observed, certificates, state.credentials.as_ref());
     let nodes = (&*targets, credentials.as_deref());

@@ -1,5 +1,6 @@
 //! Converts memberships between the wire format and the ring's types, and validates them.
 
+use groupcache_ring::voter_history::{VoterHistory, VoterSet};
 use groupcache_ring::{Member, PreviousMembership, Snapshot, SnapshotError, State, Version};
 use prost::Message;
 use thiserror::Error;
@@ -66,13 +67,23 @@ pub fn membership(wire: &cluster::Snapshot) -> Result<Snapshot, Vec<ConversionEr
         members,
     );
     match snapshot.and_then(|snapshot| snapshot.with_previous(previous_memberships)) {
-        Ok(snapshot) if errors.is_empty() => Ok(snapshot),
+        Ok(snapshot) if errors.is_empty() => Ok(snapshot.with_voter_history(voter_history(wire))),
         Ok(_) => Err(errors),
         Err(more) => {
             errors.extend(more.into_iter().map(ConversionError::from));
             Err(errors)
         }
     }
+}
+
+fn voter_history(wire: &cluster::Snapshot) -> VoterHistory {
+    let sets = wire.voter_history.iter();
+    let sets = sets.map(|set| VoterSet { since: version(set.since.as_ref()), voters: set.voters.clone() });
+    VoterHistory::new(sets.collect())
+}
+
+fn voter_set_to_wire(set: &VoterSet) -> cluster::VoterSet {
+    cluster::VoterSet { since: Some(version_to_wire(set.since)), voters: set.voters.clone() }
 }
 
 fn members(wire: &[cluster::Member], errors: &mut Vec<ConversionError>) -> Vec<Member> {
@@ -104,6 +115,7 @@ pub fn snapshot_to_wire(snapshot: &Snapshot, configuration: cluster::Configurati
         members: snapshot.members().iter().map(member_to_wire).collect(),
         configuration: Some(configuration),
         priors: snapshot.previous_memberships().iter().map(previous_to_wire).collect(),
+        voter_history: snapshot.voter_history().sets().iter().map(voter_set_to_wire).collect(),
     }
 }
 

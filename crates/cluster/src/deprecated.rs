@@ -22,7 +22,7 @@ impl Leases {
         expire: impl FnOnce(),
         regain: impl FnOnce(),
     ) {
-        self.add_lease(by, term, sent, length, expire, regain);
+        self.add_lease(by, term, sent, length, expire, |_| regain());
     }
 
     #[deprecated(note = "renamed to `revoke_lease`")]

@@ -2,9 +2,11 @@
 //!
 //! A node holds a lease while a majority of the voters of every membership in effect renew it (G1). If a Remove cannot
 //! reach a node, it has enough voters *fence* the node, and waits for their earlier renewals to expire. It can then
-//! succeed, because the node no longer serves anything that it had cached.
+//! succeed, because the node no longer serves anything that it had cached. The node is then *suspended*: it serves its
+//! entries again only after it has applied the purges that the voters have logged for it.
 //!
 //! [`lease_holder`] is the state machine of this node's lease, and [`voter`] tracks the renewals that it grants.
+//! `purge_log` has the voter's logs, and [`suspension`] decides whether they are enough.
 //! All groups of a node share one lease.
 //!
 //! Internal: shared between this project's crates, with no stable API.
@@ -23,14 +25,20 @@ use tokio::time::{Instant, timeout_at};
 use crate::clock::Clock;
 use crate::expiry::after;
 use crate::leases::clock_pause::ClockReadings;
-use crate::leases::lease_holder::{HeartbeatPlan, LeaseHolder};
+use crate::leases::lease_holder::{Acquired, HeartbeatPlan, LeaseHolder};
+use crate::leases::purge_log::PurgeLog;
+use crate::leases::suspension::SuspensionEnd;
 use crate::leases::voter::Voter;
-use crate::peer::{HeartbeatReply, Process, RemoveId};
+use crate::peer::{
+    HeartbeatOutcome, HeartbeatReply, HeartbeatRequest, LogCursor, LoggedPurge, Process, RemoveId,
+};
 use crate::rules;
 use crate::view::View;
 
 mod clock_pause;
 pub mod lease_holder;
+mod purge_log;
+pub mod suspension;
 pub mod voter;
 
 /// The default staleness bound.
@@ -42,6 +50,15 @@ const MAX_WAIT: Duration = Duration::from_millis(100);
 
 /// The value of [`Leases::serves_until`] in a process that needs no lease.
 const ALWAYS: u64 = u64::MAX;
+
+/// What becomes of a node's suspended entries when it regains its lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Entries {
+    /// They have received every purge.
+    Keep,
+    /// They may have missed some.
+    Drop,
+}
 
 /// A node's own read lease, and the renewals that it grants as a voter.
 pub struct Leases {
@@ -56,6 +73,9 @@ pub struct Leases {
     arrival: Notify,
     lease_holder: Mutex<LeaseHolder>,
     voter: Mutex<Voter>,
+    purge_log: Mutex<PurgeLog>,
+    /// How the suspensions so far have ended, by [`SuspensionEnd::label`].
+    suspensions: Mutex<BTreeMap<&'static str, u64>>,
     clocks: Mutex<ClockReadings>,
     /// Members that Removes had to fence and that have not been heard from since. Later Removes wait only briefly for
     /// them.
@@ -85,6 +105,8 @@ impl Leases {
             arrival: Notify::new(),
             lease_holder: Mutex::new(LeaseHolder::new(DEFAULT_BOUND)),
             voter: Mutex::new(Voter::new(started_at, DEFAULT_BOUND)),
+            purge_log: Mutex::default(),
+            suspensions: Mutex::default(),
             clocks: Mutex::default(),
             unresponsive: Mutex::default(),
             released_peers: Mutex::default(),
@@ -142,19 +164,20 @@ impl Leases {
         self.serves_until.load(Ordering::Relaxed) == ALWAYS
     }
 
-    /// Adopts a view (G2). Calls `expire` if this node must drop its copies immediately.
+    /// Adopts a view (G2). Calls `expire` if the lease has expired, or this node may cache nothing under the view.
     pub fn adopt(&self, view: &Arc<View>, expire: impl FnOnce()) {
         if self.is_standalone() {
             return;
         }
         self.unresponsive.lock().retain(|node| view.member(node).is_some());
         self.released_peers.lock().retain(|node, _| view.member(node).is_some());
+        self.purge_log.lock().adopt(view);
         let mut lease_holder = self.lease_holder.lock();
         let now = self.clock.now();
         let served = self.serves(now);
-        let must_expire = lease_holder.adopt(view);
-        if must_expire {
-            // A node that may not cache requests no lease.
+        let has_expired = lease_holder.expire_if_due(now);
+        let may_not_cache = lease_holder.adopt(view);
+        if has_expired || may_not_cache {
             self.awaited_until.store(0, Ordering::Release);
             self.serves_until.store(0, Ordering::Release);
             expire();
@@ -211,9 +234,9 @@ impl Leases {
     }
 
     /// Records a renewal for the heartbeat sent at `sent` in `term`. Calls `expire` first if the lease has expired in
-    /// the meantime (K5).
+    /// the meantime (S1).
     ///
-    /// Calls `regain` before this node may serve from its cache again.
+    /// Calls `regain` before this node may serve from its cache again, with whether it keeps its entries (S5).
     pub fn add_lease(
         &self,
         by: &str,
@@ -221,7 +244,7 @@ impl Leases {
         sent: Instant,
         length: Duration,
         expire: impl FnOnce(),
-        regain: impl FnOnce(),
+        regain: impl FnOnce(Entries),
     ) {
         let mut lease_holder = self.lease_holder.lock();
         let now = self.clock.now();
@@ -230,11 +253,44 @@ impl Leases {
             expire();
         }
         lease_holder.add_lease(by, term, sent, length);
-        let served = self.serves_until.load(Ordering::Acquire) > 0;
-        if !served && lease_holder.update_coverage().is_some_and(|until| now < until) {
-            regain();
+        match lease_holder.acquire(now) {
+            Some(Acquired::First) => regain(Entries::Drop),
+            Some(Acquired::After(end)) => {
+                *self.suspensions.lock().entry(end.label()).or_default() += 1;
+                let keeps = rules::keeps_entries(end == SuspensionEnd::Resumed);
+                regain(if keeps { Entries::Keep } else { Entries::Drop });
+            }
+            None => {}
         }
         self.publish(&mut lease_holder);
+    }
+
+    /// How far this node has read a voter's log.
+    #[must_use]
+    pub fn cursor(&self, voter: &str) -> LogCursor {
+        self.lease_holder.lock().cursor(voter)
+    }
+
+    /// See [`LeaseHolder::move_cursor`].
+    pub fn move_cursor(&self, voter: &str, cursor: Option<LogCursor>) {
+        self.lease_holder.lock().move_cursor(voter, cursor);
+    }
+
+    /// See [`LeaseHolder::is_catching_up`]. Call [`Leases::expire_if_due`] first.
+    #[must_use]
+    pub fn is_catching_up(&self) -> bool {
+        self.lease_holder.lock().is_catching_up()
+    }
+
+    /// See [`LeaseHolder::count_purges`].
+    pub fn count_purges(&self, purges: usize, flushes: usize) {
+        self.lease_holder.lock().count_purges(purges, flushes);
+    }
+
+    /// How many suspensions have ended in this way.
+    #[must_use]
+    pub fn suspensions(&self, end: SuspensionEnd) -> u64 {
+        self.suspensions.lock().get(end.label()).copied().unwrap_or_default()
     }
 
     /// Compares clocks with a voter that answered the heartbeat sent at `sent` and reported `uptime`. Calls `expire` if
@@ -256,8 +312,8 @@ impl Leases {
         self.clock.now().saturating_duration_since(self.started_at)
     }
 
-    /// Discards the renewal from a voter that has fenced this node. Copies stay until the lease would have expired
-    /// anyway.
+    /// Discards the renewal from a voter that has fenced this node. The node is suspended only when the lease
+    /// would have expired anyway.
     pub fn revoke_lease(&self, voter: &str) {
         if !self.is_standalone() {
             let mut lease_holder = self.lease_holder.lock();
@@ -285,6 +341,7 @@ impl Leases {
     /// Records that a member's process has released its lease, so that Removes need not wait for it (G7).
     pub fn note_released(&self, process: Process<'_>) {
         self.voter.lock().release(process);
+        self.purge_log.lock().forget_if(process.node, |boot| boot == process.boot);
         self.released_peers.lock().insert(process.node.to_owned(), process.boot);
     }
 
@@ -294,12 +351,20 @@ impl Leases {
         self.released_peers.lock().get(node).copied()
     }
 
-    /// Calls `expire` if the lease has expired (K5).
+    /// Calls `expire` if the lease has expired (S1).
     pub fn expire_if_due(&self, expire: impl FnOnce()) {
         let mut lease_holder = self.lease_holder.lock();
         if lease_holder.expire_if_due(self.clock.now()) {
             self.serves_until.store(0, Ordering::Release);
             expire();
+        }
+    }
+
+    /// Calls `drop_entries` if this node has been outside the membership for too long to expect to resume.
+    pub fn give_up_if_removed(&self, drop_entries: impl FnOnce()) {
+        let mut lease_holder = self.lease_holder.lock();
+        if lease_holder.give_up_if_removed(self.clock.now()) {
+            drop_entries();
         }
     }
 
@@ -321,11 +386,35 @@ impl Leases {
         &self,
         lease_holder: Process<'_>,
         version: Version,
+        request: HeartbeatRequest,
         mine: &View,
     ) -> HeartbeatReply {
         self.note_alive(lease_holder);
-        let outcome = self.voter.lock().answer_heartbeat(lease_holder, version, mine, self.clock.now());
-        HeartbeatReply { outcome, uptime: Some(self.uptime()) }
+        let now = self.clock.now();
+        let outcome = self.voter.lock().answer_heartbeat(lease_holder, version, mine, now);
+        let mut log = None;
+        // The log is read after the decision. A renewal after a fence therefore comes with that fence's record.
+        if let (HeartbeatOutcome::Granted(_), Some(cursor)) = (outcome, request.cursor) {
+            log = Some(self.purge_log.lock().read(lease_holder, cursor, mine, now));
+        }
+        HeartbeatReply { outcome, uptime: Some(self.uptime()), log }
+    }
+
+    /// As a voter: logs a purge for the nodes that may miss it (S2). Call it before the purge is acknowledged.
+    /// `version` is that of the coordinator's view, and `fenced` the result of [`Leases::confirm_fences`].
+    pub fn log_purge(&self, version: Version, fenced: &[String], purge: impl FnOnce() -> LoggedPurge) {
+        self.purge_log.lock().record(version, fenced, purge);
+    }
+
+    /// As a voter: discards the logs of nodes that have been absent for long.
+    pub fn trim_logs(&self) {
+        self.purge_log.lock().forget_absent(self.clock.now());
+    }
+
+    /// As a voter: the memory of the logged purges.
+    #[must_use]
+    pub fn log_bytes(&self) -> usize {
+        self.purge_log.lock().bytes()
     }
 
     /// As a voter: true while this process is too new to renew leases (G4).
@@ -360,6 +449,8 @@ impl Leases {
     /// Records that a member is alive: the next Remove waits for it again.
     pub fn note_alive(&self, Process { node, boot }: Process<'_>) {
         self.unresponsive.lock().remove(node);
+        // This process acknowledges purges in place of any other with its name, whose log would then have gaps.
+        self.purge_log.lock().forget_if(node, |reader| reader != boot && reader != 0 && boot != 0);
         let mut released = self.released_peers.lock();
         if released.get(node).is_some_and(|released| *released != boot) {
             released.remove(node);
@@ -390,7 +481,9 @@ impl Leases {
     }
 
     fn publish(&self, lease_holder: &mut LeaseHolder) {
-        let until = lease_holder.update_coverage().map_or(0, |until| self.nanos(until));
+        // Only `acquire` may start a lease, because the groups must learn of it first.
+        let until = lease_holder.covered_until().and_then(|_| lease_holder.update_coverage());
+        let until = until.map_or(0, |until| self.nanos(until));
         self.serves_until.store(until, Ordering::Release);
         if until > 0 {
             self.awaited_until.store(0, Ordering::Release);

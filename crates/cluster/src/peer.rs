@@ -22,8 +22,8 @@ mod requests;
 pub use requests::{
     BarRequest, ClientCopies, ClientCopiesRequest, FetchManyRequest, FetchOutcome, FetchRequest,
     HeartbeatOutcome, HeartbeatReply, HeartbeatRequest, KeyValueAnswer, KeyValueRequest, LegacyWriteAck,
-    LegacyWriteRequest, PeekManyRequest, PeekRequest, PurgeAck, PurgeOutcome, PurgeReport, PurgeRequest,
-    PurgeRound, PurgeTarget, RelayRequest, RemoveId, StoreRequest,
+    LegacyWriteRequest, LogCursor, LogPage, LoggedPurge, PeekManyRequest, PeekRequest, PurgeAck,
+    PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget, RelayRequest, RemoveId, StoreRequest,
 };
 
 /// Declares each request with the type of its answer, and its name in metrics.

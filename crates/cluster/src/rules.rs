@@ -1,6 +1,6 @@
 //! The rules of the invalidation protocol, each as a function that is called where the rule applies.
 //!
-//! `docs/design/invalidation.md` states the rules, which comments refer to by letter and number (K, T, G and R).
+//! `docs/design/invalidation.md` states the rules, which comments refer to by letter and number (K, T, G, R and S).
 //! The simulation disables them here one at a time, to verify that its checkers notice.
 
 use tokio::time::Instant;
@@ -48,18 +48,6 @@ pub fn may_keep_started(with_lease: bool) -> bool {
 #[inline]
 pub fn initial_window<T: Default>(after_a_purge: T) -> T {
     if is_off(Rule::FirstWindow) { T::default() } else { after_a_purge }
-}
-
-/// K5: does a node drop its copies when its lease expires?
-#[inline]
-pub fn expiry_drops_copies() -> bool {
-    !is_off(Rule::Lapse)
-}
-
-/// K5: does a node that served stale copies without a lease drop them before it regains one?
-#[inline]
-pub fn regain_drops_copies() -> bool {
-    !is_off(Rule::DropMissed)
 }
 
 /// K6: may a hot copy answer?
@@ -156,6 +144,30 @@ pub fn must_wait_for_leases(may_still_run: bool) -> bool {
 #[inline]
 pub fn needs_second_round() -> bool {
     !is_off(Rule::SecondRound)
+}
+
+/// S2: must a voter log a purge for a node, because the coordinator may not count it as a member?
+#[inline]
+pub fn must_log_for(may_be_unlisted: bool) -> bool {
+    may_be_unlisted && !is_off(Rule::LogUnlisted)
+}
+
+/// S4: does a suspended node apply the purges in a voter's log?
+#[inline]
+pub fn applies_missed_purges() -> bool {
+    !is_off(Rule::CatchUp)
+}
+
+/// S5: does a node keep its entries when its suspension ends?
+#[inline]
+pub fn keeps_entries(has_proof: bool) -> bool {
+    has_proof || is_off(Rule::DropWithoutProof)
+}
+
+/// S5: do the renewals of these witnesses count as a proof?
+#[inline]
+pub fn is_proof(has_majorities: bool) -> bool {
+    has_majorities && !is_off(Rule::KeepWithProof)
 }
 
 /// Must a caller wait for another caller's fill lock?

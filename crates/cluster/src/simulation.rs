@@ -36,10 +36,14 @@ pub enum Rule {
     KeepWithout,
     /// K4: a process begins with open windows.
     FirstWindow,
-    /// K5: a node drops its copies when its lease expires.
-    Lapse,
-    /// P2: a node that served stale copies without a lease drops them before it regains one.
-    DropMissed,
+    /// S2: a voter logs every purge for the nodes that its membership does not list.
+    LogUnlisted,
+    /// S4: a suspended node applies the purges in a voter's log.
+    CatchUp,
+    /// S5: a suspended node that cannot prove what it has missed drops its entries.
+    DropWithoutProof,
+    /// P14: one that can prove it keeps them.
+    KeepWithProof,
     /// K6: only the main cache answers peers.
     HotIsALeaf,
     /// K6: a peer's request is not forwarded.

@@ -118,7 +118,9 @@ counters! {
     PurgedKeys => purged_keys, "groupcache_purged_keys_total": "Keys purged here, by the Remove of any node";
     PurgedTags => purged_tags, "groupcache_purged_tags_total": "Tags and key prefixes purged here, by the Remove of any node";
     TombstoneOverflows => tombstone_overflows, "groupcache_tombstone_overflows_total": "Times that tags or prefixes were purged faster than their entries were freed, so that other entries were dropped too";
-    Lapses => lapses, "groupcache_lapses_total": "Lease expiries: times that all entries were dropped because this node lost its read lease or had been without one";
+    Lapses => lapses, "groupcache_lapses_total": "Times that all entries were dropped because this node had been without a read lease and could not catch up";
+    RemovesRepeated => removes_repeated, "groupcache_removes_repeated_total": "Failed Removes, Sets and Flushes, or batches of them, that this node has repeated successfully";
+    RepeatsAbandoned => repeats_abandoned, "groupcache_repeats_abandoned_total": "Failed Removes that this node has given up repeating, so that a node may keep the old value";
     PassedThrough => passed_through, "groupcache_passed_through_total": "Gets that this node answered without a read lease, and therefore without caching";
     Flushes => flushes, "groupcache_flushes_total": "Flushes that purged every key here, by any node";
     Sets => sets: "Sets that this node coordinated and that succeeded";

@@ -5,6 +5,7 @@
 //! catches up automatically, and a deposed leader is detected. See `docs/design/membership.md`.
 
 pub mod chain;
+mod history;
 pub mod recovery;
 pub mod settle;
 pub mod voters;
@@ -90,6 +91,8 @@ pub struct ObservedVersions {
     pub written: Option<Version>,
     /// Whether the current membership was recovered from the nodes and is not in the ledger yet.
     pub recovered: bool,
+    /// An epoch that another leader may have claimed without publishing anything that took effect; 0 if there is none.
+    pub claimed_epoch: u64,
 }
 
 /// Why the ledger must not be written.
@@ -155,8 +158,11 @@ pub fn next(
     };
     // The first version of a new cluster is settled, because there was no membership before it.
     let settled = if ledger.is_none() && highest == Version::PROVISIONAL { version } else { settled };
+    let continued = ledger.filter(|_| known.highest_published() <= current);
+    let voter_history = history::next(continued, &draft.configuration, version, &draft.voters);
     let snapshot = Snapshot::new(cluster_uid, version, settled, draft.voters, draft.members)
         .and_then(|snapshot| snapshot.with_previous(draft.previous_memberships))
+        .map(|snapshot| snapshot.with_voter_history(voter_history))
         .map_err(|faults| {
             LedgerError::Invalid(faults.iter().map(ToString::to_string).collect::<Vec<_>>().join("; "))
         })?;
@@ -274,6 +280,14 @@ impl ObservedVersions {
     /// The highest of these versions; provisional for a new cluster.
     #[must_use]
     pub fn highest(&self) -> Version {
+        let claimed = Version::new(self.claimed_epoch, 1);
+        if self.claimed_epoch == 0 || !is_acceptable(claimed) {
+            return self.highest_published();
+        }
+        self.highest_published().max(claimed)
+    }
+
+    fn highest_published(&self) -> Version {
         let accepted = |version: Version| if is_acceptable(version) { version } else { Version::PROVISIONAL };
         accepted(self.status).max(accepted(self.reported)).max(self.written.unwrap_or_default())
     }

@@ -6,8 +6,8 @@ use std::time::Duration;
 use groupcache_cluster::loader::SourceError;
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::peer::{
-    Answer, BarRequest, Call, FetchManyRequest, FetchOutcome, FetchRequest, HeartbeatRequest, KeyValueAnswer,
-    KeyValueRequest, PeekManyRequest, PeekRequest, PeerError, Process, Reply, Request, StoreRequest,
+    Answer, BarRequest, Call, FetchManyRequest, FetchOutcome, FetchRequest, KeyValueAnswer, KeyValueRequest,
+    PeekManyRequest, PeekRequest, PeerError, Process, Reply, Request, StoreRequest,
 };
 use groupcache_store::metadata::Item;
 use groupcache_store::value::{Key, Outcome};
@@ -45,7 +45,9 @@ impl Groups {
                 Some(group) => Box::pin(answer_fetch_many(&group, keys, deadline, budget)).await?,
                 None => vec![FetchOutcome::UnknownGroup; keys.len()],
             }),
-            Request::Purge(request) => Answer::Purge(answer_purge(self, &name, &request).await.into()),
+            Request::Purge(request) => {
+                Answer::Purge(answer_purge(self, &name, version, &request).await.into())
+            }
             Request::ClientCopies(request) => Answer::ClientCopies(self.lender().report_again(request.id)),
             Request::LegacyWrite(write) => Answer::LegacyWrite(answer_legacy_write(self, &name, write)),
             Request::Store(StoreRequest { key, entry, generation }) => Answer::Store(match group {
@@ -68,8 +70,8 @@ impl Groups {
                 let entries = entries.ok_or_else(no_lease_error)?.into_iter();
                 Answer::PeekMany(entries.map(|entry| entry.filter(has_value)).collect())
             }
-            Request::Heartbeat(HeartbeatRequest) => {
-                Answer::Heartbeat(self.answer_heartbeat(process, version))
+            Request::Heartbeat(request) => {
+                Answer::Heartbeat(self.answer_heartbeat(process, version, request))
             }
             Request::Bar(BarRequest { id, nodes, lift: unfence }) => {
                 Answer::Bar(self.leases().fence(id, &nodes, unfence))

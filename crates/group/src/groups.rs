@@ -11,7 +11,7 @@ use arc_swap::ArcSwap;
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::loader::Loader;
 use groupcache_cluster::named::GroupRef;
-use groupcache_cluster::peer::{HeartbeatOutcome, HeartbeatReply, Peers, Process};
+use groupcache_cluster::peer::{HeartbeatOutcome, HeartbeatReply, HeartbeatRequest, Peers, Process};
 use groupcache_cluster::purges::{Purge, PurgeNotifier};
 use groupcache_cluster::simulation::watch;
 use groupcache_cluster::view::View;
@@ -264,24 +264,13 @@ impl Groups {
 
     /// Records a lease renewal from a heartbeat reply; see [`Leases::add_lease`].
     pub fn granted(&self, by: &str, term: u64, sent: Instant, length: Duration) {
-        let regain = || self.table.load().all.values().for_each(|group| group.kind.regain());
+        let regain = |entries| self.table.load().all.values().for_each(|group| group.kind.regain(entries));
         self.leases.add_lease(by, term, sent, length, || expire(&self.table.load(), LeaseEnd::Known), regain);
     }
 
-    /// Drops all copies if this node's clock was paused; see [`Leases::check_clock`].
+    /// Suspends all groups if this node's clock was paused; see [`Leases::check_clock`].
     pub(crate) fn check_clock(&self, voter: &str, uptime: Duration, sent: Instant) {
         self.leases.check_clock(voter, uptime, sent, || expire(&self.table.load(), LeaseEnd::Unknown));
-    }
-
-    /// If this node is a voter, renews its own lease under the same rules as for other nodes.
-    pub(crate) fn renew_own_lease(&self, term: u64) {
-        let Some(view) = self.view() else { return };
-        let sent = self.leases.clock().now();
-        if let HeartbeatOutcome::Granted(length) =
-            self.leases.answer_heartbeat(view.me().into(), view.version(), &view).outcome
-        {
-            self.granted(view.me(), term, sent, length);
-        }
     }
 
     /// Gives up the lease for good, and drops all copies (G7). Call [`Lender::stop`] first.
@@ -289,17 +278,24 @@ impl Groups {
         self.leases.release(|| expire(&self.table.load(), LeaseEnd::Known));
     }
 
-    /// Drops all copies if the lease has expired (K5).
+    /// Suspends all groups if the lease has expired (S1).
     pub fn expire_if_due(&self) {
         self.leases.expire_if_due(|| expire(&self.table.load(), LeaseEnd::Known));
     }
 
     /// As a voter: answers a heartbeat. This node has already adopted the sender's version if it could (G3).
     #[must_use]
-    pub fn answer_heartbeat(&self, asker: Process<'_>, version: Version) -> HeartbeatReply {
+    pub fn answer_heartbeat(
+        &self,
+        asker: Process<'_>,
+        version: Version,
+        request: HeartbeatRequest,
+    ) -> HeartbeatReply {
         match self.view() {
-            Some(view) => self.leases.answer_heartbeat(asker, version, &view),
-            None => HeartbeatReply { outcome: HeartbeatOutcome::NotYet(Duration::ZERO), uptime: None },
+            Some(view) => self.leases.answer_heartbeat(asker, version, request, &view),
+            None => {
+                HeartbeatReply { outcome: HeartbeatOutcome::NotYet(Duration::ZERO), uptime: None, log: None }
+            }
         }
     }
 
@@ -321,7 +317,7 @@ impl Groups {
     }
 }
 
-/// Drops the copies of all groups because the lease has expired; see `Kind::on_lease_expiry`.
+/// Suspends all groups because the lease has expired; see `Kind::on_lease_expiry`.
 fn expire(table: &GroupTable, end: LeaseEnd) {
     for group in table.all.values() {
         group.kind.on_lease_expiry(end);

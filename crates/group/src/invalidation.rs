@@ -4,19 +4,27 @@ use std::sync::Arc;
 
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::peer::{
-    LegacyWriteAck, LegacyWriteRequest, PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, RemoveId,
+    LegacyWriteAck, LegacyWriteRequest, LoggedPurge, PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound,
+    RemoveId,
 };
 use groupcache_key_value::Engine;
 use groupcache_read_through::Purged;
+use groupcache_ring::Version;
 
 use crate::group::Group;
 use crate::groups::Groups;
 
-/// Drops this node's copies, and invalidates those of its clients.
+/// Drops this node's copies, invalidates those of its clients, and logs the purge for nodes that may miss it.
+/// `version` is that of the coordinator's view.
 ///
 /// If this node knows the group by other names or not at all, it rejects the purge, because its entries may still be
 /// found by the name that was removed. A node without any group holds nothing, so it acknowledges.
-pub(crate) async fn answer_purge(groups: &Groups, name: &GroupName, request: &PurgeRequest) -> PurgeOutcome {
+pub(crate) async fn answer_purge(
+    groups: &Groups,
+    name: &GroupName,
+    version: Version,
+    request: &PurgeRequest,
+) -> PurgeOutcome {
     let purged = match groups.get(name) {
         Some(group) => purge(&group, request),
         None if groups.has_groups() && name.known_as() != 0 => return PurgeOutcome::UnknownGroup,
@@ -24,6 +32,12 @@ pub(crate) async fn answer_purge(groups: &Groups, name: &GroupName, request: &Pu
     };
     let clients = groups.lender().report(request.id, purged.holders, request.window).await;
     let fenced = confirm_fences(groups, request.id, request.round);
+    groups.leases().log_purge(version, &fenced, || LoggedPurge {
+        group: name.clone(),
+        what: request.what.clone(),
+        window: request.window,
+        source_version: request.source_version,
+    });
     PurgeOutcome::Purged(PurgeReport { generation: purged.generation, clients, fenced, knows_tags: true })
 }
 

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_cluster::failure::{RemoveError, SetError};
+use groupcache_cluster::leases::Entries;
 use groupcache_cluster::loader::Loader;
 use groupcache_cluster::purges::PurgeNotifier;
 use groupcache_cluster::settings::Settings;
@@ -108,7 +109,7 @@ impl Kind {
         either!(self, group => group.set_notifier(notifier));
     }
 
-    /// Stops serving because the lease has expired (K5).
+    /// Stops serving because the lease has expired (S1).
     pub(crate) fn on_lease_expiry(&self, end: LeaseEnd) {
         match self {
             Kind::ReadThrough(group) => group.on_lease_expiry(),
@@ -116,9 +117,12 @@ impl Kind {
         }
     }
 
-    /// Stops serving stale copies just before a new lease takes effect.
-    pub(crate) fn regain(&self) {
-        either!(self, group => group.regain());
+    /// Ends a suspension just before a new lease takes effect. A key-value group has its own way back (L2).
+    pub(crate) fn regain(&self, entries: Entries) {
+        match self {
+            Kind::ReadThrough(group) => group.regain(entries),
+            Kind::KeyValue(group) => group.regain(),
+        }
     }
 
     /// Empties a group that was removed from the configuration.

@@ -4,4 +4,5 @@
 
 pub use groupcache_cluster::leases::*;
 
+mod catch_up;
 pub mod heartbeats;

@@ -92,7 +92,7 @@ mod tests {
             leases.clock().now(),
             bound,
             || {},
-            || {},
+            |_| {},
         );
         assert!(leases.serves_now());
         timeout(bound / 2, readiness.ready()).await.expect_err("it withholds renewals");

@@ -6,6 +6,7 @@ use std::sync::Arc;
 use groupcache_group::group::{Eviction, Group};
 use groupcache_group::groups::Groups;
 use groupcache_group::health::{self, Health};
+use groupcache_group::leases::suspension::SuspensionEnd;
 use groupcache_group::prediction::MEMORY_FACTORS;
 use groupcache_group::stats;
 use groupcache_process::metrics::Metric;
@@ -116,6 +117,29 @@ const RING_METRICS: &[(Metric, Reader)] = &[
     (
         Metric::read("groupcache_serving_copies", &[], "1 while this node holds a read lease, otherwise 0"),
         |groups| one(groups.leases().serves_now().into()),
+    ),
+    (
+        Metric::read(
+            "groupcache_suspensions_total",
+            &[(
+                "outcome",
+                &["resumed", "logs_missing", "history_missing", "replaced", "removed", "clock_stopped"],
+            )],
+            "Times that this node regained its read lease: it resumed with its entries, or dropped them for this reason",
+        ),
+        |groups| {
+            let series = SuspensionEnd::ALL
+                .map(|end| (vec![end.label().to_owned()], groups.leases().suspensions(end)));
+            series.to_vec()
+        },
+    ),
+    (
+        Metric::read(
+            "groupcache_purge_log_bytes",
+            &[],
+            "Memory of the purges that this voter keeps for nodes that may have missed them",
+        ),
+        |groups| one(groups.leases().log_bytes() as u64),
     ),
     (
         Metric::read(

@@ -316,15 +316,16 @@ impl Membership {
     }
 }
 
-/// Whether both snapshots have the same content. After a rollback, an operator of the first release pushes the same
-/// version without the `settings` field, which it does not know.
+/// Whether both snapshots have the same content. After a rollback, an operator pushes the same version without the
+/// fields that it does not know: the history of the voters, and in the first release also `settings`.
 fn has_same_content(content: &cluster::Snapshot, current: &cluster::Snapshot) -> bool {
-    let without_settings = |snapshot: &cluster::Snapshot| {
-        let mut snapshot = snapshot.clone();
-        snapshot.configuration.iter_mut().for_each(|configuration| configuration.settings.clear());
-        snapshot
-    };
-    content == current || *content == without_settings(current)
+    let mut older = current.clone();
+    older.voter_history.clear();
+    if content == current || *content == older {
+        return true;
+    }
+    older.configuration.iter_mut().for_each(|configuration| configuration.settings.clear());
+    *content == older
 }
 
 /// Truncates the list of errors, so that a badly broken snapshot does not flood the response and the log.

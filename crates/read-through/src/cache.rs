@@ -3,6 +3,7 @@
 //! Every load, fetch, peek and handoff ends with [`LocalCache::keep`], which caches an entry under the generation
 //! check. An older entry for the key is always dropped, even if the new one is not cached.
 
+use std::sync::atomic::Ordering;
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
@@ -14,7 +15,7 @@ use groupcache_cluster::expiry::{after, expiry_time};
 use groupcache_cluster::failure::SetError;
 use groupcache_cluster::hit::FromHit;
 use groupcache_cluster::hot::RecentKeys;
-use groupcache_cluster::leases::Leases;
+use groupcache_cluster::leases::{Entries, Leases};
 use groupcache_cluster::loader::Loader;
 use groupcache_cluster::maintenance::maintained;
 use groupcache_cluster::named::GroupName;
@@ -134,6 +135,7 @@ impl LocalCache {
                 caches,
                 leases: leases.clone(),
                 previous_rings: PreviousRings::default(),
+                suspended: Arc::default(),
                 cut_off: false,
                 near_cache: NearCache::default(),
             }),
@@ -190,8 +192,8 @@ impl LocalCache {
 
     /// Adopts a view, unless it is older than the current one.
     ///
-    /// If this node is Joining or not a member in the new view, it drops all its copies (G2). Calls `start_handoff` if
-    /// keys have moved.
+    /// If this node is Joining or not a member in the new view, its lease has ended (G2), and it does not serve even
+    /// stale copies. Calls `start_handoff` if keys have moved.
     pub(crate) fn adopt(&self, view: Arc<View>, start_handoff: impl FnOnce()) {
         let _guard = self.update_lock.lock();
         let state = self.state.load_full();
@@ -199,15 +201,19 @@ impl LocalCache {
             return;
         }
         let version = view.version();
-        let must_drop_copies = !view.may_keep();
-        let caches = state.caches.clone();
+        let stops_serving_stale = state.cut_off && !view.may_keep();
+        // A node suspends its groups first. Without that, nothing would tell this one what it misses from now on.
+        let must_drop_copies = !view.may_keep() && !state.is_suspended();
+        let cut_off = state.cut_off && view.may_keep();
         let new_previous_rings =
             state.previous_rings.after_adopting(state.view(), &view, self.leases.clock().now());
         let moved = new_previous_rings.is_some();
         let previous_rings = new_previous_rings.unwrap_or_else(|| state.previous_rings.clone());
-        self.replace(state, |state| GroupState { view: Some(view), caches, previous_rings, ..state });
+        self.replace(state, |state| GroupState { view: Some(view), cut_off, previous_rings, ..state });
         if must_drop_copies {
             self.drop_everything(Generations::raise_all);
+        } else if stops_serving_stale {
+            self.invalidate_flights();
         }
         if moved {
             start_handoff();
@@ -237,20 +243,22 @@ impl LocalCache {
         state.serves_stale() && state.view().is_some_and(View::may_keep)
     }
 
-    /// Drops all copies and invalidates running loads because the lease has expired (K5). A group that serves stale
-    /// copies on quorum loss retains them until it [regains](LocalCache::regain) the lease.
+    /// Suspends the entries and invalidates running loads because the lease has ended (S1). A group that serves stale
+    /// copies on quorum loss continues to use both. A process that has released its lease drops everything.
     pub(crate) fn on_lease_expiry(&self) {
         let _guard = self.update_lock.lock();
         let state = self.state.load_full();
-        let keeps_copies = state.settings.on_quorum_loss == QuorumLoss::ServeStale
-            && !self.leases.is_released()
-            && state.view().is_some_and(View::may_keep);
-
-        if keeps_copies {
-            self.replace(state, |state| GroupState { cut_off: true, ..state });
-        } else if rules::expiry_drops_copies() {
+        if self.leases.is_released() {
+            self.replace(state, |state| GroupState { cut_off: false, ..state });
             self.drop_everything(Generations::raise_all);
             self.count(Count::Lapses);
+        } else if state.view().is_some_and(View::may_keep) {
+            state.suspended.store(true, Ordering::Relaxed);
+            if state.settings.on_quorum_loss == QuorumLoss::ServeStale {
+                self.replace(state, |state| GroupState { cut_off: true, ..state });
+            } else {
+                self.invalidate_flights();
+            }
         }
         // Listeners must forget their copies even if this node keeps its own, because Removes may not reach this node
         // any more.
@@ -258,20 +266,30 @@ impl LocalCache {
         self.invalidate_loans(&PurgeTarget::Group);
     }
 
-    /// Stops serving stale copies just before a new lease takes effect: drops them, and invalidates loads that started
-    /// in the meantime (K5, P2). This applies even if the setting has changed since.
-    pub(crate) fn regain(&self) {
+    /// Ends a suspension just before a new lease takes effect (S5).
+    pub(crate) fn regain(&self, entries: Entries) {
         let _guard = self.update_lock.lock();
         let state = self.state.load_full();
-        if !state.cut_off {
+        if !state.is_suspended() {
             return;
         }
-        // This comes first, so that nothing is cached in between.
+        // A group that has served stale copies stops caching first, so that nothing is cached during the next step.
         self.replace(state, |state| GroupState { cut_off: false, ..state });
-        if rules::regain_drops_copies() {
-            self.drop_everything(Generations::raise_all);
-            self.count(Count::Lapses);
+        match entries {
+            Entries::Keep => self.invalidate_flights(),
+            Entries::Drop => {
+                self.drop_everything(Generations::raise_all);
+                self.count(Count::Lapses);
+            }
         }
+        self.replace(self.state.load_full(), |state| GroupState { suspended: Arc::default(), ..state });
+    }
+
+    /// No running load or fetch will be cached or joined.
+    fn invalidate_flights(&self) {
+        self.generations.raise_all();
+        self.load_flights.forget_all();
+        self.fetch_flights.forget_all();
     }
 
     /// Drops all entries. The generations are raised first: then no older result can be cached, and whatever is cached

@@ -171,7 +171,7 @@ impl<T: Clone + Send + Sync + 'static> Flights<T> {
         drop(forgotten);
     }
 
-    /// Removes all flights from the table, so that no later Get joins them (K5, G2).
+    /// Removes all flights from the table, so that no later Get joins them (S1, G2).
     pub fn forget_all(&self) {
         for shard in &self.shards {
             let forgotten = std::mem::take(&mut *shard.0.lock());

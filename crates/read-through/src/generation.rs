@@ -300,7 +300,7 @@ impl Generations {
         Ok(true)
     }
 
-    /// Raises every key's generation: no load or fetch that is in flight will be cached (K5, G2). Windows stay as they
+    /// Raises every key's generation: no load or fetch that is in flight will be cached (S1, G2). Windows stay as they
     /// are.
     pub(crate) fn raise_all(&self) {
         for stripe in &self.stripes {

@@ -69,11 +69,16 @@ impl HandoffSource {
     pub(crate) async fn list_page(&self, receiver: &str, request: PageRequest) -> Result<Page, PeerError> {
         let PageRequest { ring_hash, cursor } = request;
         let view = self.view_with_ring(ring_hash)?;
-        let caches = self.cache.state.load().caches.clone();
+        let state = self.cache.state.load_full();
         let now = self.cache.leases.clock().now();
         let cursor =
             cursor.unwrap_or_else(|| Cursor { started: self.cache.leases.second(now), ..Cursor::default() });
-        let page = Listing { main: &caches.main, view: &view, receiver, now }.page(cursor).await;
+        // Suspended entries are not handed off, so the receiver should not wait for them (S1).
+        let page = if state.is_suspended() {
+            Page::default()
+        } else {
+            Listing { main: &state.caches.main, view: &view, receiver, now }.page(cursor).await
+        };
         let state = if page.next.is_some() { ReceiverState::Paging } else { ReceiverState::Done };
         // The ring is checked again under the lock, so that the end of this handoff does not count for the next one.
         let mut receivers = self.receivers.lock();

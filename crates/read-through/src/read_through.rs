@@ -13,7 +13,7 @@ use groupcache_cluster::failure::{RemoveError, SetError};
 use groupcache_cluster::handoff::{Page, PageRequest, Progress};
 use groupcache_cluster::hit::without_metadata;
 use groupcache_cluster::key_list::KeyList;
-use groupcache_cluster::leases::Leases;
+use groupcache_cluster::leases::{Entries, Leases};
 use groupcache_cluster::loader::{LoadError, Loader};
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::peer::{NoPeers, PeerError, Peers, PurgeTarget};
@@ -238,14 +238,14 @@ impl ReadThrough {
         self.cache.retire();
     }
 
-    /// Called when the lease has expired: drops all copies, unless they are to be served stale (K5).
+    /// Called when the lease has expired: suspends the entries (S1).
     pub fn on_lease_expiry(&self) {
         self.cache.on_lease_expiry();
     }
 
-    /// Called just before a new lease takes effect: drops the copies that were served stale (K5, P2).
-    pub fn regain(&self) {
-        self.cache.regain();
+    /// Ends a suspension (S5): just before a new lease takes effect, or with [`Entries::Drop`] if none is expected.
+    pub fn regain(&self, entries: Entries) {
+        self.cache.regain(entries);
     }
 
     /// Sets the notifier for later purges.

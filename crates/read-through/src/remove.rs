@@ -15,6 +15,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::cache::LocalCache;
 use crate::remove::batches::{Admission, Batch, Batches};
 use crate::remove::removal::Removal;
+use crate::remove::repeats::Repeats;
 use crate::remove::round::Rounds;
 use crate::remove::scope::Scope;
 
@@ -23,6 +24,7 @@ pub(crate) mod cancellation;
 mod clients;
 mod fencing;
 pub(crate) mod removal;
+mod repeats;
 mod round;
 mod round_limit;
 mod round_result;
@@ -37,11 +39,13 @@ pub(crate) struct Removes {
     pub(crate) cache: Arc<LocalCache>,
     permits: Arc<Semaphore>,
     batches: Batches,
+    repeats: Arc<Repeats>,
 }
 
 impl Removes {
     pub(crate) fn new(cache: Arc<LocalCache>) -> Arc<Self> {
         Arc::new(Removes {
+            repeats: Repeats::new(cache.clone()),
             cache,
             permits: Arc::new(Semaphore::new(MAX_REMOVES)),
             batches: Batches::default(),
@@ -100,7 +104,16 @@ impl Removes {
 
     async fn coordinate(&self, removal: &mut Removal, deadline: Instant) -> Result<(), RemoveError> {
         let _permit = self.wait_for_permit(deadline).await?;
-        removal.coordinate().await
+        self.purge_members(removal).await
+    }
+
+    /// Runs a Remove on the members. If it fails, it is repeated in the background (R7).
+    pub(crate) async fn purge_members(&self, removal: &mut Removal) -> Result<(), RemoveError> {
+        let result = removal.coordinate().await;
+        if let Some((what, source_version)) = removal.unfinished() {
+            self.repeats.add(what, source_version);
+        }
+        result
     }
 
     /// Runs a Remove in a task of its own, so that it continues if the caller cancels. Returns the nodes that have

@@ -65,7 +65,7 @@ pub(crate) async fn set(
     let in_task = removes.clone();
     let purge = trace::spawn(async move {
         let (_permit, was_queued) = in_task.wait_for_permit(deadline).await?;
-        removal.coordinate().await?;
+        in_task.purge_members(&mut removal).await?;
         Ok((removal, was_queued))
     });
     let (mut removal, was_queued) = purge.await.unwrap_or_else(|_| Err(removes.task_failed_error()))?;

@@ -1,12 +1,14 @@
 //! The mutable state of a group: view, settings, loader and caches.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use groupcache_cluster::answer::{Origin, Source};
 use groupcache_cluster::hit::FromHit;
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::loader::Loader;
 use groupcache_cluster::named::GroupName;
+use groupcache_cluster::rules;
 use groupcache_cluster::settings::{NearCache, QuorumLoss, Settings};
 use groupcache_cluster::view::View;
 use groupcache_store::cache::{Cache, Caches, Hit};
@@ -45,8 +47,10 @@ pub(crate) struct GroupState {
     pub(crate) leases: Arc<Leases>,
     /// The rings before that of the current view.
     pub(crate) previous_rings: PreviousRings,
-    /// True from lease expiry until the lease is regained, if the entries are retained to be served stale. Removes may
-    /// have missed them.
+    /// Set when the lease expires, and never cleared: the state after the suspension has a new flag. A Get that has
+    /// loaded its state earlier, and checks the lease later, thus cannot use caches that were replaced in between.
+    pub(crate) suspended: Arc<AtomicBool>,
+    /// True during a suspension in which the entries are served stale. Removes may have missed them.
     pub(crate) cut_off: bool,
     pub(crate) near_cache: NearCache,
 }
@@ -72,7 +76,7 @@ impl GroupState {
     /// Like [`GroupState::serves`], for Gets of this origin. A node that is partitioned serves stale copies only to its
     /// own clients: a peer that is not partitioned would pass them on as fresh.
     pub(crate) fn may_serve_to(&self, origin: Origin, now: Instant) -> bool {
-        (self.leases.serves(now) || (origin == Origin::Client && self.serves_stale()))
+        (self.has_lease(now) || (origin == Origin::Client && self.serves_stale()))
             && self.view.as_ref().is_some_and(|view| view.may_keep())
     }
 
@@ -84,7 +88,19 @@ impl GroupState {
 
     /// The origin for which a load looks up the cache again: a peer, unless only clients can join the load.
     pub(crate) fn lookup_origin(&self, shared: bool, now: Instant) -> Origin {
-        if shared && self.serves_stale() && !self.leases.serves(now) { Origin::Client } else { Origin::Peer }
+        if shared && self.serves_stale() && !self.has_lease(now) { Origin::Client } else { Origin::Peer }
+    }
+
+    /// True if this state's entries are covered by a lease. The flag is read second, because it is set first.
+    #[inline(always)]
+    fn has_lease(&self, now: Instant) -> bool {
+        self.leases.serves(now) && rules::may_serve(!self.is_suspended())
+    }
+
+    /// True if Removes may have missed this state's entries (S1).
+    #[inline(always)]
+    pub(crate) fn is_suspended(&self) -> bool {
+        self.suspended.load(Ordering::Relaxed)
     }
 
     pub(crate) fn serves_stale(&self) -> bool {

@@ -60,7 +60,7 @@ fn start(names: &[&str], peers: Arc<HealthyPeers>, clock: Clock) -> (Arc<ReadThr
     leases.adopt(&view, || ());
     let term = leases.heartbeat_plan().expect("there are voters").term;
     for voter in names {
-        leases.add_lease(voter, term, leases.clock().now(), LONG, || (), || ());
+        leases.add_lease(voter, term, leases.clock().now(), LONG, || (), |_| ());
     }
     let loader = Arc::new(FnLoader::new("none", |_| async { Ok(Loaded::not_found()) }));
     let group = ReadThrough::new(Settings::new("g", 1 << 20), loader, peers, leases.clone());

@@ -21,6 +21,7 @@ pub mod rendezvous;
 pub mod shares;
 pub mod snapshot;
 pub mod version;
+pub mod voter_history;
 
 pub use continuum::Library;
 pub use deprecated::*;

@@ -7,6 +7,7 @@ use thiserror::Error;
 use crate::member::{MAX_NAME_BYTES, Member, State};
 use crate::previous::{MAX_PREVIOUS_MEMBERSHIPS, PreviousMembership};
 use crate::version::Version;
+use crate::voter_history::VoterHistory;
 
 /// The maximum number of members of a cluster, so that a full snapshot can be sent to every node.
 pub const MAX_MEMBERS: usize = 1024;
@@ -89,6 +90,7 @@ pub struct Snapshot {
     voters: Vec<String>,
     members: Vec<Member>,
     previous_memberships: Vec<PreviousMembership>,
+    voter_history: VoterHistory,
 }
 
 impl Snapshot {
@@ -104,8 +106,15 @@ impl Snapshot {
         members: Vec<Member>,
     ) -> Result<Self, Vec<SnapshotError>> {
         let cluster_uid = cluster_uid.into();
-        let snapshot =
-            Snapshot { cluster_uid, version, settled, voters, members, previous_memberships: Vec::new() };
+        let snapshot = Snapshot {
+            cluster_uid,
+            version,
+            settled,
+            voters,
+            members,
+            previous_memberships: Vec::new(),
+            voter_history: VoterHistory::default(),
+        };
         let mut errors = Vec::new();
         snapshot.check_header(&mut errors);
         snapshot.check_members(&mut errors);
@@ -139,6 +148,12 @@ impl Snapshot {
             last_version = Some(previous.version);
         }
         if errors.is_empty() { Ok(Snapshot { previous_memberships, ..self }) } else { Err(errors) }
+    }
+
+    /// Adds the voters of earlier versions and of this one.
+    #[must_use]
+    pub fn with_voter_history(self, voter_history: VoterHistory) -> Self {
+        Snapshot { voter_history, ..self }
     }
 
     fn check_header(&self, errors: &mut Vec<SnapshotError>) {
@@ -219,6 +234,12 @@ impl Snapshot {
     #[must_use]
     pub fn previous_memberships(&self) -> &[PreviousMembership] {
         &self.previous_memberships
+    }
+
+    /// The voters of earlier versions and of this one.
+    #[must_use]
+    pub fn voter_history(&self) -> &VoterHistory {
+        &self.voter_history
     }
 
     /// This membership as later snapshots list it among their previous memberships.

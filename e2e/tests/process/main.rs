@@ -26,6 +26,7 @@ mod memory_limit;
 mod metrics;
 mod outages;
 mod own_loader;
+mod pauses;
 mod postgres;
 mod rails_and_laravel;
 mod redis_clients;

@@ -227,6 +227,7 @@ impl Ring {
                 reported: report::highest(&self.reports),
                 written: self.ledger.as_ref().map(Ledger::version),
                 recovered: false,
+                claimed_epoch: 0,
             },
             endpoints: &endpoints,
             reports: &self.reports,

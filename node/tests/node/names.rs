@@ -31,7 +31,13 @@ async fn a_voter_sends_its_age_with_each_lease() {
     let (_cluster, a) = start_node(&source).await;
     let peers = peers(long_idle_timeout());
     let voter_age = async || {
-        peers.ask(&a, call(HeartbeatRequest)).await.unwrap().answer.uptime.expect("the response has no age")
+        peers
+            .ask(&a, call(HeartbeatRequest::default()))
+            .await
+            .unwrap()
+            .answer
+            .uptime
+            .expect("the response has no age")
     };
     let before = voter_age().await;
     sleep(Duration::from_millis(2)).await;

@@ -46,7 +46,7 @@ async fn an_unresponsive_node_delays_only_the_first_fetches() {
     assert!(started.elapsed() < Duration::from_millis(140), "{:?}", started.elapsed());
     // A heartbeat is still sent, and waits for its answer.
     let deadline = Instant::now() + Duration::from_millis(50);
-    let answer = peers.ask(&a, Call { deadline, ..call(HeartbeatRequest) }).await;
+    let answer = peers.ask(&a, Call { deadline, ..call(HeartbeatRequest::default()) }).await;
     assert_eq!(answer.unwrap_err(), PeerError::DeadlineExceeded);
     assert!(Instant::now() >= deadline);
 }
@@ -92,7 +92,8 @@ async fn any_answer_of_a_node_closes_the_circuit_breaker() {
     }
     proxy.release();
     // The connection may have been replaced meanwhile, so the first heartbeats can fail.
-    let beat = || Call { deadline: Instant::now() + Duration::from_secs(1), ..call(HeartbeatRequest) };
+    let beat =
+        || Call { deadline: Instant::now() + Duration::from_secs(1), ..call(HeartbeatRequest::default()) };
     while peers.ask(&a, beat()).await.is_err() {
         tokio::task::yield_now().await;
     }

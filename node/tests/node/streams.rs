@@ -366,7 +366,7 @@ async fn other_calls_do_not_wait_behind_a_thousand_slow_fetches() {
     let other_calls = async {
         assert_eq!(fetched_value(peers.ask(&a, fetch_request("k")).await), "k");
         peers.ask(&a, purge_request("k")).await.unwrap();
-        peers.ask(&a, call(HeartbeatRequest)).await.unwrap();
+        peers.ask(&a, call(HeartbeatRequest::default())).await.unwrap();
     };
     timeout(Duration::from_secs(10), other_calls).await.expect("they wait behind the fetches");
     assert!(fetches.iter().all(|fetch| !fetch.is_finished()));

@@ -32,6 +32,18 @@ pub struct Snapshot {
     /// membership is omitted if it adds no constraint to the next one.
     #[prost(message, repeated, tag = "7")]
     pub priors: ::prost::alloc::vec::Vec<Prior>,
+    /// The voters of every version from the first entry's on, oldest first; at most 16 entries. A node that lost its read
+    /// lease under an earlier version than that cannot tell which invalidations it has missed, and drops its entries.
+    #[prost(message, repeated, tag = "8")]
+    pub voter_history: ::prost::alloc::vec::Vec<VoterSet>,
+}
+/// VoterSet names the voters from one version until that of the next set.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct VoterSet {
+    #[prost(message, optional, tag = "1")]
+    pub since: ::core::option::Option<Version>,
+    #[prost(string, repeated, tag = "2")]
+    pub voters: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Prior is a previous membership that is still in effect. Until a later one is settled, a read lease also needs a
 /// quorum of its voters, and invalidations also purge its members.
@@ -891,9 +903,54 @@ pub struct StoreResponse {
 pub struct BeatRequest {
     #[prost(message, optional, tag = "1")]
     pub caller: ::core::option::Option<Caller>,
+    /// How far the caller has read the log of purges that this voter keeps for it. Absent: it reads no logs.
+    #[prost(message, optional, tag = "2")]
+    pub cursor: ::core::option::Option<LogCursor>,
+}
+/// LogCursor is a position in the log of the purges that a node may have missed.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LogCursor {
+    /// A random id of the log. If the voter has no such log, it starts a new one with another id. 0: none.
+    #[prost(fixed64, tag = "1")]
+    pub log: u64,
+    /// The number of the last record that was read. The voter discards the records up to it.
+    #[prost(uint64, tag = "2")]
+    pub position: u64,
+}
+/// LogPage has the next records of a log.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct LogPage {
+    /// The cursor after this page.
+    #[prost(message, optional, tag = "1")]
+    pub end: ::core::option::Option<LogCursor>,
+    /// The position at the end of the log. The renewal counts only for a caller that has read that far.
+    #[prost(uint64, tag = "2")]
+    pub latest: u64,
+    #[prost(message, repeated, tag = "3")]
+    pub purges: ::prost::alloc::vec::Vec<LoggedPurge>,
+}
+/// LoggedPurge is a record in a log. The fields are those of PurgeRequest and its Caller.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoggedPurge {
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(fixed64, tag = "2")]
+    pub known_as: u64,
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(bool, tag = "4")]
+    pub whole_group: bool,
+    #[prost(string, repeated, tag = "5")]
+    pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    #[prost(bytes = "bytes", repeated, tag = "6")]
+    pub prefixes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    #[prost(uint64, tag = "7")]
+    pub window_ms: u64,
+    #[prost(uint64, optional, tag = "8")]
+    pub source_version: ::core::option::Option<u64>,
 }
 /// BeatResponse grants or denies a read lease.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct BeatResponse {
     /// The voter's version.
     #[prost(message, optional, tag = "1")]
@@ -902,6 +959,9 @@ pub struct BeatResponse {
     /// response, the caller was suspended. 0: unknown.
     #[prost(uint64, tag = "6")]
     pub lived_ms: u64,
+    /// With `granted`: the records after BeatRequest.cursor. Absent: the voter keeps no log for the caller.
+    #[prost(message, optional, tag = "7")]
+    pub log: ::core::option::Option<LogPage>,
     #[prost(oneof = "beat_response::Outcome", tags = "2, 3, 4, 5")]
     pub outcome: ::core::option::Option<beat_response::Outcome>,
 }
@@ -1599,7 +1659,7 @@ pub struct Cancel {}
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Ping {}
 /// ExchangeResponse is one message from the receiver of the calls.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExchangeResponse {
     /// The id of the call. 0 with `closing`.
     #[prost(uint64, tag = "1")]
@@ -1612,7 +1672,7 @@ pub struct ExchangeResponse {
 }
 /// Nested message and enum types in `ExchangeResponse`.
 pub mod exchange_response {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    #[derive(Clone, PartialEq, ::prost::Oneof)]
     pub enum Answer {
         #[prost(message, tag = "2")]
         Fetch(super::FetchResponse),

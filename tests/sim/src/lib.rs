@@ -30,6 +30,7 @@ pub mod rng;
 pub mod shared;
 pub mod snapshot;
 pub mod stats;
+mod suspensions;
 pub mod tags;
 #[cfg(feature = "wire")]
 pub mod wire;

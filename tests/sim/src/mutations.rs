@@ -23,8 +23,8 @@ pub const RULES: &[(Rule, &str)] = &[
     (Rule::PurgeAll, "a Remove purges only the owners of its keys"),
     (Rule::OneLoad, "each Get loads by itself"),
     (Rule::SecondOwner, "the second owner is not asked if the first is unreachable"),
-    (Rule::Lapse, "a node keeps its copies when its lease expires"),
-    (Rule::DropMissed, "a node that was isolated keeps its stale copies"),
+    (Rule::CatchUp, "a suspended node does not apply the purges that it has missed"),
+    (Rule::KeepWithProof, "a suspended node always drops its entries"),
     (Rule::Barred, "fenced nodes get lease renewals"),
     (Rule::WaitOut, "a Remove does not wait for the leases of unreachable members to expire"),
 ];

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 
 use groupcache_group::groups::Groups;
+use groupcache_group::leases::suspension::SuspensionEnd;
 use groupcache_group::stats::Sizes;
 use groupcache_ring::{Snapshot, State, Version};
 use parking_lot::Mutex;
@@ -106,6 +107,10 @@ pub struct ProcessState {
     pub sizes: Sizes,
     /// Removes that succeeded because unreachable nodes were fenced.
     pub fenced: u64,
+    /// The suspensions after which it has kept its entries.
+    pub resumed: u64,
+    /// Those after which it has dropped them.
+    pub dropped: u64,
     /// The number of its tasks; 0 if they cannot be counted.
     pub tasks: usize,
 }
@@ -117,7 +122,11 @@ impl ProcessState {
         let view = groups.view();
         let group = groups.get(GROUP);
         let state = view.as_ref().and_then(|view| view.my_state());
+        let resumed = groups.leases().suspensions(SuspensionEnd::Resumed);
+        let suspensions: u64 = SuspensionEnd::ALL.iter().map(|end| groups.leases().suspensions(*end)).sum();
         ProcessState {
+            resumed,
+            dropped: suspensions - resumed,
             version: view.map(|view| view.version()).unwrap_or_default(),
             member: matches!(state, Some(State::Active | State::Draining)),
             serves: groups.leases().serves_now()

@@ -53,6 +53,10 @@ pub struct RunStats {
     pub unordered: u64,
     /// Gets that returned a removed value at a node that may serve stale copies.
     pub stale: u64,
+    /// Suspensions after which a node kept its entries.
+    pub resumed: u64,
+    /// Those after which it dropped them.
+    pub dropped: u64,
     /// Faults and membership changes, by kind.
     pub faults: BTreeMap<&'static str, u64>,
     /// The longest time by which a call missed its deadline, in milliseconds.
@@ -85,6 +89,8 @@ impl RunStats {
             (&mut self.called_across, other.called_across),
             (&mut self.unordered, other.unordered),
             (&mut self.stale, other.stale),
+            (&mut self.resumed, other.resumed),
+            (&mut self.dropped, other.dropped),
             (&mut self.steady.0, other.steady.0),
             (&mut self.steady.1, other.steady.1),
             (&mut self.with_faults.0, other.with_faults.0),
@@ -165,6 +171,7 @@ impl fmt::Display for RunStats {
             "           {} Gets were answered stale by a node that was isolated and may do so",
             self.stale
         )?;
+        writeln!(f, "leases     {} regained with the entries, {} without", self.resumed, self.dropped)?;
         write!(f, "deadlines  overrun by {} ms at most", self.latest)
     }
 }

@@ -17,6 +17,7 @@ use crate::operator::Operator;
 use crate::plan::Plan;
 use crate::shared::{Shared, name};
 use crate::stats::RunStats;
+use crate::suspensions::Suspensions;
 use crate::workload::{CallSpec, Operation, Workload};
 
 mod faults;
@@ -119,6 +120,7 @@ struct World<N> {
     leaving: Vec<(u64, usize)>,
     /// How long there must be no fault before the steady state begins.
     steady_after: u64,
+    suspensions: Suspensions,
 }
 
 impl<N: Network> World<N> {
@@ -141,6 +143,7 @@ impl<N: Network> World<N> {
             cancellations: Vec::new(),
             leaving: Vec::new(),
             steady_after: STEADY_AFTER_START,
+            suspensions: Suspensions::default(),
         };
         for slot in 0..world.shared.plan.nodes {
             world.start(slot);
@@ -232,12 +235,19 @@ impl<N: Network> World<N> {
         self.network.start(&self.pods[slot].0);
         self.network.apply_faults(&self.faults);
         self.running.push(slot);
+        self.suspensions.note_new_process(slot);
     }
 
     fn crash(&mut self, slot: usize) {
         self.shared.note("crashes", slot, 0, 0);
         self.shared.interrupt(slot);
-        self.shared.checker.lock().stats.fenced += self.network.process(slot).fenced;
+        let process = self.network.process(slot);
+        let mut checker = self.shared.checker.lock();
+        checker.stats.fenced += process.fenced;
+        checker.stats.resumed += process.resumed;
+        checker.stats.dropped += process.dropped;
+        drop(checker);
+        self.suspensions.note_new_process(slot);
         self.network.crash(slot);
         self.running.retain(|running| *running != slot);
     }
@@ -246,21 +256,23 @@ impl<N: Network> World<N> {
         self.running.iter().map(|slot| (*slot, self.network.process(*slot))).collect()
     }
 
-    /// Checks that non-members cache nothing, and updates the steady state.
+    /// Checks the entries of nodes without a lease, and updates the steady state.
     fn check_nodes(&mut self, now: u64) {
         let mut undisturbed =
             self.faults.present().next().is_none() && self.leaving.is_empty() && self.operator.is_quiescent();
         let newest = self.operator.newest();
         for (slot, process) in self.processes() {
-            let entries = process.sizes.main_entries + process.sizes.hot_entries;
-            if !process.member && entries > 0 {
-                let what = format!("n{slot} is Joining or not a member, and keeps {entries} entries");
-                self.shared.checker.lock().report_violation(now, "G6", what);
+            if let Some((guarantee, what)) = self.suspensions.check(slot, process, newest.version()) {
+                self.shared.checker.lock().report_violation(now, guarantee, what);
             }
             let member = newest.member(&name(slot)).is_some();
             undisturbed &= process.version == newest.version() && (process.serves || !member);
         }
-        self.shared.checker.lock().update_steady(now, undisturbed, self.steady_after);
+        let mut checker = self.shared.checker.lock();
+        checker.update_steady(now, undisturbed, self.steady_after);
+        if checker.steady_since.is_some() {
+            self.suspensions.note_steady(newest.version());
+        }
     }
 
     /// Waits for the steady state. Returns false on a violation, which includes taking too long.

@@ -1,6 +1,8 @@
 //! The demo's cache, local or on Kubernetes: three nodes and a loader that serves Unicode character names.
 
-use anyhow::{Context, Result};
+use std::time::Duration;
+
+use anyhow::{Context, Result, bail};
 use serde_json::Value;
 
 use crate::demo::results::Report;
@@ -65,6 +67,19 @@ pub(crate) trait DemoCache {
     /// # Errors
     /// When it cannot be killed.
     fn kill(&self, node: usize) -> Result<()>;
+
+    /// True if [`DemoCache::pause`] works here.
+    fn can_pause(&self) -> bool {
+        false
+    }
+
+    /// Pauses all nodes for this long.
+    ///
+    /// # Errors
+    /// When they cannot be paused or continued.
+    fn pause(&self, _time: Duration) -> Result<()> {
+        bail!("these nodes cannot be paused")
+    }
 
     /// The number of Removes to run. Each is verified on every node, which is slow on Kubernetes.
     fn removes(&self) -> usize;

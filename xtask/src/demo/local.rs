@@ -156,6 +156,18 @@ impl DemoCache for LocalNodes {
         writeln!(stdin, "kill {node}").context("writing a command to groupcache-node dev")
     }
 
+    fn can_pause(&self) -> bool {
+        cfg!(unix)
+    }
+
+    fn pause(&self, time: Duration) -> Result<()> {
+        let pid = self.process.id().to_string();
+        run::output(Command::new("kill").args(["-s", "STOP", &pid]))?;
+        thread::sleep(time);
+        run::output(Command::new("kill").args(["-s", "CONT", &pid]))?;
+        Ok(())
+    }
+
     fn removes(&self) -> usize {
         100
     }

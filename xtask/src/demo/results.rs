@@ -17,6 +17,8 @@ pub(crate) struct Results {
     /// All loads during `herd` and `zipf`, counted by the loader.
     pub(crate) loads: u64,
     pub(crate) removes: Removes,
+    /// `None` if the nodes cannot be paused.
+    pub(crate) after_pause: Option<AfterPause>,
     /// Gets during which a node was killed.
     pub(crate) node_killed: Report,
 }
@@ -28,6 +30,13 @@ pub(crate) struct Removes {
     pub(crate) checked: u64,
     /// Gets that returned a stale value.
     pub(crate) stale: u64,
+}
+
+/// The cached keys that were read again after a pause of all nodes, and the loads that this caused.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct AfterPause {
+    pub(crate) keys: u64,
+    pub(crate) loads: u64,
 }
 
 /// The output of `groupcachectl load --output json`.
@@ -78,6 +87,10 @@ impl Results {
         line("  p99 latency", ms(&self.zipf, "p99"));
         line("Removes, each verified on every node", grouped(self.removes.succeeded));
         line("  stale reads", grouped(self.removes.stale));
+        if let Some(AfterPause { keys, loads }) = self.after_pause {
+            line("Cached keys after a pause of all nodes", grouped(keys));
+            line("  loader calls", grouped(loads));
+        }
         line("Gets while a node was killed", grouped(self.node_killed.number("/gets")));
         line("  errors", grouped(self.node_killed.number("/errors")));
         line("  max latency", ms(&self.node_killed, "max"));
@@ -98,6 +111,7 @@ impl Results {
             "zipf": {"report": self.zipf.0},
             "loads": self.loads,
             "removes": {"succeeded": succeeded, "checked": checked, "stale": stale},
+            "after_pause": self.after_pause.map(|after| json!({"keys": after.keys, "loads": after.loads})),
             "node_killed": {"report": self.node_killed.0},
             "promises_kept": self.check_guarantees().is_ok(),
         })
@@ -150,6 +164,7 @@ mod tests {
             cold_loads,
             loads: 301,
             removes,
+            after_pause: Some(AfterPause { keys: 123, loads: 0 }),
             node_killed: report(0),
         }
     }
@@ -158,7 +173,7 @@ mod tests {
     fn the_table_shows_every_result() {
         let table = results(0, 1).table();
 
-        for expected in ["1,000", "70.0 %", "12.0 ms", "0.8 ms", "90.0 ms", " 7\n"] {
+        for expected in ["1,000", "70.0 %", "12.0 ms", "0.8 ms", "90.0 ms", " 7\n", " 123\n"] {
             assert!(table.contains(expected), "{expected} is not in\n{table}");
         }
     }

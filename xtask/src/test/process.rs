@@ -20,6 +20,7 @@ const WITH_NAMESPACES: &[&str] = &[
     "joined",
     "key_value",
     "linearizable",
+    "pauses",
     "rolling_writes",
     "upgrade",
 ];

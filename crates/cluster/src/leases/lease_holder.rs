@@ -1,9 +1,11 @@
-//! This node's read lease: how long it may serve from its cache, and when it must drop it (G1, G2, K5).
+//! This node's read lease: how long it may serve from its cache, and whether it keeps its entries (G1, G2, S1, S5).
 //!
-//! ```text
-//! Starting --majority--> Held --time, or no longer Active or Draining--> Expired --majority--> Held
-//! any state --graceful stop--> Released
-//! ```
+//! | From | Event | To |
+//! |---|---|---|
+//! | Starting | A majority renews | Held |
+//! | Held | The renewals expire, or the node is no longer Active or Draining | Suspended |
+//! | Suspended | A majority renews, and the node has caught up or drops its entries | Held |
+//! | any | The process stops gracefully | Released |
 //!
 //! Internal: shared between this project's crates, with no stable API.
 
@@ -15,8 +17,22 @@ use groupcache_ring::{Member, PreviousMembership, State, Version};
 use tokio::time::Instant;
 
 use crate::expiry::after;
+use crate::leases::suspension::{DropReason, Suspension, SuspensionEnd};
+use crate::peer::LogCursor;
 use crate::rules;
 use crate::view::View;
+
+/// A suspended node that could have a lease waits for its witnesses for this fraction of the staleness bound.
+const WITNESS_TIMEOUT_SHARE: u32 = 4;
+
+/// How a node has come to hold a lease.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Acquired {
+    /// It is the first lease of the process.
+    First,
+    /// The node was suspended.
+    After(SuspensionEnd),
+}
 
 /// The voters to request renewals from, and the view to request them under.
 #[derive(Clone, Debug)]
@@ -37,8 +53,8 @@ enum LeaseState {
     /// No Remove can succeed without this node before `covered_until`, the latest time that its renewals have covered.
     /// It serves only while it has enough of them: a change of the membership or a fence discards some earlier.
     Held { covered_until: Instant },
-    /// Removes may have succeeded without this node.
-    Expired,
+    /// Removes may have succeeded without this node. It keeps its entries, but does not use them.
+    Suspended(Suspension),
     /// The process is stopping, and accepts no more renewals (G7).
     Released,
 }
@@ -54,6 +70,8 @@ pub struct LeaseHolder {
     term: u64,
     /// When each voter's renewal expires.
     leases: HashMap<String, Instant>,
+    /// How far this node has read the log of each voter.
+    cursors: HashMap<String, LogCursor>,
     state: LeaseState,
 }
 
@@ -67,6 +85,7 @@ impl LeaseHolder {
             view: None,
             term: 0,
             leases: HashMap::new(),
+            cursors: HashMap::new(),
             state: LeaseState::Starting,
         }
     }
@@ -84,8 +103,9 @@ impl LeaseHolder {
         self.bound
     }
 
-    /// Adopts a view. If the memberships in effect change, serving is suspended until the lease is renewed under the
-    /// new view (G2). Returns true if this node may cache nothing under it, and so must drop its copies.
+    /// Adopts a view. If the memberships in effect change, serving pauses until the lease is renewed under the
+    /// new view (G2). Returns true if this node may cache nothing under it, which ends its lease. Call
+    /// [`LeaseHolder::expire_if_due`] first, because a suspension starts from the view under which the lease expired.
     ///
     /// Renewals stay valid if a version changes only the configuration, addresses or processes. They end if the bound
     /// was lowered, because this node may have missed the version that lowered it, and a voter that granted the old
@@ -97,12 +117,61 @@ impl LeaseHolder {
             self.term += 1;
             self.leases.clear();
         }
-        self.view = Some(view.clone());
         let expire = !view.may_keep();
         if expire {
-            self.end();
+            self.suspend();
+        }
+        let before = self.view.replace(view.clone());
+        match (&mut self.state, before) {
+            (LeaseState::Suspended(suspension), Some(before)) => suspension.adopt(&before, view),
+            _ => self.cursors.retain(|voter, _| view.member(voter).is_some()),
         }
         expire
+    }
+
+    /// How far this node has read a voter's log.
+    #[must_use]
+    pub fn cursor(&self, voter: &str) -> LogCursor {
+        self.cursors.get(voter).copied().unwrap_or_default()
+    }
+
+    /// Records how far this node has read a voter's log; `None` if the voter keeps none.
+    pub fn move_cursor(&mut self, voter: &str, cursor: Option<LogCursor>) {
+        if let Some(cursor) = cursor
+            && let Some(known) = self.cursors.get_mut(voter).filter(|known| known.log == cursor.log)
+        {
+            known.position = known.position.max(cursor.position);
+            return;
+        }
+        if let LeaseState::Suspended(suspension) = &mut self.state {
+            suspension.lose_witness(voter);
+        }
+        match cursor {
+            Some(cursor) => self.cursors.insert(voter.to_owned(), cursor),
+            None => self.cursors.remove(voter),
+        };
+    }
+
+    /// True if this node must apply the records in a log before it moves its cursor past them (S4). One that holds its
+    /// lease has missed none of them, and any other will start without entries.
+    #[must_use]
+    pub fn is_catching_up(&self) -> bool {
+        matches!(&self.state, LeaseState::Suspended(suspension) if suspension.may_resume())
+    }
+
+    /// Returns true, once, if this node has been suspended and outside the membership for too long. The caller must
+    /// then drop its entries.
+    pub fn give_up_if_removed(&mut self, now: Instant) -> bool {
+        let LeaseState::Suspended(suspension) = &mut self.state else { return false };
+        let is_member = self.view.as_ref().is_some_and(|view| view.my_state().is_some());
+        suspension.is_outside_too_long(is_member, now)
+    }
+
+    /// Counts applied records for the log message at the end of the suspension.
+    pub fn count_purges(&mut self, purges: usize, flushes: usize) {
+        if let LeaseState::Suspended(suspension) = &mut self.state {
+            suspension.count_purges(purges, flushes);
+        }
     }
 
     /// Records a renewal that counts from `sent`, when the heartbeat was sent (G3). Call [`LeaseHolder::expire_if_due`]
@@ -125,64 +194,97 @@ impl LeaseHolder {
         self.leases.remove(voter);
     }
 
-    /// Discards all renewals, including those for heartbeats still in flight.
+    /// Discards all renewals, including those for heartbeats still in flight, because this node's clock has stood
+    /// still. It will not keep its entries.
     pub fn expire(&mut self) {
         self.term += 1;
-        self.end();
+        self.leases.clear();
+        if !matches!(self.state, LeaseState::Released) {
+            self.state = LeaseState::Suspended(Suspension::failed(DropReason::ClockStopped));
+        }
     }
 
     /// Ends the lease for good (G7).
     pub fn release(&mut self) {
-        self.expire();
+        self.leases.clear();
         self.state = LeaseState::Released;
     }
 
-    fn end(&mut self) {
+    fn suspend(&mut self) {
         self.leases.clear();
-        if let LeaseState::Held { .. } = self.state {
-            self.state = LeaseState::Expired;
+        if let LeaseState::Held { covered_until } = self.state {
+            let witnesses = self.cursors.keys().cloned().collect();
+            self.state =
+                LeaseState::Suspended(Suspension::new(covered_until, self.view.as_deref(), witnesses));
         }
     }
 
+    /// Takes up a lease if this node has none, and its renewals allow it. The caller must act on the result before the
+    /// node serves.
+    pub fn acquire(&mut self, now: Instant) -> Option<Acquired> {
+        let until = self.renewed_until().filter(|until| now < *until);
+        let (covered_until, acquired) = match (&mut self.state, until) {
+            (LeaseState::Starting, Some(until)) => (until, Acquired::First),
+            (LeaseState::Suspended(suspension), Some(until)) => {
+                let has_renewed = |voter: &str| self.leases.get(voter).is_some_and(|expires| now < *expires);
+                let end = suspension.decide(has_renewed, now, self.bound / WITNESS_TIMEOUT_SHARE)?;
+                suspension.log(end, now);
+                (until, Acquired::After(end))
+            }
+            (LeaseState::Suspended(suspension), None) => {
+                suspension.note_no_majority();
+                return None;
+            }
+            _ => return None,
+        };
+        self.state = LeaseState::Held { covered_until };
+        Some(acquired)
+    }
+
     /// Returns when the lease ends, and extends [`LeaseHolder::covered_until`] to that time. `None` without enough
-    /// renewals.
+    /// renewals, and while the node is suspended.
     pub fn update_coverage(&mut self) -> Option<Instant> {
+        let until = self.renewed_until()?;
+        let covered_until = match self.state {
+            LeaseState::Starting => until,
+            LeaseState::Held { covered_until } => covered_until.max(until),
+            LeaseState::Suspended(_) | LeaseState::Released => return None,
+        };
+        self.state = LeaseState::Held { covered_until };
+        Some(until)
+    }
+
+    /// Until when this node has renewals from a majority in every membership in effect (G1).
+    fn renewed_until(&self) -> Option<Instant> {
         let view = self.view.as_ref().filter(|view| view.may_keep())?;
         let counts = |previous: &&PreviousMembership| {
             is_in_effect(previous) && rules::needs_majority_of(previous.version == view.version())
         };
         let until = view.unsettled().iter().filter(counts).map(|previous| self.majority_until(previous));
         // With no membership in effect, there is no voter to grant a lease.
-        let until = until.min()??;
-        let covered_until = match self.state {
-            LeaseState::Starting | LeaseState::Expired => until,
-            LeaseState::Held { covered_until } => covered_until.max(until),
-            LeaseState::Released => return None,
-        };
-        self.state = LeaseState::Held { covered_until };
-        Some(until)
+        until.min()?
     }
 
-    /// Returns true if the lease has expired. The caller must then drop all copies before it records another renewal
-    /// (K5).
+    /// Returns true if the lease has expired. The caller must then suspend all groups before it records another renewal
+    /// (S1).
     pub fn expire_if_due(&mut self, now: Instant) -> bool {
         let due = self.covered_until().is_some_and(|covered_until| covered_until <= now);
         if due {
-            self.end();
+            self.suspend();
         }
         due
     }
 
-    /// When the copies must be dropped, unless the lease is renewed.
+    /// When this node is suspended, unless the lease is renewed.
     #[must_use]
     pub fn covered_until(&self) -> Option<Instant> {
         match self.state {
             LeaseState::Held { covered_until } => Some(covered_until),
-            LeaseState::Starting | LeaseState::Expired | LeaseState::Released => None,
+            LeaseState::Starting | LeaseState::Suspended(_) | LeaseState::Released => None,
         }
     }
 
-    /// The voters of every membership in effect, without duplicates; `None` while no renewal would help.
+    /// The voters of every membership in effect, and the witnesses of a suspension; `None` while no renewal would help.
     #[must_use]
     pub fn heartbeat_plan(&self) -> Option<HeartbeatPlan> {
         if let LeaseState::Released = self.state {
@@ -191,6 +293,9 @@ impl LeaseHolder {
         let view = self.view.as_ref().filter(|view| view.may_keep())?;
         let mut names: Vec<&String> =
             view.unsettled().iter().flat_map(|previous| &previous.grantors).collect();
+        if let LeaseState::Suspended(suspension) = &self.state {
+            names.extend(suspension.witnesses());
+        }
         names.sort();
         names.dedup();
         let voters = names.into_iter().filter_map(|name| view.member(name)).cloned().collect();

@@ -9,7 +9,6 @@ use groupcache_ring::{Member, Snapshot};
 use proptest::prelude::*;
 
 use super::*;
-use crate::peer::HeartbeatOutcome;
 
 /// The node that requests a lease. It is not a voter.
 const LEASE_HOLDER: &str = "x";
@@ -196,6 +195,7 @@ impl World {
                 let (clock, lease_holder) = &mut self.lease_holder;
                 lease_holder.expire_if_due(clock.at(self.time));
                 lease_holder.add_lease(&self.names[by], term, sent, length);
+                lease_holder.acquire(clock.at(self.time));
                 lease_holder.update_coverage();
             }
         }
@@ -435,7 +435,7 @@ async fn a_released_lease_is_never_renewed() {
     let leases = Leases::new(Clock::runtime());
     leases.adopt(&view(LEASE_HOLDER, &["a".to_owned()]), || {});
     let term = leases.heartbeat_plan().unwrap().term;
-    let renew = |term| leases.add_lease("a", term, leases.clock().now(), FIRST_BOUND, || {}, || {});
+    let renew = |term| leases.add_lease("a", term, leases.clock().now(), FIRST_BOUND, || {}, |_| {});
     renew(term);
     assert!(leases.serves_now());
     let mut has_expired = false;

@@ -11,6 +11,7 @@ use tokio::time::Instant;
 use crate::answer::Served;
 use crate::caller::{CallerLoader, is_no_getter};
 use crate::loader::SourceError;
+use crate::named::GroupName;
 use crate::selector::Selector;
 
 /// See [`crate::peer::Request::Fetch`].
@@ -82,6 +83,37 @@ pub enum PurgeTarget {
     Group,
     /// The entries with these tags or key prefixes. Only for read-through groups.
     Matching(Selector),
+}
+
+impl PurgeTarget {
+    /// A copy that shares no buffer with a message, so that it can be kept for long.
+    #[must_use]
+    pub fn compact(&self) -> Self {
+        match self {
+            PurgeTarget::Keys(keys) => PurgeTarget::Keys(keys.iter().map(Key::compact).collect()),
+            PurgeTarget::Group => PurgeTarget::Group,
+            PurgeTarget::Matching(selector) => {
+                let prefixes = selector.prefixes().iter().map(|prefix| Bytes::copy_from_slice(prefix));
+                let copy = Selector::new(selector.tags().to_vec(), prefixes.collect());
+                copy.map_or_else(|_| self.clone(), PurgeTarget::Matching)
+            }
+        }
+    }
+
+    /// An estimate of the memory that [`PurgeTarget::compact`] allocates.
+    #[must_use]
+    pub fn heap_bytes(&self) -> usize {
+        // A handle, the count of its references, and the allocator's rounding.
+        const OVERHEAD: usize = 72;
+        match self {
+            PurgeTarget::Keys(keys) => keys.iter().map(|key| key.as_bytes().len() + OVERHEAD).sum(),
+            PurgeTarget::Group => 0,
+            PurgeTarget::Matching(selector) => {
+                let tags = selector.tags().iter().map(String::len);
+                tags.chain(selector.prefixes().iter().map(Bytes::len)).map(|bytes| bytes + OVERHEAD).sum()
+            }
+        }
+    }
 }
 
 /// See [`crate::peer::Request::Purge`].
@@ -227,16 +259,54 @@ pub struct PeekManyRequest {
 }
 
 /// See [`crate::peer::Request::Heartbeat`].
-#[derive(Clone, Copy, Debug)]
-pub struct HeartbeatRequest;
+#[derive(Clone, Copy, Debug, Default)]
+pub struct HeartbeatRequest {
+    /// How far the sender has read the voter's log; `None` if its release reads no logs.
+    pub cursor: Option<LogCursor>,
+}
+
+/// A position in the log that a voter keeps of the purges that a node may have missed. The default is in no log.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct LogCursor {
+    /// The random id of the log. A log never loses a record that was not read, so the same id means no gap.
+    pub log: u64,
+    /// The number of the last record that was read.
+    pub position: u64,
+}
+
+/// The next records of a log.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LogPage {
+    /// The records, oldest first.
+    pub purges: Vec<LoggedPurge>,
+    /// The cursor after them.
+    pub end: LogCursor,
+    /// The position at the end of the log.
+    pub latest: u64,
+}
+
+/// A purge that a node may have missed.
+#[derive(Clone, Debug, PartialEq, Eq)]
+pub struct LoggedPurge {
+    /// The group.
+    pub group: GroupName,
+    /// What is dropped.
+    pub what: PurgeTarget,
+    /// See [`PurgeRequest::window`].
+    pub window: Duration,
+    /// See [`PurgeRequest::source_version`].
+    pub source_version: Option<u64>,
+}
 
 /// A voter's answer to a heartbeat.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Debug, PartialEq, Eq)]
 pub struct HeartbeatReply {
     /// Whether the lease is renewed.
     pub outcome: HeartbeatOutcome,
     /// The voter's uptime by its own clock; `None` if it does not report one.
     pub uptime: Option<Duration>,
+    /// With a renewal: the records after the sender's cursor; `None` if the voter keeps no log for the sender.
+    pub log: Option<LogPage>,
 }
 
 /// A voter's decision on a lease renewal.

@@ -1,4 +1,4 @@
-//! Sends the heartbeats that renew this node's lease, and drops its copies when the lease expires.
+//! Sends the heartbeats that renew this node's lease, and suspends its groups when the lease expires.
 //!
 //! Internal: shared between this project's crates, with no stable API.
 
@@ -11,10 +11,12 @@ use tokio::time::Instant;
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::groups::Groups;
-use groupcache_cluster::peer::{Call, HeartbeatOutcome, HeartbeatRequest, Reply};
+use crate::leases::catch_up::{Progress, read_log};
+use groupcache_cluster::leases::Entries;
+use groupcache_cluster::peer::{Call, HeartbeatOutcome, HeartbeatReply, HeartbeatRequest};
 use groupcache_cluster::rules;
 
-/// Heartbeats in one staleness bound. Copies are dropped only if almost that many are lost in a row.
+/// Heartbeats in one staleness bound. The lease expires only if almost that many are lost in a row.
 const HEARTBEATS_PER_BOUND: u32 = 6;
 
 /// The interval while this node has no lease.
@@ -31,6 +33,8 @@ pub async fn renew_forever(groups: Arc<Groups>) {
         adopted.borrow_and_update();
         send_heartbeats(&groups, &mut pending);
         let leases = groups.leases();
+        leases.trim_logs();
+        leases.give_up_if_removed(|| drop_suspended_entries(&groups));
         let serves = leases.serves(leases.clock().now());
         let regular = (leases.bound() / HEARTBEATS_PER_BOUND).max(MIN_INTERVAL);
         let wait = if serves { regular } else { regular.min(EAGER_INTERVAL) };
@@ -50,6 +54,15 @@ pub async fn renew_forever(groups: Arc<Groups>) {
     }
 }
 
+/// Frees the memory of a node that may never get a lease again.
+fn drop_suspended_entries(groups: &Groups) {
+    for group in groups.all() {
+        if let Some(group) = group.kind.read_through() {
+            group.regain(Entries::Drop);
+        }
+    }
+}
+
 /// The heartbeats that have no answer yet, by voter, with their terms. Each voter gets one at a time.
 type PendingHeartbeats = BTreeMap<String, (u64, AbortOnDropHandle<()>)>;
 
@@ -62,7 +75,7 @@ fn send_heartbeats(groups: &Arc<Groups>, pending: &mut PendingHeartbeats) {
     let term = plan.term;
     for voter in plan.grantors {
         if voter.name == view.me() {
-            groups.renew_own_lease(term);
+            renew_own_lease(groups, view.me(), term, plan.version);
             continue;
         }
         let previous = pending.get(&voter.name);
@@ -74,28 +87,66 @@ fn send_heartbeats(groups: &Arc<Groups>, pending: &mut PendingHeartbeats) {
     }
 }
 
-/// Sends one heartbeat. The renewal counts from the time of sending (G3), so the clock is read first.
-async fn send_heartbeat(groups: Arc<Groups>, voter: Member, term: u64, version: Version) {
-    let leases = groups.leases();
-    let bound = leases.bound();
-    let sent = leases.clock().now();
-    let deadline = Instant::now() + bound / 2;
-    let beat = Call { group: "".into(), version, deadline, request: HeartbeatRequest };
-    match groups.peers().ask(&voter, beat).await {
-        Ok(Reply { answer: reply, .. }) => {
-            if let Some(uptime) = reply.uptime {
-                groups.check_clock(&voter.name, uptime, sent);
-            }
-            match reply.outcome {
-                // The shorter of both nodes' bounds, because the bound may just be changing at one of them.
-                HeartbeatOutcome::Granted(length) => {
-                    let sent = rules::lease_runs_from(sent, || leases.clock().now());
-                    groups.granted(&voter.name, term, sent, length.min(bound));
-                }
-                HeartbeatOutcome::Barred => leases.revoke_lease(&voter.name),
-                outcome => tracing::debug!(voter = voter.name, ?outcome, "lease not renewed"),
-            }
+/// If this node is a voter, renews its own lease under the same rules as for other nodes.
+fn renew_own_lease(groups: &Groups, me: &str, term: u64, version: Version) {
+    loop {
+        let heartbeat = Heartbeat::new(groups, me, term);
+        let reply = groups.answer_heartbeat(me.into(), version, heartbeat.request);
+        if heartbeat.handle_reply(groups, reply) == Progress::Complete {
+            return;
         }
-        Err(error) => tracing::debug!(voter = voter.name, %error, "heartbeat failed"),
+    }
+}
+
+/// Sends one heartbeat, and one more for each further page of the voter's log.
+async fn send_heartbeat(groups: Arc<Groups>, voter: Member, term: u64, version: Version) {
+    loop {
+        let heartbeat = Heartbeat::new(&groups, &voter.name, term);
+        let deadline = Instant::now() + heartbeat.bound / 2;
+        let call = Call { group: "".into(), version, deadline, request: heartbeat.request };
+        let reply = match groups.peers().ask(&voter, call).await {
+            Ok(reply) => reply.answer,
+            Err(error) => return tracing::debug!(voter = voter.name, %error, "heartbeat failed"),
+        };
+        if let Some(uptime) = reply.uptime {
+            groups.check_clock(&voter.name, uptime, heartbeat.sent);
+        }
+        if heartbeat.handle_reply(&groups, reply) == Progress::Complete {
+            return;
+        }
+    }
+}
+
+/// A heartbeat that is about to be sent. The renewal counts from the time of sending (G3), so the clock is read first.
+struct Heartbeat<'a> {
+    voter: &'a str,
+    term: u64,
+    sent: Instant,
+    bound: Duration,
+    request: HeartbeatRequest,
+}
+
+impl<'a> Heartbeat<'a> {
+    fn new(groups: &Groups, voter: &'a str, term: u64) -> Self {
+        let leases = groups.leases();
+        let request = HeartbeatRequest { cursor: Some(leases.cursor(voter)) };
+        Heartbeat { voter, term, sent: leases.clock().now(), bound: leases.bound(), request }
+    }
+
+    fn handle_reply(&self, groups: &Groups, reply: HeartbeatReply) -> Progress {
+        let leases = groups.leases();
+        match reply.outcome {
+            HeartbeatOutcome::Granted(length) => {
+                if read_log(groups, self.voter, reply.log) == Progress::Partial {
+                    return Progress::Partial;
+                }
+                let sent = rules::lease_runs_from(self.sent, || leases.clock().now());
+                // The shorter of both nodes' bounds, because the bound may just be changing at one of them.
+                groups.granted(self.voter, self.term, sent, length.min(self.bound));
+            }
+            HeartbeatOutcome::Barred => leases.revoke_lease(self.voter),
+            outcome => tracing::debug!(voter = self.voter, ?outcome, "lease not renewed"),
+        }
+        Progress::Complete
     }
 }

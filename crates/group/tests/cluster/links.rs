@@ -109,6 +109,11 @@ impl Peers for NetworkPeers {
             {
                 report.knows_tags &= !self.network.without_tags.lock().contains(&peer.name);
             }
+            if let Ok(Reply { answer: Answer::Heartbeat(reply), .. }) = &mut answer
+                && self.network.without_logs.lock().contains(&peer.name)
+            {
+                reply.log = None;
+            }
             answer
         })
     }

@@ -55,6 +55,7 @@ mod source;
 mod stale;
 mod stress;
 mod superseded;
+mod suspension;
 mod tags;
 mod tags_and_flights;
 mod updates;

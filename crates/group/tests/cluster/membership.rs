@@ -66,7 +66,7 @@ async fn k3_a_load_that_started_while_joining_is_not_kept_once_active() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn g2_a_node_drops_its_entries_when_it_is_no_longer_a_member() {
+async fn g2_a_node_serves_no_entries_when_it_is_no_longer_a_member() {
     let mut cluster = Cluster::start(2).await;
     let all = cluster.members.clone();
     let own = cluster.key_owned_by(&[0]);
@@ -83,12 +83,13 @@ async fn g2_a_node_drops_its_entries_when_it_is_no_longer_a_member() {
     });
     cluster.source.wait_for_loads(3).await;
     cluster.adopt(2, all[1..].to_vec());
-    assert_eq!((group.sizes().main_entries, group.sizes().hot_entries), (0, 0));
+    assert!([&own, &other].iter().all(|key| group.cached(key.as_bytes(), Origin::Client).is_none()));
     cluster.adopt(3, all);
     cluster.source.hold_answers(false);
     assert!(!load.await.unwrap().unwrap().keep, "it started before the node lost its membership");
-    assert_eq!(group.sizes().main_entries, 0);
     cluster.wait_until_serving().await;
+    // These snapshots have no history of the voters.
+    assert_eq!((group.sizes().main_entries, group.sizes().hot_entries), (0, 0));
     assert!(cluster.get(0, &own).await.unwrap().keep);
 }
 

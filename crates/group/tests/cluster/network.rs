@@ -88,6 +88,8 @@ pub(crate) struct Network {
     pub(crate) max_fetch_results: AtomicUsize,
     /// Nodes whose acknowledgements are those of a release without tags.
     pub(crate) without_tags: Mutex<BTreeSet<String>>,
+    /// Voters that keep no logs of purges, like release 0.3.
+    pub(crate) without_logs: Mutex<BTreeSet<String>>,
 }
 
 impl Default for Network {
@@ -103,6 +105,7 @@ impl Default for Network {
             random_delays: AtomicBool::new(false),
             max_fetch_results: AtomicUsize::new(usize::MAX),
             without_tags: Mutex::default(),
+            without_logs: Mutex::default(),
             max_delays: Mutex::default(),
             wire: Wire::default(),
             clocks: Mutex::default(),

@@ -78,7 +78,7 @@ async fn only_the_first_remove_waits_for_an_unresponsive_node() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn a_node_that_returns_drops_its_entries_before_it_serves_again() {
+async fn a_node_that_returns_drops_the_removed_entry_before_it_serves_again() {
     let cluster = Cluster::start(3).await;
     let key = cluster.key_owned_by(&[2]);
     cluster.get(2, &key).await.unwrap();
@@ -87,7 +87,7 @@ async fn a_node_that_returns_drops_its_entries_before_it_serves_again() {
     cluster.group(0).remove(vec![key.clone()], None, long_deadline()).await.unwrap();
     cluster.network.rejoin("n2");
     cluster.wait_until_serving().await;
-    assert_eq!(cluster.group(2).stats().lapses, 1);
+    assert_eq!(cluster.group(2).sizes().main_entries, 0);
     let again = cluster.get(2, &key).await.unwrap();
     assert_eq!((counter(&again), again.source), (1, Source::Loader));
     assert!(again.keep, "it keeps entries again");
@@ -121,6 +121,52 @@ async fn a_remove_ends_by_its_deadline_and_asks_for_more_time() {
     assert!(nodes[0].1.contains("past the deadline: use a longer timeout"), "{nodes:?}");
 }
 
+/// Fails if a Remove waits for the lease of a node that is back, or if its late answer alone ends the Remove.
+#[tokio::test(start_paused = true)]
+async fn a_late_answer_starts_a_new_round_instead_of_the_wait_for_the_lease() {
+    let cluster = Cluster::start(3).await;
+    let key = cluster.key_owned_by(&[2]);
+    cluster.get(2, &key).await.unwrap();
+    cluster.source.bump(&key);
+    cluster.network.hold(Message::Purge, "n2");
+    let stall = WINDOW * 3 / 2;
+    let started = Instant::now();
+    let end_stall = async {
+        tokio::time::sleep(stall).await;
+        cluster.network.release(Message::Purge, "n2");
+    };
+    tokio::join!(cluster.remove(0, &key), end_stall).0.unwrap();
+    assert!(started.elapsed() <= stall + WINDOW / 10, "{:?}", started.elapsed());
+    assert_eq!(cluster.network.count(Message::Purge, "n1"), 2);
+    assert_eq!(counter(&cluster.get(2, &key).await.unwrap()), 1);
+}
+
+/// Fails if a node that has missed a failed Remove or Set keeps the old value, or gets the value of that Set.
+#[tokio::test(start_paused = true)]
+async fn failed_writes_are_repeated_as_removes() {
+    let cluster = Cluster::start(3).await;
+    let keys = cluster.keys_owned_by(&[2], 3);
+    for key in &keys {
+        cluster.get(2, key).await.unwrap();
+        cluster.source.bump(key);
+    }
+    cluster.network.isolate("n1");
+    cluster.network.isolate("n2");
+    cluster.remove(0, &keys[0]).await.unwrap_err();
+    let value = Bytes::copy_from_slice(&7u64.to_le_bytes());
+    cluster.group(0).set(keys[1].clone(), value, None, None, long_deadline()).await.unwrap_err();
+    tokio::time::sleep(DEFAULT_BOUND * 12).await;
+    cluster.network.rejoin("n1");
+    cluster.network.rejoin("n2");
+    tokio::time::sleep(WINDOW).await;
+    let mut counters = Vec::new();
+    for key in &keys {
+        counters.push(counter(&cluster.get(2, key).await.unwrap()));
+    }
+    assert_eq!(counters, [1, 1, 0]);
+    assert_eq!(cluster.group(0).stats().repeats_abandoned, 0);
+}
+
 #[tokio::test(start_paused = true)]
 async fn an_isolated_node_serves_copies_until_its_lease_expires() {
     let cluster = Cluster::start(3).await;
@@ -133,7 +179,7 @@ async fn an_isolated_node_serves_copies_until_its_lease_expires() {
     let answer = cluster.get(2, &key).await.unwrap();
     assert_eq!((answer.source, answer.keep), (Source::Loader, false));
     tokio::time::sleep(DEFAULT_BOUND).await;
-    assert_eq!((cluster.group(2).stats().lapses, cluster.group(2).sizes().main_entries), (1, 0));
+    assert_eq!((cluster.group(2).stats().lapses, cluster.group(2).sizes().main_entries), (0, 1));
     assert!(cluster.nodes[0].leases().serves(Instant::now()), "the other nodes still serve");
 }
 

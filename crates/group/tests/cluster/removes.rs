@@ -171,7 +171,8 @@ async fn an_acknowledgement_that_is_read_after_the_window_does_not_count() {
     cluster.network.release(Message::Purge, "n1");
     tokio::time::advance(WINDOW + Duration::from_millis(1)).await;
     remove.await.unwrap().unwrap();
-    eventually(|| cluster.network.count(Message::Purge, "n1") == 2).await;
+    // The second purge finds that the node is back, and the third belongs to a new round.
+    eventually(|| cluster.network.count(Message::Purge, "n1") == 3).await;
 }
 
 #[tokio::test(start_paused = true)]

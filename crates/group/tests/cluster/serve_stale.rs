@@ -36,7 +36,7 @@ async fn clients_of_an_isolated_node_get_stale_copies_until_it_returns() {
     cluster.wait_until_serving().await;
     let again = cluster.get(2, &key).await.unwrap();
     assert_eq!((counter(&again), again.source, again.keep), (1, Source::Loader, true));
-    assert_eq!(cluster.group(2).stats().lapses, 1);
+    assert_eq!(cluster.group(2).stats().lapses, 0, "it has caught up");
     assert_eq!(counter(&cluster.get(1, &key).await.unwrap()), 1);
 }
 

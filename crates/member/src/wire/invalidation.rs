@@ -3,10 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_group::named::GroupName;
 use groupcache_group::peer::{
     Answer, Ask, BarRequest, ClientCopies, ClientCopiesRequest, HeartbeatOutcome, HeartbeatReply,
-    HeartbeatRequest, LegacyWriteAck, LegacyWriteRequest, PeerError, PurgeAck, PurgeOutcome, PurgeReport,
-    PurgeRequest, PurgeRound, PurgeTarget, RemoveId, Reply, Request, StoreRequest,
+    HeartbeatRequest, LegacyWriteAck, LegacyWriteRequest, LogCursor, LogPage, LoggedPurge, PeerError,
+    PurgeAck, PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget, RemoveId, Reply, Request,
+    StoreRequest,
 };
 use groupcache_group::selector::Selector;
 use groupcache_group::value::Key;
@@ -283,13 +285,14 @@ impl RequestMessage for wire::BeatRequest {
     type Request = HeartbeatRequest;
     type Answer = wire::BeatResponse;
 
-    fn new(Head { caller, .. }: Head, _: &HeartbeatRequest, _: Instant) -> Self {
-        wire::BeatRequest { caller }
+    fn new(Head { caller, .. }: Head, request: &HeartbeatRequest, _: Instant) -> Self {
+        wire::BeatRequest { caller, cursor: request.cursor.map(cursor_to_wire) }
     }
 
     fn into_request(self, _: Instant) -> Result<(Head, HeartbeatRequest), Status> {
         require_caller(&self.caller)?;
-        Ok((Head { caller: self.caller, group: String::new(), deadline_ms: None }, HeartbeatRequest))
+        let request = HeartbeatRequest { cursor: self.cursor.map(cursor_from_wire) };
+        Ok((Head { caller: self.caller, group: String::new(), deadline_ms: None }, request))
     }
 
     fn new_answer(Reply { version, answer }: Reply<HeartbeatReply>, _: Instant) -> wire::BeatResponse {
@@ -307,6 +310,7 @@ impl RequestMessage for wire::BeatRequest {
             version: Some(convert::version_to_wire(version)),
             outcome: Some(outcome),
             lived_ms: answer.uptime.map(millis).unwrap_or_default(),
+            log: answer.log.as_ref().map(page_to_wire),
         }
     }
 
@@ -325,8 +329,52 @@ impl RequestMessage for wire::BeatRequest {
         };
         let uptime = (answer.lived_ms > 0).then(|| Duration::from_millis(answer.lived_ms));
         let version = convert::version(answer.version.as_ref());
-        Some(Reply { version, answer: HeartbeatReply { outcome, uptime } })
+        let log = answer.log.and_then(page_from_wire);
+        Some(Reply { version, answer: HeartbeatReply { outcome, uptime, log } })
     }
+}
+
+fn cursor_to_wire(LogCursor { log, position }: LogCursor) -> wire::LogCursor {
+    wire::LogCursor { log, position }
+}
+
+fn cursor_from_wire(wire::LogCursor { log, position }: wire::LogCursor) -> LogCursor {
+    LogCursor { log, position }
+}
+
+fn page_to_wire(page: &LogPage) -> wire::LogPage {
+    let mut purges = Vec::with_capacity(page.purges.len());
+    for purge in &page.purges {
+        let (keys, tags, prefixes) = target_to_wire(&purge.what);
+        purges.push(wire::LoggedPurge {
+            group: purge.group.to_string(),
+            known_as: purge.group.known_as(),
+            keys,
+            whole_group: purge.what == PurgeTarget::Group,
+            tags,
+            prefixes,
+            window_ms: millis(purge.window),
+            source_version: purge.source_version,
+        });
+    }
+    wire::LogPage { end: Some(cursor_to_wire(page.end)), latest: page.latest, purges }
+}
+
+/// `None` for a page without a cursor, which proves nothing.
+fn page_from_wire(page: wire::LogPage) -> Option<LogPage> {
+    let end = cursor_from_wire(page.end?);
+    let mut purges = Vec::with_capacity(page.purges.len());
+    for purge in page.purges {
+        let what = target_from_wire(purge.whole_group, purge.keys, purge.tags, purge.prefixes);
+        purges.push(LoggedPurge {
+            group: GroupName::received(purge.group, purge.known_as),
+            // A record must not be skipped, and a Flush covers whatever it meant.
+            what: what.unwrap_or(PurgeTarget::Group),
+            window: Duration::from_millis(purge.window_ms).min(MAX_PURGE_TIMEOUT),
+            source_version: purge.source_version,
+        });
+    }
+    Some(LogPage { purges, end, latest: page.latest })
 }
 
 impl RequestMessage for wire::BarRequest {

@@ -3,10 +3,13 @@
 use groupcache_group::group::{Served, Source};
 use groupcache_group::loader::{LoadError, SourceError, SourceStatus};
 use groupcache_group::metadata::Metadata;
+use groupcache_group::named::GroupName;
 use groupcache_group::peer::{
-    ClientCopies, ClientCopiesRequest, FetchOutcome, LegacyWriteAck, PurgeAck, PurgeOutcome, PurgeReport,
-    RemoveId,
+    ClientCopies, ClientCopiesRequest, FetchOutcome, HeartbeatOutcome, HeartbeatReply, LegacyWriteAck,
+    LogCursor, LogPage, LoggedPurge, PurgeAck, PurgeOutcome, PurgeReport, PurgeTarget, RemoveId,
 };
+use groupcache_group::selector::Selector;
+use groupcache_group::value::Key;
 use groupcache_ring::Version;
 use proptest::prelude::*;
 
@@ -130,6 +133,24 @@ async fn a_query_about_clients_is_a_third_round_without_keys() {
 fn answered<M: RequestMessage>(answer: AnswerTo<M>) -> AnswerTo<M> {
     let message = M::new_answer(Reply { version: Version::new(1, 1), answer }, Instant::now());
     M::read_answer(message, Instant::now()).unwrap().answer
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_page_of_a_log_keeps_every_kind_of_purge() {
+    let keys = PurgeTarget::Keys([Key::new("k", 10).unwrap()].into());
+    let selector = Selector::new(vec!["tag".into()], vec!["prefix".into()]).unwrap();
+    let purges = [keys, PurgeTarget::Group, PurgeTarget::Matching(selector)].map(|what| LoggedPurge {
+        group: GroupName::received("g", 9),
+        what,
+        window: Duration::from_secs(1),
+        source_version: Some(3),
+    });
+    let page = LogPage { purges: purges.to_vec(), end: LogCursor { log: 5, position: 6 }, latest: 7 };
+    for log in [Some(page), None] {
+        let reply =
+            HeartbeatReply { outcome: HeartbeatOutcome::Granted(Duration::from_secs(5)), uptime: None, log };
+        assert_eq!(answered::<wire::BeatRequest>(reply.clone()), reply);
+    }
 }
 
 #[tokio::test(start_paused = true)]

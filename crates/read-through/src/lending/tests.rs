@@ -237,7 +237,7 @@ fn leases_with_renewal(length: Duration) -> Arc<Leases> {
     leases.set_bounds(length, length);
     leases.adopt(&Arc::new(View::new("a", Arc::new(snapshot.unwrap()))), || ());
     let term = leases.heartbeat_plan().unwrap().term;
-    leases.add_lease("a", term, Instant::now(), length, || (), || ());
+    leases.add_lease("a", term, Instant::now(), length, || (), |_| ());
     leases
 }
 

@@ -31,10 +31,12 @@ pub(super) struct Revalidation {
 impl Revalidation {
     /// The key's value in the main cache, fresh or expired, if it can be revalidated.
     pub(super) fn of(key: &Key, state: &GroupState, now: Instant) -> Option<Self> {
-        let cached = state.caches.main.with_validators(key.as_bytes())?;
         // Removes may have missed the entries of a node without a lease, even if it serves them to its own clients.
-        let is_usable = state.may_serve_to(Origin::Peer, now)
-            && cached.loaded >= state.revalidates_since
+        if !state.may_serve_to(Origin::Peer, now) {
+            return None;
+        }
+        let cached = state.caches.main.with_validators(key.as_bytes())?;
+        let is_usable = cached.loaded >= state.revalidates_since
             && cached.expires.is_none_or(|expires| now < after(expires, MAX_EXPIRED_TIME));
         is_usable.then(|| Revalidation { cached, caches: Arc::downgrade(&state.caches) })
     }

@@ -109,7 +109,7 @@ fn granted() -> Arc<Leases> {
     }));
     leases.adopt(&view(1, "alone"), || ());
     let asking = leases.heartbeat_plan().expect("one voter");
-    leases.add_lease("alone", asking.term, epoch, Duration::from_secs(5), || (), || ());
+    leases.add_lease("alone", asking.term, epoch, Duration::from_secs(5), || (), |_| ());
     leases
 }
 

@@ -31,6 +31,8 @@ pub(super) struct Fences {
     fenced_nodes: BTreeSet<String>,
     /// The nodes that enough voters have fenced in this attempt, and the memberships in effect at that time.
     blocked: Option<(BTreeSet<String>, Vec<Version>)>,
+    /// The voters that have reported the remaining leases of those nodes.
+    reporting_voters: BTreeSet<String>,
 }
 
 impl Fences {
@@ -78,6 +80,7 @@ impl Fences {
             }
         }
         self.note_blocked(scope, unreachable);
+        self.reporting_voters = fencing_voters;
         Ok(leases_end)
     }
 
@@ -104,6 +107,12 @@ impl Fences {
                 attempt = client.fence(&voter, &nodes, deadline);
             }
         })
+    }
+
+    /// True if the Remove has waited for this voter's renewals. Only then does its confirmation count: another voter's
+    /// fence may have come so late that its last renewal is still valid.
+    pub(super) fn has_waited_for(&self, voter: &str) -> bool {
+        self.reporting_voters.contains(voter)
     }
 
     /// True if it had to fence nodes.

@@ -2,19 +2,21 @@
 //!
 //! 1. Purge every member. If all acknowledge within the window, continue with step 5 (R1).
 //! 2. Have the voters fence the others (R2).
-//! 3. Wait until their leases have expired.
-//! 4. Purge again, and have the voters confirm their fences (R3).
+//! 3. Wait until their leases have expired. If one of them answers meanwhile, start again with step 1 (R6).
+//! 4. Purge again, and have the voters confirm their fences (R3) and log the purge (S2).
 //! 5. Wait for the clients that the members have reported as holders of copies (N4).
 //!
 //! [`Removal::attempt`] is steps 1 to 4, and [`Removal::wait_for_clients`] is step 5. The other modules in this
 //! directory each do one step, and do not decide what comes next.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::mem::take;
+use std::pin::pin;
 use std::sync::Arc;
 
+use groupcache_cluster::expiry::after;
 use groupcache_cluster::failure::{NodeFailure, RemoveError};
-use groupcache_cluster::peer::PurgeRound;
+use groupcache_cluster::peer::{PurgeRound, PurgeTarget};
 use groupcache_cluster::rules;
 use groupcache_cluster::stats::Count;
 use groupcache_cluster::view::View;
@@ -33,11 +35,13 @@ pub(crate) struct Removal {
     fences: Fences,
     /// True if a first round was repeated because this node was paused.
     was_paused: bool,
+    /// True if it has failed, and a member may have missed it.
+    is_incomplete: bool,
 }
 
 impl Removal {
     pub(super) fn new(scope: Scope, rounds: Rounds) -> Self {
-        Removal { scope, rounds, fences: Fences::default(), was_paused: false }
+        Removal { scope, rounds, fences: Fences::default(), was_paused: false, is_incomplete: false }
     }
 
     /// The newest view that the Remove has used.
@@ -60,8 +64,13 @@ impl Removal {
         self.rounds.older_nodes.iter().cloned().collect()
     }
 
+    /// What it purges and the source's version, if it has failed and a member may have missed it.
+    pub(super) fn unfinished(&self) -> Option<(&PurgeTarget, Option<u64>)> {
+        if self.is_incomplete { Some((&self.rounds.what, self.rounds.source_version)) } else { None }
+    }
+
     /// Runs the Remove, and unfences the nodes that it fenced.
-    pub(crate) async fn coordinate(&mut self) -> Result<(), RemoveError> {
+    pub(super) async fn coordinate(&mut self) -> Result<(), RemoveError> {
         let result = self.run_everywhere().await;
         self.fences.unfence_all(&self.scope);
         result.map_err(RemoveError::Partial)
@@ -99,8 +108,12 @@ impl Removal {
         loop {
             match self.attempt().await {
                 Ok(()) => return Ok(()),
+                Err(AttemptError::LateAnswer) => {}
                 Err(AttemptError::Retry(_)) if Instant::now() + self.scope.window < self.scope.deadline => {}
-                Err(AttemptError::Retry(failures) | AttemptError::Failed(failures)) => return Err(failures),
+                Err(AttemptError::Retry(failures) | AttemptError::Failed(failures)) => {
+                    self.is_incomplete = true;
+                    return Err(failures);
+                }
             }
         }
     }
@@ -108,7 +121,7 @@ impl Removal {
     /// Succeeds if all members acknowledge the first round (R1). Otherwise fences the missing ones, waits for their
     /// leases to expire (R2), and purges all other members again (R3).
     async fn attempt(&mut self) -> Result<(), AttemptError> {
-        let Removal { scope, rounds, fences, was_paused } = self;
+        let Removal { scope, rounds, fences, was_paused, .. } = self;
         scope.restart();
         fences.restart();
         let mut first = rounds.run(scope, PurgeRound::First, &[].into(), RoundLimit::usual(scope)).await;
@@ -132,7 +145,7 @@ impl Removal {
             if take(&mut ended_early) && Box::pin(repeat_first_round(scope, rounds, leases_end)).await {
                 return Ok(());
             }
-            Box::pin(wait_for_leases(scope, leases_end, &unreachable, &reasons)).await?;
+            Box::pin(wait_for_leases_or_answer(scope, rounds, leases_end, &unreachable, &reasons)).await?;
             if !rules::needs_second_round() {
                 return Ok(());
             }
@@ -144,7 +157,9 @@ impl Removal {
             if !second.is_complete() {
                 return Err(AttemptError::Retry(second.failures(&reasons)));
             }
-            if scope.are_blocked(&unreachable, |voter| second.confirms(voter, &unreachable)) {
+            if scope.are_blocked(&unreachable, |voter| {
+                fences.has_waited_for(voter) && second.confirms(voter, &unreachable)
+            }) {
                 scope.cache.count_many(Count::RemovesBarred, u64::from(!unreachable.is_empty()));
                 return Ok(());
             }
@@ -169,6 +184,28 @@ async fn repeat_first_round(scope: &mut Scope, rounds: &mut Rounds, leases_end: 
             .run(scope, PurgeRound::First, &[].into(), RoundLimit::for_all(scope, time))
             .await
             .is_complete()
+}
+
+/// Waits for the leases of the unreachable members (R2), unless one of them answers while there is time to start again.
+/// Its fence stays, so its lease runs out at the same time if it misses the new round, too (R6).
+async fn wait_for_leases_or_answer(
+    scope: &Scope,
+    rounds: &Rounds,
+    leases_end: Instant,
+    unreachable: &BTreeSet<String>,
+    reasons: &BTreeMap<String, String>,
+) -> Result<(), AttemptError> {
+    let mut leases = pin!(wait_for_leases(scope, leases_end, unreachable, reasons));
+    tokio::select! {
+        biased;
+        result = &mut leases => return result,
+        () = rounds.wait_for_late_answer(scope, unreachable) => {}
+    }
+    // A new attempt may need a window for each of its rounds.
+    if after(Instant::now(), scope.window * 2) < scope.deadline {
+        return Err(AttemptError::LateAnswer);
+    }
+    leases.await
 }
 
 /// A Remove that is cancelled also unfences the nodes that it fenced.

@@ -11,7 +11,7 @@ use futures::stream::FuturesUnordered;
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::failure::NodeFailure;
 use groupcache_cluster::peer::{
-    PeerError, Process, PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget, Reply,
+    LoggedPurge, PeerError, Process, PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget, Reply,
 };
 use groupcache_cluster::rules;
 use groupcache_cluster::view::{MembershipsInEffect, Place};
@@ -28,6 +28,9 @@ use crate::remove::scope::Scope;
 /// A round that ends this long after its window shows that this node was paused.
 const PAUSE_THRESHOLD: Duration = Duration::from_millis(100);
 
+/// The delay before each purge to a member that has missed a round.
+const PROBE_PAUSE: Duration = Duration::from_millis(100);
+
 /// Stands for the generation of a key at a Go process, which has none. It is not 0, which would mean that the value is
 /// rejected.
 const NO_GENERATION: u64 = 1;
@@ -36,8 +39,8 @@ type PendingPurge = BoxFuture<'static, (String, Result<Reply<PurgeReport>, PeerE
 
 /// What a Remove purges, and the generations that the nodes have returned.
 pub(super) struct Rounds {
-    what: PurgeTarget,
-    source_version: Option<u64>,
+    pub(super) what: PurgeTarget,
+    pub(super) source_version: Option<u64>,
     /// True for a Set, which stores a value afterwards.
     store_follows: bool,
     /// The generations that the purges of the last round returned, by node.
@@ -121,6 +124,27 @@ impl Rounds {
         round
     }
 
+    /// Returns when one of these members acknowledges a purge. That counts for no round, because the windows of the
+    /// other members may have closed (R1).
+    pub(super) async fn wait_for_late_answer(&self, scope: &Scope, nodes: &BTreeSet<String>) {
+        let members = nodes.iter().filter_map(|node| scope.in_effect.members.get(node));
+        let mut probes: FuturesUnordered<_> = members.map(|member| self.probe(scope, member)).collect();
+        if probes.next().await.is_none() {
+            std::future::pending::<()>().await;
+        }
+    }
+
+    async fn probe(&self, scope: &Scope, member: &Arc<Member>) {
+        loop {
+            sleep(PROBE_PAUSE).await;
+            let limit = RoundLimit::usual(scope);
+            let purge = self.send_purge(scope, member.clone(), self.what.clone(), PurgeRound::First, limit);
+            if let (_, Ok(_)) = purge.await {
+                return;
+            }
+        }
+    }
+
     /// Sends the purge to the other members, except those that were contacted `before`. Returns all that are now.
     fn contact(
         &self,
@@ -165,9 +189,17 @@ impl Rounds {
         self.generations.clear();
         self.note_generation(&me, purged.generation);
         self.clients = PendingClients::new(purged.holders);
+        let leases = &scope.cache.leases;
+        let fenced = if number == PurgeRound::Second { leases.confirm_fences(scope.id) } else { Vec::new() };
+        leases.log_purge(scope.view.version(), &fenced, || LoggedPurge {
+            group: scope.cache.named(),
+            what: self.what.clone(),
+            window: scope.window,
+            source_version: self.source_version,
+        });
         let mut confirmed = BTreeMap::new();
-        if number == PurgeRound::Second {
-            confirmed.insert(me.clone(), scope.cache.leases.confirm_fences(scope.id));
+        if !fenced.is_empty() {
+            confirmed.insert(me, fenced);
         }
         Round {
             acknowledged,

@@ -17,6 +17,8 @@ use crate::cache::LocalCache;
 
 /// Why an attempt failed.
 pub(super) enum AttemptError {
+    /// A fenced member has answered after all, so a new first round may spare the wait for its lease (R6).
+    LateAnswer,
     /// A new attempt may succeed.
     Retry(Vec<NodeFailure>),
     /// The deadline has passed, or too few voters can be reached.

@@ -115,11 +115,12 @@ pub(super) struct Progress {
     /// A WAL position that the slot has not reached yet, and when it was sampled.
     end: u64,
     at: Instant,
+    last_poll: Instant,
 }
 
 impl Progress {
     pub(super) fn new() -> Self {
-        Progress { end: u64::MAX, at: Instant::now() }
+        Progress { end: u64::MAX, at: Instant::now(), last_poll: Instant::now() }
     }
 
     /// Returns whether the feed is caught up, or `None` if that is unchanged.
@@ -130,9 +131,15 @@ impl Progress {
         }
         let now = Instant::now();
         let is_reached = slot.confirmed >= self.end;
+        // A node that was paused still has its entries, and its sample says nothing about the changes since.
+        let was_paused = now.saturating_duration_since(self.last_poll) > MAX_LAG;
+        self.last_poll = now;
         if is_reached || self.end == u64::MAX {
             self.end = slot.written;
             self.at = now;
+        }
+        if was_paused && slot.confirmed < slot.written {
+            return Some(false);
         }
         let is_late = now.saturating_duration_since(self.at) > MAX_LAG;
         if is_reached { Some(true) } else { is_late.then_some(false) }
@@ -165,6 +172,9 @@ mod tests {
         advance(Duration::from_millis(1)).await;
         assert_eq!(note(19, 40), Some(false));
         assert_eq!(note(20, 50), Some(true));
+        advance(MAX_LAG * 2).await;
+        assert_eq!(note(50, 90), Some(false), "after a pause");
+        assert_eq!(note(90, 95), Some(true));
         let without_slot = SlotState { confirmed: 99, ..SlotState::default() };
         assert_eq!(progress.note(without_slot), Some(false));
     }

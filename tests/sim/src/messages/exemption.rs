@@ -1,5 +1,7 @@
 //! Decides which Gets are exempt from P1: those at a node that has lost its lease and serves stale copies.
 
+use groupcache_group::leases::suspension::SuspensionEnd;
+
 use crate::messages::node::Node;
 
 /// The state of a node when a Get was called there.
@@ -39,5 +41,8 @@ fn serves_stale(node: &Node) -> bool {
 
 /// 0 unless isolated nodes serve stale copies.
 fn expiries(node: &Node) -> u64 {
-    node.group().filter(|_| node.shared.plan.serve_stale).map_or(0, |group| group.stats().lapses)
+    if !node.shared.plan.serve_stale {
+        return 0;
+    }
+    SuspensionEnd::ALL.iter().map(|end| node.groups.leases().suspensions(*end)).sum()
 }

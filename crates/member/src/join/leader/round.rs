@@ -12,7 +12,7 @@ use groupcache_control::ledger::{Ledger, LedgerError, ObservedVersions, Seal};
 use groupcache_control::step::{Step, StepInput, step};
 use groupcache_proto::cluster::{FollowRequest, SignedSnapshot};
 use groupcache_proto::convert;
-use groupcache_ring::{Snapshot, Version};
+use groupcache_ring::Snapshot;
 use tokio::time::Instant;
 
 use crate::join::leader::liveness::is_alive;
@@ -59,7 +59,7 @@ impl Leader {
         }
         state.blocked_since = None;
         let known = ObservedVersions {
-            status: Version::new(state.epoch - 1, 1),
+            claimed_epoch: state.epoch - 1,
             written: state.written(),
             // A new leader must rewrite the membership: its followers reject snapshots of earlier epochs, and some may
             // not have it.
