@@ -7,13 +7,11 @@ use thiserror::Error;
 use crate::member::{MAX_NAME_BYTES, Member, State};
 use crate::previous::{MAX_PREVIOUS_MEMBERSHIPS, PreviousMembership};
 use crate::version::Version;
+pub use crate::voter_history::MAX_VOTERS;
 use crate::voter_history::VoterHistory;
 
 /// The maximum number of members of a cluster, so that a full snapshot can be sent to every node.
 pub const MAX_MEMBERS: usize = 1024;
-
-/// The maximum number of voters of a snapshot.
-pub const MAX_VOTERS: usize = 7;
 
 /// A validation error in a membership.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]

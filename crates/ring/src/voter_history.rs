@@ -1,7 +1,9 @@
 //! Who the voters were in recent versions. A suspended node needs this to know whose logs it must read.
 
-use crate::snapshot::MAX_VOTERS;
 use crate::version::Version;
+
+/// The maximum number of voters of a snapshot.
+pub const MAX_VOTERS: usize = 7;
 
 /// The most sets of voters in a history. A node that has missed more changes drops its entries.
 pub const MAX_VOTER_SETS: usize = 16;
