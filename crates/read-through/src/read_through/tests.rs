@@ -257,6 +257,7 @@ async fn running_flights_do_not_keep_a_replaced_cache_in_memory() {
     );
     let former = Arc::downgrade(&group.cache.state.load().caches);
     group.cache.on_lease_expiry();
+    group.cache.regain(Entries::Drop);
     while former.strong_count() > 0 {
         assert!(
             !gets.iter().any(tokio::task::JoinHandle::is_finished),
@@ -306,6 +307,7 @@ fn the_count_of_evictions_never_goes_back_while_caches_are_replaced() {
                     );
                 }
                 group.cache.on_lease_expiry();
+                group.cache.regain(Entries::Drop);
             }
             done.store(true, Ordering::Relaxed);
         });
