@@ -168,13 +168,17 @@ async fn with_one_dead_node_a_write_succeeds_if_its_deadline_is_long_enough() {
     for node in &cluster.nodes {
         assert_eq!(value(node, &key).await, "new");
     }
+    // The failed Remove is repeated, and would invalidate the next value.
+    while metric(&cluster.nodes[0], "groupcache_removes_repeated_total{group=\"users\"}").await == 0 {
+        tokio::time::sleep(Duration::from_millis(10)).await;
+    }
     // Only the first write waits for the dead node.
     client.set(set(&key, "set")).await.unwrap();
     for node in &cluster.nodes {
         assert_eq!(value(node, &key).await, "set");
     }
     let fenced = metric(&cluster.nodes[0], "groupcache_removes_barred_total{group=\"users\"}").await;
-    assert_eq!(fenced, 2);
+    assert_eq!(fenced, 3, "the repeated Remove, the second one and the Set");
 }
 
 /// Starts a member that only answers the handshake. The channel returns all bytes that each connection has received.

@@ -76,13 +76,11 @@ fn requests(service: &str, method: &str, get: &wire::GetRequest) -> Vec<(Subject
             wire::GetRequest { only_if_cached: true, ..get.clone() }.encode_to_vec(),
             wire::GetRequest { fill_token_wanted: true, ..get.clone() }.encode_to_vec(),
         ],
-        (
-            "CacheService",
-            "GetMany" | "Set" | "Remove" | "RemoveMany" | "RemoveMatching" | "Flush" | "Fill",
-        )
+        ("CacheService", "GetMany" | "Set" | "Remove" | "RemoveMany" | "RemoveMatching" | "Fill")
         | ("InspectService", "Explain")
         | ("GroupCache", "Get")
         | ("GalaxyCache", "GetFromPeer" | "PeekPeer") => vec![plain],
+        ("CacheService", "Flush") => vec![wire::FlushRequest { group, attempt: None }.encode_to_vec()],
         ("CacheService", "Update") => {
             vec![
                 wire::UpdateRequest { group, key, action: Some(Action::Add(1)), ..Default::default() }
