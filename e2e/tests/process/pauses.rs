@@ -1,5 +1,8 @@
 //! Nodes are paused or partitioned for longer than their leases. They lose only the keys that are removed meanwhile.
 
+mod gossip;
+mod partitions;
+
 use std::thread;
 use std::time::{Duration, Instant};
 
@@ -156,26 +159,4 @@ fn run(
 #[test]
 fn paused_nodes_keep_the_entries_that_were_not_removed() {
     run("pauses", Duration::from_secs(2), false, &[(Fault::Pause, 1), (Fault::Pause, NODES)]).unwrap();
-}
-
-mod partitions {
-    use super::*;
-
-    /// Catches: the same with the default staleness bound, and connections that have lost packets.
-    #[test]
-    fn partitioned_nodes_keep_the_entries_that_were_not_removed() {
-        let faults = &[(Fault::Partition, 1), (Fault::Partition, 2), (Fault::Partition, NODES)];
-        run("pauses_partitions", Duration::from_secs(5), false, faults).unwrap();
-    }
-}
-
-mod gossip {
-    use super::*;
-
-    /// Catches: a node that drops its entries, or misses Removes, while it is outside the membership.
-    #[test]
-    fn nodes_that_gossip_has_declared_down_keep_their_entries() {
-        let faults = &[(Fault::Pause, 1), (Fault::Pause, 2), (Fault::Pause, NODES), (Fault::Partition, 1)];
-        run("pauses_gossip", Duration::from_secs(5), true, faults).unwrap();
-    }
 }
