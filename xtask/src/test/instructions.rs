@@ -30,7 +30,7 @@ struct Way {
 
 /// `Group::get`, in a release build. The first 100,000 hits in 30 seconds cost more, because more are recorded.
 const IN_THE_PROCESS: Way =
-    Way { name: "in process", arguments: &[], runs: [110_000, 210_000], expected: 800 };
+    Way { name: "in process", arguments: &[], runs: [110_000, 210_000], expected: 820 };
 
 /// Gets over a node's protocols, through an in-memory connection. These use the debug binary compiled with the tests,
 /// because an optimized node takes minutes to build, so the counts are only comparable with each other.

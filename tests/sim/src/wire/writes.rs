@@ -19,7 +19,7 @@ use crate::shared::Shared;
 use crate::snapshot::TRAVEL_TIME;
 use crate::wire::WireNetwork;
 use crate::wire::writes::routes::{RouteFault, Routes};
-use crate::wire::writes::writers::{Phase, Writers};
+use crate::wire::writes::writers::{CLIENTS, Phase, Writers};
 use crate::world::{Options, Outcome, thread_cpu_time};
 
 mod routes;
@@ -77,7 +77,8 @@ struct Run {
     operator: Operator,
     pods: Vec<Pod>,
     faults: Faults,
-    routes: Arc<Routes>,
+    /// By client. While one has a fault, the other can see what its writes do.
+    routes: [Routes; CLIENTS],
     writers: Arc<Writers>,
     rng: SeededRng,
 }
@@ -87,7 +88,7 @@ impl Run {
         let pods: Vec<Pod> = (0..NODES).map(|slot| Pod::new(slot, 0)).collect();
         let mut network = WireNetwork::new(&shared);
         pods.iter().for_each(|pod| network.start(pod));
-        let routes = Arc::new(Routes::new(NODES));
+        let routes = std::array::from_fn(|_| Routes::new(NODES));
         let writers = Arc::new(Writers::new(&shared, &routes));
         network.net.client("writers", Arc::clone(&writers).run());
         Run {
@@ -123,21 +124,26 @@ impl Run {
     }
 
     fn disturb_route(&mut self) {
+        let client = self.rng.index(CLIENTS);
         let node = self.rng.index(NODES);
         let delay = Duration::from_millis(self.rng.one_of(&DELAYS));
         let fault = self.rng.one_of(&[RouteFault::LateRequests(delay), RouteFault::LateReplies(delay)]);
-        self.shared.journal().describe(self.shared.now(), || format!("fault: {fault:?} at n{node}"));
+        self.shared
+            .journal()
+            .describe(self.shared.now(), || format!("fault: {fault:?} between client {client} and n{node}"));
         self.shared.checker.lock().fault_begins("late routes");
-        self.routes.set_fault(node, Some(fault));
-        let lasts = self.rng.number(20, 100);
+        self.routes[client].set_fault(node, Some(fault));
+        let lasts = self.rng.number(50, 300);
         self.run_for(lasts);
         if self.rng.permille(700) {
-            self.shared.journal().describe(self.shared.now(), || format!("fault: clients lose n{node}"));
-            self.routes.disconnect_clients(node);
+            self.shared
+                .journal()
+                .describe(self.shared.now(), || format!("fault: client {client} loses n{node}"));
+            self.routes[client].disconnect_client(node);
         }
-        self.routes.set_fault(node, None);
+        self.routes[client].set_fault(node, None);
         self.shared.checker.lock().fault_ends();
-        let pause = self.rng.number(50, 600);
+        let pause = self.rng.number(50, 400);
         self.run_for(pause);
     }
 
@@ -214,7 +220,9 @@ impl Run {
         self.shared.checker.lock().report_violation(at, name, format!("key-{key}: {violation}"));
     }
 
-    fn finish(self) -> Outcome {
+    fn finish(mut self) -> Outcome {
+        // Tasks that use the network when they are dropped need it to exist.
+        (0..NODES).for_each(|slot| self.network.crash(slot));
         drop(self.network);
         let checker = self.shared.checker.lock();
         let mut stats = checker.stats.clone();

@@ -1,4 +1,4 @@
-//! The routes from clients to nodes. Like a proxy, a route still delivers what it has read when its client is gone.
+//! The routes from a client to the nodes. Like a proxy, a route still delivers what it has read when its client is gone.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
@@ -57,8 +57,8 @@ impl Routes {
         *self.0[node].fault.lock() = fault;
     }
 
-    /// Closes the clients' ends of the connections to a node.
-    pub(super) fn disconnect_clients(&self, node: usize) {
+    /// Closes the client's ends of its connections to a node.
+    pub(super) fn disconnect_client(&self, node: usize) {
         self.0[node].disconnected.notify_waiters();
     }
 }

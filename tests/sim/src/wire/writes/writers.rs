@@ -17,12 +17,14 @@ use crate::rng::SeededRng;
 use crate::shared::Shared;
 use crate::wire::writes::routes::Routes;
 
+pub(super) const CLIENTS: usize = 2;
+
 /// The deadlines of the clients: one shorter than the lifetime of an attempt, and one that outlasts a failover.
-const DEADLINES: [Duration; 2] = [Duration::from_millis(500), Duration::from_secs(5)];
+const DEADLINES: [Duration; CLIENTS] = [Duration::from_millis(500), Duration::from_secs(5)];
 
 /// Both clients use the first keys. Each also has a key of its own, on which it drops calls that take too long, because
 /// only its own later writes wait for those.
-const SHARED_SLOTS: usize = 3;
+const SHARED_SLOTS: usize = 4;
 const CALLER_TIMEOUT: Duration = Duration::from_millis(50);
 
 /// The longest pause between the calls of a caller, in milliseconds.
@@ -40,18 +42,18 @@ pub(super) enum Phase {
 
 pub(super) struct Writers {
     shared: Arc<Shared>,
-    routes: Arc<Routes>,
+    routes: [Routes; CLIENTS],
     phase: Mutex<Phase>,
     recorder: Mutex<Recorder>,
 }
 
 impl Writers {
-    pub(super) fn new(shared: &Arc<Shared>, routes: &Arc<Routes>) -> Self {
+    pub(super) fn new(shared: &Arc<Shared>, routes: &[Routes; CLIENTS]) -> Self {
         Writers {
             shared: Arc::clone(shared),
-            routes: Arc::clone(routes),
+            routes: routes.clone(),
             phase: Mutex::new(Phase::Starting),
-            recorder: Mutex::new(Recorder::new(SHARED_SLOTS + DEADLINES.len())),
+            recorder: Mutex::new(Recorder::new(SHARED_SLOTS + CLIENTS)),
         }
     }
 
@@ -71,11 +73,9 @@ impl Writers {
     pub(super) async fn run(self: Arc<Self>) -> turmoil::Result {
         self.wait_for(Phase::Writing).await;
         let mut clients = Vec::new();
-        for deadline in DEADLINES {
+        for (deadline, routes) in DEADLINES.into_iter().zip(&self.routes) {
             let builder = Client::builder().deadline(deadline).change_deadline(deadline);
-            clients.push(
-                builder.simulated(self.routes.clone()).connect_resolved(Routes::clone(&self.routes)).await?,
-            );
+            clients.push(builder.simulated(Arc::new(routes.clone())).connect_resolved(routes.clone()).await?);
         }
         let mut callers = Vec::new();
         for (number, client) in clients.iter().enumerate() {
@@ -104,6 +104,7 @@ impl Writers {
             _ if !self.shared.plan.is_key_value => Usage::Value,
             0 => Usage::Value,
             1 => Usage::Lock,
+            2 => Usage::Expiring,
             _ => Usage::Mixed,
         };
         while self.phase() == Phase::Writing {
@@ -177,6 +178,7 @@ impl Writers {
                 let etag = ETag::of(&encode(expected));
                 Reply::Flag(client.compare_and_set(GROUP, name, etag, encode(value), None).await.ok()?)
             }
+            Call::Expire(ttl) => Reply::Flag(client.expire(GROUP, name, Some(ttl)).await.ok()?),
             Call::Increment(amount) => Reply::Value(Some(client.add(GROUP, name, amount, None).await.ok()?)),
             Call::Delete if key.is_multiple_of(2) => {
                 client.remove(GROUP, name).await.ok()?;
