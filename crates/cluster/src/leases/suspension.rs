@@ -237,16 +237,16 @@ impl Suspension {
 
     /// Logs how the suspension has ended.
     pub(super) fn log(&self, end: SuspensionEnd, now: Instant) {
-        let seconds = self.since.map(|since| now.saturating_duration_since(since).as_secs_f64());
+        let suspended_ms = self.since.map(|since| now.saturating_duration_since(since).as_millis() as u64);
         match end {
             SuspensionEnd::Resumed => tracing::info!(
-                seconds,
+                suspended_ms,
                 purges = self.purges,
                 flushes = self.flushes,
                 "regained the read lease, applied the missed purges and kept the other entries"
             ),
             SuspensionEnd::Dropped(reason) => tracing::warn!(
-                seconds,
+                suspended_ms,
                 outcome = end.label(),
                 reason = reason.explanation(),
                 "regained the read lease, and dropped the entries of read-through groups because purges may have been missed"
