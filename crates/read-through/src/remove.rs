@@ -1,4 +1,4 @@
-//! Invalidation: Remove purges keys on every node, and succeeds only when no node can serve an old copy (R1 to R5).
+//! Invalidation: Remove purges keys on every node, and succeeds only when no node can serve an old copy (R1 to R7).
 //!
 //! Normally all members acknowledge within one window, in one round trip. Otherwise the unreachable members are fenced,
 //! the Remove waits for their leases to expire, and all other members are purged again.

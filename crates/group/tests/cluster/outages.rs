@@ -57,6 +57,8 @@ async fn only_the_first_remove_waits_for_an_unresponsive_node() {
             cluster.remove(at, &key).await.unwrap();
             assert!(started.elapsed() <= WINDOW / 8, "{:?}", started.elapsed());
         }
+        let soon = Instant::now() + Duration::from_millis(40);
+        assert_eq!(cluster.group(0).remove(vec![key.clone()], None, soon).await, Ok(()), "a short deadline");
         // Sets are still stored, except at the unresponsive node. It holds nothing that could be served.
         for owner in [1, 2] {
             let owned = cluster.key_owned_by(&[owner]);

@@ -35,7 +35,9 @@ impl RoundLimit {
     pub(super) fn usual(scope: &Scope) -> Self {
         let now = Instant::now();
         let deadline = scope.deadline.min(after(now, scope.window));
-        RoundLimit { deadline, absent_deadline: Some(deadline.min(after(now, ABSENT_TIMEOUT))) }
+        // A call with a short deadline needs the other half of its time to fence them.
+        let absent_timeout = ABSENT_TIMEOUT.min(scope.deadline.saturating_duration_since(now) / 2);
+        RoundLimit { deadline, absent_deadline: Some(deadline.min(after(now, absent_timeout))) }
     }
 
     /// The same time for all members, and at most one window.
