@@ -14,6 +14,9 @@ pub(crate) const WIRE: &str = "--wire";
 /// The additional flag to read through clients with near caches.
 pub(crate) const NEAR: &str = "--near";
 
+/// The additional flag to write through clients, over routes that deliver late.
+pub(crate) const WRITES: &str = "--writes";
+
 /// The simulation's flag to remove by tag and by key prefix.
 pub(crate) const TAGS: &str = "--tags";
 

@@ -62,12 +62,15 @@ pub(crate) fn transport(world: &mut World<'_>) -> Result<()> {
     let mut command = Command::new(&program);
     command.arg(sim::WIRE).args(limit(world, WIRE_SEEDS));
     world.run(&mut command).context("a seed violated a guarantee over the real transport")?;
-    // Without `--all`, the tests above cover near caches.
+    // Without `--all`, the tests above cover near caches and late writes.
     if world.all {
         for flag in ["--seeds=1000", "--mutations"] {
             world
                 .run(Command::new(&program).args([sim::WIRE, sim::NEAR, flag]))
                 .context("the simulation of near caches failed")?;
+            world
+                .run(Command::new(&program).args([sim::WIRE, sim::WRITES, flag]))
+                .context("the simulation of late writes failed")?;
         }
     }
     Ok(())
