@@ -167,15 +167,16 @@ async fn gets_that_fail_are_no_hits() {
     for number in 0..99 {
         client(node).await.get(get(format!("fail-{number}"))).await.unwrap_err();
     }
+    // Totals never fall, so a fetch that was in flight at a periodic prediction can count as one more Get.
     let (_, ratio) = gets_and_hit_ratio(&cluster).await;
-    assert!(ratio < 0.01, "{ratio}");
+    assert!(ratio < 0.02, "{ratio}");
 
     for _ in 0..100 {
         value(node, "popular").await;
     }
     // The sums decay, by 5% in 20 s.
     let (gets, ratio) = gets_and_hit_ratio(&cluster).await;
-    assert!((180.0..=200.0).contains(&gets) && (ratio - 0.5).abs() < 0.03, "{gets} {ratio}");
+    assert!((180.0..=201.0).contains(&gets) && (ratio - 0.5).abs() < 0.03, "{gets} {ratio}");
 }
 
 #[tokio::test]
@@ -193,6 +194,7 @@ async fn a_key_that_only_a_getter_can_load_is_a_miss_that_names_its_cause() {
     }
     codes.sort();
     assert_eq!(codes, ["no_getter", "not_owner", "not_owner"]);
-    let (_, ratio) = gets_and_hit_ratio(&cluster).await;
-    assert!(ratio < 0.01, "{ratio}");
+    let (gets, ratio) = gets_and_hit_ratio(&cluster).await;
+    let misses = gets * (1.0 - ratio);
+    assert!((2.5..3.01).contains(&misses), "each of the three Gets is a miss: {gets} {ratio}");
 }
