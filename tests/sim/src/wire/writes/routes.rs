@@ -1,4 +1,4 @@
-//! The routes from a client to the nodes. Like a proxy, a route still delivers what it has read when its client is gone.
+//! The routes from a client to the nodes. Like a proxy, a route delivers what it has read even if its client is gone.
 
 use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
