@@ -11,6 +11,10 @@ pub const DOMAIN: &str = "groupcache.dev";
 /// break applications that match all of them.
 pub const GROUP_FULL: &str = "GROUP_FULL";
 
+/// The node, or the key's owner, is short of CPU and shed the call; nothing was changed. Like [`GROUP_FULL`], it is not
+/// a [`Reason`].
+pub const BUSY: &str = "BUSY";
+
 macro_rules! reasons {
     ($($(#[$doc:meta])* $name:ident = $text:literal,)*) => {
         /// Why a node failed a call.
