@@ -1,10 +1,12 @@
 //! `cargo xtask bench`: builds and runs the benchmark binary and the systems under test.
 
+pub(crate) mod overload;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use clap::Args;
+use clap::{Args, Subcommand};
 use groupcache_local_kubernetes::output::Output;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::interrupt::Interrupt;
@@ -53,7 +55,10 @@ const ROWS: [&str; 19] = [
 
 /// The options of `cargo xtask bench`.
 #[derive(Args)]
+#[command(args_conflicts_with_subcommands = true)]
 pub(crate) struct BenchCommand {
+    #[command(subcommand)]
+    benchmark: Option<Benchmark>,
     /// Run only these benchmarks (rows of the results table, `goodput`, or `go-client` or `handoff` by itself)
     #[arg(long, value_name = "ROW", value_delimiter = ',', value_parser = ROWS)]
     only: Vec<String>,
@@ -84,11 +89,22 @@ pub(crate) struct BenchCommand {
     write: bool,
 }
 
+/// The benchmarks that have their own options.
+#[derive(Subcommand)]
+enum Benchmark {
+    /// Measure goodput and recovery when callers exceed the nodes' CPU capacity. Needs Linux and root
+    Overload(overload::OverloadCommand),
+}
+
 /// Installs, builds and benchmarks the caches.
 ///
 /// # Errors
 /// When something cannot be installed or built, or a cache returns a wrong value.
 pub(crate) fn run(command: &BenchCommand, progress: &Progress) -> Result<()> {
+    if let Some(Benchmark::Overload(command)) = &command.benchmark {
+        let node = command.node.clone().map_or_else(|| build_node(progress), Ok)?;
+        return overload::run(command, &node, progress);
+    }
     let rows: Vec<&str> = command.only.iter().map(String::as_str).filter(|row| *row != GOODPUT).collect();
     ensure!(
         !command.write || rows.is_empty(),

@@ -14,6 +14,7 @@ use groupcache_local_kubernetes::tools::grpc_examples::{self, EXAMPLES, PYTHON_L
 use groupcache_local_kubernetes::tools::{self, conda, go, host, run};
 use serde_json::Value;
 
+use crate::bench::overload;
 use crate::go_module;
 use crate::test::go_client;
 use crate::test::server::{self, Server, curl};
@@ -65,6 +66,7 @@ fn lint_all(examples: &Examples, node: &Path, progress: &Progress) -> Result<()>
     progress.step("linting the Go client and checking its generated code", || {
         go_module::check()?;
         lint_go(&go_module::folder(), &["./..."])?;
+        lint_go(&overload::folder(), &["."])?;
         go_client::staticcheck(progress)
     })?;
     progress.step("linting the examples and checking their types", || examples.lint(progress))?;

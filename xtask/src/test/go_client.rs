@@ -10,6 +10,7 @@ use groupcache_local_kubernetes::images::archive::{self, Content, ImageRef};
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{conda, go, run};
 
+use crate::bench::overload;
 use crate::go_module::{self, FOLDER};
 
 pub(super) const STATICCHECK: &str = "staticcheck=2026.1";
@@ -32,12 +33,17 @@ pub(super) fn test(node: &Path) -> Result<()> {
     run::inherit_output(&mut go)
 }
 
+/// Lints the client, and the overload benchmark, which has the same dependencies.
 pub(super) fn staticcheck(progress: &Progress) -> Result<()> {
     let go = go::command(&go_module::folder())?;
     let mut staticcheck = Command::new(conda::ensure(STATICCHECK, progress)?.join("staticcheck"));
     // With the same settings, it uses the packages that Go has compiled for the examples.
     staticcheck.envs(go.get_envs().filter_map(|(name, value)| Some((name, value?))));
-    run::output(staticcheck.arg("./...").current_dir(go_module::folder())).map(drop)
+    staticcheck.arg("./...");
+    for module in [go_module::folder(), overload::folder()] {
+        run::output(staticcheck.current_dir(module))?;
+    }
+    Ok(())
 }
 
 /// Builds the image of the scenario `go_application`, and imports it into every node of a cluster.

@@ -147,6 +147,7 @@ mod tests {
             "client/go",
             "tests/bench/go",
             "tests/bench/go-client",
+            "tests/bench/overload",
             "e2e/go-fleet",
             "examples/grpc/go",
             "e2e/languages/go",

@@ -1,0 +1,41 @@
+//! `cargo xtask bench overload`: builds and runs the Go program in `tests/bench/overload`.
+
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::Result;
+use clap::Args;
+use groupcache_local_kubernetes::progress::Progress;
+use groupcache_local_kubernetes::tools::interrupt::Interrupt;
+use groupcache_local_kubernetes::tools::{self, cargo, go, host, run};
+
+/// The options of `cargo xtask bench overload`.
+#[derive(Args)]
+pub(super) struct OverloadCommand {
+    /// Measure this node binary instead of a release build of the workspace
+    #[arg(long, value_name = "PROGRAM")]
+    pub(super) node: Option<PathBuf>,
+    /// Flags of the benchmark, such as `-protocol=grpc -tls -v`. See tests/bench/overload/README.md
+    #[arg(last = true)]
+    flags: Vec<String>,
+}
+
+pub(super) fn run(command: &OverloadCommand, node: &Path, progress: &Progress) -> Result<()> {
+    tools::ensure_stores(progress)?;
+    let mut bench = Command::new(build(progress)?);
+    bench.arg("-node").arg(std::path::absolute(node)?).args(&command.flags);
+    Interrupt::listen()?.run(&mut bench)
+}
+
+pub(crate) fn folder() -> PathBuf {
+    host::workspace().join("tests/bench/overload")
+}
+
+/// Returns the binary, which the scenario `overload` also runs.
+pub(crate) fn build(progress: &Progress) -> Result<PathBuf> {
+    let program = cargo::target_folder()?.join("overload-bench");
+    let mut go = go::command(&folder())?;
+    go.args(["build", "-buildvcs=false", "-o"]).arg(&program);
+    progress.step("building the overload benchmark", || run::output(&mut go))?;
+    Ok(program)
+}
