@@ -72,6 +72,7 @@ impl Heartbeats {
             heartbeat: self.phase == Phase::Due && (has_calls || self.newest_loan.is_some()),
             acknowledged: self.handled.unwrap_or(0),
             release: self.phase == Phase::Releasing,
+            ..Default::default()
         };
         (request != wire::LeaseRequest::default()).then_some(request)
     }

@@ -37,7 +37,7 @@ impl StreamLease {
     }
 
     /// Handles a client's message, before its calls.
-    pub(crate) fn receive(&self, request: wire::LeaseRequest) {
+    pub(crate) fn receive(&self, request: &wire::LeaseRequest) {
         let LeaseState { context, borrower, .. } = &mut *self.0.lock();
         borrower.acknowledge(request.acknowledged);
         if request.release {
@@ -89,6 +89,7 @@ impl StreamLease {
             invalidations: notices.invalidations.into_iter().map(invalidation_to_wire).collect(),
             renewal: notices.renewal.map(renewal_to_wire),
             loans: std::mem::take(&mut state.loans),
+            ..Default::default()
         })
     }
 }

@@ -764,6 +764,19 @@ pub struct PurgeRequest {
     pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     #[prost(bytes = "bytes", repeated, tag = "12")]
     pub prefixes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Instead of a purge: ends the lease of a client that is now connected to the caller.
+    #[prost(message, optional, tag = "13")]
+    pub release: ::core::option::Option<ClientLease>,
+}
+/// ClientLease names a lease that the receiver has granted to a client. See groupcache.v1.Resume.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct ClientLease {
+    /// The 16 random bytes of its id.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub secret: ::prost::bytes::Bytes,
+    /// Resume.attempt.
+    #[prost(uint64, tag = "2")]
+    pub attempt: u64,
 }
 /// Change is one phase of a write (Set, Remove or Flush) to a key-value group.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -870,6 +883,10 @@ pub struct PurgeResponse {
     /// True if the receiver's release supports PurgeRequest.tags and prefixes. Otherwise it has ignored them.
     #[prost(bool, tag = "10")]
     pub knows_tags: bool,
+    /// For a purge, with `holds`: the keys that clients still hold. Bit n of these four words stands for the keys whose
+    /// position in the purge is n modulo 256. Empty: all keys.
+    #[prost(fixed64, repeated, tag = "11")]
+    pub held_keys: ::prost::alloc::vec::Vec<u64>,
 }
 /// StoreRequest sends a value to the owner of its key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

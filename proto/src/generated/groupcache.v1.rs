@@ -1866,7 +1866,7 @@ pub mod cache_service_server {
 }
 /// LeaseRequest is what a client says about its lease. The node handles it before the calls of the same message, so
 /// the first heartbeat can accompany the first call that asks for a loan.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LeaseRequest {
     /// Asks for a lease, or for its renewal. Exactly one Renewal answers it; send no other heartbeat until then. A client
     /// that holds no copies may stop sending heartbeats, and resume later.
@@ -1875,10 +1875,32 @@ pub struct LeaseRequest {
     /// The sequence of the last invalidation that was handled, which also acknowledges all earlier ones. 0: no news.
     #[prost(uint64, tag = "2")]
     pub acknowledged: u64,
-    /// Ends the lease for good (C7), so that no write waits for it. Send it before ending a stream, also after `closing`,
-    /// and let the node end its side before closing the connection. Ignore later renewals and loans.
+    /// Ends the lease for good (C7), so that no write waits for it. Send it before ending a stream whose lease will not be
+    /// resumed, and let the node end its side before closing the connection. Ignore later renewals and loans.
     #[prost(bool, tag = "3")]
     pub release: bool,
+    /// Asks for a resumable lease. It counts only in the first LeaseRequest of a stream. Older nodes ignore it.
+    #[prost(bool, tag = "4")]
+    pub resumable: bool,
+    /// Moves a lease to this stream (C11). It counts only in the first LeaseRequest of a stream. Send it with `resumable`
+    /// and `heartbeat`, or with `release`.
+    #[prost(message, optional, tag = "5")]
+    pub resume: ::core::option::Option<Resume>,
+}
+/// Resume continues a lease on a new stream. The node ignores what the old stream says about it from then on, and sends
+/// all unacknowledged invalidations again. Acknowledge them even if they were handled before.
+///
+/// If the lease is from another node, it is released there, and this stream gets a new one. It also gets a new one if
+/// the node has forgotten the lease, about 30 s after its stream, or if the token does not allow all of its groups.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Resume {
+    /// LeaseResponse.lease_id.
+    #[prost(bytes = "bytes", tag = "1")]
+    pub lease_id: ::prost::bytes::Bytes,
+    /// 1 in the first Resume of this lease, and higher in each further one, whether or not the last was answered. So one
+    /// that arrives late has no effect.
+    #[prost(uint64, tag = "2")]
+    pub attempt: u64,
 }
 /// LeaseResponse is what a node says about the lease and the copies of a stream.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1893,6 +1915,10 @@ pub struct LeaseResponse {
     /// call until then. Ignore those of unknown calls.
     #[prost(message, repeated, tag = "3")]
     pub loans: ::prost::alloc::vec::Vec<Loan>,
+    /// The id of a resumable lease (C12): only in the first LeaseResponse of a stream, even if the renewal is refused. It
+    /// is opaque, and a secret: do not log it.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub lease_id: ::prost::bytes::Bytes,
 }
 /// Renewal grants, extends or refuses a lease.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -1926,11 +1952,11 @@ pub struct Loan {
     #[prost(string, repeated, tag = "5")]
     pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
-/// Invalidation covers the copies of this stream that match any of its fields. It need not cover those whose
+/// Invalidation covers the copies of this lease that match any of its fields. It need not cover those whose
 /// Loan.sequence is at least its own sequence. It must be acknowledged even if it covers nothing.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Invalidation {
-    /// Increases with each invalidation of a stream, with gaps. Never 0.
+    /// Increases with each invalidation of a lease, with gaps. Never 0.
     #[prost(uint64, tag = "1")]
     pub sequence: u64,
     /// The group of `keys`, `tags`, `prefixes` and `whole_group`, by the name or alias that the client's calls used.
@@ -1948,8 +1974,8 @@ pub struct Invalidation {
     /// All copies of the group.
     #[prost(bool, tag = "6")]
     pub whole_group: bool,
-    /// A recall: the copies of all groups whose Loan.sequence is below this. Nodes recall their oldest loans regularly, and
-    /// all loans before they start a new lease. So do not scan: keep the highest value, and compare it on each hit.
+    /// A recall: the copies of all groups whose Loan.sequence is below this. Nodes recall their oldest loans regularly,
+    /// and all loans if they have lost track of them. So do not scan: keep the highest value, and compare it on each hit.
     #[prost(uint64, tag = "7")]
     pub recall_below: u64,
 }
@@ -1996,6 +2022,16 @@ pub struct SessionCalls {
     pub traceparent: ::prost::alloc::string::String,
     #[prost(string, tag = "6")]
     pub tracestate: ::prost::alloc::string::String,
+    /// 0 for the application's own calls. For calls that a getter makes: 1 more than the depth of that getter's call.
+    /// Misses never queue behind those of a lower depth, which may be waiting for them. A client that limits its open
+    /// calls must also do that for each depth separately. Depths above 7 count as 7.
+    #[prost(uint32, tag = "7")]
+    pub depth: u32,
+    /// True if a getter keeps running after its call is canceled or has timed out, and its attempts still end with a
+    /// result or with `declined`. The node then asks another caller too, and takes the first value. Such a getter stops
+    /// only for `canceled_attempts`, at its timeout, or with the stream.
+    #[prost(bool, tag = "8")]
+    pub finishes_getter: bool,
 }
 /// SessionResponse is one message from the node. Handle `loads` before `canceled_attempts`, and `answers` last.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -2020,6 +2056,10 @@ pub struct SessionResponse {
     /// Invalidations, renewals and loans for a leased near cache.
     #[prost(message, optional, tag = "6")]
     pub lease: ::core::option::Option<LeaseResponse>,
+    /// Attempts whose announced values the node has memory for: send them now, or decline. See
+    /// GetterResult.announced_bytes.
+    #[prost(uint64, repeated, tag = "7")]
+    pub ready_attempts: ::prost::alloc::vec::Vec<u64>,
 }
 /// GetterRequest asks a call to run its getter. The getter must read its source after this request has arrived;
 /// otherwise it could bring back a removed value.
@@ -2042,6 +2082,9 @@ pub struct GetterRequest {
     /// The rest of the group's load timeout, in milliseconds. After it, the load fails for all callers that wait for it.
     #[prost(uint64, tag = "3")]
     pub timeout_ms: u64,
+    /// Announce values of more than this many bytes, with GetterResult.announced_bytes. 0: the node does not support that.
+    #[prost(uint32, tag = "4")]
+    pub announce_above_bytes: u32,
 }
 /// LoadAttempt is one caller's attempt to load one key. It passes to another waiting caller at once if it is declined,
 /// its call is canceled or times out, or the client ends its side of the stream.
@@ -2074,7 +2117,7 @@ pub struct GetterResult {
     #[prost(string, repeated, tag = "10")]
     pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
     /// Absent: as `declined`.
-    #[prost(oneof = "getter_result::Outcome", tags = "2, 3, 4, 5, 6")]
+    #[prost(oneof = "getter_result::Outcome", tags = "2, 3, 4, 5, 6, 11")]
     pub outcome: ::core::option::Option<getter_result::Outcome>,
 }
 /// Nested message and enum types in `GetterResult`.
@@ -2101,6 +2144,11 @@ pub mod getter_result {
         /// The next part of a large value; 64 KiB is a good size. The fields below count only in the final result.
         #[prost(bytes, tag = "6")]
         Part(::prost::bytes::Bytes),
+        /// The size of a value that the client holds back until the attempt is in `ready_attempts`, or drops when it is in
+        /// `canceled_attempts`. Other results and calls must not wait for that. A value that was not announced fails its
+        /// load if the node has no memory for it.
+        #[prost(uint64, tag = "11")]
+        AnnouncedBytes(u64),
     }
 }
 /// GetterFailure is the error of a getter.
@@ -2211,7 +2259,10 @@ pub mod session_service_client {
         ///
         /// The node keeps reading for as long as the client does, so slow loads never delay hits, load results or heartbeats.
         /// It runs up to 4,096 misses per stream, fewer if memory is short, and queues further ones. A call that does not fit
-        /// into that queue fails with RESOURCE_EXHAUSTED (NO_ROOM).
+        /// into that queue fails with RESOURCE_EXHAUSTED (NO_ROOM). These limits apply to each SessionCalls.depth.
+        ///
+        /// A proxy answers HTTP/2 pings itself. To probe the node, send a call with an empty list of `keys`, for any group
+        /// that the client uses. Nodes of all releases answer it without waiting for other calls.
         pub async fn session(
             &mut self,
             request: impl tonic::IntoStreamingRequest<Message = super::SessionRequest>,
@@ -2263,7 +2314,10 @@ pub mod session_service_server {
         ///
         /// The node keeps reading for as long as the client does, so slow loads never delay hits, load results or heartbeats.
         /// It runs up to 4,096 misses per stream, fewer if memory is short, and queues further ones. A call that does not fit
-        /// into that queue fails with RESOURCE_EXHAUSTED (NO_ROOM).
+        /// into that queue fails with RESOURCE_EXHAUSTED (NO_ROOM). These limits apply to each SessionCalls.depth.
+        ///
+        /// A proxy answers HTTP/2 pings itself. To probe the node, send a call with an empty list of `keys`, for any group
+        /// that the client uses. Nodes of all releases answer it without waiting for other calls.
         async fn session(
             &self,
             request: tonic::Request<tonic::Streaming<super::SessionRequest>>,

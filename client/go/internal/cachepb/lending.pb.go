@@ -1,8 +1,8 @@
 // Leased near caches: a node lends copies of its entries to a client, and a Remove, Set or Flush succeeds only when the
 // client has dropped them or its lease has expired. docs/design/near-caches.md has the reasons, and the node's rules.
 //
-// The lease, the copies and the sequence numbers belong to one stream. A client with several streams keeps them apart,
-// and losing one costs only its copies. A client must follow these rules:
+// Copies and sequence numbers belong to one lease, and a stream carries one lease. A client with several streams keeps
+// them apart. A client must follow these rules:
 //
 // C1. Serve a copy only while the lease under which it was stored is valid, and its own TTL has not ended. Read the
 //     clock during each Get. The clock must count suspended time (CLOCK_BOOTTIME on Linux).
@@ -14,10 +14,24 @@
 // C5. Store an answer only if it has a Loan, the lease is valid, and no invalidation with a sequence above
 //     Loan.sequence has been handled: it may have overtaken the answer. No invalidation may be handled between this
 //     check and the store. (A client that remembers invalidations may ignore those that do not cover the answer.)
-// C6. An expired lease stays expired, and its copies are never served again. A renewal that is handled after the
-//     expiry starts a new lease without copies.
-// C7. Stop serving the stream's copies for good before sending `release`.
+// C6. Unless the lease is resumable, its copies are never served again once it has expired. A renewal that is handled
+//     after the expiry starts without copies.
+// C7. Stop serving the lease's copies for good before sending `release`.
 // C8. A Get must not share the answer to a call that was sent before that Get started, except through a stored copy.
+//
+// A lease is resumable if the node has sent a `lease_id`. It is shorter, so writes wait less for a client that has
+// died, and it outlasts both its expiry and its stream:
+//
+// C9.  Expiry only suspends the copies. Keep handling and acknowledging invalidations, and storing answers (C5 then
+//      needs no valid lease). The next renewal makes the copies valid again.
+// C10. Send heartbeats only while the lease is in use: a Get has found one of its copies, or asked for a loan, in the
+//      last 3 s. A Get that finds a suspended copy goes to a node, and makes the heartbeats start again at once.
+// C11. To move the lease to a new stream, first treat it as expired, and stop handling the old stream's LeaseResponses
+//      and storing its answers. Only then send `resume`. If a stream ends while its lease is valid or a heartbeat is
+//      unanswered, do that at once, even without calls: writes may be waiting. Otherwise it can wait for the next Get.
+// C12. Before handling a stream's first LeaseResponse, compare its `lease_id` with the one in `resume`. If it differs
+//      or is empty, drop the old lease for good, with its copies and sequence numbers. Acknowledge nothing before that.
+// C13. A forked process discards the leases and copies that it inherits. It sends nothing about them.
 //
 // A client may drop any copy at any time, and does not tell the node. Its own writes need no special handling: the
 // invalidation arrives before they return. If the stream breaks, the copies may be served until the lease expires.
@@ -53,9 +67,14 @@ type LeaseRequest struct {
 	Heartbeat bool `protobuf:"varint,1,opt,name=heartbeat,proto3" json:"heartbeat,omitempty"`
 	// The sequence of the last invalidation that was handled, which also acknowledges all earlier ones. 0: no news.
 	Acknowledged uint64 `protobuf:"varint,2,opt,name=acknowledged,proto3" json:"acknowledged,omitempty"`
-	// Ends the lease for good (C7), so that no write waits for it. Send it before ending a stream, also after `closing`,
-	// and let the node end its side before closing the connection. Ignore later renewals and loans.
-	Release       bool `protobuf:"varint,3,opt,name=release,proto3" json:"release,omitempty"`
+	// Ends the lease for good (C7), so that no write waits for it. Send it before ending a stream whose lease will not be
+	// resumed, and let the node end its side before closing the connection. Ignore later renewals and loans.
+	Release bool `protobuf:"varint,3,opt,name=release,proto3" json:"release,omitempty"`
+	// Asks for a resumable lease. It counts only in the first LeaseRequest of a stream. Older nodes ignore it.
+	Resumable bool `protobuf:"varint,4,opt,name=resumable,proto3" json:"resumable,omitempty"`
+	// Moves a lease to this stream (C11). It counts only in the first LeaseRequest of a stream. Send it with `resumable`
+	// and `heartbeat`, or with `release`.
+	Resume        *Resume `protobuf:"bytes,5,opt,name=resume,proto3" json:"resume,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -111,6 +130,80 @@ func (x *LeaseRequest) GetRelease() bool {
 	return false
 }
 
+func (x *LeaseRequest) GetResumable() bool {
+	if x != nil {
+		return x.Resumable
+	}
+	return false
+}
+
+func (x *LeaseRequest) GetResume() *Resume {
+	if x != nil {
+		return x.Resume
+	}
+	return nil
+}
+
+// Resume continues a lease on a new stream. The node ignores what the old stream says about it from then on, and sends
+// all unacknowledged invalidations again. Acknowledge them even if they were handled before.
+//
+// If the lease is from another node, it is released there, and this stream gets a new one. It also gets a new one if
+// the node has forgotten the lease, about 30 s after its stream, or if the token does not allow all of its groups.
+type Resume struct {
+	state protoimpl.MessageState `protogen:"open.v1"`
+	// LeaseResponse.lease_id.
+	LeaseId []byte `protobuf:"bytes,1,opt,name=lease_id,json=leaseId,proto3" json:"lease_id,omitempty"`
+	// 1 in the first Resume of this lease, and higher in each further one, whether or not the last was answered. So one
+	// that arrives late has no effect.
+	Attempt       uint64 `protobuf:"varint,2,opt,name=attempt,proto3" json:"attempt,omitempty"`
+	unknownFields protoimpl.UnknownFields
+	sizeCache     protoimpl.SizeCache
+}
+
+func (x *Resume) Reset() {
+	*x = Resume{}
+	mi := &file_groupcache_goclient_lending_proto_msgTypes[1]
+	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+	ms.StoreMessageInfo(mi)
+}
+
+func (x *Resume) String() string {
+	return protoimpl.X.MessageStringOf(x)
+}
+
+func (*Resume) ProtoMessage() {}
+
+func (x *Resume) ProtoReflect() protoreflect.Message {
+	mi := &file_groupcache_goclient_lending_proto_msgTypes[1]
+	if x != nil {
+		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
+		if ms.LoadMessageInfo() == nil {
+			ms.StoreMessageInfo(mi)
+		}
+		return ms
+	}
+	return mi.MessageOf(x)
+}
+
+// Deprecated: Use Resume.ProtoReflect.Descriptor instead.
+func (*Resume) Descriptor() ([]byte, []int) {
+	return file_groupcache_goclient_lending_proto_rawDescGZIP(), []int{1}
+}
+
+func (x *Resume) GetLeaseId() []byte {
+	if x != nil {
+		return x.LeaseId
+	}
+	return nil
+}
+
+func (x *Resume) GetAttempt() uint64 {
+	if x != nil {
+		return x.Attempt
+	}
+	return 0
+}
+
 // LeaseResponse is what a node says about the lease and the copies of a stream.
 type LeaseResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -120,14 +213,17 @@ type LeaseResponse struct {
 	Renewal *Renewal `protobuf:"bytes,2,opt,name=renewal,proto3" json:"renewal,omitempty"`
 	// The loans for the answers in this message or, if an answer is large or queued, in a later one: keep each with its
 	// call until then. Ignore those of unknown calls.
-	Loans         []*Loan `protobuf:"bytes,3,rep,name=loans,proto3" json:"loans,omitempty"`
+	Loans []*Loan `protobuf:"bytes,3,rep,name=loans,proto3" json:"loans,omitempty"`
+	// The id of a resumable lease (C12): only in the first LeaseResponse of a stream, even if the renewal is refused. It
+	// is opaque, and a secret: do not log it.
+	LeaseId       []byte `protobuf:"bytes,4,opt,name=lease_id,json=leaseId,proto3" json:"lease_id,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
 
 func (x *LeaseResponse) Reset() {
 	*x = LeaseResponse{}
-	mi := &file_groupcache_goclient_lending_proto_msgTypes[1]
+	mi := &file_groupcache_goclient_lending_proto_msgTypes[2]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -139,7 +235,7 @@ func (x *LeaseResponse) String() string {
 func (*LeaseResponse) ProtoMessage() {}
 
 func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
-	mi := &file_groupcache_goclient_lending_proto_msgTypes[1]
+	mi := &file_groupcache_goclient_lending_proto_msgTypes[2]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -152,7 +248,7 @@ func (x *LeaseResponse) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use LeaseResponse.ProtoReflect.Descriptor instead.
 func (*LeaseResponse) Descriptor() ([]byte, []int) {
-	return file_groupcache_goclient_lending_proto_rawDescGZIP(), []int{1}
+	return file_groupcache_goclient_lending_proto_rawDescGZIP(), []int{2}
 }
 
 func (x *LeaseResponse) GetInvalidations() []*Invalidation {
@@ -176,6 +272,13 @@ func (x *LeaseResponse) GetLoans() []*Loan {
 	return nil
 }
 
+func (x *LeaseResponse) GetLeaseId() []byte {
+	if x != nil {
+		return x.LeaseId
+	}
+	return nil
+}
+
 // Renewal grants, extends or refuses a lease.
 type Renewal struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -191,7 +294,7 @@ type Renewal struct {
 
 func (x *Renewal) Reset() {
 	*x = Renewal{}
-	mi := &file_groupcache_goclient_lending_proto_msgTypes[2]
+	mi := &file_groupcache_goclient_lending_proto_msgTypes[3]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -203,7 +306,7 @@ func (x *Renewal) String() string {
 func (*Renewal) ProtoMessage() {}
 
 func (x *Renewal) ProtoReflect() protoreflect.Message {
-	mi := &file_groupcache_goclient_lending_proto_msgTypes[2]
+	mi := &file_groupcache_goclient_lending_proto_msgTypes[3]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -216,7 +319,7 @@ func (x *Renewal) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Renewal.ProtoReflect.Descriptor instead.
 func (*Renewal) Descriptor() ([]byte, []int) {
-	return file_groupcache_goclient_lending_proto_rawDescGZIP(), []int{2}
+	return file_groupcache_goclient_lending_proto_rawDescGZIP(), []int{3}
 }
 
 func (x *Renewal) GetLeaseMs() uint32 {
@@ -253,7 +356,7 @@ type Loan struct {
 
 func (x *Loan) Reset() {
 	*x = Loan{}
-	mi := &file_groupcache_goclient_lending_proto_msgTypes[3]
+	mi := &file_groupcache_goclient_lending_proto_msgTypes[4]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -265,7 +368,7 @@ func (x *Loan) String() string {
 func (*Loan) ProtoMessage() {}
 
 func (x *Loan) ProtoReflect() protoreflect.Message {
-	mi := &file_groupcache_goclient_lending_proto_msgTypes[3]
+	mi := &file_groupcache_goclient_lending_proto_msgTypes[4]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -278,7 +381,7 @@ func (x *Loan) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Loan.ProtoReflect.Descriptor instead.
 func (*Loan) Descriptor() ([]byte, []int) {
-	return file_groupcache_goclient_lending_proto_rawDescGZIP(), []int{3}
+	return file_groupcache_goclient_lending_proto_rawDescGZIP(), []int{4}
 }
 
 func (x *Loan) GetCallId() uint64 {
@@ -316,11 +419,11 @@ func (x *Loan) GetTags() []string {
 	return nil
 }
 
-// Invalidation covers the copies of this stream that match any of its fields. It need not cover those whose
+// Invalidation covers the copies of this lease that match any of its fields. It need not cover those whose
 // Loan.sequence is at least its own sequence. It must be acknowledged even if it covers nothing.
 type Invalidation struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
-	// Increases with each invalidation of a stream, with gaps. Never 0.
+	// Increases with each invalidation of a lease, with gaps. Never 0.
 	Sequence uint64 `protobuf:"varint,1,opt,name=sequence,proto3" json:"sequence,omitempty"`
 	// The group of `keys`, `tags`, `prefixes` and `whole_group`, by the name or alias that the client's calls used.
 	Group string `protobuf:"bytes,2,opt,name=group,proto3" json:"group,omitempty"`
@@ -332,8 +435,8 @@ type Invalidation struct {
 	Prefixes [][]byte `protobuf:"bytes,5,rep,name=prefixes,proto3" json:"prefixes,omitempty"`
 	// All copies of the group.
 	WholeGroup bool `protobuf:"varint,6,opt,name=whole_group,json=wholeGroup,proto3" json:"whole_group,omitempty"`
-	// A recall: the copies of all groups whose Loan.sequence is below this. Nodes recall their oldest loans regularly, and
-	// all loans before they start a new lease. So do not scan: keep the highest value, and compare it on each hit.
+	// A recall: the copies of all groups whose Loan.sequence is below this. Nodes recall their oldest loans regularly,
+	// and all loans if they have lost track of them. So do not scan: keep the highest value, and compare it on each hit.
 	RecallBelow   uint64 `protobuf:"varint,7,opt,name=recall_below,json=recallBelow,proto3" json:"recall_below,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
@@ -341,7 +444,7 @@ type Invalidation struct {
 
 func (x *Invalidation) Reset() {
 	*x = Invalidation{}
-	mi := &file_groupcache_goclient_lending_proto_msgTypes[4]
+	mi := &file_groupcache_goclient_lending_proto_msgTypes[5]
 	ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 	ms.StoreMessageInfo(mi)
 }
@@ -353,7 +456,7 @@ func (x *Invalidation) String() string {
 func (*Invalidation) ProtoMessage() {}
 
 func (x *Invalidation) ProtoReflect() protoreflect.Message {
-	mi := &file_groupcache_goclient_lending_proto_msgTypes[4]
+	mi := &file_groupcache_goclient_lending_proto_msgTypes[5]
 	if x != nil {
 		ms := protoimpl.X.MessageStateOf(protoimpl.Pointer(x))
 		if ms.LoadMessageInfo() == nil {
@@ -366,7 +469,7 @@ func (x *Invalidation) ProtoReflect() protoreflect.Message {
 
 // Deprecated: Use Invalidation.ProtoReflect.Descriptor instead.
 func (*Invalidation) Descriptor() ([]byte, []int) {
-	return file_groupcache_goclient_lending_proto_rawDescGZIP(), []int{4}
+	return file_groupcache_goclient_lending_proto_rawDescGZIP(), []int{5}
 }
 
 func (x *Invalidation) GetSequence() uint64 {
@@ -422,15 +525,21 @@ var File_groupcache_goclient_lending_proto protoreflect.FileDescriptor
 
 const file_groupcache_goclient_lending_proto_rawDesc = "" +
 	"\n" +
-	"!groupcache/goclient/lending.proto\x12\x13groupcache.goclient\"j\n" +
+	"!groupcache/goclient/lending.proto\x12\x13groupcache.goclient\"\xbd\x01\n" +
 	"\fLeaseRequest\x12\x1c\n" +
 	"\theartbeat\x18\x01 \x01(\bR\theartbeat\x12\"\n" +
 	"\facknowledged\x18\x02 \x01(\x04R\facknowledged\x12\x18\n" +
-	"\arelease\x18\x03 \x01(\bR\arelease\"\xc1\x01\n" +
+	"\arelease\x18\x03 \x01(\bR\arelease\x12\x1c\n" +
+	"\tresumable\x18\x04 \x01(\bR\tresumable\x123\n" +
+	"\x06resume\x18\x05 \x01(\v2\x1b.groupcache.goclient.ResumeR\x06resume\"=\n" +
+	"\x06Resume\x12\x19\n" +
+	"\blease_id\x18\x01 \x01(\fR\aleaseId\x12\x18\n" +
+	"\aattempt\x18\x02 \x01(\x04R\aattempt\"\xdc\x01\n" +
 	"\rLeaseResponse\x12G\n" +
 	"\rinvalidations\x18\x01 \x03(\v2!.groupcache.goclient.InvalidationR\rinvalidations\x126\n" +
 	"\arenewal\x18\x02 \x01(\v2\x1c.groupcache.goclient.RenewalR\arenewal\x12/\n" +
-	"\x05loans\x18\x03 \x03(\v2\x19.groupcache.goclient.LoanR\x05loans\"P\n" +
+	"\x05loans\x18\x03 \x03(\v2\x19.groupcache.goclient.LoanR\x05loans\x12\x19\n" +
+	"\blease_id\x18\x04 \x01(\fR\aleaseId\"P\n" +
 	"\aRenewal\x12\x19\n" +
 	"\blease_ms\x18\x01 \x01(\rR\aleaseMs\x12*\n" +
 	"\x11next_heartbeat_ms\x18\x02 \x01(\rR\x0fnextHeartbeatMs\"|\n" +
@@ -463,23 +572,25 @@ func file_groupcache_goclient_lending_proto_rawDescGZIP() []byte {
 	return file_groupcache_goclient_lending_proto_rawDescData
 }
 
-var file_groupcache_goclient_lending_proto_msgTypes = make([]protoimpl.MessageInfo, 5)
+var file_groupcache_goclient_lending_proto_msgTypes = make([]protoimpl.MessageInfo, 6)
 var file_groupcache_goclient_lending_proto_goTypes = []any{
 	(*LeaseRequest)(nil),  // 0: groupcache.goclient.LeaseRequest
-	(*LeaseResponse)(nil), // 1: groupcache.goclient.LeaseResponse
-	(*Renewal)(nil),       // 2: groupcache.goclient.Renewal
-	(*Loan)(nil),          // 3: groupcache.goclient.Loan
-	(*Invalidation)(nil),  // 4: groupcache.goclient.Invalidation
+	(*Resume)(nil),        // 1: groupcache.goclient.Resume
+	(*LeaseResponse)(nil), // 2: groupcache.goclient.LeaseResponse
+	(*Renewal)(nil),       // 3: groupcache.goclient.Renewal
+	(*Loan)(nil),          // 4: groupcache.goclient.Loan
+	(*Invalidation)(nil),  // 5: groupcache.goclient.Invalidation
 }
 var file_groupcache_goclient_lending_proto_depIdxs = []int32{
-	4, // 0: groupcache.goclient.LeaseResponse.invalidations:type_name -> groupcache.goclient.Invalidation
-	2, // 1: groupcache.goclient.LeaseResponse.renewal:type_name -> groupcache.goclient.Renewal
-	3, // 2: groupcache.goclient.LeaseResponse.loans:type_name -> groupcache.goclient.Loan
-	3, // [3:3] is the sub-list for method output_type
-	3, // [3:3] is the sub-list for method input_type
-	3, // [3:3] is the sub-list for extension type_name
-	3, // [3:3] is the sub-list for extension extendee
-	0, // [0:3] is the sub-list for field type_name
+	1, // 0: groupcache.goclient.LeaseRequest.resume:type_name -> groupcache.goclient.Resume
+	5, // 1: groupcache.goclient.LeaseResponse.invalidations:type_name -> groupcache.goclient.Invalidation
+	3, // 2: groupcache.goclient.LeaseResponse.renewal:type_name -> groupcache.goclient.Renewal
+	4, // 3: groupcache.goclient.LeaseResponse.loans:type_name -> groupcache.goclient.Loan
+	4, // [4:4] is the sub-list for method output_type
+	4, // [4:4] is the sub-list for method input_type
+	4, // [4:4] is the sub-list for extension type_name
+	4, // [4:4] is the sub-list for extension extendee
+	0, // [0:4] is the sub-list for field type_name
 }
 
 func init() { file_groupcache_goclient_lending_proto_init() }
@@ -493,7 +604,7 @@ func file_groupcache_goclient_lending_proto_init() {
 			GoPackagePath: reflect.TypeOf(x{}).PkgPath(),
 			RawDescriptor: unsafe.Slice(unsafe.StringData(file_groupcache_goclient_lending_proto_rawDesc), len(file_groupcache_goclient_lending_proto_rawDesc)),
 			NumEnums:      0,
-			NumMessages:   5,
+			NumMessages:   6,
 			NumExtensions: 0,
 			NumServices:   0,
 		},

@@ -115,10 +115,18 @@ type SessionCalls struct {
 	// True to ask for loans: the permission to store the results in a leased near cache.
 	Borrow bool `protobuf:"varint,4,opt,name=borrow,proto3" json:"borrow,omitempty"`
 	// The W3C trace context of these calls. Only calls that miss the cache get a span. Empty: none.
-	Traceparent   string `protobuf:"bytes,5,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
-	Tracestate    string `protobuf:"bytes,6,opt,name=tracestate,proto3" json:"tracestate,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	Traceparent string `protobuf:"bytes,5,opt,name=traceparent,proto3" json:"traceparent,omitempty"`
+	Tracestate  string `protobuf:"bytes,6,opt,name=tracestate,proto3" json:"tracestate,omitempty"`
+	// 0 for the application's own calls. For calls that a getter makes: 1 more than the depth of that getter's call.
+	// Misses never queue behind those of a lower depth, which may be waiting for them. A client that limits its open
+	// calls must also do that for each depth separately. Depths above 7 count as 7.
+	Depth uint32 `protobuf:"varint,7,opt,name=depth,proto3" json:"depth,omitempty"`
+	// True if a getter keeps running after its call is canceled or has timed out, and its attempts still end with a
+	// result or with `declined`. The node then asks another caller too, and takes the first value. Such a getter stops
+	// only for `canceled_attempts`, at its timeout, or with the stream.
+	FinishesGetter bool `protobuf:"varint,8,opt,name=finishes_getter,json=finishesGetter,proto3" json:"finishes_getter,omitempty"`
+	unknownFields  protoimpl.UnknownFields
+	sizeCache      protoimpl.SizeCache
 }
 
 func (x *SessionCalls) Reset() {
@@ -193,6 +201,20 @@ func (x *SessionCalls) GetTracestate() string {
 	return ""
 }
 
+func (x *SessionCalls) GetDepth() uint32 {
+	if x != nil {
+		return x.Depth
+	}
+	return 0
+}
+
+func (x *SessionCalls) GetFinishesGetter() bool {
+	if x != nil {
+		return x.FinishesGetter
+	}
+	return false
+}
+
 // SessionResponse is one message from the node. Handle `loads` before `canceled_attempts`, and `answers` last.
 type SessionResponse struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
@@ -209,7 +231,10 @@ type SessionResponse struct {
 	// Their calls are still answered.
 	CanceledAttempts []uint64 `protobuf:"varint,5,rep,packed,name=canceled_attempts,json=canceledAttempts,proto3" json:"canceled_attempts,omitempty"`
 	// Invalidations, renewals and loans for a leased near cache.
-	Lease         *LeaseResponse `protobuf:"bytes,6,opt,name=lease,proto3" json:"lease,omitempty"`
+	Lease *LeaseResponse `protobuf:"bytes,6,opt,name=lease,proto3" json:"lease,omitempty"`
+	// Attempts whose announced values the node has memory for: send them now, or decline. See
+	// GetterResult.announced_bytes.
+	ReadyAttempts []uint64 `protobuf:"varint,7,rep,packed,name=ready_attempts,json=readyAttempts,proto3" json:"ready_attempts,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -286,6 +311,13 @@ func (x *SessionResponse) GetLease() *LeaseResponse {
 	return nil
 }
 
+func (x *SessionResponse) GetReadyAttempts() []uint64 {
+	if x != nil {
+		return x.ReadyAttempts
+	}
+	return nil
+}
+
 // GetterRequest asks a call to run its getter. The getter must read its source after this request has arrived;
 // otherwise it could bring back a removed value.
 //
@@ -303,9 +335,11 @@ type GetterRequest struct {
 	// The keys to load, without duplicates. Keys of a GetMany that miss together are in one request.
 	Attempts []*LoadAttempt `protobuf:"bytes,2,rep,name=attempts,proto3" json:"attempts,omitempty"`
 	// The rest of the group's load timeout, in milliseconds. After it, the load fails for all callers that wait for it.
-	TimeoutMs     uint64 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
-	unknownFields protoimpl.UnknownFields
-	sizeCache     protoimpl.SizeCache
+	TimeoutMs uint64 `protobuf:"varint,3,opt,name=timeout_ms,json=timeoutMs,proto3" json:"timeout_ms,omitempty"`
+	// Announce values of more than this many bytes, with GetterResult.announced_bytes. 0: the node does not support that.
+	AnnounceAboveBytes uint32 `protobuf:"varint,4,opt,name=announce_above_bytes,json=announceAboveBytes,proto3" json:"announce_above_bytes,omitempty"`
+	unknownFields      protoimpl.UnknownFields
+	sizeCache          protoimpl.SizeCache
 }
 
 func (x *GetterRequest) Reset() {
@@ -355,6 +389,13 @@ func (x *GetterRequest) GetAttempts() []*LoadAttempt {
 func (x *GetterRequest) GetTimeoutMs() uint64 {
 	if x != nil {
 		return x.TimeoutMs
+	}
+	return 0
+}
+
+func (x *GetterRequest) GetAnnounceAboveBytes() uint32 {
+	if x != nil {
+		return x.AnnounceAboveBytes
 	}
 	return 0
 }
@@ -430,6 +471,7 @@ type GetterResult struct {
 	//	*GetterResult_Failure
 	//	*GetterResult_Declined
 	//	*GetterResult_Part
+	//	*GetterResult_AnnouncedBytes
 	Outcome isGetterResult_Outcome `protobuf_oneof:"outcome"`
 	// The TTL in milliseconds. Defaults to the group's TTL, and is capped at it. 0: return the result without caching it.
 	TtlMs *uint64 `protobuf:"varint,7,opt,name=ttl_ms,json=ttlMs,proto3,oneof" json:"ttl_ms,omitempty"`
@@ -532,6 +574,15 @@ func (x *GetterResult) GetPart() []byte {
 	return nil
 }
 
+func (x *GetterResult) GetAnnouncedBytes() uint64 {
+	if x != nil {
+		if x, ok := x.Outcome.(*GetterResult_AnnouncedBytes); ok {
+			return x.AnnouncedBytes
+		}
+	}
+	return 0
+}
+
 func (x *GetterResult) GetTtlMs() uint64 {
 	if x != nil && x.TtlMs != nil {
 		return *x.TtlMs
@@ -593,6 +644,13 @@ type GetterResult_Part struct {
 	Part []byte `protobuf:"bytes,6,opt,name=part,proto3,oneof"`
 }
 
+type GetterResult_AnnouncedBytes struct {
+	// The size of a value that the client holds back until the attempt is in `ready_attempts`, or drops when it is in
+	// `canceled_attempts`. Other results and calls must not wait for that. A value that was not announced fails its
+	// load if the node has no memory for it.
+	AnnouncedBytes uint64 `protobuf:"varint,11,opt,name=announced_bytes,json=announcedBytes,proto3,oneof"`
+}
+
 func (*GetterResult_Value) isGetterResult_Outcome() {}
 
 func (*GetterResult_NotFound) isGetterResult_Outcome() {}
@@ -602,6 +660,8 @@ func (*GetterResult_Failure) isGetterResult_Outcome() {}
 func (*GetterResult_Declined) isGetterResult_Outcome() {}
 
 func (*GetterResult_Part) isGetterResult_Outcome() {}
+
+func (*GetterResult_AnnouncedBytes) isGetterResult_Outcome() {}
 
 // GetterFailure is the error of a getter.
 type GetterFailure struct {
@@ -667,7 +727,7 @@ const file_groupcache_goclient_session_proto_rawDesc = "" +
 	"\x06groups\x18\x01 \x03(\v2!.groupcache.goclient.SessionCallsR\x06groups\x12\x1a\n" +
 	"\bcanceled\x18\x02 \x03(\x04R\bcanceled\x12;\n" +
 	"\aresults\x18\x03 \x03(\v2!.groupcache.goclient.GetterResultR\aresults\x127\n" +
-	"\x05lease\x18\x04 \x01(\v2!.groupcache.goclient.LeaseRequestR\x05lease\"\xd3\x01\n" +
+	"\x05lease\x18\x04 \x01(\v2!.groupcache.goclient.LeaseRequestR\x05lease\"\x92\x02\n" +
 	"\fSessionCalls\x12\x14\n" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x124\n" +
 	"\x05calls\x18\x02 \x03(\v2\x1e.groupcache.goclient.BatchCallR\x05calls\x12\x1d\n" +
@@ -677,22 +737,26 @@ const file_groupcache_goclient_session_proto_rawDesc = "" +
 	"\vtraceparent\x18\x05 \x01(\tR\vtraceparent\x12\x1e\n" +
 	"\n" +
 	"tracestate\x18\x06 \x01(\tR\n" +
-	"tracestate\"\xbd\x02\n" +
+	"tracestate\x12\x14\n" +
+	"\x05depth\x18\a \x01(\rR\x05depth\x12'\n" +
+	"\x0ffinishes_getter\x18\b \x01(\bR\x0efinishesGetter\"\xe4\x02\n" +
 	"\x0fSessionResponse\x123\n" +
 	"\x06owners\x18\x01 \x01(\v2\x1b.groupcache.goclient.OwnersR\x06owners\x12:\n" +
 	"\aanswers\x18\x02 \x03(\v2 .groupcache.goclient.BatchAnswerR\aanswers\x12\x18\n" +
 	"\aclosing\x18\x03 \x01(\bR\aclosing\x128\n" +
 	"\x05loads\x18\x04 \x03(\v2\".groupcache.goclient.GetterRequestR\x05loads\x12+\n" +
 	"\x11canceled_attempts\x18\x05 \x03(\x04R\x10canceledAttempts\x128\n" +
-	"\x05lease\x18\x06 \x01(\v2\".groupcache.goclient.LeaseResponseR\x05lease\"\x85\x01\n" +
+	"\x05lease\x18\x06 \x01(\v2\".groupcache.goclient.LeaseResponseR\x05lease\x12%\n" +
+	"\x0eready_attempts\x18\a \x03(\x04R\rreadyAttempts\"\xb7\x01\n" +
 	"\rGetterRequest\x12\x17\n" +
 	"\acall_id\x18\x01 \x01(\x04R\x06callId\x12<\n" +
 	"\battempts\x18\x02 \x03(\v2 .groupcache.goclient.LoadAttemptR\battempts\x12\x1d\n" +
 	"\n" +
-	"timeout_ms\x18\x03 \x01(\x04R\ttimeoutMs\"/\n" +
+	"timeout_ms\x18\x03 \x01(\x04R\ttimeoutMs\x120\n" +
+	"\x14announce_above_bytes\x18\x04 \x01(\rR\x12announceAboveBytes\"/\n" +
 	"\vLoadAttempt\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\"\xc1\x03\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\"\xec\x03\n" +
 	"\fGetterResult\x12\x1d\n" +
 	"\n" +
 	"attempt_id\x18\x01 \x01(\x04R\tattemptId\x12\x16\n" +
@@ -700,7 +764,8 @@ const file_groupcache_goclient_session_proto_rawDesc = "" +
 	"\tnot_found\x18\x03 \x01(\v2\x1d.groupcache.goclient.NotFoundH\x00R\bnotFound\x12>\n" +
 	"\afailure\x18\x04 \x01(\v2\".groupcache.goclient.GetterFailureH\x00R\afailure\x12>\n" +
 	"\bdeclined\x18\x05 \x01(\v2 .groupcache.goclient.NoArgumentsH\x00R\bdeclined\x12\x14\n" +
-	"\x04part\x18\x06 \x01(\fH\x00R\x04part\x12\x1a\n" +
+	"\x04part\x18\x06 \x01(\fH\x00R\x04part\x12)\n" +
+	"\x0fannounced_bytes\x18\v \x01(\x04H\x00R\x0eannouncedBytes\x12\x1a\n" +
 	"\x06ttl_ms\x18\a \x01(\x04H\x01R\x05ttlMs\x88\x01\x01\x12*\n" +
 	"\x0esource_version\x18\b \x01(\x04H\x02R\rsourceVersion\x88\x01\x01\x12!\n" +
 	"\fcontent_type\x18\t \x01(\tR\vcontentType\x12\x12\n" +
@@ -780,6 +845,7 @@ func file_groupcache_goclient_session_proto_init() {
 		(*GetterResult_Failure)(nil),
 		(*GetterResult_Declined)(nil),
 		(*GetterResult_Part)(nil),
+		(*GetterResult_AnnouncedBytes)(nil),
 	}
 	type x struct{}
 	out := protoimpl.TypeBuilder{

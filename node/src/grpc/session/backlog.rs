@@ -29,6 +29,9 @@ const MIN_SESSION_CALLS: usize = 8;
 /// Beyond their share, sessions leave 1/8 of the budget free, so that new clients can still connect.
 const HEADROOM_DIVISOR: usize = 8;
 
+/// The calls of getters may use half of that, because the calls that have taken the rest are waiting for them.
+const NESTED_HEADROOM_DIVISOR: usize = 16;
+
 /// A session can always queue this much, which the charge for its stream covers.
 const MIN_QUEUE_BYTES: usize = 8 << 10;
 
@@ -63,6 +66,8 @@ enum CallHandle {
 
 pub(super) struct Backlog {
     protocol: Protocol,
+    /// True if getters have made these calls.
+    is_nested: bool,
     context: StreamContext,
     unsent: UnsentResponses,
     handles: HashMap<u64, CallHandle>,
@@ -71,6 +76,8 @@ pub(super) struct Backlog {
     /// Memory for the keys of the running calls.
     reservation: Reservation,
     key_bytes: usize,
+    /// What the reservation has grown to.
+    peak_key_bytes: usize,
     queue: BTreeMap<QueuePosition, SlowCall>,
     queued_bytes: usize,
     arrivals: u64,
@@ -83,10 +90,12 @@ impl Backlog {
     pub(super) fn new(protocol: Protocol, context: StreamContext, unsent: UnsentResponses) -> Self {
         Backlog {
             protocol,
+            is_nested: false,
             handles: HashMap::new(),
             running: FuturesUnordered::new(),
             reservation: context.calls.incoming().reservation(),
             key_bytes: 0,
+            peak_key_bytes: 0,
             queue: BTreeMap::new(),
             queued_bytes: 0,
             arrivals: 0,
@@ -95,6 +104,11 @@ impl Backlog {
             context,
             unsent,
         }
+    }
+
+    /// An empty backlog for the calls of this session's getters.
+    pub(super) fn new_nested(&self) -> Self {
+        Backlog { is_nested: true, ..Backlog::new(self.protocol, self.context.clone(), self.unsent.clone()) }
     }
 
     pub(super) fn is_empty(&self) -> bool {
@@ -158,8 +172,12 @@ impl Backlog {
     fn take_completed(&mut self, cx: &mut Context<'_>) -> Option<FinishedCall> {
         let Poll::Ready(Some((call, key_bytes))) = self.running.poll_next_unpin(cx) else { return None };
         self.key_bytes -= key_bytes;
-        if self.key_bytes == 0 {
+        // Under steady load some call always runs, and the results of getters need the same budget.
+        if self.key_bytes <= self.peak_key_bytes / 2 {
+            self.peak_key_bytes = self.key_bytes;
             self.reservation.release();
+            // If another request has taken the memory meanwhile, the next call reserves it or fails.
+            let _ = self.reservation.grow_to(self.key_bytes as u64);
         }
         self.update_charge();
         Some(call)
@@ -183,6 +201,10 @@ impl Backlog {
             (_, 0) => true,
             (Protocol::Batch, calls) => calls < MAX_BATCH_CALLS && budget.allows_backlog(),
             (Protocol::Session, ..MIN_SESSION_CALLS) => self.has_headroom(0),
+            // They leave as much memory as they take, for the next depth.
+            (Protocol::Session, calls) if self.is_nested => {
+                calls < MAX_SESSION_CALLS && self.has_headroom(calls * MULTIPLEXED_CALL_BYTES)
+            }
             (Protocol::Session, calls) => calls < MAX_SESSION_CALLS && budget.allows_backlog(),
         }
     }
@@ -199,7 +221,8 @@ impl Backlog {
     fn has_headroom(&self, bytes: usize) -> bool {
         let budget = self.charge.budget();
         let limit = budget.limit();
-        budget.allows_backlog() || budget.taken() + bytes < limit - limit / HEADROOM_DIVISOR
+        let divisor = if self.is_nested { NESTED_HEADROOM_DIVISOR } else { HEADROOM_DIVISOR };
+        budget.allows_backlog() || budget.taken() + bytes < limit - limit / divisor
     }
 
     fn dequeue(&mut self, position: QueuePosition) -> Option<SlowCall> {
@@ -213,6 +236,7 @@ impl Backlog {
         let SlowCall { id, deadline, .. } = call;
         let key_bytes = call.key_bytes();
         self.key_bytes += key_bytes;
+        self.peak_key_bytes = self.peak_key_bytes.max(self.key_bytes);
         let reserved = self.reservation.grow_to(self.key_bytes as u64);
         let context = self.context.clone();
         let unsent = self.unsent.clone();

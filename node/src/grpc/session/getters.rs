@@ -74,7 +74,9 @@ impl Getters {
         };
         let tag_bytes = result.tags.iter().map(String::len).sum();
         let outcome = match result.outcome.take() {
-            None | Some(getter_result::Outcome::Declined(_)) => return self.attempts.decline(id),
+            None | Some(getter_result::Outcome::Declined(_) | getter_result::Outcome::AnnouncedBytes(_)) => {
+                return self.attempts.decline(id);
+            }
             Some(getter_result::Outcome::Part(part)) => match value.append(&part, 0) {
                 Ok(()) => {
                     self.incomplete.insert(id, value);
@@ -119,7 +121,12 @@ fn request_to_wire(request: &GetterRequest) -> wire::GetterRequest {
     let attempts =
         request.attempts.iter().map(|(id, key)| wire::LoadAttempt { id: *id, key: key.to_bytes() });
     let timeout_ms = millis(request.deadline.saturating_duration_since(Instant::now()));
-    wire::GetterRequest { call_id: request.call, attempts: attempts.collect(), timeout_ms }
+    wire::GetterRequest {
+        call_id: request.call,
+        attempts: attempts.collect(),
+        timeout_ms,
+        announce_above_bytes: 0,
+    }
 }
 
 fn source_answer(outcome: Outcome, result: &wire::GetterResult) -> Result<SourceAnswer, LoadError> {

@@ -18,7 +18,8 @@ use tokio::time::Instant;
 use crate::calls::CallError;
 use crate::calls::responses::get_response;
 use crate::grpc::session::answer_parts::AnswerParts;
-use crate::grpc::session::backlog::{Backlog, Protocol};
+use crate::grpc::session::backlog::Protocol;
+use crate::grpc::session::backlogs::Backlogs;
 use crate::grpc::session::cached::{CachedAnswers, response_of};
 use crate::grpc::session::getters::Getters;
 use crate::grpc::session::options::CallOptions;
@@ -36,7 +37,7 @@ enum Lookup {
 pub(super) struct OpenCalls {
     context: StreamContext,
     unsent: UnsentResponses,
-    backlog: Backlog,
+    backlog: Backlogs,
     getters: Getters,
     /// The calls whose callers have left, until their attempts have passed to other callers.
     abandoned: HashSet<u64>,
@@ -45,7 +46,7 @@ pub(super) struct OpenCalls {
 impl OpenCalls {
     pub(super) fn new(protocol: Protocol, context: StreamContext, unsent: UnsentResponses) -> Self {
         OpenCalls {
-            backlog: Backlog::new(protocol, context.clone(), unsent.clone()),
+            backlog: Backlogs::new(protocol, context.clone(), unsent.clone()),
             getters: Getters::default(),
             abandoned: HashSet::new(),
             context,

@@ -15,6 +15,9 @@ use crate::grpc::stream::StreamContext;
 /// A longer trace context is ignored. W3C Trace Context requires room for a state of 512 bytes.
 const MAX_TRACE_BYTES: usize = 1 << 10;
 
+/// Each depth has its own backlog, so their number is limited.
+const MAX_DEPTH: u32 = 7;
+
 pub(super) struct CallOptions {
     /// The name or alias that the client has used.
     pub(super) name: String,
@@ -23,6 +26,8 @@ pub(super) struct CallOptions {
     pub(super) loader: Option<CallerLoader>,
     /// Set if the calls ask for loans.
     pub(super) lease: Option<StreamLease>,
+    /// How many getters wait for these calls, one inside the other.
+    pub(super) depth: usize,
     pub(super) trace: Headers,
 }
 
@@ -50,7 +55,8 @@ impl CallOptions {
         if trace.parent.len() + trace.state.len() > MAX_TRACE_BYTES {
             trace = Headers::default();
         }
-        Ok(CallOptions { name, group, loader, lease, trace })
+        let depth = wanted.depth.min(MAX_DEPTH) as usize;
+        Ok(CallOptions { name, group, loader, lease, depth, trace })
     }
 
     /// Lends the answer for the key at `index` of a call, if that is wanted and possible.
