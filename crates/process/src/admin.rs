@@ -21,6 +21,7 @@ use tokio::task::AbortHandle;
 use tokio::time::timeout;
 use tokio_util::sync::CancellationToken;
 
+use crate::control_thread;
 use crate::exposition;
 use crate::readiness::Readiness;
 use crate::telemetry::LogFilter;
@@ -121,7 +122,7 @@ impl Admin {
                     evict_oldest(&mut open);
                     let router = router.clone().layer(Extension(Caller(caller)));
                     let connection = serve_connection(stream, router, &graceful);
-                    open.push_back(tokio::spawn(connection).abort_handle());
+                    open.push_back(control_thread::spawn_here(connection).abort_handle());
                 }
                 Err(error) => {
                     tracing::warn!(%error, "the admin port could not accept a connection");

@@ -6,6 +6,7 @@
 //! * [`readiness`]: named conditions that must hold before the process is ready.
 //! * [`admin`]: `/healthz`, `/readyz`, `/metrics` and `/debug/*` on a plain HTTP port.
 //! * [`causes`]: formats an error chain on one line. [`log_limiter`]: rate-limits repeated warnings.
+//! * [`control_thread`]: runs heartbeats and probes. [`scheduling`]: measures how long tasks wait for the CPU.
 //! * [`listen`]: opens a dual-stack port.
 //! * [`mod@metrics`]: declares, updates and lists metrics.
 //! * [`flag_reference`]: generates the reference page of flags.
@@ -18,6 +19,7 @@
 pub mod admin;
 pub mod build_info;
 pub mod causes;
+pub mod control_thread;
 pub mod exposition;
 pub mod flag_reference;
 mod generated_page;
@@ -26,5 +28,6 @@ pub mod log_limiter;
 pub mod metrics;
 pub mod process_metrics;
 pub mod readiness;
+pub mod scheduling;
 pub mod shutdown;
 pub mod telemetry;
