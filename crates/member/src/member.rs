@@ -9,6 +9,7 @@ use groupcache_control::handoff::handoff_time;
 use groupcache_group::groups::Groups;
 use groupcache_group::handoff;
 use groupcache_group::leases::heartbeats;
+use groupcache_process::control_thread;
 use groupcache_process::readiness::{Condition, Readiness};
 use groupcache_ring::State;
 use groupcache_ring::snapshot::MAX_MEMBERS;
@@ -38,11 +39,11 @@ use groupcache_ports::shared_port::{self, ApplicationPort};
 /// Concurrent calls on one connection of a peer. Nodes limit themselves to fewer.
 const PEER_STREAMS: u32 = 1024;
 
-/// Limits of the cluster port. Each member opens up to four connections, and four more to a process that has just
+/// Limits of the cluster port. Each member opens up to five connections, and five more to a process that has just
 /// replaced another.
 const CLUSTER_LIMITS: Limits = Limits {
     port: "cluster",
-    max_connections: 8 * MAX_MEMBERS,
+    max_connections: 10 * MAX_MEMBERS,
     max_streams: PEER_STREAMS,
     max_age: None,
     spread: Duration::ZERO,
@@ -150,7 +151,8 @@ impl Member {
             let control = Arc::clone(&parts.control);
             background.spawn(async move { control.update_ring_readiness(in_ring).await });
         }
-        background.spawn(renew_lease(Arc::clone(&parts.control), Arc::clone(&parts.groups)));
+        let renewals = renew_lease(Arc::clone(&parts.control), Arc::clone(&parts.groups));
+        background.spawn(control_thread::isolate(renewals));
         background.spawn(Arc::clone(parts.groups.pool()).balance_forever());
         background.spawn(first_lease::wait(has_lease, Arc::clone(&parts.groups)));
         background.spawn(key_value_readiness::update_readiness(readiness, Arc::clone(&parts.groups)));

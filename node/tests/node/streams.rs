@@ -313,8 +313,8 @@ async fn a_small_value_does_not_wait_behind_a_large_one() {
     let ack = peers.ask(&a, purge_request("large")).await.unwrap().answer;
     let PurgeOutcome::Purged(PurgeReport { generation, .. }) = ack.outcome else { panic!("{ack:?}") };
     assert!(peers.ask(&a, call(StoreRequest { key, entry, generation })).await.unwrap().answer);
-    // One connection each for small calls, large values and purges.
-    assert_eq!((proxy.connections(), source.loads_of("large")), (3, 1));
+    // One connection each for small calls, large fetches, other large calls and purges.
+    assert_eq!((proxy.connections(), source.loads_of("large")), (4, 1));
 }
 
 /// Fails if the owner does not keep a large result until the caller fetches it over the other connection.
@@ -329,6 +329,21 @@ async fn a_large_value_that_is_not_cached_is_loaded_once_for_each_fetch() {
     assert_eq!(source.loads_of("huge"), 1);
     assert_eq!(fetched_value(peers.ask(&a, fetch_request("huge")).await).len(), 2 << 20);
     assert_eq!(source.loads_of("huge"), 2);
+}
+
+/// Fails if values up to 512 KiB take the expensive gRPC call, which shares its connection with larger ones.
+#[tokio::test]
+async fn values_of_medium_size_have_a_stream_of_their_own() {
+    let source = Source::start().await;
+    let (_cluster, proxy, peers, a) = start_behind_proxy(&source).await;
+    for (bytes, connections) in [(64 << 10, 1), ((64 << 10) + 1, 2), (512 << 10, 2), ((512 << 10) + 1, 3)] {
+        let key = format!("of-{bytes}");
+        source.put(&key, &"v".repeat(bytes));
+        for _ in 0..2 {
+            assert_eq!(fetched_value(peers.ask(&a, fetch_request(&key)).await).len(), bytes);
+        }
+        assert_eq!((proxy.connections(), source.loads_of(&key)), (connections, 1), "{bytes} bytes");
+    }
 }
 
 /// A large value takes a second call, which finds it in the cache.

@@ -525,6 +525,9 @@ pub struct FetchRequest {
     /// Large.ticket of an earlier response, whose value the receiver is holding for this call. 0: none.
     #[prost(uint64, tag = "5")]
     pub ticket: u64,
+    /// The call is on a peer stream for large values, so a value of up to 512 KiB is sent at once.
+    #[prost(bool, tag = "6")]
+    pub on_large_stream: bool,
 }
 /// FetchResponse is the result for one key, or a keepalive. Every outcome except `pending` and `unknown_group` is final:
 /// the caller does not try another node.
@@ -1642,7 +1645,7 @@ pub struct ExchangeRequest {
     /// Chosen by the caller, and repeated in every response to this call.
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    #[prost(oneof = "exchange_request::Call", tags = "2, 3, 4, 5, 6, 7, 8, 9")]
+    #[prost(oneof = "exchange_request::Call", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10")]
     pub call: ::core::option::Option<exchange_request::Call>,
 }
 /// Nested message and enum types in `ExchangeRequest`.
@@ -1667,8 +1670,15 @@ pub mod exchange_request {
         Ping(super::Ping),
         #[prost(message, tag = "9")]
         KeyValue(super::KeyValueRequest),
+        /// Only as the first message, with the id 0.
+        #[prost(message, tag = "10")]
+        HeartbeatsOnly(super::HeartbeatsOnly),
     }
 }
+/// HeartbeatsOnly announces a stream of heartbeats, which the receiver then serves apart from its requests. It has no
+/// response, except for a failure from a receiver that does not know it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct HeartbeatsOnly {}
 /// Cancel cancels a call.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Cancel {}
@@ -1678,12 +1688,12 @@ pub struct Ping {}
 /// ExchangeResponse is one message from the receiver of the calls.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct ExchangeResponse {
-    /// The id of the call. 0 with `closing`.
+    /// The id of the call. 0 with `closing` and `busy`.
     #[prost(uint64, tag = "1")]
     pub id: u64,
     #[prost(
         oneof = "exchange_response::Answer",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12"
     )]
     pub answer: ::core::option::Option<exchange_response::Answer>,
 }
@@ -1715,6 +1725,8 @@ pub mod exchange_response {
         Ping(super::Ping),
         #[prost(message, tag = "11")]
         KeyValue(super::KeyValueResponse),
+        #[prost(message, tag = "12")]
+        Busy(super::Busy),
     }
 }
 /// Large tells the caller to request the value with Fetch or Peek on another connection, to avoid head-of-line blocking
@@ -1727,6 +1739,16 @@ pub struct Large {
     /// For a fetch: as in FetchResponse. The separate call cannot tell, because the value is cached by then.
     #[prost(bool, tag = "2")]
     pub hit: bool,
+    /// A fetch with `on_large_stream` gets the value, unless that changes meanwhile. It is cheaper than a gRPC call.
+    #[prost(bool, tag = "3")]
+    pub fits_large_stream: bool,
+}
+/// Busy reports that the receiver is short of CPU. For three seconds, its silence is less of a sign that it is dead.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Busy {
+    /// The longest time that its tasks have recently waited for the CPU, in milliseconds.
+    #[prost(uint64, tag = "1")]
+    pub stall_ms: u64,
 }
 /// Closing announces the end of a stream.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -3,12 +3,14 @@
 //! Internal: shared between this project's crates, with no stable API.
 
 use std::collections::BTreeMap;
+use std::future::poll_fn;
 use std::sync::Arc;
+use std::task::Poll;
 use std::time::Duration;
 
+use futures::future::BoxFuture;
 use groupcache_ring::{Member, Version};
 use tokio::time::Instant;
-use tokio_util::task::AbortOnDropHandle;
 
 use crate::groups::Groups;
 use crate::leases::catch_up::{Progress, read_log};
@@ -44,6 +46,7 @@ pub async fn renew_forever(groups: Arc<Groups>) {
         let wait = time_left.map_or(wait, |time_left| wait.min(time_left));
         tokio::select! {
             biased;
+            () = drive(&mut pending) => {}
             changed = adopted.changed() => {
                 if changed.is_err() {
                     return;
@@ -64,7 +67,16 @@ fn drop_suspended_entries(groups: &Groups) {
 }
 
 /// The heartbeats that have no answer yet, by voter, with their terms. Each voter gets one at a time.
-type PendingHeartbeats = BTreeMap<String, (u64, AbortOnDropHandle<()>)>;
+type PendingHeartbeats = BTreeMap<String, (u64, BoxFuture<'static, ()>)>;
+
+/// Runs the pending heartbeats, and never returns. Tasks of their own would leave the control thread.
+async fn drive(pending: &mut PendingHeartbeats) {
+    poll_fn(|cx| {
+        pending.retain(|_, (_, heartbeat)| heartbeat.as_mut().poll(cx).is_pending());
+        Poll::<()>::Pending
+    })
+    .await;
+}
 
 fn send_heartbeats(groups: &Arc<Groups>, pending: &mut PendingHeartbeats) {
     let (Some(plan), Some(view)) = (groups.leases().heartbeat_plan(), groups.view()) else {
@@ -79,10 +91,10 @@ fn send_heartbeats(groups: &Arc<Groups>, pending: &mut PendingHeartbeats) {
             continue;
         }
         let previous = pending.get(&voter.name);
-        if !previous.is_some_and(|(previous_term, beat)| *previous_term == term && !beat.is_finished()) {
+        if previous.is_none_or(|(previous_term, _)| *previous_term != term) {
             let name = voter.name.clone();
-            let beat = tokio::spawn(send_heartbeat(groups.clone(), voter, term, plan.version));
-            pending.insert(name, (term, AbortOnDropHandle::new(beat)));
+            let beat = Box::pin(send_heartbeat(groups.clone(), voter, term, plan.version));
+            pending.insert(name, (term, beat));
         }
     }
 }

@@ -33,6 +33,9 @@ use groupcache_ports::poll_on_wake::poll_on_wake;
 /// a call completes.
 const MAX_CONCURRENT_CALLS: usize = 1024;
 
+/// The largest value on a stream for large values. HTTP/2 interleaves larger ones, so that they do not delay each other.
+const LARGE_STREAM_BYTES: usize = 512 << 10;
+
 /// The next event of a call in progress: a response, a fetch that continues, both or neither.
 #[derive(Default)]
 struct CallEvent {
@@ -107,6 +110,7 @@ impl Exchange {
                 }
                 return None;
             }
+            Some(Call::HeartbeatsOnly(_)) => return None,
             Some(Call::Ping(_)) => Ok(Reply::Ping(wire::Ping {})),
             None => Err(Status::unimplemented(
                 "the call is missing, or its type is not supported by this release",
@@ -121,15 +125,23 @@ impl Exchange {
         }
         // Fast path: most fetches finish here, without a task, a timer or a copy.
         let group = requested_group(fetch.caller.as_ref(), &fetch.group);
-        if let Some(answer) = self.server.groups.serve_cached(group, &fetch.key, Origin::Peer)
-            && answer.entry.value_bytes() < SMALL_BYTES
-        {
-            let found =
-                peer::Reply { version: self.server.groups.version(), answer: FetchOutcome::Found(answer) };
-            let reply = wire::FetchRequest::new_answer(found, self.server.now());
-            return Some(response(id, Reply::Fetch(reply)));
+        let max_bytes = if fetch.on_large_stream { LARGE_STREAM_BYTES } else { LARGE_BYTES };
+        if let Some(answer) = self.server.groups.serve_cached(group, &fetch.key, Origin::Peer) {
+            let bytes = answer.entry.value_bytes();
+            let version = self.server.groups.version();
+            let answer = FetchOutcome::Found(answer);
+            if bytes > max_bytes {
+                let reply = peer::Reply { version, answer: Answer::Fetch(answer) };
+                return self.handle_event(id, large_reply(&self.server.parked, reply).into());
+            }
+            if let Some(permit) = self.connection.unsent.try_reserve(&fetch.group, bytes) {
+                self.permits.add(permit);
+                let reply =
+                    wire::FetchRequest::new_answer(peer::Reply { version, answer }, self.server.now());
+                return Some(response(id, Reply::Fetch(reply)));
+            }
         }
-        let answer = self.final_reply(fetch);
+        let answer = self.final_reply(fetch, max_bytes);
         self.continue_fetch(id, PendingAnswer::begin(Box::pin(answer)));
         None
     }
@@ -137,7 +149,7 @@ impl Exchange {
     /// Handles a call immediately, or as soon as its response is ready.
     fn answer<M: StreamMessage>(&mut self, id: u64, message: M) -> Option<wire::ExchangeResponse> {
         let mut answer: BoxFuture<'static, (u64, CallEvent)> =
-            Box::pin(self.final_reply(message).map(move |reply| (id, reply.into())));
+            Box::pin(self.final_reply(message, LARGE_BYTES).map(move |reply| (id, reply.into())));
         if let Some((id, event)) = (&mut answer).now_or_never() {
             return self.handle_event(id, event);
         }
@@ -148,7 +160,7 @@ impl Exchange {
     /// Like [`Exchange::answer`], but a call that waits ends when its caller cancels it.
     fn key_value(&mut self, id: u64, message: wire::KeyValueRequest) -> Option<wire::ExchangeResponse> {
         // Boxed first, because each wrapper would copy the large future.
-        let mut answer = Box::pin(self.final_reply(message));
+        let mut answer = Box::pin(self.final_reply(message, LARGE_BYTES));
         if let Some(reply) = (&mut answer).now_or_never() {
             return self.handle_event(id, reply.into());
         }
@@ -157,7 +169,11 @@ impl Exchange {
     }
 
     /// Handles a call. Decodes the message first, so that the future does not hold both forms.
-    fn final_reply<M: StreamMessage>(&self, message: M) -> impl Future<Output = FinalReply> + use<M> {
+    fn final_reply<M: StreamMessage>(
+        &self,
+        message: M,
+        max_bytes: usize,
+    ) -> impl Future<Output = FinalReply> + use<M> {
         let server = Arc::clone(&self.server);
         let unsent = self.connection.unsent.clone();
         let received = server.receive(message);
@@ -170,7 +186,7 @@ impl Exchange {
             };
             let again = || server.answer(caller, call.clone(), usize::MAX);
             let answered = match again().await {
-                Ok(reply) if reply.value_bytes() > LARGE_BYTES => return large_reply(&server.parked, reply),
+                Ok(reply) if reply.value_bytes() > max_bytes => return large_reply(&server.parked, reply),
                 // Most replies are small, and need no allocation for the wait below.
                 Ok(reply) if reply.value_bytes() < SMALL_BYTES => Ok((reply, None)),
                 Ok(reply) => Box::pin(with_permit(&unsent, call, reply, again)).await,
@@ -281,9 +297,14 @@ impl Stream for Exchange {
 fn large_reply(parked: &ParkedAnswers, reply: peer::Reply) -> FinalReply {
     let is_cached = !matches!(&reply.answer, Answer::Fetch(FetchOutcome::Found(answer)) if !answer.keep);
     let hit = matches!(&reply.answer, Answer::Fetch(FetchOutcome::Found(answer)) if answer.is_hit);
+    let fits_large_stream = is_cached && reply.value_bytes() <= LARGE_STREAM_BYTES;
     let ticket = if is_cached { None } else { parked.park(reply) };
     let number = ticket.as_ref().map_or(0, Ticket::number);
-    FinalReply { reply: Reply::Large(wire::Large { ticket: number, hit }), permit: None, ticket }
+    FinalReply {
+        reply: Reply::Large(wire::Large { ticket: number, hit, fits_large_stream }),
+        permit: None,
+        ticket,
+    }
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "it ends a Result")]
@@ -291,6 +312,6 @@ fn failure(status: Status) -> Reply {
     Reply::Failure(wire::CallFailure { code: status.code().into(), message: status.message().to_owned() })
 }
 
-fn response(id: u64, reply: Reply) -> wire::ExchangeResponse {
+pub(super) fn response(id: u64, reply: Reply) -> wire::ExchangeResponse {
     wire::ExchangeResponse { id, answer: Some(reply) }
 }

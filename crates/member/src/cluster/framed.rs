@@ -2,16 +2,22 @@
 
 use std::future::poll_fn;
 use std::io;
+use std::pin::Pin;
 
 use bytes::BytesMut;
 use futures::future::BoxFuture;
-use futures::{FutureExt, StreamExt};
-use tokio::io::AsyncWriteExt;
+use futures::{FutureExt, Stream, StreamExt};
+use groupcache_process::{control_thread, scheduling};
+use groupcache_proto::cluster as wire;
+use groupcache_proto::cluster::exchange_request::Call;
+use groupcache_proto::cluster::exchange_response::Answer;
+use tokio::io::{AsyncWriteExt, WriteHalf};
 use tokio_util::codec::FramedRead;
 
 use crate::cluster::ClusterServer;
-use crate::cluster::exchange::Exchange;
+use crate::cluster::exchange::{Exchange, response};
 use crate::cluster::roles;
+use crate::wire::millis;
 use groupcache_ports::connection::Connection;
 use groupcache_ports::frames::{self, Frames, HELLO};
 use groupcache_ports::io::BoxedIo;
@@ -35,7 +41,26 @@ async fn serve_framed(server: ClusterServer, io: BoxedIo, connection: Connection
     }
     to.write_all(HELLO).await?;
     to.flush().await?;
-    let requests = FramedRead::new(from, Frames::default());
+    let mut requests = FramedRead::new(from, Frames::default()).peekable();
+    let first = connection.ending.run_until_cancelled(Pin::new(&mut requests).peek()).await.flatten();
+    if !matches!(first, Some(Ok(wire::ExchangeRequest { call: Some(Call::HeartbeatsOnly(_)), .. }))) {
+        return answer_all(server, connection, requests, to).await;
+    }
+    let heartbeats = async move {
+        if let Err(error) = answer_all(server, connection, requests, to).await {
+            tracing::debug!(%error, "a stream of heartbeats ended early");
+        }
+    };
+    control_thread::isolate(heartbeats).await;
+    Ok(())
+}
+
+async fn answer_all(
+    server: ClusterServer,
+    connection: Connection,
+    requests: impl Stream<Item = io::Result<wire::ExchangeRequest>> + Send + 'static,
+    mut to: WriteHalf<BoxedIo>,
+) -> io::Result<()> {
     let unsent = connection.unsent.clone();
     let permits = AttachedPermits::default();
     let mut answers = Exchange::new(server, connection, permits.clone(), requests).fuse();
@@ -49,6 +74,10 @@ async fn serve_framed(server: ClusterServer, io: BoxedIo, connection: Connection
             answers.poll_next_unpin(cx)
         });
         let Some(first) = next.await else { break };
+        let stall = scheduling::recent_stall();
+        if !stall.is_zero() {
+            frames::put(&response(0, Answer::Busy(wire::Busy { stall_ms: millis(stall) })), &mut bytes);
+        }
         frames::put(&first, &mut bytes);
         while bytes.len() < MAX_BATCH_BYTES
             && let Some(Some(answer)) = answers.next().now_or_never()

@@ -1,6 +1,5 @@
-//! The streams to a peer: one for small calls, one for calls that must not queue behind others, and spare ones.
+//! The streams to a peer: for small calls, for heartbeats, for calls that must not queue behind others, and spare ones.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use groupcache_group::peer::PeerError;
@@ -10,12 +9,10 @@ use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
-use crate::peers::breaker::Breaker;
-use crate::peers::lane::{Connector, Lane};
+use crate::peers::lane::{Connector, Lane, Traffic};
 use crate::peers::stream_error::StreamError;
 use crate::peers::{IdleTimeout, MAX_CONCURRENT_CALLS, acquire};
 use crate::wire::peer_error;
-use groupcache_ports::dialing::Dialer;
 
 /// Enough spare streams for the fetches of a full load queue of the default length.
 const SPARE_LANES: usize = 4;
@@ -24,6 +21,7 @@ const SPARE_LANES: usize = 4;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Priority {
     Normal,
+    Heartbeat,
     Urgent,
     Bulk,
     UrgentBulk,
@@ -34,11 +32,14 @@ pub(super) enum Priority {
 pub(super) struct Exchange {
     /// For fetches, peeks and stores. A second stream would reduce batching.
     small: Lane,
-    /// For heartbeats, purges and replication.
+    heartbeats: Lane,
+    /// For purges and replication.
     urgent: Lane,
     /// For large writes to key-value groups, and for their replication.
     bulk: Lane,
     urgent_bulk: Lane,
+    /// For the second call of a fetch whose value is large.
+    large: Lane,
     /// For fetches while `small` is full of fetches that wait in the peer's load queue. Hits and other groups
     /// would otherwise wait behind them. Each is opened when it is first needed.
     spare: [Lane; SPARE_LANES],
@@ -48,18 +49,19 @@ pub(super) struct Exchange {
 }
 
 impl Exchange {
-    pub(super) fn new(address: &str, dialer: &Dialer, breaker: &Arc<Breaker>) -> Self {
-        let connector = Connector { address: address.to_owned(), dialer: dialer.clone() };
-        let lane = || Lane::new(connector.clone(), Arc::clone(breaker));
+    pub(super) fn new(connector: &Connector) -> Self {
+        let lane = || Lane::new(connector.clone(), Traffic::Requests);
         let small = lane();
         // Connect eagerly: a thousand calls may arrive together, and a peer that is slow to respond counts as
         // unresponsive.
         small.prepare();
         Exchange {
             small,
+            heartbeats: Lane::new(connector.clone(), Traffic::Heartbeats),
             urgent: lane(),
             bulk: lane(),
             urgent_bulk: lane(),
+            large: lane(),
             spare: std::array::from_fn(|_| lane()),
             fetch_permits: std::array::from_fn(|_| Semaphore::new(MAX_CONCURRENT_CALLS)),
             next: AtomicU64::new(1),
@@ -69,7 +71,12 @@ impl Exchange {
     /// Makes any call but a fetch over a stream. Only the deadline ends the wait.
     pub(super) async fn ask(&self, call: Call, deadline: Instant) -> Result<Answer, PeerError> {
         let priority = match call {
-            Call::Beat(_) | Call::Purge(_) => {
+            Call::Beat(_) => {
+                self.small.prepare();
+                self.urgent.prepare();
+                Priority::Heartbeat
+            }
+            Call::Purge(_) => {
                 self.small.prepare();
                 Priority::Urgent
             }
@@ -87,6 +94,7 @@ impl Exchange {
     ) -> impl Future<Output = Result<Answer, StreamError>> {
         let lane = match priority {
             Priority::Normal => &self.small,
+            Priority::Heartbeat => &self.heartbeats,
             Priority::Urgent => &self.urgent,
             Priority::Bulk => &self.bulk,
             Priority::UrgentBulk => &self.urgent_bulk,
@@ -99,6 +107,19 @@ impl Exchange {
         let with_room = self.fetch_permits.iter().position(|permits| permits.available_permits() > 0);
         let lane = with_room.unwrap_or_default();
         Ok(FetchSlot { lane, _permit: acquire(&self.fetch_permits[lane], deadline).await? })
+    }
+
+    /// Makes a fetch over the stream for large values.
+    pub(super) async fn fetch_large(
+        &self,
+        call: Call,
+        idle_timeout: IdleTimeout,
+        deadline: Instant,
+    ) -> Result<Answer, PeerError> {
+        let id = self.next.fetch_add(1, Ordering::Relaxed);
+        // The connection may have to be opened first, so allow the longer timeout.
+        let idle_timeout = IdleTimeout { first: idle_timeout.next, ..idle_timeout };
+        Ok(self.large.call(id, call, Some(idle_timeout), deadline).await?)
     }
 
     /// Makes a fetch over the stream of its slot.

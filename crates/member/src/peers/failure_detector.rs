@@ -1,11 +1,15 @@
-//! The failure detector for peers. It times a peer out only after this process has had a chance to read its messages.
+//! The failure detector for peers. It times a peer out only after this process has had a chance to read its messages,
+//! and waits longer while either of them is short of CPU. A failover would then add a load to the overload.
 
 use std::time::Duration;
 
 use groupcache_group::peer::PeerError;
+use groupcache_process::scheduling::{self, STALL_WINDOW};
+use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 use tonic::Status;
 
+use crate::peers::stream_error::StreamError;
 use crate::wire::peer_error;
 
 /// A timer that fires this late means that this process was paused, and may have unread messages.
@@ -14,32 +18,67 @@ const LATE_TIMER: Duration = Duration::from_millis(10);
 /// The extra wait after such a pause.
 const EXTRA_WAIT: Duration = Duration::from_millis(30);
 
-/// Waits until `idle_timeout` or the deadline, whichever is first. Extends the idle timeout slightly after a local
-/// pause.
-pub(super) async fn wait(idle_timeout: Instant, deadline: Instant) {
-    sleep_until(idle_timeout.min(deadline)).await;
-    let now = Instant::now();
-    if now >= idle_timeout + LATE_TIMER {
-        sleep_until(deadline.min(now + EXTRA_WAIT)).await;
-    }
+/// The idle timeout grows by this many stalls. A call and its response pass several tasks, and stalls are only sampled.
+const STALLS_PER_CALL: u32 = 16;
+
+/// The longest extension. By then, pings end the stream to a peer that is dead.
+const MAX_EXTENSION: Duration = Duration::from_secs(3);
+
+/// The failure detector of one peer.
+#[derive(Debug, Default)]
+pub(super) struct FailureDetector {
+    /// The stall that the peer has reported last, and when.
+    reported_stall: Mutex<Option<(Duration, Instant)>>,
 }
 
-/// Waits for the next message of a fetch until `idle_timeout` or the deadline.
-pub(super) async fn with_idle_timeout<T>(
-    message: impl Future<Output = Result<T, Status>>,
-    idle_timeout: Instant,
-    deadline: Instant,
-) -> Result<T, PeerError> {
-    tokio::select! {
-        // The response first: it may have arrived at the same moment.
-        biased;
-        answer = message => answer.map_err(|status| peer_error(&status)),
-        // This drops the call, which tells the peer that nobody is waiting.
-        () = wait(idle_timeout, deadline) => Err(if deadline <= idle_timeout {
-            PeerError::DeadlineExceeded
-        } else {
-            PeerError::Unreachable("peer timed out".into())
-        }),
+impl FailureDetector {
+    /// Records how long the peer's tasks wait for the CPU.
+    pub(super) fn note_stall(&self, stall: Duration) {
+        *self.reported_stall.lock() = Some((stall, Instant::now()));
+    }
+
+    fn extension(&self) -> Duration {
+        let peer = match *self.reported_stall.lock() {
+            Some((stall, reported)) if reported.elapsed() < STALL_WINDOW => stall,
+            _ => Duration::ZERO,
+        };
+        peer.max(scheduling::recent_stall()).saturating_mul(STALLS_PER_CALL).min(MAX_EXTENSION)
+    }
+
+    /// Waits until the extended `idle_timeout` or the deadline, and returns the error for the earlier one.
+    pub(super) async fn wait(&self, idle_timeout: Instant, deadline: Instant) -> StreamError {
+        let mut until = idle_timeout;
+        loop {
+            sleep_until(until.min(deadline)).await;
+            if deadline <= until {
+                return StreamError::DeadlineExceeded;
+            }
+            let now = Instant::now();
+            if now >= until + LATE_TIMER {
+                sleep_until(deadline.min(now + EXTRA_WAIT)).await;
+            }
+            let extended = idle_timeout + self.extension();
+            if extended <= until {
+                return StreamError::Broken("peer timed out".into());
+            }
+            until = extended;
+        }
+    }
+
+    /// Waits for the next message of a fetch, as long as [`FailureDetector::wait`].
+    pub(super) async fn receive<T>(
+        &self,
+        message: impl Future<Output = Result<T, Status>>,
+        idle_timeout: Instant,
+        deadline: Instant,
+    ) -> Result<T, PeerError> {
+        tokio::select! {
+            // The response first: it may have arrived at the same moment.
+            biased;
+            answer = message => answer.map_err(|status| peer_error(&status)),
+            // This drops the call, which tells the peer that nobody is waiting.
+            error = self.wait(idle_timeout, deadline) => Err(error.into()),
+        }
     }
 }
 
@@ -59,11 +98,29 @@ mod tests {
     ) -> impl Future<Output = Result<u8, PeerError>> {
         let idle_timeout = Instant::now() + FIRST;
         let deadline = Instant::now() + deadline;
-        with_idle_timeout(
-            async { message.await.map_err(|_| Status::aborted("gone")) },
-            idle_timeout,
-            deadline,
-        )
+        let message = async { message.await.map_err(|_| Status::aborted("gone")) };
+        async move { FailureDetector::default().receive(message, idle_timeout, deadline).await }
+    }
+
+    /// How long the detector waits for a silent peer.
+    async fn time_to_failure(detector: &FailureDetector) -> Duration {
+        let started = Instant::now();
+        let error = detector.wait(started + FIRST, started + FIRST * 100).await;
+        assert!(matches!(error, StreamError::Broken(_)), "{error:?}");
+        started.elapsed()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_busy_peer_gets_more_time_for_a_while() {
+        let detector = FailureDetector::default();
+        detector.note_stall(Duration::from_millis(50));
+        assert_eq!(time_to_failure(&detector).await, FIRST + Duration::from_millis(800));
+
+        detector.note_stall(Duration::MAX);
+        let now = Instant::now();
+        assert_eq!(detector.wait(now + FIRST, now + FIRST * 2).await, StreamError::DeadlineExceeded);
+        assert_eq!(time_to_failure(&detector).await, FIRST + MAX_EXTENSION);
+        assert_eq!(time_to_failure(&detector).await, FIRST);
     }
 
     #[tokio::test(start_paused = true)]

@@ -6,7 +6,6 @@ use groupcache_proto::cluster::exchange_response::Answer as StreamAnswer;
 use tokio::time::Instant;
 
 use crate::peers::exchange::unexpected_answer;
-use crate::peers::failure_detector::with_idle_timeout;
 use crate::peers::target::Target;
 use crate::peers::{MARGIN, acquire};
 use crate::wire::StreamMessage;
@@ -28,36 +27,52 @@ async fn fetch_over(to: &Target<'_>, request: &FetchRequest) -> Result<Fetched, 
     let slot = to.link.exchange.reserve_fetch(to.deadline).await?;
     let message: wire::FetchRequest = to.message(MARGIN, request);
     match to.link.exchange.fetch(&slot, message.into_call(), to.local.idle_timeout, to.deadline).await? {
-        StreamAnswer::Fetch(answer) => fetched(answer, to.local.clock.now())
-            .ok_or_else(|| PeerError::Refused("empty response to a fetch".into())),
-        StreamAnswer::Large(wire::Large { ticket, hit }) => {
-            let _permit = acquire(&to.link.call_permits, to.deadline).await?;
-            // The connection may have to be opened first, so allow the longer timeout.
-            let idle_timeout = Instant::now() + to.local.idle_timeout.next;
-            let message = wire::FetchRequest { ticket, ..to.message(MARGIN, request) };
+        StreamAnswer::Large(large) => {
             // Boxed, so that the future of a small fetch is small: it is moved several times.
-            let call = fetch_by_call(to, message, idle_timeout);
-            let mut fetched = Box::pin(call).await?;
+            let mut fetched = Box::pin(fetch_large(to, request, large)).await?;
             // The second call is a hit even if the first one has loaded the value.
             if let FetchOutcome::Found(answer) = &mut fetched.answer {
-                answer.is_hit &= hit;
+                answer.is_hit &= large.hit;
             }
             Ok(fetched)
         }
-        other => Err(unexpected_answer(other)),
+        answer => read_answer(to, answer),
     }
 }
 
-async fn fetch_by_call(
+fn read_answer(to: &Target<'_>, answer: StreamAnswer) -> Result<Fetched, PeerError> {
+    let StreamAnswer::Fetch(answer) = answer else { return Err(unexpected_answer(answer)) };
+    fetched(answer, to.local.clock.now())
+        .ok_or_else(|| PeerError::Refused("empty response to a fetch".into()))
+}
+
+/// Asks again on another connection, where the value does not delay small ones.
+async fn fetch_large(
     to: &Target<'_>,
-    call: wire::FetchRequest,
-    mut idle_timeout: Instant,
+    request: &FetchRequest,
+    mut large: wire::Large,
 ) -> Result<Fetched, PeerError> {
+    let _permit = acquire(&to.link.call_permits, to.deadline).await?;
+    if large.fits_large_stream {
+        let message = wire::FetchRequest { on_large_stream: true, ..to.message(MARGIN, request) };
+        match to.link.exchange.fetch_large(message.into_call(), to.local.idle_timeout, to.deadline).await? {
+            StreamAnswer::Large(changed) => large = changed,
+            answer => return read_answer(to, answer),
+        }
+    }
+    let message = wire::FetchRequest { ticket: large.ticket, ..to.message(MARGIN, request) };
+    Box::pin(fetch_by_call(to, message)).await
+}
+
+async fn fetch_by_call(to: &Target<'_>, call: wire::FetchRequest) -> Result<Fetched, PeerError> {
+    // The connection may have to be opened first, so allow the longer timeout.
+    let mut idle_timeout = Instant::now() + to.local.idle_timeout.next;
     let mut client = to.link.bulk.clone();
     let deadline = to.deadline;
-    let mut answers = with_idle_timeout(client.fetch(call), idle_timeout, deadline).await?.into_inner();
+    let mut answers =
+        to.link.detector.receive(client.fetch(call), idle_timeout, deadline).await?.into_inner();
     loop {
-        let Some(answer) = with_idle_timeout(answers.message(), idle_timeout, deadline).await? else {
+        let Some(answer) = to.link.detector.receive(answers.message(), idle_timeout, deadline).await? else {
             return Err(PeerError::Unreachable("the peer ended the call without a response".into()));
         };
         if let Some(fetched) = fetched(answer, to.local.clock.now()) {

@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::StreamExt;
 use groupcache_proto::cluster as wire;
 use groupcache_proto::cluster::exchange_request::Call;
+use groupcache_proto::cluster::exchange_response::Answer;
 use tokio::io::{AsyncReadExt, AsyncWriteExt, ReadHalf};
 use tokio::sync::mpsc;
 use tokio::time::{MissedTickBehavior, interval, timeout};
@@ -18,6 +19,7 @@ use tokio_util::codec::FramedRead;
 use crate::peers::PING_INTERVAL;
 use crate::peers::breaker::Breaker;
 use crate::peers::call_writer::CallWriter;
+use crate::peers::failure_detector::FailureDetector;
 use crate::peers::stream_calls::StreamCalls;
 use crate::peers::stream_error::StreamError;
 use groupcache_ports::dialing::{CONNECT_TIMEOUT, Dialer};
@@ -53,11 +55,12 @@ pub(super) async fn run(
     queue: mpsc::Receiver<wire::ExchangeRequest>,
     calls: &StreamCalls,
     breaker: &Breaker,
+    detector: &FailureDetector,
 ) -> StreamError {
     let (from, to) = tokio::io::split(io);
     let reader = poll_fn(|cx| Poll::Ready(cx.waker().clone())).await;
     let writer = calls.set_writer(CallWriter::new(to, queue, reader));
-    let why = read(FramedRead::new(from, Frames::default()), writer, calls, breaker).await;
+    let why = read(FramedRead::new(from, Frames::default()), writer, calls, breaker, detector).await;
     writer.close();
     StreamError::Broken(why.into())
 }
@@ -67,6 +70,7 @@ async fn read(
     writer: &CallWriter,
     calls: &StreamCalls,
     breaker: &Breaker,
+    detector: &FailureDetector,
 ) -> String {
     let mut ping_timer = interval(PING_INTERVAL);
     ping_timer.set_missed_tick_behavior(MissedTickBehavior::Delay);
@@ -82,6 +86,9 @@ async fn read(
             // Read responses first: after a local pause they have already arrived, and the peer was not at fault.
             biased;
             answer = answers.next() => match answer {
+                Some(Ok(wire::ExchangeResponse { answer: Some(Answer::Busy(busy)), .. })) => {
+                    detector.note_stall(Duration::from_millis(busy.stall_ms));
+                }
                 Some(Ok(answer)) => {
                     has_received = true;
                     breaker.note_alive();

@@ -4,6 +4,7 @@
 
 use std::sync::Arc;
 
+use groupcache_process::control_thread;
 use groupcache_proto::cluster as wire;
 use groupcache_proto::cluster::exchange_request::Call;
 use groupcache_proto::cluster::exchange_response::Answer;
@@ -13,30 +14,40 @@ use tokio::time::Instant;
 
 use crate::peers::IdleTimeout;
 use crate::peers::breaker::Breaker;
-use crate::peers::failure_detector;
+use crate::peers::failure_detector::FailureDetector;
 use crate::peers::framed;
 use crate::peers::stream_calls::{RegisteredCall, StreamCalls};
 use crate::peers::stream_error::StreamError;
 use groupcache_ports::dialing::Dialer;
 
-/// How to connect to a node.
+/// How to connect to a node, and who learns from its messages.
 #[derive(Clone, Debug)]
 pub(super) struct Connector {
     pub(super) address: String,
     pub(super) dialer: Dialer,
+    pub(super) breaker: Arc<Breaker>,
+    pub(super) detector: Arc<FailureDetector>,
+}
+
+/// What a stream carries.
+#[derive(Clone, Copy, Debug)]
+pub(super) enum Traffic {
+    Requests,
+    /// Both of its ends run on the control thread.
+    Heartbeats,
 }
 
 /// A stream that is opened when it is needed.
 #[derive(Debug)]
 pub(super) struct Lane {
     connector: Connector,
-    breaker: Arc<Breaker>,
+    traffic: Traffic,
     calls: Mutex<Option<Arc<StreamCalls>>>,
 }
 
 impl Lane {
-    pub(super) fn new(connector: Connector, breaker: Arc<Breaker>) -> Self {
-        Lane { connector, breaker, calls: Mutex::default() }
+    pub(super) fn new(connector: Connector, traffic: Traffic) -> Self {
+        Lane { connector, traffic, calls: Mutex::default() }
     }
 
     /// Sends a call and waits for its response, until the idle timeout or the deadline.
@@ -56,25 +67,26 @@ impl Lane {
                 // If the stream has ended, the reason arrives as the response below. Boxed, because the queue is seldom
                 // full, and the future holds the request twice.
                 _ = Box::pin(queue.send(request)) => {}
-                () = failure_detector::wait(until, deadline) => return Err(timeout_error(deadline <= until)),
+                error = self.connector.detector.wait(until, deadline) => return Err(error),
             }
         }
         guard.write().await;
         loop {
-            tokio::select! {
+            let error = tokio::select! {
                 // The response first: it may have arrived at the same moment.
                 biased;
                 answer = &mut answer => {
                     let stream_ended = || StreamError::Broken("the stream was dropped".into());
                     return answer.unwrap_or_else(|_| Err(stream_ended()));
                 }
-                () = failure_detector::wait(until, deadline) => {}
-            }
-            let next_keepalive =
-                guard.last_keepalive().zip(idle_timeout).map(|(last, idle_timeout)| last + idle_timeout.next);
-            match next_keepalive {
-                Some(next) if until < deadline && next > until => until = next,
-                _ => return Err(timeout_error(deadline <= until)),
+                error = self.connector.detector.wait(until, deadline) => error,
+            };
+            let extended = idle_timeout.and_then(|idle_timeout| guard.idle_until(idle_timeout));
+            match extended {
+                Some(extended) if error != StreamError::DeadlineExceeded && extended > until => {
+                    until = extended;
+                }
+                _ => return Err(error),
             }
         }
     }
@@ -89,7 +101,17 @@ impl Lane {
 
     fn open_stream(&self) -> Arc<StreamCalls> {
         let (calls, requests) = StreamCalls::new();
-        tokio::spawn(run(self.connector.clone(), requests, Arc::clone(&calls), Arc::clone(&self.breaker)));
+        let stream = run(self.connector.clone(), requests, Arc::clone(&calls));
+        match self.traffic {
+            Traffic::Requests => {
+                tokio::spawn(stream);
+            }
+            Traffic::Heartbeats => {
+                let call = Some(Call::HeartbeatsOnly(wire::HeartbeatsOnly {}));
+                calls.send(wire::ExchangeRequest { id: 0, call });
+                control_thread::spawn_here(stream);
+            }
+        }
         calls
     }
 
@@ -114,19 +136,10 @@ impl Drop for Lane {
 }
 
 /// Runs a stream to its end.
-async fn run(
-    connector: Connector,
-    requests: mpsc::Receiver<wire::ExchangeRequest>,
-    calls: Arc<StreamCalls>,
-    breaker: Arc<Breaker>,
-) {
+async fn run(connector: Connector, requests: mpsc::Receiver<wire::ExchangeRequest>, calls: Arc<StreamCalls>) {
     let why = match framed::connect(&connector.dialer, &connector.address).await {
-        Ok(io) => framed::run(io, requests, &calls, &breaker).await,
+        Ok(io) => framed::run(io, requests, &calls, &connector.breaker, &connector.detector).await,
         Err(error) => StreamError::of_connect(&error),
     };
     calls.fail_all(&why);
-}
-
-fn timeout_error(deadline: bool) -> StreamError {
-    if deadline { StreamError::DeadlineExceeded } else { StreamError::Broken("peer timed out".into()) }
 }

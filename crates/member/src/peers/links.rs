@@ -17,6 +17,8 @@ use tonic::transport::{Channel, Endpoint};
 use crate::metrics::PeerMetrics;
 use crate::peers::breaker::Breaker;
 use crate::peers::exchange::Exchange;
+use crate::peers::failure_detector::FailureDetector;
+use crate::peers::lane::Connector;
 use crate::peers::{MAX_CONCURRENT_CALLS, PING_INTERVAL};
 
 /// Maximum concurrent purges and stores to one node. They have a separate limit, because slow fetches can exhaust the
@@ -57,6 +59,7 @@ pub(super) struct Link {
     pub(super) has_relayed: AtomicBool,
     pub(super) exchange: Exchange,
     pub(super) breaker: Arc<Breaker>,
+    pub(super) detector: Arc<FailureDetector>,
     pub(super) call_permits: Semaphore,
     pub(super) purge_permits: Semaphore,
     pub(super) bulk_bytes: Semaphore,
@@ -117,9 +120,16 @@ impl Link {
         let channel = connect(address, dialer);
         let bulk = connect(address, dialer);
         let breaker = Arc::new(Breaker::new(me.rotate_left(32) ^ boot, metrics.clone()));
+        let detector = Arc::default();
+        let connector = Connector {
+            address: address.to_owned(),
+            dialer: dialer.clone(),
+            breaker: Arc::clone(&breaker),
+            detector: Arc::clone(&detector),
+        };
         Link {
             boot,
-            exchange: Exchange::new(address, dialer, &breaker),
+            exchange: Exchange::new(&connector),
             client: cluster_client(channel.clone()),
             handoff: HandoffServiceClient::new(channel),
             has_answered_many: AtomicBool::new(false),
@@ -127,6 +137,7 @@ impl Link {
             relay: RelayServiceClient::new(bulk).max_decoding_message_size(MAX_MESSAGE_BYTES),
             has_relayed: AtomicBool::new(false),
             breaker,
+            detector,
             call_permits: Semaphore::new(MAX_CONCURRENT_CALLS),
             purge_permits: Semaphore::new(MAX_CONCURRENT_PURGES),
             bulk_bytes: Semaphore::new(MAX_BULK_BYTES),

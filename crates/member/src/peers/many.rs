@@ -7,7 +7,6 @@ use groupcache_proto::cluster as wire;
 use groupcache_ring::Version;
 use tokio::time::Instant;
 
-use crate::peers::failure_detector::with_idle_timeout;
 use crate::peers::target::Target;
 use crate::peers::{MARGIN, acquire};
 use crate::wire::RequestMessage;
@@ -39,11 +38,15 @@ async fn fetch_many_over(
     let is_known = link.has_answered_many.load(Ordering::Relaxed);
     let first = if is_known { to.local.idle_timeout.first } else { to.local.idle_timeout.next };
     let mut idle_timeout = Instant::now() + first;
-    let mut messages =
-        with_idle_timeout(link.client.clone().fetch_many(call), idle_timeout, deadline).await?.into_inner();
+    let mut messages = to
+        .link
+        .detector
+        .receive(link.client.clone().fetch_many(call), idle_timeout, deadline)
+        .await?
+        .into_inner();
     let mut many = Reply { version: Version::PROVISIONAL, answer: Vec::new() };
     while many.answer.len() < count {
-        let message = match with_idle_timeout(messages.message(), idle_timeout, deadline).await {
+        let message = match to.link.detector.receive(messages.message(), idle_timeout, deadline).await {
             Ok(Some(message)) => message,
             // The responses so far are useful; the group asks for the rest.
             Ok(None) | Err(_) if !many.answer.is_empty() => break,

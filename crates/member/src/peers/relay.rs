@@ -13,7 +13,6 @@ use groupcache_proto::cluster::{self as wire, relay_request, relay_response};
 use tokio::time::{Instant, timeout_at};
 use tonic::{Status, Streaming};
 
-use crate::peers::failure_detector::with_idle_timeout;
 use crate::peers::target::Target;
 use crate::peers::{MARGIN, acquire, fetch};
 use crate::wire::RequestMessage;
@@ -54,7 +53,7 @@ async fn relay(to: &Target<'_>, request: RelayRequest) -> Result<Vec<FetchOutcom
     let messages = stream::iter([wire::RelayRequest { message: Some(fetch) }]).chain(to_send);
     let mut client = to.link.relay.clone();
     let responses =
-        with_idle_timeout(client.relay(messages), idle_timeout(), to.deadline).await?.into_inner();
+        to.link.detector.receive(client.relay(messages), idle_timeout(), to.deadline).await?.into_inner();
     to.link.has_relayed.store(true, Ordering::Relaxed);
     let mut stream = RelayStream {
         loader: request.loader,
@@ -65,7 +64,7 @@ async fn relay(to: &Target<'_>, request: RelayRequest) -> Result<Vec<FetchOutcom
         last_deadline: idle_timeout(),
     };
     let mut outcomes = Vec::new();
-    while let Some(part) = with_idle_timeout(stream.next_part(), idle_timeout(), to.deadline).await? {
+    while let Some(part) = to.link.detector.receive(stream.next_part(), idle_timeout(), to.deadline).await? {
         let invalid = || PeerError::Refused("invalid response to a relayed fetch".into());
         let part = wire::FetchManyRequest::read_answer(part, to.local.clock.now()).ok_or_else(invalid)?;
         to.note_answer(part.version);

@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use tokio::sync::{mpsc, oneshot};
 use tokio::time::Instant;
 
+use crate::peers::IdleTimeout;
 use crate::peers::call_writer::CallWriter;
 use crate::peers::stream_error::StreamError;
 
@@ -33,6 +34,7 @@ struct CallsState {
     pending: BTreeMap<u64, PendingCall>,
     /// Whether no other call was waiting for its response when the last one began.
     last_was_alone: bool,
+    last_response: Option<Instant>,
 }
 
 #[derive(Debug)]
@@ -54,7 +56,12 @@ impl StreamCalls {
     /// The calls of a new stream, and the queue of those to send.
     pub(super) fn new() -> (Arc<Self>, mpsc::Receiver<wire::ExchangeRequest>) {
         let (queue, queued) = mpsc::channel(QUEUE_LENGTH);
-        let state = CallsState { queue: Some(queue), pending: BTreeMap::new(), last_was_alone: true };
+        let state = CallsState {
+            queue: Some(queue),
+            pending: BTreeMap::new(),
+            last_was_alone: true,
+            last_response: None,
+        };
         (Arc::new(StreamCalls { state: Mutex::new(state), writer: OnceLock::new() }), queued)
     }
 
@@ -117,6 +124,7 @@ impl StreamCalls {
     pub(super) fn deliver(&self, response: wire::ExchangeResponse) {
         let Some(answer) = response.answer else { return };
         let mut state = self.state.lock();
+        state.last_response = Some(Instant::now());
         match answer {
             Answer::Closing(_) => state.queue = None,
             Answer::Fetch(wire::FetchResponse {
@@ -170,9 +178,14 @@ impl CallGuard {
         }
     }
 
-    /// The last keepalive for this call.
-    pub(super) fn last_keepalive(&self) -> Option<Instant> {
-        self.calls.state.lock().pending.get(&self.id)?.last_keepalive
+    /// When the call times out, by the peer's messages so far. A peer that still answers earlier calls of the stream will
+    /// get to this one.
+    pub(super) fn idle_until(&self, timeout: IdleTimeout) -> Option<Instant> {
+        let state = self.calls.state.lock();
+        let last_keepalive = state.pending.get(&self.id).and_then(|call| call.last_keepalive);
+        let by_call = last_keepalive.map(|last| last + timeout.next);
+        let by_stream = state.last_response.map(|last| last + timeout.first);
+        by_call.max(by_stream)
     }
 }
 

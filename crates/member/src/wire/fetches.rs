@@ -25,7 +25,14 @@ impl RequestMessage for wire::FetchRequest {
 
     fn new(Head { caller, group, deadline_ms }: Head, request: &FetchRequest, _: Instant) -> Self {
         let deadline_ms = deadline_ms.unwrap_or_default();
-        wire::FetchRequest { caller, group, key: request.key.to_bytes(), deadline_ms, ticket: 0 }
+        wire::FetchRequest {
+            caller,
+            group,
+            key: request.key.to_bytes(),
+            deadline_ms,
+            ticket: 0,
+            on_large_stream: false,
+        }
     }
 
     fn into_request(self, _: Instant) -> Result<(Head, FetchRequest), Status> {

@@ -1,11 +1,11 @@
-//! Writes responses to a connection without hyper, in chunks, so that a client that does not read is detected.
+//! Writes responses to a connection without hyper, and records their progress, so that a client that does not read is
+//! detected.
 
 use std::io::{self, IoSlice};
 
 use tokio::io::{AsyncWrite, AsyncWriteExt};
-use tokio::time::Instant;
 
-use crate::outgoing::{CHUNK_BYTES, SMALL_BYTES, SendPermit, UnsentResponses};
+use crate::outgoing::{SMALL_BYTES, SendPermit, UnsentResponses};
 
 impl UnsentResponses {
     /// Writes responses. Their permits are released once the operating system has taken all bytes.
@@ -19,13 +19,7 @@ impl UnsentResponses {
             io.write_all(answers).await?;
             return io.flush().await;
         }
-        let _charge = self.charge_output(answers.len(), &permits);
-        let progress = self.start_sending(permits);
-        for chunk in answers.chunks(CHUNK_BYTES) {
-            io.write_all(chunk).await?;
-            *progress.last_progress.lock() = Instant::now();
-        }
-        io.flush().await
+        self.write_vectored(io, &mut [IoSlice::new(answers)], permits).await
     }
 
     /// Like [`Self::write`], for a large response in several parts, which are not copied.
@@ -37,6 +31,8 @@ impl UnsentResponses {
     ) -> io::Result<()> {
         let _charge = self.charge_output(parts.iter().map(|part| part.len()).sum(), &permits);
         let progress = self.start_sending(permits);
+        // Skips empty parts.
+        IoSlice::advance_slices(&mut parts, 0);
         while !parts.is_empty() {
             match io.write_vectored(parts).await? {
                 0 => return Err(io::ErrorKind::WriteZero.into()),
