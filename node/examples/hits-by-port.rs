@@ -96,7 +96,7 @@ struct One(Option<DuplexStream>);
 impl Acceptor for One {
     fn accept(&mut self, _: ConnectionBudget) -> BoxFuture<'_, io::Result<Opening>> {
         let Some(stream) = self.0.take() else { return Box::pin(pending()) };
-        let accepted = Accepted { io: Box::new(stream), caller: None };
+        let accepted = Accepted::new(stream);
         Box::pin(ready(Ok(Box::pin(ready(Ok(accepted))) as Opening)))
     }
 }

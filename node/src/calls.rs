@@ -30,6 +30,7 @@ use crate::calls::attempt_clock::AttemptClock;
 use crate::calls::incoming::{BudgetExhausted, Incoming};
 use crate::calls::responses::get_response as to_get_response;
 use crate::names::shortened;
+use crate::overload::shedder::Shedder;
 use crate::traces;
 
 mod attempt_clock;
@@ -56,6 +57,7 @@ pub struct Calls {
     groups: Arc<Groups>,
     incoming: Incoming,
     access: Access,
+    shedder: Arc<Shedder>,
     attempt_clock: AttemptClock,
 }
 
@@ -76,7 +78,13 @@ impl Calls {
     #[must_use]
     pub fn new(groups: Arc<Groups>, incoming: Incoming, access: Access) -> Self {
         let attempt_clock = AttemptClock::start(groups.leases().clock().now());
-        Calls { groups, incoming, access, attempt_clock }
+        Calls { groups, incoming, access, shedder: Arc::default(), attempt_clock }
+    }
+
+    /// Sheds the reads that `shedder` chooses.
+    #[must_use]
+    pub(crate) fn with_shedder(self, shedder: Arc<Shedder>) -> Self {
+        Calls { shedder, ..self }
     }
 
     /// The groups being served.
@@ -111,6 +119,19 @@ impl Calls {
             return None;
         }
         self.groups.serve_cached(group, key, Origin::Client)
+    }
+
+    /// Whether a read that is not a hit is shed. `timeout` is the one that its caller has stated.
+    pub(crate) fn sheds(&self, group: &str, timeout: Option<Duration>) -> bool {
+        self.shedder.is_active()
+            && self.canonical_name(group).is_some_and(|name| self.shedder.sheds(&name, timeout))
+    }
+
+    /// The same for a caller that is not authorized yet. One without the right must not learn that the group exists.
+    pub(crate) fn sheds_request(&self, headers: &HeaderMap, group: &str, timeout: Option<Duration>) -> bool {
+        self.shedder.is_active()
+            && self.access.admits(headers, Verb::Get, group, || self.canonical_name(group))
+            && self.sheds(group, timeout)
     }
 
     /// The canonical name of a group, given its name or an alias.
@@ -227,6 +248,18 @@ impl CallerCalls<'_> {
     pub(crate) fn cached(&self, group: &str, key: &[u8]) -> Result<Option<Served>, CallError> {
         self.allow(Verb::Get, group)?;
         Ok(self.calls.groups.serve_cached(group, key, self.origin))
+    }
+
+    /// Decides whether a read of several keys, or one that is not a hit, may start.
+    ///
+    /// # Errors
+    /// If it is shed, or the caller may not make it.
+    pub(crate) fn admit(&self, group: &str, timeout: Option<Duration>) -> Result<(), CallError> {
+        if !self.calls.shedder.is_active() {
+            return Ok(());
+        }
+        self.allow(Verb::Get, group)?;
+        if self.calls.sheds(group, timeout) { Err(CallError::Busy) } else { Ok(()) }
     }
 
     /// Invalidates keys on every node. Values loaded later with a source version below `source_version` are not cached.

@@ -132,6 +132,14 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
     ),
     (
         Metric::read(
+            "groupcache_connections_abandoned_total",
+            &[],
+            "Clients that closed their connection while their request waited for the CPU",
+        ),
+        |node| one(node.program.clients.abandoned()),
+    ),
+    (
+        Metric::read(
             "groupcache_incoming_bytes",
             &[],
             "Bytes of large client requests that have not been answered yet",
@@ -250,6 +258,13 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
     ),
 ];
 
+/// It is not among the others, which are integers.
+const QUEUE_DELAY: Metric = Metric::read(
+    "groupcache_queue_delay_seconds",
+    &[],
+    "The shortest time that requests have waited for the CPU in the last half second",
+);
+
 fn by_group<T>(groups: Vec<(Arc<str>, T)>, number: impl Fn(T) -> u64) -> Vec<Series> {
     groups.into_iter().map(|(group, value)| (vec![group.to_string()], number(value))).collect()
 }
@@ -276,6 +291,7 @@ fn timestamp(at: Option<SystemTime>) -> Vec<Series> {
 pub fn declared() -> Vec<Metric> {
     let mut metrics = Metrics::declared();
     metrics.extend(GroupMetrics::declared().chain(NODE_METRICS.iter().map(|(metric, _)| *metric)));
+    metrics.push(QUEUE_DELAY);
     metrics.sort_by_key(|metric| metric.name);
     metrics
 }
@@ -283,6 +299,7 @@ pub fn declared() -> Vec<Metric> {
 impl Collector for Exporter {
     fn encode(&self, mut to: DescriptorEncoder<'_>) -> fmt::Result {
         GroupMetrics(Arc::clone(&self.parts.groups)).encode_all(&mut to)?;
+        QUEUE_DELAY.encode_read(&mut to, [(Vec::new(), self.program.shedder.delay().as_secs_f64())])?;
         NODE_METRICS.iter().try_for_each(|(metric, read)| metric.encode_read(&mut to, read(self)))
     }
 }

@@ -7,6 +7,7 @@
 //!
 //! * [`calls`]: request handling shared by all protocols: group lookup, access control, key validation, deadlines.
 //! * [`data`]: the data port, with [`mod@http`] and [`grpc`]. [`redis`]: the port for Redis clients.
+//! * [`overload`]: sheds reads when the node is short of CPU.
 //! * `owner_headers`: tells clients of the data port which node owns a key.
 //! * [`access`]: token authentication and authorization. `names`: truncates caller-supplied names.
 //! * [`go_peers`]: Go processes that use this node as a peer, or own keys alongside the nodes.
@@ -32,6 +33,7 @@ mod inspect;
 pub mod metrics;
 mod names;
 pub mod node;
+pub mod overload;
 mod owner_headers;
 mod program;
 pub mod redis;

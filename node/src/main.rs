@@ -12,6 +12,7 @@ use groupcache_node::start::config::Config;
 use groupcache_node::start::flags::{Args, Command};
 use groupcache_node::traces::export::Export;
 use groupcache_node::traces::flags::TraceArgs;
+use groupcache_process::control_thread;
 use groupcache_process::shutdown::{Shutdown, ShutdownResult};
 use groupcache_process::telemetry::{self, LogFilter};
 use tokio::runtime::{Builder, Runtime};
@@ -48,14 +49,15 @@ fn main() -> anyhow::Result<ExitCode> {
     let config = args.into_config()?;
     let workers = workers.count(config.member.memory.limit);
     let runtime = Builder::new_multi_thread().worker_threads(workers).enable_all().build()?;
-    runtime.block_on(run(config, &traces, log))
+    control_thread::run(&runtime, run(config, &traces, log))
 }
 
 async fn run(config: Config, traces: &TraceArgs, log: LogFilter) -> anyhow::Result<ExitCode> {
     let traces = Export::start(traces, &config.member.name);
     let shutdown = Shutdown::new();
     shutdown.listen_to_signals()?;
-    let node = Node::start(config, shutdown, Some(log)).await?;
+    let mut node = Node::start(config, shutdown, Some(log)).await?;
+    node.monitor_load();
     let result = node.run().await;
     traces.end().await;
     match result {

@@ -12,6 +12,7 @@ use prometheus_client::registry::Registry;
 
 use crate::access::metrics::AccessMetrics;
 use crate::go_peers::metrics::GoMetrics;
+use crate::overload::shedder::ShedMetrics;
 
 /// All metrics that the node counts itself. Cheap to clone; clones share the counts.
 #[derive(Clone, Debug, Default)]
@@ -28,13 +29,21 @@ pub struct Metrics {
     pub feeds: FeedMetrics,
     /// The checks of SQL queries, by group.
     pub queries: QueryMetrics,
+    /// Reads that were shed, by group.
+    pub shed: ShedMetrics,
 }
 
 impl Metrics {
     fn all(self) -> impl Iterator<Item = Box<dyn MetricSet>> {
-        let Metrics { member, loads, go, access, feeds, queries } = self;
-        let own: [Box<dyn MetricSet>; 5] =
-            [Box::new(loads), Box::new(go), Box::new(access), Box::new(feeds), Box::new(queries)];
+        let Metrics { member, loads, go, access, feeds, queries, shed } = self;
+        let own: [Box<dyn MetricSet>; 6] = [
+            Box::new(loads),
+            Box::new(go),
+            Box::new(access),
+            Box::new(feeds),
+            Box::new(queries),
+            Box::new(shed),
+        ];
         member.sets().into_iter().chain(own)
     }
 

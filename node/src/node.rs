@@ -12,14 +12,15 @@ use groupcache_member::member::Member;
 use groupcache_member::membership::Membership;
 use groupcache_member::parts::Parts;
 use groupcache_member::program::Program;
+use groupcache_ports::client_queue::ClientQueue;
 use groupcache_ports::listener::Limits;
 use groupcache_ports::port::{Port, bind};
 use groupcache_process::admin::Admin;
-use groupcache_process::build_info;
 use groupcache_process::process_metrics::ProcessMetrics;
 use groupcache_process::readiness::{Condition, Readiness};
 use groupcache_process::shutdown::{Shutdown, ShutdownResult};
 use groupcache_process::telemetry::LogFilter;
+use groupcache_process::{build_info, control_thread};
 use prometheus_client::registry::Registry;
 use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
@@ -29,6 +30,8 @@ use crate::data::{encrypted, endpoints};
 use crate::exporter::Exporter;
 use crate::inspect::page::Page;
 use crate::inspect::{self, Inspector};
+use crate::overload::monitor;
+use crate::overload::shedder::Shedder;
 use crate::program::NodeProgram;
 use crate::redis::RedisServer;
 use crate::start::config::Config;
@@ -60,6 +63,8 @@ pub struct Node {
     readiness: Readiness,
     accepting: Condition,
     member: Member,
+    clients: Arc<ClientQueue>,
+    shedder: Arc<Shedder>,
     data_port: Port,
     redis_port: Option<Port>,
     admin_port: Port,
@@ -89,13 +94,14 @@ impl Node {
         let metrics = program.metrics.member.clone();
         let mut member = Member::start(&config.member, adds, metrics, &readiness).await?;
         let parts = &member.parts;
-        let calls = Calls::new(Arc::clone(&parts.groups), program.incoming.clone(), program.access.clone());
+        let calls = Calls::new(Arc::clone(&parts.groups), program.incoming.clone(), program.access.clone())
+            .with_shedder(Arc::clone(&program.shedder));
         let control = Arc::clone(&parts.control) as Arc<dyn Control>;
         let (mut endpoints, health) = endpoints::data(&calls, Arc::clone(&control), &program.go)?;
         let inspector = Inspector::new(&calls, control, &program, &readiness, &config.member);
         endpoints.router = endpoints.router.merge(inspect::service::routes(inspector.clone()));
         let certificate = program.data_certificate.as_ref();
-        let acceptor = encrypted::acceptor(data, certificate);
+        let acceptor = encrypted::acceptor(data, &program.clients, certificate);
         let data_port = parts.serve(acceptor, endpoints, data_limits(&config));
         let open_redis = |redis| {
             let server = RedisServer::new(
@@ -105,12 +111,15 @@ impl Node {
                 config.member.memory.limit,
             );
             let limits = Limits { port: "redis", ..data_limits(&config) };
-            let acceptor = encrypted::acceptor(redis, certificate);
+            let acceptor = encrypted::acceptor(redis, &program.clients, certificate);
             let metrics = parts.metrics.connections.clone();
             Port::open(|end| server.serve(acceptor, limits, end, metrics))
         };
         let redis_port = redis.map(open_redis);
         program.watch_files(&config, &mut member.background);
+        let clients = Arc::clone(&program.clients);
+        let shedder = Arc::clone(&program.shedder);
+        member.background.spawn(Arc::clone(&clients).dispatch_forever());
         let follower = Arc::clone(&program);
         let groups = Arc::clone(&member.parts.groups);
         member.background.spawn(async move { follower.feeds.follow(groups).await });
@@ -130,10 +139,26 @@ impl Node {
             readiness,
             accepting,
             member,
+            clients,
+            shedder,
             data_port,
             redis_port,
             admin_port,
         })
+    }
+
+    /// Starts to measure the queue delay, and to shed load by it. That is only right for a node that has its process to
+    /// itself.
+    pub fn monitor_load(&mut self) {
+        let groups = Arc::clone(self.groups());
+        let monitor = monitor::run(Arc::clone(&self.shedder), Arc::clone(&self.clients), groups);
+        self.member.background.spawn(control_thread::isolate(monitor));
+    }
+
+    /// Decides which reads are shed.
+    #[must_use]
+    pub fn shedder(&self) -> &Shedder {
+        &self.shedder
     }
 
     /// Serves until shutdown is requested, then drains: the node reports not ready, serves for the drain delay and
@@ -235,7 +260,7 @@ fn serve_admin(
     if let Some(log) = log {
         admin = admin.with_log_filter(log);
     }
-    Port::open(|end| admin.serve(listener, end.close))
+    Port::open(|end| control_thread::isolate(admin.serve(listener, end.close)))
 }
 
 fn data_limits(config: &Config) -> Limits {

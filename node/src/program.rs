@@ -10,6 +10,7 @@ use groupcache_group::view::View;
 use groupcache_member::configuration::{LoaderSettings, ValidConfiguration};
 use groupcache_member::peers::TonicPeers;
 use groupcache_member::program::{Groups, OwnGroups, Program};
+use groupcache_ports::client_queue::ClientQueue;
 use groupcache_proto::cluster::{FeedState, LoaderState};
 use groupcache_sources::feeds::Feeds;
 use groupcache_sources::loader_changes::LoaderChanges;
@@ -19,6 +20,7 @@ use groupcache_sources::queries::Queries;
 use groupcache_sources::secrets::Secrets;
 use groupcache_tls::reloader::Reloader;
 use groupcache_tls::server_certificate::ServerCertificate;
+use tokio::runtime::Handle;
 use tokio::task::JoinSet;
 
 use crate::access::Access;
@@ -27,6 +29,7 @@ use crate::data::encrypted;
 use crate::go_peers::GoPeers;
 use crate::go_peers::owners::NodesAndGoProcesses;
 use crate::metrics::Metrics;
+use crate::overload::shedder::Shedder;
 use crate::redis::database::DatabaseGroups;
 use crate::start::config::Config;
 
@@ -42,6 +45,8 @@ pub(crate) struct NodeProgram {
     pub(crate) load_budget: MemoryBudget,
     /// The memory budget for requests of applications.
     pub(crate) incoming: Incoming,
+    pub(crate) clients: Arc<ClientQueue>,
+    pub(crate) shedder: Arc<Shedder>,
     pub(crate) access: Access,
     pub(crate) go: Arc<GoPeers>,
     pub(crate) redis_group: DatabaseGroups,
@@ -70,6 +75,8 @@ impl NodeProgram {
             secrets,
             load_budget,
             incoming: Incoming::new(share),
+            clients: ClientQueue::new(Handle::current().metrics().num_workers()),
+            shedder: Arc::new(Shedder::new(metrics.shed.clone())),
             access: match &config.token_dir {
                 Some(folder) => Access::with_tokens(folder, metrics.access.clone())?,
                 None => Access::open(),
@@ -136,6 +143,7 @@ impl Program for NodeProgram {
     fn install(&self, configured: Groups, running: &groupcache_group::groups::Groups) {
         running.configure(configured);
         self.loader_changes.flush_changed(running);
+        self.shedder.export_counters(running);
     }
 
     fn loader_states(&self) -> Vec<LoaderState> {

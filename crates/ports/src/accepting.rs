@@ -1,6 +1,7 @@
 //! Accepts connections. The listener does not know whether they use TCP, TLS or a simulated network.
 
 use std::io;
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -8,8 +9,9 @@ use groupcache_tls::identity::Identity;
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 
+use crate::client_queue::QueuedWaker;
 use crate::connection_budget::ConnectionBudget;
-use crate::io::BoxedIo;
+use crate::io::{BoxedIo, Io, Socket};
 
 /// Idle time before the first TCP keepalive probe.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(20);
@@ -30,6 +32,15 @@ pub struct Accepted {
     pub io: BoxedIo,
     /// The identity of the client, where clients present a certificate.
     pub caller: Option<Identity>,
+    /// Set if its input waits in the queue of clients.
+    pub queued: Option<Arc<QueuedWaker>>,
+}
+
+impl Accepted {
+    /// An anonymous connection whose input is read at once.
+    pub fn new(io: impl Io) -> Self {
+        Accepted { io: Box::new(io), caller: None, queued: None }
+    }
 }
 
 /// The remaining setup of an accepted connection, such as a TLS handshake. It runs in the connection's own task, within
@@ -61,20 +72,22 @@ impl Acceptor for TcpListener {
 }
 
 /// A TCP connection that needs no handshake.
-#[cfg_attr(not(target_os = "linux"), allow(unused_variables, clippy::needless_pass_by_value))]
 pub fn accepted_tcp(stream: TcpStream, budget: ConnectionBudget) -> Opening {
+    let io = prepare_socket(stream, budget);
+    Box::pin(std::future::ready(Ok(Accepted { io, caller: None, queued: None })))
+}
+
+/// Sets the options of an accepted socket, and bounds its send buffer if that counts against `budget`.
+#[cfg_attr(not(target_os = "linux"), allow(unused_variables, clippy::needless_pass_by_value))]
+pub(crate) fn prepare_socket(stream: TcpStream, budget: ConnectionBudget) -> Box<dyn Socket> {
     if let Err(error) = tune(&stream) {
         tracing::debug!(%error, "a connection's socket could not be tuned");
     }
     #[cfg(target_os = "linux")]
     if budget.covers_sockets() {
-        return without_handshake(Box::new(crate::send_buffer::BoundedSocket::new(stream, budget)));
+        return Box::new(crate::send_buffer::BoundedSocket::new(stream, budget));
     }
-    without_handshake(Box::new(stream))
-}
-
-fn without_handshake(io: BoxedIo) -> Opening {
-    Box::pin(std::future::ready(Ok(Accepted { io, caller: None })))
+    Box::new(stream)
 }
 
 fn tune(stream: &TcpStream) -> io::Result<()> {

@@ -8,6 +8,8 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::task::{Context, Poll, Waker};
 
+use futures::FutureExt;
+use futures::future::{AbortRegistration, Abortable};
 use hyper::rt::Executor;
 use parking_lot::Mutex;
 
@@ -21,14 +23,14 @@ pub(super) type Call = Box<dyn Future<Output = ()> + Send + Unpin>;
 pub(super) struct CallTasks(Arc<Shared>);
 
 /// Where a call starts.
-#[derive(Clone, Copy, Default)]
+#[derive(Default)]
 pub(super) enum Placement {
     #[default]
     OwnTask,
     /// In the connection's task. It moves to its own unless it completes immediately or is waiting for its message.
     Inline,
     /// It is a stream of Gets, which the connection takes with [`CallTasks::take_streaming`].
-    Streaming,
+    Streaming(AbortRegistration),
 }
 
 struct Shared {
@@ -36,6 +38,8 @@ struct Shared {
     next_call: Mutex<Placement>,
     /// A call that is a stream of Gets, until the connection takes it.
     streaming: Mutex<Option<Call>>,
+    /// Each open stream of Gets holds a reference.
+    open_streams: Arc<()>,
     /// The call that is being polled waits for its message.
     waits: AtomicBool,
     /// The call that is being polled needs a task of its own.
@@ -51,6 +55,7 @@ impl CallTasks {
             unsent,
             next_call: Mutex::default(),
             streaming: Mutex::default(),
+            open_streams: Arc::default(),
             waits: AtomicBool::new(false),
             leaves: AtomicBool::new(false),
             waiting: Mutex::default(),
@@ -65,6 +70,11 @@ impl CallTasks {
     /// A stream of Gets that has not been polled yet.
     pub(super) fn take_streaming(&self) -> Option<Call> {
         self.0.streaming.lock().take()
+    }
+
+    /// The number of streams of Gets that have not ended.
+    pub(super) fn open_streams(&self) -> usize {
+        Arc::strong_count(&self.0.open_streams) - 1
     }
 
     /// Waits in the connection's task, which polls this call again when it has read more.
@@ -142,7 +152,9 @@ impl<F: Future<Output = ()> + Send + Unpin + 'static> Executor<F> for CallTasks 
                     self.0.waiting.lock().push(Box::new(call));
                 }
             }
-            Placement::Streaming => {
+            Placement::Streaming(registration) => {
+                let open = Arc::clone(&self.0.open_streams);
+                let call = Abortable::new(call, registration).map(move |_| drop(open));
                 if let Some(earlier) = self.0.streaming.lock().replace(Box::new(call)) {
                     tokio::spawn(earlier);
                 }

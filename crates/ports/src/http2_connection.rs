@@ -21,6 +21,10 @@ pub(super) const MESSAGE_TIMEOUT: Duration = Duration::from_millis(5);
 /// How often a connection and its streaming call take turns before other tasks may run.
 const MAX_TURNS: usize = 4;
 
+/// A proxy may put the streams of all its clients on one connection, where they would leave no room for other calls.
+/// With this many, it gets a GOAWAY: they stay open, and it opens another connection for further calls.
+const MAX_OPEN_STREAMS: usize = 32;
+
 /// A stream of Gets in the connection's task.
 struct StreamingCall {
     call: Call,
@@ -68,7 +72,7 @@ impl<C: GracefulConnection + Unpin, S> Http2Connection<C, S> {
 
 impl<C, E, S> Http2Connection<C, S>
 where
-    C: Future<Output = Result<(), E>> + Unpin,
+    C: GracefulConnection<Error = E> + Unpin,
     S: AsyncWrite + Unpin,
 {
     /// Polls the connection, and the calls that wait for their messages.
@@ -115,6 +119,10 @@ where
     /// Starts a streaming call that has just arrived. Only one shares this task.
     fn start_streaming(&mut self, cx: &Context<'_>) {
         let Some(call) = self.tasks.take_streaming() else { return };
+        if self.tasks.open_streams() >= MAX_OPEN_STREAMS {
+            Pin::new(&mut self.http).graceful_shutdown();
+            cx.waker().wake_by_ref();
+        }
         if self.streaming.is_some() {
             tokio::spawn(call);
         } else {
@@ -126,7 +134,7 @@ where
 
 impl<C, E, S> Future for Http2Connection<C, S>
 where
-    C: Future<Output = Result<(), E>> + Unpin,
+    C: GracefulConnection<Error = E> + Unpin,
     E: Into<BoxError>,
     S: AsyncWrite + Unpin,
 {

@@ -4,6 +4,7 @@
 //!
 //! * [`port`]: an open port. [`listener`]: runs its connections and bounds the cost of hostile ones.
 //! * [`admission`]: accepts connections within the [`connection_budget`]. [`refusal`]: what the others are told.
+//! * [`client_queue`]: where clients wait for the CPU, with their [`client_listener`] and each `queued_socket`.
 //! * [`spare_buffers`]: makes idle connections free their buffers. `send_buffer`: bounds the kernel's.
 //! * [`accepting`], [`dialing`] and [`io`]: the transport abstraction over TCP, TLS and simulated networks.
 //! * [`secured`]: mutual TLS on the cluster port.
@@ -22,6 +23,8 @@ pub mod accepting;
 pub mod admission;
 pub mod byte_budget;
 mod call_tasks;
+pub mod client_listener;
+pub mod client_queue;
 pub mod connection;
 pub mod connection_budget;
 pub mod deadlines;
@@ -38,6 +41,7 @@ pub mod peeked_body;
 pub mod poll_on_wake;
 pub mod port;
 mod preface;
+mod queued_socket;
 pub mod refusal;
 pub mod secured;
 #[cfg(target_os = "linux")]

@@ -18,6 +18,7 @@ use crate::accepting::{Accepted, Acceptor, Opening};
 use crate::admission::Admission;
 pub use crate::admission::PortShutdown;
 use crate::call_tasks::CallTasks;
+use crate::client_queue::QueuedWaker;
 use crate::connection::Connection;
 use crate::connection_budget::{Charge, Purpose};
 use crate::http1_connection;
@@ -111,15 +112,15 @@ struct OpenPort {
 async fn serve_connection(opening: Opening, mut charge: Charge, port: Arc<OpenPort>) {
     let OpenPort { endpoints, limits, end, outgoing, metrics } = &*port;
     let open = async {
-        let Accepted { io, caller } = opening.await?;
-        Ok::<_, io::Error>((preface::detect(io).await?, caller))
+        let Accepted { io, caller, queued } = opening.await?;
+        Ok::<_, io::Error>((preface::detect(io).await?, caller, queued))
     };
     let opened = tokio::select! {
         opened = timeout(FIRST_BYTES_TIMEOUT, open) => opened,
         // The client has not sent a request.
         () = async { end.close.cancelled().await; sleep(CLOSING_FIRST_BYTES_TIMEOUT).await } => return,
     };
-    let Ok(Ok(((protocol, mut stream), caller))) = opened else {
+    let Ok(Ok(((protocol, mut stream), caller, queued))) = opened else {
         return metrics.count_refused(limits.port);
     };
     if protocol != Protocol::Http1 && !charge.try_grow(MULTIPLEXED_BYTES) {
@@ -135,9 +136,11 @@ async fn serve_connection(opening: Opening, mut charge: Charge, port: Arc<OpenPo
         (Protocol::Frames, Some(framed)) => serve_frames(stream, connection, &**framed, &port).boxed(),
         // Without `framed` a caller that does not use HTTP gets an HTTP error.
         (Protocol::Http1 | Protocol::Frames, _) => {
-            serve_http1(stream, http_service(connection, &port), &port).boxed()
+            serve_http1(stream, http_service(connection, &port), queued.as_deref(), &port).boxed()
         }
-        (Protocol::Http2, _) => serve_http2(stream, http_service(connection, &port), &port).boxed(),
+        (Protocol::Http2, _) => {
+            serve_http2(stream, http_service(connection, &port), queued.as_deref(), &port).boxed()
+        }
     };
     run_unless_stalled(Pin::new(&mut served), unsent.stalled(), limits).await;
 }
@@ -162,15 +165,20 @@ async fn serve_frames(
     let ending = connection.ending.clone();
     let served = pin!(framed.serve(stream.into_inner(), connection));
     // There is nothing to shut down: `ending` alone tells the running calls.
-    run_until(served, |_| (), &port.limits, poll_on_wake(wait_for_close(port)), &ending).await;
+    run_until(served, |_| (), &port.limits, poll_on_wake(wait_for_close(port, None)), &ending).await;
 }
 
-async fn serve_http1(stream: PeekedStream, service: ConnectionService, port: &OpenPort) {
+async fn serve_http1(
+    stream: PeekedStream,
+    service: ConnectionService,
+    queued: Option<&QueuedWaker>,
+    port: &OpenPort,
+) {
     let Served { connection, last_use, .. } = service.served();
     let shut_down = CancellationToken::new();
     let http = pin!(http1_connection::serve(stream, &service, &shut_down));
     let until = poll_on_wake(async {
-        wait_for_close(port).await;
+        wait_for_close(port, queued).await;
         // From now on each response contains `Connection: close`. Otherwise the connection could end just as the
         // client sends its next request.
         connection.ending.cancel();
@@ -180,7 +188,15 @@ async fn serve_http1(stream: PeekedStream, service: ConnectionService, port: &Op
     run_until(http, |_| shut_down.cancel(), &port.limits, until, &connection.ending).await;
 }
 
-async fn serve_http2(stream: PeekedStream, service: ConnectionService, port: &OpenPort) {
+async fn serve_http2(
+    stream: PeekedStream,
+    service: ConnectionService,
+    queued: Option<&QueuedWaker>,
+    port: &OpenPort,
+) {
+    if let Some(queued) = queued {
+        queued.prefer();
+    }
     let Served { connection, tasks, input, .. } = service.served();
     let http = pin!({
         let stream = CoalescingStream::new(stream, connection.unsent.clone(), Arc::clone(input));
@@ -192,7 +208,7 @@ async fn serve_http2(stream: PeekedStream, service: ConnectionService, port: &Op
     let until = poll_on_wake(async {
         tokio::select! {
             biased;
-            () = wait_for_close(port) => {}
+            () = wait_for_close(port, queued) => {}
             () = service.idle_in_shortage() => {}
         }
     });
@@ -258,7 +274,7 @@ async fn run_until<C, E: std::fmt::Display>(
 }
 
 /// Waits until the connection should be closed.
-async fn wait_for_close(port: &OpenPort) {
+async fn wait_for_close(port: &OpenPort, queued: Option<&QueuedWaker>) {
     let OpenPort { limits, end, .. } = port;
     let aged = async {
         match limits.max_age {
@@ -266,6 +282,10 @@ async fn wait_for_close(port: &OpenPort) {
             Some(age) => {
                 let age = age.mul_f64(rand::random_range(0.9..1.1));
                 sleep_until(Instant::now() + age).await;
+                // The client might not get a new connection.
+                while queued.is_some_and(QueuedWaker::is_congested) {
+                    sleep(age / 10).await;
+                }
             }
             None => std::future::pending().await,
         }

@@ -11,6 +11,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
+use futures::future::AbortHandle;
 use http::{Extensions, Response};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
@@ -160,6 +161,8 @@ pub fn response_with<T>(answer: T, permit: Option<SendPermit>) -> tonic::Respons
 #[derive(Clone, Debug)]
 pub struct UnsentResponses {
     shared: Arc<Inner>,
+    /// Set for the responses of one stream of Gets.
+    stream: Option<AbortHandle>,
 }
 
 #[derive(Debug)]
@@ -185,6 +188,8 @@ struct SendProgress {
     started: Instant,
     last_progress: Mutex<Instant>,
     permits: Vec<SendPermit>,
+    /// The stream of Gets that it belongs to.
+    stream: Option<AbortHandle>,
 }
 
 impl SendProgress {
@@ -220,7 +225,13 @@ impl UnsentResponses {
                 held: AtomicUsize::new(0),
                 small_progress: Mutex::default(),
             }),
+            stream: None,
         }
+    }
+
+    /// The responses of one stream of Gets, which is aborted if its client does not read them.
+    pub(crate) fn for_stream(&self, stream: AbortHandle) -> Self {
+        UnsentResponses { shared: Arc::clone(&self.shared), stream: Some(stream) }
     }
 
     /// The budget for this and all other connections.
@@ -352,18 +363,50 @@ impl UnsentResponses {
             // Small responses have no permits, but hold their calls' reservations.
             let is_stalled = |progress: &Arc<SendProgress>| {
                 progress.is_stalled(is_under_pressure || (is_exhausted && progress.permits.is_empty()))
+                    || self.blocks_other_streams(progress)
             };
-            if in_progress.iter().any(is_stalled) {
+            let stalled: Vec<_> = in_progress.into_iter().filter(is_stalled).collect();
+            if !stalled.is_empty() && !self.abort_streams(&stalled) {
                 return;
             }
-            drop(in_progress);
+            drop(stalled);
             sleep(STALL_CHECK_INTERVAL).await;
         }
     }
 
+    /// Whether this is a stream's response that does not move, while other calls may wait for its part of the share.
+    fn blocks_other_streams(&self, progress: &SendProgress) -> bool {
+        progress.stream.is_some()
+            && self.shared.running.load(Ordering::Relaxed) > 1
+            && self.shared.share.has_waiting()
+            && progress.last_progress.lock().elapsed() > PRESSURE_STALL_TIMEOUT
+    }
+
+    /// Ends the streams of stalled responses, because a proxy may carry other clients on the same connection. Returns
+    /// false if the connection must end instead.
+    fn abort_streams(&self, stalled: &[Arc<SendProgress>]) -> bool {
+        // If ending its stream has not freed a response, the connection itself is not read.
+        if stalled.iter().any(|progress| progress.stream.as_ref().is_none_or(AbortHandle::is_aborted)) {
+            return false;
+        }
+        let mut other_calls = self.shared.running.load(Ordering::Relaxed);
+        for stream in stalled.iter().filter_map(|progress| progress.stream.as_ref()) {
+            if !stream.is_aborted() {
+                stream.abort();
+                other_calls = other_calls.saturating_sub(1);
+            }
+        }
+        other_calls > 0
+    }
+
     fn start_sending(&self, permits: Vec<SendPermit>) -> Arc<SendProgress> {
         let started = Instant::now();
-        let progress = Arc::new(SendProgress { started, last_progress: Mutex::new(started), permits });
+        let progress = Arc::new(SendProgress {
+            started,
+            last_progress: Mutex::new(started),
+            permits,
+            stream: self.stream.clone(),
+        });
         let mut responses = self.shared.responses.lock();
         if responses.len() >= CLEAN_UP_AT {
             responses.retain(|progress| progress.strong_count() > 0);

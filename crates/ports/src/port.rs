@@ -11,7 +11,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::admission::PortShutdown;
 
 /// The listen backlog. With the default of 128, a burst of new clients waits a second for retransmissions.
-const BACKLOG: i32 = 1024;
+pub(crate) const BACKLOG: usize = 1024;
 
 /// An open port with its server task. Dropping it closes the port and its connections.
 #[derive(Debug)]
@@ -64,6 +64,6 @@ impl Drop for Port {
 pub async fn bind(address: SocketAddr, port: &str) -> anyhow::Result<TcpListener> {
     let listener =
         TcpListener::bind(address).await.with_context(|| format!("binding the {port} port to {address}"))?;
-    SockRef::from(&listener).listen(BACKLOG)?;
+    SockRef::from(&listener).listen(BACKLOG as i32)?;
     Ok(listener)
 }

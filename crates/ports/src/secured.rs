@@ -33,7 +33,7 @@ impl<A: Acceptor> Acceptor for Secured<A> {
             let secured = async move {
                 let io = opening.await?.io;
                 match accept(&reloader, io).await {
-                    Ok((io, caller)) => Ok(Accepted { io: Box::new(io), caller: Some(caller) }),
+                    Ok((io, caller)) => Ok(Accepted { caller: Some(caller), ..Accepted::new(io) }),
                     Err(refused) => {
                         tracing::debug!(%refused, "rejected a connection to the cluster port");
                         Err(io::Error::other(refused))

@@ -16,6 +16,7 @@ use tokio::net::TcpStream;
 use tokio::task::AbortHandle;
 
 use crate::connection_budget::{Charge, ConnectionBudget, Purpose};
+use crate::io::Socket;
 
 /// The unsent bytes that a socket takes without a charge. With fewer, a fast network would wait for this process.
 const LOW_WATER_BYTES: usize = 64 << 10;
@@ -109,6 +110,12 @@ impl Drop for BoundedSocket {
         if self.is_blocked && SockRef::from(&self.stream).set_linger(Some(Duration::ZERO)).is_ok() {
             self.stop_watching();
         }
+    }
+}
+
+impl Socket for BoundedSocket {
+    fn tcp(&self) -> &TcpStream {
+        &self.stream
     }
 }
 

@@ -11,7 +11,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::{BoxError, Router};
 use bytes::Bytes;
-use futures::future::{BoxFuture, Either};
+use futures::future::{AbortHandle, BoxFuture, Either};
 use http::header::CONNECTION;
 use http::{Extensions, HeaderMap, HeaderValue, Request, Response, Version};
 use http_body::{Body as _, Frame, SizeHint};
@@ -186,7 +186,9 @@ impl Service<Request<Incoming>> for ConnectionService {
             _ => match self.begin_call() {
                 Ok(call) => {
                     if !is_http1 && hits.is_stream(request.uri().path()) {
-                        self.0.tasks.place_next(Placement::Streaming);
+                        let (stream, registration) = AbortHandle::new_pair();
+                        self.0.tasks.place_next(Placement::Streaming(registration));
+                        request.extensions_mut().insert(self.0.connection.unsent.for_stream(stream));
                     }
                     Either::Right(Box::pin(self.clone().route(
                         self.track_input(request),
@@ -298,10 +300,11 @@ impl ConnectionService {
     ) -> ServiceResult {
         let Served { endpoints, connection, last_use, .. } = &*self.0;
         let is_http1 = request.version() < Version::HTTP_2;
-        request.extensions_mut().insert(connection.clone());
+        let unsent = request.extensions_mut().remove().unwrap_or_else(|| connection.unsent.clone());
+        request.extensions_mut().insert(Connection { unsent: unsent.clone(), ..connection.clone() });
         let router = (endpoints.router.clone(), endpoints.refuse);
         let response = deadlines::call_with_deadline(router, request, arrived).await;
-        let response = connection.unsent.track(response, call).map(EitherBody::Right);
+        let response = unsent.track(response, call).map(EitherBody::Right);
         last_use.touch();
         Ok(with_connection_close(response, is_http1 && connection.ending.is_cancelled()))
     }

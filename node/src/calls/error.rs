@@ -88,6 +88,9 @@ pub enum CallError {
     /// The memory budget for the request is exhausted.
     #[error(transparent)]
     BudgetExhausted(#[from] BudgetExhausted),
+    /// The node is short of CPU, and has shed the call before it started.
+    #[error("the node is overloaded and did not start the call; retry later")]
+    Busy,
     /// The value of a PUT has a content encoding.
     #[error("the Content-Encoding {0:?} is not supported: values are stored as they are sent")]
     Encoded(String),

@@ -8,7 +8,7 @@ use groupcache_group::loader::LoadError;
 use groupcache_group::value::Outcome;
 use groupcache_member::wire::millis;
 use groupcache_proto::cache::{self, get_response, key_result};
-use groupcache_proto::reason::{DOMAIN, GROUP_FULL, Reason};
+use groupcache_proto::reason::{BUSY, DOMAIN, GROUP_FULL, Reason};
 use http::StatusCode;
 use prost::Message;
 use tokio::time::Instant;
@@ -77,6 +77,14 @@ pub fn error_codes(error: &CallError) -> ErrorCodes {
                 status: StatusCode::INSUFFICIENT_STORAGE,
                 reason: GROUP_FULL,
                 title: "The group is full",
+            };
+        }
+        CallError::Busy => {
+            return ErrorCodes {
+                code: Code::ResourceExhausted,
+                status: StatusCode::SERVICE_UNAVAILABLE,
+                reason: BUSY,
+                title: "The node is overloaded",
             };
         }
         CallError::Fill(FillError::Lapsed) => {
@@ -169,7 +177,7 @@ pub fn retry_after(error: &CallError) -> Option<Duration> {
         CallError::Source(failed) => {
             failed.status.retry_after.or_else(|| retry_after(&failed.error.clone().into()))
         }
-        CallError::BudgetExhausted(_) => Some(EXHAUSTED_RETRY_AFTER),
+        CallError::BudgetExhausted(_) | CallError::Busy => Some(EXHAUSTED_RETRY_AFTER),
         _ => None,
     }
 }

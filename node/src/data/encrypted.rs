@@ -1,10 +1,13 @@
 //! TLS on the data port. The node presents a certificate; clients do not need one.
 
 use std::io;
+use std::sync::Arc;
 
 use anyhow::Context;
 use futures::future::BoxFuture;
 use groupcache_ports::accepting::{Accepted, Acceptor, Opening, TLS_BYTES};
+use groupcache_ports::client_listener::ClientListener;
+use groupcache_ports::client_queue::ClientQueue;
 use groupcache_ports::connection_budget::ConnectionBudget;
 use groupcache_tls::reloader::{Reloader, Renewable};
 use groupcache_tls::server_certificate::{ServerCertificate, accept};
@@ -12,27 +15,39 @@ use tokio::net::TcpListener;
 
 use crate::start::config::Config;
 
-/// Accepts TCP connections, with TLS if there is a certificate reloader.
-pub fn acceptor(tcp: TcpListener, reloader: Option<&Reloader<ServerCertificate>>) -> Box<dyn Acceptor> {
+/// The largest `close_notify` record, that of TLS 1.2.
+const CLOSE_NOTIFY_BYTES: usize = 31;
+
+/// Accepts TCP connections that wait in `queue`, with TLS if there is a certificate reloader.
+pub fn acceptor(
+    tcp: TcpListener,
+    queue: &Arc<ClientQueue>,
+    reloader: Option<&Reloader<ServerCertificate>>,
+) -> Box<dyn Acceptor> {
+    let queue = Arc::clone(queue);
     match reloader {
-        Some(reloader) => Box::new(Encrypted { tcp, reloader: reloader.clone() }),
-        None => Box::new(tcp),
+        Some(reloader) => {
+            let tcp = ClientListener::new(tcp, queue, CLOSE_NOTIFY_BYTES);
+            Box::new(Encrypted { tcp, reloader: reloader.clone() })
+        }
+        None => Box::new(ClientListener::new(tcp, queue, 0)),
     }
 }
 
 struct Encrypted {
-    tcp: TcpListener,
+    tcp: ClientListener,
     reloader: Reloader<ServerCertificate>,
 }
 
 impl Acceptor for Encrypted {
     fn accept(&mut self, budget: ConnectionBudget) -> BoxFuture<'_, io::Result<Opening>> {
         Box::pin(async {
-            let opening = Acceptor::accept(&mut self.tcp, budget).await?;
+            let opening = self.tcp.accept(budget).await?;
             let reloader = self.reloader.clone();
             let encrypted = async move {
-                match accept(&reloader, opening.await?.io).await {
-                    Ok(io) => Ok(Accepted { io: Box::new(io), caller: None }),
+                let Accepted { io, queued, .. } = opening.await?;
+                match accept(&reloader, io).await {
+                    Ok(io) => Ok(Accepted { queued, ..Accepted::new(io) }),
                     Err(error) => {
                         tracing::debug!(%error, "rejected a connection to the data port");
                         Err(error)

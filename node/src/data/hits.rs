@@ -2,10 +2,10 @@
 //!
 //! Most calls are served here, without middleware, a timer or a task. Everything else falls through to the router,
 //! including Gets that have a large value, may have to be rejected, or whose message is slow to arrive. The client gets
-//! the same response either way.
+//! the same response either way. Gets are also shed here, because the router costs about as much as their answer.
 
 use std::task::{Poll, ready};
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use groupcache_group::group::Served;
@@ -21,6 +21,7 @@ use prost::Message;
 
 use crate::calls::responses::get_response;
 use crate::calls::{Calls, LargeHit};
+use crate::data::busy;
 use crate::grpc::{BATCH, PREFIX_BYTES, SESSION};
 use crate::http::key_response::KeyResponse;
 use crate::http::request::{self, Collection, KeyPath, TIMEOUT_HEADER};
@@ -39,6 +40,13 @@ static HTTP_HEADERS: [HeaderName; 7] = [
     GRPC_TIMEOUT,
     HeaderName::from_static(TIMEOUT_HEADER),
 ];
+
+/// Why a Get needs no load and no other node.
+enum Lookup {
+    Hit(Served),
+    /// It is not cached here, and the node is overloaded.
+    Shed,
+}
 
 /// Answers Gets of cached keys. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -61,12 +69,16 @@ impl Hits for CachedKeys {
             None
         };
         Poll::Ready(match hit {
-            Some(hit) if hit.entry.value_bytes() >= SMALL_BYTES => {
+            Some(Lookup::Hit(hit)) if hit.entry.value_bytes() >= SMALL_BYTES => {
                 request.extensions_mut().insert(LargeHit(hit));
                 None
             }
-            Some(hit) if request.method() == Method::GET => Some(self.http_response(&hit, request.headers())),
-            Some(hit) => Some(self.grpc_response(&hit)),
+            Some(Lookup::Hit(hit)) if request.method() == Method::GET => {
+                Some(self.http_response(&hit, request.headers()))
+            }
+            Some(Lookup::Hit(hit)) => Some(self.grpc_response(&hit)),
+            Some(Lookup::Shed) if request.method() == Method::GET => Some(busy::http_response()),
+            Some(Lookup::Shed) => Some(busy::grpc_response()),
             None => None,
         })
     }
@@ -81,7 +93,11 @@ impl Hits for CachedKeys {
         if since.is_some() {
             headers.extend(request.headers(&traces::HEADERS).ok_or_else(Extensions::new)?);
         }
-        let hit = self.http_hit(&request.uri, &headers, since).ok_or_else(Extensions::new)?;
+        let lookup = self.http_hit(&request.uri, &headers, since).ok_or_else(Extensions::new)?;
+        let Lookup::Hit(hit) = lookup else {
+            busy::write_http_response(responses);
+            return Ok(());
+        };
         if hit.entry.value_bytes() >= SMALL_BYTES {
             let mut extensions = Extensions::new();
             extensions.insert(LargeHit(hit));
@@ -100,16 +116,17 @@ impl CachedKeys {
     }
 
     /// Looks up the key of an HTTP request. `None` also if the request is invalid.
-    fn http_hit(&self, uri: &Uri, headers: &HeaderMap, since: Option<SystemTime>) -> Option<Served> {
+    fn http_hit(&self, uri: &Uri, headers: &HeaderMap, since: Option<SystemTime>) -> Option<Lookup> {
         let KeyPath { group, collection: Collection::Keys, key } = request::parse_path(uri).ok()? else {
             return None;
         };
         // Usually a plain request has none of the headers that matter.
-        if !headers.is_empty() {
-            request::requested_timeout(headers).ok()?;
-            deadlines::grpc_timeout(headers).ok()?;
-        }
-        self.hit(headers, &group, &key?, since.map(|since| (since, Call::HTTP_GET)))
+        let timeout = if headers.is_empty() {
+            None
+        } else {
+            request::requested_timeout(headers).ok()?.or(deadlines::grpc_timeout(headers).ok()?)
+        };
+        self.hit(headers, &group, &key?, timeout, since.map(|since| (since, Call::HTTP_GET)))
     }
 
     fn http_response(&self, hit: &Served, headers: &HeaderMap) -> Response<SmallBody> {
@@ -118,17 +135,21 @@ impl CachedKeys {
     }
 
     /// Looks up the key of a gRPC request. `None` also if the message is invalid or asks for more than a value.
-    fn grpc_hit(&self, headers: &HeaderMap, message: &Bytes, since: Option<SystemTime>) -> Option<Served> {
+    fn grpc_hit(&self, headers: &HeaderMap, message: &Bytes, since: Option<SystemTime>) -> Option<Lookup> {
         let (&[compressed, ref length @ ..], _) = message.split_first_chunk::<PREFIX_BYTES>()?;
         let length = u32::from_be_bytes(*length) as usize;
         if compressed != 0 || length != message.len() - PREFIX_BYTES {
             return None;
         }
-        deadlines::grpc_timeout(headers).ok()?;
+        let timeout = deadlines::grpc_timeout(headers).ok()?;
         let GetRequest { group, key, fill_token_wanted, only_if_cached } =
             GetRequest::decode(message.slice(PREFIX_BYTES..)).ok()?;
         let span = since.map(|since| (since, Call::Grpc(&GRPC_GET[1..])));
-        if fill_token_wanted || only_if_cached { None } else { self.hit(headers, &group, &key, span) }
+        if fill_token_wanted || only_if_cached {
+            None
+        } else {
+            self.hit(headers, &group, &key, timeout, span)
+        }
     }
 
     /// Looks up a key. `span`: the start of the call's span and the call, if it is sampled.
@@ -138,16 +159,19 @@ impl CachedKeys {
         headers: &HeaderMap,
         group: &str,
         key: &[u8],
+        timeout: Option<Duration>,
         span: Option<(SystemTime, Call<'_>)>,
-    ) -> Option<Served> {
-        let hit = self.calls.hit(headers, group, key);
+    ) -> Option<Lookup> {
+        let Some(hit) = self.calls.hit(headers, group, key) else {
+            return self.calls.sheds_request(headers, group, timeout).then_some(Lookup::Shed);
+        };
         // A large value falls through to the router, which creates its span.
         if let Some(span) = span
-            && let Some(hit) = hit.as_ref().filter(|hit| hit.entry.value_bytes() < SMALL_BYTES)
+            && hit.entry.value_bytes() < SMALL_BYTES
         {
-            traces::hit(headers, span, group, hit, KeyResponse::new(hit, self.calls.now(), headers).status);
+            traces::hit(headers, span, group, &hit, KeyResponse::new(&hit, self.calls.now(), headers).status);
         }
-        hit
+        Some(Lookup::Hit(hit))
     }
 
     /// The same response as tonic would send.

@@ -5,7 +5,7 @@ use std::pin::Pin;
 use bytes::Bytes;
 use futures::Stream;
 use groupcache_ports::connection::Connection;
-use groupcache_ports::deadlines::call_deadline;
+use groupcache_ports::deadlines::{self, call_deadline};
 use groupcache_ports::outgoing::{AttachedPermits, SendPermit, response_with};
 use groupcache_proto::cache::{self as wire, cache_service_server::CacheService};
 use tokio::time::Instant;
@@ -80,7 +80,9 @@ impl CacheService for DataServer {
         let deadline = deadline_of(request.metadata())?;
         let calls = self.calls.of(caller_of(&request));
         let unsent = Connection::of(request.extensions()).unsent;
+        let timeout = deadlines::grpc_timeout(request.metadata().as_ref())?;
         let wire::GetManyRequest { group, keys } = request.into_inner();
+        calls.admit(&group, timeout).map_err(|error| status(&error))?;
         let results = Box::pin(calls.get_many(&group, keys, deadline, &unsent)).await;
         let now = self.calls.now();
         into_response(results.map(|(results, permit)| {

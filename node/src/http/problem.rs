@@ -16,6 +16,11 @@ const SOURCE_STATUS: HeaderName = HeaderName::from_static("groupcache-source-sta
 
 /// The response to a call that failed.
 pub(crate) fn error_response(error: &CallError) -> Response {
+    error_response_in_memory(error).map(Into::into)
+}
+
+/// The same with a body that can be copied.
+pub(crate) fn error_response_in_memory(error: &CallError) -> http::Response<Bytes> {
     let codes = error_codes(error);
     let kind = codes.reason.to_lowercase().replace('_', "-");
     let mut document = document(codes.status, &kind, codes.title, &error.to_string());
@@ -24,7 +29,7 @@ pub(crate) fn error_response(error: &CallError) -> Response {
     if let Some(location) = location {
         document["location"] = json!(location);
     }
-    let mut response: Response = problem_response(codes.status, &document);
+    let mut response = problem_response(codes.status, &document);
     response.headers_mut().extend(source_status.map(|status| (SOURCE_STATUS, status.into())));
     // A client would resolve a relative location against this port, and open other schemes in other programs.
     let absolute =

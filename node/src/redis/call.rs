@@ -336,6 +336,7 @@ impl Call {
         let mut seen = Vec::with_capacity(names.len());
         let mut places = Vec::with_capacity(names.len());
         for (group, at, keys) in self.by_group(names)? {
+            calls.admit(&group, None)?;
             let first = places.len();
             places.extend(at);
             // Each part has at least its first key.

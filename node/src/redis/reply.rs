@@ -66,6 +66,8 @@ impl Reply {
             CallError::Denied(Denied::Missing) => return Reply::error("NOAUTH Authentication required."),
             CallError::Denied(_) | CallError::FlushForbidden(_) => "NOPERM",
             CallError::Get(GetError::NotReady) => "LOADING",
+            // Redis uses BUSY for a script that hangs, and some clients then reconnect.
+            CallError::Busy => "TRYAGAIN",
             CallError::Add(AddError::NotANumber) => {
                 return Reply::error("ERR value is not an integer or out of range");
             }

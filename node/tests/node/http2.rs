@@ -115,7 +115,7 @@ struct One(Option<Counted>);
 impl Acceptor for One {
     fn accept(&mut self, _: ConnectionBudget) -> BoxFuture<'_, io::Result<Opening>> {
         let Some(stream) = self.0.take() else { return Box::pin(std::future::pending()) };
-        let accepted = Accepted { io: Box::new(stream), caller: None };
+        let accepted = Accepted::new(stream);
         Box::pin(std::future::ready(Ok(Box::pin(std::future::ready(Ok(accepted))) as Opening)))
     }
 }

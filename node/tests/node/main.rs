@@ -63,6 +63,8 @@ mod rights;
 mod same_name;
 mod session_stub;
 mod sessions;
+mod shared_connections;
+mod shedding;
 mod silence;
 mod source_answers;
 mod spec_edits;

@@ -85,7 +85,7 @@ fn over_stream(key: &str) -> Request<Body> {
 }
 
 /// Eight Gets of a key on one stream of batches.
-fn over_batch(key: &str) -> Request<Body> {
+pub(crate) fn over_batch(key: &str) -> Request<Body> {
     let wanted = Some(cache::batch_call::Wanted::Key(Bytes::from(key.to_owned())));
     let call = |id| cache::BatchCall { id, deadline_ms: 30_000, wanted: wanted.clone() };
     let groups = vec![cache::GroupCalls { group: "users".into(), calls: (0..8).map(call).collect() }];

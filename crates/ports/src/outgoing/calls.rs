@@ -31,6 +31,7 @@ impl RunningCall {
     /// Counts a stream as a part of its connection. Idle streams are no backlog, and must not slow down the busy ones.
     pub(super) fn stays_open(&mut self) {
         self.charge.set_purpose(Purpose::Client);
+        self.reservation = Reserved::default();
     }
 
     /// The progress of the small responses, if this call holds a reservation that others may need.

@@ -89,6 +89,9 @@ impl OpenCalls {
             None
         };
         let call = SlowCall { id, deadline, options: Arc::clone(options), getter, missing };
+        if self.context.calls.sheds(&options.name, timeout) {
+            return output.send(call.failed(&CallError::Busy));
+        }
         if let Some(rejection) = self.backlog.add(call) {
             output.send(rejection);
         }

@@ -46,6 +46,9 @@ fn get(call: &Call) -> Running {
     let look_up = || {
         let (group, rest) = call.split_name(key)?;
         let hit = call.calls().cached(&group, rest)?;
+        if hit.is_none() {
+            call.calls().admit(&group, None)?;
+        }
         Ok((group, rest, hit))
     };
     let (group, rest, hit) = match look_up() {

@@ -29,7 +29,7 @@ impl Acceptor for Port {
     fn accept(&mut self, _: ConnectionBudget) -> BoxFuture<'_, io::Result<Opening>> {
         Box::pin(async {
             let (stream, _) = self.0.accept().await?;
-            let accepted = Accepted { io: Box::new(stream), caller: None };
+            let accepted = Accepted::new(stream);
             Ok(Box::pin(std::future::ready(Ok(accepted))) as Opening)
         })
     }

@@ -1,0 +1,135 @@
+//! Accepts the connections of clients, as fast as the [`ClientQueue`] allows. See `docs/design/overload.md`.
+//!
+//! Callers that time out reconnect, and a connection costs several requests, or dozens with TLS. So the listener takes
+//! turns with the open connections. While they are congested, it leaves the excess to the kernel, which ignores it.
+
+use std::future::{poll_fn, ready};
+use std::io;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Poll, Wake};
+use std::time::Duration;
+
+use futures::future::BoxFuture;
+use socket2::SockRef;
+use tokio::net::{TcpListener, TcpStream};
+use tokio::task::yield_now;
+use tokio::time::Instant;
+
+use crate::accepting::{Accepted, Acceptor, Opening, prepare_socket};
+use crate::client_queue::{ClientQueue, QueuedWaker};
+use crate::connection_budget::ConnectionBudget;
+use crate::port::BACKLOG;
+use crate::queued_socket::{QueuedPort, QueuedSocket};
+
+/// A turn accepts this many connections, and one more for every [`WAITING_PER_ACCEPT`] in the queue.
+const ACCEPTS_PER_TURN: usize = 16;
+const WAITING_PER_ACCEPT: usize = 4;
+
+/// The connections of a turn while the queue is congested.
+const CONGESTED_ACCEPTS_PER_TURN: usize = 2;
+
+/// The backlog is then as long as what is accepted in this time. In a longer one, every client would give up.
+const BACKLOG_TIME: Duration = Duration::from_millis(250);
+
+/// The listener of a port for applications.
+pub struct ClientListener {
+    tcp: TcpListener,
+    port: Arc<QueuedPort>,
+    waker: Arc<QueuedWaker>,
+    /// The connections that the current turn may still accept.
+    left_in_turn: usize,
+    /// Since when the kernel's backlog has not been empty.
+    backlog_since: Option<Instant>,
+    backlog_length: usize,
+    last_resize: Instant,
+    /// The connections since then, except those whose clients had given up.
+    accepted: usize,
+}
+
+impl ClientListener {
+    /// `closing_bytes` is how much a client of this port may send when it closes an idle connection.
+    #[must_use]
+    pub fn new(tcp: TcpListener, queue: Arc<ClientQueue>, closing_bytes: usize) -> Self {
+        ClientListener {
+            tcp,
+            waker: QueuedWaker::new(&queue),
+            port: Arc::new(QueuedPort { queue, closing_bytes, dropped_unread: AtomicUsize::new(0) }),
+            left_in_turn: ACCEPTS_PER_TURN,
+            backlog_since: None,
+            backlog_length: BACKLOG,
+            last_resize: Instant::now(),
+            accepted: 0,
+        }
+    }
+
+    async fn wait_for_turn(&mut self) {
+        let queue = &self.port.queue;
+        if queue.waiting() > 0 {
+            self.waker.wake_by_ref();
+            poll_fn(|cx| {
+                self.waker.register(cx.waker());
+                if self.waker.is_queued() { Poll::Pending } else { Poll::Ready(()) }
+            })
+            .await;
+        } else if queue.is_congested() {
+            yield_now().await;
+        }
+        let dropped = self.port.dropped_unread.swap(0, Ordering::Relaxed);
+        self.accepted = self.accepted.saturating_sub(dropped);
+        self.left_in_turn = if queue.is_congested() {
+            // Dropping is cheap, and no live client gets in before the others have left the backlog.
+            CONGESTED_ACCEPTS_PER_TURN + 2 * dropped
+        } else {
+            ACCEPTS_PER_TURN + queue.waiting() / WAITING_PER_ACCEPT
+        };
+    }
+
+    fn resize_backlog(&mut self) {
+        let elapsed = self.last_resize.elapsed();
+        if elapsed < BACKLOG_TIME {
+            return;
+        }
+        let length = if self.port.queue.is_congested() {
+            let in_time = self.accepted as f64 * BACKLOG_TIME.div_duration_f64(elapsed);
+            (in_time as usize).clamp(CONGESTED_ACCEPTS_PER_TURN, BACKLOG)
+        } else {
+            BACKLOG
+        };
+        if length != self.backlog_length && SockRef::from(&self.tcp).listen(length as i32).is_ok() {
+            self.backlog_length = length;
+        }
+        self.last_resize = Instant::now();
+        self.accepted = 0;
+    }
+
+    /// The next connection, and how long it may have waited in the backlog.
+    async fn next_connection(&mut self) -> io::Result<(TcpStream, Duration)> {
+        let accepted = poll_fn(|cx| {
+            let accepted = self.tcp.poll_accept(cx);
+            if accepted.is_pending() && tokio::task::coop::has_budget_remaining() {
+                self.backlog_since = None;
+            }
+            accepted
+        });
+        let (stream, _) = accepted.await?;
+        Ok((stream, self.backlog_since.get_or_insert_with(Instant::now).elapsed()))
+    }
+}
+
+impl Acceptor for ClientListener {
+    fn accept(&mut self, budget: ConnectionBudget) -> BoxFuture<'_, io::Result<Opening>> {
+        Box::pin(async {
+            if self.left_in_turn == 0 {
+                self.wait_for_turn().await;
+            }
+            self.resize_backlog();
+            let (stream, waited) = self.next_connection().await?;
+            self.left_in_turn -= 1;
+            self.accepted += 1;
+            let socket = QueuedSocket::new(prepare_socket(stream, budget), Arc::clone(&self.port), waited);
+            let queued = Some(socket.waker());
+            Ok(Box::pin(ready(Ok(Accepted { queued, ..Accepted::new(socket) }))) as Opening)
+        })
+    }
+}

@@ -1,0 +1,229 @@
+//! The queue in which client connections with new input wait for the CPU. See `docs/design/overload.md`.
+//!
+//! Without it, each of them would be a task in the runtime's queues, and every step of a started call, a purge or a
+//! peer's fetch would wait behind all of them. Here they are woken in batches, each after the one before has run.
+//!
+//! Only wake-ups are delayed. A task that runs for another reason reads its socket as usual.
+
+use std::collections::VecDeque;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::{Arc, Weak};
+use std::task::{Wake, Waker};
+use std::time::Duration;
+
+use futures::task::AtomicWaker;
+use parking_lot::Mutex;
+use tokio::sync::Notify;
+use tokio::task::yield_now;
+use tokio::time::Instant;
+
+/// Connections per worker in a batch. With fewer, their calls to peers would share fewer writes.
+const BATCH_PER_WORKER: usize = 32;
+
+/// Half of a worker's run queue. What overflows from that queue waits much longer than the rest.
+const MAX_BATCH: usize = 128;
+
+/// The steps that started work can take between two batches. A forwarded read needs about as many in each direction.
+const STEPS_PER_BATCH: usize = 4;
+
+/// With a longer wait, more connections would only make all of them time out.
+const CONGESTED_WAIT: Duration = Duration::from_millis(250);
+
+/// How long the queue counts as congested after a client has given up in it.
+const CONGESTED_AFTER_ABANDONMENT: Duration = Duration::from_secs(1);
+
+/// The queue of all client ports of a node. It holds each connection at most once.
+#[derive(Debug)]
+pub struct ClientQueue {
+    state: Mutex<QueueState>,
+    batch: usize,
+    batch_is_full: Notify,
+    abandoned: AtomicU64,
+}
+
+#[derive(Debug, Default)]
+struct QueueState {
+    /// The connections that may still join the current batch. None wait while there is room.
+    room: usize,
+    ordinary: VecDeque<Waiting>,
+    /// These get every second turn.
+    preferred: VecDeque<Waiting>,
+    last_abandonment: Option<Instant>,
+}
+
+#[derive(Debug)]
+struct Waiting {
+    waker: Arc<QueuedWaker>,
+    since: Instant,
+}
+
+impl ClientQueue {
+    /// A queue for a runtime with this many workers. It needs [`ClientQueue::dispatch_forever`].
+    #[must_use]
+    pub fn new(workers: usize) -> Arc<Self> {
+        let batch = MAX_BATCH.min(BATCH_PER_WORKER * workers);
+        Arc::new(ClientQueue {
+            state: Mutex::new(QueueState { room: batch, ..QueueState::default() }),
+            batch,
+            batch_is_full: Notify::new(),
+            abandoned: AtomicU64::new(0),
+        })
+    }
+
+    /// Starts the next batch whenever one is full. It must run on a worker.
+    pub async fn dispatch_forever(self: Arc<Self>) {
+        let mut batch = Vec::with_capacity(self.batch);
+        loop {
+            // Each time, this task continues behind all others that are ready.
+            for _ in 0..STEPS_PER_BATCH {
+                yield_now().await;
+                if self.waiting() == 0 {
+                    break;
+                }
+            }
+            self.take_batch(&mut batch);
+            let has_room = batch.len() < self.batch;
+            let now = Instant::now();
+            for Waiting { waker, since } in batch.drain(..) {
+                waker.release(now - since);
+            }
+            if has_room {
+                self.batch_is_full.notified().await;
+            }
+        }
+    }
+
+    fn take_batch(&self, batch: &mut Vec<Waiting>) {
+        let mut state = self.state.lock();
+        let for_ordinary = state.ordinary.len().min(self.batch / 2);
+        let preferred = state.preferred.len().min(self.batch - for_ordinary);
+        let ordinary = state.ordinary.len().min(self.batch - preferred);
+        batch.extend(state.preferred.drain(..preferred));
+        batch.extend(state.ordinary.drain(..ordinary));
+        state.room = self.batch - batch.len();
+    }
+
+    fn wake_or_enqueue(&self, waker: Arc<QueuedWaker>) {
+        let mut state = self.state.lock();
+        if state.room > 0 {
+            state.room -= 1;
+            let is_full = state.room == 0;
+            drop(state);
+            waker.task.wake();
+            if is_full {
+                self.batch_is_full.notify_one();
+            }
+        } else if !waker.is_queued.swap(true, Ordering::AcqRel) {
+            let is_preferred = waker.is_preferred.load(Ordering::Relaxed);
+            let queue = if is_preferred { &mut state.preferred } else { &mut state.ordinary };
+            queue.push_back(Waiting { waker, since: Instant::now() });
+        }
+    }
+
+    /// The number of waiting connections.
+    pub(crate) fn waiting(&self) -> usize {
+        let state = self.state.lock();
+        state.ordinary.len() + state.preferred.len()
+    }
+
+    /// How long the oldest of them has waited.
+    #[must_use]
+    pub fn delay(&self) -> Duration {
+        let state = self.state.lock();
+        let oldest = state.ordinary.front().into_iter().chain(state.preferred.front());
+        oldest.map(|waiting| waiting.since.elapsed()).max().unwrap_or_default()
+    }
+
+    /// Whether the node has more active connections than it can serve in time.
+    pub(crate) fn is_congested(&self) -> bool {
+        let last_abandonment = self.state.lock().last_abandonment;
+        last_abandonment.is_some_and(|last| last.elapsed() < CONGESTED_AFTER_ABANDONMENT)
+            || self.delay() > CONGESTED_WAIT
+    }
+
+    /// Records that a client has closed its connection while its request waited.
+    pub(crate) fn note_abandoned(&self) {
+        self.abandoned.fetch_add(1, Ordering::Relaxed);
+        self.state.lock().last_abandonment = Some(Instant::now());
+    }
+
+    /// The number of such clients so far.
+    #[must_use]
+    pub fn abandoned(&self) -> u64 {
+        self.abandoned.load(Ordering::Relaxed)
+    }
+}
+
+/// Wakes the task of one connection by way of the queue.
+#[derive(Debug)]
+pub struct QueuedWaker {
+    queue: Weak<ClientQueue>,
+    task: AtomicWaker,
+    is_queued: AtomicBool,
+    is_preferred: AtomicBool,
+    /// How long it has waited in the queue since it was last asked.
+    waited_ms: AtomicU64,
+}
+
+impl QueuedWaker {
+    pub(crate) fn new(queue: &Arc<ClientQueue>) -> Arc<Self> {
+        Arc::new(QueuedWaker {
+            queue: Arc::downgrade(queue),
+            task: AtomicWaker::new(),
+            is_queued: AtomicBool::new(false),
+            is_preferred: AtomicBool::new(false),
+            waited_ms: AtomicU64::new(0),
+        })
+    }
+
+    /// Sets the task to wake.
+    pub(crate) fn register(&self, task: &Waker) {
+        self.task.register(task);
+    }
+
+    /// Lets the connection overtake ordinary ones. That suits one that carries many callers, or a lease.
+    pub(crate) fn prefer(&self) {
+        self.is_preferred.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_queued(&self) -> bool {
+        self.is_queued.load(Ordering::Acquire)
+    }
+
+    /// As [`ClientQueue::is_congested`].
+    pub(crate) fn is_congested(&self) -> bool {
+        self.queue.upgrade().is_some_and(|queue| queue.is_congested())
+    }
+
+    /// How long the connection has waited since the last call.
+    pub(crate) fn take_wait(&self) -> Duration {
+        if self.is_queued() {
+            // Something else has woken its task. It has waited at most as long as the oldest.
+            return self.queue.upgrade().map_or(Duration::ZERO, |queue| queue.delay());
+        }
+        // Nearly always zero, and a load is cheaper than a swap.
+        if self.waited_ms.load(Ordering::Relaxed) == 0 {
+            return Duration::ZERO;
+        }
+        Duration::from_millis(self.waited_ms.swap(0, Ordering::Relaxed))
+    }
+
+    fn release(&self, waited: Duration) {
+        self.waited_ms.store(waited.as_millis() as u64, Ordering::Relaxed);
+        // Before the task is woken, so that input that it does not see is queued again.
+        self.is_queued.swap(false, Ordering::AcqRel);
+        self.task.wake();
+    }
+}
+
+impl Wake for QueuedWaker {
+    fn wake(self: Arc<Self>) {
+        match self.queue.upgrade() {
+            Some(queue) => queue.wake_or_enqueue(self),
+            None => self.task.wake(),
+        }
+    }
+}
+
+#[cfg(test)]
+mod tests;

@@ -1,0 +1,149 @@
+//! Tests of the queue, with its sockets and its listener.
+
+use std::io::ErrorKind;
+
+use futures::FutureExt;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
+use tokio::net::{TcpListener, TcpStream};
+use tokio::time::{advance, pause, resume};
+
+use super::*;
+use crate::accepting::Acceptor;
+use crate::client_listener::ClientListener;
+use crate::connection_budget::ConnectionBudget;
+
+type Log = Arc<Mutex<Vec<usize>>>;
+
+/// A task that logs its number when it is woken.
+struct LoggedTask(usize, Log);
+
+impl Wake for LoggedTask {
+    fn wake(self: Arc<Self>) {
+        self.1.lock().push(self.0);
+    }
+}
+
+fn connection(queue: &Arc<ClientQueue>, number: usize, log: &Log) -> Arc<QueuedWaker> {
+    let waker = QueuedWaker::new(queue);
+    waker.register(&Arc::new(LoggedTask(number, Arc::clone(log))).into());
+    waker
+}
+
+/// A queue in which this many connections have got input.
+fn queue_with(connections: usize) -> (Arc<ClientQueue>, Log) {
+    let queue = ClientQueue::new(1);
+    let log = Log::default();
+    for number in 0..connections {
+        connection(&queue, number, &log).wake();
+    }
+    (queue, log)
+}
+
+async fn until(condition: impl Fn() -> bool) {
+    while !condition() {
+        yield_now().await;
+    }
+}
+
+#[tokio::test]
+async fn connections_run_in_order_and_other_tasks_run_between_their_batches() {
+    let (queue, log) = queue_with(1000);
+    assert_eq!(log.lock().len(), BATCH_PER_WORKER);
+
+    tokio::spawn(Arc::clone(&queue).dispatch_forever());
+    while queue.waiting() > 0 {
+        let before = queue.waiting();
+        yield_now().await;
+        assert!(before - queue.waiting() <= 2 * BATCH_PER_WORKER);
+    }
+    assert_eq!(*log.lock(), Vec::from_iter(0..1000));
+
+    // The dispatcher has gone to sleep, and a full batch must wake it.
+    for number in 1000..1100 {
+        connection(&queue, number, &log).wake();
+    }
+    until(|| log.lock().len() == 1100).await;
+}
+
+#[tokio::test]
+async fn preferred_connections_overtake_the_others_but_do_not_starve_them() {
+    let (queue, log) = queue_with(500);
+    for number in 500..1000 {
+        let waker = connection(&queue, number, &log);
+        waker.prefer();
+        waker.wake_by_ref();
+        waker.wake();
+    }
+    assert_eq!(queue.waiting(), 1000 - BATCH_PER_WORKER, "each waits only once");
+
+    tokio::spawn(Arc::clone(&queue).dispatch_forever());
+    until(|| queue.waiting() == 0).await;
+    let second_batch = &log.lock()[BATCH_PER_WORKER..2 * BATCH_PER_WORKER];
+    assert_eq!(second_batch.iter().filter(|number| **number >= 500).count(), BATCH_PER_WORKER / 2);
+}
+
+#[tokio::test(start_paused = true)]
+async fn congestion_ends_with_its_cause() {
+    let (queue, _) = queue_with(100);
+    assert!(!queue.is_congested());
+    advance(CONGESTED_WAIT * 2).await;
+    assert_eq!(queue.delay(), CONGESTED_WAIT * 2);
+    assert!(queue.is_congested());
+
+    tokio::spawn(Arc::clone(&queue).dispatch_forever());
+    until(|| queue.waiting() == 0).await;
+    assert!(!queue.is_congested());
+
+    queue.note_abandoned();
+    assert!(queue.is_congested());
+    advance(CONGESTED_AFTER_ABANDONMENT).await;
+    assert!(!queue.is_congested());
+}
+
+/// Catches: a write that is applied after its client has given up, and a patient client that is taken for one.
+#[tokio::test]
+async fn a_queued_request_is_dropped_only_if_its_client_has_left() {
+    let cases = [
+        ("SET k v\r\n", true, Err(ErrorKind::ConnectionAborted)),
+        ("SET k v\r\n", false, Ok(9)),
+        ("", true, Ok(0)),
+    ];
+    for (request, leaves, expected) in cases {
+        let (queue, _) = queue_with(BATCH_PER_WORKER);
+        let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let mut client = TcpStream::connect(tcp.local_addr().unwrap()).await.unwrap();
+        client.write_all(request.as_bytes()).await.unwrap();
+        if leaves {
+            client.shutdown().await.unwrap();
+        }
+        let mut listener = ClientListener::new(tcp, Arc::clone(&queue), 0);
+        let mut io = listener.accept(ConnectionBudget::unlimited()).await.unwrap().await.unwrap().io;
+        assert!(io.read(&mut [0; 64]).now_or_never().is_none());
+        until(|| queue.waiting() == 1).await;
+        pause();
+        advance(Duration::from_secs(1)).await;
+        resume();
+
+        tokio::spawn(Arc::clone(&queue).dispatch_forever());
+        until(|| queue.waiting() == 0).await;
+        assert_eq!(io.read(&mut [0; 64]).await.map_err(|error| error.kind()), expected);
+        assert_eq!(queue.abandoned(), u64::from(expected.is_err()));
+    }
+}
+
+#[tokio::test]
+async fn new_connections_take_turns_with_the_open_ones() {
+    let (queue, log) = queue_with(1000);
+    let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let mut clients = Vec::new();
+    for _ in 0..20 {
+        clients.push(TcpStream::connect(tcp.local_addr().unwrap()).await.unwrap());
+    }
+    let mut listener = ClientListener::new(tcp, Arc::clone(&queue), 0);
+
+    tokio::spawn(queue.dispatch_forever());
+    for _ in &clients {
+        drop(listener.accept(ConnectionBudget::unlimited()).await.unwrap());
+    }
+    assert_eq!(log.lock().len(), 1000);
+}

@@ -1,0 +1,111 @@
+//! A client's socket whose input waits in the [`ClientQueue`]. Requests of a client that gave up there are dropped.
+
+use std::io::{self, IoSlice};
+use std::pin::Pin;
+use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
+use std::task::{Context, Poll, Waker, ready};
+use std::time::Duration;
+
+use futures::FutureExt;
+use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf, Ready};
+use tokio::task::coop::unconstrained;
+
+use crate::client_queue::{ClientQueue, QueuedWaker};
+use crate::io::Socket;
+
+/// A client that closes its side sooner after a request has not timed out.
+const MIN_TIMEOUT: Duration = Duration::from_millis(20);
+
+/// After a longer wait, the input of a closed connection is dropped. Its client may have sent the write to another node,
+/// and newer ones after it. Before that, it may be `printf … | nc`, which expects its commands to run.
+const DROP_AFTER: Duration = Duration::from_millis(100);
+
+/// What the sockets of one port share.
+pub(crate) struct QueuedPort {
+    pub(crate) queue: Arc<ClientQueue>,
+    /// How much a client may send when it closes an idle connection.
+    pub(crate) closing_bytes: usize,
+    /// The connections that were dropped at their first read, since the listener last asked.
+    pub(crate) dropped_unread: AtomicUsize,
+}
+
+pub(crate) struct QueuedSocket {
+    socket: Box<dyn Socket>,
+    port: Arc<QueuedPort>,
+    queued: Arc<QueuedWaker>,
+    /// `queued` as a waker.
+    waker: Waker,
+    /// Until the first read: how long the connection may have waited to be accepted.
+    backlog_wait: Option<Duration>,
+}
+
+impl QueuedSocket {
+    pub(crate) fn new(socket: Box<dyn Socket>, port: Arc<QueuedPort>, backlog_wait: Duration) -> Self {
+        let queued = QueuedWaker::new(&port.queue);
+        let waker = Waker::from(Arc::clone(&queued));
+        QueuedSocket { socket, port, queued, waker, backlog_wait: Some(backlog_wait) }
+    }
+
+    pub(crate) fn waker(&self) -> Arc<QueuedWaker> {
+        Arc::clone(&self.queued)
+    }
+
+    /// Whether the client has closed its side. The runtime knows that without a system call.
+    fn has_hung_up(&self) -> bool {
+        let readiness = unconstrained(self.socket.tcp().ready(Interest::READABLE)).now_or_never();
+        readiness.is_some_and(|readiness| readiness.is_ok_and(Ready::is_read_closed))
+    }
+}
+
+impl AsyncRead for QueuedSocket {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let this = self.get_mut();
+        this.queued.register(cx.waker());
+        let queue_wait = this.queued.take_wait();
+        let before = buf.filled().len();
+        ready!(Pin::new(&mut this.socket).poll_read(&mut Context::from_waker(&this.waker), buf))?;
+
+        let backlog_wait = this.backlog_wait.take();
+        let waited = queue_wait + backlog_wait.unwrap_or_default();
+        let has_request = buf.filled().len() - before > this.port.closing_bytes;
+        if waited < MIN_TIMEOUT || !has_request || !this.has_hung_up() {
+            return Poll::Ready(Ok(()));
+        }
+        this.port.queue.note_abandoned();
+        if waited < DROP_AFTER {
+            return Poll::Ready(Ok(()));
+        }
+        if backlog_wait.is_some() {
+            this.port.dropped_unread.fetch_add(1, Ordering::Relaxed);
+        }
+        buf.set_filled(before);
+        Poll::Ready(Err(io::ErrorKind::ConnectionAborted.into()))
+    }
+}
+
+impl AsyncWrite for QueuedSocket {
+    fn poll_write(mut self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &[u8]) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.socket).poll_write(cx, buf)
+    }
+
+    fn poll_write_vectored(
+        mut self: Pin<&mut Self>,
+        cx: &mut Context<'_>,
+        bufs: &[IoSlice<'_>],
+    ) -> Poll<io::Result<usize>> {
+        Pin::new(&mut self.socket).poll_write_vectored(cx, bufs)
+    }
+
+    fn is_write_vectored(&self) -> bool {
+        self.socket.is_write_vectored()
+    }
+
+    fn poll_flush(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_flush(cx)
+    }
+
+    fn poll_shutdown(mut self: Pin<&mut Self>, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+        Pin::new(&mut self.socket).poll_shutdown(cx)
+    }
+}
