@@ -24,6 +24,7 @@ import (
 	"fmt"
 	"log/slog"
 	"net"
+	"sync"
 	"time"
 
 	"groupcache.example/client/go/internal/near"
@@ -54,8 +55,9 @@ type Config struct {
 	// are not batched, so consider it if you sample most requests.
 	DisableTracing bool
 
-	// Logger gets a warning when a name stops resolving or an address cannot be connected, and the stack of a getter
-	// that panics. By default only the latter is logged, to [slog.Default].
+	// Logger gets a warning when a name stops resolving or an address cannot be connected. It also gets the stack of a
+	// getter that panics, and a warning if a proxy refuses a getter's value. By default only those two are logged, to
+	// [slog.Default].
 	Logger *slog.Logger
 
 	// LookupHost returns the IP addresses of a host. The default is that of [net.DefaultResolver].
@@ -71,6 +73,9 @@ type Client struct {
 	transport  *transport.Transport
 	logger     *slog.Logger
 	nearCaches *nearCaches
+	repairs    *repairs
+	// A *transport.DirectLoads for each directScope.
+	directLoads *sync.Map
 }
 
 // New returns a client, which connects in the background. It fails only if the configuration is invalid, so an
@@ -91,6 +96,7 @@ func New(config Config) (*Client, error) {
 		WriteTimeout:   cmp.Or(config.WriteTimeout, 10*time.Second),
 		DisableTracing: config.DisableTracing,
 		Logger:         cmp.Or(config.Logger, slog.New(slog.DiscardHandler)),
+		GetterLogger:   cmp.Or(config.Logger, slog.Default()),
 		LookupHost:     config.LookupHost,
 		DialContext:    config.DialContext,
 	})
@@ -98,9 +104,11 @@ func New(config Config) (*Client, error) {
 		return nil, fmt.Errorf("groupcache: %w", err)
 	}
 	return &Client{
-		transport:  t,
-		logger:     cmp.Or(config.Logger, slog.Default()),
-		nearCaches: &nearCaches{byGroup: make(map[string]*near.Cache)},
+		transport:   t,
+		logger:      cmp.Or(config.Logger, slog.Default()),
+		nearCaches:  &nearCaches{byGroup: make(map[string]*near.Cache)},
+		repairs:     &repairs{running: make(map[repairKey]bool)},
+		directLoads: new(sync.Map),
 	}, nil
 }
 

@@ -23,7 +23,8 @@ var (
 	ErrNotFound = errors.New("groupcache: not found")
 	// ErrUnavailable means that no node could serve the call. Try again later.
 	ErrUnavailable = errors.New("groupcache: unavailable")
-	// ErrOverloaded means that a node's load queue or memory budget is full. Back off and try again.
+	// ErrOverloaded means that a node is short of CPU, or that its load queue or memory budget is full. Back off and
+	// try again.
 	ErrOverloaded = errors.New("groupcache: overloaded")
 	// ErrGroupFull means that a group with `eviction: Forbidden` has no room for the write. Nothing has changed.
 	ErrGroupFull = errors.New("groupcache: group is full")
@@ -73,6 +74,7 @@ type Error struct {
 	cause   error
 	// Whether the error matches ErrOutcomeUnknown besides its kind.
 	mayHaveApplied bool
+	timedOut       bool
 }
 
 func (e *Error) Error() string { return "groupcache: " + e.message }
@@ -81,6 +83,9 @@ func (e *Error) Error() string { return "groupcache: " + e.message }
 func (e *Error) Is(target error) bool {
 	return target == e.kind || (e.mayHaveApplied && target == ErrOutcomeUnknown)
 }
+
+// Timeout reports whether the call or its load has timed out. [os.IsTimeout] uses it.
+func (e *Error) Timeout() bool { return e.timedOut }
 
 // Unwrap returns the context's error, [ErrClosed] or the error of this call's own getter, if that ended the call.
 func (e *Error) Unwrap() error { return e.cause }
@@ -135,6 +140,7 @@ func newError(failure *transport.Failure) *Error {
 		message:    failure.Message,
 		kind:       kind,
 		cause:      failure.Cause,
+		timedOut:   failure.Code == codes.DeadlineExceeded || failure.Cause == context.DeadlineExceeded,
 	}
 }
 

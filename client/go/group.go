@@ -6,7 +6,10 @@ import (
 	"cmp"
 	"context"
 	"fmt"
+	"maps"
 	"math"
+	"reflect"
+	"slices"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -67,6 +70,8 @@ type Entry[V any] struct {
 	SourceVersion uint64
 	// Near is true if the value came from the near cache.
 	Near bool
+	// Fallback is true if a getter has loaded the value without the cluster.
+	Fallback bool
 
 	_ struct{} // Fields may be added.
 }
@@ -108,7 +113,10 @@ func (g *Group[V]) GetMany(ctx context.Context, keys []string) (map[string]V, er
 func (g *Group[V]) get(ctx context.Context, key string, getter Getter[V]) (V, error) {
 	if g.near != nil {
 		if found := g.near.Get(key, near.Now()); found != nil {
-			return g.finishNearRead(&found.Result)
+			if value, err := g.valueOf(&found.Result); getter == nil || !isUndecodable(err) {
+				g.counters.countNearRead(err)
+				return value, err
+			}
 		}
 	}
 	value, _, err := g.fetch(ctx, key, getter)
@@ -121,13 +129,15 @@ func (g *Group[V]) getEntry(ctx context.Context, key string, getter Getter[V]) (
 		now := time.Now()
 		if found := g.near.Get(key, near.At(now)); found != nil {
 			result := found.Aged(near.At(now))
-			value, err := g.finishNearRead(&result)
-			if err != nil {
-				return Entry[V]{}, nil, err
+			if value, err := g.valueOf(&result); getter == nil || !isUndecodable(err) {
+				g.counters.countNearRead(err)
+				if err != nil {
+					return Entry[V]{}, nil, err
+				}
+				entry := entryOf(value, &result, now)
+				entry.Near = true
+				return entry, result.Value, nil
 			}
-			entry := entryOf(value, &result, now)
-			entry.Near = true
-			return entry, result.Value, nil
 		}
 	}
 	value, result, err := g.fetch(ctx, key, getter)
@@ -144,6 +154,7 @@ func entryOf[V any](value V, result *wire.Result, now time.Time) Entry[V] {
 		Stale:         result.Source == cachepb.Source_SOURCE_STALE,
 		ContentType:   result.ContentType,
 		SourceVersion: result.SourceVersion,
+		Fallback:      result.Direct,
 	}
 	if result.Expires {
 		entry.Expires = now.Add(fromMillis(result.TTLMillis))
@@ -172,15 +183,29 @@ func (g *Group[V]) getMany(ctx context.Context, keys []string, l *loader[V]) (ma
 		if err := g.checkKey(key); err != nil {
 			value, err := g.finishRead(&wire.Result{}, err)
 			record(key, value, err)
-		} else if found := g.near.Get(key, now); found != nil {
-			value, err := g.finishNearRead(&found.Result)
-			record(key, value, err)
-		} else {
-			wanted = append(wanted, key)
+			continue
 		}
+		if found := g.near.Get(key, now); found != nil {
+			if value, err := g.valueOf(&found.Result); l == nil || !isUndecodable(err) {
+				g.counters.countNearRead(err)
+				record(key, value, err)
+				continue
+			}
+		}
+		wanted = append(wanted, key)
 	}
+	undecodable := make(map[string]time.Duration)
 	for _, outcome := range g.fetchMany(ctx, wanted, l) {
-		value, err := g.finishRead(&outcome.Result, errorOf(outcome.Failure))
+		value, err := g.valueOrFailure(&outcome.Result, outcome.Failure)
+		if l != nil && needsReload(&outcome, err) {
+			undecodable[outcome.Key] = fromMillis(outcome.Result.AgeMillis)
+			continue
+		}
+		g.counters.countRead(outcome.Result.Source, err)
+		record(outcome.Key, value, err)
+	}
+	for _, outcome := range g.loadDirectly(ctx, l, slices.Collect(maps.Keys(undecodable))) {
+		value, err := g.finishReload(&outcome, undecodable[outcome.Key])
 		record(outcome.Key, value, err)
 	}
 	if len(failed) > 0 {
@@ -197,17 +222,23 @@ func (g *Group[V]) fetch(ctx context.Context, key string, getter Getter[V]) (V, 
 	}
 	var l *loader[V]
 	if getter != nil {
-		l = &loader[V]{codec: g.codec, counters: &g.counters, logger: g.client.logger, one: getter}
+		l = g.newLoader(getter, nil)
 	}
 	options := g.readOptions(l)
-	result, failure := g.client.transport.Get(ctx, &options, key)
-	if options.HasFallback && failure.NoNodeCanServe() {
-		outcome := g.loadDirectly(ctx, l, []string{key})[0]
-		result = outcome.Result
-		failure = outcome.Failure
+	outcome := transport.KeyResult{Key: key}
+	outcome.Result, outcome.Failure = g.client.transport.Get(ctx, &options, key)
+	if options.HasFallback && outcome.Failure.NoNodeCanServe() {
+		outcome = g.loadDirectly(ctx, l, []string{key})[0]
 	}
-	value, err := g.finishRead(&result, errorOf(failure))
-	return value, result, l.withCause(key, err)
+	value, err := g.valueOrFailure(&outcome.Result, outcome.Failure)
+	if l != nil && needsReload(&outcome, err) {
+		age := fromMillis(outcome.Result.AgeMillis)
+		outcome = g.loadDirectly(ctx, l, []string{key})[0]
+		value, err = g.finishReload(&outcome, age)
+	} else {
+		g.counters.countRead(outcome.Result.Source, err)
+	}
+	return value, outcome.Result, l.withCause(key, err)
 }
 
 func (g *Group[V]) fetchMany(ctx context.Context, keys []string, l *loader[V]) []transport.KeyResult {
@@ -225,15 +256,30 @@ func (g *Group[V]) fetchMany(ctx context.Context, keys []string, l *loader[V]) [
 			outcomes = append(outcomes, outcome)
 		}
 	}
-	if len(unserved) > 0 {
-		outcomes = append(outcomes, g.loadDirectly(ctx, l, unserved)...)
-	}
-	return outcomes
+	return append(outcomes, g.loadDirectly(ctx, l, unserved)...)
+}
+
+// Direct loads are shared by the handles of a group that can decode each other's values.
+type directScope struct {
+	group string
+	codec reflect.Type
 }
 
 func (g *Group[V]) loadDirectly(ctx context.Context, l *loader[V], keys []string) []transport.KeyResult {
+	if len(keys) == 0 {
+		return nil
+	}
 	g.counters.fallbacks.Add(uint64(len(keys)))
-	return g.client.transport.LoadDirectly(ctx, l, keys)
+	scope := directScope{g.name, reflect.TypeOf(g.codec)}
+	loads, ok := g.client.directLoads.Load(scope)
+	if !ok {
+		loads, _ = g.client.directLoads.LoadOrStore(scope, g.client.transport.NewDirectLoads())
+	}
+	return loads.(*transport.DirectLoads).Load(ctx, l, keys)
+}
+
+func (g *Group[V]) newLoader(one Getter[V], many BatchGetter[V]) *loader[V] {
+	return &loader[V]{codec: g.codec, counters: &g.counters, logger: g.client.logger, one: one, many: many}
 }
 
 func (g *Group[V]) readOptions(l *loader[V]) transport.ReadOptions {
@@ -255,10 +301,22 @@ func (g *Group[V]) finishRead(result *wire.Result, err error) (V, error) {
 	return value, err
 }
 
-func (g *Group[V]) finishNearRead(result *wire.Result) (V, error) {
-	value, err := g.valueOf(result)
-	g.counters.countNearRead(err)
+// finishReload is finishRead for a direct load in place of an undecodable value of this age.
+func (g *Group[V]) finishReload(outcome *transport.KeyResult, age time.Duration) (V, error) {
+	value, err := g.finishRead(&outcome.Result, errorOf(outcome.Failure))
+	// A process that cannot do better leaves the value to those that can read it.
+	if (err == nil || err == ErrNotFound) && age >= minRepairAge {
+		g.client.repairs.start(g.client.transport, repairKey{g.name, outcome.Key})
+	}
 	return value, err
+}
+
+func (g *Group[V]) valueOrFailure(result *wire.Result, failure *transport.Failure) (V, error) {
+	if failure != nil {
+		var zero V
+		return zero, newError(failure)
+	}
+	return g.valueOf(result)
 }
 
 func (g *Group[V]) valueOf(result *wire.Result) (V, error) {

@@ -30,8 +30,9 @@ type Loaded[V any] struct {
 // earlier, can undo a Remove. Its result is shared, so whatever distinguishes two results belongs in the key.
 //
 // It runs on a goroutine of its own. ctx has the values of the caller's context, and ends with the group's load timeout
-// or when the caller gives up. In a group with stale values or early refresh, the getter can run on after the call has
-// returned, so it must not use resources that end with the call.
+// or when the result is no longer needed. Pass it to the getter's own calls of the cache, so that they do not queue behind
+// the calls that wait for them. The getter can run on after its call has returned, so it must not use resources that end
+// with the call.
 type Getter[V any] func(ctx context.Context, key string) (Loaded[V], error)
 
 // BatchGetter is a [Getter] for several keys. If it returns no error, the keys that are absent from the map do not exist.
@@ -43,6 +44,8 @@ type BatchGetter[V any] func(ctx context.Context, keys []string) (map[string]Loa
 // GetOrLoad is like [Group.Get] in a group with `loader: Caller`. On a miss, one of the callers in the whole cluster
 // that wait for the key runs its getter, and all get the result. If that caller gives up or dies, the next one takes
 // over. A group with another loader uses that instead.
+//
+// If the codec cannot decode the cached value, the getter runs directly, and the value is removed once it is 10 s old.
 //
 // If the getter fails, the error matches [ErrLoader]. For the caller that has run it, it also wraps the getter's error.
 func (g *Group[V]) GetOrLoad(ctx context.Context, key string, getter Getter[V]) (V, error) {
@@ -69,11 +72,12 @@ func (g *Group[V]) GetOrLoadMany(ctx context.Context, keys []string, getter Batc
 	if getter == nil {
 		return nil, errNilGetter
 	}
-	return g.getMany(ctx, keys, &loader[V]{codec: g.codec, counters: &g.counters, logger: g.client.logger, many: getter})
+	return g.getMany(ctx, keys, g.newLoader(nil, getter))
 }
 
 // WithFallback returns a new handle whose GetOrLoad calls run their getter directly if no node can serve them. Those
-// loads are neither shared nor cached, so the data source must be able to take all reads. Writes still fail.
+// loads are not cached. A client runs one at a time for each key, and calls that arrive meanwhile share the next one.
+// Writes still fail.
 func (g *Group[V]) WithFallback() *Group[V] {
 	handle := &Group[V]{groupConfig: g.groupConfig}
 	handle.fallback = true

@@ -12,7 +12,7 @@ import (
 type ClientStats struct {
 	Connections int    // Connections in use now: one for each reachable address.
 	Batches     uint64 // Messages that carried batched reads.
-	Retries     uint64 // Calls that were attempted a second time.
+	Retries     uint64 // Attempts of calls after their first.
 
 	_ struct{} // Fields may be added.
 }
@@ -28,7 +28,7 @@ type GroupStats struct {
 
 	NearHits    uint64 // Hits in the near cache.
 	GetterCalls uint64 // Calls of a getter in this process.
-	Fallbacks   uint64 // Keys that a getter loaded directly, because no node could serve them.
+	Fallbacks   uint64 // Keys read from a getter directly, because no node could serve them or the codec failed.
 
 	Writes      uint64 // Sets, removals and atomic operations.
 	WriteErrors uint64 // Those of them that failed.

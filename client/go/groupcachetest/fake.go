@@ -4,7 +4,8 @@
 // works in a [testing/synctest] bubble, where TTLs pass without waiting.
 //
 // It behaves like one node with the default limits. It has no eviction, TTL jitter, negative caching, stale values, load
-// timeout or tokens. All of its read-through groups lend values to near caches.
+// timeout or tokens. All of its read-through groups lend values to near caches. It cancels a getter whose caller has left,
+// as with `abandonedLoads: Cancel`.
 package groupcachetest
 
 import (

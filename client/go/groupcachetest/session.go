@@ -158,6 +158,7 @@ func (s *session) askGetter(ctx context.Context, callID uint64, keys []string) [
 		select {
 		case results[i] = <-a.result:
 		case <-ctx.Done():
+			s.send(&cachepb.SessionResponse{CanceledAttempts: []uint64{request.Attempts[i].Id}})
 		}
 	}
 	return results

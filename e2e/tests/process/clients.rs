@@ -106,7 +106,8 @@ impl Application {
         self.drivers[1].run("remove unused")?;
         self.drivers[0].cancel(&first);
         let load = self.next_load()?;
-        abandoned.answer(|_| "=abandoned");
+        // It may have failed because its caller has left, which must not fail the others.
+        abandoned.answer(|_| "failed");
         self.drivers[0].run("remove unused")?;
         load.answer(|_| "=value");
         ensure_all([&second], "=value")

@@ -16,9 +16,11 @@ const (
 const (
 	ReasonBadKey        = "BAD_KEY"
 	ReasonBadRequest    = "BAD_REQUEST"
+	ReasonBusy          = "BUSY"
 	ReasonDeadline      = "DEADLINE"
 	ReasonGroupFull     = "GROUP_FULL"
 	ReasonLoaderFailed  = "LOADER_FAILED"
+	ReasonNoRoom        = "NO_ROOM"
 	ReasonNotANumber    = "NOT_A_NUMBER"
 	ReasonNotCached     = "NOT_CACHED"
 	ReasonNotReady      = "NOT_READY"

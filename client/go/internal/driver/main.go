@@ -28,11 +28,23 @@ type loaded = groupcache.Loaded[string]
 
 type driver struct {
 	group    *groupcache.Group[string]
+	fallback *groupcache.Group[string]
+	numbers  *groupcache.Group[string]
 	output   *log.Logger
 	lastLoad atomic.Uint64
 	// By id: the context.CancelFunc of each running command, and the chan []string of each waiting getter.
 	commands sync.Map
 	getters  sync.Map
+}
+
+// numberCodec is the codec of another build, which rejects other values.
+type numberCodec struct{}
+
+func (numberCodec) Marshal(value string) ([]byte, error) { return []byte(value), nil }
+
+func (numberCodec) Unmarshal(data []byte) (string, error) {
+	_, err := strconv.ParseInt(string(data), 10, 64)
+	return string(data), err
 }
 
 func main() {
@@ -53,9 +65,11 @@ func main() {
 		time.Sleep(10 * time.Millisecond)
 	}
 	d := &driver{
-		group:  groupcache.NewGroup(client, os.Args[2], groupcache.String()).WithNearCache(nearBytes),
-		output: log.New(os.Stdout, "", 0),
+		group:   groupcache.NewGroup(client, os.Args[2], groupcache.String()).WithNearCache(nearBytes),
+		numbers: groupcache.NewGroup(client, os.Args[2], numberCodec{}).WithNearCache(nearBytes),
+		output:  log.New(os.Stdout, "", 0),
 	}
+	d.fallback = d.group.WithFallback()
 	d.output.Print("ready")
 	lines := bufio.NewScanner(os.Stdin)
 	lines.Buffer(nil, maxLineBytes)
@@ -97,6 +111,18 @@ func (d *driver) call(ctx context.Context, verb string, arguments []string) ([]s
 	switch verb {
 	case "get":
 		return resultOf(d.group.GetOrLoad(ctx, arguments[0], d.loadOne))
+	case "get-within":
+		timeout, err := time.ParseDuration(arguments[1] + "ms")
+		if err != nil {
+			return nil, err
+		}
+		ctx, cancel := context.WithTimeout(ctx, timeout)
+		defer cancel()
+		return resultOf(d.group.GetOrLoad(ctx, arguments[0], d.loadOne))
+	case "get-or-fallback":
+		return resultOf(d.fallback.GetOrLoad(ctx, arguments[0], d.loadOne))
+	case "get-number":
+		return resultOf(d.numbers.GetOrLoad(ctx, arguments[0], d.loadOne))
 	case "read":
 		return resultOf(d.group.Get(ctx, arguments[0]))
 	case "put":
@@ -158,6 +184,11 @@ func (d *driver) loadOne(ctx context.Context, key string) (loaded, error) {
 	results, err := d.askSource(ctx, key)
 	if err != nil {
 		return loaded{}, err
+	}
+	if inner, ok := strings.CutPrefix(results[0], "@"); ok {
+		if results, err = resultOf(d.group.GetOrLoad(ctx, inner, d.loadOne)); err != nil {
+			return loaded{}, err
+		}
 	}
 	return parseResult(key, results[0])
 }

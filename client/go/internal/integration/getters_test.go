@@ -8,6 +8,7 @@ import (
 	"context"
 	"errors"
 	"fmt"
+	"os"
 	"runtime"
 	"slices"
 	"strings"
@@ -115,19 +116,18 @@ func testGetterHandover(t *testing.T, ctx context.Context, b backend) {
 		inner, cancel := context.WithCancel(ctx)
 		defer cancel()
 		caller := &expiringContext{Context: inner}
-		running := make(chan context.Context, 2)
+		running := make(chan struct{}, 2)
 		fail := make(chan struct{})
-		first := b.join(t, caller, key, func(ctx context.Context, _ string) (loaded, error) {
-			running <- ctx
+		first := b.join(t, caller, key, func(context.Context, string) (loaded, error) {
+			running <- struct{}{}
 			<-fail
 			return loaded{}, errDatabase
 		})
-		getterCtx := <-running
+		<-running
 		second := b.join(t, ctx, key, b.source.getter)
 		if key == "canceled" {
 			cancel()
 			(<-first).fails(t, context.Canceled)
-			is(t, getterCtx.Err(), context.Canceled)
 			defer close(fail)
 		} else {
 			caller.expired.Store(true)
@@ -246,6 +246,7 @@ func TestAHungGetterNeitherBlocksNorOverwritesItsKey(t *testing.T) {
 		return loaded{Value: "late"}, nil
 	})
 	is(t, err, groupcache.ErrLoader)
+	equal(t, os.IsTimeout(err), true)
 	call(group.GetOrLoad(t.Context(), "k", func(context.Context, string) (loaded, error) {
 		release <- struct{}{}
 		return loaded{Value: "new"}, nil

@@ -93,7 +93,9 @@ func checkSlowLoads(t *testing.T, c *cluster, users *groupcache.Group[string]) {
 	for range 600 {
 		gets = append(gets, inBackground(func() (string, error) {
 			started.Add(1)
-			return users.Get(sampled(t.Context()), "slow")
+			// Unlike Gets, these do not share calls.
+			values, err := users.GetMany(sampled(t.Context()), []string{"slow"})
+			return values["slow"], err
 		}))
 	}
 	waitFor(t, "the Gets", func() bool { return started.Load() == 600 && c.source.loadsOf("slow") > 0 })

@@ -1,13 +1,14 @@
-// Package near keeps the copies that nodes lend to a client. C1 to C8 are the rules in lending.proto.
+// Package near keeps the copies that nodes lend to a client. C1 to C13 are the rules in lending.proto.
 //
-// A [Cache] holds the copies of one group, from all nodes. A [Lease] belongs to one stream, and decides which of that
-// stream's copies are valid. Nothing scans a cache: each hit checks its own copy, and invalid ones are replaced or
-// evicted.
+// A [Cache] holds the copies of one group, from all nodes. A [Lease] is from one node, and decides which of that
+// node's copies are valid. No invalidation scans a cache: each hit checks its own copy, and invalid ones are removed when
+// the cache is full.
 package near
 
 import (
 	"math/rand/v2"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -28,6 +29,13 @@ const (
 	hitsPerSample = 8
 	// Most misses of a full cache are for cold keys, whose loans would cost CPU time on both sides and be evicted unread.
 	missesPerLoan = 8
+
+	// A full cache looks for invalid copies after evicting 1/64 of its entries, and with a pause that keeps those scans at
+	// about 1% of a core.
+	entriesPerEviction = 64
+	sweepPausePerEntry = 10 * time.Microsecond
+	// A lease that has been expired for this long is not in use.
+	suspendedGrace = time.Second
 )
 
 // Copy is a value or a "not found" that a node has lent.
@@ -56,7 +64,12 @@ func (c *Copy) Aged(now Instant) wire.Result {
 }
 
 func (c *Copy) isValid(key string, now Instant) bool {
-	if !c.term.isValid(now) || !now.before(c.expires) || c.sequence < c.term.recalledBelow.Load() {
+	return c.term.isValid(now) && c.isCurrent(key, now)
+}
+
+// isCurrent reports whether the copy has neither expired nor been invalidated.
+func (c *Copy) isCurrent(key string, now Instant) bool {
+	if !now.before(c.expires) || c.sequence < c.term.recalledBelow.Load() {
 		return false
 	}
 	checked := c.checked.Load()
@@ -94,6 +107,11 @@ type Cache struct {
 	evictions atomic.Uint64
 	// Whether the last copy that was stored has caused an eviction.
 	full atomic.Bool
+
+	// Held during a sweep. It guards the time and the number of evictions at the last one.
+	sweeping       sync.Mutex
+	sweptAt        time.Duration
+	sweptEvictions uint64
 }
 
 // NewCache returns a cache with a limit above 0.
@@ -123,6 +141,7 @@ func (c *Cache) Get(key string, now Instant) *Copy {
 	if !ok || !entry.Value.isValid(key, now) {
 		return nil
 	}
+	entry.Value.term.markUsed()
 	if entry.Value.sampleHit() {
 		c.copies.GetIfPresent(key)
 	}
@@ -138,10 +157,44 @@ func (c *Cache) Wants(key string) bool {
 	return present
 }
 
-func (c *Cache) set(key string, stored *Copy) {
+func (c *Cache) set(key string, stored *Copy, now Instant) {
 	c.full.Store(false)
 	// The key may be part of a much larger string.
 	c.copies.Set(strings.Clone(key), stored)
+	if c.full.Load() {
+		c.sweepIfDue(now)
+	}
+}
+
+func (c *Cache) sweepIfDue(now Instant) {
+	if !c.sweeping.TryLock() {
+		return
+	}
+	entries := c.Len()
+	evictions := c.Evictions()
+	hasPaused := now.monotonic-c.sweptAt >= time.Duration(entries)*sweepPausePerEntry
+	if !hasPaused || evictions-c.sweptEvictions < uint64(entries/entriesPerEviction) {
+		c.sweeping.Unlock()
+		return
+	}
+	c.sweptAt = now.monotonic
+	c.sweptEvictions = evictions
+	// Not in the caller, which also has to acknowledge invalidations.
+	go func() {
+		defer c.sweeping.Unlock()
+		c.sweep(now)
+	}()
+}
+
+// sweep removes the copies that cannot be served. The eviction policy would prefer them to new keys, for their past hits.
+func (c *Cache) sweep(now Instant) {
+	for key, stored := range c.copies.All() {
+		if stored.term.until.Load().monotonic < now.monotonic-suspendedGrace || !stored.isCurrent(key, now) {
+			// This may drop a copy that has just replaced it, which only costs a miss.
+			c.copies.Invalidate(key)
+			c.full.Store(false)
+		}
+	}
 }
 
 // Resize changes the limit.

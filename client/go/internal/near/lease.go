@@ -1,4 +1,4 @@
-// The lease of one stream, and the effect of its invalidations.
+// A lease from one node, and the effect of its invalidations.
 
 package near
 
@@ -11,17 +11,26 @@ import (
 	"groupcache.example/client/go/internal/wire"
 )
 
-// A term lasts from a grant to the first expiry. Its copies end with it (C6).
+// The copies of a term end with it. It lasts until the first expiry (C6), or in a resumable lease until the release.
 type term struct {
 	until         atomic.Pointer[Instant]
 	recalledBelow atomic.Uint64
+	// Whether a Get has found one of its copies since the last heartbeat.
+	used atomic.Bool
 }
 
 func (t *term) isValid(now Instant) bool {
 	return t != nil && now.before(*t.until.Load())
 }
 
-func (t *term) end() {
+func (t *term) markUsed() {
+	// Writing each time would make the cores contend for the cache line.
+	if !t.used.Load() {
+		t.used.Store(true)
+	}
+}
+
+func (t *term) expire() {
 	if t != nil {
 		t.until.Store(&past)
 	}
@@ -39,11 +48,16 @@ type borrowed struct {
 
 // Lease is safe for concurrent use. The zero value has not been granted yet.
 type Lease struct {
+	// Resumable means that an expiry only suspends the copies (C9). It must not change.
+	Resumable bool
+
 	mu            sync.Mutex
 	term          *term
 	groups        map[string]*borrowed
 	recalledBelow uint64
-	released      bool
+	// The sequence of the last invalidation.
+	handled  uint64
+	released bool
 }
 
 // Renew applies the answer to a heartbeat that was sent at an instant (C2).
@@ -54,20 +68,46 @@ func (l *Lease) Renew(sent Instant, millis uint32, now Instant) {
 		return
 	}
 	until := sent.plusMillis(uint64(millis))
-	if !l.term.isValid(now) {
-		l.term.end()
-		l.term = new(term)
-	} else if until.before(*l.term.until.Load()) {
+	if l.term.isValid(now) && until.before(*l.term.until.Load()) {
 		return
 	}
+	if !l.hasTerm(now) {
+		l.term.expire()
+		l.term = new(term)
+	}
 	l.term.until.Store(&until)
+}
+
+// hasTerm requires l.mu.
+func (l *Lease) hasTerm(now Instant) bool {
+	if l.Resumable {
+		return l.term != nil && !l.released
+	}
+	return l.term.isValid(now)
+}
+
+// Suspend lets the lease expire now (C11).
+func (l *Lease) Suspend() {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.term != nil {
+		// One clock in the past ends it for every Get. The other tells a sweep that this was recent.
+		l.term.until.Store(&Instant{monotonic: l.term.until.Load().monotonic, wall: past.wall})
+	}
+}
+
+// TakeUsed reports whether a Get has found a copy since the last call.
+func (l *Lease) TakeUsed() bool {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	return l.term != nil && l.term.used.Swap(false)
 }
 
 // Store keeps the answer to a call that was sent at an instant, if its loan still holds (C5).
 func (l *Lease) Store(cache *Cache, group, key string, result *wire.Result, loan *wire.Loan, sent, now Instant) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.term.isValid(now) || loan.Sequence < l.recalledBelow {
+	if !l.hasTerm(now) || loan.Sequence < l.recalledBelow {
 		return
 	}
 	b := l.group(group)
@@ -88,7 +128,7 @@ func (l *Lease) Store(cache *Cache, group, key string, result *wire.Result, loan
 		c.expires = sent.plusMillis(loan.TTLMillis)
 	}
 	b.cache = cache
-	cache.set(key, c)
+	cache.set(key, c, now)
 }
 
 // Invalidate returns when no later Get can return a copy that the invalidation covers (C3).
@@ -99,9 +139,11 @@ func (l *Lease) Invalidate(invalidation *cachepb.Invalidation) {
 	if l.term != nil {
 		l.term.recalledBelow.Store(l.recalledBelow)
 	}
-	if l.released || invalidation.Group == "" {
+	// A resumed lease gets invalidations again. They must not lower the sequences of the tombstones.
+	if l.released || invalidation.Group == "" || invalidation.Sequence < l.handled {
 		return
 	}
+	l.handled = invalidation.Sequence
 	b := l.group(invalidation.Group)
 	if invalidation.WholeGroup {
 		b.purges.coverAll(invalidation.Sequence)
@@ -123,7 +165,7 @@ func (l *Lease) Release() {
 	l.mu.Lock()
 	defer l.mu.Unlock()
 	l.released = true
-	l.term.end()
+	l.term.expire()
 	// The copies would keep their tombstones in memory until they are evicted.
 	for _, b := range l.groups {
 		b.purges.coverAll(math.MaxUint64)

@@ -8,6 +8,7 @@ import (
 	"runtime"
 	"strings"
 	"testing"
+	"testing/synctest"
 	"time"
 
 	"groupcache.example/client/go/internal/cachepb"
@@ -190,5 +191,54 @@ func TestAFullCacheBorrowsFewColdKeysButFollowsTheHotOnes(t *testing.T) {
 	}
 	if loans > 2500 || hits < 8000 {
 		t.Errorf("%d loans, %d hits", loans, hits)
+	}
+}
+
+func TestAResumableLeaseRevivesOnlyCopiesThatWereNotInvalidated(t *testing.T) {
+	h := newHolder(t)
+	h.Resumable = true
+	h.store("kept", 0)
+	h.store("removed", 0)
+	h.now = after(4000)
+	h.store("late", 0)
+	h.expect("kept", false)
+	h.Invalidate(&cachepb.Invalidation{Sequence: 1, Group: "g", Tags: []string{"tag:removed"}})
+	h.Renew(h.now, 900, h.now)
+	h.expect("kept", true)
+	h.expect("late", true)
+	h.expect("removed", false)
+}
+
+func TestInvalidCopiesMakeRoomForNewKeys(t *testing.T) {
+	for cause, invalidate := range map[string]func(*holder){
+		"expiry": func(h *holder) { h.now = after(2000) },
+		"flush": func(h *holder) {
+			h.now = after(500)
+			h.Invalidate(&cachepb.Invalidation{Sequence: 1, Group: "g", WholeGroup: true})
+		},
+	} {
+		synctest.Test(t, func(t *testing.T) {
+			h := newHolder(t)
+			h.cache.Resize(300 << 10)
+			hitRatio := func(sequence uint64, keys int) float64 {
+				hits := 0
+				for i := range 20 * keys {
+					key := fmt.Sprint(sequence, "-", i%keys)
+					if h.cache.Get(key, h.now) != nil {
+						hits++
+					} else if h.cache.Wants(key) {
+						h.Store(h.cache, "g", key, &wire.Result{}, &wire.Loan{Sequence: sequence, TTLMillis: 1000}, h.now, h.now)
+						synctest.Wait()
+					}
+				}
+				return float64(hits) / float64(20*keys)
+			}
+			hitRatio(0, 1100)
+			invalidate(h)
+			// An LRU has 0.95.
+			if ratio := hitRatio(1, 900); ratio < 0.93 {
+				t.Errorf("a hit ratio of %.2f after the %s", ratio, cause)
+			}
+		})
 	}
 }

@@ -4,6 +4,7 @@ package transport
 
 import (
 	"context"
+	"errors"
 	"runtime"
 	"slices"
 	"sync"
@@ -15,7 +16,6 @@ import (
 	"google.golang.org/grpc/status"
 
 	"groupcache.example/client/go/internal/cachepb"
-	"groupcache.example/client/go/internal/near"
 	"groupcache.example/client/go/internal/wire"
 )
 
@@ -25,18 +25,20 @@ const (
 	// How long a closing connection waits for the node to read the release of its lease.
 	flushTimeout = time.Second
 
+	// gRPC's prefix of a message, and what Request.Len leaves out.
+	framingBytes = 8
+
 	sessionMethod = "/" + cachepb.SessionService + "/Session"
 	batchMethod   = "/" + cachepb.Service + "/Batch"
 )
 
 // A batcher sends the calls that have accumulated whenever its sender gets to run, so a lone call is not delayed. If a
 // Batch stream is full, it opens another, so that hits do not wait behind loads.
-//
-// Calls for the same key are never merged. The answer to an earlier call can predate a Remove that the later caller
-// knows of, and only the node can tell.
 type batcher struct {
 	connection *connection
 	freeCalls  sync.Pool
+	// The first stream, and the only one unless legacy is set.
+	first *stream
 	// Set before the first call if the node has no Session stream.
 	legacy atomic.Bool
 	// ended is closed when the first stream has ended, and failure says why.
@@ -57,7 +59,7 @@ func newBatcher(c *connection) *batcher {
 	b.freeCalls.New = func() any { return &call{done: make(chan struct{}, 1)} }
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	b.openStream()
+	b.first = b.openStream()
 	return b
 }
 
@@ -142,12 +144,16 @@ func (b *batcher) runStream(ctx context.Context, s *stream, first bool) error {
 		if response.Closing {
 			b.connection.retire()
 		}
+		if response.Lease.Present {
+			s.lease.handle(&response.Lease)
+		}
 		b.mu.Lock()
-		b.handleLease(s, &response.Lease)
 		completed = s.match(&response, completed[:0])
 		b.mu.Unlock()
 		for _, c := range completed {
-			c.storeLoans(&s.lease)
+			if len(c.loans) > 0 {
+				s.lease.store(c)
+			}
 			c.finish()
 		}
 		clear(response.Answers)
@@ -176,23 +182,27 @@ func (b *batcher) negotiate(ctx context.Context, response *wire.Response) (grpc.
 	return open(batchMethod)
 }
 
-// handleLease applies invalidations before the renewal (C3), and has them acknowledged (C4). It requires b.mu.
-func (b *batcher) handleLease(s *stream, response *wire.Lease) {
-	for _, invalidation := range response.Invalidations {
-		s.lease.Invalidate(invalidation)
-		s.heartbeat.handled = invalidation.Sequence
-		notify(s.wake)
-	}
-	if renewal := response.Renewal; renewal != nil {
-		s.lease.Renew(near.At(s.heartbeat.sentAt), renewal.LeaseMs, near.Now())
-		s.heartbeat.schedule(renewal, func() { b.probe() })
+// fail ends a call of the Session stream, if it is still pending.
+func (b *batcher) fail(id uint64, failure *Failure) {
+	b.mu.Lock()
+	defer b.mu.Unlock()
+	if c := b.first.pending[id]; c != nil {
+		b.first.withdraw(c, failure)
 	}
 }
 
 func (b *batcher) send(ctx context.Context, s *stream, rpc grpc.ClientStream) {
 	var request wire.Request
 	// The receiver gets the reason of an error.
-	flush := func() bool { return request.Len() == 0 || rpc.SendMsg(&request) == nil }
+	flush := func() bool {
+		if request.Len() == 0 {
+			return true
+		}
+		if b.connection.pool.bodyLimit.isNear(s.sentBytes.Add(int64(request.Len() + framingBytes))) {
+			b.connection.retire()
+		}
+		return rpc.SendMsg(&request) == nil
+	}
 	for {
 		select {
 		case <-ctx.Done():
@@ -234,6 +244,14 @@ func (b *batcher) endStream(s *stream, err error) {
 		return // It was idle.
 	}
 	failure := b.connection.explain(err)
+	hadWorked := b.connection.owners.Load() != nil && !errors.Is(context.Cause(b.connection.ctx), errUnresponsive)
+	failure.cut = hadWorked && failure.unavailable()
+	// gRPC reports a reset stream as Internal, and a broken connection as Unavailable.
+	if failure.cut && status.Code(err) == codes.Internal {
+		p := b.connection.pool
+		p.bodyLimit.recordReset(p.config.GetterLogger, s.sentBytes.Load(), s.largestUnansweredValue())
+	}
+	s.lease.suspend()
 	b.connection.retire()
 	s.close(failure)
 	b.broken = true
@@ -276,12 +294,11 @@ func (b *batcher) closeIdleStreams() {
 func (b *batcher) probe() bool {
 	b.mu.Lock()
 	defer b.mu.Unlock()
-	s := b.streams[0]
+	s := b.first
 	switch {
 	case b.broken:
 		return false
-	case s.heartbeat.state != heartbeatUnused:
-		s.heartbeat.makeDue()
+	case s.lease.probe(s.probeGroup == "" && b.connection.mayBeFull()):
 	case s.probeGroup != "":
 		s.probeWanted = true
 	default:

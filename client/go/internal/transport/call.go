@@ -7,6 +7,7 @@ import (
 	"slices"
 	"time"
 
+	"groupcache.example/client/go/internal/cachepb"
 	"groupcache.example/client/go/internal/near"
 	"groupcache.example/client/go/internal/wire"
 )
@@ -21,10 +22,10 @@ type call struct {
 	deadline time.Time
 	done     chan struct{}
 	// The chunks so far of the next result's value.
-	parts       [][]byte
-	reply       reply
-	loans       []wire.Loan
-	cancelLoads []context.CancelFunc
+	parts [][]byte
+	reply reply
+	loans []wire.Loan
+	loads []*load
 }
 
 // reply is the outcome of a read.
@@ -34,6 +35,22 @@ type reply struct {
 	// The results of a GetMany, or with a failure those of its first keys.
 	results []wire.Result
 	failure *Failure
+	// If the stream was cut: what the call's own getter had returned. It has read the source after the call began, so the
+	// caller may have that.
+	loaded map[string]wire.Result
+}
+
+// isBusy reports whether the node has refused the read, or some of its keys, for lack of CPU.
+func (r *reply) isBusy() bool {
+	if r.failure != nil {
+		return r.failure.Reason == cachepb.ReasonBusy
+	}
+	for i := range r.results {
+		if r.results[i].Failure.GetReason() == cachepb.ReasonBusy {
+			return true
+		}
+	}
+	return false
 }
 
 // add reports whether this answer completes the call.
@@ -65,16 +82,31 @@ func (c *call) prependParts(result *wire.Result) {
 
 func (c *call) fail(failure *Failure) {
 	c.reply.failure = failure
+	if failure.cut {
+		c.reply.loaded = c.loaded()
+	}
 	c.finish()
 }
 
-// finish wakes the caller. After an answer, a getter that still runs is a refresh, and continues.
-func (c *call) finish() {
-	if c.reply.failure != nil {
-		for _, cancel := range c.cancelLoads {
-			cancel()
+// loaded returns the results that the call's getter has returned so far, without its failures.
+func (c *call) loaded() map[string]wire.Result {
+	loaded := make(map[string]wire.Result)
+	for _, l := range c.loads {
+		results := l.results.Load()
+		if results == nil {
+			continue
+		}
+		for i, result := range *results {
+			if result.Failure == nil {
+				loaded[string(l.request.Attempts[i].Key)] = result
+			}
 		}
 	}
+	return loaded
+}
+
+// finish wakes the caller. A getter that still runs continues, until the node cancels it.
+func (c *call) finish() {
 	c.done <- struct{}{}
 }
 

@@ -8,6 +8,7 @@ import (
 	"io"
 	"net"
 	"net/url"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -15,6 +16,7 @@ import (
 	"go.opentelemetry.io/otel/trace"
 	"google.golang.org/grpc"
 	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/connectivity"
 	"google.golang.org/grpc/credentials"
 	"google.golang.org/grpc/credentials/insecure"
 	"google.golang.org/grpc/metadata"
@@ -26,8 +28,8 @@ import (
 	"groupcache.example/client/go/internal/wire"
 )
 
-// A node allows 128 requests per connection. Each kind of call has its own share, so that Gets which wait for a loader
-// hold up neither writes nor probes.
+// Proxies and older nodes allow 128 requests per connection. Each kind of call has its own share, so that Gets which
+// wait for a loader hold up neither writes nor probes.
 const (
 	maxStreams     = 24
 	maxTracedReads = 32
@@ -75,13 +77,15 @@ type connection struct {
 	retired    chan struct{}
 	retireOnce sync.Once
 
-	// Semaphores.
-	reads       chan struct{}
-	tracedReads chan struct{}
-	writes      chan struct{}
+	throttle readThrottle
+	// Semaphores. Reads have one for each depth, because those of a lower depth may be waiting for them.
+	reads         [maxDepth + 1]chan struct{}
+	tracedReads   chan struct{}
+	writes        chan struct{}
+	waitingWrites chan struct{}
 }
 
-// connect returns a connection once the node has responded on it.
+// connect returns a connection once the node has responded on it. It stays open until the caller calls leave.
 func connect(p *pool, t target, address string) (*connection, *Failure) {
 	var accepted atomic.Bool
 	dialer := grpc.WithContextDialer(func(ctx context.Context, _ string) (net.Conn, error) {
@@ -94,25 +98,31 @@ func connect(p *pool, t target, address string) (*connection, *Failure) {
 		return nil, unreachable(address, err.Error())
 	}
 	c := &connection{
-		pool:        p,
-		address:     address,
-		token:       p.tokens.current(),
-		opened:      time.Now(),
-		channel:     channel,
-		ready:       make(chan struct{}),
-		drained:     make(chan struct{}, 1),
-		retired:     make(chan struct{}),
-		reads:       make(chan struct{}, maxStreams*maxCallsPerStream),
-		tracedReads: make(chan struct{}, maxTracedReads),
-		writes:      make(chan struct{}, maxWrites),
+		pool:          p,
+		address:       address,
+		token:         p.tokens.current(),
+		opened:        time.Now(),
+		channel:       channel,
+		ready:         make(chan struct{}),
+		drained:       make(chan struct{}, 1),
+		retired:       make(chan struct{}),
+		tracedReads:   make(chan struct{}, maxTracedReads),
+		writes:        make(chan struct{}, maxWrites),
+		waitingWrites: make(chan struct{}, maxWaitingWrites),
 	}
+	for depth := range c.reads {
+		c.reads[depth] = make(chan struct{}, maxStreams*maxCallsPerStream)
+	}
+	c.calls.Add(1)
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
 	c.batcher = newBatcher(c)
 	p.tasks.Go(c.monitor)
 	select {
 	case <-c.ready:
+		p.tasks.Go(c.retireOnGoAway)
 		return c, nil
 	case <-c.batcher.ended:
+		c.leave()
 		failure := c.batcher.failure
 		closedByPeer := accepted.Load() && failure.unavailable() && !errors.Is(context.Cause(c.ctx), errUnresponsive)
 		if closedByPeer && failure.Reason == "" && p.config.TLS == nil {
@@ -173,6 +183,22 @@ func (c *connection) monitor() {
 			c.pool.tasks.Go(c.checkHealth)
 		}
 	}
+}
+
+// retireOnGoAway has the stream replaced before a proxy that shuts down cuts it. gRPC lets streams continue after a
+// GOAWAY, and only changes the state of their channel.
+func (c *connection) retireOnGoAway() {
+	// A stream can start just before the channel reports that it is ready.
+	c.channel.WaitForStateChange(c.ctx, connectivity.Connecting)
+	if c.channel.WaitForStateChange(c.ctx, connectivity.Ready) {
+		c.retire()
+	}
+}
+
+// mayBeFull reports whether a new request might have to wait for writes to end.
+func (c *connection) mayBeFull() bool {
+	// A Session leaves the share of the Batch streams to them.
+	return len(c.waitingWrites) >= maxStreams
 }
 
 // close ends the streams gracefully, unless the node is unresponsive, and then the unary calls.
@@ -331,6 +357,9 @@ func (c *connection) explain(err error) *Failure {
 		return interrupted(ErrClosed)
 	case c.ctx.Err() != nil:
 		return unreachable(c.address, context.Cause(c.ctx).Error())
+	case strings.Contains(failure.Message, "413 (Request Entity Too Large)"):
+		// gRPC has the HTTP status only in its message.
+		return &Failure{Code: codes.OutOfRange, Message: c.address + " refuses the request as too large: " + bodyLimitAdvice}
 	case errors.Is(err, io.EOF):
 		return unreachable(c.address, "the node closed the stream")
 	}

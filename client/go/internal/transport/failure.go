@@ -34,15 +34,27 @@ type Failure struct {
 	Cause error
 	// Unsent is true if the request is known not to have left this process.
 	Unsent bool
+
+	// A read was lost with a stream that had worked, as when a proxy ends it.
+	cut bool
 }
 
 // connectionRetired makes a call pick another connection. That does not count as a retry.
 var connectionRetired = &Failure{Code: codes.Unavailable, Message: "the connection is closing", Unsent: true}
 
+// throttled is the failure of a read that the client does not send.
+var throttled = &Failure{
+	Code: codes.ResourceExhausted, Reason: cachepb.ReasonBusy, Unsent: true,
+	Message: "the node is short of CPU and refuses reads, so this one was not sent; back off, or add capacity",
+}
+
+// valueWithheld ends a call like the cut that its getter's value would cause.
+var valueWithheld = &Failure{Code: codes.Unavailable, Message: "a getter's value cannot be sent: " + bodyLimitAdvice, cut: true}
+
 // MayHaveApplied reports whether a write can have taken effect. A status without a reason may come from a proxy that has
 // forwarded the call.
 func (f *Failure) MayHaveApplied() bool {
-	if f.Unsent || f.Code == codes.Unimplemented {
+	if f.Unsent || f.Code == codes.Unimplemented || f.Code == codes.OutOfRange {
 		return false
 	}
 	return f.Reason == "" || f.Reason == cachepb.ReasonPartial || f.Reason == cachepb.ReasonDeadline

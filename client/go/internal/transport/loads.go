@@ -6,6 +6,7 @@ import (
 	"context"
 	"slices"
 	"sync"
+	"sync/atomic"
 	"time"
 
 	"google.golang.org/grpc/codes"
@@ -17,6 +18,17 @@ import (
 // Large values are sent in parts, so that calls and acknowledgements can pass them.
 const partBytes = 64 << 10
 
+// Nodes treat calls that are nested more deeply as being of this depth.
+const maxDepth = 7
+
+type depthKey struct{}
+
+// depthOf returns the number of getters that wait for a call with this context.
+func depthOf(ctx context.Context) uint8 {
+	depth, _ := ctx.Value(depthKey{}).(uint8)
+	return depth
+}
+
 // Getter is the application's function.
 type Getter interface {
 	// Load calls report once, with a result for each key, even if the function panics or ends its goroutine. The
@@ -24,15 +36,17 @@ type Getter interface {
 	Load(ctx context.Context, keys []string, report func([]*cachepb.GetterResult))
 }
 
-// A load is one call of a getter. Its context has the caller's values, but not its lifetime: a refresh continues after
-// the caller has got a stale value.
+// A load is one call of a getter. Its context has the caller's values, but not its lifetime: its result is cached even
+// if the caller has left, or has got a stale value.
 type load struct {
-	caller   context.Context
-	ctx      context.Context
-	cancel   context.CancelFunc
-	attempts []*cachepb.LoadAttempt
-	// The number of attempts that the node has not canceled.
+	caller  context.Context
+	ctx     context.Context
+	cancel  context.CancelFunc
+	request *cachepb.GetterRequest
+	// The number of attempts whose results are neither queued nor canceled.
 	wanted int
+	// One for each attempt, once the getter has returned.
+	results atomic.Pointer[[]wire.Result]
 }
 
 // loads belong to one stream.
@@ -45,7 +59,9 @@ type loads struct {
 	results   []*cachepb.GetterResult
 	// Those that are sent in parts, so that small ones do not wait for them.
 	large []*cachepb.GetterResult
-	used  bool
+	// By attempt: values that wait until the node has memory for them.
+	announced map[uint64]*cachepb.GetterResult
+	used      bool
 }
 
 // start runs the getter of a pending call, or declines the request if c is nil.
@@ -55,18 +71,19 @@ func (l *loads) start(request *cachepb.GetterRequest, c *call) {
 	l.used = true
 	if c == nil || c.options.Getter == nil {
 		for _, attempt := range request.Attempts {
-			l.enqueue(attempt, declined())
+			l.enqueue(attempt.Id, declined())
 		}
 		return
 	}
-	ctx, cancel := context.WithTimeout(context.WithoutCancel(c.ctx), time.Duration(request.TimeoutMs)*time.Millisecond)
-	running := &load{caller: c.ctx, ctx: ctx, cancel: cancel, attempts: request.Attempts, wanted: len(request.Attempts)}
+	ctx := context.WithValue(context.WithoutCancel(c.ctx), depthKey{}, min(c.query.Depth+1, maxDepth))
+	ctx, cancel := context.WithTimeout(ctx, time.Duration(request.TimeoutMs)*time.Millisecond)
+	running := &load{caller: c.ctx, ctx: ctx, cancel: cancel, request: request, wanted: len(request.Attempts)}
 	keys := make([]string, len(request.Attempts))
 	for i, attempt := range request.Attempts {
 		keys[i] = string(attempt.Key)
 		l.byAttempt[attempt.Id] = running
 	}
-	c.cancelLoads = append(c.cancelLoads, cancel)
+	c.loads = append(c.loads, running)
 	// The connection stays open for the result, but not for a getter that ignores its context.
 	l.connection.calls.Add(1)
 	context.AfterFunc(ctx, func() {
@@ -77,51 +94,85 @@ func (l *loads) start(request *cachepb.GetterRequest, c *call) {
 }
 
 func (l *loads) finish(running *load, results []*cachepb.GetterResult) {
-	defer running.cancel()
 	// The node already knows of a timeout or a cancellation.
-	if running.ctx.Err() != nil {
+	if hasEnded(running.ctx) {
 		return
+	}
+	own := make([]wire.Result, len(results))
+	withheld := false
+	for i, result := range results {
+		own[i] = wire.FromGetter(result)
+		if result.GetFailure() != nil && hasEnded(running.caller) {
+			// A closure may have used the caller's own context. Its end must not fail the other callers.
+			results[i] = declined()
+		} else if !l.connection.pool.bodyLimit.allows(len(result.GetValue())) {
+			results[i] = declined()
+			withheld = true
+		}
+	}
+	running.results.Store(&own)
+	if withheld {
+		l.connection.batcher.fail(running.request.CallId, valueWithheld)
 	}
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	for i, attempt := range running.attempts {
-		result := results[i]
-		// A closure may have used the caller's own context. Its end must not fail the other callers.
-		if result.GetFailure() != nil && hasEnded(running.caller) {
-			result = declined()
+	for i, attempt := range running.request.Attempts {
+		if l.byAttempt[attempt.Id] == nil {
+			continue
 		}
-		if l.byAttempt[attempt.Id] != nil {
-			l.enqueue(attempt, result)
+		size := uint64(len(results[i].GetValue()))
+		if limit := uint64(running.request.AnnounceAboveBytes); limit > 0 && size > limit {
+			l.announced[attempt.Id] = results[i]
+			l.enqueue(attempt.Id, &cachepb.GetterResult{Outcome: &cachepb.GetterResult_AnnouncedBytes{AnnouncedBytes: size}})
+		} else {
+			l.enqueue(attempt.Id, results[i])
+			l.endAttempt(attempt.Id)
 		}
 	}
 }
 
 // enqueue requires l.mu.
-func (l *loads) enqueue(attempt *cachepb.LoadAttempt, result *cachepb.GetterResult) {
-	result.AttemptId = attempt.Id
+func (l *loads) enqueue(attempt uint64, result *cachepb.GetterResult) {
+	result.AttemptId = attempt
 	l.results = append(l.results, result)
 	notify(l.wakeSender)
 }
 
-func (l *loads) forget(running *load) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
-	for _, attempt := range running.attempts {
-		delete(l.byAttempt, attempt.Id)
-	}
-}
-
-// cancelAttempt cancels a getter once none of its keys is needed.
-func (l *loads) cancelAttempt(id uint64) {
-	l.mu.Lock()
-	defer l.mu.Unlock()
+// endAttempt also ends the load, if none of its other keys is needed. It requires l.mu.
+func (l *loads) endAttempt(id uint64) {
 	if running := l.byAttempt[id]; running != nil {
 		delete(l.byAttempt, id)
+		delete(l.announced, id)
 		running.wanted--
 		if running.wanted == 0 {
 			running.cancel()
 		}
 	}
+}
+
+func (l *loads) forget(running *load) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	for _, attempt := range running.request.Attempts {
+		l.endAttempt(attempt.Id)
+	}
+}
+
+func (l *loads) cancelAttempt(id uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	l.endAttempt(id)
+}
+
+func (l *loads) sendAnnounced(id uint64) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	result := l.announced[id]
+	if result == nil {
+		result = declined() // This frees the node's memory.
+	}
+	l.enqueue(id, result)
+	l.endAttempt(id)
 }
 
 // cancelAll reports whether the node has ever asked for a load.

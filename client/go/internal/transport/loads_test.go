@@ -3,8 +3,10 @@
 package transport
 
 import (
+	"context"
 	"slices"
 	"testing"
+	"testing/synctest"
 
 	"groupcache.example/client/go/internal/cachepb"
 	"groupcache.example/client/go/internal/wire"
@@ -30,4 +32,35 @@ func TestOnlyOneLargeResultIsIncompleteAtATime(t *testing.T) {
 			t.Errorf("more is %v", more)
 		}
 	}
+}
+
+// keyGetter returns each key as its value.
+type keyGetter struct{}
+
+func (keyGetter) Load(_ context.Context, keys []string, report func([]*cachepb.GetterResult)) {
+	var results []*cachepb.GetterResult
+	for _, key := range keys {
+		results = append(results, &cachepb.GetterResult{Outcome: &cachepb.GetterResult_Value{Value: []byte(key)}})
+	}
+	report(results)
+}
+
+func TestAnAnnouncedValueWaitsUntilTheNodeIsReady(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		c := &connection{pool: new(pool)}
+		s := newStream(c, nil)
+		attempts := []*cachepb.LoadAttempt{{Id: 1, Key: []byte("wanted")}, {Id: 2, Key: []byte("canceled")}}
+		request := &cachepb.GetterRequest{Attempts: attempts, TimeoutMs: 1000, AnnounceAboveBytes: 4}
+		s.loads.start(request, &call{ctx: t.Context(), options: ReadOptions{Getter: keyGetter{}}})
+		synctest.Wait()
+		if queued := s.loads.results; len(queued) != 2 || queued[0].GetAnnouncedBytes() != 6 || c.calls.Load() != 1 {
+			t.Fatalf("got %v, with %d open calls", queued, c.calls.Load())
+		}
+		s.loads.fill(new(wire.Request))
+		s.match(&wire.Response{ReadyAttempts: []uint64{1}, CanceledAttempts: []uint64{2}}, nil)
+		synctest.Wait()
+		if queued := s.loads.results; len(queued) != 1 || string(queued[0].GetValue()) != "wanted" || c.calls.Load() != 0 {
+			t.Errorf("got %v, with %d open calls", queued, c.calls.Load())
+		}
+	})
 }

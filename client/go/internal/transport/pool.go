@@ -5,6 +5,7 @@ package transport
 import (
 	"cmp"
 	"context"
+	"errors"
 	"maps"
 	"math/rand/v2"
 	"net"
@@ -33,13 +34,14 @@ const (
 )
 
 type pool struct {
-	config  Config
-	tokens  *tokenSource
-	ctx     context.Context
-	cancel  context.CancelFunc
-	tasks   sync.WaitGroup
-	table   atomic.Pointer[routingTable]
-	batches atomic.Uint64
+	config    Config
+	tokens    *tokenSource
+	ctx       context.Context
+	cancel    context.CancelFunc
+	tasks     sync.WaitGroup
+	table     atomic.Pointer[routingTable]
+	batches   atomic.Uint64
+	bodyLimit bodyLimit
 
 	mu          sync.Mutex
 	connections []*connection
@@ -120,8 +122,21 @@ func (p *pool) keepConnected(ctx context.Context, t target, ip string, failed ch
 	address := net.JoinHostPort(ip, t.port)
 	defer p.setFailure(address, nil)
 	backoff := minBackoff
+	var lease *streamLease
+	// A retired connection stays open during the first attempt to replace it. If that fails, it releases its lease.
+	var retired *connection
 	for ctx.Err() == nil {
 		c, failure := connect(p, t, address)
+		if failure == nil && !c.batcher.legacy.Load() {
+			if lease != nil {
+				c.batcher.first.lease.resume(lease)
+			}
+			lease = &c.batcher.first.lease
+		}
+		if retired != nil {
+			retired.leave()
+		}
+		retired = c
 		p.setFailure(address, failure)
 		if failure != nil {
 			notify(failed)
@@ -137,6 +152,9 @@ func (p *pool) keepConnected(ctx context.Context, t target, ip string, failed ch
 		case <-c.retired:
 			sleep(ctx, minBackoff-time.Since(c.opened))
 		}
+	}
+	if retired != nil {
+		retired.leave()
 	}
 }
 
@@ -168,8 +186,10 @@ func (p *pool) publish(added ...*connection) {
 	table := newRoutingTable(p.connections)
 	if len(table.connections) == 0 {
 		table.emptySince = previous.emptySince
+		table.reconnecting = previous.reconnecting
 		if len(previous.connections) > 0 {
 			table.emptySince = time.Now()
+			table.reconnecting = !errors.Is(context.Cause(previous.connections[0].ctx), errUnresponsive)
 		}
 		for _, name := range slices.Sorted(maps.Keys(p.failures)) {
 			// A node's refusal explains more than another address that is down.
@@ -211,8 +231,12 @@ func (p *pool) pick(ctx context.Context, deadline time.Time, to route, failed *c
 func giveUpTime(table *routingTable, to route, waitingSince, deadline time.Time) time.Time {
 	switch {
 	case to.hasFallback:
+		grace := fallbackGrace
+		if table.reconnecting && table.failure == nil {
+			grace = reconnectGrace // A busy node is slow to accept a connection.
+		}
 		// The getter needs some of the time.
-		return earlier(table.emptySince.Add(fallbackGrace), waitingSince.Add(deadline.Sub(waitingSince)/2))
+		return earlier(table.emptySince.Add(grace), waitingSince.Add(deadline.Sub(waitingSince)/2))
 	case table.failure != nil:
 		return earlier(table.emptySince.Add(reconnectGrace), deadline)
 	default:

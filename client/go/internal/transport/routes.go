@@ -32,6 +32,8 @@ type routingTable struct {
 	// Without connections: since when, and why an attempt to connect has failed, if one has.
 	emptySince time.Time
 	failure    *Failure
+	// Without connections: the last one was closed in order, or cut, while its node still responded.
+	reconnecting bool
 	// Closed when there is a newer table.
 	replaced chan struct{}
 }

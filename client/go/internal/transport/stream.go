@@ -5,8 +5,10 @@ package transport
 import (
 	"context"
 	"slices"
+	"sync/atomic"
 	"time"
 
+	"groupcache.example/client/go/internal/cachepb"
 	"groupcache.example/client/go/internal/near"
 	"groupcache.example/client/go/internal/wire"
 )
@@ -33,13 +35,13 @@ type stream struct {
 	// A probe is a GetMany of no keys, in the group of the last call.
 	probeGroup  string
 	probeWanted bool
-	heartbeat   heartbeat
 	// Set when the stream is to be closed after what is queued.
 	closing bool
 
-	// These have locks of their own.
-	lease near.Lease
-	loads loads
+	// These do not need the mutex.
+	sentBytes atomic.Int64
+	lease     streamLease
+	loads     loads
 }
 
 func newStream(c *connection, cancel context.CancelFunc) *stream {
@@ -48,14 +50,17 @@ func newStream(c *connection, cancel context.CancelFunc) *stream {
 		cancel:  cancel,
 		wake:    wake,
 		pending: make(map[uint64]*call),
-		loads:   loads{connection: c, wakeSender: wake, byAttempt: make(map[uint64]*load)},
+		lease:   streamLease{wakeSender: wake, clientLease: clientLease{copies: new(near.Lease)}},
+		loads: loads{
+			connection: c,
+			wakeSender: wake,
+			byAttempt:  make(map[uint64]*load),
+			announced:  make(map[uint64]*cachepb.GetterResult),
+		},
 	}
 }
 
 func (s *stream) enqueue(c *call) {
-	if c.query.Borrow {
-		s.heartbeat.start()
-	}
 	s.pending[c.id] = c
 	s.queue = append(s.queue, c)
 	if len(s.queue) == 1 {
@@ -80,9 +85,6 @@ func (s *stream) withdraw(c *call, failure *Failure) {
 
 // fill moves as much into a request as fits, and returns the number of calls.
 func (s *stream) fill(request *wire.Request, now time.Time) int {
-	if lease := s.heartbeat.take(now); lease != nil {
-		request.SetLease(lease)
-	}
 	for _, id := range s.withdrawn {
 		request.Withdraw(id)
 	}
@@ -92,6 +94,7 @@ func (s *stream) fill(request *wire.Request, now time.Time) int {
 		request.Add(probeID, 0, &wire.Query{Header: wire.Header{Group: s.probeGroup}})
 	}
 	count := 0
+	borrows := false
 	for _, c := range s.queue {
 		if request.Len() >= requestBytes {
 			notify(s.wake)
@@ -102,7 +105,11 @@ func (s *stream) fill(request *wire.Request, now time.Time) int {
 		request.Add(c.id, uint64(millis), &c.query)
 		s.probeGroup = c.query.Group
 		c.sentAt = now
+		borrows = borrows || c.query.Borrow
 		count++
+	}
+	if lease := s.lease.take(now, borrows); lease != nil {
+		request.SetLease(lease)
 	}
 	s.queue = slices.Delete(s.queue, 0, count)
 	return count
@@ -116,6 +123,9 @@ func (s *stream) match(response *wire.Response, completed []*call) []*call {
 	for _, attempt := range response.CanceledAttempts {
 		s.loads.cancelAttempt(attempt)
 	}
+	for _, attempt := range response.ReadyAttempts {
+		s.loads.sendAnnounced(attempt)
+	}
 	for _, loan := range response.Lease.Loans {
 		if c := s.pending[loan.CallID]; c != nil && c.query.Borrow {
 			c.loans = append(c.loans, loan)
@@ -123,7 +133,7 @@ func (s *stream) match(response *wire.Response, completed []*call) []*call {
 	}
 	for i := range response.Answers {
 		answer := &response.Answers[i]
-		if answer.ID == probeID && answer.Kind == wire.Final {
+		if answer.ID == probeID && answer.Kind == wire.Final && answer.Result.Failure.GetReason() != cachepb.ReasonBusy {
 			// Repeating a refused probe would count as refused access at the node.
 			s.probeGroup = ""
 		}
@@ -135,11 +145,20 @@ func (s *stream) match(response *wire.Response, completed []*call) []*call {
 	return completed
 }
 
+// largestUnansweredValue returns the size of the largest value that the getters of pending calls have returned.
+func (s *stream) largestUnansweredValue() int {
+	largest := 0
+	for _, c := range s.pending {
+		for _, result := range c.loaded() {
+			largest = max(largest, len(result.Value))
+		}
+	}
+	return largest
+}
+
 // close ends the calls, the getters and the lease. It reports whether the node needs the stream's last messages.
 func (s *stream) close(failure *Failure) (flush bool) {
-	// Before the node is told (C7).
-	s.lease.Release()
-	s.heartbeat.release()
+	released := s.lease.release()
 	for id, c := range s.pending {
 		s.withdrawn = append(s.withdrawn, id)
 		c.fail(failure)
@@ -149,5 +168,5 @@ func (s *stream) close(failure *Failure) (flush bool) {
 	s.closing = true
 	notify(s.wake)
 	hasLoaded := s.loads.cancelAll()
-	return hasLoaded || s.heartbeat.state != heartbeatUnused
+	return hasLoaded || released
 }

@@ -1,11 +1,13 @@
 // Package transport carries calls to the nodes. It knows nothing of codecs or of the public errors.
 //
 //	Transport    deadlines and retries
+//	sharedGets   concurrent Gets of one key
+//	DirectLoads  getters that run without the cluster
 //	write        the attempts of one write
 //	pool         name resolution, reconnects and the routing table
 //	connection   one node: admission, failure detection and unary calls
 //	batcher      the streams of one connection
-//	stream       the calls of one stream, with its loads and the heartbeat of its lease
+//	stream       the calls of one stream, with its loads and its lease
 package transport
 
 import (
@@ -37,17 +39,21 @@ type Config struct {
 	WriteTimeout   time.Duration
 	DisableTracing bool
 	Logger         *slog.Logger
-	LookupHost     func(ctx context.Context, host string) ([]string, error)
-	DialContext    func(ctx context.Context, network, address string) (net.Conn, error)
+	// GetterLogger gets the problems of getters, which no error reports.
+	GetterLogger *slog.Logger
+	LookupHost   func(ctx context.Context, host string) ([]string, error)
+	DialContext  func(ctx context.Context, network, address string) (net.Conn, error)
 }
 
 // Transport calls the nodes of one cluster. Keys and group names must have been validated.
 type Transport struct {
-	pool      *pool
-	hotKeys   hotKeys
-	throttle  retryThrottle
-	retries   atomic.Uint64
-	abandoned abandonedWrites
+	pool        *pool
+	hotKeys     hotKeys
+	shared      sharedGets
+	failovers   retryBudget
+	busyRetries retryBudget
+	retries     atomic.Uint64
+	abandoned   abandonedWrites
 }
 
 // New starts connecting in the background.
@@ -70,7 +76,12 @@ func New(config Config) (*Transport, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Transport{pool: newPool(config, targets, tokens)}, nil
+	return &Transport{
+		pool:        newPool(config, targets, tokens),
+		shared:      sharedGets{keys: make(map[sharedKey]*sharedCalls)},
+		failovers:   retryBudget{cost: failoverCost},
+		busyRetries: retryBudget{cost: busyCost},
+	}, nil
 }
 
 // Close fails all calls, and waits for the background tasks.
@@ -88,7 +99,7 @@ func (t *Transport) Batches() uint64 {
 	return t.pool.batches.Load()
 }
 
-// Retries returns the number of second attempts so far.
+// Retries returns the number of further attempts so far.
 func (t *Transport) Retries() uint64 {
 	return t.retries.Load()
 }
@@ -129,101 +140,89 @@ func (o *ReadOptions) isPlain() bool {
 	return o.Getter == nil && o.Near == nil
 }
 
-// Get reads one key.
-func (t *Transport) Get(ctx context.Context, options *ReadOptions, key string) (wire.Result, *Failure) {
-	return t.get(ctx, deadlineOf(ctx, t.pool.config.ReadTimeout), options, key)
+func (o *ReadOptions) retryPolicy(depth uint8) retryPolicy {
+	return retryPolicy{failsOver: (*Failure).unavailable, waitsForRoom: o.Getter != nil || depth > 0}
 }
 
-func (t *Transport) get(ctx context.Context, deadline time.Time, options *ReadOptions, key string) (wire.Result, *Failure) {
+// Get reads one key.
+func (t *Transport) Get(ctx context.Context, options *ReadOptions, key string) (wire.Result, *Failure) {
+	deadline := deadlineOf(ctx, t.pool.config.ReadTimeout)
 	to := options.route(key)
+	concurrent := &t.shared.counters[to.hash%getCounters]
+	defer concurrent.Add(-1)
+	// How long a Get waits for a connection depends on its own deadline.
+	if concurrent.Add(1) <= maxUnsharedGets || (options.HasFallback && t.Connections() == 0) {
+		return t.get(ctx, deadline, options, to, key)
+	}
+	shared := sharedKey{
+		group: options.Group, key: key, depth: depthOf(ctx),
+		hasGetter: options.Getter != nil, hasFallback: options.HasFallback, borrows: options.Near != nil,
+	}
+	return t.shared.get(ctx, deadline, shared, func() (wire.Result, *Failure) {
+		return t.get(ctx, deadline, options, to, key)
+	})
+}
+
+func (t *Transport) get(
+	ctx context.Context, deadline time.Time, options *ReadOptions, to route, key string,
+) (wire.Result, *Failure) {
 	if options.isPlain() && t.hotKeys.record(to.hash) {
 		to = route{}
 	}
+	query := wire.Query{Header: wire.Header{Depth: depthOf(ctx)}, Key: key}
 	var outcome reply
-	failure := t.try(ctx, deadline, to, (*Failure).unavailable, func(c *connection) *Failure {
-		outcome = t.read(ctx, deadline, c, options, wire.Query{Key: key})
+	failure := t.try(ctx, deadline, to, options.retryPolicy(query.Depth), func(c *connection) *Failure {
+		outcome = t.read(ctx, deadline, c, options, &query)
+		if result, ok := outcome.loaded[key]; ok {
+			outcome = reply{result: result}
+		}
 		return outcome.failure
 	})
 	return outcome.result, failure
 }
 
-// LoadDirectly runs a getter without the cluster, and returns what a node would have answered.
-func (t *Transport) LoadDirectly(ctx context.Context, getter Getter, keys []string) []KeyResult {
-	ctx, cancel := context.WithDeadline(ctx, deadlineOf(ctx, t.pool.config.ReadTimeout))
-	defer cancel()
-	done := make(chan []*cachepb.GetterResult, 1)
-	go getter.Load(ctx, keys, func(results []*cachepb.GetterResult) { done <- results })
-	outcomes := make([]KeyResult, len(keys))
-	select {
-	case results := <-done:
-		for i, key := range keys {
-			result := wire.FromGetter(results[i])
-			outcomes[i] = KeyResult{Key: key, Result: result, Failure: FromMessage(result.Failure)}
-		}
-	case <-ctx.Done():
-		for i, key := range keys {
-			outcomes[i] = KeyResult{Key: key, Failure: interrupted(ctx.Err())}
-		}
-	}
-	return outcomes
-}
-
-// try makes an attempt, and at most one more on another connection.
-func (t *Transport) try(
-	ctx context.Context, deadline time.Time, to route, retryable func(*Failure) bool, attempt func(*connection) *Failure,
-) *Failure {
-	var failed *connection
-	for {
-		c, failure := t.pool.pick(ctx, deadline, to, failed)
-		if failure != nil {
-			return failure.asUnsent()
-		}
-		failure = attempt(c)
-		switch {
-		case failure == nil:
-			t.throttle.recordSuccess()
-			return nil
-		case failure == connectionRetired:
-			c.retire() // Waits until the routing table is updated.
-			continue
-		case failure.Reason == cachepb.ReasonNotReady && t.Connections() == 1 && time.Since(c.opened) > maxBackoff:
-			// Behind a load balancer, only a new connection leads to another node.
-			c.retire()
-		}
-		if failed != nil || !retryable(failure) {
-			return failure
-		}
-		// The calls of a lost connection fail together, which says nothing about the other nodes.
-		if !c.isRetired() && !t.throttle.recordFailure() {
-			return failure
-		}
-		t.retries.Add(1)
-		failed = c
-	}
-}
-
-// read makes one attempt.
+// read makes one attempt, unless it is throttled.
 func (t *Transport) read(
+	ctx context.Context, deadline time.Time, c *connection, options *ReadOptions, query *wire.Query,
+) reply {
+	if !c.throttle.allows(options.Group) {
+		return reply{failure: throttled}
+	}
+	outcome := t.sendRead(ctx, deadline, c, options, *query)
+	if outcome.isBusy() {
+		c.throttle.recordRefused(options.Group)
+	} else if outcome.failure == nil || outcome.failure.Reason == cachepb.ReasonLoaderFailed {
+		c.throttle.recordAccepted(options.Group)
+	}
+	return outcome
+}
+
+func (t *Transport) sendRead(
 	ctx context.Context, deadline time.Time, c *connection, options *ReadOptions, query wire.Query,
 ) reply {
 	legacy := c.batcher.legacy.Load()
-	query.Header = wire.Header{Group: options.Group, HasGetter: options.Getter != nil}
+	query.Group = options.Group
+	query.HasGetter = options.Getter != nil
 	query.Borrow = options.Near != nil && !legacy && (len(query.Keys) > 0 || options.Near.Wants(query.Key))
-	if query.HasGetter && legacy {
-		return reply{failure: gettersUnsupported(c.address)}
+	if legacy {
+		if query.HasGetter {
+			return reply{failure: gettersUnsupported(c.address)}
+		}
+		query.Depth = 0
 	}
 	if span := trace.SpanContextFromContext(ctx); span.IsSampled() && !t.pool.config.DisableTracing {
 		// On a Session stream only misses get a span, and on a Batch stream nothing does.
-		if (options.isPlain() || legacy) && c.tryAcquire(c.tracedReads) {
+		if (options.isPlain() || legacy) && !c.mayBeFull() && c.tryAcquire(c.tracedReads) {
 			defer c.release(c.tracedReads)
 			return readUnary(ctx, deadline, c, query)
 		}
 		query.Trace = traceOf(span)
 	}
-	if failure := c.acquire(ctx, deadline, c.reads); failure != nil {
+	slots := c.reads[query.Depth]
+	if failure := c.acquire(ctx, deadline, slots); failure != nil {
 		return reply{failure: failure}
 	}
-	defer c.release(c.reads)
+	defer c.release(slots)
 	return c.batcher.read(ctx, deadline, &query, options)
 }
 
@@ -281,8 +280,9 @@ func (t *Transport) getChunk(
 	ctx context.Context, deadline time.Time, options *ReadOptions, keys []string, results []KeyResult,
 ) []KeyResult {
 	var overflow []string
-	failure := t.try(ctx, deadline, options.route(keys[0]), (*Failure).unavailable, func(c *connection) *Failure {
-		outcome := t.read(ctx, deadline, c, options, wire.Query{Keys: keys})
+	depth := depthOf(ctx)
+	failure := t.try(ctx, deadline, options.route(keys[0]), options.retryPolicy(depth), func(c *connection) *Failure {
+		outcome := t.read(ctx, deadline, c, options, &wire.Query{Header: wire.Header{Depth: depth}, Keys: keys})
 		answered := min(len(outcome.results), len(keys))
 		if outcome.failure == nil && answered < len(keys) {
 			return &Failure{Code: codes.Internal, Message: "the response lacks results"}
@@ -299,7 +299,17 @@ func (t *Transport) getChunk(
 				results = append(results, KeyResult{Key: keys[i], Result: result, Failure: failure})
 			}
 		}
-		keys = append(remaining, keys[answered:]...)
+		for _, key := range keys[answered:] {
+			if result, ok := outcome.loaded[key]; ok {
+				results = append(results, KeyResult{Key: key, Result: result})
+			} else {
+				remaining = append(remaining, key)
+			}
+		}
+		keys = remaining
+		if len(keys) == 0 {
+			return nil
+		}
 		return outcome.failure
 	})
 	for _, key := range keys {
@@ -307,7 +317,7 @@ func (t *Transport) getChunk(
 	}
 	if len(overflow) > 0 {
 		// This value alone may exceed the limit of a GetMany. A Get has none.
-		result, failure := t.get(ctx, deadline, options, overflow[0])
+		result, failure := t.get(ctx, deadline, options, options.route(overflow[0]), overflow[0])
 		results = append(results, KeyResult{Key: overflow[0], Result: result, Failure: failure})
 	}
 	if len(overflow) > 1 {

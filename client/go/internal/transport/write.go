@@ -111,11 +111,13 @@ func (t *Transport) RemoveMatching(ctx context.Context, request *cachepb.RemoveM
 	if failure := t.awaitAbandoned(ctx, deadline, nil); failure != nil {
 		return failure
 	}
-	return t.try(ctx, deadline, route{}, (*Failure).unavailable, func(c *connection) *Failure {
-		if failure := c.acquire(ctx, deadline, c.writes); failure != nil {
+	policy := retryPolicy{failsOver: (*Failure).unavailable, retriesBusy: true}
+	return t.try(ctx, deadline, route{}, policy, func(c *connection) *Failure {
+		release, failure := acquireWrite(ctx, deadline, c, request)
+		if failure != nil {
 			return failure
 		}
-		defer c.release(c.writes)
+		defer release()
 		return c.invoke(ctx, deadline, "RemoveMatching", request, new(cachepb.RemoveMatchingResponse))
 	})
 }
@@ -127,7 +129,7 @@ func (t *Transport) write(ctx context.Context, to route, w *write) *Failure {
 		return failure
 	}
 	w.lifetime = attemptLifetime * time.Duration(1+proto.Size(w.request)/bytesPerLifetime)
-	failure := t.try(ctx, deadline, to, w.mayResend, func(c *connection) *Failure {
+	failure := t.try(ctx, deadline, to, retryPolicy{failsOver: w.mayResend, retriesBusy: true}, func(c *connection) *Failure {
 		return w.sendTo(ctx, deadline, c)
 	})
 	// Only a read-through group accepts a second attempt, and a late invalidation does no harm there.
@@ -201,10 +203,11 @@ func (w *write) sendTo(ctx context.Context, deadline time.Time, c *connection) *
 }
 
 func (w *write) sendAttempt(ctx context.Context, deadline time.Time, c *connection) *Failure {
-	if failure := c.acquire(ctx, deadline, c.writes); failure != nil {
+	release, failure := acquireWrite(ctx, deadline, c, w.request)
+	if failure != nil {
 		return failure
 	}
-	defer c.release(c.writes)
+	defer release()
 	expiry := earlier(time.Now().Add(w.lifetime), deadline)
 	expiries := c.clocks.reachedBy(expiry)
 	// A node that has not told its time may be of a release that ignores attempts.
@@ -213,7 +216,7 @@ func (w *write) sendAttempt(ctx context.Context, deadline time.Time, c *connecti
 		return refused
 	}
 	*w.attempt = &cachepb.Attempt{Expiries: expiries, MayHaveApplied: w.doubt != nil}
-	failure := c.invoke(ctx, deadline, w.method, w.request, w.response)
+	failure = c.invoke(ctx, deadline, w.method, w.request, w.response)
 	if failure == nil || !failure.MayHaveApplied() {
 		return failure
 	}

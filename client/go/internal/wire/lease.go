@@ -4,6 +4,7 @@ package wire
 
 import (
 	"cmp"
+	"slices"
 
 	"google.golang.org/protobuf/proto"
 
@@ -15,6 +16,7 @@ const (
 	leaseInvalidations = 1
 	leaseRenewal       = 2
 	leaseLoans         = 3
+	leaseID            = 4
 
 	loanCallID   = 1
 	loanIndex    = 2
@@ -25,6 +27,9 @@ const (
 
 // Lease is a LeaseResponse.
 type Lease struct {
+	// Present is false if the message has no LeaseResponse.
+	Present       bool
+	ID            []byte
 	Invalidations []*cachepb.Invalidation
 	Renewal       *cachepb.Renewal
 	Loans         []Loan
@@ -40,6 +45,7 @@ type Loan struct {
 }
 
 func (l *Lease) decode(message []byte) error {
+	l.Present = true
 	field := fieldScanner{rest: message}
 	var err error
 	for err == nil && field.next() {
@@ -51,6 +57,8 @@ func (l *Lease) decode(message []byte) error {
 		case leaseRenewal:
 			l.Renewal = new(cachepb.Renewal)
 			err = proto.Unmarshal(field.bytes, l.Renewal)
+		case leaseID:
+			l.ID = slices.Clone(field.bytes)
 		case leaseLoans:
 			l.Loans = append(l.Loans, Loan{})
 			err = l.Loans[len(l.Loans)-1].decode(field.bytes)

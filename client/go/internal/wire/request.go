@@ -22,12 +22,14 @@ const (
 	requestResults   = 3
 	requestLease     = 4
 
-	groupName        = 1
-	groupCalls       = 2
-	groupHasGetter   = 3
-	groupBorrow      = 4
-	groupTraceParent = 5
-	groupTraceState  = 6
+	groupName           = 1
+	groupCalls          = 2
+	groupHasGetter      = 3
+	groupBorrow         = 4
+	groupTraceParent    = 5
+	groupTraceState     = 6
+	groupDepth          = 7
+	groupFinishesGetter = 8
 
 	callID       = 1
 	callDeadline = 2
@@ -43,6 +45,7 @@ type Header struct {
 	Group     string
 	HasGetter bool
 	Borrow    bool
+	Depth     uint8
 	// Trace is nil unless the call is sampled.
 	Trace *Trace
 }
@@ -136,6 +139,10 @@ func (r *Request) beginGroup(header Header) {
 	r.calls = appendString(r.calls, groupName, header.Group)
 	if header.HasGetter {
 		r.calls = appendVarint(r.calls, groupHasGetter, 1)
+		r.calls = appendVarint(r.calls, groupFinishesGetter, 1)
+	}
+	if header.Depth > 0 {
+		r.calls = appendVarint(r.calls, groupDepth, uint64(header.Depth))
 	}
 	if header.Borrow {
 		r.calls = appendVarint(r.calls, groupBorrow, 1)

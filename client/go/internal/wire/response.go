@@ -20,6 +20,7 @@ const (
 	responseLoads            = 4
 	responseCanceledAttempts = 5
 	responseLease            = 6
+	responseReadyAttempts    = 7
 
 	answerID      = 1
 	answerGet     = 2
@@ -44,6 +45,7 @@ type Response struct {
 	Closing          bool
 	Loads            []*cachepb.GetterRequest
 	CanceledAttempts []uint64
+	ReadyAttempts    []uint64
 	Lease            Lease
 	// The last content type, which most values share.
 	contentType string
@@ -89,6 +91,8 @@ func (r *Response) decode(message []byte) error {
 			err = proto.Unmarshal(field.bytes, load)
 		case responseCanceledAttempts:
 			r.CanceledAttempts, err = field.appendVarints(r.CanceledAttempts)
+		case responseReadyAttempts:
+			r.ReadyAttempts, err = field.appendVarints(r.ReadyAttempts)
 		case responseLease:
 			err = r.Lease.decode(field.bytes)
 		}

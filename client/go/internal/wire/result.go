@@ -23,6 +23,8 @@ type Result struct {
 	Source        cachepb.Source
 	Found         bool
 	Expires       bool
+	// Direct is true if a getter has run without the cluster.
+	Direct bool
 }
 
 // An outcome of a later release must not be mistaken for "not found".

@@ -60,7 +60,7 @@ func TestCallsWithOtherOptionsStartAnotherGroup(t *testing.T) {
 	calls := []*cachepb.BatchCall{{Id: 1, Wanted: &cachepb.BatchCall_Key{Key: []byte{'k'}}}}
 	want := &cachepb.SessionRequest{
 		Groups: []*cachepb.SessionCalls{
-			{Group: "x", Calls: calls, HasGetter: true},
+			{Group: "x", Calls: calls, HasGetter: true, FinishesGetter: true, Depth: 2},
 			{Group: "x", Calls: calls, Borrow: true},
 			{Group: "x", Calls: calls, Traceparent: "parent", Tracestate: "state"},
 		},
@@ -69,7 +69,7 @@ func TestCallsWithOtherOptionsStartAnotherGroup(t *testing.T) {
 	}
 	var request Request
 	request.SetLease(want.Lease)
-	for _, header := range []Header{{HasGetter: true}, {Borrow: true}, {Trace: &Trace{"parent", "state"}}} {
+	for _, header := range []Header{{HasGetter: true, Depth: 2}, {Borrow: true}, {Trace: &Trace{"parent", "state"}}} {
 		header.Group = "x"
 		request.Add(1, 0, &Query{Header: header, Key: "k"})
 	}

@@ -1,0 +1,169 @@
+// Tests against a simulated node of limited capacity, in virtual time.
+
+package groupcache_test
+
+import (
+	"context"
+	"errors"
+	"net"
+	"strings"
+	"sync/atomic"
+	"testing"
+	"testing/synctest"
+	"time"
+
+	"google.golang.org/genproto/googleapis/rpc/errdetails"
+	"google.golang.org/grpc"
+	"google.golang.org/grpc/codes"
+	"google.golang.org/grpc/status"
+	"google.golang.org/grpc/test/bufconn"
+
+	groupcache "groupcache.example/client/go"
+	"groupcache.example/client/go/internal/cachepb"
+)
+
+// The node serves this many Gets of the group "flooded" in each period.
+const (
+	getsPerPeriod = 20
+	period        = 100 * time.Millisecond
+)
+
+// busyNode also refuses every other Remove, and never answers one of the key "held".
+type busyNode struct {
+	server  *grpc.Server
+	client  *groupcache.Client
+	dials   atomic.Int64
+	refused atomic.Int64
+	removes atomic.Int64
+}
+
+func startBusyNode(t *testing.T) *busyNode {
+	n := new(busyNode)
+	listener := bufconn.Listen(1 << 20)
+	n.server = grpc.NewServer(grpc.UnknownServiceHandler(func(_ any, stream grpc.ServerStream) error {
+		if method, _ := grpc.MethodFromServerStream(stream); strings.HasSuffix(method, "/Session") {
+			return n.session(stream)
+		}
+		return n.remove(stream)
+	}))
+	go n.server.Serve(listener)
+	t.Cleanup(n.server.Stop)
+	dial := func(ctx context.Context, _, _ string) (net.Conn, error) {
+		n.dials.Add(1)
+		return listener.DialContext(ctx)
+	}
+	var err error
+	if n.client, err = groupcache.New(groupcache.Config{Address: "::1", DialContext: dial}); err != nil {
+		t.Fatal(err)
+	}
+	t.Cleanup(func() { n.client.Close() })
+	synctest.Wait()
+	return n
+}
+
+func (n *busyNode) remove(stream grpc.ServerStream) error {
+	var request cachepb.RemoveRequest
+	if err := stream.RecvMsg(&request); err != nil {
+		return err
+	}
+	if string(request.Key) == "held" {
+		<-stream.Context().Done()
+	}
+	if n.removes.Add(1)%2 == 0 {
+		return stream.SendMsg(new(cachepb.RemoveResponse))
+	}
+	info := &errdetails.ErrorInfo{Domain: cachepb.ErrorDomain, Reason: cachepb.ReasonBusy}
+	busy, _ := status.New(codes.ResourceExhausted, "busy").WithDetails(info)
+	return busy.Err()
+}
+
+func (n *busyNode) session(stream grpc.ServerStream) error {
+	hit := &cachepb.GetResponse{Outcome: &cachepb.GetResponse_Value{Value: []byte("k")}}
+	busy := &cachepb.Failure{Code: int32(codes.ResourceExhausted), Reason: cachepb.ReasonBusy}
+	gets := make(map[time.Time]int)
+	response := &cachepb.SessionResponse{Owners: &cachepb.Owners{Node: "busy", Owners: []string{"busy"}}}
+	var request cachepb.SessionRequest
+	for stream.SendMsg(response) == nil && stream.RecvMsg(&request) == nil {
+		response = new(cachepb.SessionResponse)
+		now := time.Now().Truncate(period)
+		for _, group := range request.Groups {
+			for _, call := range group.Calls {
+				answer := &cachepb.BatchAnswer{Id: call.Id, Answer: &cachepb.BatchAnswer_Get{Get: hit}}
+				response.Answers = append(response.Answers, answer)
+				if group.Group != "flooded" {
+					continue
+				}
+				if gets[now]++; gets[now] > getsPerPeriod {
+					n.refused.Add(1)
+					answer.Answer = &cachepb.BatchAnswer_Failure{Failure: busy}
+				}
+			}
+		}
+	}
+	return nil
+}
+
+func TestAnOverloadIsThrottledAndEndsWithItsCause(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := startBusyNode(t)
+		flooded := groupcache.NewGroup(node.client, "flooded", groupcache.Bytes()).WithFallback()
+		// It returns the Gets that succeed, in percent of the capacity.
+		offer := func(percent, periods int) int {
+			served := 0
+			for range periods {
+				for range getsPerPeriod * percent / 100 {
+					if _, err := flooded.GetOrLoad(t.Context(), "k", echo); err == nil {
+						served++
+					} else if !errors.Is(err, groupcache.ErrOverloaded) {
+						t.Fatal(err)
+					}
+				}
+				mustLoad(t, groupcache.NewGroup(node.client, "quiet", groupcache.Bytes()), "k")
+				time.Sleep(period)
+			}
+			return 100 * served / (getsPerPeriod * periods)
+		}
+		goodput := offer(500, 100)
+		// Without throttling, the node would refuse 8,000.
+		if refused := node.refused.Load(); goodput < 90 || refused > 2000 {
+			t.Errorf("a goodput of %d%%, and %d refusals", goodput, refused)
+		}
+		if node.dials.Load() != 1 || node.client.Stats().Retries > 0 || flooded.Stats().GetterCalls > 0 {
+			t.Errorf("%d dials, %+v, %+v", node.dials.Load(), node.client.Stats(), flooded.Stats())
+		}
+		for range 5 {
+			if err := flooded.Remove(t.Context(), "k"); err != nil {
+				t.Error(err)
+			}
+		}
+		offer(70, 10)
+		if goodput := offer(70, 10); goodput != 70 {
+			t.Errorf("a goodput of %d%% one second after the overload", goodput)
+		}
+	})
+}
+
+func TestRemovesThatWaitDoNotHoldUpOthers(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		group := groupcache.NewGroup(startBusyNode(t).client, "g", groupcache.Bytes())
+		for range 200 {
+			go group.Remove(t.Context(), "held")
+		}
+		synctest.Wait()
+		start := time.Now()
+		if err := group.Remove(t.Context(), "other"); err != nil || time.Since(start) > 100*time.Millisecond {
+			t.Errorf("got %v after %v", err, time.Since(start))
+		}
+	})
+}
+
+func TestAGoAwayEndsTheStreamAndOpensANewConnection(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		node := startBusyNode(t)
+		go node.server.GracefulStop()
+		time.Sleep(period)
+		if node.dials.Load() == 1 || node.client.Stats().Connections > 0 {
+			t.Errorf("%d dials, %+v", node.dials.Load(), node.client.Stats())
+		}
+	})
+}
