@@ -10,7 +10,11 @@ import (
 	"time"
 
 	groupcache "groupcache.example/client/go"
+	"groupcache.example/client/go/internal/transport"
 )
+
+// Context is the name that older programs use.
+type Context = context.Context
 
 // Getter loads the value of a key into dest. It returns an [ErrNotFound] if the key does not exist.
 type Getter interface {
@@ -34,10 +38,11 @@ type Group struct {
 	cacheBytes int64
 	getter     groupcache.Getter[[]byte]
 	remote     atomic.Pointer[groupcache.Group[[]byte]]
+	errors     *recentErrors
 }
 
 func newGroup(name string, cacheBytes int64, getter Getter) *Group {
-	g := &Group{name: name, cacheBytes: cacheBytes}
+	g := &Group{name: name, cacheBytes: cacheBytes, errors: new(recentErrors)}
 	g.getter = func(ctx context.Context, key string) (groupcache.Loaded[[]byte], error) {
 		return g.load(ctx, key, getter)
 	}
@@ -65,25 +70,30 @@ func (g *Group) Get(ctx context.Context, key string, dest Sink) error {
 		return errNilSink
 	}
 	entry, err := remote.GetOrLoadEntry(orBackground(ctx), key, g.getter)
-	g.Stats.countGet(entry.Near, err)
+	g.Stats.countGet(&entry, err)
 	if err != nil {
-		return convertError(err)
+		return convertError(err, g.errors.get(key))
 	}
 	return dest.setView(ByteView{data: entry.Value, expire: entry.Expires})
 }
 
 // Set stores a value until expire, or for the group's TTL if that is zero. Once it succeeds, no process reads the old
-// value. hotCache is ignored: reads fill the near cache.
+// value. hotCache is ignored: reads fill the near cache. A value that is too large to be cached removes the key.
 func (g *Group) Set(ctx context.Context, key string, value []byte, expire time.Time, hotCache bool) error {
 	remote := g.remote.Load()
 	if remote == nil {
 		return errNoClient
 	}
-	ttl := ttlUntil(expire)
+	ttl := g.ttlUntil(expire)
 	if ttl < 0 {
 		return g.Remove(ctx, key)
 	}
-	return remote.Set(orBackground(ctx), key, value, groupcache.WithTTL(ttl))
+	err := remote.Set(orBackground(ctx), key, value, groupcache.WithTTL(ttl))
+	if errors.Is(err, groupcache.ErrInvalidArgument) {
+		// The original accepts any size, so programs rely on the old value being gone. An invalid key fails again.
+		return g.Remove(ctx, key)
+	}
+	return err
 }
 
 // Remove invalidates a key. Once it succeeds, no process reads the old value.
@@ -112,20 +122,27 @@ func (g *Group) CacheStats(which CacheType) CacheStats {
 }
 
 func (g *Group) load(ctx context.Context, key string, getter Getter) (groupcache.Loaded[[]byte], error) {
+	if transport.IsDirect(ctx) {
+		g.Stats.PeerErrors.Add(1)
+	}
 	var view ByteView
 	if err := getter.Get(ctx, key, ByteViewSink(&view)); err != nil {
 		g.Stats.LocalLoadErrs.Add(1)
+		g.errors.add(key, err)
 		if errors.Is(err, &ErrNotFound{}) {
-			return groupcache.Loaded[[]byte]{}, errors.Join(groupcache.ErrNotFound, getterError{err})
+			return groupcache.Loaded[[]byte]{TTL: g.ttlUntil(time.Time{})}, errors.Join(groupcache.ErrNotFound, getterError{err})
 		}
 		return groupcache.Loaded[[]byte]{}, getterError{err}
 	}
 	g.Stats.LocalLoads.Add(1)
-	return groupcache.Loaded[[]byte]{Value: view.data, TTL: ttlUntil(view.expire)}, nil
+	return groupcache.Loaded[[]byte]{Value: view.data, TTL: g.ttlUntil(view.expire)}, nil
 }
 
-// ttlUntil returns 0 only for the zero time.
-func ttlUntil(expire time.Time) time.Duration {
+// ttlUntil returns 0 only for the zero time, and a negative TTL for a value that must not be cached.
+func (g *Group) ttlUntil(expire time.Time) time.Duration {
+	if g.cacheBytes <= 0 {
+		return -1
+	}
 	if expire.IsZero() {
 		return 0
 	}

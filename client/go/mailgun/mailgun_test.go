@@ -6,6 +6,8 @@ import (
 	"context"
 	"errors"
 	"io"
+	"os"
+	"sync"
 	"testing"
 	"testing/synctest"
 	"time"
@@ -100,7 +102,30 @@ func TestAValueLastsUntilItsExpiryOrAWrite(t *testing.T) {
 	})
 }
 
-func TestOneCallerGetsTheGettersErrorAndTheOthersItsKind(t *testing.T) {
+func TestAllCallersInTheProcessGetTheGettersOwnError(t *testing.T) {
+	for _, own := range []error{io.EOF, &groupcache.ErrNotFound{Msg: "no such user"}} {
+		synctest.Test(t, func(t *testing.T) {
+			group, fake := newGroup(t, func(groupcache.Context, string, groupcache.Sink) error {
+				time.Sleep(time.Second)
+				return own
+			})
+			for _, outage := range []bool{false, true} {
+				fake.SetUnavailable(outage)
+				var callers sync.WaitGroup
+				for range 20 {
+					callers.Go(func() {
+						if err := group.Get(t.Context(), "k", groupcache.StringSink(new(string))); err != own {
+							t.Errorf("got %#v", err)
+						}
+					})
+				}
+				callers.Wait()
+			}
+		})
+	}
+}
+
+func TestAnotherProcessGetsTheKindOfTheError(t *testing.T) {
 	for own, shared := range map[error]error{
 		io.EOF: &groupcache.ErrRemoteCall{},
 		&groupcache.ErrNotFound{Msg: "no such user"}: &groupcache.ErrNotFound{},
@@ -110,16 +135,57 @@ func TestOneCallerGetsTheGettersErrorAndTheOthersItsKind(t *testing.T) {
 				time.Sleep(time.Second)
 				return own
 			})
-			get := func() error { return group.Get(t.Context(), "k", groupcache.StringSink(new(string))) }
-			first := make(chan error)
-			go func() { first <- get() }()
+			go group.Get(t.Context(), "k", groupcache.StringSink(new(string)))
 			synctest.Wait()
-			if err := get(); !errors.Is(err, shared) {
-				t.Errorf("the second caller got %#v", err)
-			}
-			if err := <-first; err != own {
-				t.Errorf("the first caller got %#v", err)
+			groupcache.DeregisterGroup("g")
+			other := groupcache.NewGroup("g", 1<<20, groupcache.GetterFunc(slowGetter))
+			if err := other.Get(t.Context(), "k", groupcache.StringSink(new(string))); !errors.Is(err, shared) {
+				t.Errorf("got %#v", err)
 			}
 		})
 	}
+}
+
+func slowGetter(_ context.Context, _ string, dest groupcache.Sink) error {
+	time.Sleep(time.Second)
+	return dest.SetString("loaded", time.Time{})
+}
+
+func TestTimeoutsAndOutagesAreVisible(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		group, fake := newGroup(t, slowGetter)
+		ctx, cancel := context.WithTimeout(t.Context(), time.Millisecond)
+		defer cancel()
+		if err := group.Get(ctx, "k", groupcache.StringSink(new(string))); !os.IsTimeout(err) {
+			t.Errorf("got %#v", err)
+		}
+		fake.SetUnavailable(true)
+		must(t, group.Get(t.Context(), "k", groupcache.StringSink(new(string))))
+		if group.Stats.PeerErrors.Get() != 2 || group.Stats.PeerLoads.Get() != 0 {
+			t.Errorf("got %v errors and %v loads", &group.Stats.PeerErrors, &group.Stats.PeerLoads)
+		}
+	})
+}
+
+func TestAValueThatCannotBeCachedLeavesNoOldOne(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		group, _ := newGroup(t, slowGetter)
+		must(t, group.Set(t.Context(), "k", []byte("old"), time.Time{}, false))
+		must(t, group.Set(t.Context(), "k", make([]byte, 2<<20), time.Time{}, false))
+		var got string
+		must(t, group.Get(t.Context(), "k", groupcache.StringSink(&got)))
+		if got != "loaded" {
+			t.Errorf("got %q", got)
+		}
+
+		groupcache.DeregisterGroup("g")
+		group = groupcache.NewGroup("g", 0, groupcache.GetterFunc(slowGetter))
+		must(t, group.Set(t.Context(), "k", []byte("set"), time.Time{}, false))
+		for range 2 {
+			must(t, group.Get(t.Context(), "k", groupcache.StringSink(&got)))
+		}
+		if loads := group.Stats.LocalLoads.Get(); loads != 2 {
+			t.Errorf("%d loads in a group of size 0", loads)
+		}
+	})
 }

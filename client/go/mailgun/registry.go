@@ -8,6 +8,8 @@
 package mailgun
 
 import (
+	"cmp"
+	"log/slog"
 	"maps"
 	"slices"
 	"sync"
@@ -27,7 +29,10 @@ var registry = struct {
 
 // Connect creates a client, and passes it to [SetClient]. Close it before the program exits, so that no Remove has to
 // wait for its lease to expire.
+//
+// The logger defaults to [slog.Default]: Gets fall back to their getters, so no error would reveal a wrong address.
 func Connect(config Config) (*groupcache.Client, error) {
+	config.Logger = cmp.Or(config.Logger, slog.Default())
 	client, err := groupcache.New(config)
 	if err != nil {
 		return nil, err
@@ -46,7 +51,8 @@ func SetClient(client *groupcache.Client) {
 	}
 }
 
-// NewGroup registers a group whose near cache holds up to cacheBytes. It panics if the name is taken or getter is nil.
+// NewGroup registers a group whose near cache holds up to cacheBytes. With 0 or less, as in the original, this process
+// caches nothing, not even in the cluster. It panics if the name is taken or getter is nil.
 func NewGroup(name string, cacheBytes int64, getter Getter) *Group {
 	if getter == nil {
 		panic("nil Getter")

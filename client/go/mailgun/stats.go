@@ -16,8 +16,8 @@ type Stats struct {
 	CacheHits     AtomicInt // Hits in the near cache.
 	Loads         AtomicInt // All other Gets.
 	LoadsDeduped  AtomicInt // The same as Loads: the nodes coalesce them.
-	PeerLoads     AtomicInt // Loads that returned a value.
-	PeerErrors    AtomicInt // Loads that failed, other than in a getter.
+	PeerLoads     AtomicInt // Loads that got a value from a node.
+	PeerErrors    AtomicInt // Loads that failed, other than in a getter, and calls of the getter for lack of a node.
 	LocalLoads    AtomicInt // Calls of the getter that succeeded.
 	LocalLoadErrs AtomicInt // Calls of the getter that failed.
 
@@ -25,13 +25,16 @@ type Stats struct {
 	ServerRequests           AtomicInt // Always 0: this process serves no peers.
 }
 
-func (s *Stats) countGet(nearHit bool, err error) {
-	if nearHit {
+func (s *Stats) countGet(entry *groupcache.Entry[[]byte], err error) {
+	if entry.Near {
 		s.CacheHits.Add(1)
 		return
 	}
 	s.Loads.Add(1)
 	s.LoadsDeduped.Add(1)
+	if entry.Fallback {
+		return
+	}
 	if err == nil {
 		s.PeerLoads.Add(1)
 	} else if !errors.Is(err, groupcache.ErrNotFound) && !errors.Is(err, groupcache.ErrLoader) {
