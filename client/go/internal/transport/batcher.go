@@ -64,7 +64,7 @@ func newBatcher(c *connection) *batcher {
 }
 
 // read sends a call, which the connection must have admitted, and waits for its reply.
-func (b *batcher) read(ctx context.Context, deadline time.Time, query *wire.Query, options *ReadOptions) reply {
+func (b *batcher) read(ctx context.Context, deadline time.Time, query *wire.Query, options *ReadOptions, outcome *reply) {
 	c := b.freeCalls.Get().(*call)
 	c.ctx = ctx
 	c.query = *query
@@ -75,7 +75,8 @@ func (b *batcher) read(ctx context.Context, deadline time.Time, query *wire.Quer
 	b.mu.Lock()
 	if b.broken {
 		b.mu.Unlock()
-		return reply{failure: connectionRetired}
+		*outcome = reply{failure: connectionRetired}
+		return
 	}
 	b.lastID++
 	c.id = b.lastID
@@ -98,10 +99,9 @@ func (b *batcher) read(ctx context.Context, deadline time.Time, query *wire.Quer
 			<-c.done
 		}
 	}
-	outcome := c.reply
+	*outcome = c.reply
 	*c = call{done: c.done, loans: c.loans[:0]}
 	b.freeCalls.Put(c)
-	return outcome
 }
 
 // streamWithRoom requires b.mu. The connection admits no more calls than fit into maxStreams.

@@ -154,6 +154,12 @@ func (t *Transport) Get(ctx context.Context, options *ReadOptions, key string) (
 	if concurrent.Add(1) <= maxUnsharedGets || (options.HasFallback && t.Connections() == 0) {
 		return t.get(ctx, deadline, options, to, key)
 	}
+	return t.getShared(ctx, deadline, options, to, key)
+}
+
+func (t *Transport) getShared(
+	ctx context.Context, deadline time.Time, options *ReadOptions, to route, key string,
+) (wire.Result, *Failure) {
 	shared := sharedKey{
 		group: options.Group, key: key, depth: depthOf(ctx),
 		hasGetter: options.Getter != nil, hasFallback: options.HasFallback, borrows: options.Near != nil,
@@ -172,7 +178,10 @@ func (t *Transport) get(
 	query := wire.Query{Header: wire.Header{Depth: depthOf(ctx)}, Key: key}
 	var outcome reply
 	failure := t.try(ctx, deadline, to, options.retryPolicy(query.Depth), func(c *connection) *Failure {
-		outcome = t.read(ctx, deadline, c, options, &query)
+		t.read(ctx, deadline, c, options, &query, &outcome)
+		if outcome.failure == nil {
+			return nil
+		}
 		if result, ok := outcome.loaded[key]; ok {
 			outcome = reply{result: result}
 		}
@@ -181,52 +190,55 @@ func (t *Transport) get(
 	return outcome.result, failure
 }
 
-// read makes one attempt, unless it is throttled.
+// read makes one attempt, unless it is throttled. The reply is not returned, because copying it costs measurable time.
 func (t *Transport) read(
-	ctx context.Context, deadline time.Time, c *connection, options *ReadOptions, query *wire.Query,
-) reply {
+	ctx context.Context, deadline time.Time, c *connection, options *ReadOptions, query *wire.Query, outcome *reply,
+) {
 	if !c.throttle.allows(options.Group) {
-		return reply{failure: throttled}
+		*outcome = reply{failure: throttled}
+		return
 	}
-	outcome := t.sendRead(ctx, deadline, c, options, *query)
+	t.sendRead(ctx, deadline, c, options, query, outcome)
 	if outcome.isBusy() {
 		c.throttle.recordRefused(options.Group)
 	} else if outcome.failure == nil || outcome.failure.Reason == cachepb.ReasonLoaderFailed {
 		c.throttle.recordAccepted(options.Group)
 	}
-	return outcome
 }
 
 func (t *Transport) sendRead(
-	ctx context.Context, deadline time.Time, c *connection, options *ReadOptions, query wire.Query,
-) reply {
+	ctx context.Context, deadline time.Time, c *connection, options *ReadOptions, query *wire.Query, outcome *reply,
+) {
 	legacy := c.batcher.legacy.Load()
 	query.Group = options.Group
 	query.HasGetter = options.Getter != nil
 	query.Borrow = options.Near != nil && !legacy && (len(query.Keys) > 0 || options.Near.Wants(query.Key))
+	slots := c.reads[query.Depth]
 	if legacy {
 		if query.HasGetter {
-			return reply{failure: gettersUnsupported(c.address)}
+			*outcome = reply{failure: gettersUnsupported(c.address)}
+			return
 		}
-		query.Depth = 0
+		slots = c.reads[0]
 	}
 	if span := trace.SpanContextFromContext(ctx); span.IsSampled() && !t.pool.config.DisableTracing {
 		// On a Session stream only misses get a span, and on a Batch stream nothing does.
 		if (options.isPlain() || legacy) && !c.mayBeFull() && c.tryAcquire(c.tracedReads) {
 			defer c.release(c.tracedReads)
-			return readUnary(ctx, deadline, c, query)
+			*outcome = readUnary(ctx, deadline, c, query)
+			return
 		}
 		query.Trace = traceOf(span)
 	}
-	slots := c.reads[query.Depth]
 	if failure := c.acquire(ctx, deadline, slots); failure != nil {
-		return reply{failure: failure}
+		*outcome = reply{failure: failure}
+		return
 	}
 	defer c.release(slots)
-	return c.batcher.read(ctx, deadline, &query, options)
+	c.batcher.read(ctx, deadline, query, options, outcome)
 }
 
-func readUnary(ctx context.Context, deadline time.Time, c *connection, query wire.Query) reply {
+func readUnary(ctx context.Context, deadline time.Time, c *connection, query *wire.Query) reply {
 	if query.Key == "" {
 		var response cachepb.GetManyResponse
 		request := &cachepb.GetManyRequest{Group: query.Group, Keys: AsBytes(query.Keys)}
@@ -282,7 +294,8 @@ func (t *Transport) getChunk(
 	var overflow []string
 	depth := depthOf(ctx)
 	failure := t.try(ctx, deadline, options.route(keys[0]), options.retryPolicy(depth), func(c *connection) *Failure {
-		outcome := t.read(ctx, deadline, c, options, &wire.Query{Header: wire.Header{Depth: depth}, Keys: keys})
+		var outcome reply
+		t.read(ctx, deadline, c, options, &wire.Query{Header: wire.Header{Depth: depth}, Keys: keys}, &outcome)
 		answered := min(len(outcome.results), len(keys))
 		if outcome.failure == nil && answered < len(keys) {
 			return &Failure{Code: codes.Internal, Message: "the response lacks results"}
