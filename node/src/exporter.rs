@@ -44,6 +44,9 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
     (Metric::read("groupcache_loads_in_flight", &[GROUP], "Loads in flight now"), |node| {
         by_group(node.program.loaders.by_group(Guard::in_flight), |loads| loads)
     }),
+    (Metric::read("groupcache_load_limit", &[GROUP], "The current limit of concurrent loads"), |node| {
+        by_group(node.program.loaders.by_group(Guard::limit), |limit| limit)
+    }),
     (
         Metric::read(
             "groupcache_load_breaker",

@@ -39,8 +39,8 @@ pub trait Loader: Send + Sync + 'static {
         Box::pin(std::future::ready(Ok(Admission::free())))
     }
 
-    /// Like [`Loader::admit`], for a queue that rejects loads that would end too late. The group calls only this
-    /// method, which calls `admit` by default.
+    /// Like [`Loader::admit`], for a queue that rejects loads that would end too late. The group calls this
+    /// method instead, which calls `admit` by default.
     fn admit_by_deadline<'a>(
         &'a self,
         request: &'a LoadRequest,
@@ -48,6 +48,19 @@ pub trait Loader: Send + Sync + 'static {
     ) -> BoxFuture<'a, Result<Admission, LoadError>> {
         let _ = deadline;
         self.admit(request)
+    }
+
+    /// Like [`Loader::admit_by_deadline`], which it calls by default, for a queue that prefers popular keys. The future
+    /// is polled again when a Get joins the load.
+    #[doc(hidden)]
+    fn admit_by_demand<'a>(
+        &'a self,
+        request: &'a LoadRequest,
+        deadline: LatestDeadline<'a>,
+        waiters: WaiterCount<'a>,
+    ) -> BoxFuture<'a, Result<Admission, LoadError>> {
+        let _ = waiters;
+        self.admit_by_deadline(request, deadline)
     }
 
     /// Loads a key from the source. The future is dropped at `request.deadline`.
@@ -104,6 +117,10 @@ const UNIMPLEMENTED: i32 = 12;
 
 /// Returns the latest deadline of the Gets that wait for a load. It moves later when other Gets join.
 pub type LatestDeadline<'a> = &'a (dyn Fn() -> Instant + Sync);
+
+/// Returns how many Gets wait for a load; for a batch, the most that wait for one of its keys.
+#[doc(hidden)]
+pub type WaiterCount<'a> = &'a (dyn Fn() -> usize + Sync);
 
 /// A permit to send a load, held until the load ends.
 pub struct Admission {

@@ -66,7 +66,7 @@ struct Flight<T> {
     /// The flight that must finish before this one is sent; it may live longer than this one.
     predecessor: Option<Weak<Flight<T>>>,
     result: watch::Receiver<Option<T>>,
-    /// Wakes the task when the flight is stopped.
+    /// Wakes the task when the flight is stopped, or gains a waiter before it is sent.
     run: AtomicWaker,
     /// The span of the load or fetch, to which the Gets that have joined refer.
     span: OnceLock<SpanLink>,
@@ -135,6 +135,10 @@ impl<T: Clone + Send + Sync + 'static> Flights<T> {
         let present = shard[policy.table_index()].get(key);
         if let Some(flight) = present.filter(|flight| flight.can_join(policy, start)) {
             flight.waiters.fetch_add(1, Ordering::Relaxed);
+            if !flight.sent.load(Ordering::Relaxed) {
+                // It may move up in the loader's queue.
+                flight.run.wake();
+            }
             return Ok((Waiter::new(self.clone(), flight.clone(), start.checkpoint, true), None));
         }
         if self.running.fetch_add(1, Ordering::Relaxed) >= self.limit {
@@ -285,6 +289,11 @@ impl<T: Clone + Send + Sync + 'static> FlightLeader<T> {
     /// The latest deadline of the flight's Gets; see [`Waiter::extend_deadline`].
     pub fn deadline(&self) -> Instant {
         self.flight.started + Duration::from_nanos(self.flight.deadline.load(Ordering::Relaxed))
+    }
+
+    /// The number of Gets that wait for the flight.
+    pub fn waiters(&self) -> usize {
+        self.flight.waiters.load(Ordering::Relaxed)
     }
 
     /// Tells the simulation which flight's load begins now.

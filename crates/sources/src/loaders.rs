@@ -11,6 +11,7 @@
 //! * [`guard`] wraps a loader for one group with a timeout, a `queue`, `retry`, a `pause`, a `balancer` and a
 //!   [`breaker`]. [`health`] is derived from the results. `batch_split` falls back to single loads, and `stopwatch`
 //!   pauses the timeout while a load waits for this node's own resources.
+//! * `permits` orders the queue's loads, and `limit` adapts how many are in flight.
 //! * [`budget`]: the memory budget for responses, which `body` reads.
 
 use std::collections::HashMap;
@@ -58,8 +59,10 @@ pub mod grpc;
 pub mod guard;
 pub mod health;
 pub mod http;
+mod limit;
 pub mod metrics;
 mod pause;
+mod permits;
 pub mod pool;
 mod queue;
 pub mod resolver;

@@ -22,7 +22,8 @@ pub(super) async fn admit(
     let latest = || latest_deadline(misses);
     let deadline = latest().max(after(Instant::now(), load_timeout));
     let request = LoadRequest { group: group.clone(), key: misses[0].request.key.clone(), deadline };
-    let admission = loader.admit_by_deadline(&request, &latest);
+    let waiters = || misses.iter().map(|miss| miss.flight.waiters()).max().unwrap_or_default();
+    let admission = loader.admit_by_demand(&request, &latest, &waiters);
     let limit = misses.iter().try_fold(Instant::now(), |limit, miss| Some(limit.max(miss.wait_limit?)));
     let Some(limit) = limit else { return admission.await };
     timeout_at(limit, admission).await.unwrap_or_else(|_| {

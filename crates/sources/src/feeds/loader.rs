@@ -6,7 +6,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use groupcache_group::loader::{
     Admission, LatestDeadline, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer,
-    SourceError,
+    SourceError, WaiterCount,
 };
 use groupcache_group::metadata::Metadata;
 use tokio::time::Instant;
@@ -57,6 +57,15 @@ impl Loader for TtlCappingLoader {
         deadline: LatestDeadline<'a>,
     ) -> BoxFuture<'a, Result<Admission, LoadError>> {
         self.loader.admit_by_deadline(request, deadline)
+    }
+
+    fn admit_by_demand<'a>(
+        &'a self,
+        request: &'a LoadRequest,
+        deadline: LatestDeadline<'a>,
+        waiters: WaiterCount<'a>,
+    ) -> BoxFuture<'a, Result<Admission, LoadError>> {
+        self.loader.admit_by_demand(request, deadline, waiters)
     }
 
     fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, LoadError>> {

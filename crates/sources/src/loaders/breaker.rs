@@ -14,7 +14,7 @@ use groupcache_member::configuration::BreakerSettings;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::loaders::verdict::Verdict;
+use crate::loaders::verdict::{Cause, Verdict};
 
 /// The minimum number of loads in the window before the breaker can open. Two failures out of three may be chance.
 const MIN_LOADS: u32 = 20;
@@ -150,7 +150,9 @@ impl Breaker {
         let must_open = match (&mut state.phase, verdict) {
             (Phase::Closed(window), _) => {
                 window.add(verdict);
-                window.has_failed(self.settings.failure_percent)
+                // After an outage its failures may outlast the earlier answers in the window.
+                matches!(verdict, Verdict::SourceFailed(_))
+                    && window.has_failed(self.settings.failure_percent)
             }
             (_, Verdict::Answered | Verdict::KeyRefused) => {
                 state.phase_number += 1;
@@ -230,6 +232,9 @@ struct Window {
     start: Instant,
     slot_length: Duration,
     slots: [Slot; SLOTS],
+    /// The timeouts since the last answer, however old. They lower the limit of concurrent loads, so a source that
+    /// hangs may get fewer than [`MIN_LOADS`] within the window.
+    timeouts_in_a_row: u32,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -242,7 +247,7 @@ struct Slot {
 impl Window {
     fn new(length: Duration) -> Self {
         let slot_length = (length / SLOTS as u32).max(Duration::from_millis(1));
-        Window { start: Instant::now(), slot_length, slots: [Slot::default(); SLOTS] }
+        Window { start: Instant::now(), slot_length, slots: [Slot::default(); SLOTS], timeouts_in_a_row: 0 }
     }
 
     fn current_slot(&self) -> u128 {
@@ -256,8 +261,14 @@ impl Window {
             *slot = Slot { number, ..Slot::default() };
         }
         match verdict {
-            Verdict::Answered | Verdict::KeyRefused => slot.answered = slot.answered.saturating_add(1),
-            Verdict::SourceFailed(_) => slot.failed = slot.failed.saturating_add(1),
+            Verdict::Answered | Verdict::KeyRefused => {
+                slot.answered = slot.answered.saturating_add(1);
+                self.timeouts_in_a_row = 0;
+            }
+            Verdict::SourceFailed(cause) => {
+                slot.failed = slot.failed.saturating_add(1);
+                self.timeouts_in_a_row += u32::from(cause == Cause::Timeout);
+            }
             Verdict::KeyInvalid | Verdict::KeyFailed | Verdict::AddressFailed(_) | Verdict::Unknown => {}
         }
     }
@@ -273,7 +284,8 @@ impl Window {
             total += u64::from(slot.answered) + u64::from(slot.failed);
             failed += u64::from(slot.failed);
         }
-        total >= u64::from(MIN_LOADS) && failed * 100 >= total * u64::from(percent)
+        let has_enough_loads = total >= u64::from(MIN_LOADS) || self.timeouts_in_a_row >= MIN_LOADS;
+        has_enough_loads && failed * 100 >= total * u64::from(percent)
     }
 }
 
@@ -283,7 +295,6 @@ mod tests {
 
     use super::*;
     use crate::loaders::guard::tests::new_key;
-    use crate::loaders::verdict::Cause;
 
     const FAILED: Verdict = Verdict::SourceFailed(Cause::Unavailable);
     const OPEN: Duration = Duration::from_secs(5);

@@ -17,13 +17,14 @@ use hyper::client::conn::http2::{Builder, SendRequest};
 use hyper_util::rt::{TokioExecutor, TokioIo, TokioTimer};
 use parking_lot::Mutex;
 use tokio::sync::watch;
-use tokio::time::{Instant, sleep};
+use tokio::time::Instant;
 
 use crate::loaders::activity::{Activity, MonitoredStream};
 use crate::loaders::balancer::{Connectivity, Route};
 use crate::loaders::credentials::{Identity, is_same};
 use crate::loaders::dialer::{CONNECT_TIMEOUT, Dialer};
 use crate::loaders::resolver::Resolver;
+use crate::loaders::stopwatch::timeout_without_delays;
 
 /// gRPC servers close connections of clients that ping more often than every five minutes.
 const PING_INTERVAL: Duration = Duration::from_secs(310);
@@ -264,9 +265,9 @@ impl Shared {
             result = &mut connection => {
                 return Err(result.map_or_else(|error| causes(&error), |()| "it closes connections immediately".into()));
             }
-            () = activity.wait_for_first_read() => {}
-            () = sleep(CONNECT_TIMEOUT) => {
-                return Err(format!("it accepts connections, but sends nothing within {} ms", CONNECT_TIMEOUT.as_millis()));
+            read = timeout_without_delays(CONNECT_TIMEOUT, activity.wait_for_first_read()) => {
+                let limit = CONNECT_TIMEOUT.as_millis();
+                read.ok_or_else(|| format!("it accepts connections, but sends nothing within {limit} ms"))?;
             }
         }
         tokio::spawn(async move {

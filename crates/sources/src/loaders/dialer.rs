@@ -15,10 +15,10 @@ use hyper_util::client::legacy::connect::HttpConnector;
 use hyper_util::rt::TokioIo;
 use rustls::ClientConfig;
 use tokio::net::TcpStream;
-use tokio::time::timeout;
 use tower::Service;
 
 use crate::loaders::credentials::{ClientCertificate, Identity};
+use crate::loaders::stopwatch::timeout_without_delays;
 
 /// The ALPN name of HTTP/2.
 const HTTP2: &[u8] = b"h2";
@@ -107,8 +107,8 @@ impl Dialer {
     /// # Errors
     /// The reason why there is no connection.
     pub(crate) async fn dial(&self, address: SocketAddr) -> Result<Stream, String> {
-        let result = timeout(CONNECT_TIMEOUT, self.clone().connect(address)).await;
-        let result = result.unwrap_or_else(|_| {
+        let result = timeout_without_delays(CONNECT_TIMEOUT, self.clone().connect(address)).await;
+        let result = result.unwrap_or_else(|| {
             Err(format!("no connection within {} ms", CONNECT_TIMEOUT.as_millis()).into())
         });
         result.map_err(|error| obscure_cause(&*error).map_or_else(|| causes(&*error), str::to_owned))

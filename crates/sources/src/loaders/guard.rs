@@ -5,7 +5,8 @@
 //!
 //! * [`Guard::admit`](Loader::admit) checks the breaker, and waits in the queue for a permit.
 //! * [`Guard::load`](Loader::load) checks the breaker again, because it may have opened in the meantime, and propagates
-//!   the deadline minus a margin. The timeout starts now, and is paused while the load waits for this node's memory.
+//!   the deadline minus a margin. The timeout starts now, and is paused while the load waits for this node's memory
+//!   or CPU. The end of each call adapts the concurrency limit.
 //! * Transient failures are retried, within the timeout and the retry budget.
 //! * A failure is attributed to the key, the address or the source. The history, the balancer and the breaker record
 //!   the verdict. A batch counts as one load, unless it is split.
@@ -18,7 +19,7 @@ use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use groupcache_group::loader::{
     Admission, LatestDeadline, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer,
-    SourceError,
+    SourceError, WaiterCount,
 };
 use groupcache_group::metadata::Metadata;
 use groupcache_group::trace::{self, KeyValue, Span, SpanKind};
@@ -33,8 +34,10 @@ use crate::loaders::batch_split;
 use crate::loaders::breaker::{Breaker, BreakerOpen, Circuit, Ticket};
 use crate::loaders::failure::{DEADLINE_EXCEEDED, Failure, UNAVAILABLE, failure};
 use crate::loaders::health::{Health, KeyRecord, LoadHistory};
+use crate::loaders::limit::{AdaptiveLimit, CallEnd};
 use crate::loaders::metrics::{GroupLoadMetrics, LoadMetrics};
 use crate::loaders::pause::Pause;
+use crate::loaders::permits::Permits;
 use crate::loaders::queue::{LoadQueue, Rejection};
 use crate::loaders::retry::{RetryBudget, backoff};
 use crate::loaders::source::{
@@ -60,6 +63,7 @@ const MAX_OWN_WAIT: Duration = Duration::from_secs(30);
 pub struct Guard {
     source: Arc<dyn Source>,
     group: Arc<str>,
+    permits: Permits,
     queue: LoadQueue,
     timeout: Duration,
     /// True if the last call timed out. Waits for this node's resources then count toward the timeout: it is the
@@ -100,10 +104,12 @@ impl Guard {
         metrics: &LoadMetrics,
     ) -> Self {
         let name = format!("{} of group {group}", source.name());
+        let permits = Permits::new(AdaptiveLimit::new(settings.max_in_flight, settings.timeout));
         Guard {
             source: source.into(),
             group: Arc::clone(group),
-            queue: LoadQueue::new(settings),
+            queue: LoadQueue::new(settings, permits.clone()),
+            permits,
             timeout: settings.timeout,
             is_stalled: AtomicBool::new(false),
             max_attempts: settings.max_attempts,
@@ -119,7 +125,13 @@ impl Guard {
     /// The number of loads in flight.
     #[must_use]
     pub fn in_flight(&self) -> u64 {
-        self.queue.in_flight() as u64
+        self.permits.in_flight() as u64
+    }
+
+    /// The current limit of concurrent loads.
+    #[must_use]
+    pub fn limit(&self) -> u64 {
+        self.permits.limit() as u64
     }
 
     /// The state of the circuit breaker.
@@ -247,11 +259,16 @@ impl Guard {
     }
 
     /// Checks the breaker, and waits in the queue.
-    async fn enqueue(&self, key: &Key, deadline: LatestDeadline<'_>) -> Result<Admission, LoadError> {
+    async fn enqueue(
+        &self,
+        key: &Key,
+        deadline: LatestDeadline<'_>,
+        waiters: WaiterCount<'_>,
+    ) -> Result<Admission, LoadError> {
         // Before queueing, so that no queue builds up for a source that is down.
         self.breaker.check(key).map_err(|open| self.breaker_open(open))?;
         let start = Instant::now();
-        let permit = self.queue.acquire(deadline).await;
+        let permit = self.queue.acquire(deadline, waiters).await;
         self.metrics.queue_wait.observe(start.elapsed().as_secs_f64());
         let permit = permit.map_err(|rejection: Rejection| self.overloaded(rejection.reason()))?;
         Ok(Admission::holding(permit).with_extra_time(MAX_OWN_WAIT))
@@ -262,7 +279,7 @@ impl Guard {
         self.metrics.shed.inc();
         let name = self.source.name();
         let group = &self.group;
-        let loads = self.queue.in_flight();
+        let loads = self.permits.in_flight();
         LoadError::Overloaded {
             message: Arc::from(format!(
                 "loader {name}: {loads} loads of group {group} are in flight and {reason}; try again later"
@@ -313,7 +330,7 @@ impl Guard {
         let deadline = limit.min(Instant::now() + self.timeout);
         self.retry_budget.deposit();
         for attempts in 1.. {
-            let failure = match self.call_once(attempts, (deadline, limit), &call).await {
+            let failure = match self.call_once(key, attempts, (deadline, limit), &call).await {
                 Err(failure) if failure.verdict.is_transient() && failure.status.retry_after.is_none() => {
                     failure
                 }
@@ -337,6 +354,7 @@ impl Guard {
 
     async fn call_once<'a, T>(
         &'a self,
+        key: Option<&Key>,
         attempt: u32,
         (deadline, limit): (Instant, Instant),
         call: impl Fn(Instant) -> BoxFuture<'a, Result<T, Failure>>,
@@ -349,12 +367,14 @@ impl Guard {
         let span = Span::start(SpanKind::Client, || format!("loader {}", self.source.name()));
         span.note(|| [KeyValue::new("groupcache.attempt", i64::from(attempt))]);
         let stopwatch = Stopwatch::default();
+        let sample = self.permits.sample(&stopwatch);
         let may_extend = || !self.is_stalled.load(Ordering::Relaxed);
         let call = stopwatch.timeout_at(deadline, may_extend, stopwatch.measure(call(propagated)));
         let result = span.around(timeout_at(limit, call)).await;
         // The source may give up at the deadline that it was told, while this node keeps it waiting.
-        let is_own_fault = || (propagated..propagated + stopwatch.waited()).contains(&Instant::now());
-        let shed = || Err(self.overloaded("this node had no memory or connection for it in time").into());
+        let is_own_fault = || (propagated..propagated + stopwatch.excused(left)).contains(&Instant::now());
+        let shed =
+            || Err(self.overloaded("this node had no CPU time, memory or connection for it in time").into());
         let result = match result {
             Ok(Some(Err(failure))) if failure.verdict.cause().is_some() && is_own_fault() => shed(),
             Ok(result) => result.unwrap_or_else(|| Err(self.timeout_failure())),
@@ -363,7 +383,30 @@ impl Guard {
         let is_timeout =
             result.as_ref().is_err_and(|failure| failure.verdict.cause() == Some(Cause::Timeout));
         self.is_stalled.store(is_timeout, Ordering::Relaxed);
-        result.inspect_err(|failure| span.fail(&failure.error))
+        match &result {
+            Ok(_) => sample.finish(CallEnd::Answered),
+            Err(failure) => {
+                sample.finish(self.end_of_failed_call(key, failure, deadline + stopwatch.waited()));
+                span.fail(&failure.error);
+            }
+        }
+        result
+    }
+
+    /// What a failure says about the capacity of the source.
+    fn end_of_failed_call(&self, key: Option<&Key>, failure: &Failure, deadline: Instant) -> CallEnd {
+        if failure.verdict == Verdict::KeyRefused {
+            return CallEnd::Answered;
+        }
+        if key.is_some_and(|key| self.history.record_of(key) != KeyRecord::Clean) {
+            return CallEnd::Inconclusive;
+        }
+        match failure.verdict.cause() {
+            Some(Cause::Timeout | Cause::Overloaded) => CallEnd::Lost,
+            // Proxies and databases report their own timeouts as errors.
+            Some(_) if Instant::now() + self.timeout / 2 > deadline => CallEnd::Lost,
+            _ => CallEnd::Inconclusive,
+        }
     }
 
     fn timeout_failure(&self) -> Failure {
@@ -422,7 +465,7 @@ impl Guard {
         // A breaker that is not closed allows one load at a time.
         let wanted = if self.circuit() == Circuit::Closed { keys.len().min(UNTRIED_KEYS) } else { 1 };
         let permits: Vec<_> =
-            std::iter::from_fn(|| self.queue.try_acquire()).take(wanted.saturating_sub(1)).collect();
+            std::iter::from_fn(|| self.permits.try_acquire()).take(wanted.saturating_sub(1)).collect();
         let load = |key| {
             self.load_one(LoadRequest { group: Arc::clone(group), key, deadline: *deadline }, Metadata::NONE)
         };
@@ -436,7 +479,7 @@ impl Loader for Guard {
     }
 
     fn admit<'a>(&'a self, request: &'a LoadRequest) -> BoxFuture<'a, Result<Admission, LoadError>> {
-        Box::pin(async { self.enqueue(&request.key, &|| request.deadline).await })
+        Box::pin(async { self.enqueue(&request.key, &|| request.deadline, &|| 1).await })
     }
 
     fn admit_by_deadline<'a>(
@@ -444,7 +487,16 @@ impl Loader for Guard {
         request: &'a LoadRequest,
         deadline: LatestDeadline<'a>,
     ) -> BoxFuture<'a, Result<Admission, LoadError>> {
-        Box::pin(self.enqueue(&request.key, deadline))
+        self.admit_by_demand(request, deadline, &|| 1)
+    }
+
+    fn admit_by_demand<'a>(
+        &'a self,
+        request: &'a LoadRequest,
+        deadline: LatestDeadline<'a>,
+        waiters: WaiterCount<'a>,
+    ) -> BoxFuture<'a, Result<Admission, LoadError>> {
+        Box::pin(self.enqueue(&request.key, deadline, waiters))
     }
 
     fn load(&self, request: LoadRequest) -> BoxFuture<'_, Result<Loaded, LoadError>> {

@@ -1,17 +1,18 @@
-//! The concurrency limit of one loader and group, and the queue in front of it.
+//! The queue in front of the concurrency limit of one loader and group.
 //!
 //! A load waits for as long as a Get waits for it. It is rejected early if, at the recent speed of the source, it would
 //! end after the last of their deadlines: under overload a queue would otherwise serve only callers that have left.
 
-use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
-use groupcache_group::loader::LatestDeadline;
+use groupcache_group::loader::{LatestDeadline, WaiterCount};
 use groupcache_group::trace::Span;
 use groupcache_member::configuration::LoaderSettings;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, watch};
+use tokio::sync::watch;
 use tokio::time::{Instant, timeout};
+
+use crate::loaders::permits::{Permit, Permits};
 
 /// The number of recent loads that the moving average of their durations mostly consists of.
 const AVERAGED_LOADS: u32 = 16;
@@ -47,10 +48,10 @@ impl Rejection {
     }
 }
 
-/// Admits loads in the order of their arrival.
+/// Bounds how many loads wait for a permit, and for how long.
 #[derive(Debug)]
 pub(crate) struct LoadQueue {
-    permits: Arc<Semaphore>,
+    permits: Permits,
     max_in_flight: usize,
     queued: AtomicUsize,
     max_queued: usize,
@@ -77,9 +78,9 @@ impl Drop for Queued<'_> {
 }
 
 impl LoadQueue {
-    pub(crate) fn new(settings: &LoaderSettings) -> Self {
+    pub(crate) fn new(settings: &LoaderSettings, permits: Permits) -> Self {
         LoadQueue {
-            permits: Arc::new(Semaphore::new(settings.max_in_flight)),
+            permits,
             max_in_flight: settings.max_in_flight,
             queued: AtomicUsize::new(0),
             max_queued: settings.max_queued,
@@ -88,21 +89,13 @@ impl LoadQueue {
         }
     }
 
-    pub(crate) fn in_flight(&self) -> usize {
-        self.max_in_flight.saturating_sub(self.permits.available_permits())
-    }
-
-    /// A permit to send a load, if one is free. It never overtakes a queued load.
-    pub(crate) fn try_acquire(&self) -> Option<OwnedSemaphorePermit> {
-        Arc::clone(&self.permits).try_acquire_owned().ok()
-    }
-
     /// Waits for a permit to send a load. The caller drops the future when no Get waits any more.
     pub(crate) async fn acquire(
         &self,
         deadline: LatestDeadline<'_>,
-    ) -> Result<OwnedSemaphorePermit, Rejection> {
-        if let Some(permit) = self.try_acquire() {
+        waiters: WaiterCount<'_>,
+    ) -> Result<Permit, Rejection> {
+        if let Some(permit) = self.permits.try_acquire() {
             return Ok(permit);
         }
         let _span = Span::internal("queue");
@@ -114,8 +107,7 @@ impl LoadQueue {
         let wait = async {
             tokio::select! {
                 biased;
-                // The semaphore is never closed.
-                Ok(permit) = Arc::clone(&self.permits).acquire_owned() => Ok(permit),
+                permit = self.permits.acquire(waiters) => Ok(permit),
                 () = self.until_too_late(ahead, deadline) => Err(Rejection::TooLate),
             }
         };
@@ -134,12 +126,15 @@ impl LoadQueue {
     }
 
     /// Returns if a load that is queued now, behind `ahead` others, would end too late. At a cold start that is decided
-    /// when the first loads have ended.
+    /// when the first loads have ended. It assumes the highest limit: a lower one may rise soon, and meanwhile the load
+    /// may gain waiters and move up.
     async fn until_too_late(&self, ahead: usize, deadline: LatestDeadline<'_>) {
         let arrived = Instant::now();
         let average =
             self.speed.subscribe().wait_for(|speed| speed.is_known).await.map(|speed| speed.average);
-        if !average.is_ok_and(|average| arrived + self.time_for(ahead + 1, average) + average > deadline()) {
+        if !average.is_ok_and(|average| {
+            arrived + time_for(ahead + 1, self.max_in_flight, average) + average > deadline()
+        }) {
             std::future::pending::<()>().await;
         }
     }
@@ -157,7 +152,7 @@ impl LoadQueue {
     /// When a rejected caller should try again: after the loads that are queued now.
     pub(crate) fn retry_after(&self) -> Duration {
         let queued = self.queued.load(Ordering::Relaxed);
-        let drained = self.time_for(queued, self.average().unwrap_or_default());
+        let drained = time_for(queued, self.permits.limit(), self.average().unwrap_or_default());
         self.timeout.unwrap_or(drained.clamp(RETRY_AFTER.0, RETRY_AFTER.1))
     }
 
@@ -165,11 +160,11 @@ impl LoadQueue {
         let speed = *self.speed.borrow();
         speed.is_known.then_some(speed.average)
     }
+}
 
-    /// The time in which this many permits become free.
-    fn time_for(&self, permits: usize, average: Duration) -> Duration {
-        average.mul_f64(permits as f64 / self.max_in_flight as f64)
-    }
+/// The time in which this many permits become free.
+fn time_for(permits: usize, limit: usize, average: Duration) -> Duration {
+    average.mul_f64(permits as f64 / limit as f64)
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! Measures how long a load waits for this node's own resources, so that this time does not count against the loader.
 //!
 //! The guard runs each attempt with a [`Stopwatch`], and code that waits for memory or a pooled connection wraps the
-//! wait in [`own_wait`]. A task-local connects the two, because some waits are deep inside a gRPC client.
+//! wait in [`own_wait`]. A task-local connects the two, because some waits are deep inside a gRPC client. A wait for
+//! the CPU cannot be wrapped: it shows as a timer that fires late.
 
 use std::pin::pin;
 use std::sync::Arc;
@@ -10,8 +11,11 @@ use std::time::Duration;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
-/// While a load waits for this node, its timeout is checked at most this often.
+/// How often a load checks its timeout, and whether this node runs it on time.
 const CHECK_INTERVAL: Duration = Duration::from_millis(50);
+
+/// A timer that is less late shows no delay: the timers of some systems tick every 16 ms.
+const MIN_DELAY: Duration = Duration::from_millis(20);
 
 tokio::task_local! {
     static CURRENT: Stopwatch;
@@ -25,6 +29,8 @@ pub(crate) struct Stopwatch(Arc<Mutex<Waits>>);
 struct Waits {
     ended: Duration,
     running_since: Option<Instant>,
+    delayed: Duration,
+    delayed_until: Option<Instant>,
 }
 
 /// Stops the stopwatch when it is dropped.
@@ -54,7 +60,20 @@ impl Stopwatch {
         waits.ended + waits.running_since.map(|since| since.elapsed()).unwrap_or_default()
     }
 
-    /// Runs `step` until `deadline`, which is extended by the time waited as long as `may_extend` allows.
+    /// How long this node was too busy, throttled or paused to run the load.
+    pub(crate) fn delayed(&self) -> Duration {
+        self.0.lock().delayed
+    }
+
+    /// For how long after its deadline the failure of a call is this node's fault. A delay counts only if it has taken
+    /// most of the call's `timeout`, or a busy node would never notice that its source hangs.
+    pub(crate) fn excused(&self, timeout: Duration) -> Duration {
+        let delayed = self.delayed();
+        if delayed > timeout / 2 { self.waited() + delayed } else { self.waited() }
+    }
+
+    /// Runs `step` until `deadline`, which is extended by this node's delays, and by the time waited as long as
+    /// `may_extend` allows.
     pub(crate) async fn timeout_at<F: Future>(
         &self,
         deadline: Instant,
@@ -62,14 +81,24 @@ impl Stopwatch {
         step: F,
     ) -> Option<F::Output> {
         let mut step = pin!(step);
+        let mut now = Instant::now();
         let mut until = deadline;
         loop {
-            if let Ok(output) = timeout_at(until, &mut step).await {
+            let check = until.clamp(now, now + CHECK_INTERVAL);
+            let result = timeout_at(check, &mut step).await;
+            now = Instant::now();
+            self.note_timer(check, now);
+            if let Ok(output) = result {
                 return Some(output);
             }
-            let now = Instant::now();
-            until = deadline + self.waited();
-            if until <= now || !may_extend() {
+            if now < until {
+                continue;
+            }
+            until = deadline + self.delayed();
+            if may_extend() {
+                until += self.waited();
+            }
+            if until <= now {
                 return None;
             }
             if self.0.lock().running_since.is_some() {
@@ -77,6 +106,23 @@ impl Stopwatch {
             }
         }
     }
+
+    /// Records the delay if a timer is overdue.
+    fn note_timer(&self, due: Instant, now: Instant) {
+        if now < due + MIN_DELAY {
+            return;
+        }
+        let mut waits = self.0.lock();
+        // Nested timeouts see the same delay.
+        let since = waits.delayed_until.map_or(due, |counted| counted.max(due));
+        waits.delayed += now - since;
+        waits.delayed_until = Some(now);
+    }
+}
+
+/// Runs `step` for at most `limit`, not counting this node's delays.
+pub(crate) async fn timeout_without_delays<F: Future>(limit: Duration, step: F) -> Option<F::Output> {
+    Stopwatch::default().timeout_at(Instant::now() + limit, || false, step).await
 }
 
 /// Waits for a resource of this node. The timeout of the current load is paused meanwhile.

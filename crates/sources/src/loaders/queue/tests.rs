@@ -2,7 +2,7 @@
 
 use std::collections::HashMap;
 use std::ops::Range;
-use std::sync::OnceLock;
+use std::sync::{Arc, OnceLock};
 
 use futures::future::{BoxFuture, join_all};
 use groupcache_group::clock::Clock;
@@ -206,7 +206,9 @@ async fn a_load_waits_for_the_latest_deadline_of_its_gets() {
     for (first, second) in [(0, 0), (0, 1), (1, 0), (1, 1), (1, 2)] {
         let cluster = Cluster::start(3, &default_limits()).await;
         let keys = cluster.keys(0..700);
-        let queued: Vec<_> = keys[1..].iter().map(|key| cluster.get(0, key, LONG)).collect();
+        // Two Gets of each, so that the first key does not overtake them.
+        let queued: Vec<_> =
+            keys[1..].iter().chain(&keys[1..]).map(|key| cluster.get(0, key, LONG)).collect();
         sleep(SECOND / 100).await;
         let impatient = cluster.get(first, &keys[0], SECOND);
         sleep(SECOND / 100).await;

@@ -89,3 +89,23 @@ async fn each_key_of_a_batch_that_is_loaded_singly_has_its_own_timeout() {
     let batch = LoadManyRequest { group: single.group, keys: vec![single.key; 8], deadline: single.deadline };
     assert!(guard.load_many(batch).await.unwrap().iter().all(Result::is_ok));
 }
+
+/// Each load needs the CPU several times, as for a handshake, a request and a response.
+#[tokio::test(start_paused = true)]
+async fn a_node_without_cpu_time_does_not_blame_its_loader() {
+    let source = FnLoader::new("quick", |_| async {
+        for _ in 0..4 {
+            sleep(SECOND / 100).await;
+        }
+        Ok(Loaded::not_found())
+    });
+    let guard = Guard::new(Box::new(source), &Arc::from("g"), &settings(64, 1, 1), &LoadMetrics::default());
+    let throttle = async {
+        for _ in 0..4 {
+            tokio::time::advance(SECOND * 2).await;
+        }
+    };
+    let (results, ()) = tokio::join!(flood(&guard, SECOND * 30), throttle);
+    assert!(results.iter().all(Result::is_ok), "{results:?}");
+    assert_eq!((guard.circuit(), guard.limit()), (Circuit::Closed, 64));
+}
