@@ -110,10 +110,10 @@ pub(crate) struct Generations {
 /// One lock and the purges that it guards, on cache lines of their own.
 #[derive(Debug)]
 #[repr(align(128))]
-struct Stripe(Mutex<PurgeLog>);
+struct Stripe(Mutex<StripePurges>);
 
 #[derive(Debug)]
-struct PurgeLog {
+struct StripePurges {
     /// The number of purges so far, which is the current generation of every key here.
     count: u64,
     /// The last purge of all keys.
@@ -175,7 +175,7 @@ impl Generations {
     pub(crate) fn new(now: Instant, effect: PurgeEffect) -> Self {
         let effect = rules::initial_window(effect);
         let stripe = || {
-            let purges = PurgeLog {
+            let purges = StripePurges {
                 count: 0,
                 all_purged: 0,
                 floor: 0,
@@ -329,12 +329,12 @@ impl Generations {
         self.overflows.load(Ordering::Relaxed)
     }
 
-    fn stripe(&self, hash: u64) -> &Mutex<PurgeLog> {
+    fn stripe(&self, hash: u64) -> &Mutex<StripePurges> {
         &self.stripes[hash as usize % STRIPES].0
     }
 }
 
-impl PurgeLog {
+impl StripePurges {
     /// The generation of the key's last purge, given the key's record.
     fn last_purge(&self, record: Option<&PurgeRecord>) -> u64 {
         record.map_or(self.floor, |record| record.purged).max(self.all_purged)
