@@ -189,7 +189,7 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
         Metric::read(
             "groupcache_near_cache_records",
             &[],
-            "Copies on record, including those that clients have evicted",
+            "Records of lent keys and tags, each for up to 64 clients, including copies that they have evicted",
         ),
         |node| one(node.parts.groups.lender().stats().records),
     ),
