@@ -20,6 +20,9 @@ pub(crate) const WRITES: &str = "--writes";
 /// The simulation's flag to remove by tag and by key prefix.
 pub(crate) const TAGS: &str = "--tags";
 
+/// The simulation's flag to keep a node away for longer than its lease.
+pub(crate) const ABSENCE: &str = "--absence";
+
 /// The simulation's flag to run with a Replicated key-value group.
 pub(crate) const REPLICATED: &str = "--replicated";
 

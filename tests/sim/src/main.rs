@@ -12,6 +12,7 @@ use groupcache_sim::mutations::{
     REPLICATED_RULES, RULES, TAG_RULES,
 };
 use groupcache_sim::stats::RunStats;
+use groupcache_sim::world::absence::ABSENCE_RULES;
 use groupcache_sim::world::{Options, Outcome, RunSeed};
 use groupcache_sim::{linearizable, messages};
 
@@ -66,6 +67,9 @@ struct Arguments {
     /// The same in full groups that forbid eviction
     #[arg(long, conflicts_with_all = ["wire", "tags", "replicated", "owned", "linearizable", "evicting"])]
     no_eviction: bool,
+    /// Keep a node away for longer than its lease, while others fail, restart or remove it from the membership
+    #[arg(long, conflicts_with_all = ["wire", "tags", "replicated", "owned", "linearizable", "evicting", "no_eviction"])]
+    absence: bool,
 }
 
 /// The command that users run to start this binary.
@@ -100,6 +104,7 @@ fn main() -> ExitCode {
         (false, false) if arguments.evicting => linearizable::run_evicting,
         (false, false) if arguments.no_eviction => linearizable::run_without_eviction,
         (false, false) if arguments.tags => messages::run_tagged,
+        (false, false) if arguments.absence => messages::run_with_absence,
         (false, false) => messages::run,
     };
     let passed = if arguments.mutations {
@@ -206,6 +211,7 @@ fn print_violations(outcome: &Outcome, arguments: &Arguments) {
         (false, false) if arguments.evicting => " --evicting",
         (false, false) if arguments.no_eviction => " --no-eviction",
         (false, false) if arguments.tags => " --tags",
+        (false, false) if arguments.absence => " --absence",
         (false, false) => "",
     };
     println!("  replay it: {COMMAND}{network} --seed {} --seeds 1 --journal", outcome.seed);
@@ -247,6 +253,8 @@ fn run_mutations(arguments: &Arguments, run: RunSeed, jobs: usize) -> bool {
         LINEARIZABLE_RULES
     } else if arguments.tags {
         TAG_RULES
+    } else if arguments.absence {
+        ABSENCE_RULES
     } else if arguments.writes {
         mutations::WRITE_RULES
     } else {

@@ -56,6 +56,12 @@ pub fn run_tagged(seed: u64, options: &Options) -> Outcome {
     world::run_planned::<MessageNetwork>(Plan::tagged(seed), options)
 }
 
+/// Runs one seed on the message network, with the long absence of a node.
+#[must_use]
+pub fn run_with_absence(seed: u64, options: &Options) -> Outcome {
+    world::run_planned::<MessageNetwork>(Plan::with_absence(seed), options)
+}
+
 /// Runs one seed on the message network.
 #[must_use]
 pub fn run(seed: u64, options: &Options) -> Outcome {

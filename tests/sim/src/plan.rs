@@ -80,6 +80,8 @@ pub struct Plan {
     pub near: Option<NearPlan>,
     /// Whether values have tags, and most Removes name a tag or a prefix.
     pub has_tags: bool,
+    /// Whether the long absence of a node takes the place of random faults.
+    pub has_absence: bool,
     /// Whether the group is a key-value group.
     pub is_key_value: bool,
     /// The number of replicas of each entry in a key-value group; `None` for all nodes.
@@ -117,6 +119,7 @@ impl Plan {
             negative_ttl: rng.one_of(&[None, None, Some(2000)]),
             near: None,
             has_tags: false,
+            has_absence: false,
             is_key_value: false,
             copies: None,
             full: None,
@@ -128,6 +131,23 @@ impl Plan {
     pub fn tagged(seed: u64) -> Self {
         let plan = Plan::of(seed);
         Plan { has_tags: true, removes: plan.removes / 3, ..plan }
+    }
+
+    /// The plan for the long absence of a node. There are many keys and they do not expire, so that a value whose
+    /// Remove the node has missed stays until it is read.
+    #[must_use]
+    pub fn with_absence(seed: u64) -> Self {
+        let plan = Plan::of(seed);
+        Plan {
+            has_absence: true,
+            bound: plan.bound.min(2000),
+            keys: plan.keys * 10,
+            ttl: None,
+            gets: plan.gets / 4,
+            removes: plan.removes / 2,
+            steady_time: 2000,
+            ..plan
+        }
     }
 
     /// The plan for a replicated key-value group. Such a group does not survive the loss of a majority, so there is one

@@ -20,6 +20,7 @@ use crate::stats::RunStats;
 use crate::suspensions::Suspensions;
 use crate::workload::{CallSpec, Operation, Workload};
 
+pub mod absence;
 mod faults;
 
 /// The time between two checks of all nodes, in milliseconds.
@@ -158,7 +159,12 @@ impl<N: Network> World<N> {
             return;
         }
         self.steady_after = STEADY_AFTER_FAULT;
-        if !self.run_for(steady_time, false) || !self.run_for(fault_time, true) {
+        if !self.run_for(steady_time, false) {
+            return;
+        }
+        let has_passed =
+            if self.shared.plan.has_absence { self.run_absence() } else { self.run_for(fault_time, true) };
+        if !has_passed {
             return;
         }
         self.heal();

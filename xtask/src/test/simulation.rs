@@ -16,11 +16,12 @@ const FULL_SEEDS: u64 = 4;
 /// The number of seeds over the node's real transport, without `--all`.
 const WIRE_SEEDS: u64 = 3;
 
-/// The flags for each kind of group, with its number of seeds: read-through, by key and by tag, then the two kinds of
-/// key-value group, and their linearizability with free memory and without.
-const KINDS: [(Option<&str>, u64); 7] = [
+/// The flags for each kind of group, with its number of seeds: read-through, by key, by tag and with an absent node,
+/// then the two kinds of key-value group, and their linearizability with free memory and without.
+const KINDS: [(Option<&str>, u64); 8] = [
     (None, SEEDS),
     (Some(sim::TAGS), SEEDS / 4),
+    (Some(sim::ABSENCE), SEEDS),
     (Some(sim::REPLICATED), SEEDS / 2),
     (Some(sim::OWNED), SEEDS / 2),
     (Some(sim::LINEARIZABLE), SEEDS * 2),
