@@ -208,6 +208,18 @@ groups:
         annotations:
           summary: "node {{ $labels.instance }} has ejected {{ $value }} of the loader's addresses for group {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.cluster }}"
           runbook_url: docs/operations/alerts.md#groupcacheloaderaddressejected
+      # Local hits are never shed, and callers with short timeouts give up first, so any of the three may be the only
+      # sign. The for duration exceeds the query ranges, so that a single burst does not fire.
+      - alert: GroupcacheNodeOverloaded
+        expr: |
+          sum without (group) (rate(groupcache_calls_shed_total[3m])) > 0
+            or rate(groupcache_connections_abandoned_total[3m]) > 1
+            or avg_over_time(groupcache_queue_delay_seconds[3m]) > 0.1
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "node {{ $labels.instance }} of {{ $labels.namespace }}/{{ $labels.cluster }} is short of CPU: requests are delayed or shed"
+          runbook_url: docs/operations/alerts.md#groupcachenodeoverloaded
       - alert: GroupcacheLoadsShed
         expr: rate(groupcache_loads_shed_total[5m]) > 0
         for: 10m

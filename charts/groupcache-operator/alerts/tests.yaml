@@ -478,3 +478,39 @@ tests:
       - eval_time: 22m
         alertname: GroupcacheReplicasMissing
         exp_alerts: []
+
+  - name: each sign of a lasting overload fires, once per node, and a burst does not
+    interval: 1m
+    input_series:
+      - { series: 'groupcache_calls_shed_total{namespace="shop", cluster="c", instance="sheds", group="users"}', values: "0+600x15 9000x15" }
+      - { series: 'groupcache_calls_shed_total{namespace="shop", cluster="c", instance="sheds", group="prices"}', values: "0+60x15 900x15" }
+      - { series: 'groupcache_connections_abandoned_total{namespace="shop", cluster="c", instance="abandoned"}', values: "0+600x15 9000x15" }
+      - { series: 'groupcache_queue_delay_seconds{namespace="shop", cluster="c", instance="queues"}', values: "0.3x15 0x15" }
+      - { series: 'groupcache_calls_shed_total{namespace="shop", cluster="c", instance="burst", group="users"}', values: "0 0 5000x28" }
+      - { series: 'groupcache_connections_abandoned_total{namespace="shop", cluster="c", instance="burst"}', values: "0 0 5000x28" }
+      - { series: 'groupcache_queue_delay_seconds{namespace="shop", cluster="c", instance="burst"}', values: "0 0 2 0x27" }
+      - { series: 'groupcache_calls_shed_total{namespace="shop", cluster="c", instance="well", group="users"}', values: "0x30" }
+      - { series: 'groupcache_connections_abandoned_total{namespace="shop", cluster="c", instance="well"}', values: "0+1x30" }
+      - { series: 'groupcache_queue_delay_seconds{namespace="shop", cluster="c", instance="well"}', values: "0.002x30" }
+    alert_rule_test:
+      - eval_time: 4m
+        alertname: GroupcacheNodeOverloaded
+        exp_alerts: []
+      - eval_time: 7m
+        alertname: GroupcacheNodeOverloaded
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: shop, cluster: c, instance: sheds }
+            exp_annotations:
+              summary: "node sheds of shop/c is short of CPU: requests are delayed or shed"
+              runbook_url: docs/operations/alerts.md#groupcachenodeoverloaded
+          - exp_labels: { severity: warning, namespace: shop, cluster: c, instance: abandoned }
+            exp_annotations:
+              summary: "node abandoned of shop/c is short of CPU: requests are delayed or shed"
+              runbook_url: docs/operations/alerts.md#groupcachenodeoverloaded
+          - exp_labels: { severity: warning, namespace: shop, cluster: c, instance: queues }
+            exp_annotations:
+              summary: "node queues of shop/c is short of CPU: requests are delayed or shed"
+              runbook_url: docs/operations/alerts.md#groupcachenodeoverloaded
+      - eval_time: 19m
+        alertname: GroupcacheNodeOverloaded
+        exp_alerts: []
