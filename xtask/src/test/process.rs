@@ -7,6 +7,7 @@ use groupcache_local_kubernetes::images::build::{self, IMAGES};
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{self, cargo, go, go_fleet, host, previous_release, run};
 
+use crate::bench::overload;
 use crate::go_module;
 use crate::test::compiled::{Build, Compiled};
 use crate::test::scenarios::Scenarios;
@@ -101,6 +102,9 @@ pub(crate) fn install_tools(
     }
     if runs("frameworks") || runs("existing_api") {
         settings.push(("FRAMEWORKS", tools::ensure_frameworks(progress)?));
+    }
+    if runs("overload") {
+        settings.push(("OVERLOAD_BENCH", overload::build(progress)?));
     }
     if runs("rails_and_laravel") {
         tools::ensure_rails_and_laravel(progress)?;

@@ -1,0 +1,58 @@
+//! Pooled HTTP and Redis callers, which reconnect at a timeout, offer nodes three times what their CPU quota can serve.
+//!
+//! The benchmark in `tests/bench/overload` runs the nodes and the callers. It measures the capacity first, so the load
+//! follows the speed of the host and of the build.
+
+use std::fs;
+use std::process::Command;
+use std::time::Duration;
+
+use anyhow::{Context, Result, ensure};
+use groupcache_e2e::child_process::ChildProcess;
+use groupcache_e2e::scenario::Scenario;
+use groupcache_e2e::settings;
+use serde_json::Value;
+
+const LOAD: [&str; 5] = ["-protocol=http+redis", "-millicores=200", "-keys=1500", "-callers=24", "-factor=3"];
+/// The normal load is low enough for a host that slows down to half its speed during the run.
+const PHASES: [&str; 6] =
+    ["-base=0.4", "-measure=2", "-before=1", "-overload=12", "-after=30", "-until-recovered"];
+const LIMIT: Duration = Duration::from_secs(300);
+
+/// Returns the row of results, and the output with a line for each second.
+fn run_benchmark() -> Result<(Value, String)> {
+    let rows = tempfile::NamedTempFile::new()?;
+    let mut command = Command::new(settings::path("OVERLOAD_BENCH")?);
+    command.args(LOAD).args(PHASES).arg("-v");
+    command.arg("-node").arg(settings::path("GROUPCACHE_NODE")?);
+    command.arg("-logs").arg(settings::path("LOGS")?.join("overload"));
+    command.arg("-json").arg(rows.path());
+    let mut benchmark = ChildProcess::start("overload", &mut command)?;
+    ensure!(benchmark.wait(LIMIT)?.success(), "the benchmark failed: {}", benchmark.log_text());
+    let mut rows: Vec<Value> = serde_json::from_slice(&fs::read(rows.path())?)?;
+    Ok((rows.pop().context("the benchmark wrote no row")?, benchmark.log_text()))
+}
+
+/// Catches: heartbeats or probes that wait behind requests; a busy owner that is taken for dead; a flood that starves
+/// other groups; a collapse that outlasts its cause.
+#[test]
+fn overloaded_nodes_keep_serving_and_recover() {
+    let scenario = Scenario::begin("overload");
+    let (row, output) = run_benchmark().unwrap();
+    let figure = |name: &str| row[name].as_f64().unwrap();
+
+    assert!(figure("failedDuring") > 0.0, "the nodes were not overloaded:\n{output}");
+    for count in ["expiredLeases", "failedProbes", "loads", "wrongValues"] {
+        assert_eq!(row[count], 0, "{count}:\n{output}");
+    }
+    // These bounds only tell service from collapse. The benchmark measures the figures, with release builds.
+    let goodput = figure("goodputPercent");
+    let quiet = figure("quietPercent");
+    assert!(goodput >= 20.0, "the goodput collapsed:\n{output}");
+    assert!(quiet >= 50.0, "the quiet group was starved:\n{output}");
+    assert_eq!(row["recovered"], true, "the nodes did not recover:\n{output}");
+    scenario.end(&format!(
+        "goodput was {goodput:.0}% of the capacity, {quiet:.0}% of a quiet group's Gets succeeded, recovery took {} s",
+        row["recoverySeconds"]
+    ));
+}
