@@ -7,6 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::BoxFuture;
 use groupcache_client::client::{Client, Loaded, SetOptions, Value};
 use parking_lot::Mutex;
 use tokio::sync::oneshot;
@@ -30,6 +32,7 @@ fn main() -> Result<()> {
     let [addresses, group, near_bytes] = &arguments[..] else {
         return Err("usage: driver ADDRESSES GROUP NEAR_BYTES".into());
     };
+    tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
     let builder =
         Client::builder().deadline(TIMEOUT).change_deadline(TIMEOUT).connect_timeout(CONNECT_TIMEOUT);
@@ -49,7 +52,10 @@ fn main() -> Result<()> {
         let [id, verb, arguments @ ..] = &words[..] else {
             return Err("expected an ID and a command".into());
         };
-        commands.retain(|_, task| !task.is_finished());
+        // Only before the map would grow, because a scenario runs thousands of commands at once.
+        if commands.len() == commands.capacity() {
+            commands.retain(|_, task| !task.is_finished());
+        }
         match verb.as_str() {
             "cancel" => commands.remove(id).iter().for_each(JoinHandle::abort),
             "loaded" => {
@@ -80,12 +86,16 @@ impl Driver {
         let Driver { client, group, .. } = &*self;
         let driver = self.clone();
         match (verb.as_str(), &arguments[..]) {
-            ("get", [key]) => {
-                let getter = move |key| {
-                    let results = driver.clone().load(vec![key]);
-                    async move { results.await?.remove(0) }
-                };
-                return Ok(vec![word(client.get_or_load(group, key.clone(), getter).await?)]);
+            ("get", [key]) => return self.get(client, key).await,
+            ("get-within", [key, timeout]) => {
+                return self.get(&client.with_deadline(Duration::from_millis(timeout.parse()?)), key).await;
+            }
+            ("get-or-fallback", [key]) => return self.get(&client.with_fallback(true), key).await,
+            ("get-number", [key]) => {
+                let getter = move |key| driver.clone().load_one(key);
+                let decode = |bytes: &[u8]| String::from_utf8_lossy(bytes).parse::<i64>();
+                let number = client.get_or_load_decoded(group, key.clone(), getter, decode).await?;
+                return Ok(vec![number.map_or("missing".to_owned(), |number| format!("={number}"))]);
             }
             ("get-many", keys) => {
                 let keys = keys.iter().cloned().map(Bytes::from).collect();
@@ -121,6 +131,16 @@ impl Driver {
         Ok(Vec::new())
     }
 
+    async fn get(self: &Arc<Self>, client: &Client, key: &str) -> Result<Vec<String>> {
+        let driver = self.clone();
+        let getter = move |key| driver.clone().load_one(key);
+        Ok(vec![word(client.get_or_load(&self.group, key.to_owned(), getter).await?)])
+    }
+
+    fn load_one(self: Arc<Self>, key: Bytes) -> BoxFuture<'static, std::io::Result<Loaded>> {
+        async move { self.load(vec![key]).await?.remove(0) }.boxed()
+    }
+
     /// The getter: asks the scenario for the values.
     async fn load(self: Arc<Self>, keys: Vec<Bytes>) -> std::io::Result<Vec<std::io::Result<Loaded>>> {
         let keys: Vec<String> = keys.iter().map(|key| String::from_utf8_lossy(key).into_owned()).collect();
@@ -128,7 +148,10 @@ impl Driver {
         let (sender, results) = oneshot::channel();
         self.loads.lock().insert(id.to_string(), sender);
         println!("load {id} {}", keys.join(" "));
-        let results = results.await.map_err(std::io::Error::other)?;
+        let mut results = results.await.map_err(std::io::Error::other)?;
+        if let Some(nested) = results.first().and_then(|result| result.strip_prefix('@')) {
+            results = self.get(&self.client, nested).await.map_err(std::io::Error::other)?;
+        }
         let loaded = keys.iter().zip(results).map(|(key, result)| match result.strip_prefix('=') {
             Some(value) => Ok(Loaded::value(value.to_owned()).with_tags(tags(key))),
             None if result == "missing" => Ok(Loaded::not_found()),

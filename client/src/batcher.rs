@@ -9,19 +9,25 @@ use std::time::Duration;
 use groupcache_proto::cache as wire;
 use groupcache_proto::cache::batch_call::Wanted;
 use parking_lot::Mutex;
-use tokio::sync::{Notify, watch};
+use tokio::sync::{Notify, Semaphore, watch};
 use tokio::time::{Instant, sleep, timeout_at};
 
+pub(crate) use crate::batcher::body_limit::BodyLimit;
 use crate::batcher::calls::Calls;
 pub(crate) use crate::batcher::calls::MESSAGE_BYTES;
-pub(crate) use crate::batcher::pending::{CallAnswer, CallError, Loans};
+use crate::batcher::liveness::Liveness;
+use crate::batcher::pending::PendingCall;
+pub(crate) use crate::batcher::pending::{CallAnswer, CallError, CallOptions, Loans};
 use crate::error::Failure;
-use crate::getter::Getter;
+use crate::getter::MAX_DEPTH;
+use crate::leased::Lease;
 use crate::node_clocks::NodeClocks;
 
+mod body_limit;
 mod calls;
 pub(crate) mod connection;
 mod heartbeats;
+mod liveness;
 mod loads;
 mod pending;
 mod stream;
@@ -34,10 +40,20 @@ pub(crate) const MAX_ANSWER_BYTES: usize = 64 << 20;
 /// holding the slots must be waiting for loads.
 const SLOT_WAIT_TIMEOUT: Duration = Duration::from_millis(20);
 
+/// The maximum number of open calls of each depth. Further calls wait in the client.
+const MAX_OPEN_CALLS: usize = 8192;
+
 /// Batches the calls to one node.
-#[derive(Debug, Default)]
+#[derive(Debug)]
 pub(crate) struct Batcher {
     calls: Mutex<Calls>,
+    /// By depth, so that the calls of getters never wait for the slots of the calls that wait for them.
+    slots: [Semaphore; MAX_DEPTH as usize + 1],
+    lease: Option<Lease>,
+    body_limit: Arc<BodyLimit>,
+    pub(crate) liveness: Liveness,
+    /// Signals that the server has begun to close the connection.
+    pub(crate) goaway: Arc<Notify>,
     /// Signals that a stream has ended.
     ended: Notify,
     /// Signals that calls are queued but the stream has no free slot.
@@ -49,29 +65,62 @@ pub(crate) struct Batcher {
 }
 
 impl Batcher {
+    /// The arguments are shared with earlier connections to the same address.
+    pub(crate) fn new(lease: Option<Lease>, body_limit: Arc<BodyLimit>) -> Self {
+        Batcher {
+            calls: Mutex::default(),
+            slots: std::array::from_fn(|_| Semaphore::new(MAX_OPEN_CALLS)),
+            lease,
+            body_limit,
+            liveness: Liveness::default(),
+            goaway: Arc::default(),
+            ended: Notify::new(),
+            full: Notify::new(),
+            owners: watch::Sender::default(),
+            clocks: NodeClocks::default(),
+        }
+    }
+
     /// Sends a call and waits for its response until the deadline.
     pub(crate) async fn call(
         &self,
-        group: &str,
+        options: CallOptions<'_>,
         wanted: Wanted,
-        getter: Option<&Getter>,
         deadline: Instant,
     ) -> Result<(CallAnswer, Option<Loans>), CallError> {
+        let slots = &self.slots[options.depth as usize];
+        let _slot = match slots.try_acquire() {
+            Ok(slot) => Ok(slot),
+            Err(_) => timeout_at(deadline, slots.acquire())
+                .await
+                .map_err(|_| CallError::Failed(Failure::Deadline))?,
+        };
         let left = deadline.saturating_duration_since(Instant::now());
         // A deadline of 0 would mean the longest time that the node allows.
         let left = u64::try_from(left.as_millis()).unwrap_or(u64::MAX).max(1);
         let (id, answer) = {
             let mut calls = self.calls.lock();
-            let queued = calls.enqueue(group, wanted, getter, left)?;
+            let queued = calls.enqueue(options, wanted, left)?;
             self.signal_if_full(&calls);
             queued
         };
+        self.liveness.expect_response();
         let mut guard = WithdrawOnDrop { batcher: self, id, is_answered: false };
         let Ok(answer) = timeout_at(deadline, answer).await else {
             return Err(CallError::Failed(Failure::Deadline));
         };
         guard.is_answered = true;
-        answer.unwrap_or_else(|_| Err(CallError::Failed(Failure::ConnectionLost("stream closed".to_owned()))))
+        answer.unwrap_or_else(|_| Err(CallError::Failed(Failure::StreamLost("stream closed".to_owned()))))
+    }
+
+    /// True if a stream takes calls.
+    pub(crate) fn is_open(&self) -> bool {
+        self.calls.lock().is_open()
+    }
+
+    /// True if it will never take a call again.
+    pub(crate) fn is_retired(&self) -> bool {
+        self.calls.lock().is_retired()
     }
 
     /// Subscribes to the owners that the node reports.
@@ -120,11 +169,12 @@ impl Batcher {
         }
         let lost = calls.remove_lost(stream);
         drop(calls);
-        for (index, call) in lost.into_iter().enumerate() {
-            let reason = reason.to_owned();
-            let failure =
-                if index == 0 { Failure::ConnectionLost(reason) } else { Failure::LostWithOthers(reason) };
-            call.finish(Err(CallError::Failed(failure)));
+        self.fail(lost, reason);
+    }
+
+    fn fail(&self, lost: Vec<PendingCall>, reason: &str) {
+        for call in lost {
+            call.finish(Err(CallError::Failed(Failure::StreamLost(reason.to_owned()))));
         }
         self.ended.notify_waiters();
     }

@@ -1,7 +1,6 @@
 //! The [`Client`] and its operations.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -14,24 +13,39 @@ use tonic::{Code, Request, Response, Status};
 pub use crate::answer::{Answer, Lookup, Source, Value};
 use crate::batcher::MAX_ANSWER_BYTES;
 use crate::client::abandoned::AbandonedWrites;
+use crate::client::direct_loads::DirectLoads;
 use crate::client::filling::InFlightFills;
+use crate::client::retries::{Call, CallKind};
+use crate::client::shared_gets::SharedGets;
+use crate::client::undecodable::UndecodableValues;
 use crate::client::write_request::{Keys, WriteRequest};
-use crate::config::{Builder, MAX_ATTEMPTS};
-use crate::error::{ConnectError, Failure, RemoveError, is_loader_failure, is_not_started, root_cause};
+use crate::client::writing::WriteError;
+use crate::config::Builder;
+use crate::error::{
+    ConnectError, Effect, Failure, RemoveError, is_loader_failure, is_not_started, root_cause,
+};
 pub use crate::getter::Loaded;
+use crate::getter::{MAX_DEPTH, current_depth};
 use crate::leased::LeasedCache;
 pub use crate::leased::NearCacheStats;
 use crate::near::NearCache;
-use crate::nodes::{Connection, Nodes, Route};
+use crate::nodes::{Connection, Nodes};
 use crate::resolve::{Dns, Resolve};
+pub use crate::stats::ClientStats;
+use crate::stats::Counters;
 use crate::target::Target;
 use crate::throttle::RetryThrottle;
 use crate::token::Token;
 
 mod abandoned;
+mod direct_loads;
 mod filling;
 mod getting;
 mod loading;
+mod read;
+mod retries;
+mod shared_gets;
+mod undecodable;
 mod updating;
 mod write_request;
 mod writing;
@@ -44,34 +58,40 @@ pub use updating::UpdateError;
 /// client's own deadline, CANCELLED is treated as a timeout.
 const DEADLINE_SLACK: Duration = Duration::from_millis(20);
 
+/// Longer timeouts, such as `Duration::MAX`, could overflow the clock.
+const MAX_DEADLINE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
+
 /// A client for one cluster.
 ///
 /// Create one client and share it: cloning is cheap, and clones use the same connections and near cache. The
 /// connections are closed when the last clone is dropped.
 ///
-/// Every call has a deadline and is retried at most once, on another node. A write takes effect at most once, so one
+/// Every call has a deadline and fails over to another node once. A write takes effect at most once, so one
 /// whose reply is lost may fail with an unknown outcome instead. See [`Builder`] for the settings and the
 /// [crate documentation](crate) for an example.
 #[derive(Clone, Debug)]
 pub struct Client {
     inner: Arc<Inner>,
+    deadline: Duration,
+    change_deadline: Duration,
+    loads_when_unreachable: bool,
+    min_depth: u32,
 }
 
 #[derive(Debug)]
 struct Inner {
     nodes: Nodes,
-    deadline: Duration,
-    change_deadline: Duration,
-    throttle: RetryThrottle,
+    failovers: RetryThrottle,
+    busy_resends: RetryThrottle,
     token: Option<Token>,
     near: Option<NearCache>,
     leased: Option<Arc<LeasedCache>>,
-    loads_when_unreachable: bool,
+    shared_gets: SharedGets,
+    direct_loads: DirectLoads,
+    undecodable: UndecodableValues,
     missing: InFlightFills,
     abandoned: AbandonedWrites,
-    attempts: AtomicU64,
-    failed: AtomicU64,
-    retries: AtomicU64,
+    counters: Arc<Counters>,
 }
 
 /// Options for [`Client::set`].
@@ -109,9 +129,21 @@ impl Builder {
     /// Fails if an address or the TLS settings are invalid, or if no node can be reached within the
     /// [deadline](Builder::deadline).
     pub async fn connect(self, addresses: &str) -> Result<Client, ConnectError> {
+        self.connect_lazy(addresses)?.when_connected().await
+    }
+
+    /// Like [`connect`](Builder::connect), but returns at once and connects in the background. See
+    /// [`Client::wait_for_any`].
+    ///
+    /// # Errors
+    /// Fails if an address or the TLS settings are invalid.
+    ///
+    /// # Panics
+    /// Panics outside a Tokio runtime.
+    pub fn connect_lazy(self, addresses: &str) -> Result<Client, ConnectError> {
         let targets: Vec<Target> =
             addresses.split(',').map(|address| address.trim().parse()).collect::<Result<_, _>>()?;
-        self.for_targets(&targets)?.connect_resolved(Dns::new(targets)).await
+        self.for_targets(&targets)?.start(Dns::new(targets))
     }
 
     /// Like [`connect`](Builder::connect), but discovers the nodes with a custom `resolver`.
@@ -119,16 +151,15 @@ impl Builder {
     /// # Errors
     /// Fails if no node can be reached within the [deadline](Builder::deadline), or if TLS is enabled without a [server
     /// name](crate::tls::Tls::server_name).
-    pub async fn connect_resolved(mut self, resolver: impl Resolve) -> Result<Client, ConnectError> {
+    pub async fn connect_resolved(self, resolver: impl Resolve) -> Result<Client, ConnectError> {
+        self.start(resolver)?.when_connected().await
+    }
+
+    fn start(mut self, resolver: impl Resolve) -> Result<Client, ConnectError> {
         self.tls = self.tls.map(|tls| tls.with_default_name([])).transpose()?;
         let leased = self.leased_bytes.map(|bytes| Arc::new(LeasedCache::new(bytes, self.clock())));
         let nodes = Nodes::start(&self, Arc::new(resolver), leased.clone());
-        let deadline = Instant::now() + self.deadline;
-        if nodes.wait_for_any(deadline).await || self.loads_when_unreachable {
-            Ok(Client::new(nodes, leased, &self))
-        } else {
-            Err(ConnectError::NoNode(nodes.last_error()))
-        }
+        Ok(Client::new(nodes, leased, &self))
     }
 }
 
@@ -150,20 +181,58 @@ impl Client {
     pub(crate) fn new(nodes: Nodes, leased: Option<Arc<LeasedCache>>, config: &Builder) -> Self {
         let inner = Inner {
             nodes,
-            deadline: config.deadline,
-            change_deadline: config.change_deadline,
-            throttle: RetryThrottle::default(),
+            failovers: RetryThrottle::for_failovers(),
+            busy_resends: RetryThrottle::for_busy_nodes(),
             token: config.token.clone(),
             near: config.near.map(NearCache::new),
             leased,
-            loads_when_unreachable: config.loads_when_unreachable,
+            shared_gets: SharedGets::new(config.shares_gets),
+            direct_loads: DirectLoads::default(),
+            undecodable: UndecodableValues::default(),
             missing: InFlightFills::default(),
             abandoned: AbandonedWrites::default(),
-            attempts: AtomicU64::new(0),
-            failed: AtomicU64::new(0),
-            retries: AtomicU64::new(0),
+            counters: Arc::default(),
         };
-        Client { inner: Arc::new(inner) }
+        Client {
+            inner: Arc::new(inner),
+            deadline: config.deadline,
+            change_deadline: config.change_deadline,
+            loads_when_unreachable: config.loads_when_unreachable,
+            min_depth: 0,
+        }
+    }
+
+    async fn when_connected(self) -> Result<Self, ConnectError> {
+        match self.wait_for_any(self.deadline).await {
+            Err(error) if !self.loads_when_unreachable => Err(error),
+            _ => Ok(self),
+        }
+    }
+
+    /// Returns a clone whose reads and writes have this timeout. It is cheap enough to make one for each call.
+    #[must_use]
+    pub fn with_deadline(&self, deadline: Duration) -> Client {
+        let deadline = deadline.min(MAX_DEADLINE);
+        Client { deadline, change_deadline: deadline, ..self.clone() }
+    }
+
+    /// Returns a clone with its own setting for [`Builder::load_when_unreachable`].
+    #[must_use]
+    pub fn with_fallback(&self, enabled: bool) -> Client {
+        Client { loads_when_unreachable: enabled, ..self.clone() }
+    }
+
+    /// Returns a clone for the reads that a getter makes from another task or thread. `depth` is the number of getters
+    /// that wait for them: 1, or more if getters are nested.
+    ///
+    /// Such reads must not queue behind the calls that wait for them. In a getter's own task, the client knows the depth.
+    #[must_use]
+    pub fn with_depth(&self, depth: u32) -> Client {
+        Client { min_depth: depth, ..self.clone() }
+    }
+
+    fn depth(&self) -> u32 {
+        current_depth().max(self.min_depth).min(MAX_DEPTH)
     }
 
     /// Invalidates a key on every node.
@@ -240,14 +309,17 @@ impl Client {
     ) -> Result<(), RemoveError> {
         let _write = self.inner.near.as_ref().map(NearCache::start_flush);
         // It only invalidates, so it needs no expiry. But it must not be overtaken by an abandoned Set.
-        let deadline = Instant::now() + self.inner.change_deadline;
+        let deadline = Instant::now() + self.change_deadline;
         writing::wait_for_abandoned(&self.inner, Keys::All, deadline).await?;
         let request = cache::RemoveMatchingRequest { group: group.to_owned(), tags, prefixes };
         let call = |mut client: Service, request| async move {
             client.remove_matching(request).await.map_err(explain_older_node)
         };
-        self.call(deadline.saturating_duration_since(Instant::now()), request, call).await?;
-        Ok(())
+        match self.call(deadline.saturating_duration_since(Instant::now()), request, call).await {
+            Ok(_) => Ok(()),
+            Err(failure) if failure.effect() == Effect::None => Err(failure.into()),
+            Err(failure) => Err(WriteError::OutcomeUnknown(failure).into()),
+        }
     }
 
     /// Stores a value and invalidates the old one on every node.
@@ -330,10 +402,24 @@ impl Client {
     /// Returns the request counters of this client and its clones.
     #[must_use]
     pub fn attempts(&self) -> Attempts {
+        let counters = &self.inner.counters;
         Attempts {
-            sent: self.inner.attempts.load(Ordering::Relaxed),
-            failed: self.inner.failed.load(Ordering::Relaxed),
-            retries: self.inner.retries.load(Ordering::Relaxed),
+            sent: counters.attempts.get(),
+            failed: counters.failed.get(),
+            retries: counters.retries.get(),
+        }
+    }
+
+    /// Returns the statistics of this client and its clones.
+    #[must_use]
+    pub fn stats(&self) -> ClientStats {
+        let counters = &self.inner.counters;
+        ClientStats {
+            connections: self.addresses().len() as u64,
+            retries: counters.retries.get(),
+            getter_calls: counters.getter_calls.get(),
+            fallbacks: counters.fallbacks.get(),
+            throttled: counters.throttled.get(),
         }
     }
 
@@ -349,7 +435,19 @@ impl Client {
     /// Dropping the last clone does the same in the background, but only while the runtime keeps running.
     pub async fn close(&self) {
         // The lease of an unresponsive node expires by itself.
-        let _ = timeout_at(Instant::now() + self.inner.deadline, self.inner.nodes.close()).await;
+        let _ = timeout_at(Instant::now() + self.deadline, self.inner.nodes.close()).await;
+    }
+
+    /// Waits until a node is connected.
+    ///
+    /// # Errors
+    /// Returns [`ConnectError::NoNode`] if `timeout` elapses first.
+    pub async fn wait_for_any(&self, timeout: Duration) -> Result<(), ConnectError> {
+        if self.inner.nodes.wait_for_any(Instant::now() + timeout.min(MAX_DEADLINE)).await {
+            Ok(())
+        } else {
+            Err(ConnectError::NoNode(self.inner.nodes.last_error()))
+        }
     }
 
     /// Waits until every resolved address is connected. Returns `false` if `timeout` elapses first.
@@ -375,63 +473,9 @@ impl Client {
         F: Fn(Service, Request<Q>) -> R,
         R: Future<Output = Result<Response<A>, Status>>,
     {
-        let attempt = |node: Arc<Connection>, deadline| {
-            self.inner.send(node.channel.clone(), deadline, request.clone(), &send)
-        };
-        self.try_nodes(time_limit, None, Failure::is_unavailable, attempt).await
-    }
-
-    /// Calls the node for `route`, or the next node in round-robin order. Retries on another node if the failure
-    /// `is_repeatable`.
-    async fn try_nodes<A, F, R>(
-        &self,
-        time_limit: Duration,
-        route: Option<Route<'_>>,
-        is_repeatable: impl Fn(&Failure) -> bool,
-        attempt: F,
-    ) -> Result<A, Failure>
-    where
-        F: Fn(Arc<Connection>, Instant) -> R,
-        R: Future<Output = Result<A, Failure>>,
-    {
-        let inner = &self.inner;
-        let deadline = Instant::now() + time_limit;
-        let mut tried = None;
-        let mut attempts = 1;
-        loop {
-            let Some(node) = inner.nodes.pick_or_wait(deadline, route, tried).await else {
-                return Err(inner.no_node_failure(deadline));
-            };
-            inner.attempts.fetch_add(1, Ordering::Relaxed);
-            let failure = match attempt(node.clone(), deadline).await {
-                Ok(answer) => {
-                    inner.throttle.record_success();
-                    return Ok(answer);
-                }
-                // The node and the source work, so this must not use up the retries of other calls.
-                Err(failure) if failure.source_status().about_key => {
-                    inner.throttle.record_success();
-                    return Err(failure);
-                }
-                Err(failure) => failure,
-            };
-            inner.failed.fetch_add(1, Ordering::Relaxed);
-            if let Failure::ConnectionLost(reason) | Failure::NotStarted(reason) = &failure {
-                inner.nodes.report_broken(&node, reason);
-            }
-            let may_retry = match failure {
-                // Its retry adds no load.
-                Failure::NotStarted(_) => true,
-                Failure::LostWithOthers(_) => inner.throttle.allows_retry(),
-                _ => inner.throttle.record_failure(),
-            };
-            if !is_repeatable(&failure) || !may_retry || attempts == MAX_ATTEMPTS {
-                return Err(failure);
-            }
-            inner.retries.fetch_add(1, Ordering::Relaxed);
-            tried = Some(node.address);
-            attempts += 1;
-        }
+        let attempt = |node, deadline| self.inner.send(node, deadline, request.clone(), &send);
+        let call = Call::new(&self.inner, CallKind::Write, None, Instant::now() + time_limit);
+        call.run(Failure::is_unavailable, attempt).await
     }
 }
 
@@ -455,6 +499,20 @@ impl Inner {
     /// Makes a unary call, bypassing the batcher.
     async fn send<Q, A, R>(
         &self,
+        node: Arc<Connection>,
+        deadline: Instant,
+        request: Q,
+        call: impl Fn(Service, Request<Q>) -> R,
+    ) -> Result<A, Failure>
+    where
+        R: Future<Output = Result<Response<A>, Status>>,
+    {
+        self.send_on(&node, node.channel.clone(), deadline, request, call).await
+    }
+
+    async fn send_on<Q, A, R>(
+        &self,
+        node: &Connection,
         channel: Channel,
         deadline: Instant,
         request: Q,
@@ -469,18 +527,15 @@ impl Inner {
         }
         request.set_timeout(deadline.saturating_duration_since(Instant::now()));
         let client = CacheServiceClient::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES);
-        match timeout_at(deadline, call(client, request)).await {
+        let reply = tokio::select! {
+            biased;
+            reply = timeout_at(deadline, Box::pin(call(client, request))) => reply,
+            failure = node.batcher.liveness.failure() => return Err(failure),
+        };
+        match reply {
             Ok(Ok(answer)) => Ok(answer.into_inner()),
             Ok(Err(status)) => Err(failure_from(status, deadline)),
             Err(_) => Err(Failure::Deadline),
-        }
-    }
-
-    fn no_node_failure(&self, deadline: Instant) -> Failure {
-        if Instant::now() >= deadline {
-            Failure::Deadline
-        } else {
-            Failure::ConnectionLost(self.nodes.last_error())
         }
     }
 }

@@ -4,14 +4,18 @@ use std::fmt;
 use std::sync::Arc;
 use std::time::Duration;
 
+use tokio::net::TcpStream;
+
 use crate::clock::{self, Clock};
 use crate::near::Bounds;
 use crate::simulation::Host;
 use crate::tls::Tls;
 use crate::token::Token;
 
-/// The maximum number of attempts per call: the first, plus one retry on another node after `UNAVAILABLE`.
+/// The maximum number of attempts that end with `UNAVAILABLE`: the first, plus one retry on another node.
 pub const MAX_ATTEMPTS: u32 = 2;
+
+type SocketHook = dyn Fn(&TcpStream) + Send + Sync;
 
 /// Configures and connects a [`Client`](crate::client::Client).
 ///
@@ -33,6 +37,8 @@ pub struct Builder {
     pub(crate) near: Option<Bounds>,
     pub(crate) leased_bytes: Option<u64>,
     pub(crate) loads_when_unreachable: bool,
+    pub(crate) shares_gets: bool,
+    pub(crate) on_connect: Option<Arc<SocketHook>>,
     pub(crate) simulated: Option<Arc<dyn Host>>,
 }
 
@@ -59,6 +65,8 @@ impl Default for Builder {
             near: None,
             leased_bytes: None,
             loads_when_unreachable: false,
+            shares_gets: true,
+            on_connect: None,
             simulated: None,
         }
     }
@@ -100,6 +108,9 @@ impl Builder {
 
     /// Configures HTTP/2 keepalive. A connection that has been idle for `every` is pinged, and is closed unless the
     /// node responds within `timeout`. Default: 2 s each.
+    ///
+    /// A proxy answers pings itself. So while calls are waiting, a node that has been silent for half of `every` also
+    /// gets a probe, with the same `timeout`.
     #[must_use]
     pub fn keepalive(mut self, every: Duration, timeout: Duration) -> Self {
         self.keepalive_every = every;
@@ -136,8 +147,9 @@ impl Builder {
     /// Makes [`get_or_load`](crate::client::Client::get_or_load) run its getter directly if the cluster is
     /// [unavailable](crate::error::GetError::Unavailable). Default: disabled.
     ///
-    /// Such loads are neither shared nor cached, so the source must be able to take every read. Each gets a new
-    /// [deadline](Builder::deadline). [`connect`](Builder::connect) then succeeds even if it reaches no node.
+    /// Such loads are not cached, and get a new [deadline](Builder::deadline). The client runs one at a time for each
+    /// key, and the calls that arrive meanwhile share the next. [`connect`](Builder::connect) succeeds even if it
+    /// reaches no node.
     #[must_use]
     pub fn load_when_unreachable(mut self, enabled: bool) -> Self {
         self.loads_when_unreachable = enabled;
@@ -150,7 +162,7 @@ impl Builder {
     /// # Consistency
     ///
     /// Once a Remove, Set or Flush by any client has succeeded, this cache does not return the old value. The write
-    /// waits until this client has dropped its copy, or until its lease has expired, which takes up to 4 s. So do not
+    /// waits until this client has dropped its copy, or until its lease has expired, which takes about 1 s. So do not
     /// block the runtime's threads, and call [`close`](crate::client::Client::close) before the process exits.
     #[must_use]
     pub fn leased_near_cache(mut self, max_bytes: u64) -> Self {
@@ -176,6 +188,21 @@ impl Builder {
     pub fn near_cache(mut self, max_bytes: u64, max_age: Duration) -> Self {
         self.near = Some(Bounds { max_bytes, max_age });
         self.leased_bytes = None;
+        self
+    }
+
+    /// Sets whether many concurrent Gets of one key may share a call. A load generator turns this off, so that each Get
+    /// reaches a node. Default: enabled.
+    #[must_use]
+    pub fn share_gets(mut self, enabled: bool) -> Self {
+        self.shares_gets = enabled;
+        self
+    }
+
+    /// Calls `hook` with each socket that the client has connected, for example to set socket options.
+    #[must_use]
+    pub fn on_connect(mut self, hook: impl Fn(&TcpStream) + Send + Sync + 'static) -> Self {
+        self.on_connect = Some(Arc::new(hook));
         self
     }
 

@@ -1,20 +1,29 @@
 //! Opens a gRPC channel to a single node.
 
+use std::io;
 use std::net::{IpAddr, SocketAddr};
+use std::sync::Arc;
 
-use futures::TryFutureExt;
 use hyper_util::rt::TokioIo;
+use tokio::io::{AsyncRead, AsyncWrite};
 use tokio::net::TcpStream;
-use tokio_rustls::client::TlsStream;
+use tokio::sync::Notify;
 use tonic::Request;
 use tonic::transport::{Channel, Endpoint, Error, Uri};
 use tower::Service;
 
 use crate::config::Builder;
+use crate::dial::goaway::WatchedSocket;
 use crate::error::ConnectError;
 use crate::resolve::Resolve;
 use crate::target::Target;
 use crate::tls::Tls;
+
+mod goaway;
+
+trait Socket: AsyncRead + AsyncWrite + Send + Unpin {}
+
+impl<S: AsyncRead + AsyncWrite + Send + Unpin> Socket for S {}
 
 impl Builder {
     /// Adapts the TLS settings to `targets`. Enables TLS if any target requires it, and derives the server name from
@@ -56,15 +65,16 @@ impl Builder {
 /// # Errors
 /// Fails if the node is unreachable or its certificate is not trusted.
 pub async fn dial(config: &Builder, address: SocketAddr) -> Result<Channel, Error> {
-    let endpoint = endpoint(config, address)?;
-    if let Some(host) = config.simulated.clone() {
-        let connector = tower::service_fn(move |_: Uri| host.connect(address).map_ok(TokioIo::new));
-        return endpoint.connect_with_connector(connector).await;
-    }
-    match &config.tls {
-        None => endpoint.connect().await,
-        Some(tls) => endpoint.connect_with_connector(connector(tls.clone(), address)).await,
-    }
+    endpoint(config, address)?.connect_with_connector(connector(config.clone(), address, None)).await
+}
+
+/// Like [`dial`], and signals `goaway` when the server begins to close a connection of the channel.
+pub(crate) async fn dial_watched(
+    config: &Builder,
+    address: SocketAddr,
+    goaway: Arc<Notify>,
+) -> Result<Channel, Error> {
+    endpoint(config, address)?.connect_with_connector(connector(config.clone(), address, Some(goaway))).await
 }
 
 /// Creates a channel that connects on first use.
@@ -72,11 +82,7 @@ pub async fn dial(config: &Builder, address: SocketAddr) -> Result<Channel, Erro
 /// # Errors
 /// Fails if the address is not a valid URI.
 pub(crate) fn dial_later(config: &Builder, address: SocketAddr) -> Result<Channel, Error> {
-    let endpoint = endpoint(config, address)?;
-    Ok(match &config.tls {
-        None => endpoint.connect_lazy(),
-        Some(tls) => endpoint.connect_with_connector_lazy(connector(tls.clone(), address)),
-    })
+    Ok(endpoint(config, address)?.connect_with_connector_lazy(connector(config.clone(), address, None)))
 }
 
 fn endpoint(config: &Builder, address: SocketAddr) -> Result<Endpoint, Error> {
@@ -84,8 +90,7 @@ fn endpoint(config: &Builder, address: SocketAddr) -> Result<Endpoint, Error> {
         .connect_timeout(config.connect_timeout)
         .http2_keep_alive_interval(config.keepalive_every)
         .keep_alive_timeout(config.keepalive_timeout)
-        .keep_alive_while_idle(true)
-        .tcp_nodelay(true);
+        .keep_alive_while_idle(true);
     Ok(endpoint.origin(origin(config, address)))
 }
 
@@ -105,13 +110,30 @@ fn origin(config: &Builder, address: SocketAddr) -> Uri {
 }
 
 fn connector(
-    tls: Tls,
+    config: Builder,
     address: SocketAddr,
-) -> impl Service<Uri, Response = TokioIo<TlsStream<TcpStream>>, Error = std::io::Error, Future: Send>
+    goaway: Option<Arc<Notify>>,
+) -> impl Service<Uri, Response = TokioIo<WatchedSocket<Box<dyn Socket>>>, Error = io::Error, Future: Send>
 + Send
 + 'static {
     tower::service_fn(move |_: Uri| {
-        let tls = tls.clone();
-        async move { tls.connect(address).await.map(TokioIo::new) }
+        let connecting = connect(config.clone(), address);
+        let goaway = goaway.clone();
+        async move { Ok(TokioIo::new(WatchedSocket::new(connecting.await?, goaway))) }
     })
+}
+
+async fn connect(config: Builder, address: SocketAddr) -> io::Result<Box<dyn Socket>> {
+    if let Some(host) = &config.simulated {
+        return Ok(Box::new(host.connect(address).await?));
+    }
+    let tcp = TcpStream::connect(address).await?;
+    tcp.set_nodelay(true)?;
+    if let Some(on_connect) = &config.on_connect {
+        on_connect(&tcp);
+    }
+    match &config.tls {
+        Some(tls) => Ok(Box::new(tls.connect(tcp).await?)),
+        None => Ok(Box::new(tcp)),
+    }
 }

@@ -3,7 +3,7 @@
 use std::time::Duration;
 
 use groupcache_proto::cache::{self, PartialDetail, SourceStatus};
-use groupcache_proto::reason::{DOMAIN, GROUP_FULL, Reason};
+use groupcache_proto::reason::{BUSY, DOMAIN, GROUP_FULL, Reason};
 use prost::Message;
 use thiserror::Error;
 use tonic::{Code, Status};
@@ -35,7 +35,7 @@ pub enum GetError {
     /// The call timed out.
     #[error("deadline exceeded")]
     DeadlineExceeded,
-    /// Too many loads are in progress. Back off and try again.
+    /// A node is short of CPU or memory, or too many loads are in progress. Back off and try again.
     #[error("the cache is overloaded: {0}")]
     Overloaded(String),
     /// The cluster has no group with this name. Check the name and the cluster's configuration.
@@ -68,6 +68,8 @@ pub struct LookupError {
     /// True if the source works, and this is its answer about the key, such as 403 or a redirect. Retrying will not
     /// help.
     pub is_about_key: bool,
+    /// True if the error comes from the loader or a getter, and not from the cache.
+    pub is_loader_failure: bool,
     /// The status of an HTTP source.
     pub http_status: Option<u16>,
     /// The `Location` of a redirect, as an absolute URL.
@@ -78,7 +80,14 @@ pub struct LookupError {
 
 impl From<GetError> for LookupError {
     fn from(error: GetError) -> Self {
-        LookupError { error, is_about_key: false, http_status: None, location: None, retry_after: None }
+        LookupError {
+            error,
+            is_about_key: false,
+            is_loader_failure: false,
+            http_status: None,
+            location: None,
+            retry_after: None,
+        }
     }
 }
 
@@ -93,6 +102,7 @@ impl From<Failure> for LookupError {
         let SourceStatus { about_key, http_status, location } = failure.source_status();
         LookupError {
             is_about_key: about_key,
+            is_loader_failure: failure.reason() == Some(Reason::LoaderFailed),
             http_status: u16::try_from(http_status).ok().filter(|status| *status != 0),
             location: Some(location.into_boxed_str()).filter(|location| !location.is_empty()),
             retry_after: match &failure {
@@ -119,7 +129,19 @@ pub enum RemoveError {
     Call(GetError),
 }
 
+/// How the message of a write that may have been applied begins.
+pub(crate) const OUTCOME_UNKNOWN: &str = "outcome unknown: the write may have been applied";
+
 impl RemoveError {
+    /// True if the write may have been applied, entirely or in part.
+    #[must_use]
+    pub fn is_outcome_unknown(&self) -> bool {
+        match self {
+            RemoveError::Partial(_) | RemoveError::Call(GetError::DeadlineExceeded) => true,
+            RemoveError::Call(error) => error.to_string().contains(OUTCOME_UNKNOWN),
+        }
+    }
+
     /// True if a Set changed nothing, because the group is full and has `eviction: Forbidden`.
     #[must_use]
     pub fn is_group_full(&self) -> bool {
@@ -143,11 +165,12 @@ pub(crate) enum Failure {
     Status(Status),
     /// The connection was lost or could not be established.
     ConnectionLost(String),
-    /// The connection was lost, and another call has already reported it. The retry throttle ignores this variant so
-    /// that one broken connection counts only once.
-    LostWithOthers(String),
+    /// The stream of a read has ended. Its connection is replaced without a report from the call.
+    StreamLost(String),
     /// The connection ended before the node could start the call, as when a node shuts down gracefully.
     NotStarted(String),
+    /// The client did not send the read, because its node sheds load.
+    Throttled,
     /// The deadline passed.
     Deadline,
 }
@@ -171,28 +194,38 @@ impl Failure {
         info.map(|info| SourceStatus::from_metadata(info.metadata)).unwrap_or_default()
     }
 
+    /// The reason that a node has given.
+    pub(crate) fn reason(&self) -> Option<Reason> {
+        if let Failure::Status(status) = self { reason(status) } else { None }
+    }
+
     /// True if another node may succeed.
     pub(crate) fn is_unavailable(&self) -> bool {
         match self {
             Failure::Status(status) => status.code() == Code::Unavailable && !is_loader_failure(status),
-            Failure::ConnectionLost(_) | Failure::LostWithOthers(_) | Failure::NotStarted(_) => true,
-            Failure::Deadline => false,
+            Failure::ConnectionLost(_) | Failure::StreamLost(_) | Failure::NotStarted(_) => true,
+            Failure::Throttled | Failure::Deadline => false,
         }
+    }
+
+    /// True if a node that is short of CPU has shed the call.
+    pub(crate) fn is_busy(&self) -> bool {
+        matches!(self, Failure::Status(status) if status.code() == Code::ResourceExhausted && has_reason(status, BUSY))
     }
 
     /// What has become of a write whose attempt ended this way.
     pub(crate) fn effect(&self) -> Effect {
         let status = match self {
             Failure::Status(status) => status,
-            Failure::NotStarted(_) => return Effect::None,
-            Failure::ConnectionLost(_) | Failure::LostWithOthers(_) | Failure::Deadline => {
+            Failure::NotStarted(_) | Failure::Throttled => return Effect::None,
+            Failure::ConnectionLost(_) | Failure::StreamLost(_) | Failure::Deadline => {
                 return Effect::MayFollow;
             }
         };
         match (reason(status), status.code()) {
             (Some(Reason::Partial | Reason::Deadline), _) => Effect::Unknown,
             (Some(_), _) | (None, Code::Unimplemented) => Effect::None,
-            (None, _) if is_group_full(status) => Effect::None,
+            (None, _) if is_group_full(status) || self.is_busy() => Effect::None,
             // A status without a reason comes from a proxy, which may have forwarded the call.
             (
                 None,
@@ -229,9 +262,12 @@ impl From<Failure> for GetError {
                     _ => GetError::from_code(code, message),
                 }
             }
-            Failure::ConnectionLost(reason)
-            | Failure::LostWithOthers(reason)
-            | Failure::NotStarted(reason) => GetError::Unavailable(reason),
+            Failure::ConnectionLost(reason) | Failure::StreamLost(reason) | Failure::NotStarted(reason) => {
+                GetError::Unavailable(reason)
+            }
+            Failure::Throttled => {
+                GetError::Overloaded("the node is busy, so the client did not send this read".to_owned())
+            }
             Failure::Deadline => GetError::DeadlineExceeded,
         }
     }
@@ -248,6 +284,20 @@ impl GetError {
             Code::Unauthenticated | Code::PermissionDenied => GetError::NotAllowed(message),
             code => GetError::Failed { code, message },
         }
+    }
+
+    /// Puts `context` in front of the message, if there is one.
+    pub(crate) fn with_context(mut self, context: &str) -> Self {
+        match &mut self {
+            GetError::Unavailable(message)
+            | GetError::Overloaded(message)
+            | GetError::UnknownGroup(message)
+            | GetError::InvalidArgument(message)
+            | GetError::NotAllowed(message)
+            | GetError::Failed { message, .. } => *message = format!("{context}: {message}"),
+            GetError::DeadlineExceeded => {}
+        }
+        self
     }
 
     /// Returns a snake_case name for the variant, such as `"overloaded"`, for use in metric labels and JSON.
@@ -284,7 +334,11 @@ pub(crate) fn is_loader_failure(status: &Status) -> bool {
 
 /// True if a group that forbids eviction had no room for a write.
 pub(crate) fn is_group_full(status: &Status) -> bool {
-    status.get_details_error_info().is_some_and(|info| info.domain == DOMAIN && info.reason == GROUP_FULL)
+    has_reason(status, GROUP_FULL)
+}
+
+fn has_reason(status: &Status, reason: &str) -> bool {
+    status.get_details_error_info().is_some_and(|info| info.domain == DOMAIN && info.reason == reason)
 }
 
 /// The reason in the error details, if a node has set them.
@@ -318,6 +372,15 @@ pub(crate) fn is_not_started(error: &(dyn std::error::Error + 'static)) -> bool 
         }
     }
     false
+}
+
+/// True if a stream has ended with its connection, and was not reset on its own.
+pub(crate) fn is_connection_failure(status: &Status) -> bool {
+    std::iter::successors(std::error::Error::source(status), |error| error.source()).any(|cause| {
+        cause.is::<std::io::Error>()
+            || cause.downcast_ref::<hyper::Error>().is_some_and(hyper::Error::is_timeout)
+            || cause.downcast_ref::<h2::Error>().is_some_and(|h2| !h2.is_reset())
+    })
 }
 
 /// Returns the innermost error: "Connection refused" is more useful than "transport error".

@@ -1,16 +1,35 @@
 //! Getters: the application's own functions that load missing keys, and their results.
 
+use std::collections::BTreeMap;
 use std::fmt;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use parking_lot::Mutex;
+use tonic::Code;
 use tracing::{Instrument, Span};
 
-use crate::answer::{Source, Value};
+use crate::answer::{Answer, Lookup, Source};
+use crate::error::{GetError, LookupError};
+use crate::stats::Counters;
+
+/// Nodes do not distinguish deeper levels of getters that call the cache.
+pub(crate) const MAX_DEPTH: u32 = 7;
+
+tokio::task_local! {
+    /// The depth of the calls that the running getter makes.
+    static DEPTH: u32;
+}
+
+/// The number of getters that wait for the current task.
+pub(crate) fn current_depth() -> u32 {
+    DEPTH.try_with(|depth| *depth).unwrap_or(0)
+}
 
 /// What the getter of [`Client::get_or_load`](crate::client::Client::get_or_load) found for one key.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -21,6 +40,7 @@ pub struct Loaded {
     pub(crate) tags: Vec<String>,
     pub(crate) content_type: String,
     pub(crate) source_version: Option<u64>,
+    is_declined: bool,
 }
 
 impl Loaded {
@@ -31,7 +51,20 @@ impl Loaded {
 
     /// The key does not exist. This is cached for the group's negative TTL.
     pub fn not_found() -> Self {
-        Loaded { value: None, ttl: None, tags: Vec::new(), content_type: String::new(), source_version: None }
+        Loaded {
+            value: None,
+            ttl: None,
+            tags: Vec::new(),
+            content_type: String::new(),
+            source_version: None,
+            is_declined: false,
+        }
+    }
+
+    /// This getter will not load the key, for example because its process is shutting down. Unlike an error, this fails
+    /// no other caller: one of them runs its own getter. If there is none, the call fails with the code `Cancelled`.
+    pub fn declined() -> Self {
+        Loaded { is_declined: true, ..Loaded::not_found() }
     }
 
     /// Sets a TTL, which is capped at the group's. With zero, the result is returned but not cached.
@@ -58,33 +91,74 @@ impl Loaded {
         self.source_version = Some(version);
         self
     }
+}
 
-    pub(crate) fn into_value(self) -> Option<Value> {
-        self.value.map(|bytes| Value { bytes, source: Source::Loader, age: Duration::ZERO, ttl: self.ttl })
+/// How a getter has ended for one key.
+#[derive(Clone, Debug)]
+pub(crate) enum KeyResult {
+    Loaded(Loaded),
+    /// Only the text of an error can reach the callers in other processes.
+    Failed(String),
+    Declined,
+}
+
+impl KeyResult {
+    fn new(result: Result<Loaded, impl fmt::Display>) -> Self {
+        match result {
+            Ok(loaded) if loaded.is_declined => KeyResult::Declined,
+            Ok(loaded) => KeyResult::Loaded(loaded),
+            // The alternate form includes the causes of errors such as anyhow's.
+            Err(error) => KeyResult::Failed(format!("{error:#}")),
+        }
+    }
+
+    pub(crate) fn is_declined(&self) -> bool {
+        matches!(self, KeyResult::Declined)
+    }
+
+    pub(crate) fn value_bytes(&self) -> usize {
+        if let KeyResult::Loaded(Loaded { value: Some(value), .. }) = self { value.len() } else { 0 }
+    }
+
+    /// The result for a caller that does not get it from a node.
+    pub(crate) fn into_lookup(self) -> Result<Lookup, LookupError> {
+        match self {
+            KeyResult::Loaded(Loaded { value, ttl, content_type, source_version, .. }) => {
+                let answer =
+                    Answer { bytes: value, source: Source::Loader, age: Duration::ZERO, ttl, source_version };
+                Ok(Lookup {
+                    content_type: Some(content_type).filter(|text| !text.is_empty()),
+                    ..answer.into()
+                })
+            }
+            KeyResult::Failed(message) => {
+                let error = GetError::Failed { code: Code::Unknown, message };
+                Err(LookupError { is_loader_failure: true, ..error.into() })
+            }
+            KeyResult::Declined => {
+                let message = "the getter declined, and no other caller loaded the key".to_owned();
+                Err(GetError::Failed { code: Code::Cancelled, message }.into())
+            }
+        }
     }
 }
 
-/// The error of a getter. Only its text can reach the callers in other processes.
-#[derive(Clone, Debug, PartialEq, Eq)]
-pub(crate) struct GetterError(pub(crate) String);
+type Function = dyn Fn(Vec<Bytes>) -> BoxFuture<'static, Vec<KeyResult>> + Send + Sync;
 
-impl GetterError {
-    fn new(error: impl fmt::Display) -> Self {
-        // The alternate form includes the causes of errors such as anyhow's.
-        GetterError(format!("{error:#}"))
-    }
-}
-
-pub(crate) type KeyResult = Result<Loaded, GetterError>;
-
-type Function = dyn Fn(Vec<Bytes>) -> BoxFuture<'static, Result<Vec<KeyResult>, GetterError>> + Send + Sync;
-
-/// The getter of one call.
+/// The getter of one call. Clones share it.
 #[derive(Clone)]
-pub(crate) struct Getter {
-    function: Arc<Function>,
+pub(crate) struct Getter(Arc<GetterState<Function>>);
+
+struct GetterState<F: ?Sized> {
     /// The caller's span, because the getter runs in another task.
     span: Span,
+    /// The depth of its call.
+    depth: u32,
+    counters: Arc<Counters>,
+    is_abandoned: AtomicBool,
+    /// What it has returned, in case that does not come back from the node.
+    results: Mutex<BTreeMap<Bytes, KeyResult>>,
+    function: F,
 }
 
 impl fmt::Debug for Getter {
@@ -94,35 +168,74 @@ impl fmt::Debug for Getter {
 }
 
 impl Getter {
-    pub(crate) fn new<F, R, E>(function: F) -> Self
+    pub(crate) fn new<F, R, E>(function: F, depth: u32, counters: Arc<Counters>) -> Self
     where
         F: Fn(Vec<Bytes>) -> R + Send + Sync + 'static,
         R: Future<Output = Result<Vec<Result<Loaded, E>>, E>> + Send + 'static,
         E: fmt::Display,
     {
-        let function = move |keys| {
+        let function = move |keys: Vec<Bytes>| {
+            let count = keys.len();
             let results = function(keys);
             async move {
-                let results = results.await.map_err(GetterError::new)?;
-                Ok(results.into_iter().map(|result| result.map_err(GetterError::new)).collect())
+                match results.await {
+                    Ok(results) => results.into_iter().map(KeyResult::new).collect(),
+                    Err(error) => vec![KeyResult::new(Err(error)); count],
+                }
             }
             .boxed()
         };
-        Getter { function: Arc::new(function), span: Span::current() }
+        Getter(Arc::new(GetterState {
+            span: Span::current(),
+            depth,
+            counters,
+            is_abandoned: AtomicBool::new(false),
+            results: Mutex::default(),
+            function,
+        }))
     }
 
-    /// Returns exactly one result per key. A missing result is an error, so that it is never cached as "not found".
-    pub(crate) async fn run(&self, keys: Vec<Bytes>) -> Vec<KeyResult> {
-        let count = keys.len();
-        let running = async { (self.function)(keys).await }.instrument(self.span.clone());
-        let error = match AssertUnwindSafe(running).catch_unwind().await {
-            Ok(Ok(results)) if results.len() == count => return results,
-            Ok(Ok(results)) => {
-                GetterError(format!("the getter returned {} results for {count} keys", results.len()))
-            }
-            Ok(Err(error)) => error,
-            Err(_) => GetterError::new("the getter panicked"),
-        };
-        vec![Err(error); count]
+    /// Calls the function at once. The future returns exactly one result per key: a missing one is an error, so that it
+    /// is never cached as "not found".
+    pub(crate) fn run(&self, keys: Vec<Bytes>) -> impl Future<Output = Vec<KeyResult>> + use<> {
+        let state = self.0.clone();
+        state.counters.getter_calls.add(1);
+        let called = std::panic::catch_unwind(AssertUnwindSafe(|| (state.function)(keys.clone())));
+        let running = async move { AssertUnwindSafe(called?).catch_unwind().await };
+        async move {
+            let count = keys.len();
+            let results = match DEPTH.scope(state.depth + 1, running).instrument(state.span.clone()).await {
+                Ok(results) if results.len() == count => results,
+                Ok(results) => {
+                    let message = format!("the getter returned {} results for {count} keys", results.len());
+                    vec![KeyResult::Failed(message); count]
+                }
+                Err(_) => vec![KeyResult::Failed("the getter panicked".to_owned()); count],
+            };
+            state.results.lock().extend(keys.into_iter().zip(results.iter().cloned()));
+            results
+        }
+    }
+
+    /// The last result for a key.
+    pub(crate) fn result(&self, key: &[u8]) -> Option<KeyResult> {
+        self.0.results.lock().get(key).cloned()
+    }
+
+    pub(crate) fn has_declined(&self, key: &[u8]) -> bool {
+        self.0.results.lock().get(key).is_some_and(KeyResult::is_declined)
+    }
+
+    pub(crate) fn largest_value_bytes(&self) -> usize {
+        self.0.results.lock().values().map(KeyResult::value_bytes).max().unwrap_or(0)
+    }
+
+    /// Notes that its caller has left without an answer.
+    pub(crate) fn abandon(&self) {
+        self.0.is_abandoned.store(true, Ordering::Relaxed);
+    }
+
+    pub(crate) fn is_abandoned(&self) -> bool {
+        self.0.is_abandoned.load(Ordering::Relaxed)
     }
 }

@@ -1,21 +1,25 @@
 //! The leased near cache: copies that nodes lend to this client, and invalidate before a write succeeds.
 //!
-//! All streams share one cache, but each copy is valid only under the lease of its own stream. C1 to C8 are the rules
-//! in `lending.proto`. C8 holds because Gets never share a call.
+//! All nodes share one cache, but each copy is valid only under the lease with which it was lent. C1 to C13 are the
+//! rules in `lending.proto`.
 
 use std::fmt;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::time::Duration;
 
+use bytes::Bytes;
 use groupcache_proto::cache as wire;
+use moka::policy::EvictionPolicy;
 use moka::sync::Cache;
-use parking_lot::RwLock;
+use parking_lot::{RwLock, RwLockWriteGuard};
+use tokio::sync::Notify;
 
 use crate::answer::Lookup;
 use crate::clock::Clock;
 use crate::leased::invalidations::Invalidations;
 use crate::near::{entry_name, entry_weight, large_entry_bytes};
+use crate::stats::Counter;
 
 mod invalidations;
 
@@ -42,8 +46,8 @@ pub(crate) struct LeasedCache {
     copies: Cache<Vec<u8>, Arc<LeasedCopy>>,
     large_bytes: u64,
     clock: Clock,
-    hits: AtomicU64,
-    misses: AtomicU64,
+    hits: Counter,
+    pub(crate) misses: Counter,
 }
 
 struct LeasedCopy {
@@ -60,20 +64,34 @@ struct LeasedCopy {
     checked: AtomicU64,
 }
 
-#[derive(Debug, Default)]
+#[derive(Default)]
 struct LeaseState {
-    /// Increases when a renewal follows an expiry (C6).
+    /// Increases when all copies are dropped for good.
     term: u64,
     expires_at: Duration,
-    has_ended: bool,
+    /// Set if the lease is resumable, with the number of the last attempt. Its ID is a secret.
+    resume: Option<wire::Resume>,
+    /// The [`Lease::stream`] that carries the lease.
+    stream: u64,
+    /// Wakes the writer of that stream.
+    writer: Arc<Notify>,
+    /// Set by Gets, and cleared by the stream (C10).
+    is_used: AtomicBool,
     invalidations: Invalidations,
 }
 
-/// The lease of one stream. Clones share it.
-#[derive(Clone, Debug)]
+/// A stream's handle to the lease at one address. It has no effect once the lease has moved to another stream (C11).
+#[derive(Clone)]
 pub(crate) struct Lease {
     cache: Arc<LeasedCache>,
     state: Arc<RwLock<LeaseState>>,
+    stream: u64,
+}
+
+impl fmt::Debug for Lease {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Lease").finish_non_exhaustive()
+    }
 }
 
 impl fmt::Debug for LeasedCache {
@@ -85,35 +103,42 @@ impl fmt::Debug for LeasedCache {
 impl LeasedCache {
     pub(crate) fn new(max_bytes: u64, clock: Clock) -> Self {
         let weight = |name: &Vec<u8>, copy: &Arc<LeasedCopy>| copy.weight(name);
+        // Invalid copies stay until they are evicted. With admission by frequency, they would keep new keys out.
+        let copies = Cache::builder().eviction_policy(EvictionPolicy::lru());
         LeasedCache {
-            copies: Cache::builder().max_capacity(max_bytes).weigher(weight).build(),
+            copies: copies.max_capacity(max_bytes).weigher(weight).build(),
             large_bytes: large_entry_bytes(max_bytes),
             clock,
-            hits: AtomicU64::new(0),
-            misses: AtomicU64::new(0),
+            hits: Counter::default(),
+            misses: Counter::default(),
         }
     }
 
     /// Returns the copy of a key if it may be served (C1).
     pub(crate) fn look_up(&self, group: &str, key: &[u8]) -> Option<Lookup> {
         let name = entry_name(group, key);
-        if let Some(copy) = self.copies.get(&name) {
-            let now = (self.clock)();
-            if copy.is_valid(&copy.lease.read(), group, key, now) {
-                self.hits.fetch_add(1, Ordering::Relaxed);
-                return Some(copy.lookup.clone().aged(now.saturating_sub(copy.requested_at)));
-            }
+        let copy = self.copies.get(&name)?;
+        let now = (self.clock)();
+        let lease = copy.lease.read();
+        if !copy.is_valid(&lease, group, key, now) {
+            drop(lease);
             self.copies.invalidate(&name);
+            return None;
         }
-        self.misses.fetch_add(1, Ordering::Relaxed);
-        None
+        lease.mark_used();
+        if now >= lease.expires_at {
+            return None;
+        }
+        drop(lease);
+        self.hits.add(1);
+        Some(copy.lookup.clone().aged(now.saturating_sub(copy.requested_at)))
     }
 
     pub(crate) fn stats(&self) -> NearCacheStats {
         self.copies.run_pending_tasks();
         NearCacheStats {
-            hits: self.hits.load(Ordering::Relaxed),
-            misses: self.misses.load(Ordering::Relaxed),
+            hits: self.hits.get(),
+            misses: self.misses.get(),
             entries: self.copies.entry_count(),
             bytes: self.copies.weighted_size(),
         }
@@ -126,9 +151,10 @@ impl LeasedCopy {
         entry_weight(&self.lookup, name.len() + tags + size_of::<Self>() - size_of::<Lookup>())
     }
 
+    /// False if it can never be served again. A valid copy is suspended while its lease is expired (C9).
     fn is_valid(&self, lease: &LeaseState, group: &str, key: &[u8], now: Duration) -> bool {
         let invalidations = &lease.invalidations;
-        let is_leased = self.term == lease.term && now < lease.expires_at;
+        let is_leased = self.term == lease.term && (now < lease.expires_at || lease.resume.is_some());
         if !is_leased || now >= self.expires_at || invalidations.is_recalled(self.sequence) {
             return false;
         }
@@ -143,36 +169,102 @@ impl LeasedCopy {
     }
 }
 
+impl LeaseState {
+    fn mark_used(&self) {
+        // Nearly all hits only read the flag.
+        if !self.is_used.load(Ordering::Relaxed) {
+            self.is_used.store(true, Ordering::Relaxed);
+            self.writer.notify_one();
+        }
+    }
+
+    /// Expires the lease, and cuts off its stream.
+    fn suspend(&mut self) {
+        self.expires_at = Duration::ZERO;
+        self.stream += 1;
+    }
+}
+
 impl Lease {
     /// A lease that is not valid until its first renewal.
     pub(crate) fn new(cache: Arc<LeasedCache>) -> Self {
-        Lease { cache, state: Arc::default() }
+        Lease { cache, state: Arc::default(), stream: 0 }
     }
 
     pub(crate) fn now(&self) -> Duration {
         (self.cache.clock)()
     }
 
-    /// Extends the lease, or starts a new one without copies if it has expired (C6).
-    pub(crate) fn renew(&self, until: Duration) {
+    /// Moves the lease to a new stream (C11). Returns that stream's handle, and what it must send to resume the lease.
+    pub(crate) fn move_to(&self, writer: Arc<Notify>) -> (Lease, Option<wire::Resume>) {
         let mut state = self.state.write();
-        if state.has_ended {
+        state.suspend();
+        state.writer = writer;
+        if let Some(resume) = &mut state.resume {
+            resume.attempt += 1;
+        }
+        (Lease { stream: state.stream, ..self.clone() }, state.resume.clone())
+    }
+
+    /// Handles the ID in a stream's first response. Unless it is that of the resumed lease, this starts afresh (C12).
+    pub(crate) fn identify(&self, id: &[u8]) {
+        let Some(mut state) = self.lock() else { return };
+        if state.resume.as_ref().is_some_and(|resume| resume.lease_id == id) {
             return;
         }
-        if self.now() >= state.expires_at {
+        state.term += 1;
+        state.invalidations = Invalidations::default();
+        state.resume = if id.is_empty() {
+            None
+        } else {
+            Some(wire::Resume { lease_id: Bytes::copy_from_slice(id), attempt: 0 })
+        };
+    }
+
+    /// Extends the lease. One that has expired and is not resumable loses its copies (C6).
+    pub(crate) fn renew(&self, until: Duration) {
+        let Some(mut state) = self.lock() else { return };
+        if state.resume.is_none() && self.now() >= state.expires_at {
             state.term += 1;
         }
         state.expires_at = state.expires_at.max(until);
     }
 
-    /// Stops serving the stream's copies for good (C7).
+    /// Stops serving the copies until another stream has resumed the lease.
+    pub(crate) fn suspend(&self) {
+        if let Some(mut state) = self.lock() {
+            state.suspend();
+        }
+    }
+
+    /// Stops serving the copies for good (C7). The ID stays: if the release is lost, the next stream resumes the lease
+    /// and acknowledges what writes are waiting for.
     pub(crate) fn end(&self) {
-        *self.state.write() = LeaseState { has_ended: true, ..LeaseState::default() };
+        if let Some(mut state) = self.lock() {
+            state.suspend();
+            state.term += 1;
+        }
+    }
+
+    /// True if a Get has found a copy since [`Lease::take_used`].
+    pub(crate) fn is_used(&self) -> bool {
+        self.state.read().is_used.load(Ordering::Relaxed)
+    }
+
+    pub(crate) fn take_used(&self) -> bool {
+        self.state.read().is_used.swap(false, Ordering::Relaxed)
+    }
+
+    /// `None` if this stream no longer carries the lease.
+    fn lock(&self) -> Option<RwLockWriteGuard<'_, LeaseState>> {
+        Some(self.state.write()).filter(|state| state.stream == self.stream)
     }
 
     /// When this returns, no copy that the invalidation covers is served or stored any more (C3).
     pub(crate) fn invalidate(&self, invalidation: &wire::Invalidation) {
-        self.state.write().invalidations.record(invalidation);
+        let Some(mut state) = self.lock() else { return };
+        state.invalidations.record(invalidation);
+        drop(state);
         for key in &invalidation.keys {
             self.cache.copies.invalidate(&entry_name(&invalidation.group, key));
         }
@@ -202,7 +294,8 @@ impl Lease {
             sequence: loan.sequence,
             checked: AtomicU64::new(loan.sequence),
         };
-        if state.invalidations.has_key_after(loan.sequence, group, key)
+        if state.stream != self.stream
+            || state.invalidations.has_key_after(loan.sequence, group, key)
             || !copy.is_valid(&state, group, key, self.now())
         {
             return;

@@ -5,7 +5,8 @@
 //! * **Owner-aware routing.** A Get goes directly to the node that owns the key. If the owner is not directly
 //!   reachable, for example behind a load balancer, any node forwards the request.
 //! * **Automatic batching.** Concurrent Gets to the same node share one gRPC stream.
-//! * **Deadlines and retries.** Every call has a deadline and is retried at most once, on another node.
+//! * **Deadlines and retries.** Every call has a deadline and fails over to another node once. Reads are throttled
+//!   while their node sheds load.
 //! * **Strongly consistent invalidation.** Once [`remove`](client::Client::remove), [`set`](client::Client::set) or
 //!   [`flush`](client::Client::flush) returns `Ok`, no node serves the old value.
 //! * **Cache-aside and atomic operations** for key-value groups (groups without a loader), such as
@@ -56,6 +57,7 @@ mod clock;
 pub mod config;
 pub mod dial;
 pub mod error;
+mod flights;
 mod getter;
 mod hot_keys;
 mod leased;
@@ -63,9 +65,11 @@ mod near;
 mod node_clocks;
 mod nodes;
 mod owners;
+mod read_throttle;
 pub mod resolve;
 #[doc(hidden)]
 pub mod simulation;
+mod stats;
 pub mod target;
 mod throttle;
 pub mod tls;

@@ -100,15 +100,20 @@ impl NearCache {
     /// # Errors
     /// Returns a [`Miss`], to be passed to [`NearCache::store`] with the node's response.
     pub(crate) fn look_up(&self, group: &str, key: &[u8]) -> Result<Lookup, Miss> {
-        let name = entry_name(group, key);
         // Read the counter before the lookup, to detect a write that completes during it.
+        let miss = self.miss(group, key);
+        let now = Instant::now();
+        match self.entries.get(&miss.name).filter(|entry| now < entry.expires_at) {
+            Some(entry) => Ok(entry.lookup.aged(now.duration_since(entry.stored_at))),
+            None => Err(miss),
+        }
+    }
+
+    /// To be called before the key is requested from a node.
+    pub(crate) fn miss(&self, group: &str, key: &[u8]) -> Miss {
         let partition = self.partition(key);
         let write_count = self.write_counts[partition].load(Ordering::Acquire);
-        let now = Instant::now();
-        match self.entries.get(&name).filter(|entry| now < entry.expires_at) {
-            Some(entry) => Ok(entry.lookup.aged(now.duration_since(entry.stored_at))),
-            None => Err(Miss { name, partition, write_count }),
-        }
+        Miss { name: entry_name(group, key), partition, write_count }
     }
 
     /// Caches a result, unless this client has written to the same partition since the miss.

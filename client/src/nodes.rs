@@ -25,13 +25,15 @@ use tokio::time::{Instant, sleep, timeout, timeout_at};
 use tokio_util::task::AbortOnDropHandle;
 use tonic::transport::Channel;
 
-use crate::batcher::{Batcher, MESSAGE_BYTES, connection};
+use crate::batcher::connection::{self, Disconnect};
+use crate::batcher::{Batcher, BodyLimit, MESSAGE_BYTES};
 use crate::config::Builder;
-use crate::dial::{dial, dial_later};
+use crate::dial::{dial_later, dial_watched};
 use crate::error::root_cause;
 use crate::hot_keys::HotKeys;
-use crate::leased::LeasedCache;
+use crate::leased::{Lease, LeasedCache};
 use crate::owners::Owners;
+use crate::read_throttle::ReadThrottle;
 use crate::resolve::Resolve;
 
 /// The initial reconnect backoff. It doubles after each failure, up to [`MAX_BACKOFF`].
@@ -61,6 +63,7 @@ pub(crate) struct Connection {
     pub(crate) waiting_slots: Semaphore,
     /// Sends the Gets.
     pub(crate) batcher: Arc<Batcher>,
+    pub(crate) throttle: ReadThrottle,
     broken: Notify,
 }
 
@@ -69,6 +72,8 @@ pub(crate) struct Connection {
 struct Connections {
     open: Vec<Arc<Connection>>,
     owners: Owners,
+    /// The number of [`Candidate`]s.
+    candidates: usize,
 }
 
 impl Connections {
@@ -128,7 +133,7 @@ impl Nodes {
             last_error: Mutex::new("addresses not resolved yet".to_owned()),
             leased,
         });
-        let watching = tokio::spawn(watch_addresses(shared.clone(), resolver, config.clone()));
+        let watching = tokio::spawn(watch_addresses(Candidate::new(&shared), resolver, config.clone()));
         Nodes {
             shared,
             next: AtomicUsize::new(0),
@@ -141,7 +146,7 @@ impl Nodes {
     /// Picks a connection to the owner of a key. Falls back to round-robin, avoiding `except` if possible, when the
     /// owner is not connected, the key is hot or this is a retry. Returns `None` if no node is connected.
     fn pick(&self, route: Option<Route<'_>>, except: Option<SocketAddr>) -> Option<Arc<Connection>> {
-        let Connections { open, owners } = &*self.shared.connections.borrow();
+        let Connections { open, owners, .. } = &*self.shared.connections.borrow();
         let start = self.next.fetch_add(1, Ordering::Relaxed);
         let key = match route.filter(|_| except.is_none()) {
             Some(Route::Owner(key)) => Some(key),
@@ -158,18 +163,33 @@ impl Nodes {
         Some(round_robin.find(|node| Some(node.address) != except).unwrap_or(first).clone())
     }
 
-    /// Like `pick`, but waits for a connection until the deadline or the connect timeout, whichever comes first.
+    /// Like `pick`, but waits for a connection until the deadline or the connect timeout, whichever comes first. A call
+    /// with a fallback stops waiting once all addresses have failed.
     pub(crate) async fn pick_or_wait(
         &self,
         deadline: Instant,
         route: Option<Route<'_>>,
-        except: Option<SocketAddr>,
+        failed: Option<&Connection>,
+        has_fallback: bool,
     ) -> Option<Arc<Connection>> {
-        if let Some(node) = self.pick(route, except) {
+        let except = failed.map(|node| node.address);
+        // Its calls fail just before it leaves the list.
+        let retired = failed.filter(|node| node.batcher.is_retired());
+        if retired.is_none()
+            && let Some(node) = self.pick(route, except)
+        {
             return Some(node);
         }
         let wait_until = deadline.min(Instant::now() + self.connect_timeout);
-        if self.wait_for_any(wait_until).await { self.pick(route, except) } else { None }
+        let mut connections = self.shared.connections.subscribe();
+        let waiting = connections.wait_for(|connections| {
+            if connections.open.is_empty() {
+                return has_fallback && connections.candidates == 0;
+            }
+            retired.is_none_or(|retired| !connections.open.iter().any(|node| std::ptr::eq(&**node, retired)))
+        });
+        drop(timeout_at(wait_until, waiting).await);
+        self.pick(route, except)
     }
 
     /// Waits until a node is connected; returns false if the deadline passes first.
@@ -207,15 +227,13 @@ impl Nodes {
         timeout_at(deadline, connections.wait_for(all)).await.is_ok()
     }
 
-    /// Reports a broken connection, which is then replaced.
+    /// Reports a unary call that has lost its connection. That is replaced, unless its stream is there to tell whether
+    /// it is broken: a proxy may have reset only this call.
     pub(crate) fn report_broken(&self, node: &Connection, reason: &str) {
         self.shared.report_failure(format!("{}: {reason}", node.address));
-        node.broken.notify_one();
-    }
-
-    /// True if any node is connected.
-    pub(crate) fn is_connected(&self) -> bool {
-        !self.shared.connections.borrow().open.is_empty()
+        if !node.batcher.is_open() {
+            node.broken.notify_one();
+        }
     }
 
     /// Retires all connections, and waits until their streams have ended.
@@ -250,6 +268,23 @@ impl Shared {
     }
 }
 
+/// Stands for an address whose last connection attempt has not failed, or for the first resolution. While there is one,
+/// the cluster does not count as unreachable.
+struct Candidate(Arc<Shared>);
+
+impl Candidate {
+    fn new(shared: &Arc<Shared>) -> Self {
+        shared.connections.send_modify(|connections| connections.candidates += 1);
+        Candidate(shared.clone())
+    }
+}
+
+impl Drop for Candidate {
+    fn drop(&mut self) {
+        self.0.connections.send_modify(|connections| connections.candidates -= 1);
+    }
+}
+
 /// A connection's entry in the list. It is removed when this is dropped.
 struct ListEntry {
     shared: Arc<Shared>,
@@ -279,7 +314,9 @@ impl Drop for ListEntry {
 }
 
 /// Resolves the addresses repeatedly, and runs one task for each expected connection.
-async fn watch_addresses(shared: Arc<Shared>, resolver: Arc<dyn Resolve>, config: Builder) {
+async fn watch_addresses(first: Candidate, resolver: Arc<dyn Resolve>, config: Builder) {
+    let shared = first.0.clone();
+    let mut first = Some(first);
     let mut tasks: BTreeMap<(SocketAddr, usize), AbortOnDropHandle<()>> = BTreeMap::new();
     loop {
         match resolver.resolve().await {
@@ -297,7 +334,7 @@ async fn watch_addresses(shared: Arc<Shared>, resolver: Arc<dyn Resolve>, config
                     for number in 0..config.connections_per_node {
                         tasks.entry((address, number)).or_insert_with(|| {
                             let config = config.for_address(&*resolver, address);
-                            let task = keep_connected(shared.clone(), address, number, config);
+                            let task = Dialer::new(&shared, address, number, config).keep_connected();
                             AbortOnDropHandle::new(tokio::spawn(task))
                         });
                     }
@@ -305,73 +342,105 @@ async fn watch_addresses(shared: Arc<Shared>, resolver: Arc<dyn Resolve>, config
             }
             Err(error) => *shared.last_error.lock() = error.to_string(),
         }
+        drop(first.take());
         sleep(MIN_RESOLVE_PAUSE.min(config.resolve_every)).await;
         // Resolve again after the interval or after a failure, including one during the sleep above.
         let _ = timeout(config.resolve_every, shared.failed.notified()).await;
     }
 }
 
-/// Connects, adds the connection to the list, and reconnects whenever it breaks.
-async fn keep_connected(shared: Arc<Shared>, address: SocketAddr, number: usize, config: Builder) {
-    let mut pause = MIN_BACKOFF;
-    loop {
-        let dialed = async {
-            Ok::<_, tonic::transport::Error>((dial(&config, address).await?, dial_later(&config, address)?))
-        };
-        match dialed.await {
-            Ok((channel, waiting)) => {
-                let connected = Instant::now();
-                let batcher = Arc::default();
-                let broken = Notify::new();
-                let waiting_slots = Semaphore::new(MAX_WAITING_GETS);
-                let node = Arc::new(Connection {
-                    address,
-                    number,
-                    channel,
-                    waiting,
-                    waiting_slots,
-                    batcher,
-                    broken,
-                });
-                if let Some(reason) = use_connection(&shared, node, &config).await {
-                    shared.report_failure(format!("{address}: {reason}"));
-                }
-                if connected.elapsed() > MAX_BACKOFF {
-                    pause = MIN_BACKOFF;
-                }
-            }
-            Err(error) => shared.report_failure(format!("{address}: {}", root_cause(&error))),
-        }
-        sleep(pause).await;
-        pause = (pause * 2).min(MAX_BACKOFF);
-    }
+/// Maintains one connection to an address, and holds what passes from each connection to the next.
+struct Dialer {
+    shared: Arc<Shared>,
+    address: SocketAddr,
+    number: usize,
+    config: Builder,
+    lease: Option<Lease>,
+    body_limit: Arc<BodyLimit>,
+    candidate: Option<Candidate>,
+    was_unresponsive: bool,
 }
 
-/// Keeps a connection in the list until it breaks. Returns the reason, unless a call has reported it.
-async fn use_connection(shared: &Arc<Shared>, node: Arc<Connection>, config: &Builder) -> Option<String> {
-    let mut owners = node.batcher.watch_owners();
-    let batching = connection::run(
-        node.batcher.clone(),
-        node.channel.clone(),
-        config.token.clone(),
-        shared.leased.clone(),
-    );
-    let mut batching = pin!(batching);
-    // Wait for the owners so that even the first Get is routed correctly. An unresponsive node is still added to the
-    // list: if it is down, the next call will detect that.
-    tokio::select! {
-        biased;
-        reason = &mut batching => return Some(reason),
-        _ = owners.changed() => {}
-        () = sleep(config.connect_timeout) => {}
+impl Dialer {
+    fn new(shared: &Arc<Shared>, address: SocketAddr, number: usize, config: Builder) -> Self {
+        Dialer {
+            shared: shared.clone(),
+            address,
+            number,
+            config,
+            lease: shared.leased.clone().map(Lease::new),
+            body_limit: Arc::default(),
+            candidate: Some(Candidate::new(shared)),
+            was_unresponsive: false,
+        }
     }
-    let _entry = ListEntry::add(shared.clone(), node.clone());
-    loop {
+
+    /// Connects, adds the connection to the list, and reconnects whenever it breaks.
+    async fn keep_connected(mut self) {
+        let mut pause = MIN_BACKOFF;
+        loop {
+            let disconnect = match self.connect().await {
+                Ok(node) => {
+                    let connected = Instant::now();
+                    let disconnect = self.use_connection(Arc::new(node)).await;
+                    if connected.elapsed() > MAX_BACKOFF {
+                        pause = MIN_BACKOFF;
+                    }
+                    disconnect
+                }
+                Err(error) => Some(Disconnect::Failed(root_cause(&error))),
+            };
+            if let Some(disconnect) = &disconnect {
+                self.shared.report_failure(format!("{}: {}", self.address, disconnect.reason()));
+            }
+            match disconnect {
+                // No backoff: writes may be waiting until the lease is resumed (C11).
+                Some(Disconnect::Cut(_)) => continue,
+                Some(Disconnect::Unresponsive) => self.was_unresponsive = true,
+                Some(Disconnect::Failed(_)) | None => {}
+            }
+            self.candidate = None;
+            sleep(pause).await;
+            pause = (pause * 2).min(MAX_BACKOFF);
+        }
+    }
+
+    async fn connect(&self) -> Result<Connection, tonic::transport::Error> {
+        let batcher = Arc::new(Batcher::new(self.lease.clone(), self.body_limit.clone()));
+        Ok(Connection {
+            address: self.address,
+            number: self.number,
+            channel: dial_watched(&self.config, self.address, batcher.goaway.clone()).await?,
+            waiting: dial_later(&self.config, self.address)?,
+            waiting_slots: Semaphore::new(MAX_WAITING_GETS),
+            batcher,
+            throttle: ReadThrottle::default(),
+            broken: Notify::new(),
+        })
+    }
+
+    /// Keeps a connection in the list until it breaks. Returns why, unless a call has reported it.
+    async fn use_connection(&mut self, node: Arc<Connection>) -> Option<Disconnect> {
+        let mut owners = node.batcher.watch_owners();
+        let mut batching =
+            pin!(connection::run(node.batcher.clone(), node.channel.clone(), self.config.clone()));
+        // Wait for the owners so that even the first Get is routed correctly. A slow node is still added to the list,
+        // unless it is known to hang.
         tokio::select! {
             biased;
-            reason = &mut batching => return Some(reason),
-            () = node.broken.notified() => return None,
-            Ok(()) = owners.changed() => shared.connections.send_modify(Connections::update_owners),
+            disconnect = &mut batching => return Some(disconnect),
+            _ = owners.changed() => self.was_unresponsive = false,
+            () = sleep(self.config.connect_timeout), if !self.was_unresponsive => {}
+        }
+        let _entry = ListEntry::add(self.shared.clone(), node.clone());
+        self.candidate = Some(Candidate::new(&self.shared));
+        loop {
+            tokio::select! {
+                biased;
+                disconnect = &mut batching => return Some(disconnect),
+                () = node.broken.notified() => return None,
+                Ok(()) = owners.changed() => self.shared.connections.send_modify(Connections::update_owners),
+            }
         }
     }
 }

@@ -13,36 +13,42 @@ pub(crate) const MAX_TOKENS: i64 = 100;
 /// of two nodes is down.
 pub(crate) const TOKEN_RATIO: i64 = 1;
 
-#[derive(Debug)]
-pub(crate) struct RetryThrottle(AtomicI64);
+/// Tokens are counted in tenths.
+const TOKEN: i64 = 10;
+const FULL: i64 = MAX_TOKENS * TOKEN;
 
-impl Default for RetryThrottle {
-    fn default() -> Self {
-        RetryThrottle(AtomicI64::new(MAX_TOKENS))
-    }
+#[derive(Debug)]
+pub(crate) struct RetryThrottle {
+    balance: AtomicI64,
+    per_success: i64,
 }
 
 impl RetryThrottle {
-    pub(crate) fn record_success(&self) {
-        // The count is nearly always at its maximum: a read does not invalidate the cache line for other threads.
-        if self.0.load(Ordering::Relaxed) < MAX_TOKENS {
-            self.0.fetch_add(TOKEN_RATIO, Ordering::Relaxed);
-        }
+    /// For retries on another node.
+    pub(crate) fn for_failovers() -> Self {
+        RetryThrottle { balance: AtomicI64::new(FULL), per_success: TOKEN_RATIO * TOKEN }
     }
 
-    /// True if a call may be retried now.
-    pub(crate) fn allows_retry(&self) -> bool {
-        self.0.load(Ordering::Relaxed) > MAX_TOKENS / 2
+    /// For retries on a node that sheds load: one for ten successes.
+    pub(crate) fn for_busy_nodes() -> Self {
+        RetryThrottle { balance: AtomicI64::new(FULL), per_success: 1 }
+    }
+
+    pub(crate) fn record_success(&self) {
+        // The count is nearly always at its maximum: a read does not invalidate the cache line for other threads.
+        if self.balance.load(Ordering::Relaxed) < FULL {
+            self.balance.fetch_add(self.per_success, Ordering::Relaxed);
+        }
     }
 
     /// Takes a token; returns true if the call may be retried.
     pub(crate) fn record_failure(&self) -> bool {
         // Concurrent callers can drive the count below zero. Clamp it so that successes take effect quickly.
-        let left = self.0.fetch_sub(1, Ordering::Relaxed) - 1;
+        let left = self.balance.fetch_sub(TOKEN, Ordering::Relaxed) - TOKEN;
         if left < 0 {
-            self.0.fetch_max(0, Ordering::Relaxed);
+            self.balance.fetch_max(0, Ordering::Relaxed);
         }
-        left > MAX_TOKENS / 2
+        left > FULL / 2
     }
 }
 
@@ -52,7 +58,7 @@ mod tests {
 
     #[test]
     fn retries_stop_when_most_attempts_fail_and_come_back_with_success() {
-        let throttle = RetryThrottle::default();
+        let throttle = RetryThrottle::for_failovers();
         let retried = (0..1_000).filter(|_| throttle.record_failure()).count();
         assert_eq!(retried, 49);
         for _ in 0..52 {
@@ -63,7 +69,7 @@ mod tests {
 
     #[test]
     fn retries_continue_with_one_of_two_nodes_gone() {
-        let throttle = RetryThrottle::default();
+        let throttle = RetryThrottle::for_failovers();
         for _ in 0..1_000 {
             assert!(throttle.record_failure());
             throttle.record_success();

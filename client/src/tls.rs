@@ -1,7 +1,6 @@
 //! TLS settings: the trusted certificate authorities (CAs) and the expected server name.
 
 use std::fmt;
-use std::net::SocketAddr;
 use std::sync::Arc;
 
 use rustls::client::WantsClientCert;
@@ -138,10 +137,8 @@ impl Tls {
         self.name.as_ref().map(|name| name.to_str().into_owned())
     }
 
-    /// Connects and performs the handshake. The caller applies the timeout.
-    pub(crate) async fn connect(&self, address: SocketAddr) -> std::io::Result<TlsStream<TcpStream>> {
-        let tcp = TcpStream::connect(address).await?;
-        tcp.set_nodelay(true)?;
+    /// Performs the handshake. The caller applies the timeout.
+    pub(crate) async fn connect(&self, tcp: TcpStream) -> std::io::Result<TlsStream<TcpStream>> {
         let name = self.name.clone().ok_or_else(|| std::io::Error::other("no TLS server name is set"))?;
         TlsConnector::from(Arc::clone(&self.config)).connect(name, tcp).await.map_err(explained)
     }

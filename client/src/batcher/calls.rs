@@ -10,10 +10,12 @@ use prost::Message;
 use tokio::sync::oneshot;
 use tonic::{Code, Status};
 
-use crate::batcher::pending::{CallAnswer, CallError, CallResult, Loans, PendingCall};
+use crate::batcher::heartbeats::Heartbeats;
+use crate::batcher::pending::{CallAnswer, CallError, CallOptions, CallResult, Loans, PendingCall};
 use crate::batcher::stream_state::{Method, StreamState};
 use crate::error::Failure;
 use crate::getter::Getter;
+use crate::leased::Lease;
 
 /// The maximum number of streams with in-flight calls. A node accepts 128 concurrent HTTP/2 streams per connection; the
 /// rest are left for Sets, Removes and Fills.
@@ -61,17 +63,20 @@ pub(super) struct Calls {
     /// The number of withdrawn calls in the queue.
     queued_withdrawn: usize,
     pending: HashMap<u64, PendingCall, RandomState>,
+    /// The group of the last call, for probes.
+    probe_group: Option<String>,
+    probe_id: Option<u64>,
 }
 
 impl Calls {
     /// Queues a call and returns its ID and response receiver. Fails if no stream can take it.
     pub(super) fn enqueue(
         &mut self,
-        group: &str,
+        options: CallOptions<'_>,
         wanted: Wanted,
-        getter: Option<&Getter>,
         deadline_ms: u64,
     ) -> Result<(u64, oneshot::Receiver<CallResult>), CallError> {
+        let CallOptions { group, getter, depth } = options;
         let has_getter = getter.is_some();
         if key_bytes(&wanted) > MESSAGE_BYTES {
             let status = Status::invalid_argument("a key is too long, or there are more than 1,024 keys");
@@ -81,7 +86,10 @@ impl Calls {
                 CallError::NoStream
             });
         }
-        if self.admission != Admission::Open || (has_getter && self.rejection.is_some()) {
+        if self.is_retired() {
+            return Err(CallError::Failed(Failure::StreamLost("the connection is closing".to_owned())));
+        }
+        if !self.is_open() || (has_getter && self.rejection.is_some()) {
             return Err(self.without_stream(getter));
         }
         self.last_id += 1;
@@ -92,12 +100,35 @@ impl Calls {
         let call = wire::BatchCall { id, deadline_ms, wanted: Some(wanted) };
         self.queued += 1;
         let mut recent = self.queue.iter_mut().rev().take(GROUPS_SEARCHED);
-        match recent.find(|queued| queued.group == group && queued.has_getter == has_getter) {
+        match recent
+            .find(|queued| queued.group == group && queued.has_getter == has_getter && queued.depth == depth)
+        {
             Some(queued) => queued.calls.push(call),
-            None => self.queue.push_back(group_calls(group, has_getter, vec![call])),
+            None => self.queue.push_back(group_calls(group, has_getter, depth, vec![call])),
         }
         self.wake_writer(self.current);
         Ok((id, answer))
+    }
+
+    /// Queues a call without keys, which the node answers at once. Returns false if that is not possible.
+    pub(super) fn probe(&mut self) -> bool {
+        let has_slot = self.streams.get(&self.current).is_some_and(StreamState::has_free_slot);
+        let Some(group) = self.probe_group.clone().filter(|_| has_slot) else { return false };
+        let options = CallOptions { group: &group, getter: None, depth: 0 };
+        self.probe_id = self.enqueue(options, Wanted::Keys(wire::Keys::default()), 0).ok().map(|(id, _)| id);
+        self.probe_id.is_some()
+    }
+
+    pub(super) fn has_pending(&self) -> bool {
+        !self.pending.is_empty()
+    }
+
+    pub(super) fn is_open(&self) -> bool {
+        self.admission == Admission::Open
+    }
+
+    pub(super) fn is_retired(&self) -> bool {
+        self.admission == Admission::Retired
     }
 
     /// The error for a call that no stream takes. A unary call cannot run a getter, and would report a miss as "not
@@ -142,8 +173,9 @@ impl Calls {
     /// The next message of a stream, with as many calls as fit into it; `None` if there is nothing to send.
     pub(super) fn next_message(&mut self, number: u64) -> Option<wire::SessionRequest> {
         let stream = self.streams.get_mut(&number)?;
-        let lease =
-            stream.heartbeats.as_ref().map(|heartbeats| (heartbeats.lease.clone(), heartbeats.lease.now()));
+        let borrows = self.queued > 0 && stream.has_lease();
+        let heartbeats = stream.heartbeats.as_mut().filter(|_| borrows);
+        let lease = heartbeats.map(|heartbeats| (heartbeats.lease.clone(), heartbeats.record_calls()));
         let mut groups = Vec::new();
         let mut bytes = size_of_val(stream.withdrawn.as_slice());
         while stream.has_free_slot()
@@ -173,19 +205,22 @@ impl Calls {
             });
             let rest = group.calls.split_off(to_send);
             if !rest.is_empty() {
-                self.queue.push_front(group_calls(&group.group, group.has_getter, rest));
+                self.queue.push_front(group_calls(&group.group, group.has_getter, group.depth, rest));
             }
             if !group.calls.is_empty() {
                 bytes += group.group.len() + FRAMING_BYTES;
                 groups.push(wire::SessionCalls { borrow: lease.is_some(), ..group });
             }
         }
+        if let Some(last) = groups.last() {
+            self.probe_group.get_or_insert_default().clone_from(&last.group);
+        }
         let message = stream.take_message(groups);
         self.wake_writer(number);
         message
     }
 
-    /// Removes a call whose caller has stopped waiting, and drops its running getters.
+    /// Removes a call whose caller has stopped waiting. Its getters continue, so that their work is not lost.
     pub(super) fn withdraw(&mut self, id: u64) {
         let Some(pending) = self.pending.remove(&id) else { return };
         let Some(number) = pending.sent_on else {
@@ -198,7 +233,9 @@ impl Calls {
         if let Some(stream) = self.streams.get_mut(&number) {
             stream.in_flight -= 1;
             stream.withdrawn.push(id);
-            stream.loads.cancel_call(id);
+        }
+        if let Some(getter) = &pending.getter {
+            getter.abandon();
         }
         self.wake_writer(number);
     }
@@ -233,6 +270,10 @@ impl Calls {
             let Some(mut pending) = self.pending.remove(&id) else { continue };
             match pending.add(answer) {
                 Some(answer) => {
+                    // Repeating a probe that is not allowed would count as denied access at the node.
+                    if self.probe_id == Some(id) && matches!(answer, CallAnswer::Failed(_)) {
+                        self.probe_group = None;
+                    }
                     if let Some(stream) = pending.sent_on.and_then(|number| self.streams.get_mut(&number)) {
                         stream.in_flight -= 1;
                     }
@@ -255,12 +296,33 @@ impl Calls {
         }
     }
 
+    /// Moves the lease to the current stream, on which the node has responded. Until now the previous stream has kept
+    /// it, so that it could be released there if no new stream opened.
+    pub(super) fn move_lease(&mut self, number: u64, lease: &Lease) {
+        // The lease of a retired connection may already belong to the next one.
+        if number != self.current || self.is_retired() {
+            return;
+        }
+        let Some(stream) = self.streams.get_mut(&number) else { return };
+        let is_resuming =
+            stream.heartbeats.insert(Heartbeats::new(lease, stream.writer.clone())).is_resuming();
+        for (_, previous) in self.streams.range_mut(..number) {
+            if is_resuming && previous.has_lease() {
+                previous.heartbeats = None;
+                previous.wake_writer();
+            } else {
+                previous.release_lease();
+            }
+        }
+    }
+
     /// Returns calls to their callers until [`Calls::open`], because the node has rejected the current stream.
     pub(super) fn reject(&mut self, status: Status) {
         if self.admission == Admission::Open {
             self.admission = Admission::Closed;
         }
         self.rejection = Some(status);
+        self.streams.values_mut().for_each(StreamState::release_lease);
         for stream in [Some(self.current), None] {
             for call in self.remove_lost(stream) {
                 let error = self.without_stream(call.getter.as_ref());
@@ -269,9 +331,10 @@ impl Calls {
         }
     }
 
-    /// Accepts no more calls. Those in the queue are still sent.
+    /// Accepts no more calls, and releases the lease. Calls in the queue are still sent.
     pub(super) fn retire(&mut self) {
         self.admission = Admission::Retired;
+        self.streams.values_mut().for_each(StreamState::release_lease);
         self.wake_writer(self.current);
     }
 
@@ -310,8 +373,15 @@ pub(super) fn lacks_method(rejection: &Status) -> bool {
     matches!(rejection.code(), Code::Unimplemented | Code::PermissionDenied)
 }
 
-fn group_calls(group: &str, has_getter: bool, calls: Vec<wire::BatchCall>) -> wire::SessionCalls {
-    wire::SessionCalls { group: group.to_owned(), calls, has_getter, ..Default::default() }
+fn group_calls(group: &str, has_getter: bool, depth: u32, calls: Vec<wire::BatchCall>) -> wire::SessionCalls {
+    wire::SessionCalls {
+        group: group.to_owned(),
+        calls,
+        has_getter,
+        finishes_getter: has_getter,
+        depth,
+        ..Default::default()
+    }
 }
 
 fn key_bytes(wanted: &Wanted) -> usize {

@@ -1,10 +1,24 @@
 //! Decides what a stream tells the node about its lease: heartbeats, acknowledgements and the release.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_proto::cache as wire;
+use tokio::sync::Notify;
 
 use crate::leased::Lease;
+
+/// A resumable lease is renewed for this long after its last use (C10).
+const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum LeaseKind {
+    NotRequested,
+    Requested,
+    Resumable,
+    /// From a node of release 0.3. It ends with its stream, and its copies with its expiry.
+    Plain,
+}
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Phase {
@@ -19,25 +33,66 @@ enum Phase {
     Released,
 }
 
-/// Keeps the lease of one stream alive, and ends it when dropped.
-#[derive(Debug)]
+/// Keeps a lease alive while one stream carries it, and suspends it when dropped.
 pub(super) struct Heartbeats {
     pub(super) lease: Lease,
+    kind: LeaseKind,
+    /// For the stream's first request.
+    resume: Option<wire::Resume>,
+    /// The last use of the lease, until it is idle.
+    used_at: Option<Duration>,
     phase: Phase,
     /// The last handled invalidation, until it is acknowledged.
     handled: Option<u64>,
-    /// The sequence of the newest loan, until it is recalled. An idle stream without loans sends no heartbeats.
+    /// The sequence of the newest loan, until it is recalled. A plain lease is renewed as long as there is one.
     newest_loan: Option<u64>,
 }
 
+impl std::fmt::Debug for Heartbeats {
+    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
+        f.debug_struct("Heartbeats").field("phase", &self.phase).finish_non_exhaustive()
+    }
+}
+
 impl Heartbeats {
-    pub(super) fn new(lease: Lease) -> Self {
-        Heartbeats { lease, phase: Phase::Due, handled: None, newest_loan: None }
+    /// Moves a lease to the stream with this writer.
+    pub(super) fn new(lease: &Lease, writer: Arc<Notify>) -> Self {
+        let (lease, resume) = lease.move_to(writer);
+        Heartbeats {
+            lease,
+            kind: LeaseKind::NotRequested,
+            resume,
+            used_at: None,
+            phase: Phase::Due,
+            handled: None,
+            newest_loan: None,
+        }
+    }
+
+    /// True if the stream's first request will resume an earlier lease.
+    pub(super) fn is_resuming(&self) -> bool {
+        self.resume.is_some()
+    }
+
+    pub(super) fn is_released(&self) -> bool {
+        matches!(self.phase, Phase::Releasing | Phase::Released)
+    }
+
+    /// The first step in handling a response (C12). Returns the lease to which its invalidations apply.
+    pub(super) fn identify(&mut self, response: &wire::LeaseResponse) -> Lease {
+        if self.kind == LeaseKind::Requested {
+            self.lease.identify(&response.lease_id);
+            self.kind = if response.lease_id.is_empty() { LeaseKind::Plain } else { LeaseKind::Resumable };
+        }
+        self.lease.clone()
     }
 
     /// Handles a response whose invalidations have been applied. After a renewal, returns when to call
     /// [`Heartbeats::set_due`].
     pub(super) fn receive(&mut self, response: &wire::LeaseResponse) -> Option<Duration> {
+        if self.is_released() {
+            return None;
+        }
         self.newest_loan = self.newest_loan.max(response.loans.iter().map(|loan| loan.sequence).max());
         for invalidation in &response.invalidations {
             self.handled = Some(invalidation.sequence);
@@ -56,6 +111,8 @@ impl Heartbeats {
         if self.phase == Phase::Answered {
             self.phase = Phase::Due;
         }
+        let now = self.lease.now();
+        self.used_at.take_if(|used_at| now >= *used_at + IDLE_TIMEOUT);
     }
 
     /// Ends the lease, and then tells the node (C7).
@@ -68,21 +125,48 @@ impl Heartbeats {
 
     /// What there is to send, if anything.
     pub(super) fn request(&self, has_calls: bool) -> Option<wire::LeaseRequest> {
-        let request = wire::LeaseRequest {
-            heartbeat: self.phase == Phase::Due && (has_calls || self.newest_loan.is_some()),
+        let heartbeat = self.phase == Phase::Due && (has_calls || self.is_needed());
+        let release = self.phase == Phase::Releasing;
+        if !heartbeat && !release && self.handled.is_none() {
+            return None;
+        }
+        Some(wire::LeaseRequest {
+            heartbeat,
             acknowledged: self.handled.unwrap_or(0),
-            release: self.phase == Phase::Releasing,
-            ..Default::default()
-        };
-        (request != wire::LeaseRequest::default()).then_some(request)
+            release,
+            resumable: self.kind == LeaseKind::NotRequested,
+            resume: self.resume.clone(),
+        })
+    }
+
+    fn is_needed(&self) -> bool {
+        match self.kind {
+            // Writes may be waiting for the lease of the last stream (C11).
+            LeaseKind::NotRequested | LeaseKind::Requested => self.is_resuming(),
+            LeaseKind::Resumable => self.used_at.is_some() || self.lease.is_used(),
+            LeaseKind::Plain => self.newest_loan.is_some(),
+        }
+    }
+
+    /// Notes that calls ask for loans, and returns the time.
+    pub(super) fn record_calls(&mut self) -> Duration {
+        *self.used_at.insert(self.lease.now())
     }
 
     /// Like [`Heartbeats::request`], and counts it as sent.
     pub(super) fn take_request(&mut self, has_calls: bool) -> Option<wire::LeaseRequest> {
         let request = self.request(has_calls)?;
         self.handled = None;
+        self.resume = None;
+        if self.kind == LeaseKind::NotRequested {
+            self.kind = LeaseKind::Requested;
+        }
         if request.heartbeat {
-            self.phase = Phase::Sent(self.lease.now());
+            let now = self.lease.now();
+            self.phase = Phase::Sent(now);
+            if self.lease.take_used() {
+                self.used_at = Some(now);
+            }
         } else if request.release {
             self.phase = Phase::Released;
         }
@@ -92,25 +176,68 @@ impl Heartbeats {
 
 impl Drop for Heartbeats {
     fn drop(&mut self) {
-        self.lease.end();
+        self.lease.suspend();
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::sync::Arc;
-
+    use futures::FutureExt;
     use tokio::time::{Instant, advance};
 
     use super::*;
     use crate::answer::{Answer, Source};
     use crate::leased::LeasedCache;
 
+    fn store(lease: &Lease) {
+        let answer = Answer {
+            bytes: None,
+            source: Source::Main,
+            age: Duration::ZERO,
+            ttl: None,
+            source_version: None,
+        };
+        lease.store("g", b"k", &answer.into(), wire::Loan::default(), Duration::ZERO);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_resumable_lease_is_renewed_only_while_it_is_used_and_is_resumed_at_once() {
+        let origin = Instant::now();
+        let cache = Arc::new(LeasedCache::new(1 << 20, Arc::new(move || origin.elapsed())));
+        let lease = Lease::new(cache.clone());
+        let writer = Arc::new(Notify::new());
+        let mut heartbeats = Heartbeats::new(&lease, writer.clone());
+        heartbeats.record_calls();
+        assert!(heartbeats.take_request(true).unwrap().resumable);
+        let renewal = Some(wire::Renewal { lease_ms: 900, next_heartbeat_ms: 300 });
+        let response = wire::LeaseResponse { renewal, lease_id: "id".into(), ..Default::default() };
+        store(&heartbeats.identify(&response));
+        for beat in 1..=10 {
+            advance(heartbeats.receive(&response).unwrap()).await;
+            heartbeats.set_due();
+            assert_eq!(heartbeats.take_request(false).is_some(), beat < 10);
+        }
+
+        advance(Duration::from_secs(60)).await;
+        assert!(cache.look_up("g", b"k").is_none());
+        assert!(writer.notified().now_or_never().is_some());
+        assert!(heartbeats.take_request(false).unwrap().heartbeat);
+        heartbeats.receive(&response);
+        assert!(cache.look_up("g", b"k").is_some());
+
+        drop(heartbeats);
+        for attempt in 1..=2 {
+            let request = Heartbeats::new(&lease, Arc::default()).take_request(false).unwrap();
+            assert!(request.heartbeat && request.resumable);
+            assert_eq!(request.resume, Some(wire::Resume { lease_id: "id".into(), attempt }));
+        }
+    }
+
     #[tokio::test(start_paused = true)]
     async fn a_renewal_counts_from_its_heartbeat_and_only_calls_and_loans_need_one() {
         let origin = Instant::now();
         let cache = Arc::new(LeasedCache::new(1 << 20, Arc::new(move || origin.elapsed())));
-        let mut heartbeats = Heartbeats::new(Lease::new(cache.clone()));
+        let mut heartbeats = Heartbeats::new(&Lease::new(cache.clone()), Arc::default());
         assert_eq!(heartbeats.take_request(false), None);
         assert!(heartbeats.take_request(true).unwrap().heartbeat);
         assert_eq!(heartbeats.take_request(true), None, "one heartbeat at a time");
@@ -119,15 +246,9 @@ mod tests {
         let renewal = Some(wire::Renewal { lease_ms: 1_000, next_heartbeat_ms: 400 });
         let response =
             wire::LeaseResponse { renewal, loans: vec![wire::Loan::default()], ..Default::default() };
+        heartbeats.identify(&response);
         assert_eq!(heartbeats.receive(&response), Some(Duration::from_millis(100)));
-        let answer = Answer {
-            bytes: None,
-            source: Source::Main,
-            age: Duration::ZERO,
-            ttl: None,
-            source_version: None,
-        };
-        heartbeats.lease.store("g", b"k", &answer.into(), wire::Loan::default(), Duration::ZERO);
+        store(&heartbeats.lease);
         assert!(cache.look_up("g", b"k").is_some());
         advance(Duration::from_millis(700)).await;
         assert!(cache.look_up("g", b"k").is_none());

@@ -9,7 +9,7 @@ use prost::Message;
 use tokio_util::task::AbortOnDropHandle;
 use tonic::Code;
 
-use crate::getter::{GetterError, KeyResult};
+use crate::getter::KeyResult;
 
 /// The size of a part of a large value, and of the results that fill a message. It leaves room for calls.
 const PART_BYTES: usize = 32 << 10;
@@ -22,7 +22,8 @@ const MAX_TEXT_BYTES: usize = 1024;
 
 #[derive(Debug)]
 struct Attempt {
-    call_id: u64,
+    /// Larger values are announced first. 0 if the node does not support that.
+    announce_above_bytes: usize,
     /// The getter is dropped when none of its keys is needed any more.
     _task: Arc<AbortOnDropHandle<()>>,
 }
@@ -30,14 +31,17 @@ struct Attempt {
 #[derive(Debug, Default)]
 pub(super) struct Loads {
     running: BTreeMap<u64, Attempt>,
+    /// Results that wait until the node has memory for them.
+    announced: BTreeMap<u64, wire::GetterResult>,
     results: VecDeque<wire::GetterResult>,
 }
 
 impl Loads {
     pub(super) fn start(&mut self, request: &wire::GetterRequest, task: AbortOnDropHandle<()>) {
         let task = Arc::new(task);
+        let announce_above_bytes = request.announce_above_bytes as usize;
         for attempt in &request.attempts {
-            self.running.insert(attempt.id, Attempt { call_id: request.call_id, _task: task.clone() });
+            self.running.insert(attempt.id, Attempt { announce_above_bytes, _task: task.clone() });
         }
     }
 
@@ -50,23 +54,31 @@ impl Loads {
 
     /// Queues a result, unless its attempt was canceled.
     pub(super) fn finish(&mut self, attempt_id: u64, result: KeyResult) {
-        if self.running.remove(&attempt_id).is_some() {
-            self.results.push_back(to_wire(attempt_id, result));
+        let Some(attempt) = self.running.remove(&attempt_id) else { return };
+        let bytes = result.value_bytes();
+        let result = to_wire(attempt_id, result);
+        if attempt.announce_above_bytes > 0 && bytes > attempt.announce_above_bytes {
+            self.announced.insert(attempt_id, result);
+            self.results.push_back(bare_result(attempt_id, Outcome::AnnouncedBytes(bytes as u64)));
+        } else {
+            self.results.push_back(result);
         }
+    }
+
+    /// Queues an announced result.
+    pub(super) fn set_ready(&mut self, attempt_id: u64) {
+        self.results.extend(self.announced.remove(&attempt_id));
     }
 
     pub(super) fn cancel_attempt(&mut self, attempt_id: u64) {
         if self.running.remove(&attempt_id).is_none() {
+            self.announced.remove(&attempt_id);
             self.results.retain(|result| result.attempt_id != attempt_id);
         }
     }
 
-    pub(super) fn cancel_call(&mut self, call_id: u64) {
-        self.running.retain(|_, attempt| attempt.call_id != call_id);
-    }
-
     pub(super) fn is_running(&self) -> bool {
-        !self.running.is_empty()
+        !self.running.is_empty() || !self.announced.is_empty()
     }
 
     pub(super) fn has_results(&self) -> bool {
@@ -100,8 +112,9 @@ fn bare_result(attempt_id: u64, outcome: Outcome) -> wire::GetterResult {
 
 fn to_wire(attempt_id: u64, result: KeyResult) -> wire::GetterResult {
     let loaded = match result {
-        Ok(loaded) => loaded,
-        Err(GetterError(message)) => {
+        KeyResult::Loaded(loaded) => loaded,
+        KeyResult::Declined => return bare_result(attempt_id, Outcome::Declined(wire::NoArguments {})),
+        KeyResult::Failed(message) => {
             let failure = wire::GetterFailure { code: Code::Unknown.into(), message: truncated(message) };
             return bare_result(attempt_id, Outcome::Failure(failure));
         }

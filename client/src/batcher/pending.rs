@@ -13,6 +13,15 @@ use crate::error::Failure;
 use crate::getter::Getter;
 use crate::leased::Lease;
 
+/// All of a call but its keys and its deadline.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct CallOptions<'a> {
+    pub(crate) group: &'a str,
+    pub(crate) getter: Option<&'a Getter>,
+    /// The number of getters that wait for the call.
+    pub(crate) depth: u32,
+}
+
 /// A node's response to a call.
 #[derive(Debug)]
 pub(crate) enum CallAnswer {

@@ -2,12 +2,14 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::Fuse;
 use groupcache_proto::cache as wire;
 use parking_lot::Mutex;
+use prost::Message;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, Sleep, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -19,12 +21,15 @@ use tonic::{Request, Status, Streaming};
 use tonic_prost::ProstCodec;
 
 use crate::batcher::heartbeats::Heartbeats;
+use crate::batcher::liveness::UNRESPONSIVE;
 use crate::batcher::stream_state::{Method, StreamState};
 use crate::batcher::{Batcher, MAX_ANSWER_BYTES};
-use crate::error::root_cause;
-use crate::getter::Getter;
-use crate::leased::Lease;
+use crate::error::{is_connection_failure, root_cause};
+use crate::getter::{Getter, KeyResult};
 use crate::token::Token;
+
+/// What gRPC puts in front of each message.
+const PREFIX_BYTES: usize = 5;
 
 /// What to do when a stream has ended.
 pub(super) enum StreamEnd {
@@ -40,7 +45,7 @@ pub(super) struct CallStream {
     pub(super) number: u64,
     method: Method,
     token: Option<(Token, MetadataValue<Ascii>)>,
-    lease: Option<Lease>,
+    sent_bytes: AtomicUsize,
     /// Wakes the writer.
     wake: Arc<Notify>,
     /// Taken by the side that ends the stream first.
@@ -53,23 +58,22 @@ impl CallStream {
         batcher: Arc<Batcher>,
         method: Method,
         token: Option<Token>,
-        lease: Option<Lease>,
     ) -> (Arc<Self>, oneshot::Receiver<StreamEnd>) {
         let (end, ended) = oneshot::channel();
         let header = token.as_ref().map(Token::header);
         let token = token.zip(header);
         let wake = Arc::new(Notify::new());
-        let number = batcher.calls.lock().begin_stream(StreamState::new(method, lease.clone(), wake.clone()));
-        (
-            Arc::new(CallStream { batcher, number, method, token, lease, wake, end: Mutex::new(Some(end)) }),
-            ended,
-        )
+        let number = batcher.calls.lock().begin_stream(StreamState::new(method, wake.clone()));
+        let sent_bytes = AtomicUsize::new(0);
+        let end = Mutex::new(Some(end));
+        (Arc::new(CallStream { batcher, number, method, token, sent_bytes, wake, end }), ended)
     }
 
     /// Returns when the node has accepted the stream.
     pub(super) async fn open(self: &Arc<Self>, channel: Channel) -> Result<(), Status> {
         let mut request = Request::new(futures::stream::unfold(self.clone(), |stream| async move {
             let message = stream.next_request().await?;
+            stream.sent_bytes.fetch_add(PREFIX_BYTES + message.encoded_len(), Ordering::Relaxed);
             Some((message, stream))
         }));
         if let Some((_, header)) = &self.token {
@@ -110,7 +114,9 @@ impl CallStream {
             // Callers whose responses arrived in one message issue their next calls together. Yield so that all of them
             // run first and those calls also share a message.
             tokio::task::yield_now().await;
-            if self.has_new_token() {
+            let is_outdated = self.has_new_token()
+                || self.batcher.body_limit.is_near(self.sent_bytes.load(Ordering::Relaxed));
+            if is_outdated {
                 self.update(StreamState::drain);
                 self.end(StreamEnd::Reopen);
             }
@@ -126,6 +132,9 @@ impl CallStream {
     /// Handles responses in order (C3) until the stream ends.
     async fn read(self: Arc<Self>, mut responses: Streaming<wire::SessionResponse>) {
         let mut next_heartbeat = pin!(Fuse::<Sleep>::terminated());
+        let mut unresponsive = pin!(self.batcher.liveness.unresponsive.cancelled());
+        let mut lease = self.batcher.lease.as_ref().filter(|_| self.method == Method::Session);
+        let mut is_reset = false;
         let reason = loop {
             let response = tokio::select! {
                 biased;
@@ -134,12 +143,20 @@ impl CallStream {
                     continue;
                 }
                 response = responses.message() => response,
+                () = &mut unresponsive => break UNRESPONSIVE.to_owned(),
             };
             let response = match response {
                 Ok(Some(response)) => response,
                 Ok(None) => break "stream closed by the node".to_owned(),
-                Err(status) => break end_reason(&status),
+                Err(status) => {
+                    is_reset = !is_connection_failure(&status);
+                    break end_reason(&status);
+                }
             };
+            self.batcher.liveness.record_response();
+            if let Some(lease) = lease.take() {
+                self.batcher.calls.lock().move_lease(self.number, lease);
+            }
             if let Some(owners) = response.owners {
                 if let Some(time) = owners.time {
                     self.batcher.clocks.record(time, Instant::now());
@@ -153,21 +170,41 @@ impl CallStream {
             if let Some(delay) = response.lease.and_then(|lease| self.handle_lease(lease)) {
                 next_heartbeat.set(sleep(delay).fuse());
             }
-            for request in &response.loads {
+            for request in response.loads {
                 self.start_getter(request);
             }
             for attempt in response.canceled_attempts {
                 self.update(|state| state.loads.cancel_attempt(attempt));
             }
+            for attempt in response.ready_attempts {
+                self.update(|state| state.loads.set_ready(attempt));
+            }
             self.deliver(response.answers);
         };
-        self.batcher.fail_calls(Some(self.number), &reason);
+        self.close(reason, is_reset);
+    }
+
+    /// Fails the calls of a stream that has ended. Unless it was being replaced, its connection ends too.
+    fn close(&self, reason: String, is_reset: bool) {
+        let mut calls = self.batcher.calls.lock();
+        let lost = calls.remove_lost(Some(self.number));
+        // Before the calls fail, so that they are not resent on this connection.
+        if calls.current == self.number && self.end.lock().is_some() {
+            calls.retire();
+        }
+        drop(calls);
+        if is_reset {
+            let getters = lost.iter().filter_map(|call| call.getter.as_ref());
+            let value_bytes = getters.map(Getter::largest_value_bytes).max().unwrap_or(0);
+            self.batcher.body_limit.record_reset(self.sent_bytes.load(Ordering::Relaxed), value_bytes);
+        }
+        self.batcher.fail(lost, &reason);
         self.end(StreamEnd::Reconnect(reason));
     }
 
     /// After a renewal, returns the time until the next heartbeat.
     fn handle_lease(&self, response: wire::LeaseResponse) -> Option<Duration> {
-        let lease = self.lease.as_ref()?;
+        let lease = self.update(|state| Some(state.heartbeats.as_mut()?.identify(&response)))??;
         // C4: before they are acknowledged.
         for invalidation in &response.invalidations {
             lease.invalidate(invalidation);
@@ -180,29 +217,40 @@ impl CallStream {
         delay
     }
 
-    /// Runs a getter in its own task, so that a refresh continues after its call has been answered.
-    fn start_getter(self: &Arc<Self>, request: &wire::GetterRequest) {
-        let mut calls = self.batcher.calls.lock();
-        let getter = calls.getter(request.call_id);
-        let Some(state) = calls.streams.get_mut(&self.number) else { return };
-        match getter {
-            Some(getter) => {
-                let task = tokio::spawn(self.clone().run_getter(getter, request.clone()));
-                state.loads.start(request, AbortOnDropHandle::new(task));
-            }
-            None => state.loads.decline(request),
-        }
+    /// Runs a getter in its own task, so that it can outlive its call.
+    fn start_getter(self: &Arc<Self>, request: wire::GetterRequest) {
+        let getter = self.batcher.calls.lock().getter(request.call_id);
+        let Some(getter) = getter else {
+            self.update(|state| state.loads.decline(&request));
+            return;
+        };
+        let running = getter.run(request.attempts.iter().map(|attempt| attempt.key.clone()).collect());
+        let load = self.clone().send_results(getter, running, request.clone());
+        // Spawned under the lock, so that it cannot finish before it is registered.
+        self.update(move |state| state.loads.start(&request, AbortOnDropHandle::new(tokio::spawn(load))));
     }
 
-    async fn run_getter(self: Arc<Self>, getter: Getter, request: wire::GetterRequest) {
-        let keys = request.attempts.iter().map(|attempt| attempt.key.clone()).collect();
-        let results = timeout(Duration::from_millis(request.timeout_ms), getter.run(keys)).await;
+    async fn send_results(
+        self: Arc<Self>,
+        getter: Getter,
+        running: impl Future<Output = Vec<KeyResult>>,
+        request: wire::GetterRequest,
+    ) {
+        let results = timeout(Duration::from_millis(request.timeout_ms), running).await;
         let attempts = request.attempts.iter().map(|attempt| attempt.id);
-        self.update(|state| match results {
-            Ok(results) => attempts.zip(results).for_each(|(id, result)| state.loads.finish(id, result)),
+        let Ok(mut results) = results else {
             // The node fails the load by its own timer.
-            Err(_) => attempts.for_each(|id| state.loads.cancel_attempt(id)),
-        });
+            self.update(|state| attempts.for_each(|id| state.loads.cancel_attempt(id)));
+            return;
+        };
+        for result in &mut results {
+            // A getter may have failed because its caller has left, which must not fail the others.
+            let is_abandoned = matches!(result, KeyResult::Failed(_)) && getter.is_abandoned();
+            if is_abandoned || !self.batcher.body_limit.allows(result.value_bytes()) {
+                *result = KeyResult::Declined;
+            }
+        }
+        self.update(|state| attempts.zip(results).for_each(|(id, result)| state.loads.finish(id, result)));
     }
 
     fn deliver(&self, answers: Vec<wire::BatchAnswer>) {

@@ -1,4 +1,4 @@
-//! What belongs to one stream and cannot move to the next: its calls in flight, its getters and its lease.
+//! What belongs to one stream: its calls in flight, its getters and the heartbeats of its lease.
 
 use std::sync::Arc;
 
@@ -7,7 +7,6 @@ use tokio::sync::Notify;
 
 use crate::batcher::heartbeats::Heartbeats;
 use crate::batcher::loads::Loads;
-use crate::leased::Lease;
 
 /// The gRPC method of a stream. Both use the messages of Session, which extend those of Batch.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -28,7 +27,8 @@ impl Method {
     /// The maximum number of in-flight calls per stream. Further calls are queued.
     pub(super) const fn max_in_flight(self) -> usize {
         match self {
-            Method::Session => 8192,
+            // The batcher limits them for each depth.
+            Method::Session => usize::MAX,
             Method::Batch => 256,
         }
     }
@@ -43,21 +43,22 @@ pub(super) struct StreamState {
     /// Calls that were withdrawn after being sent. The next message reports them to the node.
     pub(super) withdrawn: Vec<u64>,
     pub(super) loads: Loads,
+    /// From the node's first response until the next stream has taken over the lease.
     pub(super) heartbeats: Option<Heartbeats>,
-    writer: Arc<Notify>,
+    pub(super) writer: Arc<Notify>,
     /// True if the writer has been woken and has not taken a message since.
     is_writer_awake: bool,
 }
 
 impl StreamState {
-    pub(super) fn new(method: Method, lease: Option<Lease>, writer: Arc<Notify>) -> Self {
+    pub(super) fn new(method: Method, writer: Arc<Notify>) -> Self {
         StreamState {
             method,
             is_draining: false,
             in_flight: 0,
             withdrawn: Vec::new(),
             loads: Loads::default(),
-            heartbeats: lease.map(Heartbeats::new),
+            heartbeats: None,
             writer,
             is_writer_awake: false,
         }
@@ -67,9 +68,20 @@ impl StreamState {
         !self.is_draining && self.in_flight < self.method.max_in_flight()
     }
 
-    /// Takes no more calls, and releases the lease so that no write waits for it.
+    /// Takes no more calls.
     pub(super) fn drain(&mut self) {
-        self.is_draining = true;
+        if !self.is_draining {
+            self.is_draining = true;
+            self.wake_writer();
+        }
+    }
+
+    pub(super) fn has_lease(&self) -> bool {
+        self.heartbeats.as_ref().is_some_and(|heartbeats| !heartbeats.is_released())
+    }
+
+    /// Releases the lease, so that no write waits for it.
+    pub(super) fn release_lease(&mut self) {
         if let Some(heartbeats) = &mut self.heartbeats {
             heartbeats.release();
         }
@@ -84,7 +96,11 @@ impl StreamState {
 
     /// True if nothing will be sent any more.
     pub(super) fn is_finished(&self) -> bool {
-        self.is_draining && self.in_flight == 0 && !self.loads.is_running() && !self.has_message()
+        self.is_draining
+            && self.in_flight == 0
+            && !self.loads.is_running()
+            && !self.has_lease()
+            && !self.has_message()
     }
 
     /// The next message, with these calls, unless it would be empty.

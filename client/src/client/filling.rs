@@ -16,6 +16,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep, timeout, timeout_at};
 
 use crate::answer::{Answer, Source, Value};
+use crate::client::retries::{Call, CallKind};
 use crate::client::{Client, Service, millis};
 use crate::error::{Failure, GetError, reason};
 use crate::nodes::Connection;
@@ -244,7 +245,7 @@ impl Client {
         R: Future<Output = Result<Option<Expiring>, E>>,
     {
         let key = key.into();
-        let deadline = Instant::now() + self.inner.change_deadline;
+        let deadline = Instant::now() + self.change_deadline;
         let leader = loop {
             let mut other = match self.inner.missing.begin(group, &key) {
                 Ok(leader) => break Some(leader),
@@ -293,10 +294,11 @@ impl Client {
         let attempt = |node: Arc<Connection>, deadline| async move {
             let _slot =
                 timeout_at(deadline, node.waiting_slots.acquire()).await.map_err(|_| Failure::Deadline)?;
-            self.inner.send(node.waiting.clone(), deadline, request.clone(), call).await
+            self.inner.send_on(&node, node.waiting.clone(), deadline, request.clone(), call).await
         };
-        let answer =
-            self.try_nodes(self.inner.change_deadline, None, Failure::is_unavailable, attempt).await?;
+        let read =
+            Call::new(&self.inner, CallKind::Read(&group), None, Instant::now() + self.change_deadline);
+        let answer = read.run(Failure::is_unavailable, attempt).await?;
         let Some(get_response::Outcome::FillToken(lock)) = answer.outcome else {
             return Ok(ValueOrLock::Value(Answer::from_wire(answer)?.into_value()));
         };
@@ -312,6 +314,6 @@ impl Client {
 
     async fn send_fill(&self, request: cache::FillRequest) -> Result<cache::FillResponse, Failure> {
         let call = |mut client: Service, request| async move { client.fill(request).await };
-        self.call(self.inner.change_deadline, request, call).await
+        self.call(self.change_deadline, request, call).await
     }
 }

@@ -1,21 +1,16 @@
 //! Reads: checks the near cache, then calls the owner of each key.
 
-use std::sync::Arc;
+use bytes::Bytes;
+use groupcache_proto::cache::{self, get_response};
+use tokio::time::Instant;
 
-use bytes::{Bytes, BytesMut};
-use futures::future::join_all;
-use groupcache_proto::cache::{self, batch_call::Wanted, get_response, key_result};
-use tonic::Status;
-
-use crate::answer::{self, Answer, Lookup, Value, invalid_answer};
-use crate::batcher::{CallAnswer, CallError};
+use crate::answer::{Answer, Lookup, Value, invalid_answer};
+use crate::client::read::Read;
+use crate::client::retries::{Call, CallKind};
 use crate::client::{Client, Service};
 use crate::error::{Failure, GetError, LookupError};
 use crate::getter::Getter;
-use crate::nodes::{Connection, Route};
-
-/// The maximum number of keys in a GetMany.
-const MAX_KEYS: usize = 1024;
+use crate::nodes::Route;
 
 impl Client {
     /// Returns the value of a key, or `None` if the key does not exist.
@@ -44,25 +39,36 @@ impl Client {
     /// # Errors
     /// See [`LookupError`].
     pub async fn lookup(&self, group: &str, key: impl Into<Bytes>) -> Result<Lookup, LookupError> {
-        self.read(group, key.into(), None).await
+        let key = key.into();
+        match self.lookup_near(group, &key) {
+            Some(copy) => Ok(copy),
+            None => self.read_remote(group, &key, None).await,
+        }
     }
 
-    pub(super) async fn read(
+    /// Returns the near cache's result for a key, if it has a valid one. It does not block, and needs no runtime. A miss
+    /// is counted only by the read that follows it.
+    #[must_use]
+    pub fn lookup_near(&self, group: &str, key: &[u8]) -> Option<Lookup> {
+        match &self.inner.leased {
+            Some(leased) => leased.look_up(group, key),
+            None => self.inner.near.as_ref()?.look_up(group, key).ok(),
+        }
+    }
+
+    /// Reads a key that is not in the near cache.
+    pub(super) async fn read_remote(
         &self,
         group: &str,
-        key: Bytes,
+        key: &Bytes,
         getter: Option<&Getter>,
     ) -> Result<Lookup, LookupError> {
-        if let Some(copy) = self.inner.leased.as_ref().and_then(|leased| leased.look_up(group, &key)) {
-            return Ok(copy);
+        if let Some(leased) = &self.inner.leased {
+            leased.misses.add(1);
         }
         let near = self.inner.near.as_ref();
-        let miss = match near.map(|near| near.look_up(group, &key)) {
-            Some(Ok(answer)) => return Ok(answer),
-            Some(Err(miss)) => Some(miss),
-            None => None,
-        };
-        let answer = self.ask_owner(group, key, getter).await?;
+        let miss = near.map(|near| near.miss(group, key));
+        let answer = self.inner.shared_gets.get(&Read::new(self, group, getter), key).await?;
         if let Some((near, miss)) = near.zip(miss) {
             near.store(group, &miss, &answer);
         }
@@ -83,17 +89,11 @@ impl Client {
         let key = key.into();
         let request = cache::GetRequest { group, key, fill_token_wanted: false, only_if_cached: true };
         let call = |mut client: Service, request| async move { client.get(request).await };
-        let attempt = |node: Arc<Connection>, deadline| {
-            self.inner.send(node.channel.clone(), deadline, request.clone(), call)
-        };
-        let response = self
-            .try_nodes(
-                self.inner.deadline,
-                Some(Route::OwnerUnlessHot(&request.key)),
-                Failure::is_unavailable,
-                attempt,
-            )
-            .await?;
+        let attempt = |node, deadline| self.inner.send(node, deadline, request.clone(), call);
+        let route = Some(Route::OwnerUnlessHot(&request.key));
+        let read =
+            Call::new(&self.inner, CallKind::Read(&request.group), route, Instant::now() + self.deadline);
+        let response = read.run(Failure::is_unavailable, attempt).await?;
         match response.outcome {
             Some(get_response::Outcome::NotCached(_)) => Ok(None),
             _ => Lookup::from_wire(response).map(Some),
@@ -147,7 +147,8 @@ impl Client {
         getter: Option<&Getter>,
     ) -> Result<Vec<Result<Lookup, LookupError>>, GetError> {
         if let Some(leased) = &self.inner.leased {
-            let lookups = keys.iter().map(|key| leased.look_up(group, key).ok_or(())).collect();
+            let lookups: Vec<_> = keys.iter().map(|key| leased.look_up(group, key).ok_or(())).collect();
+            leased.misses.add(lookups.iter().filter(|lookup| lookup.is_err()).count());
             // Lent results are stored with their loans, by the call that receives them.
             self.ask_for_misses(group, keys, getter, lookups, |(), _| {}).await
         } else if let Some(near) = &self.inner.near {
@@ -155,7 +156,7 @@ impl Client {
             self.ask_for_misses(group, keys, getter, lookups, |miss, answer| near.store(group, &miss, answer))
                 .await
         } else {
-            self.ask_owners(group, keys, getter).await
+            Read::new(self, group, getter).get_many(keys).await
         }
     }
 
@@ -176,7 +177,7 @@ impl Client {
             .collect();
         let mut fetched = match missing.is_empty() {
             true => Vec::new(),
-            false => self.ask_owners(group, &missing, getter).await?,
+            false => Read::new(self, group, getter).get_many(&missing).await?,
         }
         .into_iter();
         let answers = lookups.into_iter().map(|lookup| match lookup {
@@ -190,160 +191,4 @@ impl Client {
         });
         Ok(answers.collect())
     }
-
-    /// Keeps a call that can run its getter directly from waiting for a connection.
-    fn fail_fast(&self, getter: Option<&Getter>) -> Result<(), GetError> {
-        if getter.is_some() && self.inner.loads_when_unreachable && !self.inner.nodes.is_connected() {
-            return Err(GetError::Unavailable(self.inner.nodes.last_error()));
-        }
-        Ok(())
-    }
-
-    /// Sends a Get to the key's owner.
-    async fn ask_owner(
-        &self,
-        group: &str,
-        key: Bytes,
-        getter: Option<&Getter>,
-    ) -> Result<Lookup, LookupError> {
-        self.fail_fast(getter)?;
-        let attempt = |node: Arc<Connection>, deadline| {
-            let key = &key;
-            async move {
-                match node.batcher.call(group, Wanted::Key(key.clone()), getter, deadline).await {
-                    Ok((CallAnswer::Get(response), loans)) => Ok((response, loans)),
-                    Ok((CallAnswer::Failed(failure), _)) => Err(failure.into()),
-                    Ok((CallAnswer::GetMany(_), _)) => Err(wrong_answer_type()),
-                    Err(CallError::Failed(failure)) => Err(failure),
-                    Err(CallError::NoStream) => {
-                        let group = group.to_owned();
-                        let key = key.clone();
-                        let request = cache::GetRequest { group, key, ..Default::default() };
-                        let call = |mut client: Service, request| async move { client.get(request).await };
-                        let unary = Box::pin(self.inner.send(node.channel.clone(), deadline, request, call));
-                        Ok((unary.await?, None))
-                    }
-                }
-            }
-        };
-        let (response, loans) = self
-            .try_nodes(self.inner.deadline, Some(route(&key, getter)), Failure::is_unavailable, attempt)
-            .await?;
-        let lookup = Lookup::from_wire(response)?;
-        if let Some(loans) = loans {
-            loans.store(group, |_| Some((&key[..], &lookup)));
-        }
-        Ok(lookup)
-    }
-
-    /// Sends one GetMany to each owner.
-    async fn ask_owners(
-        &self,
-        group: &str,
-        keys: &[Bytes],
-        getter: Option<&Getter>,
-    ) -> Result<Vec<Result<Lookup, LookupError>>, GetError> {
-        self.fail_fast(getter)?;
-        let parts = self.inner.nodes.split_by_owner(keys);
-        // An oversized request goes to a single node, which rejects it with an error that states the limit.
-        if parts.len() < 2 || keys.len() > MAX_KEYS {
-            return self.ask_node(group, keys.iter().collect(), getter).await;
-        }
-        let calls = parts.iter().map(|indexes| {
-            let keys = indexes.iter().map(|index| &keys[*index]).collect();
-            self.ask_node(group, keys, getter)
-        });
-        let results = join_all(calls).await;
-        if let Some(Err(error)) = results.first()
-            && results.iter().all(Result::is_err)
-        {
-            return Err(error.clone());
-        }
-        let mut answers: Vec<_> = keys.iter().map(|_| Err(GetError::DeadlineExceeded.into())).collect();
-        for (indexes, result) in parts.iter().zip(results) {
-            match result {
-                Ok(found) => indexes.iter().zip(found).for_each(|(index, answer)| answers[*index] = answer),
-                Err(error) => indexes.iter().for_each(|index| answers[*index] = Err(error.clone().into())),
-            }
-        }
-        Ok(answers)
-    }
-
-    /// Sends a GetMany to the owner of the first key.
-    async fn ask_node(
-        &self,
-        group: &str,
-        keys: Vec<&Bytes>,
-        getter: Option<&Getter>,
-    ) -> Result<Vec<Result<Lookup, LookupError>>, GetError> {
-        let attempt = |node: Arc<Connection>, deadline| {
-            let keys = &keys;
-            async move {
-                let wanted = cache::Keys { keys: copy_keys(keys), packed: true };
-                let (results, loans) =
-                    match node.batcher.call(group, Wanted::Keys(wanted), getter, deadline).await {
-                        Ok((CallAnswer::GetMany(results), loans)) => (results, loans),
-                        Ok((CallAnswer::Failed(failure), _)) => return Err(failure.into()),
-                        Ok((CallAnswer::Get(_), _)) => return Err(wrong_answer_type()),
-                        Err(CallError::Failed(failure)) => return Err(failure),
-                        Err(CallError::NoStream) => {
-                            let request =
-                                cache::GetManyRequest { group: group.to_owned(), keys: copy_keys(keys) };
-                            let call =
-                                |mut client: Service, request| async move { client.get_many(request).await };
-                            let unary =
-                                Box::pin(self.inner.send(node.channel.clone(), deadline, request, call));
-                            (unary.await?.results, None)
-                        }
-                    };
-                common_failure(&results).map_or(Ok((results, loans)), Err)
-            }
-        };
-        let (results, loans) = self
-            .try_nodes(
-                self.inner.deadline,
-                keys.first().map(|key| route(key, getter)),
-                Failure::is_unavailable,
-                attempt,
-            )
-            .await?;
-        if results.len() != keys.len() {
-            return Err(invalid_answer(&format!("expected {} results, got {}", keys.len(), results.len())));
-        }
-        let lookups: Vec<_> = results.into_iter().map(answer::key_result).collect();
-        if let Some(loans) = loans {
-            loans.store(group, |index| Some((&keys.get(index)?[..], lookups[index].as_ref().ok()?)));
-        }
-        Ok(lookups)
-    }
-}
-
-/// A cold key with many waiters also looks hot. Other nodes would have to relay its load, and would start a second one
-/// if the busy owner seemed unresponsive.
-fn route<'a>(key: &'a [u8], getter: Option<&Getter>) -> Route<'a> {
-    if getter.is_some() { Route::Owner(key) } else { Route::OwnerUnlessHot(key) }
-}
-
-/// Returns a retryable failure if every key was unavailable, as on a partitioned node. Another node may succeed.
-fn common_failure(results: &[cache::KeyResult]) -> Option<Failure> {
-    let mut failures = results.iter().map(|result| match &result.result {
-        Some(key_result::Result::Failure(failure)) => {
-            Some(Failure::from(failure.clone())).filter(Failure::is_unavailable)
-        }
-        _ => None,
-    });
-    let first = failures.next()??;
-    failures.all(|failure| failure.is_some()).then_some(first)
-}
-
-/// Copies the keys into one allocation. Cloning each `Bytes` could take an allocation per key.
-fn copy_keys(keys: &[&Bytes]) -> Vec<Bytes> {
-    let mut all = BytesMut::with_capacity(keys.iter().map(|key| key.len()).sum());
-    keys.iter().for_each(|key| all.extend_from_slice(key));
-    let mut all = all.freeze();
-    keys.iter().map(|key| all.split_to(key.len())).collect()
-}
-
-fn wrong_answer_type() -> Failure {
-    Failure::Status(Status::internal("invalid response from node: type does not match the request"))
 }

@@ -1,18 +1,19 @@
 //! Reads that load missing keys with the application's own function.
 
-use std::collections::{BTreeMap, BTreeSet};
 use std::fmt::Display;
+use std::sync::Arc;
+use std::time::Duration;
 
 use bytes::Bytes;
-use tokio::time::timeout;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use tokio::time::Instant;
 use tonic::Code;
 
-use crate::answer::Value;
-use crate::client::Client;
-use crate::error::GetError;
-use crate::getter::{Getter, GetterError, Loaded};
-
-type ValueResult = Result<Option<Value>, GetError>;
+use crate::answer::{Lookup, Value};
+use crate::client::{Client, undecodable};
+use crate::error::{GetError, LookupError};
+use crate::getter::{Getter, Loaded};
 
 impl Client {
     /// Returns the value of a key, or `None` if it does not exist. On a miss in a group with `loader: Caller`, one
@@ -20,8 +21,9 @@ impl Client {
     ///
     /// * **The getter must read its source when it is called.** If it returns something that it captured earlier, it
     ///   can bring back a removed value.
-    /// * It runs in its own task, and is dropped at the group's load timeout. If this call is dropped or times out, so
-    ///   is the getter, and another waiting caller runs its own.
+    /// * It runs in its own task, and is dropped at the group's load timeout. If this call is dropped or times out,
+    ///   the getter continues and its value is cached, but another waiting caller also runs its own.
+    /// * It may read the cache itself. To do that from another task, see [`with_depth`](Client::with_depth).
     /// * It may outlive this call, to refresh a stale value that the call has returned. It may run again if a node
     ///   fails.
     ///
@@ -51,21 +53,96 @@ impl Client {
         R: Future<Output = Result<Loaded, E>> + Send + 'static,
         E: Display + 'static,
     {
-        let getter = Getter::new(move |mut keys: Vec<Bytes>| {
-            let result = getter(keys.pop().unwrap_or_default());
-            async move {
-                let result = result.await;
-                Ok(vec![result])
-            }
-        });
         let key = key.into();
-        let mut results = match self.read(group, key.clone(), Some(&getter)).await {
-            Ok(lookup) => return Ok(lookup.answer.into_value()),
-            Err(error) => [Err(error.into())],
+        let lookup = match self.lookup_near(group, &key) {
+            Some(copy) => copy,
+            None => self.read_or_load(group, key, self.single_getter(deferred(getter))).await?,
         };
-        self.load_unreachable(&getter, &[key], &mut results).await;
-        let [result] = results;
-        result
+        Ok(lookup.answer.into_value())
+    }
+
+    /// Like [`get_or_load`](Client::get_or_load), with the result of [`lookup`](Client::lookup).
+    ///
+    /// Only the getter's future runs in its own task. The function is called as soon as a node asks for the load, so
+    /// that it can pass the work to the caller's thread, and it must not block.
+    ///
+    /// # Errors
+    /// See [`LookupError`] and [`Client::get_or_load`].
+    pub async fn lookup_or_load<F, R, E>(
+        &self,
+        group: &str,
+        key: impl Into<Bytes>,
+        getter: F,
+    ) -> Result<Lookup, LookupError>
+    where
+        F: Fn(Bytes) -> R + Send + Sync + 'static,
+        R: Future<Output = Result<Loaded, E>> + Send + 'static,
+        E: Display + 'static,
+    {
+        let key = key.into();
+        match self.lookup_near(group, &key) {
+            Some(copy) => Ok(copy),
+            None => self.read_or_load(group, key, self.single_getter(getter)).await,
+        }
+    }
+
+    /// Like [`get_or_load`](Client::get_or_load), but decodes the value. One that `decode` rejects, for example because
+    /// another build of the application has cached it, is [reloaded](Client::reload).
+    ///
+    /// # Errors
+    /// Same as [`Client::get_or_load`]. If the getter's own value cannot be decoded, the code is `DataLoss`.
+    pub async fn get_or_load_decoded<F, R, E, T, D>(
+        &self,
+        group: &str,
+        key: impl Into<Bytes>,
+        getter: F,
+        decode: impl Fn(&[u8]) -> Result<T, D>,
+    ) -> Result<Option<T>, GetError>
+    where
+        F: Fn(Bytes) -> R + Send + Sync + 'static,
+        R: Future<Output = Result<Loaded, E>> + Send + 'static,
+        E: Display + 'static,
+        D: Display,
+    {
+        let key = key.into();
+        let getter = deferred(getter);
+        let cached = self.lookup_or_load(group, key.clone(), getter.clone()).await?;
+        if let Ok(value) = cached.bytes.as_deref().map(&decode).transpose() {
+            return Ok(value);
+        }
+        let loaded = self.load_directly(group, key.clone(), &self.single_getter(getter)).await?;
+        let value = loaded.bytes.as_deref().map(&decode).transpose().map_err(|error| GetError::Failed {
+            code: Code::DataLoss,
+            message: format!("cannot decode the getter's value: {error:#}"),
+        })?;
+        undecodable::remove(self, group, key, cached.age);
+        Ok(value)
+    }
+
+    /// Loads a key directly, because its cached value, of the given `age`, cannot be decoded. Concurrent calls share
+    /// loads as with [`load_when_unreachable`](crate::config::Builder::load_when_unreachable).
+    ///
+    /// If the cached value is at least 10 s old, it is then removed in the background. So two builds that cannot read
+    /// each other's values replace a key only that often.
+    ///
+    /// # Errors
+    /// Fails if the getter fails or exceeds the deadline.
+    pub async fn reload<F, R, E>(
+        &self,
+        group: &str,
+        key: impl Into<Bytes>,
+        age: Duration,
+        getter: F,
+    ) -> Result<Lookup, LookupError>
+    where
+        F: Fn(Bytes) -> R + Send + Sync + 'static,
+        R: Future<Output = Result<Loaded, E>> + Send + 'static,
+        E: Display + 'static,
+    {
+        let key = key.into();
+        let loaded = self.load_directly(group, key.clone(), &self.single_getter(getter)).await?;
+        undecodable::remove(self, group, key, age);
+        Ok(loaded)
     }
 
     /// Like [`get_or_load`](Client::get_or_load) for up to 1,024 keys, with one result per key in the order of `keys`.
@@ -86,39 +163,93 @@ impl Client {
         R: Future<Output = Result<Vec<Result<Loaded, E>>, E>> + Send + 'static,
         E: Display + 'static,
     {
-        let getter = Getter::new(getter);
-        let mut results: Vec<ValueResult> = match self.read_many(group, &keys, Some(&getter)).await {
-            Ok(lookups) => lookups.into_iter().map(|lookup| Ok(lookup?.answer.into_value())).collect(),
-            Err(error) if self.loads_directly_after(&error) => vec![Err(error); keys.len()],
-            Err(error) => return Err(error),
+        let lookups = self.lookup_or_load_many(group, keys, deferred(getter)).await?;
+        Ok(lookups.into_iter().map(|lookup| Ok(lookup?.answer.into_value())).collect())
+    }
+
+    /// Like [`get_or_load_many`](Client::get_or_load_many), with the results of
+    /// [`lookup_or_load`](Client::lookup_or_load). The function must not block either.
+    ///
+    /// # Errors
+    /// Same as [`Client::get_or_load_many`].
+    pub async fn lookup_or_load_many<F, R, E>(
+        &self,
+        group: &str,
+        keys: Vec<Bytes>,
+        getter: F,
+    ) -> Result<Vec<Result<Lookup, LookupError>>, GetError>
+    where
+        F: Fn(Vec<Bytes>) -> R + Send + Sync + 'static,
+        R: Future<Output = Result<Vec<Result<Loaded, E>>, E>> + Send + 'static,
+        E: Display + 'static,
+    {
+        let getter = Getter::new(getter, self.depth(), self.inner.counters.clone());
+        let mut results = match self.read_many(group, &keys, Some(&getter)).await {
+            Err(error) if self.falls_back_after(&error) => vec![Err(error.into()); keys.len()],
+            results => results?,
         };
-        self.load_unreachable(&getter, &keys, &mut results).await;
+        let mut failed_keys = Vec::new();
+        let mut failed_results = Vec::new();
+        for (key, result) in keys.into_iter().zip(&mut results) {
+            if result.as_ref().is_err_and(|failed| self.falls_back_after(&failed.error)) {
+                failed_keys.push(key);
+                failed_results.push(result);
+            }
+        }
+        if !failed_keys.is_empty() {
+            self.inner.counters.fallbacks.add(failed_keys.len());
+            let deadline = Instant::now() + self.deadline;
+            let loaded = self.inner.direct_loads.load(group, &failed_keys, &getter, deadline).await;
+            for (result, loaded) in failed_results.into_iter().zip(loaded) {
+                *result = loaded;
+            }
+        }
         Ok(results)
     }
 
-    /// A timeout or overload must not bypass the cache: the source may be the cause.
-    fn loads_directly_after(&self, error: &GetError) -> bool {
-        self.inner.loads_when_unreachable && matches!(error, GetError::Unavailable(_))
+    fn single_getter<F, R, E>(&self, getter: F) -> Getter
+    where
+        F: Fn(Bytes) -> R + Send + Sync + 'static,
+        R: Future<Output = Result<Loaded, E>> + Send + 'static,
+        E: Display + 'static,
+    {
+        let function =
+            move |mut keys: Vec<Bytes>| getter(keys.pop().unwrap_or_default()).map(|result| Ok(vec![result]));
+        Getter::new(function, self.depth(), self.inner.counters.clone())
     }
 
-    /// Runs the getter for the keys for which the cluster was unreachable, and replaces their results.
-    async fn load_unreachable(&self, getter: &Getter, keys: &[Bytes], results: &mut [ValueResult]) {
-        let is_unreachable =
-            |result: &ValueResult| result.as_ref().is_err_and(|error| self.loads_directly_after(error));
-        let failed: Vec<_> = keys.iter().zip(results).filter(|(_, result)| is_unreachable(result)).collect();
-        let distinct: BTreeSet<Bytes> = failed.iter().map(|(key, _)| Bytes::clone(key)).collect();
-        if distinct.is_empty() {
-            return;
+    async fn read_or_load(&self, group: &str, key: Bytes, getter: Getter) -> Result<Lookup, LookupError> {
+        match self.read_remote(group, &key, Some(&getter)).await {
+            Err(failed) if self.falls_back_after(&failed.error) => {
+                self.inner.counters.fallbacks.add(1);
+                self.load_directly(group, key, &getter).await
+            }
+            result => result,
         }
-        let running = getter.run(distinct.iter().cloned().collect());
-        let loaded = timeout(self.inner.deadline, running).await.unwrap_or_default();
-        let loaded: BTreeMap<_, _> = distinct.into_iter().zip(loaded).collect();
-        for (key, result) in failed {
-            *result = match loaded.get(key).cloned() {
-                Some(Ok(loaded)) => Ok(loaded.into_value()),
-                Some(Err(GetterError(message))) => Err(GetError::Failed { code: Code::Unknown, message }),
-                None => Err(GetError::DeadlineExceeded),
-            };
-        }
+    }
+
+    /// A timeout or overload must not bypass the cache: the source may be the cause.
+    fn falls_back_after(&self, error: &GetError) -> bool {
+        self.loads_when_unreachable && matches!(error, GetError::Unavailable(_))
+    }
+
+    async fn load_directly(&self, group: &str, key: Bytes, getter: &Getter) -> Result<Lookup, LookupError> {
+        let deadline = Instant::now() + self.deadline;
+        self.inner.direct_loads.load(group, &[key], getter, deadline).await.remove(0)
+    }
+}
+
+/// Defers the call of a function until its future is polled, so that all of a getter runs in its own task.
+fn deferred<A, R>(
+    function: impl Fn(A) -> R + Send + Sync + 'static,
+) -> impl Fn(A) -> BoxFuture<'static, R::Output> + Clone + Send + Sync + 'static
+where
+    A: Send + 'static,
+    R: Future + Send + 'static,
+{
+    let function = Arc::new(function);
+    move |argument| {
+        let function = function.clone();
+        async move { function(argument).await }.boxed()
     }
 }

@@ -61,15 +61,16 @@ impl WriteRequest {
         }
     }
 
-    /// Leaves out the keys that an expired attempt has removed.
-    pub(super) fn keep_remaining(&mut self, result: &AttemptResult) {
-        if let WriteRequest::RemoveMany(request) = self
-            && !result.remaining_keys.is_empty()
-        {
-            let remaining =
-                result.remaining_keys.iter().filter_map(|index| request.keys.get(*index as usize));
-            request.keys = remaining.cloned().collect();
+    /// Leaves out the keys that an expired attempt has removed. Returns true if there were any.
+    pub(super) fn keep_remaining(&mut self, result: &AttemptResult) -> bool {
+        let WriteRequest::RemoveMany(request) = self else { return false };
+        if result.remaining_keys.is_empty() {
+            return false;
         }
+        let before = request.keys.len();
+        let remaining = result.remaining_keys.iter().filter_map(|index| request.keys.get(*index as usize));
+        request.keys = remaining.cloned().collect();
+        request.keys.len() < before
     }
 
     pub(super) fn with_attempt(&self, attempt: Attempt) -> Self {

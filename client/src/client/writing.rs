@@ -10,9 +10,10 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep_until};
 use tonic::Code;
 
+use crate::client::retries::{Call, CallKind};
 use crate::client::write_request::{self, Keys, WriteRequest, WriteResponse};
 use crate::client::{Client, Inner};
-use crate::error::{Effect, Failure, GetError, RemoveError};
+use crate::error::{Effect, Failure, OUTCOME_UNKNOWN, RemoveError};
 use crate::nodes::{Connection, Route};
 
 /// How long the first attempt of a small write is valid. A write without a reply waits this long before it returns.
@@ -26,7 +27,7 @@ const BYTES_PER_LIFETIME: usize = 1 << 20;
 pub(super) enum WriteError {
     /// No attempt was applied.
     NotApplied(Failure),
-    /// The attempt that ended this way may have been applied.
+    /// The write may have been applied, entirely or in part.
     OutcomeUnknown(Failure),
 }
 
@@ -35,9 +36,7 @@ impl From<WriteError> for RemoveError {
         match error {
             WriteError::NotApplied(failure) => failure.into(),
             WriteError::OutcomeUnknown(failure) => match failure.into() {
-                RemoveError::Call(GetError::Unavailable(why)) => RemoveError::Call(GetError::Unavailable(
-                    format!("outcome unknown: the write may have been applied: {why}"),
-                )),
+                RemoveError::Call(error) => RemoveError::Call(error.with_context(OUTCOME_UNKNOWN)),
                 error => error,
             },
         }
@@ -46,7 +45,7 @@ impl From<WriteError> for RemoveError {
 
 /// A write in progress. If it is dropped, later writes of its keys wait for its attempts instead (A4).
 struct Write<'a> {
-    client: &'a Inner,
+    client: &'a Client,
     state: Mutex<WriteState>,
 }
 
@@ -62,19 +61,21 @@ struct WriteState {
     doubt: Option<Failure>,
     /// True if an attempt without a reply went to a node that does not let it expire.
     may_never_expire: bool,
+    /// True if an attempt has removed some of the keys before it expired.
+    is_partly_applied: bool,
 }
 
 /// Sends a write, and retries it once on another node where that is safe.
 pub(super) async fn write(client: &Client, request: WriteRequest) -> Result<WriteResponse, WriteError> {
-    let deadline = Instant::now() + client.inner.change_deadline;
+    let deadline = Instant::now() + client.change_deadline;
     wait_for_abandoned(&client.inner, request.keys(), deadline).await.map_err(WriteError::NotApplied)?;
     let owned_key = if let WriteRequest::Update(update) = &request { Some(update.key.clone()) } else { None };
     let route = owned_key.as_deref().map(Route::OwnerUnlessHot);
 
-    let write = Write::new(&client.inner, request);
-    let time_limit = deadline.saturating_duration_since(Instant::now());
+    let write = Write::new(client, request);
+    let call = Call::new(&client.inner, CallKind::Write, route, deadline);
     let attempt = |node, deadline| write.send_to(node, deadline);
-    let result = client.try_nodes(time_limit, route, |failure| write.may_resend(failure), attempt).await;
+    let result = call.run(|failure| write.may_resend(failure), attempt).await;
     write.finish(result).await
 }
 
@@ -90,7 +91,7 @@ pub(super) async fn wait_for_abandoned(
 }
 
 impl<'a> Write<'a> {
-    fn new(client: &'a Inner, request: WriteRequest) -> Self {
+    fn new(client: &'a Client, request: WriteRequest) -> Self {
         let lifetimes = u32::try_from(1 + request.bytes() / BYTES_PER_LIFETIME).unwrap_or(u32::MAX);
         let state = WriteState {
             request,
@@ -99,6 +100,7 @@ impl<'a> Write<'a> {
             unanswered: None,
             doubt: None,
             may_never_expire: false,
+            is_partly_applied: false,
         };
         Write { client, state: Mutex::new(state) }
     }
@@ -120,7 +122,7 @@ impl<'a> Write<'a> {
                 state.in_flight = Some(expiry);
                 state.request.with_attempt(Attempt { expiries, may_have_applied })
             };
-            let reply = self.client.send(node.channel.clone(), deadline, request, write_request::call).await;
+            let reply = self.client.inner.send(node.clone(), deadline, request, write_request::call).await;
 
             let mut state = self.state.lock();
             state.in_flight = None;
@@ -132,7 +134,7 @@ impl<'a> Write<'a> {
             match result.outcome() {
                 AttemptOutcome::Applied => return Ok(response),
                 AttemptOutcome::Expired => {
-                    state.request.keep_remaining(result);
+                    state.is_partly_applied |= state.request.keep_remaining(result);
                     state.lifetime = state.lifetime.saturating_mul(2).min(self.client.change_deadline);
                 }
                 AttemptOutcome::Unknown | AttemptOutcome::Unspecified => {
@@ -167,8 +169,10 @@ impl<'a> Write<'a> {
         if let Some(expiry) = unanswered {
             sleep_until(expiry).await;
         }
-        result.map_err(|failure| match self.state.lock().doubt.take() {
+        let mut state = self.state.lock();
+        result.map_err(|failure| match state.doubt.take() {
             Some(doubt) => WriteError::OutcomeUnknown(doubt),
+            None if state.is_partly_applied => WriteError::OutcomeUnknown(failure),
             None => WriteError::NotApplied(failure),
         })
     }
@@ -192,7 +196,7 @@ impl Drop for Write<'_> {
         let Some(expiry) = state.in_flight.max(state.unanswered) else { return };
         let now = Instant::now();
         if expiry > now {
-            self.client.abandoned.add(state.request.keys(), expiry, now);
+            self.client.inner.abandoned.add(state.request.keys(), expiry, now);
         }
     }
 }

@@ -1,4 +1,4 @@
-//! Remembers the invalidations of one stream, in bounded memory.
+//! Remembers the invalidations of one lease, in bounded memory.
 //!
 //! A scan of the cache would delay the acknowledgement for which a write waits. So the removal of a tag, a prefix or a
 //! group leaves a tombstone, against which a copy is checked at its next hit.
@@ -39,8 +39,10 @@ impl<const CAPACITY: usize> Sequences<CAPACITY> {
             self.floor = *sequences.select_nth_unstable(CAPACITY / 2).1;
             self.by_hash.retain(|_, sequence| *sequence > self.floor);
         }
-        self.by_hash.insert(self.by_hash.hasher().hash_one((group, name)), sequence);
-        self.last = sequence;
+        // A resumed lease repeats invalidations, which must not hide later ones.
+        let highest = self.get(group, name).max(sequence);
+        self.by_hash.insert(self.by_hash.hasher().hash_one((group, name)), highest);
+        self.last = self.last.max(sequence);
     }
 
     fn get(&self, group: &str, name: Name<'_>) -> u64 {

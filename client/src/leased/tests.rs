@@ -146,3 +146,74 @@ fn copies_and_their_tags_take_no_more_memory_than_the_limit() {
     }
     assert!(message.is_unique(), "a copy shares the message");
 }
+
+fn resumable_lease() -> (Lease, Arc<AtomicU64>) {
+    let (lease, time) = lease();
+    lease.identify(b"id");
+    (lease, time)
+}
+
+#[test]
+fn a_resumable_lease_suspends_its_copies_and_revives_those_that_were_not_invalidated() {
+    let (lease, time) = resumable_lease();
+    store(&lease, "kept", 1);
+    store(&lease, "removed", 1);
+    time.store(2_000, Ordering::Relaxed);
+    assert!(!has(&lease, "kept"));
+    assert!(lease.take_used());
+    store(&lease, "late", 1);
+    lease.invalidate(&wire::Invalidation { tags: vec!["tag-removed".into()], ..invalidation(2) });
+    lease.renew(LEASE * 2);
+    assert_eq!(["kept", "removed", "late"].map(|key| has(&lease, key)), [true, false, true]);
+}
+
+#[test]
+fn a_moved_lease_ignores_its_old_stream_and_keeps_its_copies_only_under_the_same_id() {
+    for id in ["id", "another", ""] {
+        let (old, _) = resumable_lease();
+        old.invalidate(&wire::Invalidation { recall_below: 5, ..invalidation(5) });
+        store(&old, "ada", 5);
+        let (new, resume) = old.move_to(Arc::default());
+        assert_eq!(resume, Some(wire::Resume { lease_id: "id".into(), attempt: 1 }));
+        old.renew(LEASE);
+        assert!(!has(&new, "ada"));
+        new.identify(id.as_bytes());
+        new.renew(LEASE);
+        store(&old, "bob", 5);
+        old.end();
+        store(&new, "eve", 1);
+        assert_eq!(["ada", "bob", "eve"].map(|key| has(&new, key)), [id == "id", false, id != "id"]);
+    }
+}
+
+#[test]
+fn a_repeated_invalidation_does_not_hide_a_later_one() {
+    let (lease, _) = resumable_lease();
+    store(&lease, "ada", 2);
+    for sequence in [1, 3, 1] {
+        lease.invalidate(&wire::Invalidation { tags: vec!["tag-ada".into()], ..invalidation(sequence) });
+    }
+    assert!(!has(&lease, "ada"));
+}
+
+#[test]
+fn new_keys_displace_invalid_copies_that_were_popular() {
+    let (lease, _) = lease();
+    let read = |prefix: &str, keys: usize, sequence: u64| {
+        let mut hits = 0;
+        for key in (0..keys).map(|number| format!("{prefix}{number}")) {
+            if has(&lease, &key) {
+                hits += 1;
+            } else {
+                store(&lease, &key, sequence);
+            }
+        }
+        hits
+    };
+    for _ in 0..5 {
+        read("old", 2_000, 0);
+    }
+    lease.invalidate(&wire::Invalidation { whole_group: true, ..invalidation(1) });
+    read("new", 1_000, 1);
+    assert_eq!(read("new", 1_000, 1), 1_000);
+}

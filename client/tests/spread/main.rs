@@ -1,8 +1,11 @@
 //! Tests the client against stub nodes that respond, fail, hang and stop, over loopback connections.
 #![expect(clippy::unwrap_used, reason = "in a helper of a test too it fails the test")]
 
+mod busy;
+mod fallback;
 mod groupcachectl;
 mod inspect;
+mod proxied;
 mod secured;
 mod stub;
 
@@ -74,7 +77,7 @@ async fn a_node_without_sessions_gets_batches_in_which_slow_calls_block_no_other
     let stub = Stub::start(Reply::Batched(Code::Unimplemented));
     let builder = quick_builder().connect_timeout(Duration::from_secs(10)).leased_near_cache(1 << 20);
     let client = builder.connect_resolved(Name::of(&[&stub])).await.unwrap();
-    let mut slow: Vec<_> = (0..600).map(|_| Box::pin(client.get("g", "slow"))).collect();
+    let mut slow: Vec<_> = (0..600).map(|n| Box::pin(client.get("g", format!("slow{n}")))).collect();
     assert!(slow.iter_mut().all(|get| get.now_or_never().is_none()));
     assert_eq!(client.get("g", "k").await, Ok(None));
     assert!(slow.iter_mut().all(|get| get.now_or_never().is_none()));

@@ -13,6 +13,7 @@ use groupcache_proto::cache::*;
 use parking_lot::Mutex;
 use tokio::net::TcpListener;
 use tokio_stream::wrappers::TcpListenerStream;
+use tonic::transport::Server;
 use tonic::{Code, Request, Response, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
@@ -38,6 +39,7 @@ struct Node {
     address: SocketAddr,
     reply: Arc<Mutex<Reply>>,
     calls: Arc<AtomicU64>,
+    streams: Arc<AtomicU64>,
     stored: Arc<Mutex<Option<SetRequest>>>,
     removed: Arc<Mutex<Option<RemoveRequest>>>,
     updated: Arc<Mutex<Option<UpdateRequest>>>,
@@ -51,6 +53,10 @@ pub(crate) struct Stub {
 
 impl Stub {
     pub(crate) fn start(reply: Reply) -> Stub {
+        Stub::start_with(reply, Server::builder())
+    }
+
+    pub(crate) fn start_with(reply: Reply, mut server: Server) -> Stub {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
         let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
@@ -60,12 +66,13 @@ impl Stub {
             address,
             reply: Arc::new(Mutex::new(reply)),
             calls: Arc::default(),
+            streams: Arc::default(),
             stored: Arc::default(),
             removed: Arc::default(),
             updated: Arc::default(),
             authorization: Arc::default(),
         };
-        let server = tonic::transport::Server::builder()
+        let server = server
             .add_service(CacheServiceServer::new(node.clone()))
             .add_service(SessionServiceServer::new(node.clone()));
         runtime.spawn(async move {
@@ -81,6 +88,11 @@ impl Stub {
 
     pub(crate) fn calls(&self) -> u64 {
         self.node.calls.load(Ordering::Relaxed)
+    }
+
+    /// The number of Batch streams that were opened.
+    pub(crate) fn streams(&self) -> u64 {
+        self.node.streams.load(Ordering::Relaxed)
     }
 
     /// The last Set.
@@ -204,8 +216,16 @@ impl CacheService for Node {
 
     async fn remove_many(
         &self,
-        _: Request<RemoveManyRequest>,
+        request: Request<RemoveManyRequest>,
     ) -> Result<Response<RemoveManyResponse>, Status> {
+        let keys = request.into_inner().keys;
+        // The attempt expires after it has removed this key.
+        if keys[0] == "only-this" {
+            let remaining_keys = (1..keys.len() as u32).collect();
+            let attempt =
+                AttemptResult { outcome: AttemptOutcome::Expired.into(), time: None, remaining_keys };
+            return Ok(Response::new(RemoveManyResponse { attempt: Some(attempt) }));
+        }
         self.answer().await.map(|_| Response::new(RemoveManyResponse::default()))
     }
 
@@ -270,12 +290,15 @@ impl CacheService for Node {
             return Err(Status::unimplemented("it does not know the call"));
         }
         let first = BatchResponse { owners: Some(Owners::default()), ..Default::default() };
-        let responses = requests.into_inner().map_ok(|request| {
+        self.streams.fetch_add(1, Ordering::Relaxed);
+        let reply = self.reply.clone();
+        let is_answered = move |_: &_| std::future::ready(matches!(*reply.lock(), Reply::Batched(_)));
+        let responses = requests.into_inner().try_filter(is_answered).map_ok(|request| {
             let outcome = Some(get_response::Outcome::NotFound(NotFound {}));
             let answer = Some(batch_answer::Answer::Get(GetResponse { outcome, ..Default::default() }));
             let calls = request.groups.into_iter().flat_map(|group| group.calls);
-            // The key `slow` is never answered.
-            let calls = calls.filter(|call| call.wanted != Some(batch_call::Wanted::Key("slow".into())));
+            // Keys that start with `slow` are never answered.
+            let calls = calls.filter(|call| !matches!(&call.wanted, Some(batch_call::Wanted::Key(key)) if key.starts_with(b"slow")));
             let answers = calls.map(|call| BatchAnswer { id: call.id, answer: answer.clone() }).collect();
             BatchResponse { answers, ..Default::default() }
         });

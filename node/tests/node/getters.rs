@@ -1,11 +1,14 @@
 //! The Rust client's getters and leased near cache. The `clients` scenarios add several processes and faults.
 
+use std::collections::BTreeSet;
 use std::future::pending;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::join_all;
 use groupcache_client::client::{Client, Loaded, SetOptions, Source};
 use groupcache_client::config::Builder;
 use groupcache_client::error::GetError;
@@ -182,4 +185,62 @@ async fn a_write_invalidates_the_leased_copies_of_a_get_many() {
     for key in ["7", "8", "absent"] {
         assert_eq!(load(&client, "alias", key, Loaded::value("new")).await.unwrap(), "new");
     }
+}
+
+#[tokio::test]
+async fn waiters_for_one_key_share_calls_and_bytes_but_not_a_load_from_before_a_remove() {
+    let cluster = start(1).await;
+    let client = connect(Client::builder(), &cluster).await;
+    let (started, mut loads) = mpsc::unbounded_channel();
+    let getter = move |_| {
+        let (finish, result) = oneshot::channel();
+        started.send(finish).unwrap();
+        result
+    };
+    // A node that has just started delays its first Remove.
+    client.remove("app", "other").await.unwrap();
+    let mut waiters: Vec<_> =
+        (0..2_000).map(|_| Box::pin(client.get_or_load("app", "k", getter.clone()))).collect();
+    assert!(waiters.iter_mut().all(|waiter| waiter.now_or_never().is_none()));
+    let source = async {
+        let old_load = loads.recv().await.unwrap();
+        // The calls of a stream are handled in order, so all waiters have joined the load after this.
+        until(async || client.attempts().sent >= 4).await;
+        client.get("app", "other").await.unwrap();
+        client.remove("app", "k").await.unwrap();
+        let new = Bytes::from(vec![b'n'; 500_000]);
+        assert!(load(&client, "app", "k", Loaded::value(new.clone())).await.unwrap() == new);
+        old_load.send(Loaded::value(vec![b'o'; 500_000])).unwrap();
+    };
+    let (values, ()) = tokio::join!(join_all(waiters), source);
+    let values: Vec<Bytes> = values.into_iter().map(|value| value.unwrap().unwrap().bytes).collect();
+    let copies: BTreeSet<_> = values.iter().map(|value| value.as_ptr()).collect();
+    assert_eq!(copies.len(), 3);
+}
+
+#[tokio::test]
+async fn neither_a_client_that_is_still_connecting_nor_a_getter_that_declines_falls_back() {
+    let cluster = start(1).await;
+    let builder = Client::builder().load_when_unreachable(true).deadline(TIMEOUT).connect_timeout(TIMEOUT);
+    let client = builder.connect_lazy(&cluster.nodes[0].data.to_string()).unwrap();
+    load(&client, "app", "a", Loaded::value("v")).await;
+    let declined = client.get_or_load("app", "b", |_| async { Ok::<_, String>(Loaded::declined()) }).await;
+    assert!(declined.unwrap_err().to_string().contains("declined"));
+    assert_eq!((client.stats().fallbacks, client.stats().getter_calls), (0, 2));
+    assert_eq!(load(&client, "app", "b", Loaded::value("v")).await.unwrap(), "v");
+}
+
+#[tokio::test]
+async fn a_value_that_cannot_be_decoded_is_loaded_directly_and_removed_only_once_it_is_old() {
+    let cluster = start(1).await;
+    let client = connect(Client::builder(), &cluster).await;
+    load(&client, "stale", "a", Loaded::value("seven")).await;
+    let getter = |_| async { Ok::<_, String>(Loaded::value("7")) };
+    let decode = |bytes: &[u8]| String::from_utf8_lossy(bytes).parse::<u8>();
+    for _ in 0..10 {
+        assert_eq!(client.get_or_load_decoded("stale", "a", getter, decode).await, Ok(Some(7)));
+    }
+    assert_eq!(client.get("stale", "a").await.unwrap().unwrap().bytes, "seven");
+    client.reload("stale", "a", Duration::from_secs(10), getter).await.unwrap();
+    until(async || client.get("stale", "a").await == Ok(None)).await;
 }

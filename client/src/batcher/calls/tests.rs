@@ -12,7 +12,7 @@ use crate::getter::Loaded;
 const MAX_IN_FLIGHT: usize = Method::Batch.max_in_flight();
 
 fn begin(calls: &mut Calls, method: Method) {
-    let number = calls.begin_stream(StreamState::new(method, None, Arc::default()));
+    let number = calls.begin_stream(StreamState::new(method, Arc::default()));
     calls.open(number);
 }
 
@@ -24,6 +24,10 @@ fn open_calls() -> Calls {
     let mut calls = Calls::default();
     begin(&mut calls, Method::Batch);
     calls
+}
+
+fn options<'a>(group: &'a str, getter: Option<&'a Getter>) -> CallOptions<'a> {
+    CallOptions { group, getter, depth: 0 }
 }
 
 fn key(bytes: usize) -> Wanted {
@@ -48,11 +52,15 @@ fn ids(message: &wire::SessionRequest) -> Vec<(&str, Vec<u64>)> {
 #[test]
 fn calls_are_sent_by_group_in_messages_of_limited_size() {
     let mut calls = open_calls();
-    let callers: Vec<_> =
-        ["a", "b", "a"].map(|group| calls.enqueue(group, key(MESSAGE_BYTES / 2), None, 1).unwrap()).into();
+    let callers: Vec<_> = ["a", "b", "a"]
+        .map(|group| calls.enqueue(options(group, None), key(MESSAGE_BYTES / 2), 1).unwrap())
+        .into();
     assert_eq!(ids(&send(&mut calls)), [("a", vec![1, 3])]);
     assert_eq!(ids(&send(&mut calls)), [("b", vec![2])]);
-    assert!(calls.next_message(1).is_none() && calls.enqueue("a", key(MESSAGE_BYTES + 1), None, 1).is_err());
+    assert!(
+        calls.next_message(1).is_none()
+            && calls.enqueue(options("a", None), key(MESSAGE_BYTES + 1), 1).is_err()
+    );
     drop(callers);
 }
 
@@ -61,7 +69,7 @@ fn calls_are_sent_by_group_in_messages_of_limited_size() {
 fn calls_beyond_the_limit_wait_and_withdrawn_calls_are_not_sent() {
     let mut calls = open_calls();
     let callers: Vec<_> =
-        (0..MAX_IN_FLIGHT + 2).map(|_| calls.enqueue("a", key(1), None, 1).unwrap()).collect();
+        (0..MAX_IN_FLIGHT + 2).map(|_| calls.enqueue(options("a", None), key(1), 1).unwrap()).collect();
     assert_eq!(ids(&send(&mut calls))[0].1.len(), MAX_IN_FLIGHT);
     assert!(calls.next_message(1).is_none());
     let beyond = MAX_IN_FLIGHT as u64 + 1;
@@ -78,10 +86,11 @@ fn calls_beyond_the_limit_wait_and_withdrawn_calls_are_not_sent() {
 #[test]
 fn withdrawn_calls_are_removed_from_the_queue() {
     let mut calls = open_calls();
-    let full: Vec<_> = (0..MAX_IN_FLIGHT).map(|_| calls.enqueue("a", key(1), None, 1).unwrap()).collect();
+    let full: Vec<_> =
+        (0..MAX_IN_FLIGHT).map(|_| calls.enqueue(options("a", None), key(1), 1).unwrap()).collect();
     send(&mut calls);
     for _ in 0..10 * SWEEP_THRESHOLD {
-        let (id, _) = calls.enqueue("a", key(1), None, 1).unwrap();
+        let (id, _) = calls.enqueue(options("a", None), key(1), 1).unwrap();
         calls.withdraw(id);
     }
     assert!(calls.queued < SWEEP_THRESHOLD, "{}", calls.queued);
@@ -92,9 +101,9 @@ fn withdrawn_calls_are_removed_from_the_queue() {
 fn a_large_answer_is_assembled_from_its_parts() {
     let mut calls = open_calls();
     let keys = |count| Wanted::Keys(wire::Keys { keys: vec![Bytes::from("k"); count], packed: true });
-    let get = calls.enqueue("a", key(1), None, 1).unwrap();
-    let many = calls.enqueue("a", keys(3), None, 1).unwrap();
-    let fails = calls.enqueue("a", keys(2), None, 1);
+    let get = calls.enqueue(options("a", None), key(1), 1).unwrap();
+    let many = calls.enqueue(options("a", None), keys(3), 1).unwrap();
+    let fails = calls.enqueue(options("a", None), keys(2), 1);
     send(&mut calls);
     let part = |id, part: &'static str| wire::BatchAnswer { id, answer: Some(Answer::Part(part.into())) };
     let results = |id, values: &[&str]| {
@@ -131,12 +140,12 @@ fn a_large_answer_is_assembled_from_its_parts() {
 #[test]
 fn the_end_of_a_stream_fails_only_its_own_calls() {
     let mut calls = open_calls();
-    let first = calls.enqueue("a", key(1), None, 1).unwrap();
+    let first = calls.enqueue(options("a", None), key(1), 1).unwrap();
     send(&mut calls);
     begin(&mut calls, Method::Batch);
-    let second = calls.enqueue("a", key(1), None, 1).unwrap();
+    let second = calls.enqueue(options("a", None), key(1), 1).unwrap();
     send(&mut calls);
-    let unsent = calls.enqueue("a", key(1), None, 1).unwrap();
+    let unsent = calls.enqueue(options("a", None), key(1), 1).unwrap();
     assert_eq!((calls.remove_lost(Some(1)).len(), calls.streams[&calls.current].in_flight), (1, 1));
     assert_eq!((calls.remove_lost(None).len(), calls.next_message(2).is_some()), (1, false));
     assert_eq!(calls.complete(vec![answer(1), answer(2)]).len(), 1);
@@ -146,30 +155,30 @@ fn the_end_of_a_stream_fails_only_its_own_calls() {
 /// Catches: a getter's call that goes out as a plain Get, whose miss would look like "not found".
 #[test]
 fn a_call_with_a_getter_is_sent_only_on_a_session() {
-    let getter = Getter::new(|_| async { Ok::<_, String>(vec![Ok(Loaded::not_found())]) });
+    let getter = Getter::new(|_| async { Ok::<_, String>(vec![Ok(Loaded::not_found())]) }, 0, Arc::default());
     let is_unavailable = |error| matches!(error, CallError::Failed(failure) if failure.is_unavailable());
     let mut calls = Calls::default();
     begin(&mut calls, Method::Session);
-    let (_, mut plain) = calls.enqueue("a", key(1), None, 1).unwrap();
-    let (_, mut loading) = calls.enqueue("a", key(1), Some(&getter), 1).unwrap();
+    let (_, mut plain) = calls.enqueue(options("a", None), key(1), 1).unwrap();
+    let (_, mut loading) = calls.enqueue(options("a", Some(&getter)), key(1), 1).unwrap();
     assert_eq!(ids(&send(&mut calls)), [("a", vec![1]), ("a", vec![2])]);
     calls.reject(Status::unimplemented(""));
     assert!(matches!(plain.try_recv(), Ok(Err(CallError::NoStream))));
     assert!(is_unavailable(loading.try_recv().unwrap().unwrap_err()));
     begin(&mut calls, Method::Batch);
-    assert!(calls.enqueue("a", key(1), None, 1).is_ok());
-    assert!(is_unavailable(calls.enqueue("a", key(1), Some(&getter), 1).unwrap_err()));
+    assert!(calls.enqueue(options("a", None), key(1), 1).is_ok());
+    assert!(is_unavailable(calls.enqueue(options("a", Some(&getter)), key(1), 1).unwrap_err()));
     begin(&mut calls, Method::Session);
-    assert!(calls.enqueue("a", key(1), Some(&getter), 1).is_ok());
+    assert!(calls.enqueue(options("a", Some(&getter)), key(1), 1).is_ok());
 }
 
 #[test]
 fn a_replaced_stream_stays_open_for_its_own_calls_only() {
     let mut calls = open_calls();
-    let (id, _first) = calls.enqueue("a", key(1), None, 1).unwrap();
+    let (id, _first) = calls.enqueue(options("a", None), key(1), 1).unwrap();
     send(&mut calls);
     begin(&mut calls, Method::Session);
-    let _second = calls.enqueue("a", key(1), None, 1).unwrap();
+    let _second = calls.enqueue(options("a", None), key(1), 1).unwrap();
     assert!(calls.next_message(1).is_none() && !calls.streams[&1].is_finished());
     calls.withdraw(id);
     assert_eq!(calls.next_message(1).unwrap().canceled, [id]);
