@@ -2,6 +2,7 @@
 
 pub mod cluster_defaults;
 pub mod disruption;
+mod mesh;
 pub mod monitor;
 pub mod mounts;
 pub mod network;

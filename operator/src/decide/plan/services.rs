@@ -5,7 +5,7 @@ use k8s_openapi::api::core::v1::{Service, ServicePort, ServiceSpec};
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
 use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 
-use crate::decide::plan::statefulset;
+use crate::decide::plan::{mesh, statefulset};
 use crate::names;
 
 /// The Service for applications: the addresses of ready nodes.
@@ -52,6 +52,7 @@ pub fn balanced(cluster: &CacheCluster) -> Service {
 fn service(mut metadata: ObjectMeta, role: &str, spec: ServiceSpec) -> Service {
     let labels = metadata.labels.get_or_insert_default();
     labels.insert(names::SERVICE_LABEL.to_owned(), role.to_owned());
+    mesh::mark_ports_opaque(&mut metadata);
     Service { metadata, spec: Some(spec), ..Service::default() }
 }
 

@@ -23,7 +23,7 @@ use k8s_openapi::apimachinery::pkg::util::intstr::IntOrString;
 use kube::ResourceExt;
 
 use crate::decide::plan::mounts::Mounts;
-use crate::decide::plan::{self, Defaults, overrides, placement, user};
+use crate::decide::plan::{self, Defaults, mesh, overrides, placement, user};
 use crate::names;
 
 /// The name of the volume with the node's last membership.
@@ -99,6 +99,7 @@ fn template(
     annotations.extend(restarted_at.chain(cluster_uid));
     // The user's metadata may have the same annotation.
     annotations.entry(EVICTABLE_VOLUMES.to_owned()).or_insert_with(|| SNAPSHOT.to_owned());
+    mesh::mark_ports_opaque(&mut metadata);
     PodTemplateSpec {
         metadata: Some(metadata),
         spec: Some(overrides::merge(
@@ -187,8 +188,8 @@ fn container(cluster: &CacheCluster, image: &str, mounts: &Mounts) -> Container 
         ),
         resources: cluster.spec.resources.as_ref().map(resources),
         resize_policy: Some(vec![restart_on_memory_change()]),
-        // A node that is briefly starved of CPU must not be killed, because that would empty its cache.
-        liveness_probe: Some(Probe { failure_threshold: Some(6), ..probe("/healthz", 10, 5) }),
+        // A node that is starved or paused for a minute must not be killed, because that would empty its cache.
+        liveness_probe: Some(Probe { failure_threshold: Some(9), ..probe("/healthz", 10, 5) }),
         readiness_probe: Some(Probe { failure_threshold: Some(2), ..probe("/readyz", 2, 2) }),
         startup_probe: Some(Probe { failure_threshold: Some(120), ..probe("/healthz", 1, 2) }),
         security_context: Some(SecurityContext {

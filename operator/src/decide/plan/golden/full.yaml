@@ -2,6 +2,7 @@ apiVersion: v1
 kind: Service
 metadata:
   annotations:
+    config.linkerd.io/opaque-ports: 6379,8080,8081
     dns.example/hostname: cache.example
   labels:
     app.kubernetes.io/component: cache
@@ -40,6 +41,8 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
+  annotations:
+    config.linkerd.io/opaque-ports: 6379,8080,8081
   labels:
     app.kubernetes.io/component: cache
     app.kubernetes.io/instance: full
@@ -74,6 +77,7 @@ apiVersion: v1
 kind: Service
 metadata:
   annotations:
+    config.linkerd.io/opaque-ports: 6379,8080,8081
     dns.example/hostname: cache.example
   labels:
     app.kubernetes.io/component: cache
@@ -140,6 +144,7 @@ spec:
     metadata:
       annotations:
         cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: snapshot
+        config.linkerd.io/opaque-ports: 6379,8080,8081
         groupcache.dev/cluster-uid: 0f
         mesh.example/inject: 'false'
       labels:
@@ -213,7 +218,7 @@ spec:
         image: registry.example/other:2
         imagePullPolicy: Always
         livenessProbe:
-          failureThreshold: 6
+          failureThreshold: 9
           httpGet:
             path: /healthz
             port: admin

@@ -1,6 +1,8 @@
 apiVersion: v1
 kind: Service
 metadata:
+  annotations:
+    config.linkerd.io/opaque-ports: 6379,8080,8081
   labels:
     app.kubernetes.io/component: cache
     app.kubernetes.io/instance: quick
@@ -33,6 +35,8 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
+  annotations:
+    config.linkerd.io/opaque-ports: 6379,8080,8081
   labels:
     app.kubernetes.io/component: cache
     app.kubernetes.io/instance: quick
@@ -66,6 +70,8 @@ spec:
 apiVersion: v1
 kind: Service
 metadata:
+  annotations:
+    config.linkerd.io/opaque-ports: 6379,8080,8081
   labels:
     app.kubernetes.io/component: cache
     app.kubernetes.io/instance: quick
@@ -125,6 +131,7 @@ spec:
     metadata:
       annotations:
         cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: snapshot
+        config.linkerd.io/opaque-ports: 6379,8080,8081
         groupcache.dev/cluster-uid: 0f
       labels:
         app.kubernetes.io/component: cache
@@ -185,7 +192,7 @@ spec:
               resource: requests.cpu
         image: registry.example/groupcache-node:1
         livenessProbe:
-          failureThreshold: 6
+          failureThreshold: 9
           httpGet:
             path: /healthz
             port: admin

@@ -1,0 +1,16 @@
+//! Tells Linkerd to forward the nodes' ports as plain TCP.
+//!
+//! It would otherwise merge the connections of clients, and route each request by itself, although a client has chosen
+//! the key's owner. Other meshes read the `appProtocol` of the Services.
+
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::ObjectMeta;
+
+use crate::names::{CLUSTER_PORT, DATA_PORT, REDIS_PORT};
+
+const OPAQUE_PORTS: &str = "config.linkerd.io/opaque-ports";
+
+/// Annotates a pod or a Service, unless the user has set the annotation.
+pub(super) fn mark_ports_opaque(metadata: &mut ObjectMeta) {
+    let annotation = metadata.annotations.get_or_insert_default().entry(OPAQUE_PORTS.to_owned());
+    annotation.or_insert_with(|| format!("{REDIS_PORT},{DATA_PORT},{CLUSTER_PORT}"));
+}
