@@ -57,7 +57,7 @@ pub struct CacheClusterStatus {
     /// (while it is False) and PromisesHold (with `goPeers`). Ready summarizes them; while it is False, Reconciling or
     /// Stalled is set.
     #[serde(skip_serializing_if = "Vec::is_empty")]
-    #[schemars(length(max = 16))]
+    #[schemars(length(max = 32))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]
     pub conditions: Vec<Condition>,
 }
