@@ -23,12 +23,20 @@ fn scenario_for(rule: Rule) -> &'static str {
         | Rule::N2DropFirst
         | Rule::N2Tags
         | Rule::N3Recall
+        | Rule::N3LentAgain
         | Rule::N4Wait
         | Rule::C4Handled
         | Rule::C5Overtaken
         | Rule::C8Sharing => "lend-recall",
         Rule::N3Stream | Rule::C7Release => "lend-streams",
         Rule::N7Wait | Rule::N7NoLoans | Rule::N8Predecessor => "lend-restarts",
+        Rule::N10Expired | Rule::N10OwnLease => "lend-idle",
+        Rule::N11Replay
+        | Rule::N11OldStream
+        | Rule::N12Attempt
+        | Rule::C11Suspend
+        | Rule::C11OldStream
+        | Rule::C12OtherLease => "lend-moves",
     }
 }
 

@@ -33,15 +33,14 @@ pub(super) struct Lender {
     pub(super) holder_lease: u8,
     pub(super) predecessor_leases: u8,
     pub(super) acknowledged: u8,
-    /// The recall of the old segment, until that is freed.
+    /// The recall of the oldest loans, until their records are freed.
     pub(super) recall: Option<Wait>,
     /// The recall of a node that stops.
     pub(super) stop: Option<Wait>,
     pub(super) sequence: u8,
-    pub(super) in_new_segment: bool,
-    pub(super) in_old_segment: bool,
-    /// The invalidation that has taken the record from the directory.
-    pub(super) unacknowledged: Option<u8>,
+    /// The sequence of the last loan, while the client is recorded.
+    pub(super) record: Option<u8>,
+    pub(super) recalled_below: u8,
 }
 
 impl Lender {
@@ -64,10 +63,12 @@ impl Lender {
         let records_first = applies(Rule::N1RecordFirst, off);
         self.answer = self.answer.and_then(|answer| match answer {
             Answer::Found(value) => Some(Answer::Numbered(Loan { value, sequence: self.sequence })),
-            Answer::Numbered(loan) if records_first => self.record(off).then_some(Answer::Halfway(loan)),
+            Answer::Numbered(loan) if records_first => {
+                self.record(loan, off).then_some(Answer::Halfway(loan))
+            }
             Answer::Numbered(loan) => self.check(loan, off).then_some(Answer::Halfway(loan)),
             Answer::Halfway(loan) if records_first => self.check(loan, off).then_some(Answer::Lent(loan)),
-            Answer::Halfway(loan) => self.record(off).then_some(Answer::Lent(loan)),
+            Answer::Halfway(loan) => self.record(loan, off).then_some(Answer::Lent(loan)),
             Answer::Lent(loan) => {
                 stream.push(Message::Answer(loan));
                 None
@@ -75,9 +76,11 @@ impl Lender {
         });
     }
 
-    fn record(&mut self, off: &[Rule]) -> bool {
+    fn record(&mut self, loan: Loan, off: &[Rule]) -> bool {
         let lends = self.holder_lease > 0 && (self.stop.is_none() || !applies(Rule::N7NoLoans, off));
-        self.in_new_segment |= lends;
+        if lends {
+            self.record = Some(loan.sequence);
+        }
         lends
     }
 
@@ -85,13 +88,16 @@ impl Lender {
         self.cached == Some(loan.value) || !applies(Rule::N1Cached, off)
     }
 
-    /// Takes the record for the invalidation with this sequence. Returns whether the client is a holder.
-    pub(super) fn take_record(&mut self, sequence: u8, off: &[Rule]) -> bool {
-        let is_recorded = std::mem::take(&mut self.in_new_segment) | std::mem::take(&mut self.in_old_segment);
-        if is_recorded && applies(Rule::N3Unacknowledged, off) {
-            self.unacknowledged = Some(sequence);
-        }
-        is_recorded || self.unacknowledged.is_some()
+    /// Whether a purge finds the client as a holder.
+    pub(super) fn find_holder(&mut self, off: &[Rule]) -> bool {
+        let is_recorded = self.record.is_some();
+        self.record.take_if(|_| !applies(Rule::N3Unacknowledged, off));
+        is_recorded
+    }
+
+    pub(super) fn free_recalled(&mut self, off: &[Rule]) {
+        self.recall = None;
+        self.record.take_if(|loan| *loan < self.recalled_below || !applies(Rule::N3LentAgain, off));
     }
 
     /// Sends an invalidation with the current sequence, unless the holder's lease has expired.
@@ -110,8 +116,7 @@ impl Lender {
 
     pub(super) fn acknowledge(&mut self, sequence: u8, off: &[Rule]) {
         self.acknowledged = sequence;
-        self.unacknowledged =
-            self.unacknowledged.filter(|last| *last > sequence && applies(Rule::N3Latest, off));
+        self.record.take_if(|loan| *loan < sequence || !applies(Rule::N3Latest, off));
     }
 
     pub(super) fn renew(&mut self, own_lease: u8, stream: &mut Vec<Message>, off: &[Rule]) {
@@ -124,8 +129,7 @@ impl Lender {
         self.holder_lease = self.holder_lease.max(length);
         if is_new {
             // The records and the waits belong to the expired lease.
-            self.take_record(0, off);
-            self.unacknowledged = None;
+            self.record = None;
             if applies(Rule::N6Recall, off) {
                 self.recall_all(stream);
             }

@@ -80,7 +80,7 @@ pub(super) enum Event {
     ReleaseOwnLease,
     Get,
     ContinueLoan,
-    FreeSegment,
+    FreeRecalled,
     SendHeartbeat,
     Renew,
     Deliver(usize),
@@ -114,23 +114,24 @@ impl System {
     fn continue_remove(&mut self, at: usize, target: Target, off: &[Rule]) -> Remove {
         let node = &mut self.node;
         let is_holder = match self.removes[at] {
+            Remove::Called if !applies(Rule::N2Sequence, off) => {
+                node.sequence += 1;
+                return Remove::Numbered;
+            }
             Remove::Called => {
                 node.cached.take_if(|_| applies(Rule::N2DropFirst, off));
                 return Remove::Dropped;
             }
             Remove::Dropped if target == Target::Tag => return Remove::Searched(applies(Rule::N2Tags, off)),
-            Remove::Dropped if applies(Rule::N2Sequence, off) => {
-                return Remove::Searched(node.take_record(node.sequence + 1, off));
-            }
-            Remove::Dropped => {
-                node.sequence += 1;
-                return Remove::Numbered;
-            }
+            Remove::Dropped => return Remove::Searched(node.find_holder(off)),
             Remove::Searched(is_holder) => {
                 node.sequence += 1;
                 is_holder
             }
-            Remove::Numbered => node.take_record(node.sequence, off),
+            Remove::Numbered => {
+                node.cached = None;
+                node.find_holder(off)
+            }
             _ => {
                 self.floor = self.floor.max(at as u8 + 1);
                 return Remove::Done;
@@ -149,10 +150,10 @@ impl System {
         match fault {
             Fault::Evict => {
                 node.cached = None;
-                node.in_new_segment &= applies(Rule::N1Eviction, off);
+                node.record.take_if(|_| !applies(Rule::N1Eviction, off));
             }
             Fault::Recall => {
-                node.in_old_segment = std::mem::take(&mut node.in_new_segment);
+                node.recalled_below = node.sequence + 1;
                 node.recall = Some(node.recall_all(&mut self.stream));
             }
             Fault::Fence => {
@@ -225,7 +226,7 @@ impl Machine for System {
             wait.is_some_and(|wait| node.is_over(wait) || !applies(rule, off))
         };
         offer(is_over(node.stop, Rule::N7Wait), Event::ReleaseOwnLease);
-        offer(is_over(node.recall, Rule::N3Recall), Event::FreeSegment);
+        offer(is_over(node.recall, Rule::N3Recall), Event::FreeRecalled);
         offer(client.heartbeat.is_none() && self.heartbeats < bounds.heartbeats, Event::SendHeartbeat);
         offer(client.copy.is_some_and(|copy| copy.value < self.floor), Event::FindOldCopy);
         for at in 0..self.stream.len() {
@@ -263,10 +264,7 @@ impl Machine for System {
                 self.node.answer = Some(Answer::Found(value));
             }
             Event::ContinueLoan => self.node.continue_loan(&mut self.stream, off),
-            Event::FreeSegment => {
-                self.node.recall = None;
-                self.node.in_old_segment = false;
-            }
+            Event::FreeRecalled => self.node.free_recalled(off),
             Event::SendHeartbeat => {
                 self.heartbeats += 1;
                 self.client.heartbeat = Some(0);
