@@ -17,8 +17,10 @@ use tokio::time::Instant;
 use crate::handoff::{Page, PageRequest};
 use crate::named::GroupName;
 
+mod clients;
 mod requests;
 
+pub use clients::{KeyPositions, LeaseSecret, Resume};
 pub use requests::{
     BarRequest, ClientCopies, ClientCopiesRequest, FetchManyRequest, FetchOutcome, FetchRequest,
     HeartbeatOutcome, HeartbeatReply, HeartbeatRequest, KeyValueAnswer, KeyValueRequest, LegacyWriteAck,
@@ -73,6 +75,8 @@ requests! {
     Purge(PurgeRequest) -> PurgeAck, "purge";
     /// Asks whether clients still have copies of what a Remove has purged (N4). It changes nothing.
     ClientCopies(ClientCopiesRequest) -> ClientCopies, "purge";
+    /// Ends the lease of a client that has asked the sender to resume it (N12).
+    ReleaseLease(Resume) -> (), "purge";
     /// A write to a key-value group by a node of release 0.1. Nodes answer it, but neither send nor apply it.
     LegacyWrite(LegacyWriteRequest) -> LegacyWriteAck, "purge";
     /// Stores a value that a client Set at the key's owner. False if a later Remove or Set has won.

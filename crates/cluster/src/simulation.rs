@@ -120,7 +120,7 @@ pub enum Rule {
     OrderExpiry,
     /// N1: a node lends only what it has cached itself.
     LendOnlyCached,
-    /// N2: purges of tags, prefixes and groups go to all holders.
+    /// N2: purges of tags, prefixes and groups go to their holders.
     BroadcastTags,
     /// N3: a holder stays recorded until it acknowledges an invalidation or recall.
     KeepRecords,
@@ -136,6 +136,12 @@ pub enum Rule {
     AwaitBeforeRelease,
     /// N8: a process assumes that its predecessor's leases are still valid.
     AwaitPredecessor,
+    /// A client that asks for a resumable lease gets one. Without this, both sides follow the rules of release 0.3.
+    ResumableLeases,
+    /// N10: a resumable lease gets its invalidations after it has expired.
+    InvalidateExpired,
+    /// N11: a resumed lease starts with the unacknowledged invalidations.
+    ReplayOnResume,
 }
 
 /// A flight that calls the loader. The checkers use it to decide which Gets could have joined it.

@@ -49,6 +49,10 @@ impl Groups {
                 Answer::Purge(answer_purge(self, &name, version, &request).await.into())
             }
             Request::ClientCopies(request) => Answer::ClientCopies(self.lender().report_again(request.id)),
+            Request::ReleaseLease(request) => {
+                self.lender().release_moved(request);
+                Answer::ReleaseLease(())
+            }
             Request::LegacyWrite(write) => Answer::LegacyWrite(answer_legacy_write(self, &name, write)),
             Request::Store(StoreRequest { key, entry, generation }) => Answer::Store(match group {
                 Some(group) => {

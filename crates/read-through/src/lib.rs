@@ -59,7 +59,7 @@ pub use handoff_source::{leading_items, most_recently_used};
 pub use insert_meter::InsertMeter;
 pub use lending::borrower::Borrower;
 pub use lending::lender::Lender;
-pub use lending::messages::{Copies, Invalidation, Loan, MAX_LEASE, Notices, Renewal};
+pub use lending::messages::{Copies, Invalidation, Loan, MAX_LEASE, Notices, RESUMABLE_LEASE, Renewal};
 pub use lending::pending::PendingHolders;
 pub use lending::table::LendingStats;
 pub use purge::Purged;

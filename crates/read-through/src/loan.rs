@@ -28,7 +28,7 @@ pub(crate) fn lend(
     if matches!(answer.source, Source::Peer | Source::Loader) {
         lendable_until(cache, group, key, answer, cache.leases.clock().now())?;
     }
-    borrower.lend(group, key, |sequence, now| {
+    borrower.lend(group, key, answer.metadata.tags(), |sequence, now| {
         let end = lendable_until(cache, group, key, answer, now)?.unless_never();
         let ttl = end.map(|end| end.saturating_duration_since(now));
         ttl.is_none_or(|ttl| ttl >= Duration::from_millis(1)).then_some(Loan { sequence, ttl })

@@ -9,11 +9,12 @@ use groupcache_cluster::failure::{NodeFailure, RemoveError};
 use groupcache_cluster::peer::PurgeTarget;
 use groupcache_cluster::trace;
 use groupcache_store::value::Key;
-use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot};
+use tokio::sync::{OwnedSemaphorePermit, Semaphore, oneshot, watch};
 use tokio::time::{Instant, timeout_at};
 
 use crate::cache::LocalCache;
-use crate::remove::batches::{Admission, Batch, Batches};
+use crate::remove::batches::{Admission, Batch, Batches, Caller};
+use crate::remove::clients::HeldKeys;
 use crate::remove::removal::Removal;
 use crate::remove::repeats::Repeats;
 use crate::remove::round::Rounds;
@@ -65,7 +66,8 @@ impl Removes {
                 .await
                 .map(drop);
         }
-        let (caller, result) = oneshot::channel();
+        let (sender, result) = oneshot::channel();
+        let caller = Caller { keys: 0..keys.len(), result: sender };
         match self.batches.add(Batch { keys, deadline, callers: vec![caller] }) {
             Admission::Joined => {}
             Admission::Open => drop(tokio::spawn(self.clone().run_batch(None))),
@@ -85,12 +87,12 @@ impl Removes {
             Ok(mut removal) => {
                 let purged = self.coordinate(&mut removal, deadline).await;
                 self.batches.end();
-                let abandoned = async {
-                    for caller in &mut callers {
-                        caller.closed().await;
+                let result = match removal.held_keys() {
+                    Some(held) => {
+                        finish(&mut removal, purged, self.answer_early(&what, &mut callers, held)).await
                     }
+                    None => purged,
                 };
-                let result = finish(&mut removal, purged, abandoned).await;
                 callers.iter().for_each(|_| self.cache.recorder.count_remove(&what, &result));
                 result
             }
@@ -99,7 +101,33 @@ impl Removes {
                 Err(error)
             }
         };
-        callers.into_iter().for_each(|caller| drop(caller.send(result.clone())));
+        callers.into_iter().for_each(|caller| drop(caller.result.send(result.clone())));
+    }
+
+    /// Answers each caller of a batch as soon as no client holds its own keys. Returns when no caller waits any more.
+    async fn answer_early(
+        &self,
+        what: &PurgeTarget,
+        callers: &mut Vec<Caller>,
+        mut held: watch::Receiver<HeldKeys>,
+    ) {
+        loop {
+            let keys = held.borrow_and_update().anywhere();
+            for caller in callers.extract_if(.., |caller| !caller.keys.clone().any(|at| keys.contains(at))) {
+                self.cache.recorder.count_remove(what, &Ok(()));
+                let _ = caller.result.send(Ok(()));
+            }
+            let abandoned = async {
+                for caller in callers.iter_mut() {
+                    caller.result.closed().await;
+                }
+            };
+            tokio::select! {
+                biased;
+                () = abandoned => return,
+                Ok(()) = held.changed() => {}
+            }
+        }
     }
 
     async fn coordinate(&self, removal: &mut Removal, deadline: Instant) -> Result<(), RemoveError> {

@@ -13,8 +13,9 @@ use serde_json::json;
 
 const CLIENTS: usize = 2000;
 const LIMIT_MIB: u64 = 256;
-/// Each client borrows these from every node, which together is more than a node can record.
-const KEYS: usize = 100;
+/// Clients that connect at about the same time borrow different keys, so that they need more records than a node has.
+const KEYS: usize = 64 * KEYS_PER_CLIENT;
+const KEYS_PER_CLIENT: usize = 100;
 /// Clients start evenly over this time. Heartbeats that arrived in bursts would be cheaper.
 const RAMP_TIME: Duration = Duration::from_secs(16);
 const IDLE_TIME: Duration = Duration::from_secs(10);
@@ -47,7 +48,7 @@ fn start_full_nodes(keys: &[String]) -> Result<Nodes> {
         let cached = node.metric(r#"groupcache_cache_bytes{group="g",cache="main"}"#)?;
         ensure!(cached > Some(0.6 * (LIMIT_MIB << 20) as f64), "the cache is not full: {cached:?} bytes");
         // Repeatedly, so that the node has hot copies to lend.
-        keys.iter().cycle().take(4 * KEYS).try_for_each(|key| get(node, key))?;
+        keys.iter().flat_map(|key| [key; 4]).try_for_each(|key| get(node, key))?;
     }
     Ok(nodes)
 }
@@ -87,9 +88,9 @@ fn two_thousand_near_caches_fit_and_are_cheap_while_idle() {
     let mut nodes = start_full_nodes(&keys).unwrap();
     let addresses = nodes.data();
     let mut streams = Vec::new();
-    for _ in 0..CLIENTS {
+    for keys in keys.chunks(KEYS_PER_CLIENT).cycle().take(CLIENTS) {
         let next = Instant::now() + RAMP_TIME / CLIENTS as u32;
-        streams.extend(addresses.iter().map(|node| LeaseStream::open(*node, "g", &keys).unwrap()));
+        streams.extend(addresses.iter().map(|node| LeaseStream::open(*node, "g", keys).unwrap()));
         run_until(&mut streams, next).unwrap();
     }
     run_until(&mut streams, Instant::now() + IDLE_TIME / 4).unwrap();

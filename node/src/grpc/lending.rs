@@ -4,9 +4,11 @@ use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use bytes::Bytes;
 use groupcache_group::group::{Group, Served};
 use groupcache_group::lending::{self, Borrower, Copies, Invalidation, Notices, Renewal};
-use groupcache_group::peer::PurgeTarget;
+use groupcache_group::peer::{LeaseSecret, PurgeTarget, Resume};
+use groupcache_group::simulation::{Rule, is_off};
 use groupcache_group::value::Key;
 use groupcache_proto::cache as wire;
 use parking_lot::Mutex;
@@ -24,15 +26,19 @@ pub(crate) struct StreamLease(Arc<Mutex<LeaseState>>);
 struct LeaseState {
     context: StreamContext,
     borrower: Borrower,
+    /// The id of a resumable lease, until it is sent.
+    unsent_id: Bytes,
     /// The loans for the next message.
     loans: Vec<wire::Loan>,
     tag_bytes: usize,
 }
 
 impl StreamLease {
-    pub(crate) fn new(context: &StreamContext) -> Self {
-        let borrower = Borrower::new(context.calls.groups().lender().clone());
-        let state = LeaseState { context: context.clone(), borrower, loans: Vec::new(), tag_bytes: 0 };
+    /// The lease that a stream's first request asks for.
+    pub(crate) fn new(context: &StreamContext, request: &wire::LeaseRequest) -> Self {
+        let (borrower, unsent_id) = open(context, request);
+        let state =
+            LeaseState { context: context.clone(), borrower, unsent_id, loans: Vec::new(), tag_bytes: 0 };
         StreamLease(Arc::new(Mutex::new(state)))
     }
 
@@ -44,9 +50,8 @@ impl StreamLease {
             borrower.release();
         }
         if request.heartbeat {
-            // A revoked token must not keep its copies, or keep learning of tags and prefixes.
-            let calls = context.calls.of(context.caller);
-            borrower.heartbeat(|group| matches!(calls.readable(group), Err(CallError::Denied(_))));
+            // A revoked token must not keep its copies.
+            borrower.heartbeat(|group| is_forbidden(context, group));
         }
     }
 
@@ -79,19 +84,65 @@ impl StreamLease {
     /// What to add to the next message. Call it last, so that no answer is sent before its loan.
     pub(crate) fn poll_response(&self, cx: &mut Context<'_>) -> Option<wire::LeaseResponse> {
         let mut state = self.0.lock();
-        let notices = match state.borrower.poll_notices(cx) {
+        let mut notices = match state.borrower.poll_notices(cx) {
             Poll::Ready(notices) => notices,
-            Poll::Pending if state.loans.is_empty() => return None,
+            Poll::Pending if state.loans.is_empty() && state.unsent_id.is_empty() => return None,
             Poll::Pending => Notices::default(),
         };
+        // Invalidations continue after a lease has expired, but a revoked token must not learn what is removed.
+        for invalidation in &mut notices.invalidations {
+            if let Copies::Purged { group, what } = &mut invalidation.copies
+                && is_forbidden(&state.context, group)
+            {
+                *what = PurgeTarget::Group;
+            }
+        }
         state.tag_bytes = 0;
         Some(wire::LeaseResponse {
             invalidations: notices.invalidations.into_iter().map(invalidation_to_wire).collect(),
             renewal: notices.renewal.map(renewal_to_wire),
             loans: std::mem::take(&mut state.loans),
-            ..Default::default()
+            lease_id: std::mem::take(&mut state.unsent_id),
         })
     }
+}
+
+/// Resumes a lease, or starts a new one. Also returns its id: a secret, followed by this node's name.
+fn open(context: &StreamContext, request: &wire::LeaseRequest) -> (Borrower, Bytes) {
+    if let Some(wanted) = &request.resume
+        && let Some(borrower) = resume(context, wanted)
+    {
+        return (borrower, wanted.lease_id.clone());
+    }
+    let groups = context.calls.groups();
+    if !request.resumable || is_off(Rule::ResumableLeases) {
+        return (Borrower::new(groups.lender().clone()), Bytes::new());
+    }
+    let secret = LeaseSecret(rand::random());
+    let mut id = secret.0.to_vec();
+    if let Some(view) = groups.view() {
+        id.extend_from_slice(view.me().as_bytes());
+    }
+    (Borrower::resumable(groups.lender().clone(), secret), id.into())
+}
+
+/// Takes over a lease of this node. One of another node is released there, so that no write waits for it.
+fn resume(context: &StreamContext, wanted: &wire::Resume) -> Option<Borrower> {
+    let (secret, node) = wanted.lease_id.split_first_chunk()?;
+    let node = str::from_utf8(node).ok()?;
+    let request = Resume { secret: LeaseSecret(*secret), attempt: wanted.attempt };
+    let groups = context.calls.groups();
+    if groups.view().is_some_and(|view| view.me() != node && view.member(node).is_some()) {
+        let groups = Arc::clone(groups);
+        let node = node.to_owned();
+        tokio::spawn(async move { lending::release_at(&groups, &node, request).await });
+        return None;
+    }
+    Borrower::resume(groups.lender().clone(), request, |group| is_forbidden(context, group))
+}
+
+fn is_forbidden(context: &StreamContext, group: &str) -> bool {
+    matches!(context.calls.of(context.caller).readable(group), Err(CallError::Denied(_)))
 }
 
 fn renewal_to_wire(renewal: Renewal) -> wire::Renewal {

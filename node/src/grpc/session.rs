@@ -129,7 +129,7 @@ impl Session {
 
     fn handle_control(&mut self, Control { lease, results, canceled }: Control) {
         if let Some(request) = lease {
-            self.lease.get_or_insert_with(|| StreamLease::new(&self.context)).receive(&request);
+            self.lease.get_or_insert_with(|| StreamLease::new(&self.context, &request)).receive(&request);
         }
         for result in results {
             self.calls.receive_result(result);

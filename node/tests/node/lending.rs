@@ -5,6 +5,8 @@ use std::time::Duration;
 
 use axum::Extension;
 use futures::channel::mpsc;
+use groupcache_group::peer::PurgeTarget;
+use groupcache_group::value::Key;
 use groupcache_node::access::Access as NodeAccess;
 use groupcache_node::calls::Calls;
 use groupcache_node::calls::incoming::Incoming;
@@ -16,7 +18,7 @@ use groupcache_proto::cache::batch_answer::Answer;
 use groupcache_proto::cache::batch_call::Wanted;
 use groupcache_proto::cache::session_service_client::SessionServiceClient;
 use groupcache_proto::cache::{
-    BatchCall, Invalidation, Keys, LeaseRequest, LeaseResponse, Loan, SessionCalls, SessionRequest,
+    BatchCall, Invalidation, Keys, LeaseRequest, LeaseResponse, Loan, Resume, SessionCalls, SessionRequest,
     SessionResponse, SetRequest,
 };
 use groupcache_proto::cluster::{Access, Configuration, Verb};
@@ -80,6 +82,12 @@ impl Holder {
         self.send(LeaseRequest { heartbeat: true, ..Default::default() });
         let lease = self.receive().await.renewal.unwrap().lease_ms;
         (lease > 0).then(|| sent + Duration::from_millis(lease.into()))
+    }
+
+    /// Sends the first request of a stream with a resumable lease.
+    async fn begin(&mut self, resume: Option<Resume>) -> LeaseResponse {
+        self.send(LeaseRequest { heartbeat: true, resumable: true, resume, ..Default::default() });
+        self.receive().await
     }
 
     async fn borrow(&mut self, keys: &[&str]) -> Vec<Loan> {
@@ -219,6 +227,9 @@ async fn a_lease_is_not_renewed_after_its_token_has_lost_the_group() {
     cluster.configuration.access = access(Verb::Get);
     apply(&cluster.nodes[0], cluster.snapshot(Version::new(1, 1))).await;
     cluster.wait_until_serving().await;
+    let mut idle = Holder::open(&cluster.nodes[0], READER).await;
+    idle.begin(None).await;
+    idle.borrow(&["k"]).await;
     let mut holder = Holder::open(&cluster.nodes[0], READER).await;
     holder.renew().await.unwrap();
     holder.borrow(&["k"]).await;
@@ -226,4 +237,39 @@ async fn a_lease_is_not_renewed_after_its_token_has_lost_the_group() {
     cluster.configuration.access = access(Verb::Remove);
     apply(&cluster.nodes[0], cluster.snapshot(Version::new(1, 2))).await;
     assert_eq!(holder.renew().await, None);
+
+    let what = PurgeTarget::Keys([Key::new("k", 1).unwrap()].into());
+    cluster.nodes[0].groups().get("users").unwrap().purge(&what, Duration::ZERO, None, false);
+    let invalidation = idle.invalidation().await;
+    assert!(invalidation.whole_group && invalidation.keys.is_empty(), "it learns nothing: {invalidation:?}");
+}
+
+#[tokio::test]
+async fn a_lease_resumes_at_its_node_and_is_released_through_another() {
+    let source = Source::start().await;
+    let cluster = Cluster::start(2, lending(&source)).await;
+    let key = cluster.key_of(0, "k");
+    source.put(&key, "v");
+    let mut first = Holder::open(&cluster.nodes[0], "").await;
+    let lease_id = first.begin(None).await.lease_id;
+    let resume = |attempt| Some(Resume { lease_id: lease_id.clone(), attempt });
+    first.borrow(&[&key]).await;
+    client(&cluster.nodes[1]).await.remove(remove(&key)).await.unwrap();
+    let unacknowledged = first.invalidation().await;
+    drop(first);
+
+    let mut second = Holder::open(&cluster.nodes[0], "").await;
+    let resumed = second.begin(resume(1)).await;
+    assert_eq!((&resumed.lease_id, &resumed.invalidations[0]), (&lease_id, &unacknowledged));
+    assert!((1..1_000).contains(&resumed.renewal.unwrap().lease_ms));
+    second.send(LeaseRequest { acknowledged: u64::MAX, ..Default::default() });
+    second.renew().await.unwrap();
+
+    let other_id = Holder::open(&cluster.nodes[1], "").await.begin(resume(2)).await.lease_id;
+    assert!(!other_id.is_empty() && other_id != lease_id);
+    timeout(TIMEOUT, async { while second.renew().await.is_some() {} }).await.unwrap();
+    for unknown in [resume(3), Some(Resume { lease_id: "short".into(), attempt: 1 })] {
+        let response = Holder::open(&cluster.nodes[0], "").await.begin(unknown).await;
+        assert!(response.lease_id != lease_id && response.renewal.unwrap().lease_ms > 0);
+    }
 }

@@ -12,6 +12,7 @@ use crate::answer::Served;
 use crate::caller::{CallerLoader, is_no_getter};
 use crate::loader::SourceError;
 use crate::named::GroupName;
+use crate::peer::clients::KeyPositions;
 use crate::selector::Selector;
 
 /// See [`crate::peer::Request::Fetch`].
@@ -196,8 +197,8 @@ pub enum ClientCopies {
     /// None does.
     #[default]
     Dropped,
-    /// Some may, for at most this long.
-    Held(Duration),
+    /// Some may serve these keys, for at most this long.
+    Held(Duration, KeyPositions),
     /// If the group lends, those of the node's previous process may, for this long. The node cannot tell before it has
     /// the configuration (N8).
     OfPredecessor(Duration),

@@ -167,7 +167,7 @@ async fn only_the_holders_of_a_key_hear_of_its_removal_and_only_once() {
         Write::Remove.run(&cluster, 0, &key).await;
     }
     assert_eq!([holder, other].map(|client| client.stream.lock().received.len()), [1, 0]);
-    assert_eq!(cluster.nodes[OWNER].lender().stats().records, 1);
+    assert_eq!(cluster.nodes[OWNER].lender().stats().records, 2, "the other key, and the tag");
 }
 
 #[tokio::test(start_paused = true)]
@@ -206,7 +206,7 @@ async fn invalidations_that_pile_up_become_one_recall() {
     cluster.nodes[OWNER].lender().set_budget(8 << 10);
     client.freeze();
     for _ in 0..1000 {
-        cluster.group(OWNER).purge(&PurgeTarget::Matching(tag("other")), WINDOW, None, false);
+        cluster.group(OWNER).purge(&PurgeTarget::Matching(prefix("other")), WINDOW, None, false);
     }
     client.resume();
     eventually(|| !client.serves(&key)).await;
@@ -287,7 +287,7 @@ async fn n6_a_new_lease_starts_with_a_recall() {
     sleep(MAX_LEASE).await;
     client.resume();
     eventually(|| client.has_lease()).await;
-    assert_eq!(client.stream.lock().received[0].copies, Copies::Below(loan.sequence + 1));
+    assert!(matches!(client.stream.lock().received[0].copies, Copies::Below(end) if end > loan.sequence));
 }
 
 #[tokio::test(start_paused = true)]
@@ -352,7 +352,7 @@ async fn a_coordinator_of_an_older_release_is_refused_until_the_clients_are_done
         let Answer::Purge(ack) = node.answer("n0", call, usize::MAX).await.unwrap().answer else {
             panic!("not the answer to a purge");
         };
-        matches!(ack.outcome, PurgeOutcome::Purged(PurgeReport { clients: ClientCopies::Held(_), .. }))
+        matches!(ack.outcome, PurgeOutcome::Purged(PurgeReport { clients: ClientCopies::Held(..), .. }))
     };
     client.freeze();
     assert!(is_refused().await);
@@ -401,4 +401,47 @@ async fn a_remove_waits_for_copies_from_before_lending_or_their_alias_ended() {
     assert_eq!(client.borrow(&key).await, None);
     Write::Remove.run(&cluster, 0, &key).await;
     assert!(!client.serves(&key));
+}
+
+#[tokio::test(start_paused = true)]
+async fn n4_a_remove_does_not_wait_for_the_holders_of_other_keys_in_its_batch() {
+    for at in [0, OWNER] {
+        let (cluster, mut frozen, held) = start().await;
+        let mut slow = Client::connect(&cluster.nodes[OWNER]).await;
+        let keys =
+            [key("first"), key("before"), held, cluster.keys_owned_by(&[OWNER], 2).remove(1), key("after")];
+        slow.borrow(&keys[3]).await.unwrap();
+        frozen.freeze();
+        slow.freeze();
+        let pause = Duration::from_millis(100);
+        let removes = join_all(keys.iter().map(|key| Write::Remove.run(&cluster, at, key)));
+        let (took, ()) = tokio::join!(removes, async {
+            sleep(pause).await;
+            slow.resume();
+        });
+        assert_eq!(cluster.network.count(Message::Purge, "n2"), 2, "all but the first are one batch");
+        assert!(took[1] < BRIEF && took[4] < BRIEF && (pause..pause * 2).contains(&took[3]), "{took:?}");
+        assert!(!frozen.serves(&keys[2]));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn n10_an_idle_client_keeps_its_copies_unless_its_node_may_have_missed_a_remove() {
+    for is_fenced in [false, true] {
+        let (cluster, _client, key) = start().await;
+        let mut idle = Client::connect_resumable(&cluster.nodes[OWNER]).await;
+        idle.borrow(&key).await.unwrap();
+        idle.freeze();
+        if is_fenced {
+            cluster.network.isolate("n1");
+            Write::Remove.run(&cluster, 0, &key).await;
+            // So long that the voters' logs no longer tell the node what it has missed.
+            sleep(Duration::from_secs(1000)).await;
+            cluster.network.rejoin("n1");
+        }
+        sleep(MAX_LEASE * 3).await;
+        idle.resume();
+        eventually(|| idle.has_lease()).await;
+        assert_eq!(idle.serves(&key), !is_fenced);
+    }
 }

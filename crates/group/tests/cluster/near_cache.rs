@@ -7,7 +7,7 @@ use std::sync::Arc;
 use groupcache_group::group::{Origin, Served};
 use groupcache_group::groups::Groups;
 use groupcache_group::lending::{Borrower, Copies, Invalidation, Loan, lend};
-use groupcache_group::peer::PurgeTarget;
+use groupcache_group::peer::{LeaseSecret, PurgeTarget};
 use groupcache_group::value::Key;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
@@ -29,14 +29,24 @@ pub(crate) struct Stream {
     /// All invalidations so far.
     pub(crate) received: Vec<Invalidation>,
     pub(crate) acknowledges: bool,
+    is_resumable: bool,
     copies: HashMap<Key, (Loan, Served)>,
 }
 
 impl Client {
     /// Returns when it has a lease.
     pub(crate) async fn connect(node: &Arc<Groups>) -> Self {
+        Self::start(node, Borrower::new(node.lender().clone()), false).await
+    }
+
+    pub(crate) async fn connect_resumable(node: &Arc<Groups>) -> Self {
+        Self::start(node, Borrower::resumable(node.lender().clone(), LeaseSecret(rand::random())), true).await
+    }
+
+    async fn start(node: &Arc<Groups>, borrower: Borrower, is_resumable: bool) -> Self {
         let stream = Stream {
-            borrower: Borrower::new(node.lender().clone()),
+            borrower,
+            is_resumable,
             lease_end: Instant::now(),
             received: Vec::new(),
             acknowledges: true,
@@ -103,7 +113,7 @@ async fn run(stream: Arc<Mutex<Stream>>) {
             stream.received.push(invalidation);
         }
         if let Some(renewal) = notices.renewal {
-            if stream.lease_end <= Instant::now() {
+            if stream.lease_end <= Instant::now() && !stream.is_resumable {
                 stream.copies.clear();
             }
             stream.lease_end = stream.lease_end.max(sent + renewal.lease);

@@ -1,6 +1,6 @@
 //! Sends calls over a stream or as separate gRPC calls.
 
-use groupcache_group::peer::{PeerError, Reply, Request};
+use groupcache_group::peer::{self, PeerError, Reply, Request};
 use groupcache_proto::cluster as wire;
 use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
 use groupcache_proto::cluster::exchange_response::Answer;
@@ -30,6 +30,11 @@ pub(super) async fn send(to: &Target<'_>, request: Request) -> Result<Reply, Pee
             as_client_copies(
                 over_stream::<wire::PurgeRequest>(to, &PurgeCall::ClientCopies(request), 0).await?,
             )
+        }
+        Request::ReleaseLease(request) => {
+            let _permit = acquire(call_permits, to.deadline).await?;
+            let reply = over_stream::<wire::PurgeRequest>(to, &PurgeCall::ReleaseLease(request), 0).await?;
+            Ok(Reply { version: reply.version, answer: peer::Answer::ReleaseLease(()) })
         }
         Request::Store(request) => {
             let _permit = acquire(purge_permits, to.deadline).await?;

@@ -6,9 +6,9 @@ use bytes::Bytes;
 use groupcache_group::named::GroupName;
 use groupcache_group::peer::{
     Answer, Ask, BarRequest, ClientCopies, ClientCopiesRequest, HeartbeatOutcome, HeartbeatReply,
-    HeartbeatRequest, LegacyWriteAck, LegacyWriteRequest, LogCursor, LogPage, LoggedPurge, PeerError,
-    PurgeAck, PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget, RemoveId, Reply, Request,
-    StoreRequest,
+    HeartbeatRequest, KeyPositions, LeaseSecret, LegacyWriteAck, LegacyWriteRequest, LogCursor, LogPage,
+    LoggedPurge, PeerError, PurgeAck, PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget,
+    RemoveId, Reply, Request, Resume, StoreRequest,
 };
 use groupcache_group::selector::Selector;
 use groupcache_group::value::Key;
@@ -32,6 +32,7 @@ const QUERY_ROUND: u32 = 3;
 pub(crate) enum PurgeCall {
     Purge(PurgeRequest),
     ClientCopies(ClientCopiesRequest),
+    ReleaseLease(Resume),
     LegacyWrite(LegacyWriteRequest),
 }
 
@@ -39,6 +40,7 @@ pub(crate) enum PurgeCall {
 pub(crate) enum PurgeAnswer {
     Purge(PurgeAck),
     ClientCopies(ClientCopies),
+    ReleaseLease,
     LegacyWrite(LegacyWriteAck),
 }
 
@@ -49,6 +51,7 @@ impl Ask for PurgeCall {
         match self {
             PurgeCall::Purge(request) => Request::Purge(request),
             PurgeCall::ClientCopies(request) => Request::ClientCopies(request),
+            PurgeCall::ReleaseLease(request) => Request::ReleaseLease(request),
             PurgeCall::LegacyWrite(request) => Request::LegacyWrite(request),
         }
     }
@@ -57,6 +60,7 @@ impl Ask for PurgeCall {
         match answer {
             Answer::Purge(ack) => Some(PurgeAnswer::Purge(ack)),
             Answer::ClientCopies(copies) => Some(PurgeAnswer::ClientCopies(copies)),
+            Answer::ReleaseLease(()) => Some(PurgeAnswer::ReleaseLease),
             Answer::LegacyWrite(ack) => Some(PurgeAnswer::LegacyWrite(ack)),
             _ => None,
         }
@@ -66,6 +70,7 @@ impl Ask for PurgeCall {
         match answer {
             PurgeAnswer::Purge(ack) => Answer::Purge(ack),
             PurgeAnswer::ClientCopies(copies) => Answer::ClientCopies(copies),
+            PurgeAnswer::ReleaseLease => Answer::ReleaseLease(()),
             PurgeAnswer::LegacyWrite(ack) => Answer::LegacyWrite(ack),
         }
     }
@@ -96,6 +101,12 @@ impl RequestMessage for wire::PurgeRequest {
             PurgeCall::ClientCopies(request) => {
                 wire::PurgeRequest { round: QUERY_ROUND, purge_id: request.id.0, ..empty }
             }
+            PurgeCall::ReleaseLease(Resume { secret, attempt }) => {
+                let lease =
+                    wire::ClientLease { secret: Bytes::copy_from_slice(&secret.0), attempt: *attempt };
+                // A node that was rolled back since it granted the lease takes this for a query.
+                wire::PurgeRequest { round: QUERY_ROUND, release: Some(lease), ..empty }
+            }
             PurgeCall::LegacyWrite(request) => wire::PurgeRequest {
                 round: round_to_wire(request.round),
                 purge_id: request.id.0,
@@ -111,7 +122,10 @@ impl RequestMessage for wire::PurgeRequest {
         let id = RemoveId(self.purge_id);
         let round = if self.round > 1 { PurgeRound::Second } else { PurgeRound::First };
         let is_empty = matches!(&what, PurgeTarget::Keys(keys) if keys.is_empty());
-        let call = if self.round == QUERY_ROUND && is_empty {
+        let call = if let Some(wire::ClientLease { secret, attempt }) = self.release {
+            let secret = secret[..].try_into().map_err(|_| invalid("a lease's secret must have 16 bytes"))?;
+            PurgeCall::ReleaseLease(Resume { secret: LeaseSecret(secret), attempt })
+        } else if self.round == QUERY_ROUND && is_empty {
             PurgeCall::ClientCopies(ClientCopiesRequest { id })
         } else if let Some(change) = self.change {
             PurgeCall::LegacyWrite(LegacyWriteRequest { version: change.number, id, round })
@@ -133,6 +147,7 @@ impl RequestMessage for wire::PurgeRequest {
         let response = match answer {
             PurgeAnswer::Purge(ack) => wire::PurgeResponse { boot: ack.boot, ..outcome_to_wire(ack.outcome) },
             PurgeAnswer::ClientCopies(copies) => copies_to_wire(copies),
+            PurgeAnswer::ReleaseLease => wire::PurgeResponse::default(),
             PurgeAnswer::LegacyWrite(ack) => legacy_ack_to_wire(ack),
         };
         let version = Some(convert::version_to_wire(version));
@@ -198,8 +213,10 @@ fn target_from_wire(
         let selector = Selector::new(tags, prefixes).map_err(|error| invalid(error.to_string()))?;
         return Ok(PurgeTarget::Matching(selector));
     }
-    // A key that no group allows cannot be cached.
-    Ok(PurgeTarget::Keys(keys.into_iter().filter_map(any_key).collect()))
+    // A key that no group allows cannot be cached. Another key of the purge takes its place, because the answer refers
+    // to keys by their positions.
+    let Some(valid) = keys.iter().cloned().find_map(any_key) else { return Ok(PurgeTarget::Keys([].into())) };
+    Ok(PurgeTarget::Keys(keys.into_iter().map(|key| any_key(key).unwrap_or_else(|| valid.clone())).collect()))
 }
 
 fn outcome_to_wire(outcome: PurgeOutcome) -> wire::PurgeResponse {
@@ -221,7 +238,8 @@ fn copies_to_wire(copies: ClientCopies) -> wire::PurgeResponse {
     let none = wire::PurgeResponse::default();
     match copies {
         ClientCopies::Dropped => none,
-        ClientCopies::Held(time) => wire::PurgeResponse {
+        ClientCopies::Held(time, keys) => wire::PurgeResponse {
+            held_keys: keys.0.to_vec(),
             refused: true,
             holds: true,
             highest: millis(time).saturating_add(1),
@@ -236,7 +254,10 @@ fn copies_to_wire(copies: ClientCopies) -> wire::PurgeResponse {
 fn copies_from_wire(response: &wire::PurgeResponse) -> ClientCopies {
     match Duration::from_millis(response.highest) {
         Duration::ZERO => ClientCopies::Dropped,
-        time if response.holds => ClientCopies::Held(time),
+        time if response.holds => ClientCopies::Held(
+            time,
+            response.held_keys[..].try_into().map_or(KeyPositions::ALL, KeyPositions),
+        ),
         time => ClientCopies::OfPredecessor(time),
     }
 }

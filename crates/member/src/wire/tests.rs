@@ -5,8 +5,9 @@ use groupcache_group::loader::{LoadError, SourceError, SourceStatus};
 use groupcache_group::metadata::Metadata;
 use groupcache_group::named::GroupName;
 use groupcache_group::peer::{
-    ClientCopies, ClientCopiesRequest, FetchOutcome, HeartbeatOutcome, HeartbeatReply, LegacyWriteAck,
-    LogCursor, LogPage, LoggedPurge, PurgeAck, PurgeOutcome, PurgeReport, PurgeTarget, RemoveId,
+    ClientCopies, ClientCopiesRequest, FetchOutcome, HeartbeatOutcome, HeartbeatReply, KeyPositions,
+    LegacyWriteAck, LogCursor, LogPage, LoggedPurge, PurgeAck, PurgeOutcome, PurgeReport, PurgeTarget,
+    RemoveId,
 };
 use groupcache_group::selector::Selector;
 use groupcache_group::value::Key;
@@ -104,11 +105,11 @@ async fn answers_to_purges_keep_their_encoding() {
     // The answer, and the fields `refused`, `holds`, `highest` and `knows_tags`.
     let cases = [
         (purged(ClientCopies::Dropped), (false, false, 0, true)),
-        (purged(ClientCopies::Held(time)), (true, true, 41, true)),
+        (purged(ClientCopies::Held(time, KeyPositions::ALL)), (true, true, 41, true)),
         (purged(ClientCopies::OfPredecessor(time)), (false, false, 41, true)),
         (PurgeAnswer::Purge(PurgeOutcome::UnknownGroup.into()), (true, false, 0, false)),
         (PurgeAnswer::ClientCopies(ClientCopies::Dropped), (false, false, 0, false)),
-        (PurgeAnswer::ClientCopies(ClientCopies::Held(time)), (true, true, 41, false)),
+        (PurgeAnswer::ClientCopies(ClientCopies::Held(time, KeyPositions::ALL)), (true, true, 41, false)),
         (PurgeAnswer::LegacyWrite(accepted), (false, false, 7, true)),
         (PurgeAnswer::LegacyWrite(LegacyWriteAck::Rejected { fenced: Vec::new() }), (false, false, 0, true)),
     ];
@@ -127,6 +128,19 @@ async fn a_query_about_clients_is_a_third_round_without_keys() {
     let sent = wire::PurgeRequest::new(head, &query, Instant::now());
     assert_eq!((sent.round, sent.purge_id, sent.keys.len(), sent.whole_group), (3, 7, 0, false));
     assert!(matches!(sent.into_request(Instant::now()).unwrap().1, PurgeCall::ClientCopies(_)));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_that_does_not_name_the_held_keys_may_hold_all() {
+    for (held_keys, expected) in [(vec![], KeyPositions::ALL), (vec![5, 0, 0, 1], KeyPositions([5, 0, 0, 1]))]
+    {
+        let sent =
+            wire::PurgeResponse { refused: true, holds: true, highest: 40, held_keys, ..Default::default() };
+        let answer = wire::PurgeRequest::read_answer(sent, Instant::now()).unwrap().answer;
+        let PurgeAnswer::Purge(ack) = answer else { panic!("not the answer to a purge") };
+        let clients = ClientCopies::Held(Duration::from_millis(40), expected);
+        assert_eq!(ack.outcome, PurgeOutcome::Purged(PurgeReport { clients, ..PurgeReport::default() }));
+    }
 }
 
 /// The answer to a request of this type, as the caller reads it.

@@ -1,14 +1,15 @@
-//! A client's stream as the lender sees it: its heartbeats, its acknowledgements, and one lease after another.
+//! A client's stream as the lender sees it: its heartbeats, its acknowledgements, and its loans.
 
 use std::sync::Arc;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
+use groupcache_cluster::peer::{LeaseSecret, Resume};
 use groupcache_cluster::simulation::{Rule, is_off};
 use tokio::time::Instant;
 
 use crate::lending::holder::Holder;
-use crate::lending::lender::Lender;
+use crate::lending::lender::{Lender, Rights};
 use crate::lending::messages::{Loan, Notices, Renewal};
 
 /// Clock rates may differ by 1/64, so a client is told that much less than its lease.
@@ -23,9 +24,9 @@ const MAX_RETRY: Duration = Duration::from_millis(1600);
 #[derive(Debug)]
 pub struct Borrower {
     lender: Arc<Lender>,
-    /// The last lease, which may have expired.
-    lease: Option<Arc<Holder>>,
-    is_released: bool,
+    holder: Arc<Holder>,
+    /// Tells this stream from the others that have carried the lease.
+    attempt: u64,
     renewal: Option<Renewal>,
     retry: Duration,
     /// The sequences of the last invalidation that was sent, that was sent with or before the last renewal, and that
@@ -36,13 +37,38 @@ pub struct Borrower {
 }
 
 impl Borrower {
-    /// A stream without a lease.
+    /// A stream whose lease is not resumable. Its first heartbeat makes that valid.
     #[must_use]
     pub fn new(lender: Arc<Lender>) -> Self {
+        Self::of(lender.add_holder(None), 0, lender)
+    }
+
+    /// A stream with a new resumable lease.
+    #[must_use]
+    pub fn resumable(lender: Arc<Lender>, secret: LeaseSecret) -> Self {
+        Self::of(lender.add_holder(Some(secret)), 0, lender)
+    }
+
+    /// A stream that takes over a lease (N11); `None` if it cannot. A lease with copies of a group that `is_forbidden`
+    /// to this stream is released.
+    pub fn resume(
+        lender: Arc<Lender>,
+        request: Resume,
+        is_forbidden: impl FnMut(&str) -> bool,
+    ) -> Option<Self> {
+        let mut borrower = Self::of(lender.resume(request)?, request.attempt, lender);
+        if borrower.holder.has_group(is_forbidden) {
+            borrower.release();
+            return None;
+        }
+        Some(borrower)
+    }
+
+    fn of(holder: Arc<Holder>, attempt: u64, lender: Arc<Lender>) -> Self {
         Borrower {
             lender,
-            lease: None,
-            is_released: false,
+            holder,
+            attempt,
             renewal: None,
             retry: MIN_RETRY,
             sent: 0,
@@ -54,15 +80,16 @@ impl Borrower {
     /// Handles a heartbeat. Call [`Borrower::poll_notices`] afterwards, for its answer. A lease is not renewed if the
     /// client has borrowed from a group that `is_forbidden` to it now.
     pub fn heartbeat(&mut self, is_forbidden: impl FnMut(&str) -> bool) {
-        let now = self.lender.leases.clock().now();
-        let current = self.lease.as_ref().filter(|holder| now < holder.lease_end());
+        let rights = if self.holder.has_group(is_forbidden) { Rights::Lost } else { Rights::Kept };
         // A client that renewed without acknowledging would delay every Remove, not only one.
-        let is_refused = self.is_released
-            || self.acknowledged < self.due
-            || current.is_some_and(|holder| holder.has_group(is_forbidden));
-        let length = if is_refused { Duration::ZERO } else { self.lender.renew(&mut self.lease) };
-        // Heartbeats are all that idle clients cost. After half of the lease, one can still be two seconds late.
-        let next_heartbeat = if length.is_zero() { self.retry } else { (length / 2).max(MIN_RETRY) };
+        let length = if self.acknowledged < self.due {
+            Duration::ZERO
+        } else {
+            self.lender.renew(&self.holder, self.attempt, rights)
+        };
+        // A short lease needs more of its time for a late heartbeat. A long one is also renewed while it is not used.
+        let interval = if self.holder.is_resumable() { length / 3 } else { length / 2 };
+        let next_heartbeat = if length.is_zero() { self.retry } else { interval.max(MIN_RETRY) };
         self.retry = if length.is_zero() { (self.retry * 2).min(MAX_RETRY) } else { MIN_RETRY };
         self.renewal = Some(Renewal { lease: length - length / DRIFT_SHARE, next_heartbeat });
     }
@@ -70,24 +97,20 @@ impl Borrower {
     /// Records that the client has handled the invalidations up to this sequence.
     pub fn acknowledge(&mut self, sequence: u64) {
         let sequence = sequence.min(self.sent);
-        if let Some(holder) = self.lease.as_ref().filter(|_| sequence > self.acknowledged) {
+        if sequence > self.acknowledged && self.holder.is_on_stream(self.attempt) {
             self.acknowledged = sequence;
-            self.lender.acknowledge(holder, sequence);
+            self.lender.acknowledge(&self.holder, sequence);
         }
     }
 
     /// Ends the lease for good, after the client has stopped serving its copies.
     pub fn release(&mut self) {
-        self.is_released = true;
-        if let Some(holder) = self.lease.take() {
-            self.lender.release(&holder);
-        }
+        self.lender.release(&self.holder, self.attempt);
     }
 
     /// The next message for the client. A renewal comes with all earlier invalidations, so it overtakes none (N6).
     pub fn poll_notices(&mut self, cx: &mut Context<'_>) -> Poll<Notices> {
-        let invalidations =
-            self.lease.as_ref().map(|holder| holder.take_unsent(cx.waker())).unwrap_or_default();
+        let invalidations = self.holder.take_unsent(self.attempt, cx.waker());
         if let Some(last) = invalidations.last() {
             self.sent = last.sequence;
         }
@@ -102,23 +125,29 @@ impl Borrower {
 
     /// Records the client as a holder of a key, and only then lets `check` decide on the loan with that sequence. So a
     /// concurrent purge either finds the record, or has dropped the entry before the check (N1).
-    pub(crate) fn lend(
+    pub(crate) fn lend<'a>(
         &self,
         group: &str,
         key: &[u8],
+        tags: impl Iterator<Item = &'a str>,
         check: impl FnOnce(u64, Instant) -> Option<Loan>,
     ) -> Option<Loan> {
-        let holder = self.lease.as_ref()?;
-        let now = self.lender.leases.clock().now();
-        let sequence = self.lender.record(holder, group, key, now)?;
-        check(sequence, now).inspect(|_| self.lender.count_loan())
+        let clock = self.lender.leases.clock();
+        if !self.holder.is_resumable() && self.holder.lease_end() <= clock.now() {
+            return None;
+        }
+        let sequence = self.lender.record(&self.holder, self.attempt, group, key, tags)?;
+        // The clock is read after the sequence. So if the node's own lease expires, either the check sees that, or the
+        // invalidation of all copies covers this one (N10).
+        check(sequence, clock.now()).inspect(|_| self.lender.count_loan())
     }
 }
 
 impl Drop for Borrower {
     fn drop(&mut self) {
-        let has_borrowed = self.lease.as_ref().is_some_and(|holder| holder.has_group(|_| true));
-        if !has_borrowed || is_off(Rule::OutliveStream) {
+        if self.holder.has_borrowed() && !is_off(Rule::OutliveStream) {
+            self.lender.close_stream(&self.holder, self.attempt);
+        } else {
             self.release();
         }
     }

@@ -1,32 +1,32 @@
 //! Divides the memory for lending: 5/8 for the directory, and 1/8 each for three kinds of invalidations in progress.
 
+use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// The budget until a node sets its own.
 const DEFAULT_BYTES: usize = 8 << 20;
 
-/// A record in a B-tree whose nodes are half full.
+/// A record of the directory, with its share of the spare capacity.
 const RECORD_BYTES: usize = 36;
 
-/// A record that awaits an acknowledgement, in a B-tree and in its holder's queue.
-const UNACKNOWLEDGED_BYTES: usize = 128;
-
-/// The unsent invalidations that any stream may have. The charge for its connection covers them.
-const FREE_QUEUE_BYTES: usize = 2 << 10;
-
-/// The most unsent invalidations of one stream. They are sent in one message.
-const MAX_QUEUE_BYTES: usize = 256 << 10;
+/// A typical lease without a stream.
+const DETACHED_BYTES: usize = 1 << 10;
 
 #[derive(Debug)]
 pub(super) struct Budget {
     limit: AtomicUsize,
-    /// The unsent invalidations of all streams, beyond what is free.
-    queued: AtomicUsize,
+    /// The bytes of all holders' invalidations that are not sent yet, and of those that are sent but not acknowledged.
+    pub(super) unsent: Arc<AtomicUsize>,
+    pub(super) unacknowledged: Arc<AtomicUsize>,
 }
 
 impl Budget {
     pub(super) fn new() -> Self {
-        Budget { limit: AtomicUsize::new(DEFAULT_BYTES), queued: AtomicUsize::new(0) }
+        Budget {
+            limit: AtomicUsize::new(DEFAULT_BYTES),
+            unsent: Arc::default(),
+            unacknowledged: Arc::default(),
+        }
     }
 
     pub(super) fn set_limit(&self, bytes: usize) {
@@ -37,8 +37,14 @@ impl Budget {
         self.eighth() * 5 / RECORD_BYTES
     }
 
-    pub(super) fn max_unacknowledged(&self) -> usize {
-        self.eighth() / UNACKNOWLEDGED_BYTES
+    /// Tags only save writes some waiting, so they must not displace many keys.
+    pub(super) fn max_tag_records(&self) -> usize {
+        self.max_records() / 4
+    }
+
+    /// The limit for each of `unsent` and `unacknowledged`.
+    pub(super) fn max_queued_bytes(&self) -> usize {
+        self.eighth()
     }
 
     /// The memory for what the Removes of other nodes wait for.
@@ -46,24 +52,12 @@ impl Budget {
         self.eighth()
     }
 
-    /// Charges for a queue that has grown. Returns false if it is too long now, and must be released.
-    pub(super) fn grow_queue(&self, from: usize, to: usize) -> bool {
-        let more = charged(to) - charged(from);
-        let total = self.queued.fetch_add(more, Ordering::Relaxed) + more;
-        more == 0 || (to <= MAX_QUEUE_BYTES && total <= self.eighth())
-    }
-
-    pub(super) fn release_queue(&self, bytes: usize) {
-        if charged(bytes) > 0 {
-            self.queued.fetch_sub(charged(bytes), Ordering::Relaxed);
-        }
+    /// How many expired leases without a stream are kept. No charge for a connection covers them.
+    pub(super) fn max_detached(&self) -> usize {
+        self.eighth() / DETACHED_BYTES
     }
 
     fn eighth(&self) -> usize {
         self.limit.load(Ordering::Relaxed) / 8
     }
-}
-
-fn charged(queue_bytes: usize) -> usize {
-    queue_bytes.saturating_sub(FREE_QUEUE_BYTES)
 }

@@ -1,20 +1,26 @@
-//! One lease of one client, from its start to its expiry or release, with the invalidations on their way.
+//! One client's lease, until it is released or forgotten, with the invalidations on their way.
 
-use std::collections::VecDeque;
 use std::sync::Arc;
 use std::task::Waker;
 
+use groupcache_cluster::peer::LeaseSecret;
+use groupcache_cluster::simulation::{Rule, is_off};
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::lending::budget::Budget;
-use crate::lending::directory::{HolderId, Record};
+use crate::lending::directory::HolderId;
 use crate::lending::messages::Invalidation;
+use crate::lending::queue::{InvalidationQueue, Queued};
 
 #[derive(Debug)]
 pub(super) struct Holder {
     pub(super) id: HolderId,
+    /// Records whose last loan is below this belong to an earlier holder with the same id.
+    pub(super) first_sequence: u64,
+    /// Set if the lease is resumable.
+    pub(super) secret: Option<LeaseSecret>,
     /// Notified after an acknowledgement, and when the lease is ended.
     pub(super) progress: Notify,
     budget: Arc<Budget>,
@@ -27,36 +33,58 @@ struct HolderState {
     lease_end: Instant,
     /// The groups that it has borrowed from, by the names that it uses.
     groups: Vec<Arc<str>>,
-    unsent: Vec<Invalidation>,
-    unsent_bytes: usize,
+    /// The last attempt to resume, which identifies its current stream; 0 for the first stream.
+    attempt: u64,
+    stream: StreamState,
     waker: Option<Waker>,
-    last_queued: u64,
+    unsent: InvalidationQueue,
+    unacknowledged: InvalidationQueue,
+    /// The last invalidation that a write has had to wait for.
+    awaited: u64,
     acknowledged: u64,
-    /// The records that end with the acknowledgement of a sequence, in that order.
-    invalidated: VecDeque<(u64, Record)>,
 }
 
-/// How an invalidation was queued.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(super) enum Queued {
-    Appended,
-    /// The queue was too long, and was replaced by a recall of everything.
-    Collapsed,
+enum StreamState {
+    Open,
+    /// Open, but it has yet to get the invalidations that earlier streams may have lost.
+    Resumed,
+    ClosedAt(Instant),
+    /// The lease is over for good, and another holder may have its id.
+    Ended,
+}
+
+impl HolderState {
+    fn is_on_stream(&self, attempt: u64) -> bool {
+        self.attempt == attempt && matches!(self.stream, StreamState::Open | StreamState::Resumed)
+    }
 }
 
 impl Holder {
-    pub(super) fn new(id: HolderId, lease_end: Instant, budget: Arc<Budget>) -> Self {
+    /// A holder whose lease is not granted yet.
+    pub(super) fn new(
+        id: HolderId,
+        first_sequence: u64,
+        secret: Option<LeaseSecret>,
+        now: Instant,
+        budget: Arc<Budget>,
+    ) -> Self {
         let state = HolderState {
-            lease_end,
+            lease_end: now,
             groups: Vec::new(),
-            unsent: Vec::new(),
-            unsent_bytes: 0,
+            attempt: 0,
+            stream: StreamState::Open,
             waker: None,
-            last_queued: 0,
+            unsent: InvalidationQueue::new(budget.unsent.clone()),
+            unacknowledged: InvalidationQueue::new(budget.unacknowledged.clone()),
+            awaited: 0,
             acknowledged: 0,
-            invalidated: VecDeque::new(),
         };
-        Holder { id, progress: Notify::new(), budget, state: Mutex::new(state) }
+        Holder { id, first_sequence, secret, progress: Notify::new(), budget, state: Mutex::new(state) }
+    }
+
+    pub(super) fn is_resumable(&self) -> bool {
+        self.secret.is_some()
     }
 
     pub(super) fn lease_end(&self) -> Instant {
@@ -68,59 +96,104 @@ impl Holder {
         state.lease_end = state.lease_end.max(lease_end);
     }
 
-    /// Records that it borrows from a group. Returns false if the lease is over.
-    pub(super) fn join(&self, group: &str, now: Instant) -> bool {
+    /// True if the stream with this attempt still carries the lease.
+    pub(super) fn is_on_stream(&self, attempt: u64) -> bool {
+        self.state.lock().is_on_stream(attempt)
+    }
+
+    /// Moves the lease to a new stream (N11). Returns false if a later attempt has arrived first (N12).
+    pub(super) fn resume(&self, attempt: u64) -> bool {
         let mut state = self.state.lock();
+        if attempt <= state.attempt {
+            return false;
+        }
+        state.attempt = attempt;
+        state.stream = StreamState::Resumed;
+        true
+    }
+
+    pub(super) fn close_stream(&self, now: Instant) {
+        let mut state = self.state.lock();
+        state.stream = StreamState::ClosedAt(now);
+        state.waker = None;
+    }
+
+    /// Since when it has had no stream.
+    pub(super) fn closed_at(&self) -> Option<Instant> {
+        if let StreamState::ClosedAt(time) = self.state.lock().stream { Some(time) } else { None }
+    }
+
+    /// Records that it borrows from a group. Returns false if that stream may not borrow.
+    pub(super) fn join(&self, attempt: u64, group: &str) -> bool {
+        let mut state = self.state.lock();
+        if !state.is_on_stream(attempt) {
+            return false;
+        }
         if !state.groups.iter().any(|joined| **joined == *group) {
             state.groups.push(group.into());
         }
-        now < state.lease_end
+        true
     }
 
     pub(super) fn has_group(&self, mut matches: impl FnMut(&str) -> bool) -> bool {
         self.state.lock().groups.iter().any(|group| matches(group))
     }
 
-    /// Queues an invalidation, whose acknowledgement ends `records`.
-    pub(super) fn send(&self, invalidation: Invalidation, records: &[Record]) -> Queued {
+    pub(super) fn has_borrowed(&self) -> bool {
+        self.has_group(|_| true)
+    }
+
+    /// Call it only while the lease is expired, and recall all copies before it is renewed.
+    pub(super) fn leave_groups(&self) {
+        self.state.lock().groups.clear();
+    }
+
+    /// Queues an invalidation.
+    pub(super) fn send(&self, invalidation: Invalidation, now: Instant) -> Queued {
         let mut state = self.state.lock();
-        let sequence = invalidation.sequence;
-        state.last_queued = sequence;
-        state.invalidated.extend(records.iter().map(|record| (sequence, *record)));
         if let Some(waker) = state.waker.take() {
             waker.wake();
         }
-        let before = state.unsent_bytes;
-        state.unsent_bytes += invalidation.bytes();
-        if self.budget.grow_queue(before, state.unsent_bytes) {
-            state.unsent.push(invalidation);
-            return Queued::Appended;
+        let mut max_total = self.budget.max_queued_bytes();
+        if now < state.lease_end {
+            state.awaited = invalidation.sequence;
+        } else {
+            // The queues of dead clients must not make those of the others overflow.
+            max_total /= 2;
         }
-        self.drain(&mut state);
-        state.unsent.push(Invalidation::of_everything(sequence));
-        Queued::Collapsed
+        state.unsent.push(invalidation, max_total)
     }
 
-    /// Takes the invalidations to send. The next one wakes `waker`.
-    pub(super) fn take_unsent(&self, waker: &Waker) -> Vec<Invalidation> {
+    /// Takes the invalidations to send on a stream, and keeps them until they are acknowledged. The next one wakes
+    /// `waker`.
+    pub(super) fn take_unsent(&self, attempt: u64, waker: &Waker) -> Vec<Invalidation> {
         let mut state = self.state.lock();
+        // An old stream would take invalidations that the next renewal on the new one must not overtake (N11).
+        if !state.is_on_stream(attempt) {
+            return Vec::new();
+        }
         if !state.waker.as_ref().is_some_and(|known| known.will_wake(waker)) {
             state.waker = Some(waker.clone());
         }
-        self.drain(&mut state)
+        let mut invalidations = state.unsent.take_all();
+        if state.stream == StreamState::Resumed && !is_off(Rule::ReplayOnResume) {
+            invalidations.splice(..0, state.unacknowledged.take_all());
+        }
+        state.stream = StreamState::Open;
+        for invalidation in &invalidations {
+            state.unacknowledged.push(invalidation.clone(), self.budget.max_queued_bytes());
+        }
+        invalidations
     }
 
-    /// Records an acknowledgement, and passes the records that it covers to `forget`.
-    pub(super) fn acknowledge(&self, sequence: u64, mut forget: impl FnMut(Record)) {
+    /// Records an acknowledgement, and returns the invalidations that it covers.
+    pub(super) fn acknowledge(&self, sequence: u64) -> Vec<Invalidation> {
         let mut state = self.state.lock();
         state.acknowledged = state.acknowledged.max(sequence);
-        let covered = state.invalidated.partition_point(|(sent, _)| *sent <= sequence);
-        state.invalidated.drain(..covered).for_each(|(_, record)| forget(record));
-        if state.invalidated.is_empty() {
-            state.invalidated.shrink_to_fit();
-        }
+        let handled = state.unacknowledged.take_through(sequence);
         drop(state);
         self.progress.notify_waiters();
+        handled
     }
 
     /// Until when it may serve the copies that an invalidation covers; `None` if it has acknowledged that.
@@ -129,21 +202,19 @@ impl Holder {
         (state.acknowledged < sequence).then_some(state.lease_end)
     }
 
-    /// True if an invalidation is not acknowledged.
-    pub(super) fn is_behind(&self) -> bool {
-        let state = self.state.lock();
-        state.acknowledged < state.last_queued
+    /// True, once, if an expired lease has kept a write waiting.
+    pub(super) fn take_timeout(&self) -> bool {
+        let mut state = self.state.lock();
+        state.acknowledged < std::mem::take(&mut state.awaited)
     }
 
-    /// Ends the lease, after the client has stopped serving its copies.
+    /// Ends the lease for good, after the client has stopped serving its copies.
     pub(super) fn end(&self, now: Instant) {
         let mut state = self.state.lock();
         state.lease_end = state.lease_end.min(now);
-        self.drain(&mut state);
-    }
-
-    fn drain(&self, state: &mut HolderState) -> Vec<Invalidation> {
-        self.budget.release_queue(std::mem::take(&mut state.unsent_bytes));
-        std::mem::take(&mut state.unsent)
+        state.stream = StreamState::Ended;
+        state.unsent.take_all();
+        drop(state);
+        self.acknowledge(u64::MAX);
     }
 }

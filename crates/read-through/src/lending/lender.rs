@@ -1,30 +1,41 @@
 //! The leases and loans of all clients of a node.
 //!
-//! One counter orders loans and invalidations. A loan reads it before it is recorded, and an invalidation advances it
-//! after it has found its holders. So an invalidation that finds a loan has the higher sequence (N2).
+//! One counter orders loans and invalidations. A loan takes its sequence before it checks the entry, and a purge after
+//! it has dropped the entry. So a loan of the old value has the lower sequence (N2).
 //!
-//! Lock order: the table, then one holder or one shard of the directory. A loan takes the table only to rotate the
-//! directory. The clock is read under the table's lock, so a lease that a purge has seen expired is never extended.
+//! Lock order: the table, then one holder or one shard of the directory. A loan takes the table only if the directory
+//! is nearly full. The clock is read under the table's lock, so a purge that sees a lease expired has queued its
+//! invalidation before the next renewal.
 
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, OnceLock};
 use std::time::Duration;
 
 use groupcache_cluster::leases::Leases;
-use groupcache_cluster::peer::{ClientCopies, PurgeTarget, RemoveId};
+use groupcache_cluster::peer::{ClientCopies, KeyPositions, LeaseSecret, PurgeTarget, RemoveId, Resume};
 use groupcache_cluster::simulation::{Rule, is_off};
 use parking_lot::{Mutex, MutexGuard};
-use tokio::time::{Instant, timeout};
+use tokio::time::timeout;
 
 use crate::lending::budget::Budget;
-use crate::lending::directory::{Directory, SEGMENTS};
+use crate::lending::directory::{Directory, Subject};
 use crate::lending::holder::Holder;
-use crate::lending::messages::{Copies, Invalidation, MAX_LEASE};
+use crate::lending::messages::{Copies, Invalidation, MAX_LEASE, RESUMABLE_LEASE};
 use crate::lending::pending::PendingHolders;
-use crate::lending::table::{HeldKeys, HolderTable, LendingStats};
+use crate::lending::table::{HeldKeys, HolderTable, LendingStats, Recall};
 
 /// How long the answer to a purge waits for clients. Most acknowledge by then, which saves a round trip between nodes.
 const ANSWER_DELAY: Duration = Duration::from_millis(10);
+
+/// A recall covers 1/8 of the records. It starts when 1/8 of the directory is free, which lasts until it is done.
+const RECALL_DIVISOR: usize = 8;
+
+/// Whether a client's token still allows all groups that it has borrowed from.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Rights {
+    Kept,
+    Lost,
+}
 
 /// Lends the entries of a node's groups to clients, and invalidates their copies.
 pub struct Lender {
@@ -48,10 +59,11 @@ impl Lender {
     /// A lender whose leases end before this node's own.
     #[must_use]
     pub fn new(leases: Arc<Leases>) -> Arc<Self> {
+        let budget = Arc::new(Budget::new());
         Arc::new(Lender {
-            table: Mutex::new(HolderTable::new(leases.clock().now())),
+            table: Mutex::new(HolderTable::new(leases.clock().now(), budget.clone())),
             leases,
-            budget: Arc::new(Budget::new()),
+            budget,
             directory: OnceLock::new(),
             sequence: AtomicU64::new(0),
             loans: AtomicU64::new(0),
@@ -69,8 +81,8 @@ impl Lender {
     pub fn stats(&self) -> LendingStats {
         let table = self.table();
         LendingStats {
-            leases: table.holders.len() as u64,
-            records: (self.directory.get().map_or(0, Directory::records) + table.unacknowledged.len()) as u64,
+            leases: table.holders.values().filter(|holder| table.now < holder.lease_end()).count() as u64,
+            records: self.directory.get().map_or(0, Directory::records) as u64,
             max_records: self.budget.max_records() as u64,
             loans: self.loans.load(Ordering::Relaxed),
             ..table.stats
@@ -88,7 +100,10 @@ impl Lender {
         };
         if !is_off(Rule::AwaitBeforeRelease) {
             pending.wait(self.leases.clock()).await;
-            self.table().end_leases(|_| true);
+            let mut table = self.table();
+            for holder in table.holders_of(|_| true) {
+                table.end_lease(&holder);
+            }
         }
     }
 
@@ -103,17 +118,23 @@ impl Lender {
         if remaining.is_zero() {
             return self.predecessor_leases().map_or(ClientCopies::Dropped, ClientCopies::OfPredecessor);
         }
+        let keys = pending.keys();
         self.table().tracked.insert(id, pending, self.budget.max_tracked_bytes());
-        ClientCopies::Held(remaining)
+        ClientCopies::Held(remaining, keys)
     }
 
     /// Answers a coordinator that asks again about [`ClientCopies::Held`].
     #[must_use]
     pub fn report_again(&self, id: RemoveId) -> ClientCopies {
         let table = &mut *self.table();
-        match table.tracked.remaining(id, table.now).unwrap_or(MAX_LEASE) {
-            Duration::ZERO => ClientCopies::Dropped,
-            remaining => ClientCopies::Held(remaining),
+        table.tracked.report(id, table.now).unwrap_or(ClientCopies::Held(MAX_LEASE, KeyPositions::ALL))
+    }
+
+    /// Ends a lease whose client has asked another node to resume it, and so serves none of its copies (N12).
+    pub fn release_moved(&self, request: Resume) {
+        let mut table = self.table();
+        if let Some(holder) = table.resume(request) {
+            table.end_lease(&holder);
         }
     }
 
@@ -123,56 +144,118 @@ impl Lender {
         (!remaining.is_zero() && !is_off(Rule::AwaitPredecessor)).then_some(remaining)
     }
 
-    /// Extends a lease, or replaces it with a new one if it has expired. Returns its length, which ends within this
-    /// node's own lease (N5).
-    pub(super) fn renew(&self, lease: &mut Option<Arc<Holder>>) -> Duration {
+    pub(super) fn add_holder(&self, secret: Option<LeaseSecret>) -> Arc<Holder> {
+        let mut table = self.table();
+        table.add_holder(secret, self.sequence.load(Ordering::SeqCst))
+    }
+
+    pub(super) fn resume(&self, request: Resume) -> Option<Arc<Holder>> {
+        self.table().resume(request)
+    }
+
+    /// Extends a lease. Returns its length, which ends within this node's own lease (N5).
+    pub(super) fn renew(&self, holder: &Holder, attempt: u64, rights: Rights) -> Duration {
         let mut table = self.table();
         let own = if is_off(Rule::NestedLease) { MAX_LEASE } else { self.leases.remaining(table.now) };
-        let length = own.min(MAX_LEASE);
-        if length.is_zero() || !self.lends() {
+        let length = own.min(if holder.is_resumable() { RESUMABLE_LEASE } else { MAX_LEASE });
+        let has_expired = holder.lease_end() <= table.now;
+        if length.is_zero()
+            || !self.lends()
+            || !holder.is_on_stream(attempt)
+            || (rights == Rights::Lost && !has_expired)
+        {
             return Duration::ZERO;
         }
-        let lease_end = table.now + length;
-        match lease {
-            Some(holder) if table.now < holder.lease_end() => holder.extend(lease_end),
-            _ => {
-                let holder = Arc::new(Holder::new(table.unused_id(), lease_end, self.budget.clone()));
-                table.holders.insert(holder.id, holder.clone());
-                // Purges have skipped the client, and an answer with an old loan may still be on its way (N6).
-                if lease.replace(holder.clone()).is_some() && !is_off(Rule::RecallAfterExpiry) {
-                    table.broadcast(&[holder], &Invalidation::of_everything(self.next_sequence()));
-                }
+        if has_expired {
+            table.stats.timeouts += u64::from(holder.take_timeout());
+            // Purges skip an expired lease that is not resumable, and an old loan may still be on its way (N6).
+            let keeps_copies = holder.is_resumable() && rights == Rights::Kept;
+            if !keeps_copies && holder.has_borrowed() && !is_off(Rule::RecallAfterExpiry) {
+                holder.leave_groups();
+                holder.send(Invalidation::of_everything(self.next_sequence()), table.now);
+                table.stats.invalidations += 1;
             }
         }
+        holder.extend(table.now + length);
         length
     }
 
     /// Records that a holder is about to get a copy (N1). Returns the sequence of the loan; `None` if it gets none.
-    pub(super) fn record(&self, holder: &Holder, group: &str, key: &[u8], now: Instant) -> Option<u64> {
-        let directory = self.directory.get_or_init(Directory::new);
-        if directory.needs_rotation(self.budget.max_records()) && !(self.lends() && self.rotate(directory)) {
+    pub(super) fn record<'a>(
+        &self,
+        holder: &Holder,
+        attempt: u64,
+        group: &str,
+        key: &[u8],
+        tags: impl Iterator<Item = &'a str>,
+    ) -> Option<u64> {
+        // In this order, `stop` either finds the holder or is seen here, and a recall finds it or precedes the loan.
+        if !holder.join(attempt, group) || !self.lends() {
             return None;
         }
-        let sequence = self.sequence.load(Ordering::SeqCst);
-        // In this order, `stop` either finds the holder or is seen here.
-        if !holder.join(group, now) || !self.lends() {
-            return None;
+        let max_records = self.budget.max_records();
+        let directory = self.directory.get_or_init(|| Directory::new(max_records));
+        self.make_room(directory, max_records - max_records / RECALL_DIVISOR);
+        let sequence = self.sequence.fetch_add(1, Ordering::SeqCst);
+        let insert = |subject: Subject<'_>| {
+            let is_over_share = matches!(subject, Subject::Tag(_))
+                && directory.tag_records() >= self.budget.max_tag_records();
+            let has_room = directory.records() < max_records && !is_over_share;
+            directory.insert(directory.hash(group, subject), holder.id, sequence, has_room)
+        };
+        for tag in tags {
+            if !insert(Subject::Tag(tag)) && !insert(Subject::AnyTag) {
+                return None;
+            }
         }
-        directory.insert(directory.hash(group, key), holder.id);
-        Some(sequence)
+        insert(Subject::Key(key)).then_some(sequence)
     }
 
     pub(super) fn count_loan(&self) {
         self.loans.fetch_add(1, Ordering::Relaxed);
     }
 
+    /// Forgets the holder for the keys and tags whose invalidations it has handled.
     pub(super) fn acknowledge(&self, holder: &Holder, sequence: u64) {
-        self.table().acknowledge(holder, sequence);
+        let handled = holder.acknowledge(sequence);
+        let Some(directory) = self.directory.get() else { return };
+        // If another holder gets this id meanwhile, its loans have higher sequences, and so stay recorded.
+        for Invalidation { sequence, copies } in handled {
+            let Copies::Purged { group, what } = copies else { continue };
+            match what {
+                PurgeTarget::Keys(keys) => {
+                    for key in keys.iter() {
+                        directory.forget(
+                            directory.hash(&group, Subject::Key(key.as_bytes())),
+                            holder.id,
+                            sequence,
+                        );
+                    }
+                }
+                PurgeTarget::Matching(selector) => {
+                    for tag in selector.tags() {
+                        directory.forget(directory.hash(&group, Subject::Tag(tag)), holder.id, sequence);
+                    }
+                }
+                PurgeTarget::Group => {}
+            }
+        }
     }
 
-    /// Ends the lease of a client that serves no copies.
-    pub(super) fn release(&self, holder: &Holder) {
-        self.table().end_lease(holder);
+    /// Ends the lease of a client that serves no copies, unless it has moved to another stream.
+    pub(super) fn release(&self, holder: &Holder, attempt: u64) {
+        let mut table = self.table();
+        if holder.is_on_stream(attempt) {
+            table.end_lease(holder);
+        }
+    }
+
+    /// The lease stays, because the client may not have noticed (N3).
+    pub(super) fn close_stream(&self, holder: &Holder, attempt: u64) {
+        let table = self.table();
+        if holder.is_on_stream(attempt) {
+            holder.close_stream(table.now);
+        }
     }
 
     /// Invalidates the copies that were borrowed under one name of a group, after this node has dropped its own (N2).
@@ -183,49 +266,58 @@ impl Lender {
         let invalidation =
             |sequence, what| Invalidation { sequence, copies: Copies::Purged { group: group.clone(), what } };
         if let PurgeTarget::Keys(keys) = what {
-            let found = table.take_records(directory, &group, keys, self.budget.max_unacknowledged());
+            let found = table.holders_of_keys(directory, &group, keys);
             let sequence = self.next_sequence();
-            for (id, HeldKeys { keys, records }) in found {
-                if let Some(holder) = table.holders.get(&id).cloned() {
-                    let invalidation = invalidation(sequence, PurgeTarget::Keys(keys.into()));
-                    table.send(&holder, invalidation, &records, pending);
-                }
+            for (id, HeldKeys { keys, positions }) in found {
+                let holder = table.holders[&id].clone();
+                table.send(
+                    &holder,
+                    invalidation(sequence, PurgeTarget::Keys(keys.into())),
+                    positions,
+                    pending,
+                );
             }
         } else if !is_off(Rule::BroadcastTags) {
-            // The records stay, because only the holders know which copies match.
-            let holders = table.holders_of(|name| *name == *group);
+            let holders = match what {
+                PurgeTarget::Matching(selector) if selector.prefixes().is_empty() => {
+                    table.holders_of_tags(directory, &group, selector.tags())
+                }
+                _ => table.holders_of(|name| *name == *group),
+            };
+            // The records of keys stay, because only the holders know which copies match.
             let sequence = self.next_sequence();
             for holder in &holders {
-                table.send(holder, invalidation(sequence, what.clone()), &[], pending);
+                table.send(holder, invalidation(sequence, what.clone()), KeyPositions::ALL, pending);
             }
         }
     }
 
-    /// Frees the oldest segment of the directory, and recalls the next one. Returns false while a holder may still
-    /// serve copies from the oldest (N3).
-    fn rotate(&self, directory: &Directory) -> bool {
-        let table = &mut *self.table();
-        if !directory.needs_rotation(self.budget.max_records()) {
-            return true;
+    /// Recalls the oldest loans if there are `threshold` records. Once no holder serves them (N3), it frees their
+    /// records, a few shards at a time so that no loan or purge waits long.
+    fn make_room(&self, directory: &Directory, threshold: usize) {
+        while directory.records() >= threshold {
+            let table = &mut *self.table();
+            let Some(recall) = &mut table.recall else {
+                let below = directory.end_of_oldest(RECALL_DIVISOR);
+                let invalidation =
+                    Invalidation { sequence: self.next_sequence(), copies: Copies::Below(below) };
+                let holders = table.broadcast(&table.holders_of(|_| true), &invalidation);
+                table.recall = Some(Recall { below, holders, shards: 0..directory.shards() });
+                table.stats.recalls += 1;
+                return;
+            };
+            if !recall.holders.is_done(table.now) && !is_off(Rule::KeepRecords) {
+                return;
+            }
+            match recall.shards.next() {
+                Some(shard) => directory.free_below(shard, recall.below),
+                None => table.recall = None,
+            }
         }
-        if !table.recall.remaining(table.now).is_zero() && !is_off(Rule::KeepRecords) {
-            return false;
-        }
-        directory.rotate();
-        let sequence = self.next_sequence();
-        table.segment_ends.push_back(sequence);
-        if table.segment_ends.len() == SEGMENTS - 1
-            && let Some(end) = table.segment_ends.pop_front()
-        {
-            let holders = table.holders_of(|_| true);
-            table.recall = table.broadcast(&holders, &Invalidation { sequence, copies: Copies::Below(end) });
-            table.stats.recalls += 1;
-        }
-        true
     }
 
     fn lends(&self) -> bool {
-        !self.is_stopping.load(Ordering::SeqCst) && self.budget.max_records() >= SEGMENTS
+        !self.is_stopping.load(Ordering::SeqCst) && self.budget.max_records() >= RECALL_DIVISOR
     }
 
     /// The caller holds the table, so that each holder gets its invalidations in order.

@@ -8,6 +8,9 @@ use groupcache_cluster::peer::PurgeTarget;
 /// The longest lease. It is not a setting, so that a process knows it for its predecessor without any configuration.
 pub const MAX_LEASE: Duration = Duration::from_secs(4);
 
+/// The length of a resumable lease, which is what a dead client can cost a write. Its expiry costs no copies.
+pub const RESUMABLE_LEASE: Duration = Duration::from_millis(900);
+
 /// The memory of a key, tag or prefix in an invalidation, beside its bytes.
 const ITEM_BYTES: usize = 48;
 

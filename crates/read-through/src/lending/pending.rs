@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_cluster::clock::Clock;
-use groupcache_cluster::peer::RemoveId;
+use groupcache_cluster::peer::{ClientCopies, KeyPositions, RemoveId};
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::lending::holder::Holder;
@@ -13,18 +13,31 @@ use crate::lending::holder::Holder;
 /// The holders that have been sent an invalidation, and may not have handled it yet.
 #[derive(Debug, Default)]
 pub struct PendingHolders {
-    /// Each with the sequence that it has to acknowledge.
-    holders: Vec<(u64, Arc<Holder>)>,
+    holders: Vec<Awaited>,
     /// The end of their leases at that time. Later renewals do not count, because they arrive after the invalidation.
     leases_end: Option<Instant>,
     /// The end of the leases that this process's predecessor may have granted (N8).
     predecessor_end: Option<Instant>,
 }
 
+#[derive(Debug)]
+struct Awaited {
+    holder: Arc<Holder>,
+    /// What it has to acknowledge.
+    sequence: u64,
+    keys: KeyPositions,
+}
+
+impl Awaited {
+    fn may_serve(&self, now: Instant) -> bool {
+        self.holder.holds_until(self.sequence).is_some_and(|end| now < end)
+    }
+}
+
 impl PendingHolders {
-    pub(super) fn add(&mut self, holder: &Arc<Holder>, sequence: u64) {
+    pub(super) fn add(&mut self, holder: &Arc<Holder>, sequence: u64, keys: KeyPositions) {
         self.leases_end = self.leases_end.max(Some(holder.lease_end()));
-        self.holders.push((sequence, holder.clone()));
+        self.holders.push(Awaited { holder: holder.clone(), sequence, keys });
     }
 
     pub(super) fn add_predecessor(&mut self, leases_end: Instant) {
@@ -33,9 +46,23 @@ impl PendingHolders {
 
     /// How much longer one of them may serve an invalidated copy.
     pub(crate) fn remaining(&mut self, now: Instant) -> Duration {
-        self.holders.retain(|(sequence, holder)| holder.holds_until(*sequence).is_some_and(|end| now < end));
+        self.holders.retain(|awaited| awaited.may_serve(now));
         let end = self.leases_end.filter(|_| !self.holders.is_empty()).max(self.predecessor_end);
         end.map_or(Duration::ZERO, |end| end.saturating_duration_since(now))
+    }
+
+    /// The keys of the purge that were still held at the last call of [`PendingHolders::remaining`].
+    pub(crate) fn keys(&self) -> KeyPositions {
+        if self.predecessor_end.is_some() {
+            return KeyPositions::ALL;
+        }
+        self.holders.iter().map(|awaited| awaited.keys).fold(KeyPositions::NONE, KeyPositions::union)
+    }
+
+    /// True if no time remains. It is cheap enough for each loan, even while thousands of holders are pending.
+    pub(super) fn is_done(&mut self, now: Instant) -> bool {
+        while self.holders.pop_if(|awaited| !awaited.may_serve(now)).is_some() {}
+        (self.holders.is_empty() || self.leases_end <= Some(now)) && self.predecessor_end <= Some(now)
     }
 
     /// True if there is certainly nobody to wait for.
@@ -48,9 +75,10 @@ impl PendingHolders {
         let time_until = |end: Option<Instant>| {
             end.map(|end| end.saturating_duration_since(clock.now())).filter(|time| !time.is_zero())
         };
-        while let Some((sequence, holder)) = self.holders.last().cloned() {
+        while let Some(awaited) = self.holders.last() {
+            let holder = awaited.holder.clone();
             let progress = holder.progress.notified();
-            match time_until(holder.holds_until(sequence).min(self.leases_end)) {
+            match time_until(holder.holds_until(awaited.sequence).min(self.leases_end)) {
                 Some(time) => _ = timeout(time, progress).await,
                 None => _ = self.holders.pop(),
             }
@@ -62,7 +90,7 @@ impl PendingHolders {
 
     /// Its memory in a B-tree.
     fn bytes(&self) -> usize {
-        2 * size_of::<Self>() + self.holders.capacity() * size_of::<(u64, Arc<Holder>)>()
+        2 * size_of::<Self>() + self.holders.capacity() * size_of::<Awaited>()
     }
 }
 
@@ -87,13 +115,15 @@ impl TrackedRemoves {
         }
     }
 
-    /// See [`PendingHolders::remaining`]; `None` if the Remove is unknown.
-    pub(super) fn remaining(&mut self, id: RemoveId, now: Instant) -> Option<Duration> {
-        let remaining = self.by_id.get_mut(&id)?.remaining(now);
-        if remaining.is_zero() {
-            self.remove(id);
+    /// What its holders still have; `None` if the Remove is unknown.
+    pub(super) fn report(&mut self, id: RemoveId, now: Instant) -> Option<ClientCopies> {
+        let pending = self.by_id.get_mut(&id)?;
+        let remaining = pending.remaining(now);
+        if !remaining.is_zero() {
+            return Some(ClientCopies::Held(remaining, pending.keys()));
         }
-        Some(remaining)
+        self.remove(id);
+        Some(ClientCopies::Dropped)
     }
 
     pub(super) fn forget_expired(&mut self, now: Instant) {

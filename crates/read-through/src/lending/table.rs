@@ -1,17 +1,24 @@
-//! What the lender changes under its lock: the holders with a lease, and their invalidations in progress.
+//! What the lender changes under its lock: the holders, and their invalidations in progress.
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet};
+use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_cluster::peer::{KeyPositions, LeaseSecret, Resume};
 use groupcache_cluster::simulation::{Rule, is_off};
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
-use crate::lending::directory::{Directory, HolderId, Record};
-use crate::lending::holder::{Holder, Queued};
+use crate::lending::budget::Budget;
+use crate::lending::directory::{Directory, HolderId, Subject};
+use crate::lending::holder::Holder;
 use crate::lending::messages::Invalidation;
 use crate::lending::pending::{PendingHolders, TrackedRemoves};
+use crate::lending::queue::Queued;
+
+/// How long a lease can be resumed after its stream has closed. Its client has usually died by then.
+const RESUME_TIME: Duration = Duration::from_secs(30);
 
 /// How often expired leases are freed, if anything happens at all.
 const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
@@ -20,7 +27,7 @@ const SWEEP_INTERVAL: Duration = Duration::from_secs(1);
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 #[non_exhaustive]
 pub struct LendingStats {
-    /// The streams that have a lease now.
+    /// The leases that are valid now.
     pub leases: u64,
     /// The records of copies now.
     pub records: u64,
@@ -42,38 +49,40 @@ pub(super) struct HolderTable {
     /// When the lock was taken.
     pub(super) now: Instant,
     next_sweep: Instant,
+    budget: Arc<Budget>,
     pub(super) holders: BTreeMap<HolderId, Arc<Holder>>,
-    last_id: HolderId,
-    /// The records that purges have taken from the directory, each until a sequence is acknowledged (N3).
-    pub(super) unacknowledged: BTreeMap<Record, u64>,
-    /// The entries for them in the holders' queues. A key that is borrowed and purged again has several.
-    queued_records: usize,
-    /// For each full segment that is not recalled yet, the sequence above those of its loans.
-    pub(super) segment_ends: VecDeque<u64>,
-    /// The recall of the oldest segment.
-    pub(super) recall: PendingHolders,
+    resumable: BTreeMap<LeaseSecret, Arc<Holder>>,
+    free_ids: BTreeSet<HolderId>,
+    pub(super) recall: Option<Recall>,
     pub(super) tracked: TrackedRemoves,
     pub(super) stats: LendingStats,
 }
 
-/// The keys of a purge that one holder may have, and their records that have left the directory.
+/// A recall of the oldest loans, until their records are freed.
+pub(super) struct Recall {
+    pub(super) below: u64,
+    pub(super) holders: PendingHolders,
+    /// The shards of the directory that still have those records.
+    pub(super) shards: Range<usize>,
+}
+
+/// The keys of a purge that one holder may have.
 #[derive(Default)]
 pub(super) struct HeldKeys {
     pub(super) keys: Vec<Key>,
-    pub(super) records: Vec<Record>,
+    pub(super) positions: KeyPositions,
 }
 
 impl HolderTable {
-    pub(super) fn new(now: Instant) -> Self {
+    pub(super) fn new(now: Instant, budget: Arc<Budget>) -> Self {
         HolderTable {
             now,
             next_sweep: now,
+            budget,
             holders: BTreeMap::new(),
-            last_id: 0,
-            unacknowledged: BTreeMap::new(),
-            queued_records: 0,
-            segment_ends: VecDeque::new(),
-            recall: PendingHolders::default(),
+            resumable: BTreeMap::new(),
+            free_ids: BTreeSet::new(),
+            recall: None,
             tracked: TrackedRemoves::default(),
             stats: LendingStats::default(),
         }
@@ -83,18 +92,42 @@ impl HolderTable {
         self.now = now;
         if now >= self.next_sweep {
             self.next_sweep = now + SWEEP_INTERVAL;
-            self.end_leases(|holder| holder.lease_end() <= now);
+            self.sweep();
             self.tracked.forget_expired(now);
         }
     }
 
-    pub(super) fn unused_id(&mut self) -> HolderId {
-        loop {
-            self.last_id = self.last_id.wrapping_add(1);
-            if !self.holders.contains_key(&self.last_id) {
-                return self.last_id;
+    /// Forgets the holders that have neither a valid lease nor a stream, except the latest that may still resume.
+    fn sweep(&mut self) {
+        let mut detached = Vec::new();
+        for holder in self.holders.values().filter(|holder| holder.lease_end() <= self.now) {
+            self.stats.timeouts += u64::from(holder.take_timeout());
+            if let Some(closed_at) = holder.closed_at() {
+                detached.push((self.now - closed_at, holder.clone()));
             }
         }
+        detached.sort_by_key(|(age, _)| *age);
+        for (rank, (age, holder)) in detached.into_iter().enumerate() {
+            if !holder.is_resumable() || age >= RESUME_TIME || rank >= self.budget.max_detached() {
+                self.end_lease(&holder);
+            }
+        }
+    }
+
+    pub(super) fn add_holder(&mut self, secret: Option<LeaseSecret>, first_sequence: u64) -> Arc<Holder> {
+        let id = self.free_ids.pop_first().unwrap_or(self.holders.len() as HolderId);
+        let holder = Arc::new(Holder::new(id, first_sequence, secret, self.now, self.budget.clone()));
+        self.holders.insert(id, holder.clone());
+        if let Some(secret) = secret {
+            self.resumable.insert(secret, holder.clone());
+        }
+        holder
+    }
+
+    /// Takes a lease from its stream; `None` if it is unknown, or the request is outdated.
+    pub(super) fn resume(&self, request: Resume) -> Option<Arc<Holder>> {
+        let holder = self.resumable.get(&request.secret)?;
+        holder.resume(request.attempt).then(|| holder.clone())
     }
 
     /// The holders that have borrowed from a matching group.
@@ -102,38 +135,53 @@ impl HolderTable {
         self.holders.values().filter(|holder| holder.has_group(&matches)).cloned().collect()
     }
 
-    /// Finds the holders of keys. Beyond `max_unacknowledged`, records stay in the directory until they are recalled.
-    pub(super) fn take_records(
+    pub(super) fn holders_of_keys(
         &self,
         directory: &Directory,
         group: &str,
         keys: &[Key],
-        max_unacknowledged: usize,
     ) -> BTreeMap<HolderId, HeldKeys> {
         let mut found = BTreeMap::<HolderId, HeldKeys>::new();
-        let mut room = max_unacknowledged.saturating_sub(self.queued_records);
-        for key in keys {
-            let hash = directory.hash(group, key.as_bytes());
-            let mut records = directory.take(hash, room);
-            let taken = records.len().min(room);
-            room -= taken;
-            if !is_off(Rule::KeepRecords) {
-                records.extend(self.unacknowledged.range(hash.records()).map(|(record, _)| record));
-            }
-            if records.is_empty() {
+        for (position, key) in keys.iter().enumerate() {
+            let holders = self.recorded(directory, group, Subject::Key(key.as_bytes()));
+            if holders.is_empty() {
                 continue;
             }
             // A slice would keep the whole request in memory.
             let key = key.compact();
-            for (at, record) in records.into_iter().enumerate() {
-                let held = found.entry(record.holder()).or_default();
-                if held.keys.last() != Some(&key) {
-                    held.keys.push(key.clone());
-                }
-                held.records.extend((at < taken).then_some(record));
+            for id in holders {
+                let held = found.entry(id).or_default();
+                held.keys.push(key.clone());
+                held.positions.insert(position);
             }
         }
         found
+    }
+
+    pub(super) fn holders_of_tags(
+        &self,
+        directory: &Directory,
+        group: &str,
+        tags: &[String],
+    ) -> Vec<Arc<Holder>> {
+        let mut ids = BTreeSet::from_iter(self.recorded(directory, group, Subject::AnyTag));
+        for tag in tags {
+            ids.extend(self.recorded(directory, group, Subject::Tag(tag)));
+        }
+        ids.iter().map(|id| self.holders[id].clone()).collect()
+    }
+
+    /// The holders on record. Those that have ended are removed from it.
+    fn recorded(&self, directory: &Directory, group: &str, subject: Subject<'_>) -> Vec<HolderId> {
+        let mut ids = Vec::new();
+        directory.retain_holders(directory.hash(group, subject), |id, last_loan| {
+            let is_current = self.holders.get(&id).is_some_and(|holder| holder.first_sequence <= last_loan);
+            if is_current {
+                ids.push(id);
+            }
+            is_current && !is_off(Rule::KeepRecords)
+        });
+        ids
     }
 
     pub(super) fn broadcast(
@@ -143,54 +191,38 @@ impl HolderTable {
     ) -> PendingHolders {
         let mut pending = PendingHolders::default();
         for holder in holders {
-            self.send(holder, invalidation.clone(), &[], &mut pending);
+            self.send(holder, invalidation.clone(), KeyPositions::ALL, &mut pending);
         }
         pending
     }
 
-    /// Sends an invalidation to a holder, unless its lease has expired.
+    /// Sends an invalidation to a holder. If its lease has expired, nobody waits for it: its next renewal follows this
+    /// invalidation (N10), or a recall of everything (N6).
     pub(super) fn send(
         &mut self,
         holder: &Arc<Holder>,
         invalidation: Invalidation,
-        records: &[Record],
+        keys: KeyPositions,
         pending: &mut PendingHolders,
     ) {
-        if holder.lease_end() <= self.now {
+        if self.now < holder.lease_end() {
+            pending.add(holder, invalidation.sequence, keys);
+        } else if !holder.is_resumable() || is_off(Rule::InvalidateExpired) {
             return;
         }
-        let sequence = invalidation.sequence;
-        pending.add(holder, sequence);
-        self.unacknowledged.extend(records.iter().map(|record| (*record, sequence)));
-        self.queued_records += records.len();
         self.stats.invalidations += 1;
-        if holder.send(invalidation, records) == Queued::Collapsed {
+        if holder.send(invalidation, self.now) == Queued::Collapsed {
             self.stats.overflows += 1;
         }
     }
 
-    pub(super) fn acknowledge(&mut self, holder: &Holder, sequence: u64) {
-        holder.acknowledge(sequence, |record| {
-            self.queued_records -= 1;
-            // The key may have been lent and invalidated again since.
-            if self.unacknowledged.get(&record).is_some_and(|last| *last <= sequence) {
-                self.unacknowledged.remove(&record);
-            }
-        });
-    }
-
-    pub(super) fn end_leases(&mut self, is_over: impl Fn(&Holder) -> bool) {
-        let over: Vec<_> = self.holders.values().filter(|holder| is_over(holder)).cloned().collect();
-        for holder in over {
-            self.stats.timeouts += u64::from(holder.is_behind());
-            self.end_lease(&holder);
-        }
-    }
-
-    /// The holder's records in the directory are left to later purges and rotations.
+    /// Removes a holder that is in the table. Its records in the directory are left to later purges and recalls.
     pub(super) fn end_lease(&mut self, holder: &Holder) {
         self.holders.remove(&holder.id);
+        self.free_ids.insert(holder.id);
+        if let Some(secret) = &holder.secret {
+            self.resumable.remove(secret);
+        }
         holder.end(self.now);
-        self.acknowledge(holder, u64::MAX);
     }
 }

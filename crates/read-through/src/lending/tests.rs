@@ -1,4 +1,4 @@
-//! A table of cases for each of the rules N2 to N8: what one client is told, and how long a purge waits for it.
+//! A table of cases for each of the rules N2 to N12: what one client is told, and how long a purge waits for it.
 
 use std::sync::Arc;
 use std::task::{Context, Poll, Waker};
@@ -6,7 +6,8 @@ use std::time::Duration;
 
 use groupcache_cluster::clock::Clock;
 use groupcache_cluster::leases::Leases;
-use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::peer::{self, LeaseSecret, PurgeTarget};
+use groupcache_cluster::selector::Selector;
 use groupcache_cluster::settings::Settings;
 use groupcache_cluster::view::View;
 use groupcache_ring::{Member, Snapshot, Version};
@@ -23,11 +24,27 @@ use crate::lending::pending::PendingHolders;
 /// `MAX_LEASE` in milliseconds.
 const LEASE: u64 = 4_000;
 
+/// `RESUMABLE_LEASE` in milliseconds.
+const SHORT_LEASE: u64 = 900;
+
+const SECRET: LeaseSecret = LeaseSecret([7; 16]);
+
 #[derive(Clone, Copy, Debug)]
 enum Step {
     /// The client borrows a key of the group `g`.
     Borrow(&'static str),
     BorrowFromOtherGroup(&'static str),
+    BorrowWithTag(&'static str),
+    /// It borrows more tags than the directory records.
+    FillTags,
+    /// It starts again, with a resumable lease.
+    Resumable,
+    /// It moves that lease to a new stream, with this attempt. The old one stays open.
+    Resume(u64),
+    /// Another node has received this attempt.
+    ResumeElsewhere(u64),
+    /// The next steps use the other one of its last two streams.
+    SwitchStream,
     /// It borrows more keys than the directory holds.
     FillDirectory,
     /// It sends a heartbeat, and receives the answer.
@@ -40,6 +57,7 @@ enum Step {
     Close,
     /// The node purges a key of `g`.
     Purge(&'static str),
+    PurgeTag(&'static str),
     Flush,
     Wait(u64),
 }
@@ -48,7 +66,8 @@ enum Step {
 struct World {
     lender: Arc<Lender>,
     client: Option<Borrower>,
-    /// What the client has received: keys, "flush", "recall", "renewed" and "refused".
+    other_stream: Option<Borrower>,
+    /// What the client has received: keys, "flush", "recall", "renewed", "refused" and "not resumed".
     told: Vec<String>,
     last_lease: Duration,
     last_loan: Option<Loan>,
@@ -63,6 +82,7 @@ impl World {
         World {
             client: Some(Borrower::new(lender.clone())),
             lender,
+            other_stream: None,
             told: Vec::new(),
             last_lease: Duration::ZERO,
             last_loan: None,
@@ -83,11 +103,38 @@ impl World {
     async fn run(&mut self, steps: &[Step]) {
         for step in steps {
             match *step {
-                Borrow(key) => self.borrow("g", key),
-                BorrowFromOtherGroup(key) => self.borrow("other", key),
+                Borrow(key) => self.borrow("g", key, None),
+                BorrowFromOtherGroup(key) => self.borrow("other", key, None),
+                BorrowWithTag(tag) => self.borrow("g", "tagged", Some(tag)),
+                FillTags => {
+                    self.lender.set_budget(4 << 10);
+                    (0..100).for_each(|n| self.borrow("g", "tagged", Some(&n.to_string())));
+                }
+                Resumable => {
+                    self.client = Some(Borrower::resumable(self.lender.clone(), SECRET));
+                    self.client().heartbeat(|_| false);
+                    self.receive();
+                    self.told.clear();
+                }
+                Resume(attempt) => {
+                    match Borrower::resume(
+                        self.lender.clone(),
+                        peer::Resume { secret: SECRET, attempt },
+                        |_| false,
+                    ) {
+                        Some(stream) => self.other_stream = self.client.replace(stream),
+                        None => self.told.push("not resumed".into()),
+                    }
+                }
+                ResumeElsewhere(attempt) => {
+                    self.lender.release_moved(peer::Resume { secret: SECRET, attempt });
+                }
+                SwitchStream => std::mem::swap(&mut self.client, &mut self.other_stream),
+                PurgeTag(tag) => self
+                    .purge(&PurgeTarget::Matching(Selector::new(vec![tag.to_owned()], Vec::new()).unwrap())),
                 FillDirectory => {
                     self.lender.set_budget(1 << 10);
-                    (0..100).for_each(|n| self.borrow("g", &format!("filler-{n}")));
+                    (0..100).for_each(|n| self.borrow("g", &format!("filler-{n}"), None));
                 }
                 Heartbeat => {
                     self.client().heartbeat(|_| false);
@@ -108,9 +155,10 @@ impl World {
         self.client.as_mut().unwrap()
     }
 
-    fn borrow(&mut self, group: &str, key: &str) {
-        self.last_loan =
-            self.client().lend(group, key.as_bytes(), |sequence, _| Some(Loan { sequence, ttl: None }));
+    fn borrow(&mut self, group: &str, key: &str, tag: Option<&str>) {
+        self.last_loan = self
+            .client()
+            .lend(group, key.as_bytes(), tag.into_iter(), |sequence, _| Some(Loan { sequence, ttl: None }));
     }
 
     fn purge(&mut self, what: &PurgeTarget) {
@@ -306,4 +354,111 @@ async fn n8_a_new_process_waits_for_the_clients_of_its_predecessor() {
         let mut pending = loans.invalidate(&Settings::new("g", 1 << 20), &PurgeTarget::Group);
         assert_eq!(millis_of(pending.wait(&Clock::runtime())).await, millis, "{lends}, {uptime}");
     }
+}
+
+#[tokio::test(start_paused = true)]
+async fn n2_the_purge_of_a_tag_waits_only_for_its_holders() {
+    check_waits(&[
+        (&[BorrowWithTag("t"), PurgeTag("t")], LEASE),
+        (&[BorrowWithTag("t"), PurgeTag("u")], 0),
+        (&[Borrow("t"), PurgeTag("t")], 0),
+        (&[BorrowWithTag("t"), PurgeTag("t"), Receive, PurgeTag("t")], LEASE),
+        (&[BorrowWithTag("t"), PurgeTag("t"), Receive, Acknowledge, PurgeTag("t")], 0),
+        (&[FillTags, BorrowWithTag("t"), PurgeTag("u"), Receive, Acknowledge, PurgeTag("t")], LEASE),
+    ])
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn n10_an_expired_resumable_lease_delays_nothing_and_misses_nothing() {
+    check_waits(&[
+        (&[Resumable, Borrow("a"), Close, Purge("a")], SHORT_LEASE),
+        (&[Resumable, Borrow("a"), Wait(SHORT_LEASE), Purge("a")], 0),
+        (&[Resumable, Borrow("a"), Wait(60_000), Heartbeat, Purge("a")], SHORT_LEASE),
+    ])
+    .await;
+    check_told(&[
+        (&[Resumable, Borrow("a"), Wait(60_000), Heartbeat], &["renewed"]),
+        (&[Resumable, Borrow("a"), Wait(60_000), Purge("a"), Heartbeat], &["a", "renewed"]),
+        (&[Resumable, Wait(60_000), Borrow("a"), Flush, Heartbeat], &["flush", "renewed"]),
+    ])
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn n11_a_resumed_lease_starts_with_all_that_is_unacknowledged() {
+    check_told(&[
+        (&[Resumable, Borrow("a"), Close, Wait(20_000), Resume(1), Heartbeat], &["renewed"]),
+        (&[Resumable, Borrow("a"), Close, Wait(31_000), Resume(1)], &["not resumed"]),
+        (
+            &[Resumable, Borrow("a"), Purge("a"), Receive, Close, Flush, Resume(1), Heartbeat],
+            &["a", "a", "flush", "renewed"],
+        ),
+        (
+            &[Resumable, Borrow("a"), Purge("a"), Receive, Acknowledge, Resume(1), Heartbeat],
+            &["a", "renewed"],
+        ),
+        (&[Resumable, Borrow("a"), Resume(1), Purge("a"), SwitchStream, Heartbeat], &["refused"]),
+    ])
+    .await;
+    check_waits(&[
+        (&[Resumable, Borrow("a"), Close, Purge("a"), Resume(1), Receive, Acknowledge], 0),
+        (&[Resumable, Borrow("a"), Resume(1), SwitchStream, Release, Close, Purge("a")], SHORT_LEASE),
+    ])
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn n11_a_recall_replaces_lost_invalidations_that_were_too_many_to_keep() {
+    let mut world = World::after(&[Resumable, Borrow("a")]).await;
+    world.lender.set_budget(8 << 10);
+    world.run(&[Purge("a"), Receive].repeat(100)).await;
+    assert_eq!(std::mem::take(&mut world.told), ["a"; 100]);
+    world.run(&[Resume(1), Receive]).await;
+    assert_eq!(world.told[0], "recall");
+}
+
+#[tokio::test(start_paused = true)]
+async fn n11_a_stream_with_fewer_rights_releases_the_lease() {
+    let mut world = World::after(&[Resumable, Borrow("a"), Purge("a")]).await;
+    let request = peer::Resume { secret: SECRET, attempt: 1 };
+    assert!(Borrower::resume(world.lender.clone(), request, |group| group == "g").is_none());
+    assert!(world.last_purge.remaining(Instant::now()).is_zero());
+}
+
+#[tokio::test(start_paused = true)]
+async fn n12_an_attempt_at_another_node_releases_the_lease_unless_it_is_late() {
+    check_waits(&[
+        (&[Resumable, Borrow("a"), Purge("a"), ResumeElsewhere(1)], 0),
+        (&[Resumable, Borrow("a"), Resume(2), ResumeElsewhere(1), Purge("a")], SHORT_LEASE),
+    ])
+    .await;
+    check_told(&[
+        (&[Resumable, Borrow("a"), ResumeElsewhere(1), Resume(2)], &["not resumed"]),
+        (&[Resumable, Borrow("a"), Resume(2), Resume(1), Heartbeat], &["not resumed", "renewed"]),
+    ])
+    .await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_new_holder_does_not_inherit_the_records_of_its_id() {
+    check_waits(&[(&[Borrow("a"), Release, Resumable, Borrow("b"), Purge("a")], 0)]).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_hundred_clients_keep_the_same_ten_thousand_keys_in_two_mebibytes() {
+    let mut world = World::with_leases(Leases::standalone());
+    // What a node of 128 MiB has.
+    world.lender.set_budget(2 << 20);
+    let keys: Vec<String> = (0..10_000).map(|n| n.to_string()).collect();
+    for _ in 0..100 {
+        world.client = Some(Borrower::new(world.lender.clone()));
+        world.run(&[Heartbeat]).await;
+        for key in &keys {
+            world.borrow("g", key, None);
+        }
+    }
+    world.run(&[Purge("7")]).await;
+    let stats = world.lender.stats();
+    assert_eq!((stats.loans, stats.recalls, stats.invalidations), (1_000_000, 0, 100));
 }

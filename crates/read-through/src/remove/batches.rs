@@ -2,6 +2,7 @@
 //!
 //! A Remove joins only a batch that has not started, so each is still purged everywhere after it was called.
 
+use std::ops::Range;
 use std::time::Duration;
 
 use groupcache_cluster::failure::RemoveError;
@@ -37,7 +38,14 @@ struct BatchState {
 pub(super) struct Batch {
     pub(super) keys: Vec<Key>,
     pub(super) deadline: Instant,
-    pub(super) callers: Vec<oneshot::Sender<Result<(), RemoveError>>>,
+    pub(super) callers: Vec<Caller>,
+}
+
+/// One Remove in a batch.
+pub(super) struct Caller {
+    /// The positions of its keys in the batch.
+    pub(super) keys: Range<usize>,
+    pub(super) result: oneshot::Sender<Result<(), RemoveError>>,
 }
 
 /// What the caller of [`Batches::add`] must do.
@@ -56,6 +64,10 @@ impl Batches {
             && (open.deadline..=open.deadline + DEADLINE_SLACK).contains(&new.deadline)
             && open.keys.len() + new.keys.len() <= MAX_KEYS
         {
+            let offset = open.keys.len();
+            for caller in &mut new.callers {
+                caller.keys = caller.keys.start + offset..caller.keys.end + offset;
+            }
             open.keys.append(&mut new.keys);
             open.callers.append(&mut new.callers);
             return Admission::Joined;

@@ -21,8 +21,10 @@ use groupcache_cluster::rules;
 use groupcache_cluster::stats::Count;
 use groupcache_cluster::view::View;
 use tokio::runtime::Handle;
+use tokio::sync::watch;
 use tokio::time::Instant;
 
+use crate::remove::clients::HeldKeys;
 use crate::remove::fencing::{Fences, wait_for_leases};
 use crate::remove::round::Rounds;
 use crate::remove::round_limit::RoundLimit;
@@ -74,6 +76,11 @@ impl Removal {
         let result = self.run_everywhere().await;
         self.fences.unfence_all(&self.scope);
         result.map_err(RemoveError::Partial)
+    }
+
+    /// The keys that clients still hold during [`Removal::wait_for_clients`]; `None` if there is nobody to wait for.
+    pub(super) fn held_keys(&mut self) -> Option<watch::Receiver<HeldKeys>> {
+        if self.rounds.clients.is_empty() { None } else { Some(self.rounds.clients.subscribe()) }
     }
 
     /// Waits until no client serves an old copy, after [`Removal::coordinate`] has succeeded. Hold no permit meanwhile,
