@@ -45,6 +45,8 @@ pub const NEAR_MUTATIONS: &[(NearMutation, &str)] = &[
     (NearMutation::Node(Rule::OutliveStream), "a holder is forgotten when its stream closes"),
     (NearMutation::Node(Rule::AwaitHolders), "a Remove does not wait for clients"),
     (NearMutation::Node(Rule::NestedLease), "a client's lease outlasts that of its node"),
+    (NearMutation::Node(Rule::InvalidateExpired), "an expired lease misses invalidations, and is renewed"),
+    (NearMutation::Node(Rule::ReplayOnResume), "invalidations are lost with a cut stream"),
 ];
 
 /// The mutations for the writes of clients.

@@ -20,7 +20,7 @@ const APPLICATIONS: usize = 3;
 const READS: u64 = 100;
 
 /// The average time between the faults of one application, in milliseconds.
-const BETWEEN_FAULTS: u64 = 7000;
+const BETWEEN_FAULTS: u64 = 4500;
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum ClientFault {
@@ -34,6 +34,12 @@ enum ClientFault {
     Partitioned(u16),
     /// Like a partition from all nodes, but those see their connections closed, as behind a failing proxy.
     HalfClosed,
+    /// A proxy delays all data briefly, and then closes its connections without delivering it.
+    Cut,
+    /// Like a cut, but each address leads to another node afterwards, as behind a load balancer.
+    Rerouted,
+    /// The application reads nothing, so its leases expire.
+    Idle,
 }
 
 impl ClientFault {
@@ -44,6 +50,9 @@ impl ClientFault {
             ClientFault::Suspended => "client sleeps",
             ClientFault::Partitioned(_) => "client partitions",
             ClientFault::HalfClosed => "half-closed clients",
+            ClientFault::Cut => "cut streams",
+            ClientFault::Rerouted => "rerouted streams",
+            ClientFault::Idle => "idle clients",
         }
     }
 }
@@ -106,7 +115,12 @@ impl Applications {
             }
             slot.host.hold(match slot.fault {
                 Some(ClientFault::Partitioned(nodes)) => nodes | self.stopped_nodes,
-                Some(ClientFault::Suspended | ClientFault::HalfClosed) => u16::MAX,
+                Some(
+                    ClientFault::Suspended
+                    | ClientFault::HalfClosed
+                    | ClientFault::Cut
+                    | ClientFault::Rerouted,
+                ) => u16::MAX,
                 _ => self.stopped_nodes,
             });
             if matches!(slot.fault, Some(ClientFault::Killed | ClientFault::Frozen | ClientFault::Suspended))
@@ -114,7 +128,7 @@ impl Applications {
                 continue;
             }
             let process = slot.process.get_or_insert_with(|| Application::start(shared, &slot.host, number));
-            if with_calls && rng.permille(READS) {
+            if with_calls && slot.fault != Some(ClientFault::Idle) && rng.permille(READS) {
                 let count = if rng.permille(100) { 3 } else { 1 };
                 process.read((0..count).map(|_| rng.index(shared.plan.keys)).collect(), rng);
             }
@@ -131,6 +145,10 @@ impl Slot {
             ClientFault::Frozen,
             ClientFault::Suspended,
             ClientFault::HalfClosed,
+            ClientFault::Cut,
+            ClientFault::Cut,
+            ClientFault::Rerouted,
+            ClientFault::Idle,
             partitioned,
             partitioned,
         ]);
@@ -144,7 +162,12 @@ impl Slot {
         shared.checker.lock().fault_begins(fault.kind());
         self.fault = Some(fault);
         self.fault_began = shared.now();
-        self.fault_ends = shared.now() + rng.number(50, shared.plan.bound * 3);
+        self.fault_ends = shared.now()
+            + match fault {
+                ClientFault::Cut | ClientFault::Rerouted => rng.number(1, 1000),
+                ClientFault::Idle => rng.number(3000, 7000),
+                _ => rng.number(50, shared.plan.bound * 3),
+            };
         fault
     }
 
@@ -152,8 +175,11 @@ impl Slot {
         shared.checker.lock().fault_ends();
         let Some(process) = &self.process else { return };
         let duration = shared.now() - self.fault_began;
-        if fault == ClientFault::Suspended {
-            self.host.resume_after(duration);
+        match fault {
+            ClientFault::Suspended => self.host.resume_after(duration),
+            ClientFault::Cut => self.host.close_remote_ends(),
+            ClientFault::Rerouted => self.host.reroute(),
+            _ => {}
         }
         // The worst moment: the client has not seen what arrived meanwhile.
         (0..shared.plan.keys).for_each(|key| process.read(vec![key], rng));

@@ -7,7 +7,7 @@ use std::io;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -32,6 +32,8 @@ pub(super) struct ClientHost {
     clock_rate: u64,
     /// The milliseconds that its clock has missed.
     missed: AtomicU64,
+    /// An address leads to the node that is this many places after its own.
+    shift: AtomicUsize,
     nodes: Mutex<BTreeSet<usize>>,
     links: Arc<HostLinks>,
 }
@@ -61,6 +63,7 @@ impl ClientHost {
             dials,
             clock_rate,
             missed: AtomicU64::new(0),
+            shift: AtomicUsize::new(0),
             nodes: Mutex::default(),
             links: Arc::default(),
         }
@@ -80,6 +83,17 @@ impl ClientHost {
         self.links.closed.notify_waiters();
     }
 
+    pub(super) fn reroute(&self) {
+        self.shift.fetch_add(1, Ordering::Relaxed);
+        self.close_remote_ends();
+    }
+
+    fn node_at(&self, address: SocketAddr) -> usize {
+        let nodes = self.nodes.lock();
+        let place = nodes.range(..usize::from(address.port())).count() + self.shift.load(Ordering::Relaxed);
+        *nodes.iter().cycle().nth(place).expect("the address was resolved")
+    }
+
     pub(super) fn has_stopping_clock(&self) -> bool {
         self.shared.plan.near.is_some_and(|near| near.mutation == Some(NearMutation::ClockStops))
     }
@@ -94,7 +108,7 @@ impl ClientHost {
 impl Host for ClientHost {
     fn connect(&self, address: SocketAddr) -> BoxFuture<'static, io::Result<DuplexStream>> {
         let (socket, pipe) = duplex(SOCKET_BUFFER_BYTES);
-        let _ = self.dials.send(Dial { node: address.port().into(), pipe, links: self.links.clone() });
+        let _ = self.dials.send(Dial { node: self.node_at(address), pipe, links: self.links.clone() });
         Box::pin(async { Ok(socket) })
     }
 
