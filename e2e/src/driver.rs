@@ -27,9 +27,11 @@ pub enum Language {
     Rust,
     /// `client/go/`
     Go,
+    /// `client/go/` of the previous release, whose driver lacks the newer commands.
+    PreviousGo,
 }
 
-/// All languages.
+/// The clients of this release.
 pub const LANGUAGES: [Language; 2] = [Language::Rust, Language::Go];
 
 type Callback = Box<dyn FnOnce(Result<String>) + Send>;
@@ -92,6 +94,7 @@ impl Driver {
         let mut command = Command::new(settings::path(match language {
             Language::Rust => "RUST_DRIVER",
             Language::Go => "GO_DRIVER",
+            Language::PreviousGo => "PREVIOUS_GO_DRIVER",
         })?);
         command.args([addresses, group, &near_bytes.to_string()]);
         let (stdin, input) = pipe()?;
@@ -139,6 +142,11 @@ impl Driver {
     /// When it does not answer.
     pub fn hits(&self) -> Result<u64> {
         Ok(self.run("hits")?.parse()?)
+    }
+
+    /// What it has written to its standard error.
+    pub fn log_text(&self) -> String {
+        lock(&self.process).log_text()
     }
 
     /// Sends a signal by its name.
@@ -189,7 +197,7 @@ impl Pipes {
 }
 
 impl Load {
-    /// Makes the getter return a result for each key: `=VALUE`, `missing` or `failed`.
+    /// Makes the getter return a result for each key: `=VALUE`, `missing`, `failed` or `@KEY`.
     pub fn answer<T: Into<String>>(&self, result: impl Fn(&str) -> T) {
         let results: Vec<String> = self.keys.iter().map(|key| result(key).into()).collect();
         self.pipes.write(&format!("{} loaded {}\n", self.id, results.join(" ")));

@@ -1,7 +1,10 @@
 //! The Rust and Go clients run one getter per cluster, whatever happens to the caller that runs it.
 
+mod fleet;
 mod frozen;
+mod getters;
 mod late_writes;
+mod proxies;
 mod rolling_restart;
 mod stale_reads;
 

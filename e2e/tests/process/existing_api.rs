@@ -1,7 +1,7 @@
 //! nginx and Express work as sources without any change for the cache, and so does `docs/existing-api.md`.
 
 mod outages;
-mod servers;
+pub(crate) mod servers;
 
 use std::env;
 use std::fs;

@@ -1,17 +1,19 @@
 //! The tier `process`: the scenarios of `e2e/tests/process`, which run the binaries as local processes.
 
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use groupcache_local_kubernetes::images::build::{self, IMAGES};
 use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{self, cargo, go, go_fleet, host, previous_release, run};
+use groupcache_local_kubernetes::tools::{self, cargo, conda, go, go_fleet, host, previous_release, run};
 
 use crate::bench::overload;
 use crate::go_module;
 use crate::test::compiled::{Build, Compiled};
 use crate::test::scenarios::Scenarios;
 use crate::test::world::World;
+
+const TRAEFIK: &str = "traefik=3.7";
 
 /// The scenarios that create network namespaces.
 const WITH_NAMESPACES: &[&str] = &[
@@ -92,12 +94,20 @@ pub(crate) fn install_tools(
         tools::ensure_chromium(progress)?;
     }
     if runs("clients") {
-        settings.push(("GO_DRIVER", progress.step("building the driver of the Go client", build_go_driver)?));
+        let build = || build_go_driver(&go_module::folder(), "go-driver");
+        settings.push(("GO_DRIVER", progress.step("building the driver of the Go client", build)?));
+    }
+    if runs("clients::stale_reads") {
+        let title = "building the driver of the previous Go client";
+        settings.push(("PREVIOUS_GO_DRIVER", progress.step(title, build_previous_go_driver)?));
+    }
+    if runs("clients::proxies::traefik") {
+        settings.push(("TRAEFIK", conda::ensure(TRAEFIK, progress)?.join("traefik")));
     }
     if runs("connections") || runs("traces::from_go") {
         settings.push(("LANGUAGES", tools::ensure_languages(progress)?));
     }
-    if runs("existing_api") {
+    if runs("existing_api") || runs("clients::proxies") {
         tools::ensure_nginx(progress)?;
     }
     if runs("frameworks") || runs("existing_api") {
@@ -133,9 +143,15 @@ fn build_large_page_node(world: &World<'_>) -> Result<PathBuf> {
     compiled.program("groupcache-node").cloned()
 }
 
-fn build_go_driver() -> Result<PathBuf> {
-    let driver = cargo::target_folder()?.join("go-driver");
-    let mut go = go::command(&go_module::folder())?;
+fn build_previous_go_driver() -> Result<PathBuf> {
+    let sources = tempfile::tempdir()?;
+    previous_release::PREVIOUS.extract(sources.path())?;
+    build_go_driver(&sources.path().join(go_module::FOLDER), "previous-go-driver")
+}
+
+fn build_go_driver(module: &Path, name: &str) -> Result<PathBuf> {
+    let driver = cargo::target_folder()?.join(name);
+    let mut go = go::command(module)?;
     run::output(go.args(["build", "-buildvcs=false", "-o"]).arg(&driver).arg("./internal/driver"))?;
     Ok(driver)
 }

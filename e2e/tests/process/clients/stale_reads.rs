@@ -71,7 +71,7 @@ impl Applications {
     fn start(name: &'static str, nodes: &Nodes) -> Result<Self> {
         let proxies = nodes.data().into_iter().map(Proxy::to).collect::<Result<_, _>>()?;
         let mut all = Applications { name, checker: Arc::default(), proxies, clients: Vec::new() };
-        for language in LANGUAGES {
+        for language in LANGUAGES.into_iter().chain([Language::PreviousGo]) {
             let writer = Driver::start(name, language, &nodes.addresses(), NEAR_BYTES, all.checker.source())?;
             let victim = Mutex::new(all.start_victim(language)?);
             all.clients.push(Clients { language, writer, victim });

@@ -64,8 +64,8 @@ app.listen(+process.env.PORT, "127.0.0.1");
 "#;
 
 /// A running server; killed when dropped.
-pub(super) struct Server {
-    pub(super) address: SocketAddr,
+pub(crate) struct Server {
+    pub(crate) address: SocketAddr,
     _process: ChildProcess,
     folder: TempDir,
 }
@@ -76,7 +76,7 @@ impl Server {
     }
 
     /// nginx with another configuration, in which `ADDRESS` and `FOLDER` are replaced.
-    pub(super) fn nginx_with(name: &str, configuration: &str) -> Result<Self> {
+    pub(crate) fn nginx_with(name: &str, configuration: &str) -> Result<Self> {
         let address = ports::free(1)?[0];
         let folder = tempfile::tempdir()?;
         let text = configuration
@@ -111,7 +111,7 @@ impl Server {
     }
 
     /// The number of logged responses that begin with this text.
-    pub(super) fn count(&self, text: &str) -> usize {
+    pub(crate) fn count(&self, text: &str) -> usize {
         let log = fs::read_to_string(self.folder.path().join("requests")).unwrap_or_default();
         log.lines().filter(|line| line.starts_with(text)).count()
     }

@@ -1,0 +1,8 @@
+//! A hundred processes keep the same keys.
+
+use crate::clients::fleet::share_keys;
+
+#[test]
+fn a_hundred_processes_keep_the_same_keys_from_a_small_node() {
+    share_keys("clients_fleet_hundred", 100).unwrap();
+}
