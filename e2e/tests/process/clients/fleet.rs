@@ -15,8 +15,8 @@ use crate::clients::{NEAR_BYTES, configuration, ensure_all};
 /// The default, which allows the longest leases.
 const BOUND_SECONDS: u64 = 5;
 
-/// More than a client's connection has slots for writes.
-const HELD_KEYS: usize = 100;
+/// Few, so that the Removes take much less CPU time than a lease lasts, even in a debug build.
+const HELD_KEYS: usize = 8;
 const REMOVE_LIMIT: Duration = Duration::from_millis(1500);
 
 const SHARED_KEYS: usize = 10_000;

@@ -31,7 +31,7 @@ http {
 
 /// nginx ends a request after this many bytes.
 const BODY_LIMIT: usize = 1 << 20;
-const VALUE_BYTES: usize = 32 << 10;
+const VALUE_BYTES: usize = 96 << 10;
 const KEYS: usize = 7;
 const REMOVE_LIMIT: Duration = Duration::from_secs(1);
 const PAUSE: Duration = Duration::from_millis(10);
@@ -109,7 +109,7 @@ fn streams_that_nginx_cuts_cost_no_read_and_delay_no_remove() {
     let nodes = start_nodes(NAME, 2).unwrap();
     let nginx = start_nginx(NAME, &nodes).unwrap();
     let ended_streams = || nginx.count("/groupcache.v1.SessionService");
-    scenario.end(&run_through(NAME, &nodes, nginx.address, 4, ended_streams).unwrap());
+    scenario.end(&run_through(NAME, &nodes, nginx.address, 3, ended_streams).unwrap());
 }
 
 fn check_large_value(driver: &Driver) -> Result<()> {
