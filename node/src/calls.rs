@@ -35,6 +35,7 @@ use crate::traces;
 
 mod attempt_clock;
 mod error;
+pub(crate) mod getter_results;
 pub mod incoming;
 pub(crate) mod messages;
 mod new_value;

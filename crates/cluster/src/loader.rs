@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use futures::TryFutureExt;
 use futures::future::BoxFuture;
+use futures::stream::BoxStream;
 use groupcache_store::metadata::Metadata;
 use groupcache_store::value::{Key, KeyError, Outcome};
 use thiserror::Error;
@@ -110,7 +111,19 @@ pub trait Loader: Send + Sync + 'static {
             Ok(results.map(|result| Ok(result?.into())).collect())
         })
     }
+
+    /// Replaces [`Loader::load_many_with_metadata`] for a loader whose results arrive one by one. A wrapper passes the
+    /// call on.
+    #[doc(hidden)]
+    fn load_each(&self, request: &LoadManyRequest) -> Option<KeyResults<'_>> {
+        let _ = request;
+        None
+    }
 }
+
+/// One result for each key of a batch, with the key's position, in any order.
+#[doc(hidden)]
+pub type KeyResults<'a> = BoxStream<'a, (usize, Result<SourceAnswer, SourceError>)>;
 
 /// The gRPC status code UNIMPLEMENTED.
 const UNIMPLEMENTED: i32 = 12;

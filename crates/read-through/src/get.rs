@@ -121,6 +121,9 @@ impl Gets {
             match joined {
                 Ok((waiter, started)) => {
                     waiter.extend_deadline(deadline);
+                    if waiter.joined {
+                        state.getters.note_joined(&request.key);
+                    }
                     pending.push(PendingGet::Waiting(waiter));
                     if mine {
                         new_loads.extend(started);

@@ -30,6 +30,13 @@ impl Getters {
         self.loader().is_some_and(|loader| !loader.has_getter(key))
     }
 
+    /// Lets the key's running load ask the getter of a Get that has joined it.
+    pub(crate) fn note_joined(&self, key: &Key) {
+        if let Some(loader) = self.loader() {
+            loader.note_joined(key);
+        }
+    }
+
     /// The outcome of a flight for which the loader, on this node or the owner, has returned an error. Loaders and
     /// peers report a missing getter as an error with code 5, which is an ordinary failure in any other group.
     pub(crate) fn outcome_of(&self, failure: SourceError) -> FlightOutcome {

@@ -1,5 +1,6 @@
 //! Local loads. Keys that miss together are batched into loader calls; each result is cached independently.
 
+use std::collections::BTreeMap;
 use std::future::ready;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
@@ -11,7 +12,7 @@ use groupcache_cluster::answer::{GetError, Origin, Served, Source};
 use groupcache_cluster::expiry::{NON_OWNER_TTL, after, expiry_time};
 use groupcache_cluster::explanation::NotCached;
 use groupcache_cluster::loader::{
-    LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer, SourceError,
+    KeyResults, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer, SourceError,
 };
 use groupcache_cluster::settings::{AbandonedLoads, Settings};
 use groupcache_cluster::stats::Count;
@@ -22,7 +23,7 @@ use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, timeout_at};
 
 use crate::cache::{Asked, LocalCache};
-use crate::flight::{JoinPolicy, spawn_flights, start_span, while_active};
+use crate::flight::{FlightLeader, JoinPolicy, spawn_flights, start_span, while_active};
 use crate::flight_outcome::FlightOutcome;
 use crate::generation::PurgeState;
 use crate::load::admission::admit;
@@ -187,11 +188,26 @@ impl Loads {
             .iter()
             .map(|miss| self.load_conditions(&miss.request, &loader, misses.len() == 1))
             .collect();
+        let batch = self.batch_request(&misses, deadline);
+        if let Some(results) = batch.as_ref().and_then(|batch| loader.load_each(batch)) {
+            let mut open = misses.into_iter().zip(sent).enumerate().collect();
+            let each = self.finish_each(&mut open, results).map(Ok::<_, LoadError>);
+            // Boxed, so that the task of every load does not reserve space for it.
+            if let Err(error) =
+                span.around(Box::pin(call_with_deadline(timeout, deadline, &*loader, each))).await
+            {
+                span.fail(&error);
+                for (miss, _) in open.into_values() {
+                    self.finish_load(miss, Some(timeout), Err(error.clone().into()));
+                }
+            }
+            return;
+        }
         let answers = call_with_deadline(
             timeout,
             deadline,
             &*loader,
-            self.ask_loader(&*loader, &misses, &sent, deadline),
+            self.ask_loader(&*loader, &misses, &sent, batch, deadline),
         );
         let Some(answers) = span.around(while_active(flights(&misses), pin!(answers))).await else { return };
         drop(admission);
@@ -208,25 +224,52 @@ impl Loads {
         }
     }
 
+    /// Counts and builds the request for several keys; `None` for a single one.
+    fn batch_request(&self, misses: &[Miss], deadline: Instant) -> Option<LoadManyRequest> {
+        if misses.len() == 1 {
+            return None;
+        }
+        self.cache.count(Count::LoadManys);
+        self.cache.count_many(Count::LoadManyKeys, misses.len() as u64);
+        let keys = misses.iter().map(|miss| miss.request.key.clone()).collect();
+        Some(LoadManyRequest { group: self.cache.name.clone(), keys, deadline })
+    }
+
+    /// Ends each load of a batch as its result arrives. The later results may need the memory of the earlier ones.
+    async fn finish_each(
+        &self,
+        open: &mut BTreeMap<usize, (Miss, LoadConditions)>,
+        mut results: KeyResults<'_>,
+    ) {
+        loop {
+            let next = while_active(open.values().map(flight_of), results.next()).await;
+            let Some((index, answer)) = next.flatten() else { return };
+            if let Some((miss, sent)) = open.remove(&index) {
+                let took = self.cache.leases.clock().now().saturating_duration_since(sent.sent_at);
+                self.finish_load(miss, Some(took), answer.map(|loaded| (sent, loaded)));
+            }
+        }
+    }
+
     /// Calls the loader and returns one result for each key.
     async fn ask_loader(
         &self,
         loader: &dyn Loader,
         misses: &[Miss],
         sent: &[LoadConditions],
+        batch: Option<LoadManyRequest>,
         deadline: Instant,
     ) -> Result<Vec<Result<SourceAnswer, SourceError>>, SourceError> {
-        let group = self.cache.name.clone();
-        if let ([alone], [sent]) = (misses, sent) {
-            let request = LoadRequest { group, key: alone.request.key.clone(), deadline };
+        let Some(batch) = batch else {
+            let alone = &misses[0];
+            let request =
+                LoadRequest { group: self.cache.name.clone(), key: alone.request.key.clone(), deadline };
             alone.flight.report_to_simulation();
-            let cached = sent.revalidation.as_ref().map(|revalidation| revalidation.cached.metadata.clone());
+            let cached =
+                sent[0].revalidation.as_ref().map(|revalidation| revalidation.cached.metadata.clone());
             return Ok(vec![loader.load_with_metadata(request, cached.unwrap_or_default()).await]);
-        }
-        self.cache.count(Count::LoadManys);
-        self.cache.count_many(Count::LoadManyKeys, misses.len() as u64);
-        let keys = misses.iter().map(|miss| miss.request.key.clone()).collect();
-        let answers = loader.load_many_with_metadata(LoadManyRequest { group, keys, deadline }).await?;
+        };
+        let answers = loader.load_many_with_metadata(batch).await?;
         if answers.len() == misses.len() {
             return Ok(answers);
         }
@@ -352,6 +395,10 @@ impl Loads {
             sent.revalidation.as_ref().is_none_or(|it| it.is_from(&self.cache.state.load().caches))
         })
     }
+}
+
+fn flight_of((miss, _): &(Miss, LoadConditions)) -> &FlightLeader<FlightOutcome> {
+    &miss.flight
 }
 
 /// Distributes misses over calls of at most `max_keys` keys. A miss that must wait for an earlier load of its key gets

@@ -4,6 +4,8 @@
 //! because that would stall the client in the middle of sending. Part of the budget is off limits to large requests, so
 //! that one stalled upload cannot block smaller ones. Several stalled clients could still take the whole budget, so a
 //! slow request is aborted once another request has been rejected.
+//!
+//! Only a value that its client announces and holds back can wait for memory: see [`Incoming::wait_for`].
 
 use std::pin::Pin;
 use std::sync::Arc;
@@ -26,6 +28,12 @@ const LARGE_DIVISOR: u64 = 8;
 /// and the budget may be full of the getter results that they complete.
 const OVERDRAFT_DIVISOR: u64 = 8;
 
+/// Announced values together take at most half of the budget, which leaves the rest to requests that cannot wait.
+const ANNOUNCED_DIVISOR: u64 = 2;
+
+/// How often an announced value tries again while other requests take more than their half.
+const ANNOUNCED_RETRY: Duration = Duration::from_millis(10);
+
 /// While other requests are being rejected, an incomplete request must receive this many bytes per interval.
 const MIN_BYTES_PER_INTERVAL: usize = 1 << 20;
 const INTERVAL: Duration = Duration::from_secs(5);
@@ -37,6 +45,9 @@ pub struct Incoming {
     /// The part of the budget that large requests may use together.
     large: ByteBudget,
     large_threshold: u64,
+    /// The part of the budget that announced values may use together, and its size.
+    announced: ByteBudget,
+    announced_limit: u64,
     overdraft: ByteBudget,
     may_overdraw: bool,
     /// The number of requests rejected because the budget was exhausted.
@@ -63,6 +74,7 @@ pub(crate) struct Reservation {
     incoming: Incoming,
     reserved: Reserved,
     reserved_as_large: Reserved,
+    reserved_as_announced: Reserved,
     overdrawn: Reserved,
     progress: Option<Progress>,
 }
@@ -86,6 +98,8 @@ impl Incoming {
             budget: ByteBudget::new(bytes),
             large: ByteBudget::new(bytes - large_threshold),
             large_threshold,
+            announced: ByteBudget::new(bytes / ANNOUNCED_DIVISOR),
+            announced_limit: bytes / ANNOUNCED_DIVISOR,
             overdraft: ByteBudget::new(bytes / OVERDRAFT_DIVISOR),
             may_overdraw: false,
             rejections: Arc::default(),
@@ -103,12 +117,25 @@ impl Incoming {
         self.budget.taken() + self.overdraft.taken()
     }
 
+    /// Waits for the memory of an announced value, in the order of arrival. The charge is capped, so that a value of any
+    /// size can be admitted.
+    pub(crate) async fn wait_for(self, bytes: u64) -> Reservation {
+        let mut reservation = self.reservation();
+        reservation.reserved_as_announced = self.announced.reserve(bytes).await;
+        // A waiter in the budget's own queue would take all memory that is freed, and so fail other requests.
+        while !self.budget.grow(&mut reservation.reserved, bytes.min(self.announced_limit)) {
+            sleep(ANNOUNCED_RETRY).await;
+        }
+        reservation
+    }
+
     /// An empty reservation for a new request.
     pub(crate) fn reservation(&self) -> Reservation {
         Reservation {
             incoming: self.clone(),
             reserved: Reserved::default(),
             reserved_as_large: Reserved::default(),
+            reserved_as_announced: Reserved::default(),
             overdrawn: Reserved::default(),
             progress: None,
         }
@@ -123,7 +150,8 @@ impl Reservation {
 
     /// The same without the exemption for small requests.
     pub(crate) fn grow_exactly_to(&mut self, bytes: u64) -> Result<(), BudgetExhausted> {
-        let Incoming { budget, large, large_threshold, overdraft, may_overdraw, rejections } = &self.incoming;
+        let Incoming { budget, large, large_threshold, overdraft, may_overdraw, rejections, .. } =
+            &self.incoming;
         let fits = if bytes <= *large_threshold {
             budget.grow(&mut self.reserved, bytes)
         } else {
@@ -177,6 +205,7 @@ impl Reservation {
     pub(crate) fn release(&mut self) {
         self.reserved = Reserved::default();
         self.reserved_as_large = Reserved::default();
+        self.reserved_as_announced = Reserved::default();
         self.overdrawn = Reserved::default();
     }
 }

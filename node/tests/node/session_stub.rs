@@ -31,8 +31,11 @@ pub(crate) struct Stub {
     answers: HashMap<u64, VecDeque<Answer>>,
     pub(crate) loads: VecDeque<GetterRequest>,
     pub(crate) canceled: Vec<u64>,
-    /// The timeout of later calls.
+    pub(crate) ready: Vec<u64>,
+    /// The timeout and the options of later calls.
     pub(crate) deadline_ms: u64,
+    pub(crate) depth: u32,
+    pub(crate) finishes_getter: bool,
 }
 
 impl Stub {
@@ -51,14 +54,24 @@ impl Stub {
             answers: HashMap::new(),
             loads: VecDeque::new(),
             canceled: Vec::new(),
+            ready: Vec::new(),
             deadline_ms: 0,
+            depth: 0,
+            finishes_getter: false,
         }
     }
 
     pub(crate) fn call(&mut self, wanted: Wanted, has_getter: bool) -> u64 {
         self.last_id += 1;
         let calls = vec![BatchCall { id: self.last_id, deadline_ms: self.deadline_ms, wanted: Some(wanted) }];
-        let groups = vec![SessionCalls { group: "users".into(), calls, has_getter, ..Default::default() }];
+        let groups = vec![SessionCalls {
+            group: "users".into(),
+            calls,
+            has_getter,
+            depth: self.depth,
+            finishes_getter: self.finishes_getter,
+            ..Default::default()
+        }];
         self.requests.unbounded_send(SessionRequest { groups, ..Default::default() }).unwrap();
         self.last_id
     }
@@ -84,6 +97,7 @@ impl Stub {
         let response = timeout(TIMEOUT, self.responses.message()).await.unwrap().unwrap().unwrap();
         self.loads.extend(response.loads);
         self.canceled.extend(response.canceled_attempts);
+        self.ready.extend(response.ready_attempts);
         for answer in response.answers {
             self.answers.entry(answer.id).or_default().extend(answer.answer);
         }

@@ -25,8 +25,10 @@ use crate::support::{
 };
 use crate::tokens::{READER, WRITER, rule, start_without_snapshot};
 
+mod protection;
+
 /// The group `users`, which its callers load, with these further settings.
-fn configuration(more: &Value) -> Configuration {
+pub(crate) fn configuration(more: &Value) -> Configuration {
     let mut group = json!({
         "name": "users", "loader": "Caller", "maxBytes": "16Mi", "loadTimeoutMilliseconds": 25_000,
         "ttlSeconds": 600, "negativeTtlSeconds": 60, "staleWhileRevalidateSeconds": 600,

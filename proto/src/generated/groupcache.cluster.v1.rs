@@ -3795,7 +3795,7 @@ pub mod handoff_service_server {
 /// RelayRequest is a message to the owner: first the fetch, and then results.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RelayRequest {
-    #[prost(oneof = "relay_request::Message", tags = "1, 2")]
+    #[prost(oneof = "relay_request::Message", tags = "1, 2, 3")]
     pub message: ::core::option::Option<relay_request::Message>,
 }
 /// Nested message and enum types in `RelayRequest`.
@@ -3806,12 +3806,15 @@ pub mod relay_request {
         Fetch(super::FetchManyRequest),
         #[prost(message, tag = "2")]
         Result(super::RelayedResult),
+        /// Release 0.3 ignores it.
+        #[prost(message, tag = "3")]
+        Status(super::RelayedStatus),
     }
 }
 /// RelayResponse is a message from the owner. No load follows the end of the fetch.
 #[derive(Clone, PartialEq, ::prost::Message)]
 pub struct RelayResponse {
-    #[prost(oneof = "relay_response::Message", tags = "1, 2, 3")]
+    #[prost(oneof = "relay_response::Message", tags = "1, 2, 3, 4")]
     pub message: ::core::option::Option<relay_response::Message>,
 }
 /// Nested message and enum types in `RelayResponse`.
@@ -3826,6 +3829,10 @@ pub mod relay_response {
         /// The fetch has no further results.
         #[prost(message, tag = "3")]
         End(super::EndOfFetch),
+        /// The result of this attempt has arrived, so it no longer takes memory at the sender. Release 0.3 neither sends nor
+        /// uses it.
+        #[prost(uint64, tag = "4")]
+        ReceivedAttemptId(u64),
     }
 }
 /// EndOfFetch follows the last result of a fetch.
@@ -3843,6 +3850,14 @@ pub struct RelayedLoad {
     #[prost(uint64, tag = "3")]
     pub timeout_ms: u64,
 }
+/// RelayedStatus tells the owner whether it should also ask other callers.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RelayedStatus {
+    #[prost(uint64, tag = "1")]
+    pub attempt_id: u64,
+    #[prost(enumeration = "AttemptStatus", tag = "2")]
+    pub status: i32,
+}
 /// RelayedResult ends one attempt.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct RelayedResult {
@@ -3854,6 +3869,39 @@ pub struct RelayedResult {
     /// The version of the value or of "not found". Absent: none.
     #[prost(uint64, optional, tag = "3")]
     pub source_version: ::core::option::Option<u64>,
+}
+/// AttemptStatus is the state of the best getter that is loading a key.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum AttemptStatus {
+    /// Active: a healthy client runs it for a caller that is waiting.
+    Unspecified = 0,
+    /// Its caller has left.
+    Abandoned = 1,
+    /// Its client's getters have been failing or hanging.
+    Ejected = 2,
+}
+impl AttemptStatus {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "ATTEMPT_STATUS_UNSPECIFIED",
+            Self::Abandoned => "ATTEMPT_STATUS_ABANDONED",
+            Self::Ejected => "ATTEMPT_STATUS_EJECTED",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "ATTEMPT_STATUS_UNSPECIFIED" => Some(Self::Unspecified),
+            "ATTEMPT_STATUS_ABANDONED" => Some(Self::Abandoned),
+            "ATTEMPT_STATUS_EJECTED" => Some(Self::Ejected),
+            _ => None,
+        }
+    }
 }
 /// Generated client implementations.
 pub mod relay_service_client {

@@ -1987,7 +1987,7 @@ pub struct SessionRequest {
     #[prost(message, repeated, tag = "1")]
     pub groups: ::prost::alloc::vec::Vec<SessionCalls>,
     /// The ids of calls in earlier messages to cancel. They get no further answer, except what is already in flight.
-    /// Their unfinished attempts pass to other callers.
+    /// Their unfinished attempts pass to other callers, but see SessionCalls.finishes_getter.
     #[prost(uint64, repeated, tag = "2")]
     pub canceled: ::prost::alloc::vec::Vec<u64>,
     /// The results of getters. Send them ahead of any calls that are queued in the client.
@@ -2087,7 +2087,8 @@ pub struct GetterRequest {
     pub announce_above_bytes: u32,
 }
 /// LoadAttempt is one caller's attempt to load one key. It passes to another waiting caller at once if it is declined,
-/// its call is canceled or times out, or the client ends its side of the stream.
+/// its call is canceled or times out, or the client ends its side of the stream. If the client's getters have been
+/// failing or hanging, another caller may be asked too, and the call is answered with the first value.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct LoadAttempt {
     /// Unique on this stream, and never 0.

@@ -30,7 +30,7 @@ type SessionRequest struct {
 	// New calls. A group may appear several times, with different options.
 	Groups []*SessionCalls `protobuf:"bytes,1,rep,name=groups,proto3" json:"groups,omitempty"`
 	// The ids of calls in earlier messages to cancel. They get no further answer, except what is already in flight.
-	// Their unfinished attempts pass to other callers.
+	// Their unfinished attempts pass to other callers, but see SessionCalls.finishes_getter.
 	Canceled []uint64 `protobuf:"varint,2,rep,packed,name=canceled,proto3" json:"canceled,omitempty"`
 	// The results of getters. Send them ahead of any calls that are queued in the client.
 	Results []*GetterResult `protobuf:"bytes,3,rep,name=results,proto3" json:"results,omitempty"`
@@ -401,7 +401,8 @@ func (x *GetterRequest) GetAnnounceAboveBytes() uint32 {
 }
 
 // LoadAttempt is one caller's attempt to load one key. It passes to another waiting caller at once if it is declined,
-// its call is canceled or times out, or the client ends its side of the stream.
+// its call is canceled or times out, or the client ends its side of the stream. If the client's getters have been
+// failing or hanging, another caller may be asked too, and the call is answered with the first value.
 type LoadAttempt struct {
 	state protoimpl.MessageState `protogen:"open.v1"`
 	// Unique on this stream, and never 0.

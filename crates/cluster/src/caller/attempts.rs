@@ -1,29 +1,35 @@
 //! The load attempts of one stream, to a client or to a node that relays them.
 
-use std::any::Any;
 use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::task::{Context, Waker};
 
-use futures::channel::oneshot;
 use groupcache_store::value::Key;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::loader::{LoadError, SourceAnswer};
+use crate::caller::events::{AttemptStatus, GetterResult, KeyEvents, LoadEvent};
+use crate::caller::health::{GetterHealth, Verdict};
+use crate::loader::LoadError;
 
-/// What a getter has returned for one key.
-#[derive(Debug)]
-pub struct GetterResult {
-    /// The value, "not found", or the failure.
-    pub answer: Result<SourceAnswer, LoadError>,
-    /// The value's share of a memory budget, which is held until the whole load has ended.
-    pub reservation: Option<Box<dyn Any + Send>>,
+/// A call that has a getter.
+#[derive(Clone, Debug)]
+pub struct GetterCall {
+    /// Its id on its stream.
+    pub id: u64,
+    /// The name of its group.
+    pub group: Arc<str>,
+    /// The number of getters that it is nested in.
+    pub depth: usize,
+    /// True if its getter still reports a result after the caller has left.
+    pub finishes_getter: bool,
 }
 
-impl From<Result<SourceAnswer, LoadError>> for GetterResult {
-    fn from(answer: Result<SourceAnswer, LoadError>) -> Self {
-        GetterResult { answer, reservation: None }
+impl GetterCall {
+    /// The call of a stream that has no others.
+    #[must_use]
+    pub fn only(group: Arc<str>) -> Self {
+        GetterCall { id: 0, group, depth: 0, finishes_getter: false }
     }
 }
 
@@ -58,25 +64,98 @@ struct AttemptTable {
     /// The attempts up to this id have been reported.
     last_reported: u64,
     canceled: Vec<u64>,
+    /// By group, because each has its own getters.
+    health: BTreeMap<Arc<str>, GetterHealth>,
     is_closed: bool,
     stream: Option<Waker>,
 }
 
 #[derive(Debug)]
 struct Attempt {
-    call: u64,
-    group: Arc<str>,
+    call: GetterCall,
     key: Key,
+    started: Instant,
     deadline: Instant,
-    result: oneshot::Sender<GetterResult>,
+    is_abandoned: bool,
+    offer: u64,
+    events: KeyEvents,
+}
+
+impl Attempt {
+    fn status(&self, is_ejected: bool) -> AttemptStatus {
+        if is_ejected {
+            AttemptStatus::Ejected
+        } else if self.is_abandoned {
+            AttemptStatus::Abandoned
+        } else {
+            AttemptStatus::Active
+        }
+    }
+
+    fn send_status(&self, status: AttemptStatus) {
+        self.events.send(LoadEvent::Status { offer: self.offer, status });
+    }
+
+    fn send_end(&self, result: Option<GetterResult>) {
+        self.events.send(LoadEvent::Ended { offer: self.offer, result });
+    }
+
+    /// `None` if this end says nothing about the getter.
+    fn verdict(&self, result: Option<&GetterResult>) -> Option<Verdict> {
+        // The client, a relaying node and the owner each have a timer for the deadline, and any may fire first.
+        let timeout = self.deadline.saturating_duration_since(self.started) / 10 * 9;
+        match result.map(|result| &result.answer) {
+            Some(Ok(_)) => Some(Verdict::Succeeded),
+            Some(Err(LoadError::Overloaded { .. })) => None,
+            _ if self.started.elapsed() >= timeout => Some(Verdict::TimedOut),
+            None if !self.is_abandoned => None,
+            _ => Some(Verdict::Failed),
+        }
+    }
 }
 
 impl AttemptTable {
+    fn is_ejected(&self, group: &str) -> bool {
+        self.health.get(group).is_some_and(GetterHealth::is_ejected)
+    }
+
+    /// Ends an attempt. If that ejects or readmits the client, the loads of its other attempts are told.
+    fn end(&mut self, id: u64, result: Option<GetterResult>) {
+        let Some(attempt) = self.open.remove(&id) else { return };
+        let verdict = attempt.verdict(result.as_ref());
+        attempt.send_end(result);
+        let Some(verdict) = verdict else { return };
+        let group = attempt.call.group;
+        let health = self.health.entry(group.clone()).or_default();
+        let was_ejected = health.is_ejected();
+        health.record(verdict, id, self.last_id);
+        let is_ejected = health.is_ejected();
+        if is_ejected == was_ejected {
+            return;
+        }
+        tracing::debug!(%group, is_ejected, ?verdict, "the health of a client's getters has changed");
+        for other in self.open.values().filter(|other| other.call.group == group) {
+            other.send_status(other.status(is_ejected));
+        }
+    }
+
     /// An attempt that was never reported leaves no trace, so nothing piles up for a client that does not read.
     fn cancel(&mut self, id: u64) {
-        if self.open.remove(&id).is_some() && id <= self.last_reported {
+        if self.open.contains_key(&id) && id <= self.last_reported {
             self.canceled.push(id);
             self.wake();
+        }
+        self.end(id, None);
+    }
+
+    fn abandon(&mut self, id: u64) {
+        let Some(attempt) = self.open.get_mut(&id) else { return };
+        attempt.is_abandoned = id <= self.last_reported;
+        let attempt = &self.open[&id];
+        if attempt.is_abandoned && attempt.call.finishes_getter {
+            attempt.send_status(attempt.status(self.is_ejected(&attempt.call.group)));
+        } else {
+            self.cancel(id);
         }
     }
 
@@ -89,7 +168,9 @@ impl AttemptTable {
     fn new_requests(&mut self) -> Vec<GetterRequest> {
         let mut requests = Vec::<GetterRequest>::new();
         let mut keys = HashSet::new();
-        for (id, Attempt { call, key, deadline, .. }) in self.open.range(self.last_reported + 1..) {
+        for (id, Attempt { call: GetterCall { id: call, .. }, key, deadline, .. }) in
+            self.open.range(self.last_reported + 1..)
+        {
             let attempt = (*id, key.clone());
             match requests.last_mut() {
                 Some(request) if request.call == *call && !keys.contains(key.as_bytes()) => {
@@ -115,8 +196,8 @@ impl AttemptTable {
 impl Attempts {
     /// The getter of a call on this stream.
     #[must_use]
-    pub fn getter(&self, call: u64, group: Arc<str>) -> Getter {
-        Getter { table: self.0.clone(), call, group }
+    pub fn getter(&self, call: GetterCall) -> Getter {
+        Getter { table: self.0.clone(), call }
     }
 
     /// Takes the events since the last call. The task is woken by the next one.
@@ -130,7 +211,7 @@ impl Attempts {
     #[must_use]
     pub fn group_of(&self, id: u64) -> Option<Arc<str>> {
         let table = self.0.lock();
-        table.open.get(&id).filter(|_| id <= table.last_reported).map(|attempt| attempt.group.clone())
+        table.open.get(&id).filter(|_| id <= table.last_reported).map(|attempt| attempt.call.group.clone())
     }
 
     /// True if no result is needed.
@@ -141,31 +222,45 @@ impl Attempts {
 
     /// Ends an attempt with its result, unless it was superseded.
     pub fn finish(&self, id: u64, result: GetterResult) {
-        let attempt = self.0.lock().open.remove(&id);
-        if let Some(attempt) = attempt {
-            // The load may have timed out just now.
-            attempt.result.send(result).ok();
-        }
+        self.0.lock().end(id, Some(result));
+    }
+
+    /// Fails an attempt whose value has not arrived completely, and tells the other end not to send the rest.
+    pub fn reject(&self, id: u64, error: LoadError) {
+        let mut table = self.0.lock();
+        table.canceled.push(id);
+        table.end(id, Some(Err(error).into()));
     }
 
     /// Passes an attempt to another caller.
     pub fn decline(&self, id: u64) {
-        self.0.lock().open.remove(&id);
+        self.0.lock().end(id, None);
     }
 
-    /// Passes the attempts of these calls to other callers.
+    /// Passes on the status that a relaying node reports for an attempt.
+    pub fn set_status(&self, id: u64, status: AttemptStatus) {
+        if let Some(attempt) = self.0.lock().open.get(&id) {
+            attempt.send_status(status);
+        }
+    }
+
+    /// Has other callers asked for the keys of these calls. Their attempts stay open only if their getters finish.
     pub fn cancel_calls(&self, calls: &HashSet<u64>) {
         let mut table = self.0.lock();
-        let of_calls = table.open.iter().filter(|(_, attempt)| calls.contains(&attempt.call));
+        let of_calls = table.open.iter().filter(|(_, attempt)| calls.contains(&attempt.call.id));
         let ids: Vec<u64> = of_calls.map(|(id, _)| *id).collect();
-        ids.into_iter().for_each(|id| table.cancel(id));
+        for id in ids {
+            table.abandon(id);
+        }
     }
 
     /// Declines all attempts, including future ones.
     pub fn close(&self) {
         let mut table = self.0.lock();
         table.is_closed = true;
-        table.open.clear();
+        for attempt in std::mem::take(&mut table.open).into_values() {
+            attempt.send_end(None);
+        }
     }
 }
 
@@ -179,46 +274,54 @@ impl Drop for Attempts {
 #[derive(Clone, Debug)]
 pub struct Getter {
     table: Arc<Mutex<AttemptTable>>,
-    call: u64,
-    group: Arc<str>,
+    call: GetterCall,
 }
 
 impl Getter {
-    /// Starts an attempt for each key. They are reported together.
-    pub(super) fn start<'a>(
+    pub(super) fn depth(&self) -> usize {
+        self.call.depth
+    }
+
+    pub(super) fn is_ejected(&self) -> bool {
+        self.table.lock().is_ejected(&self.call.group)
+    }
+
+    /// Starts an attempt for each key, and returns it with the key's position. They are reported together.
+    pub(super) fn start(
         &self,
-        keys: impl Iterator<Item = &'a Key>,
+        offer: u64,
+        keys: Vec<(Key, KeyEvents)>,
         deadline: Instant,
-    ) -> Vec<OpenAttempt> {
-        let mut started = Vec::new();
+    ) -> Vec<(usize, OpenAttempt)> {
+        let mut attempts = Vec::with_capacity(keys.len());
+        let started = Instant::now();
         let mut table = self.table.lock();
-        for key in keys {
-            let (result, receiver) = oneshot::channel();
+        let is_ejected = table.is_ejected(&self.call.group);
+        for (key, events) in keys {
             table.last_id += 1;
             let id = table.last_id;
-            if !table.is_closed {
-                let group = self.group.clone();
-                table.open.insert(id, Attempt { call: self.call, group, key: key.clone(), deadline, result });
+            let call = self.call.clone();
+            let attempt = Attempt { call, key, started, deadline, is_abandoned: false, offer, events };
+            let status = attempt.status(is_ejected);
+            attempts.push((attempt.events.index, OpenAttempt { table: self.table.clone(), id, status }));
+            if table.is_closed {
+                attempt.send_end(None);
+            } else {
+                table.open.insert(id, attempt);
             }
-            started.push(OpenAttempt { table: self.table.clone(), id, receiver });
         }
         table.wake();
-        started
+        attempts
     }
 }
 
 /// The load's side of an attempt. Dropping it cancels the attempt.
+#[derive(Debug)]
 pub(super) struct OpenAttempt {
     table: Arc<Mutex<AttemptTable>>,
     id: u64,
-    receiver: oneshot::Receiver<GetterResult>,
-}
-
-impl OpenAttempt {
-    /// `None` if the attempt has to pass to another caller.
-    pub(super) async fn result(&mut self) -> Option<GetterResult> {
-        (&mut self.receiver).await.ok()
-    }
+    /// The last status that the load has learned.
+    pub(super) status: AttemptStatus,
 }
 
 impl Drop for OpenAttempt {

@@ -3,18 +3,20 @@
 use std::collections::VecDeque;
 use std::pin::Pin;
 use std::task::{Context, Poll};
+use std::time::Duration;
 
 use futures::{Stream, StreamExt};
-use groupcache_group::caller::{self, Attempts, Offer};
+use groupcache_group::caller::{self, Attempts, GetterCall, Offer};
 use groupcache_group::peer::{self, Call};
 use groupcache_ports::connection::Connection;
 use groupcache_proto::cluster::relay_service_server::RelayService;
 use groupcache_proto::cluster::{self as wire, relay_request, relay_response};
+use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
 use crate::cluster::many::answer_fetch_many;
 use crate::cluster::{Answers, ClusterServer};
-use crate::wire::relay::{load_to_wire, result_from_wire};
+use crate::wire::relay::{load_to_wire, result_from_wire, status_from_wire};
 
 #[tonic::async_trait]
 impl RelayService for ClusterServer {
@@ -30,7 +32,11 @@ impl RelayService for ClusterServer {
         let Some(relay_request::Message::Fetch(fetch)) = first else {
             return Err(Status::invalid_argument("the first message of a relay must be its fetch"));
         };
-        let (caller, call) = self.receive(fetch)?;
+        let timeout = Duration::from_millis(fetch.deadline_ms);
+        let (caller, mut call) = self.receive(fetch)?;
+        if let Some(group) = self.groups.get(&call.group) {
+            call.deadline = call.deadline.max(Instant::now() + timeout.min(caller::time_for_load(&group)));
+        }
         let attempts = Attempts::default();
         let offer = offer(self, &call, &attempts);
         let fetch = Some(answer_fetch_many(self.clone(), caller, call, unsent));
@@ -42,7 +48,7 @@ impl RelayService for ClusterServer {
 fn offer(server: &ClusterServer, call: &Call, attempts: &Attempts) -> Option<Offer> {
     let peer::Request::FetchMany(request) = &call.request else { return None };
     let group = server.groups.get(&call.group)?;
-    let getter = attempts.getter(0, group.settings().name.clone());
+    let getter = attempts.getter(GetterCall::only(group.settings().name.clone()));
     Some(caller::loader_of(&group)?.offer(&getter, request.keys.clone()))
 }
 
@@ -60,14 +66,27 @@ impl Relay {
     /// Passes on the results that have arrived. Ready when the sender has left.
     fn poll_results(&mut self, cx: &mut Context<'_>) -> Poll<()> {
         while let Some(Ok(request)) = std::task::ready!(self.requests.poll_next_unpin(cx)) {
-            let Some(relay_request::Message::Result(relayed)) = request.message else { continue };
-            let id = relayed.attempt_id;
-            match result_from_wire(relayed) {
-                Some(answer) => self.attempts.finish(id, answer.into()),
-                None => self.attempts.decline(id),
+            match request.message {
+                Some(relay_request::Message::Result(relayed)) => self.receive_result(relayed),
+                Some(relay_request::Message::Status(relayed)) => {
+                    self.attempts.set_status(relayed.attempt_id, status_from_wire(relayed.status()));
+                }
+                Some(relay_request::Message::Fetch(_)) | None => {}
             }
         }
         Poll::Ready(())
+    }
+
+    fn receive_result(&mut self, relayed: wire::RelayedResult) {
+        let id = relayed.attempt_id;
+        match result_from_wire(relayed) {
+            Some(answer) => self.attempts.finish(id, answer.into()),
+            None => self.attempts.decline(id),
+        }
+        // After the last result, the end of the stream says the same.
+        if !self.attempts.is_empty() {
+            self.to_send.push_back(relay_response::Message::ReceivedAttemptId(id));
+        }
     }
 
     /// Queues the next message of the fetch, behind the loads that it has caused.

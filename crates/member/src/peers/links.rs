@@ -19,6 +19,7 @@ use crate::peers::breaker::Breaker;
 use crate::peers::exchange::Exchange;
 use crate::peers::failure_detector::FailureDetector;
 use crate::peers::lane::Connector;
+use crate::peers::relay::permits::RelayPermits;
 use crate::peers::{MAX_CONCURRENT_CALLS, PING_INTERVAL};
 
 /// Maximum concurrent purges and stores to one node. They have a separate limit, because slow fetches can exhaust the
@@ -57,6 +58,7 @@ pub(super) struct Link {
     pub(super) relay: RelayServiceClient<Channel>,
     /// True once the process has accepted a relay, which older releases do not.
     pub(super) has_relayed: AtomicBool,
+    pub(super) relay_permits: RelayPermits,
     pub(super) exchange: Exchange,
     pub(super) breaker: Arc<Breaker>,
     pub(super) detector: Arc<FailureDetector>,
@@ -136,6 +138,7 @@ impl Link {
             bulk: cluster_client(bulk.clone()),
             relay: RelayServiceClient::new(bulk).max_decoding_message_size(MAX_MESSAGE_BYTES),
             has_relayed: AtomicBool::new(false),
+            relay_permits: RelayPermits::default(),
             breaker,
             detector,
             call_permits: Semaphore::new(MAX_CONCURRENT_CALLS),

@@ -1,6 +1,6 @@
 //! The messages for loads that a node relays between the owner and its own clients.
 
-use groupcache_group::caller::GetterRequest;
+use groupcache_group::caller::{AttemptStatus, GetterRequest};
 use groupcache_group::group::{Served, Source};
 use groupcache_group::loader::{LoadError, Loaded, SourceAnswer};
 use groupcache_group::metadata::Item;
@@ -25,11 +25,31 @@ pub(crate) fn load_from_wire(load: &wire::RelayedLoad) -> Result<(Vec<Key>, Inst
     Ok((keys(load.keys.clone())?, after_millis(Instant::now(), load.timeout_ms)))
 }
 
-/// Converts what a getter has returned.
+pub(crate) fn status_to_wire(attempt_id: u64, status: AttemptStatus) -> wire::RelayedStatus {
+    let status = match status {
+        AttemptStatus::Active => wire::AttemptStatus::Unspecified,
+        AttemptStatus::Abandoned => wire::AttemptStatus::Abandoned,
+        AttemptStatus::Ejected => wire::AttemptStatus::Ejected,
+    };
+    wire::RelayedStatus { attempt_id, status: status.into() }
+}
+
+pub(crate) fn status_from_wire(status: wire::AttemptStatus) -> AttemptStatus {
+    match status {
+        wire::AttemptStatus::Unspecified => AttemptStatus::Active,
+        wire::AttemptStatus::Abandoned => AttemptStatus::Abandoned,
+        wire::AttemptStatus::Ejected => AttemptStatus::Ejected,
+    }
+}
+
+/// Converts what a getter has returned; `None` declines the attempt.
 pub(crate) fn result_to_wire(
     attempt_id: u64,
-    answer: Result<SourceAnswer, LoadError>,
+    answer: Option<Result<SourceAnswer, LoadError>>,
 ) -> wire::RelayedResult {
+    let Some(answer) = answer else {
+        return wire::RelayedResult { attempt_id, ..wire::RelayedResult::default() };
+    };
     let now = Instant::now();
     let source_version = answer.as_ref().ok().and_then(|answer| answer.version);
     let found = answer.and_then(|mut answer| {

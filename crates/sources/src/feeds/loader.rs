@@ -3,10 +3,11 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use futures::StreamExt;
 use futures::future::BoxFuture;
 use groupcache_group::loader::{
-    Admission, LatestDeadline, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer,
-    SourceError, WaiterCount,
+    Admission, KeyResults, LatestDeadline, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader,
+    SourceAnswer, SourceError, WaiterCount,
 };
 use groupcache_group::metadata::Metadata;
 use tokio::time::Instant;
@@ -108,5 +109,15 @@ impl Loader for TtlCappingLoader {
                 .map(|answer| answer.map(|loaded| self.limit(loaded, &group, start)))
                 .collect())
         })
+    }
+
+    fn load_each(&self, request: &LoadManyRequest) -> Option<KeyResults<'_>> {
+        let group = Arc::clone(&request.group);
+        let start = Instant::now();
+        let results = self.loader.load_each(request)?;
+        Some(Box::pin(
+            results
+                .map(move |(index, answer)| (index, answer.map(|loaded| self.limit(loaded, &group, start)))),
+        ))
     }
 }

@@ -1,88 +1,62 @@
-//! Sends a session's load attempts to its client, and validates the results.
+//! Sends a session's load attempts to its client, and receives the results.
 
-use std::collections::BTreeMap;
 use std::task::Context;
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::caller::{Attempts, GetterRequest, GetterResult, NO_GETTER};
-use groupcache_group::loader::{LoadError, Loaded, SourceAnswer};
+use groupcache_group::caller::{Attempts, GetterRequest, GetterResult};
+use groupcache_group::loader::Loaded;
 use groupcache_group::value::Outcome;
-use groupcache_member::configuration::MAX_VALUE_BYTES;
 use groupcache_member::wire::millis;
 use groupcache_proto::cache::{self as wire, getter_result};
 use tokio::time::Instant;
-use tonic::Code;
 
 use crate::access::rules::Verb;
-use crate::calls::incoming::Reservation;
-use crate::calls::metadata_with;
-use crate::calls::responses::{EXHAUSTED_RETRY_AFTER, truncate};
+use crate::calls::getter_results::{check_length, load_error, source_answer};
+use crate::grpc::session::getters::incoming_values::IncomingValues;
 use crate::grpc::stream::StreamContext;
 
-/// Every waiting caller gets a copy of a failure's message.
-const MAX_FAILURE_BYTES: usize = 1 << 10;
+mod incoming_values;
 
-/// The attempts of a session, with the values that have arrived in part.
-#[derive(Default)]
+/// The values of one request may be sent without an announcement up to this total, which saves most a round trip.
+const UNANNOUNCED_BYTES: usize = 32 << 10;
+
+/// Values of this size are never announced, however many keys the request has.
+const MIN_UNANNOUNCED_BYTES: usize = 1 << 10;
+
+/// The attempts of a session, with the values that are still to arrive.
 pub(super) struct Getters {
     pub(super) attempts: Attempts,
-    incomplete: BTreeMap<u64, IncomingValue>,
-}
-
-/// A copy of the parts so far. Slices would keep their messages in memory.
-struct IncomingValue {
-    bytes: Vec<u8>,
-    reservation: Reservation,
-}
-
-impl IncomingValue {
-    /// `metadata_bytes` are reserved together with the value.
-    fn append(&mut self, part: &[u8], metadata_bytes: usize) -> Result<(), LoadError> {
-        let length = self.bytes.len() + part.len();
-        if length > MAX_VALUE_BYTES as usize {
-            return Err(failed(
-                Code::OutOfRange,
-                &format!("the value has more than {MAX_VALUE_BYTES} bytes"),
-            ));
-        }
-        // Even small values count: a batch holds a thousand of them until its last one arrives.
-        self.reservation.grow_exactly_to((length + metadata_bytes) as u64).map_err(|_| {
-            LoadError::Overloaded {
-                message: "getter: the node's memory budget for incoming values is exhausted".into(),
-                retry_after: EXHAUSTED_RETRY_AFTER,
-            }
-        })?;
-        self.bytes.extend_from_slice(part);
-        Ok(())
-    }
+    values: IncomingValues,
 }
 
 impl Getters {
-    /// Handles a result, or a part of one.
-    pub(super) fn receive(&mut self, context: &StreamContext, mut result: wire::GetterResult) {
+    pub(super) fn new(context: &StreamContext) -> Self {
+        Getters {
+            attempts: Attempts::default(),
+            values: IncomingValues::new(context.calls.incoming().clone()),
+        }
+    }
+
+    /// Handles a result, its announcement, or a part of it.
+    pub(super) fn receive(&mut self, context: &StreamContext, result: wire::GetterResult) {
         let id = result.attempt_id;
-        let earlier_parts = self.incomplete.remove(&id);
+        let mut value = self.values.take(id);
         let Some(group) = self.attempts.group_of(id) else { return };
         // The token may have been revoked while the getter ran.
         if context.calls.of(context.caller).allow(Verb::Set, &group).is_err() {
             return self.attempts.decline(id);
         }
-        let mut value = match earlier_parts {
-            Some(value) => value,
-            None => IncomingValue { bytes: Vec::new(), reservation: context.calls.incoming().reservation() },
-        };
         let tag_bytes = result.tags.iter().map(String::len).sum();
-        let outcome = match result.outcome.take() {
-            None | Some(getter_result::Outcome::Declined(_) | getter_result::Outcome::AnnouncedBytes(_)) => {
-                return self.attempts.decline(id);
-            }
+        let outcome = match result.outcome {
+            None | Some(getter_result::Outcome::Declined(_)) => return self.attempts.decline(id),
+            Some(getter_result::Outcome::AnnouncedBytes(length)) => match check_length(length) {
+                Ok(length) => return self.values.announce(id, length),
+                Err(error) => return self.attempts.reject(id, error),
+            },
             Some(getter_result::Outcome::Part(part)) => match value.append(&part, 0) {
-                Ok(()) => {
-                    self.incomplete.insert(id, value);
-                    return;
-                }
-                Err(error) => Err(error),
+                Ok(()) => return self.values.keep(id, value),
+                Err(error) => return self.attempts.reject(id, error),
             },
             Some(getter_result::Outcome::Value(last)) => value
                 .append(&last, tag_bytes)
@@ -90,54 +64,46 @@ impl Getters {
             Some(getter_result::Outcome::NotFound(_)) => {
                 value.append(&[], tag_bytes).map(|()| Outcome::NotFound)
             }
-            Some(getter_result::Outcome::Failure(failure)) => {
-                let code =
-                    if matches!(failure.code, 0 | NO_GETTER) { Code::Unknown } else { failure.code.into() };
-                Err(failed(code, &failure.message))
-            }
+            Some(getter_result::Outcome::Failure(failure)) => Err(load_error(&failure)),
         };
-        let answer = outcome.and_then(|outcome| source_answer(outcome, &result));
+        let answer = outcome.and_then(|outcome| {
+            let ttl = result.ttl_ms.map(Duration::from_millis);
+            source_answer(
+                Loaded { outcome, ttl, version: result.source_version },
+                &result.content_type,
+                &result.tags,
+            )
+        });
         self.attempts.finish(id, GetterResult { answer, reservation: Some(Box::new(value.reservation)) });
     }
 
-    /// Adds the new and the canceled attempts to a response.
-    pub(super) fn add_events(&mut self, response: &mut wire::SessionResponse, cx: &Context<'_>) {
+    /// Adds the attempts that are new, canceled or ready for their values to a response.
+    pub(super) fn add_events(&mut self, response: &mut wire::SessionResponse, cx: &mut Context<'_>) {
         let events = self.attempts.take_events(cx);
         for id in &events.canceled {
-            self.incomplete.remove(id);
+            self.values.take(*id);
         }
         response.loads = events.requests.iter().map(request_to_wire).collect();
         response.canceled_attempts = events.canceled;
+        while let Some(id) = self.values.next_ready(cx) {
+            response.ready_attempts.push(id);
+        }
     }
 
     /// Passes all attempts to other callers, because the client sends no more.
     pub(super) fn close(&mut self) {
         self.attempts.close();
-        self.incomplete.clear();
+        self.values.clear();
     }
 }
 
 fn request_to_wire(request: &GetterRequest) -> wire::GetterRequest {
     let attempts =
         request.attempts.iter().map(|(id, key)| wire::LoadAttempt { id: *id, key: key.to_bytes() });
-    let timeout_ms = millis(request.deadline.saturating_duration_since(Instant::now()));
     wire::GetterRequest {
         call_id: request.call,
+        announce_above_bytes: (UNANNOUNCED_BYTES / attempts.len()).max(MIN_UNANNOUNCED_BYTES) as u32,
         attempts: attempts.collect(),
-        timeout_ms,
-        announce_above_bytes: 0,
+        timeout_ms: millis(request.deadline.saturating_duration_since(Instant::now())),
     }
-}
-
-fn source_answer(outcome: Outcome, result: &wire::GetterResult) -> Result<SourceAnswer, LoadError> {
-    let mut metadata = metadata_with(result.content_type.as_bytes())
-        .map_err(|error| failed(Code::Internal, &format!("its content_type is not valid: {error}")))?;
-    metadata.set_source_tags(&result.tags);
-    let ttl = result.ttl_ms.map(Duration::from_millis);
-    Ok(SourceAnswer::new(Loaded { outcome, ttl, version: result.source_version }, metadata))
-}
-
-fn failed(code: Code, message: &str) -> LoadError {
-    let message = format!("getter: {}", truncate(message, MAX_FAILURE_BYTES));
-    LoadError::Failed { code: code.into(), message: message.into() }
 }

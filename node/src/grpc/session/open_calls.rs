@@ -8,7 +8,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_group::group::Origin;
-use groupcache_ports::deadlines;
 use groupcache_ports::outgoing::{SMALL_BYTES, UnsentResponses};
 use groupcache_proto::cache as wire;
 use groupcache_proto::cache::batch_answer::Answer;
@@ -47,7 +46,7 @@ impl OpenCalls {
     pub(super) fn new(protocol: Protocol, context: StreamContext, unsent: UnsentResponses) -> Self {
         OpenCalls {
             backlog: Backlogs::new(protocol, context.clone(), unsent.clone()),
-            getters: Getters::default(),
+            getters: Getters::new(&context),
             abandoned: HashSet::new(),
             context,
             unsent,
@@ -82,12 +81,8 @@ impl OpenCalls {
         };
         let Lookup::Missing(missing) = lookup else { return };
         let timeout = if deadline_ms > 0 { Some(Duration::from_millis(deadline_ms)) } else { None };
-        let deadline = deadlines::deadline(timeout);
-        let getter = if options.loader.is_some() {
-            Some(self.getters.attempts.getter(id, Arc::clone(&options.group.settings().name)))
-        } else {
-            None
-        };
+        let deadline = options.deadline(timeout);
+        let getter = options.getter_call(id).map(|call| self.getters.attempts.getter(call));
         let call = SlowCall { id, deadline, options: Arc::clone(options), getter, missing };
         if self.context.calls.sheds(&options.name, timeout) {
             return output.send(call.failed(&CallError::Busy));
@@ -190,7 +185,7 @@ impl OpenCalls {
     }
 
     /// Tells the client which getters to run, and which to cancel.
-    pub(super) fn add_attempts(&mut self, message: &mut wire::SessionResponse, cx: &Context<'_>) {
+    pub(super) fn add_attempts(&mut self, message: &mut wire::SessionResponse, cx: &mut Context<'_>) {
         if !self.abandoned.is_empty() {
             self.getters.attempts.cancel_calls(&mem::take(&mut self.abandoned));
         }

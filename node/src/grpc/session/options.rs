@@ -1,11 +1,14 @@
 //! What the calls of one `SessionCalls` share, and whether their caller may make them.
 
 use std::sync::Arc;
+use std::time::Duration;
 
-use groupcache_group::caller::{self, CallerLoader};
-use groupcache_group::group::{Group, Served};
+use groupcache_group::caller::{self, CallerLoader, GetterCall};
+use groupcache_group::group::{AbandonedLoads, Group, Served};
 use groupcache_group::trace::Headers;
+use groupcache_ports::deadlines::MAX_DEADLINE;
 use groupcache_proto::cache as wire;
+use tokio::time::Instant;
 
 use crate::access::rules::Verb;
 use crate::calls::CallError;
@@ -24,6 +27,7 @@ pub(super) struct CallOptions {
     pub(super) group: Arc<Group>,
     /// Set if the calls have getters, and the group uses them.
     pub(super) loader: Option<CallerLoader>,
+    finishes_getter: bool,
     /// Set if the calls ask for loans.
     pub(super) lease: Option<StreamLease>,
     /// How many getters wait for these calls, one inside the other.
@@ -56,7 +60,24 @@ impl CallOptions {
             trace = Headers::default();
         }
         let depth = wanted.depth.min(MAX_DEPTH) as usize;
-        Ok(CallOptions { name, group, loader, lease, depth, trace })
+        Ok(CallOptions { name, group, loader, finishes_getter: wanted.finishes_getter, lease, depth, trace })
+    }
+
+    /// The deadline of a call that starts now with this timeout.
+    pub(super) fn deadline(&self, timeout: Option<Duration>) -> Instant {
+        let mut limit = MAX_DEADLINE;
+        if self.loader.is_some() {
+            limit = limit.max(caller::time_for_load(&self.group));
+        }
+        Instant::now() + timeout.unwrap_or(limit).min(limit)
+    }
+
+    /// `None` unless the calls have getters that the group uses.
+    pub(super) fn getter_call(&self, id: u64) -> Option<GetterCall> {
+        self.loader.as_ref()?;
+        let settings = self.group.settings();
+        let finishes_getter = self.finishes_getter && settings.abandoned_loads == AbandonedLoads::Finish;
+        Some(GetterCall { id, group: Arc::clone(&settings.name), depth: self.depth, finishes_getter })
     }
 
     /// Lends the answer for the key at `index` of a call, if that is wanted and possible.
