@@ -37,6 +37,8 @@ pub struct Lookup {
     pub content_type: Option<String>,
     /// The status of an HTTP source if it was not 200 or 404, such as 410 for a key that is gone.
     pub http_status: Option<u16>,
+    /// True if the key may exist, but is not cached: the group has `loader: Caller`, and the call had no getter.
+    pub needs_getter: bool,
 }
 
 impl Deref for Lookup {
@@ -49,7 +51,7 @@ impl Deref for Lookup {
 
 impl From<Answer> for Lookup {
     fn from(answer: Answer) -> Self {
-        Lookup { answer, content_type: None, http_status: None }
+        Lookup { answer, content_type: None, http_status: None, needs_getter: false }
     }
 }
 
@@ -72,6 +74,7 @@ impl Lookup {
         Ok(Lookup {
             content_type: Some(std::mem::take(&mut wire.content_type)).filter(|text| !text.is_empty()),
             http_status: u16::try_from(wire.http_status).ok().filter(|status| *status != 0),
+            needs_getter: wire.needs_getter,
             answer: Answer::from_wire(wire)?,
         })
     }

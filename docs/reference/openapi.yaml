@@ -29,6 +29,12 @@ paths:
       parameters:
         - $ref: "#/components/parameters/IfNoneMatch"
         - $ref: "#/components/parameters/CacheControl"
+        - name: groupcache-load-ms
+          in: header
+          description: >-
+            Offers to load a missing key within this many milliseconds, in a group with the Caller loader. See
+            docs/load-tokens.md.
+          schema: { type: integer, format: int64, minimum: 1 }
         - { name: If-Modified-Since, in: header, description: Compared with the source's date, schema: { type: string } }
         - { name: Range, in: header, description: One byte range, schema: { type: string } }
         - { name: If-Range, in: header, description: The ETag for which Range applies, schema: { type: string } }
@@ -41,6 +47,14 @@ paths:
             Cache-Status: { $ref: "#/components/headers/Cache-Status" }
             groupcache-owner: { $ref: "#/components/headers/groupcache-owner" }
           content: { "*/*": {} }
+        "202":
+          description: Only with groupcache-load-ms. Read the source now, and POST the result with the token.
+          headers:
+            groupcache-load-token: { description: Opaque and valid once, required: true, schema: { type: string } }
+            groupcache-load-ms:
+              description: Milliseconds until the token expires
+              required: true
+              schema: { type: integer, format: int64, minimum: 0 }
         "304":
           description: The value matches If-None-Match, or is not newer than If-Modified-Since
           headers:
@@ -117,36 +131,41 @@ paths:
         default: { $ref: "#/components/responses/Problem" }
     post:
       operationId: update
-      summary: Perform an atomic operation in a key-value group
+      summary: Perform an atomic operation in a key-value group, or return the result for a load token
       description: Not idempotent. After a timeout or a problem of type `partial`, it may have been applied.
       parameters:
         - $ref: "#/components/parameters/Ttl"
         - $ref: "#/components/parameters/IfMatch"
         - $ref: "#/components/parameters/IfNoneMatch"
+        - $ref: "#/components/parameters/SourceVersion"
+        - $ref: "#/components/parameters/SurrogateKey"
+        - $ref: "#/components/parameters/CacheTag"
+        - { name: groupcache-load-token, in: header, description: The token from a GET, schema: { type: string } }
         - name: groupcache-operation
           in: header
           required: true
           description: >-
             `swap` stores the body and returns the previous value, `add` increments by the body, `take` removes and
-            returns the value, and `expire` sets the TTL.
-          schema: { type: string, enum: [swap, add, take, expire] }
+            returns the value, and `expire` sets the TTL. With a load token, `loaded`, `not-found` and `failed` give the
+            result to the waiting callers, and `declined` passes the load to one of them.
+          schema: { type: string, enum: [swap, add, take, expire, loaded, not-found, failed, declined] }
       requestBody:
-        description: The value for `swap`, or a decimal integer for `add`
+        description: The value for `swap` and `loaded`, a decimal integer for `add`, or the message for `failed`
         content: { application/octet-stream: {}, "*/*": {} }
       responses:
         "200":
           description: The previous value, or for `add` the sum
           content: { application/octet-stream: {}, text/plain: {} }
-        "204": { description: "`expire` succeeded, or `swap` found no previous value" }
+        "204": { description: "`expire` succeeded, `swap` found no previous value, or a load token was accepted" }
         "400":
           $ref: "#/components/responses/Problem"
-          description: Not a key-value group, or an invalid key, header or body
+          description: The wrong kind of group, or an invalid key, header, load token or body
         "404":
           $ref: "#/components/responses/Problem"
           description: The key of `take` or `expire` does not exist
         "409":
           $ref: "#/components/responses/Problem"
-          description: The value is not an integer, or the sum overflows
+          description: The value is not an integer, the sum overflows, or the load token has expired or was used
         "412":
           $ref: "#/components/responses/Problem"
           description: A condition is not met, and nothing has changed

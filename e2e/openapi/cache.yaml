@@ -4,5 +4,6 @@ groups:
   - { name: notes, loader: None, maxBytes: 16Mi, maxValueBytes: 1Ki }
   - { name: locks, loader: None, maxBytes: 16Mi, maxKeys: 1, eviction: Forbidden }
   - { name: users, maxBytes: 16Mi, loaderName: down, flush: Forbidden }
+  - { name: files, loader: Caller, maxBytes: 16Mi, loadTimeoutMilliseconds: 60000 }
 loaders:
   - { name: down, http: { url: "http://LOADER/{key}" } }

@@ -17,6 +17,7 @@ KEY, KEYS = "/v1/groups/{group}/keys/{key}", "/v1/groups/{group}/keys"
 TAG, TAGS = "/v1/groups/{group}/tags/{tag}", "/v1/groups/{group}/tags"
 PREFIX = "/v1/groups/{group}/prefixes/{prefix}"
 OPERATION = "groupcache-operation"
+LOAD_TOKEN = "groupcache-load-token"
 
 
 @dataclass
@@ -30,6 +31,7 @@ class Call:
     headers: dict[str, str] = field(default_factory=dict)
     body: bytes = b""
     path: str | None = None
+    returns_token: bool = False
 
 
 def reads(method: str) -> list[Call]:
@@ -76,18 +78,28 @@ CALLS = [
     Call("delete", "users", None, 400, path=TAGS),
     Call("delete", "users", "a", 204, path=PREFIX),
     Call("delete", "notes", "a", 400, path=PREFIX),
+    Call("get", "files", "a", 202, {"groupcache-load-ms": "60000"}),
+    Call("post", "files", "b", 400, {OPERATION: "not-found"}, returns_token=True),
+    Call("post", "files", "a", 204, {OPERATION: "loaded", "Cache-Tag": "a"}, b"text", returns_token=True),
+    Call("post", "files", "a", 409, {OPERATION: "declined"}, returns_token=True),
+    Call("get", "notes", "missing", 400, {"groupcache-load-ms": "60000"}),
+    Call("get", "users", "missing", 502, {"groupcache-load-ms": "60000"}),
 ]
 
 
-def check(api: OpenAPI, session: requests.Session, address: str, call: Call) -> tuple[str, str, str]:
-    """Makes the call; returns its path, method and status."""
+def check(api: OpenAPI, session: requests.Session, address: str, call: Call, tokens: list[str]) -> tuple[str, str, str]:
+    """Makes the call; returns its path, method and status. Load tokens are collected in `tokens`."""
     path = call.path or (KEYS if call.key is None else KEY)
     headers = {"Content-Type": "application/octet-stream"} if call.body else {}
+    if call.returns_token:
+        headers[LOAD_TOKEN] = tokens[-1]
     url = f"http://{address}" + path.format(group=call.group, key=call.key, tag=call.key, prefix=call.key)
     request = requests.Request(call.method.upper(), url, headers | call.headers, data=call.body).prepare()
     response = session.send(request, timeout=60)
     if response.status_code != call.status:
         sys.exit(f"{call} was answered with {response.status_code}: {response.text}")
+    if LOAD_TOKEN in response.headers:
+        tokens.append(response.headers[LOAD_TOKEN])
     try:
         api.validate_request(RequestsOpenAPIRequest(request))
         api.validate_response(RequestsOpenAPIRequest(request), RequestsOpenAPIResponse(response))
@@ -103,7 +115,8 @@ def main(file: str, address: str) -> None:
     api = OpenAPI.from_dict({**description, "servers": [{"url": f"http://{address}"}]}, config=config)
     session = requests.Session()
     session.trust_env = False
-    seen = {check(api, session, address, call) for call in CALLS}
+    tokens: list[str] = []
+    seen = {check(api, session, address, call, tokens) for call in CALLS}
     listed = {
         (path, method, status)
         for path, operations in description["paths"].items()

@@ -37,6 +37,7 @@ mod attempt_clock;
 mod error;
 pub(crate) mod getter_results;
 pub mod incoming;
+pub(crate) mod load_tokens;
 pub(crate) mod messages;
 mod new_value;
 pub mod responses;

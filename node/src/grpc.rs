@@ -3,6 +3,7 @@
 //! * [`server`]: the service. `stream` answers many calls on one stream, `update` atomic operations.
 //! * `session`: the stream of client libraries. `batch`: its older form. `framing`: its messages as bytes.
 //!   `lending`: its lease and loans.
+//! * `load_tokens`: loads by callers that have no session.
 //! * `unary_body` and `stream_body`: the memory for requests while they arrive. `compression`: gzip.
 //! * `describe`: the one call of the cluster port that applications may make. `draining`: ends health watches.
 
@@ -12,6 +13,7 @@ pub(crate) mod describe;
 pub(crate) mod draining;
 mod framing;
 mod lending;
+pub(crate) mod load_tokens;
 pub mod server;
 pub(crate) mod session;
 mod stream;

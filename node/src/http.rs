@@ -6,14 +6,18 @@
 use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
+use bytes::Bytes;
 use groupcache_ports::connection::Connection;
 use groupcache_ports::deadlines;
 use groupcache_ports::deadlines::is_grpc;
 use groupcache_ports::outgoing::AttachedPermits;
 use groupcache_sources::loaders::tag_headers;
 use http::header::ALLOW;
+use http::request::Parts;
 use http::{HeaderMap, HeaderValue, Method, Request, StatusCode};
+use tokio::time::Instant;
 
+use crate::calls::load_tokens::{AnswerOrToken, LoadingGet, get_or_load};
 use crate::calls::responses::truncate;
 use crate::calls::{CallError, Calls};
 use crate::http::key_response::KeyResponse;
@@ -23,6 +27,7 @@ use crate::owner_headers;
 
 mod conditions;
 pub(crate) mod key_response;
+mod load_tokens;
 pub(crate) mod problem;
 pub mod request;
 mod selection;
@@ -48,33 +53,21 @@ pub async fn serve(State(calls): State<Calls>, mut request: Request<Body>) -> Re
         // Ranges are defined only for GET (RFC 9110, 14.2).
         request.headers_mut().remove(http::header::RANGE);
     }
-    let hit = request.extensions_mut().remove();
     let caller_calls = calls.of(request.extensions().get().copied());
     let response = match (&method, parse(&request)) {
         (&Method::GET | &Method::HEAD, Ok(KeyRequest { group, target: Target::Key(key), deadline })) => {
-            let unsent = Connection::of(request.extensions()).unsent;
-            let caller_calls = if is_only_if_cached(request.headers()) {
-                caller_calls.only_if_cached()
-            } else {
-                caller_calls
-            };
-            match caller_calls.get_with_hit(hit, &group, key.clone(), deadline, &unsent).await {
-                Ok((answer, permit)) => {
-                    let mut response = KeyResponse::new(&answer, calls.now(), request.headers()).build();
-                    response.headers_mut().extend(owner_headers::of(calls.groups(), &key, &answer));
-                    if response.status().is_success() {
-                        AttachedPermits::attach(response.extensions_mut(), permit);
-                    }
-                    response
-                }
-                Err(error) => error_response(&error),
-            }
+            let (head, _body) = request.into_parts();
+            get(&calls, &group, key, deadline, head).await.unwrap_or_else(|error| error_response(&error))
         }
         (
             &Method::PUT | &Method::DELETE | &Method::POST,
             Ok(KeyRequest { group, target: Target::Key(key), deadline }),
         ) => {
-            let changed = Box::pin(write::serve(&calls, &group, key, deadline, request)).await;
+            let changed = if load_tokens::is_result(request.headers()) {
+                Box::pin(load_tokens::complete(&calls, &group, key, deadline, request)).await
+            } else {
+                Box::pin(write::serve(&calls, &group, key, deadline, request)).await
+            };
             changed.unwrap_or_else(|error| error_response(&error))
         }
         (&Method::DELETE, Ok(KeyRequest { group, target: Target::All, deadline })) => {
@@ -98,6 +91,42 @@ pub async fn serve(State(calls): State<Calls>, mut request: Request<Body>) -> Re
         _ => method_not_allowed(&method, KEY_METHODS),
     };
     if method == Method::HEAD { head_response(response) } else { response }
+}
+
+/// Answers a GET or HEAD of a key.
+async fn get(
+    calls: &Calls,
+    group: &str,
+    key: Bytes,
+    deadline: Instant,
+    mut head: Parts,
+) -> Result<Response, CallError> {
+    let hit = head.extensions.remove();
+    let connection = Connection::of(&head.extensions);
+    let mut caller_calls = calls.of(head.extensions.get().copied());
+    let mut load_time = None;
+    if is_only_if_cached(&head.headers) {
+        caller_calls = caller_calls.only_if_cached();
+    } else if head.method == Method::GET {
+        load_time = load_tokens::offered_time(&head.headers)?;
+    }
+    let (answer, permit) = if let Some(load_time) = load_time {
+        let get = LoadingGet { group, key: key.clone(), load_time, deadline };
+        match Box::pin(get_or_load(caller_calls, hit, get, &connection)).await? {
+            AnswerOrToken::Answer(answered) => answered,
+            AnswerOrToken::Token { token, expires_in } => {
+                return Ok(load_tokens::token_response(&token, expires_in));
+            }
+        }
+    } else {
+        caller_calls.get_with_hit(hit, group, key.clone(), deadline, &connection.unsent).await?
+    };
+    let mut response: Response = KeyResponse::new(&answer, calls.now(), &head.headers).build();
+    response.headers_mut().extend(owner_headers::of(calls.groups(), &key, &answer));
+    if response.status().is_success() {
+        AttachedPermits::attach(response.extensions_mut(), permit);
+    }
+    Ok(response)
 }
 
 /// Answers a request for an unknown path: with a gRPC status if it is a gRPC call, otherwise with a problem document.
@@ -147,7 +176,7 @@ fn head_response(response: Response) -> Response {
     if head.status == StatusCode::NOT_MODIFIED {
         // A GET has no body here either, so a length would be that of the value, which is not sent (RFC 9110, 8.6).
         // axum adds a length to a body that it knows to be empty, so the body is a stream.
-        let empty = futures::stream::empty::<Result<bytes::Bytes, std::convert::Infallible>>();
+        let empty = futures::stream::empty::<Result<Bytes, std::convert::Infallible>>();
         return Response::from_parts(head, Body::from_stream(empty));
     }
     if let Some(length) = body.size_hint().exact()

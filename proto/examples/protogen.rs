@@ -14,6 +14,7 @@ const FILES: &[&str] = &[
     "groupcache/v1/cache.proto",
     "groupcache/v1/lending.proto",
     "groupcache/v1/session.proto",
+    "groupcache/v1/load_token.proto",
     "groupcache/cluster/v1/membership.proto",
     "groupcache/cluster/v1/cluster.proto",
     "groupcache/cluster/v1/handoff.proto",

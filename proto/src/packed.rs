@@ -84,6 +84,7 @@ impl Packed {
             GetResponse {
                 content_type: content_type.cloned().unwrap_or_default(),
                 http_status: 0,
+                needs_getter: false,
                 outcome: outcome(&mut values, length),
                 ttl_remaining_ms: value(&ttls_ms).checked_sub(1),
                 age_ms: value(&ages_ms),

@@ -12,6 +12,8 @@ use crate::cli::screen::without_controls;
 use crate::client::{Client, ETag, Lookup};
 use crate::error::LookupError;
 
+const NEEDS_GETTER: &str = "it is not cached, and in a group with loader: Caller only applications load keys";
+
 /// Connects with the shared arguments.
 pub(crate) async fn connect(shared: &SharedArgs) -> anyhow::Result<Client> {
     let client = shared.builder()?.connect(&shared.address).await;
@@ -50,6 +52,9 @@ pub(crate) async fn get(
         Output::Json => writeln!(stdout(), "{}", Value::Object(as_json(group, key, &answer)))?,
         Output::Text => match &answer.bytes {
             Some(bytes) => print_bytes(bytes)?,
+            None if answer.needs_getter => {
+                writeln!(stderr(), "no such key: {key} in group {group}; {NEEDS_GETTER}")?;
+            }
             None => writeln!(stderr(), "no such key: {key} in group {group}")?,
         },
     }
@@ -99,6 +104,9 @@ fn as_json(group: &str, key: &str, answer: &Lookup) -> Map<String, Value> {
         ("content_type".to_owned(), json!(answer.content_type)),
         ("http_status".to_owned(), json!(answer.http_status)),
     ]);
+    if answer.needs_getter {
+        map.insert("needs_getter".to_owned(), json!(true));
+    }
     map.extend(answer.bytes.as_ref().map(|bytes| bytes_field("value", bytes)));
     map
 }
@@ -112,7 +120,11 @@ fn row(key: &str, result: &Result<Lookup, LookupError>) -> Value {
             if let Some((name, value)) = lookup.bytes.as_ref().map(|bytes| bytes_field("value", bytes)) {
                 row[name] = value;
             }
-            vec![("content_type", json!(lookup.content_type)), ("http_status", json!(lookup.http_status))]
+            vec![
+                ("content_type", json!(lookup.content_type)),
+                ("http_status", json!(lookup.http_status)),
+                ("needs_getter", json!(lookup.needs_getter.then_some(true))),
+            ]
         }
         Err(error) => {
             row["error"] = json!(error.to_string());

@@ -24,11 +24,13 @@ mod events;
 mod health;
 mod load;
 mod offers;
+mod tokens;
 
 pub use attempts::{AttemptEvents, Attempts, Getter, GetterCall, GetterRequest};
 pub use events::{AttemptStatus, GetterResult};
 pub use load::{GetterLoad, LoadProgress};
 pub use offers::Offer;
+pub use tokens::{CompletedLoad, IssuedToken, LoadTokens, TokenError, TokenId};
 
 /// The gRPC code, NOT_FOUND, of a load that no caller has taken. A getter's failure must have another code.
 pub const NO_GETTER: i32 = 5;
@@ -40,6 +42,7 @@ const MAX_KEYS: usize = 1024;
 #[derive(Clone, Debug, Default)]
 pub struct CallerLoader {
     offers: SharedOffers,
+    tokens: LoadTokens,
 }
 
 impl CallerLoader {
@@ -47,6 +50,12 @@ impl CallerLoader {
     #[must_use]
     pub fn offer(&self, getter: &Getter, keys: Vec<Key>) -> Offer {
         Offer::new(&self.offers, getter, keys)
+    }
+
+    /// The load tokens that this process has issued for the group.
+    #[must_use]
+    pub fn tokens(&self) -> &LoadTokens {
+        &self.tokens
     }
 
     /// True if a getter is on offer for the key.

@@ -14,6 +14,7 @@ use groupcache_store::value::Entry;
 use thiserror::Error;
 use tokio::time::Instant;
 
+use crate::caller::{CompletedLoad, TokenError};
 use crate::handoff::{Page, PageRequest};
 use crate::named::GroupName;
 
@@ -226,6 +227,16 @@ pub trait Peers: Send + Sync + 'static {
         let _ = call;
         let why = format!("this process cannot relay loads of {}", peer.name);
         Box::pin(std::future::ready(Err(PeerError::Refused(why.into()))))
+    }
+
+    /// Gives the result for a load token to `peer`, which has issued it.
+    fn complete_load<'a>(
+        &'a self,
+        peer: &'a Member,
+        call: Call<CompletedLoad>,
+    ) -> BoxFuture<'a, Result<(), TokenError>> {
+        let _ = (peer, call);
+        Box::pin(std::future::ready(Err(TokenError::IssuerUnreachable)))
     }
 }
 

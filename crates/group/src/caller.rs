@@ -5,8 +5,8 @@
 use std::time::Duration;
 
 pub use groupcache_cluster::caller::{
-    AttemptEvents, AttemptStatus, Attempts, CallerLoader, Getter, GetterCall, GetterLoad, GetterRequest,
-    GetterResult, LoadProgress, NO_GETTER, Offer,
+    AttemptEvents, AttemptStatus, Attempts, CallerLoader, CompletedLoad, Getter, GetterCall, GetterLoad,
+    GetterRequest, GetterResult, IssuedToken, LoadProgress, NO_GETTER, Offer, TokenError, TokenId,
 };
 
 use crate::group::Group;

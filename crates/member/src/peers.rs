@@ -8,6 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
+use groupcache_group::caller::{CompletedLoad, TokenError};
 use groupcache_group::clock::Clock;
 use groupcache_group::handoff::{Page, PageRequest};
 use groupcache_group::peer::{
@@ -302,6 +303,15 @@ impl Peers for TonicPeers {
     ) -> BoxFuture<'a, Result<Vec<FetchOutcome>, PeerError>> {
         let (to, request) = self.target(peer, call);
         Box::pin(async move { relay::fetch_or_relay(&to, request).await })
+    }
+
+    fn complete_load<'a>(
+        &'a self,
+        peer: &'a Member,
+        call: Call<CompletedLoad>,
+    ) -> BoxFuture<'a, Result<(), TokenError>> {
+        let (to, load) = self.target(peer, call);
+        Box::pin(async move { relay::complete_load(&to, load).await })
     }
 
     fn list_page<'a>(

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use groupcache_group::caller::TokenError;
 use groupcache_group::group::{
     FillError, GetError, NodeFailure, RemoveError, ServeError, SetError, UpdateError,
 };
@@ -85,6 +86,9 @@ pub enum CallError {
     /// A Fill is rejected because of its token.
     #[error(transparent)]
     Fill(FillError),
+    /// The result of a load is rejected because of its token.
+    #[error(transparent)]
+    LoadToken(#[from] TokenError),
     /// The memory budget for the request is exhausted.
     #[error(transparent)]
     BudgetExhausted(#[from] BudgetExhausted),

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_group::caller::TokenError;
 use groupcache_group::group::{FillError, GetError, ServeError, Served, Source};
 use groupcache_group::loader::LoadError;
 use groupcache_group::value::Outcome;
@@ -92,6 +93,15 @@ pub fn error_codes(error: &CallError) -> ErrorCodes {
         }
         CallError::Fill(_) => {
             (Code::InvalidArgument, 400, Reason::TokenForeign, "Not a fill token for this key")
+        }
+        CallError::LoadToken(TokenError::Expired) => {
+            (Code::FailedPrecondition, 409, Reason::TokenLapsed, "The load token has expired")
+        }
+        CallError::LoadToken(TokenError::Foreign) => {
+            (Code::InvalidArgument, 400, Reason::TokenForeign, "Not a load token for this key")
+        }
+        CallError::LoadToken(TokenError::IssuerUnreachable) => {
+            (Code::Unavailable, 503, Reason::NotReady, "The load token's node is unreachable")
         }
         CallError::NeverStored(_) => (Code::Unimplemented, 501, Reason::CannotSet, "This key cannot be Set"),
         CallError::Unsupported(_) => {
@@ -282,6 +292,7 @@ pub(crate) fn response_metadata(answer: &Served, now: Instant) -> cache::GetResp
         source_version: entry.source_version,
         content_type: answer.metadata.content_type().map(str::to_owned).unwrap_or_default(),
         http_status: answer.metadata.http_status().unwrap_or_default().into(),
+        needs_getter: answer.lacks_getter,
         outcome: None,
     }
 }

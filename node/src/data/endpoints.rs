@@ -16,6 +16,9 @@ use groupcache_ports::deadlines::Refusal;
 use groupcache_ports::serving::{Endpoints, Hits};
 use groupcache_process::readiness::Readiness;
 use groupcache_proto::cache::cache_service_server::{CacheServiceServer, SERVICE_NAME as CACHE};
+use groupcache_proto::cache::load_token_service_server::{
+    LoadTokenServiceServer, SERVICE_NAME as LOAD_TOKENS,
+};
 use groupcache_proto::cache::session_service_server::SERVICE_NAME as SESSIONS;
 use groupcache_proto::family::group_cache_server::{GroupCacheServer, SERVICE_NAME as FAMILY};
 use groupcache_proto::galaxy::galaxy_cache_server::GalaxyCacheServer;
@@ -34,6 +37,7 @@ use crate::data::hits::CachedKeys;
 use crate::go_peers::GoPeers;
 use crate::go_peers::family::FamilyServer;
 use crate::go_peers::server::{self, GoPeerServer};
+use crate::grpc::load_tokens::{COMPLETE_LOAD, LoadTokenServer};
 use crate::grpc::server::DataServer;
 use crate::grpc::{
     BATCH, MAX_QUERY_BYTES, SESSION, STREAM, SizeLimits, describe, draining, session, stream_body, unary_body,
@@ -75,6 +79,7 @@ pub fn data(
     let (reporter, health) = tonic_health::server::health_reporter();
     let cache =
         |limit| CacheServiceServer::new(DataServer::new(calls.clone())).max_decoding_message_size(limit);
+    let load_tokens = LoadTokenServiceServer::new(LoadTokenServer(calls.clone()));
     let family = GroupCacheServer::new(FamilyServer::new(calls.clone()));
     let reflection = || {
         Builder::configure()
@@ -84,6 +89,7 @@ pub fn data(
             .register_encoded_file_descriptor_set(tonic_types::pb::FILE_DESCRIPTOR_SET)
             .with_service_name(CACHE)
             .with_service_name(SESSIONS)
+            .with_service_name(LOAD_TOKENS)
             .with_service_name(FAMILY)
             .with_service_name(INSPECT)
             .with_service_name(SIZING)
@@ -97,12 +103,17 @@ pub fn data(
     let set = SizeLimits { bytes: MAX_SET_BYTES, value: Some(MAX_VALUE_BYTES as usize) };
     let other_calls = SizeLimits { bytes: MAX_REQUEST_BYTES, value: None };
     let calls_without_value = Routes::new(cache(MAX_REQUEST_BYTES))
+        .add_service(load_tokens.clone().max_decoding_message_size(MAX_REQUEST_BYTES))
         .add_service(family.max_decoding_message_size(MAX_REQUEST_BYTES))
         .add_service(GalaxyCacheServer::new(go_peers.clone()).max_decoding_message_size(MAX_REQUEST_BYTES))
         .into_axum_router()
         .layer(unary(other_calls));
     let with_value = |router: Router, path| router.route_service(path, cache(MAX_SET_BYTES));
-    let set = CALLS_WITH_VALUE.into_iter().fold(Router::new(), with_value).layer(unary(set));
+    let set = CALLS_WITH_VALUE
+        .into_iter()
+        .fold(Router::new(), with_value)
+        .route_service(COMPLETE_LOAD, load_tokens.max_decoding_message_size(MAX_SET_BYTES))
+        .layer(unary(set));
     let streaming = |limit| from_fn_with_state((incoming.clone(), limit), stream_body::reserve_memory);
     // A stream may never end, so memory is reserved for each of its messages.
     let streams =
@@ -147,7 +158,7 @@ pub async fn report(reporter: HealthReporter, readiness: Readiness) {
     let mut changes = readiness.follow();
     while let Some(missing) = changes.next().await {
         let status = if missing.is_empty() { ServingStatus::Serving } else { ServingStatus::NotServing };
-        for service in ["", CACHE, SESSIONS, FAMILY] {
+        for service in ["", CACHE, SESSIONS, LOAD_TOKENS, FAMILY] {
             reporter.set_service_status(service, status).await;
         }
     }

@@ -7,6 +7,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream;
+use groupcache_group::caller::{CompletedLoad, TokenError};
 use groupcache_group::clock::Clock;
 use groupcache_group::handoff::{Page, PageRequest};
 use groupcache_group::peer::{
@@ -186,6 +187,14 @@ impl Peers for NodesAndGoProcesses {
         Box::pin(async move {
             self.fetch_many_from_process(&peer.address, &group, request.fetch.keys, deadline).await
         })
+    }
+
+    fn complete_load<'a>(
+        &'a self,
+        peer: &'a Member,
+        call: Call<CompletedLoad>,
+    ) -> BoxFuture<'a, Result<(), TokenError>> {
+        self.nodes.complete_load(peer, call)
     }
 
     fn list_page<'a>(

@@ -59,8 +59,8 @@ pub(super) fn no_such_key<B: From<Bytes>>() -> http::Response<B> {
 
 /// The response if a key is not cached, and only a caller's getter could load it.
 pub(super) fn no_getter() -> http::Response<Bytes> {
-    let detail = "the key is not cached, and a Get over HTTP cannot load it: the group has loader: Caller, so only \
-        the getters of applications load its keys";
+    let detail = "the key is not cached, and the group has loader: Caller, so only the getters of \
+        applications load its keys; to load it over HTTP, send the header groupcache-load-ms";
     problem(StatusCode::NOT_FOUND, "no-such-key", "No such key", detail)
 }
 

@@ -229,7 +229,7 @@ fn metadata(headers: &HeaderMap) -> Result<Metadata, CallError> {
     Ok(metadata)
 }
 
-fn number(headers: &HeaderMap, name: &HeaderName, form: &str) -> Result<Option<u64>, CallError> {
+pub(super) fn number(headers: &HeaderMap, name: &HeaderName, form: &str) -> Result<Option<u64>, CallError> {
     let Some(value) = headers.get(name) else { return Ok(None) };
     let digits = value.to_str().ok().filter(|text| text.bytes().all(|b| b.is_ascii_digit()));
     match digits.and_then(|text| text.parse().ok()) {

@@ -23,7 +23,7 @@ use crate::http::request::{PutOptions, SOURCE_VERSION_HEADER, WriteOptions, put_
 use crate::http::value;
 
 /// The header with the operation of a POST.
-const OPERATION_HEADER: &str = "groupcache-operation";
+pub(super) const OPERATION_HEADER: &str = "groupcache-operation";
 
 /// The kind of write that a request asks for.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

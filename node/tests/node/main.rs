@@ -38,6 +38,7 @@ mod http_loader;
 mod incoming;
 mod inspect;
 mod lending;
+mod load_tokens;
 mod loader_connections;
 mod loader_credentials;
 mod loader_edits;

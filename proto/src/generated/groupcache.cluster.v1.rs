@@ -3870,6 +3870,25 @@ pub struct RelayedResult {
     #[prost(uint64, optional, tag = "3")]
     pub source_version: ::core::option::Option<u64>,
 }
+/// CompleteLoadRequest is a result from an application that may Set keys of the group.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompleteLoadRequest {
+    #[prost(message, optional, tag = "1")]
+    pub caller: ::core::option::Option<Caller>,
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub key: ::prost::bytes::Bytes,
+    /// The random part of the token.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub token_id: ::prost::bytes::Bytes,
+    /// Its attempt_id is not used.
+    #[prost(message, optional, tag = "5")]
+    pub result: ::core::option::Option<RelayedResult>,
+}
+/// CompleteLoadResponse means that the token was valid.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompleteLoadResponse {}
 /// AttemptStatus is the state of the best getter that is loading a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -4021,6 +4040,34 @@ pub mod relay_service_client {
                 .insert(GrpcMethod::new("groupcache.cluster.v1.RelayService", "Relay"));
             self.inner.streaming(req, path, codec).await
         }
+        /// CompleteLoad forwards the result for a load token to the node that has issued it. It fails with FAILED_PRECONDITION
+        /// if the token has expired, and with INVALID_ARGUMENT if it is for another key. Release 0.3 issues no tokens.
+        pub async fn complete_load(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CompleteLoadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompleteLoadResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/groupcache.cluster.v1.RelayService/CompleteLoad",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("groupcache.cluster.v1.RelayService", "CompleteLoad"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -4048,6 +4095,15 @@ pub mod relay_service_server {
             &self,
             request: tonic::Request<tonic::Streaming<super::RelayRequest>>,
         ) -> std::result::Result<tonic::Response<Self::RelayStream>, tonic::Status>;
+        /// CompleteLoad forwards the result for a load token to the node that has issued it. It fails with FAILED_PRECONDITION
+        /// if the token has expired, and with INVALID_ARGUMENT if it is for another key. Release 0.3 issues no tokens.
+        async fn complete_load(
+            &self,
+            request: tonic::Request<super::CompleteLoadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompleteLoadResponse>,
+            tonic::Status,
+        >;
     }
     /// RelayService is used by the nodes of a cluster. Release 0.2 lacks it.
     #[derive(Debug)]
@@ -4170,6 +4226,51 @@ pub mod relay_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.streaming(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/groupcache.cluster.v1.RelayService/CompleteLoad" => {
+                    #[allow(non_camel_case_types)]
+                    struct CompleteLoadSvc<T: RelayService>(pub Arc<T>);
+                    impl<
+                        T: RelayService,
+                    > tonic::server::UnaryService<super::CompleteLoadRequest>
+                    for CompleteLoadSvc<T> {
+                        type Response = super::CompleteLoadResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CompleteLoadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RelayService>::complete_load(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CompleteLoadSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)

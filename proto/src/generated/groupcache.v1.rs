@@ -38,6 +38,10 @@ pub struct GetResponse {
     /// The status of an HTTP source if it was not 200 or 404, such as 410 with not_found. Otherwise 0.
     #[prost(uint32, tag = "9")]
     pub http_status: u32,
+    /// True if not_found only means that the key is not cached: the group has the Caller loader, and no caller has offered
+    /// to load the key. Release 0.3 does not set it.
+    #[prost(bool, tag = "11")]
+    pub needs_getter: bool,
     #[prost(oneof = "get_response::Outcome", tags = "1, 2, 3, 10")]
     pub outcome: ::core::option::Option<get_response::Outcome>,
 }
@@ -2486,6 +2490,482 @@ pub mod session_service_server {
     /// Generated gRPC service name
     pub const SERVICE_NAME: &str = "groupcache.v1.SessionService";
     impl<T> tonic::server::NamedService for SessionServiceServer<T> {
+        const NAME: &'static str = SERVICE_NAME;
+    }
+}
+/// GetOrLoadRequest asks for one key, and offers to load it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetOrLoadRequest {
+    /// The name of the group, or one of its aliases.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The key, as in GetRequest.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    /// How many milliseconds the caller needs at most to load the key; not 0. After that, the next caller gets a token.
+    #[prost(uint64, tag = "3")]
+    pub load_ms: u64,
+}
+/// GetOrLoadResponse is the result for the key, or the request to load it.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct GetOrLoadResponse {
+    #[prost(oneof = "get_or_load_response::Result", tags = "1, 2")]
+    pub result: ::core::option::Option<get_or_load_response::Result>,
+}
+/// Nested message and enum types in `GetOrLoadResponse`.
+pub mod get_or_load_response {
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Result {
+        /// The value, or `not_found`.
+        #[prost(message, tag = "1")]
+        Response(super::GetResponse),
+        /// Read the source now, and call CompleteLoad. A value that was read earlier could bring back a removed one.
+        #[prost(message, tag = "2")]
+        Load(super::LoadToken),
+    }
+}
+/// LoadToken stands for one caller's attempt to load one key.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct LoadToken {
+    /// Opaque, and valid once. It is the same over HTTP.
+    #[prost(string, tag = "1")]
+    pub token: ::prost::alloc::string::String,
+    /// Milliseconds until it expires: `load_ms`, or the rest of the group's load timeout if that is shorter.
+    #[prost(uint64, tag = "2")]
+    pub expires_in_ms: u64,
+}
+/// CompleteLoadRequest ends an attempt. The fields from `outcome` on are as in GetterResult.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompleteLoadRequest {
+    /// The name of the group, or one of its aliases.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The key that the token is for.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    /// LoadToken.token.
+    #[prost(string, tag = "3")]
+    pub token: ::prost::alloc::string::String,
+    #[prost(uint64, optional, tag = "7")]
+    pub ttl_ms: ::core::option::Option<u64>,
+    #[prost(uint64, optional, tag = "8")]
+    pub source_version: ::core::option::Option<u64>,
+    #[prost(string, tag = "9")]
+    pub content_type: ::prost::alloc::string::String,
+    #[prost(string, repeated, tag = "10")]
+    pub tags: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Absent: the caller declines, and the next one gets a token.
+    #[prost(oneof = "complete_load_request::Outcome", tags = "4, 5, 6")]
+    pub outcome: ::core::option::Option<complete_load_request::Outcome>,
+}
+/// Nested message and enum types in `CompleteLoadRequest`.
+pub mod complete_load_request {
+    /// Absent: the caller declines, and the next one gets a token.
+    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum Outcome {
+        #[prost(bytes, tag = "4")]
+        Value(::prost::bytes::Bytes),
+        #[prost(message, tag = "5")]
+        NotFound(super::NotFound),
+        #[prost(message, tag = "6")]
+        Failure(super::GetterFailure),
+    }
+}
+/// CompleteLoadResponse means that the result was accepted. If the key was invalidated since the token was issued, the
+/// result is not cached, and only the callers that were waiting before that get it.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct CompleteLoadResponse {}
+/// Generated client implementations.
+pub mod load_token_service_client {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    use tonic::codegen::http::Uri;
+    /// LoadTokenService is served on the data port, with the same access control and errors as CacheService. Release 0.3
+    /// lacks it.
+    #[derive(Debug, Clone)]
+    pub struct LoadTokenServiceClient<T> {
+        inner: tonic::client::Grpc<T>,
+    }
+    impl LoadTokenServiceClient<tonic::transport::Channel> {
+        /// Attempt to create a new client by connecting to a given endpoint.
+        pub async fn connect<D>(dst: D) -> Result<Self, tonic::transport::Error>
+        where
+            D: TryInto<tonic::transport::Endpoint>,
+            D::Error: Into<StdError>,
+        {
+            let conn = tonic::transport::Endpoint::new(dst)?.connect().await?;
+            Ok(Self::new(conn))
+        }
+    }
+    impl<T> LoadTokenServiceClient<T>
+    where
+        T: tonic::client::GrpcService<tonic::body::Body>,
+        T::Error: Into<StdError>,
+        T::ResponseBody: Body<Data = Bytes> + std::marker::Send + 'static,
+        <T::ResponseBody as Body>::Error: Into<StdError> + std::marker::Send,
+    {
+        pub fn new(inner: T) -> Self {
+            let inner = tonic::client::Grpc::new(inner);
+            Self { inner }
+        }
+        pub fn with_origin(inner: T, origin: Uri) -> Self {
+            let inner = tonic::client::Grpc::with_origin(inner, origin);
+            Self { inner }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> LoadTokenServiceClient<InterceptedService<T, F>>
+        where
+            F: tonic::service::Interceptor,
+            T::ResponseBody: Default,
+            T: tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+                Response = http::Response<
+                    <T as tonic::client::GrpcService<tonic::body::Body>>::ResponseBody,
+                >,
+            >,
+            <T as tonic::codegen::Service<
+                http::Request<tonic::body::Body>,
+            >>::Error: Into<StdError> + std::marker::Send + std::marker::Sync,
+        {
+            LoadTokenServiceClient::new(InterceptedService::new(inner, interceptor))
+        }
+        /// Compress requests with the given encoding.
+        ///
+        /// This requires the server to support it otherwise it might respond with an
+        /// error.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.send_compressed(encoding);
+            self
+        }
+        /// Enable decompressing responses.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.inner = self.inner.accept_compressed(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_decoding_message_size(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.inner = self.inner.max_encoding_message_size(limit);
+            self
+        }
+        /// GetOrLoad is Get for a caller that can load the key. On a miss in a group with the Caller loader, one such caller
+        /// gets a load token, and the others wait for its result. That requires the right to Set. A group with another loader
+        /// loads the key itself, and a miss in a key-value group fails (BAD_REQUEST).
+        pub async fn get_or_load(
+            &mut self,
+            request: impl tonic::IntoRequest<super::GetOrLoadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetOrLoadResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/groupcache.v1.LoadTokenService/GetOrLoad",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("groupcache.v1.LoadTokenService", "GetOrLoad"));
+            self.inner.unary(req, path, codec).await
+        }
+        /// CompleteLoad returns the result for a load token, through any node. It requires the right to Set. It fails with
+        /// FAILED_PRECONDITION (TOKEN_LAPSED) if the token has expired or was used, and with INVALID_ARGUMENT (TOKEN_FOREIGN) if
+        /// it is not a load token for this key. The caller can still use its own result.
+        pub async fn complete_load(
+            &mut self,
+            request: impl tonic::IntoRequest<super::CompleteLoadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompleteLoadResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/groupcache.v1.LoadTokenService/CompleteLoad",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("groupcache.v1.LoadTokenService", "CompleteLoad"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
+    }
+}
+/// Generated server implementations.
+pub mod load_token_service_server {
+    #![allow(
+        unused_variables,
+        dead_code,
+        missing_docs,
+        clippy::wildcard_imports,
+        clippy::let_unit_value,
+    )]
+    use tonic::codegen::*;
+    /// Generated trait containing gRPC methods that should be implemented for use with LoadTokenServiceServer.
+    #[async_trait]
+    pub trait LoadTokenService: std::marker::Send + std::marker::Sync + 'static {
+        /// GetOrLoad is Get for a caller that can load the key. On a miss in a group with the Caller loader, one such caller
+        /// gets a load token, and the others wait for its result. That requires the right to Set. A group with another loader
+        /// loads the key itself, and a miss in a key-value group fails (BAD_REQUEST).
+        async fn get_or_load(
+            &self,
+            request: tonic::Request<super::GetOrLoadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::GetOrLoadResponse>,
+            tonic::Status,
+        >;
+        /// CompleteLoad returns the result for a load token, through any node. It requires the right to Set. It fails with
+        /// FAILED_PRECONDITION (TOKEN_LAPSED) if the token has expired or was used, and with INVALID_ARGUMENT (TOKEN_FOREIGN) if
+        /// it is not a load token for this key. The caller can still use its own result.
+        async fn complete_load(
+            &self,
+            request: tonic::Request<super::CompleteLoadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::CompleteLoadResponse>,
+            tonic::Status,
+        >;
+    }
+    /// LoadTokenService is served on the data port, with the same access control and errors as CacheService. Release 0.3
+    /// lacks it.
+    #[derive(Debug)]
+    pub struct LoadTokenServiceServer<T> {
+        inner: Arc<T>,
+        accept_compression_encodings: EnabledCompressionEncodings,
+        send_compression_encodings: EnabledCompressionEncodings,
+        max_decoding_message_size: Option<usize>,
+        max_encoding_message_size: Option<usize>,
+    }
+    impl<T> LoadTokenServiceServer<T> {
+        pub fn new(inner: T) -> Self {
+            Self::from_arc(Arc::new(inner))
+        }
+        pub fn from_arc(inner: Arc<T>) -> Self {
+            Self {
+                inner,
+                accept_compression_encodings: Default::default(),
+                send_compression_encodings: Default::default(),
+                max_decoding_message_size: None,
+                max_encoding_message_size: None,
+            }
+        }
+        pub fn with_interceptor<F>(
+            inner: T,
+            interceptor: F,
+        ) -> InterceptedService<Self, F>
+        where
+            F: tonic::service::Interceptor,
+        {
+            InterceptedService::new(Self::new(inner), interceptor)
+        }
+        /// Enable decompressing requests with the given encoding.
+        #[must_use]
+        pub fn accept_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.accept_compression_encodings.enable(encoding);
+            self
+        }
+        /// Compress responses with the given encoding, if the client supports it.
+        #[must_use]
+        pub fn send_compressed(mut self, encoding: CompressionEncoding) -> Self {
+            self.send_compression_encodings.enable(encoding);
+            self
+        }
+        /// Limits the maximum size of a decoded message.
+        ///
+        /// Default: `4MB`
+        #[must_use]
+        pub fn max_decoding_message_size(mut self, limit: usize) -> Self {
+            self.max_decoding_message_size = Some(limit);
+            self
+        }
+        /// Limits the maximum size of an encoded message.
+        ///
+        /// Default: `usize::MAX`
+        #[must_use]
+        pub fn max_encoding_message_size(mut self, limit: usize) -> Self {
+            self.max_encoding_message_size = Some(limit);
+            self
+        }
+    }
+    impl<T, B> tonic::codegen::Service<http::Request<B>> for LoadTokenServiceServer<T>
+    where
+        T: LoadTokenService,
+        B: Body + std::marker::Send + 'static,
+        B::Error: Into<StdError> + std::marker::Send + 'static,
+    {
+        type Response = http::Response<tonic::body::Body>;
+        type Error = std::convert::Infallible;
+        type Future = BoxFuture<Self::Response, Self::Error>;
+        fn poll_ready(
+            &mut self,
+            _cx: &mut Context<'_>,
+        ) -> Poll<std::result::Result<(), Self::Error>> {
+            Poll::Ready(Ok(()))
+        }
+        fn call(&mut self, req: http::Request<B>) -> Self::Future {
+            match req.uri().path() {
+                "/groupcache.v1.LoadTokenService/GetOrLoad" => {
+                    #[allow(non_camel_case_types)]
+                    struct GetOrLoadSvc<T: LoadTokenService>(pub Arc<T>);
+                    impl<
+                        T: LoadTokenService,
+                    > tonic::server::UnaryService<super::GetOrLoadRequest>
+                    for GetOrLoadSvc<T> {
+                        type Response = super::GetOrLoadResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::GetOrLoadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LoadTokenService>::get_or_load(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = GetOrLoadSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/groupcache.v1.LoadTokenService/CompleteLoad" => {
+                    #[allow(non_camel_case_types)]
+                    struct CompleteLoadSvc<T: LoadTokenService>(pub Arc<T>);
+                    impl<
+                        T: LoadTokenService,
+                    > tonic::server::UnaryService<super::CompleteLoadRequest>
+                    for CompleteLoadSvc<T> {
+                        type Response = super::CompleteLoadResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::CompleteLoadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LoadTokenService>::complete_load(&inner, request)
+                                    .await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = CompleteLoadSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                _ => {
+                    Box::pin(async move {
+                        let mut response = http::Response::new(
+                            tonic::body::Body::default(),
+                        );
+                        let headers = response.headers_mut();
+                        headers
+                            .insert(
+                                tonic::Status::GRPC_STATUS,
+                                (tonic::Code::Unimplemented as i32).into(),
+                            );
+                        headers
+                            .insert(
+                                http::header::CONTENT_TYPE,
+                                tonic::metadata::GRPC_CONTENT_TYPE,
+                            );
+                        Ok(response)
+                    })
+                }
+            }
+        }
+    }
+    impl<T> Clone for LoadTokenServiceServer<T> {
+        fn clone(&self) -> Self {
+            let inner = self.inner.clone();
+            Self {
+                inner,
+                accept_compression_encodings: self.accept_compression_encodings,
+                send_compression_encodings: self.send_compression_encodings,
+                max_decoding_message_size: self.max_decoding_message_size,
+                max_encoding_message_size: self.max_encoding_message_size,
+            }
+        }
+    }
+    /// Generated gRPC service name
+    pub const SERVICE_NAME: &str = "groupcache.v1.LoadTokenService";
+    impl<T> tonic::server::NamedService for LoadTokenServiceServer<T> {
         const NAME: &'static str = SERVICE_NAME;
     }
 }

@@ -296,7 +296,10 @@ type GetResponse struct {
 	// The media type that the loader, or a Set, gave this value. Empty: none.
 	ContentType string `protobuf:"bytes,8,opt,name=content_type,json=contentType,proto3" json:"content_type,omitempty"`
 	// The status of an HTTP source if it was not 200 or 404, such as 410 with not_found. Otherwise 0.
-	HttpStatus    uint32 `protobuf:"varint,9,opt,name=http_status,json=httpStatus,proto3" json:"http_status,omitempty"`
+	HttpStatus uint32 `protobuf:"varint,9,opt,name=http_status,json=httpStatus,proto3" json:"http_status,omitempty"`
+	// True if not_found only means that the key is not cached: the group has the Caller loader, and no caller has offered
+	// to load the key. Release 0.3 does not set it.
+	NeedsGetter   bool `protobuf:"varint,11,opt,name=needs_getter,json=needsGetter,proto3" json:"needs_getter,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -414,6 +417,13 @@ func (x *GetResponse) GetHttpStatus() uint32 {
 		return x.HttpStatus
 	}
 	return 0
+}
+
+func (x *GetResponse) GetNeedsGetter() bool {
+	if x != nil {
+		return x.NeedsGetter
+	}
+	return false
 }
 
 type isGetResponse_Outcome interface {
@@ -3323,7 +3333,7 @@ const file_groupcache_goclient_cache_proto_rawDesc = "" +
 	"\x05group\x18\x01 \x01(\tR\x05group\x12\x10\n" +
 	"\x03key\x18\x02 \x01(\fR\x03key\x12*\n" +
 	"\x11fill_token_wanted\x18\x03 \x01(\bR\x0ffillTokenWanted\x12$\n" +
-	"\x0eonly_if_cached\x18\x04 \x01(\bR\fonlyIfCached\"\x83\x04\n" +
+	"\x0eonly_if_cached\x18\x04 \x01(\bR\fonlyIfCached\"\xa6\x04\n" +
 	"\vGetResponse\x12\x16\n" +
 	"\x05value\x18\x01 \x01(\fH\x00R\x05value\x12<\n" +
 	"\tnot_found\x18\x02 \x01(\v2\x1d.groupcache.goclient.NotFoundH\x00R\bnotFound\x12?\n" +
@@ -3338,7 +3348,8 @@ const file_groupcache_goclient_cache_proto_rawDesc = "" +
 	"\x0esource_version\x18\a \x01(\x04H\x02R\rsourceVersion\x88\x01\x01\x12!\n" +
 	"\fcontent_type\x18\b \x01(\tR\vcontentType\x12\x1f\n" +
 	"\vhttp_status\x18\t \x01(\rR\n" +
-	"httpStatusB\t\n" +
+	"httpStatus\x12!\n" +
+	"\fneeds_getter\x18\v \x01(\bR\vneedsGetterB\t\n" +
 	"\aoutcomeB\x13\n" +
 	"\x11_ttl_remaining_msB\x11\n" +
 	"\x0f_source_version\"\n" +

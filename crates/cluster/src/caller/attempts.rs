@@ -237,6 +237,18 @@ impl Attempts {
         self.0.lock().end(id, None);
     }
 
+    /// Declines all attempts but the newest, and returns its id and deadline.
+    #[must_use]
+    pub fn keep_newest(&self) -> Option<(u64, Instant)> {
+        let mut table = self.0.lock();
+        while table.open.len() > 1
+            && let Some((_, older)) = table.open.pop_first()
+        {
+            older.send_end(None);
+        }
+        table.open.last_key_value().map(|(id, attempt)| (*id, attempt.deadline))
+    }
+
     /// Passes on the status that a relaying node reports for an attempt.
     pub fn set_status(&self, id: u64, status: AttemptStatus) {
         if let Some(attempt) = self.0.lock().open.get(&id) {

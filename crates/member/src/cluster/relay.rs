@@ -1,4 +1,4 @@
-//! Serves, as the owner, fetches whose keys the sender's clients can load.
+//! Serves, as the owner, fetches whose keys the sender's clients can load. Also receives forwarded load tokens.
 
 use std::collections::VecDeque;
 use std::pin::Pin;
@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
-use groupcache_group::caller::{self, Attempts, GetterCall, Offer};
+use groupcache_group::caller::{self, Attempts, GetterCall, Offer, TokenError};
 use groupcache_group::peer::{self, Call};
 use groupcache_ports::connection::Connection;
 use groupcache_proto::cluster::relay_service_server::RelayService;
@@ -16,7 +16,9 @@ use tonic::{Request, Response, Status, Streaming};
 
 use crate::cluster::many::answer_fetch_many;
 use crate::cluster::{Answers, ClusterServer};
-use crate::wire::relay::{load_to_wire, result_from_wire, status_from_wire};
+use crate::wire::relay::{
+    completed_from_wire, load_to_wire, result_from_wire, status_from_wire, token_error_to_wire,
+};
 
 #[tonic::async_trait]
 impl RelayService for ClusterServer {
@@ -41,6 +43,18 @@ impl RelayService for ClusterServer {
         let offer = offer(self, &call, &attempts);
         let fetch = Some(answer_fetch_many(self.clone(), caller, call, unsent));
         Ok(Response::new(Box::pin(Relay { offer, attempts, fetch, requests, to_send: VecDeque::new() })))
+    }
+
+    async fn complete_load(
+        &self,
+        request: Request<wire::CompleteLoadRequest>,
+    ) -> Result<Response<wire::CompleteLoadResponse>, Status> {
+        let request = request.into_inner();
+        self.check_caller(request.caller.as_ref())?;
+        let loader = self.groups.get(&request.group).and_then(|group| caller::loader_of(&group));
+        let loader = loader.ok_or_else(|| token_error_to_wire(TokenError::Expired))?;
+        loader.tokens().redeem(completed_from_wire(request)?).await.map_err(token_error_to_wire)?;
+        Ok(Response::new(wire::CompleteLoadResponse {}))
     }
 }
 
@@ -83,10 +97,7 @@ impl Relay {
             Some(answer) => self.attempts.finish(id, answer.into()),
             None => self.attempts.decline(id),
         }
-        // After the last result, the end of the stream says the same.
-        if !self.attempts.is_empty() {
-            self.to_send.push_back(relay_response::Message::ReceivedAttemptId(id));
-        }
+        self.to_send.push_back(relay_response::Message::ReceivedAttemptId(id));
     }
 
     /// Queues the next message of the fetch, behind the loads that it has caused.

@@ -5,14 +5,16 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::channel::mpsc;
-use groupcache_group::peer::{Answer, FetchOutcome, FetchRequest, PeerError, RelayRequest};
+use groupcache_group::caller::{CompletedLoad, TokenError};
+use groupcache_group::peer::{Answer, FetchOutcome, FetchRequest, PeerError, RelayRequest, Reply};
 use groupcache_proto::cluster::{self as wire, relay_request};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout_at};
 
 use crate::peers::relay::stream::{FetchParts, RelayStream};
 use crate::peers::target::Target;
 use crate::peers::{MARGIN, acquire, fetch};
 use crate::wire::RequestMessage;
+use crate::wire::relay::{completed_to_wire, token_error_from_wire};
 
 pub(super) mod permits;
 mod stream;
@@ -29,8 +31,7 @@ pub(super) async fn fetch_or_relay(
     // its failure would look like a getter's.
     if let [key] = &request.fetch.keys[..]
         && to.link.has_relayed.load(Ordering::Relaxed)
-        && let Ok(reply) =
-            timeout(PLAIN_FETCH_TIME, fetch::fetch(to, &FetchRequest { key: key.clone() })).await
+        && let Some(reply) = quick_fetch(to, &FetchRequest { key: key.clone() }).await
     {
         to.local.count("fetch", &reply);
         if let Answer::Fetch(outcome) = reply?.answer
@@ -46,6 +47,15 @@ pub(super) async fn fetch_or_relay(
     outcomes
 }
 
+/// `None` if it takes too long. That time grows while either node is short of CPU, because a relay costs more of it.
+async fn quick_fetch(to: &Target<'_>, request: &FetchRequest) -> Option<Result<Reply, PeerError>> {
+    tokio::select! {
+        biased;
+        reply = fetch::fetch(to, request) => Some(reply),
+        _ = to.link.detector.wait(Instant::now() + PLAIN_FETCH_TIME, to.deadline) => None,
+    }
+}
+
 async fn relay(to: &Target<'_>, request: RelayRequest) -> Result<Vec<FetchOutcome>, PeerError> {
     let permit = to.link.relay_permits.acquire(|| request.loader.depth(&request.fetch.keys));
     let permit = timeout_at(to.deadline, permit).await.map_err(|_| PeerError::DeadlineExceeded)?;
@@ -57,7 +67,8 @@ async fn relay(to: &Target<'_>, request: RelayRequest) -> Result<Vec<FetchOutcom
     let (results, to_send) = mpsc::unbounded();
     let messages = futures::stream::iter([wire::RelayRequest { message: Some(fetch) }]).chain(to_send);
     let mut client = to.link.relay.clone();
-    let responses = to.link.detector.receive(client.relay(messages), idle_timeout, to.deadline).await?.into_inner();
+    let responses =
+        to.link.detector.receive(client.relay(messages), idle_timeout, to.deadline).await?.into_inner();
     to.link.has_relayed.store(true, Ordering::Relaxed);
     let mut parts = RelayStream::spawn(request.loader, responses, results, permit);
     let outcomes = read_outcomes(to, &mut parts).await;
@@ -79,5 +90,15 @@ async fn read_outcomes(to: &Target<'_>, parts: &mut FetchParts) -> Result<Vec<Fe
         };
         to.note_answer(part.version);
         outcomes.extend(part.answer);
+    }
+}
+
+/// Forwards a result to the node that has issued its token. It takes no permit: the relays that hold them wait for it.
+pub(super) async fn complete_load(to: &Target<'_>, load: CompletedLoad) -> Result<(), TokenError> {
+    let request = completed_to_wire(to.local.caller(to.peer, to.version), &to.group, load);
+    match timeout_at(to.deadline, to.link.relay.clone().complete_load(request)).await {
+        Ok(Ok(_)) => Ok(()),
+        Ok(Err(status)) => Err(token_error_from_wire(&status)),
+        Err(_) => Err(TokenError::IssuerUnreachable),
     }
 }

@@ -1,6 +1,6 @@
 //! The messages for loads that a node relays between the owner and its own clients.
 
-use groupcache_group::caller::{AttemptStatus, GetterRequest};
+use groupcache_group::caller::{AttemptStatus, CompletedLoad, GetterRequest, TokenError};
 use groupcache_group::group::{Served, Source};
 use groupcache_group::loader::{LoadError, Loaded, SourceAnswer};
 use groupcache_group::metadata::Item;
@@ -8,7 +8,7 @@ use groupcache_group::peer::FetchOutcome;
 use groupcache_group::value::{Entry, Key};
 use groupcache_proto::cluster as wire;
 use tokio::time::Instant;
-use tonic::Status;
+use tonic::{Code, Status};
 
 use crate::wire::fetches::{fetched, response};
 use crate::wire::handoff::keys;
@@ -76,5 +76,44 @@ pub(crate) fn result_from_wire(relayed: wire::RelayedResult) -> Option<Result<So
         }
         FetchOutcome::LoadError(failed) => Some(Err(failed.error)),
         FetchOutcome::UnknownGroup => None,
+    }
+}
+
+pub(crate) fn completed_to_wire(
+    caller: wire::Caller,
+    group: &str,
+    load: CompletedLoad,
+) -> wire::CompleteLoadRequest {
+    wire::CompleteLoadRequest {
+        caller: Some(caller),
+        group: group.to_owned(),
+        key: load.key.to_bytes(),
+        token_id: load.token.to_vec().into(),
+        result: Some(result_to_wire(0, load.answer)),
+    }
+}
+
+pub(crate) fn completed_from_wire(request: wire::CompleteLoadRequest) -> Result<CompletedLoad, Status> {
+    let (Ok(token), Some(key)) = (request.token_id[..].try_into(), keys(vec![request.key])?.pop()) else {
+        return Err(token_error_to_wire(TokenError::Foreign));
+    };
+    Ok(CompletedLoad { token, key, answer: request.result.and_then(result_from_wire) })
+}
+
+pub(crate) fn token_error_to_wire(error: TokenError) -> Status {
+    let code = match error {
+        TokenError::Expired => Code::FailedPrecondition,
+        TokenError::Foreign => Code::InvalidArgument,
+        TokenError::IssuerUnreachable => Code::Unavailable,
+    };
+    Status::new(code, error.to_string())
+}
+
+pub(crate) fn token_error_from_wire(status: &Status) -> TokenError {
+    match status.code() {
+        // A process of an older release has replaced the issuer.
+        Code::FailedPrecondition | Code::Unimplemented => TokenError::Expired,
+        Code::InvalidArgument => TokenError::Foreign,
+        _ => TokenError::IssuerUnreachable,
     }
 }

@@ -1,0 +1,209 @@
+//! Loads by callers over HTTP and unary gRPC. See "Load tokens" in `docs/design/caller-loads.md`.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use bytes::Bytes;
+use futures::FutureExt;
+use futures::future::{BoxFuture, join, maybe_done};
+use groupcache_group::caller::{self, CallerLoader, CompletedLoad, TokenError};
+use groupcache_group::group::{GetError, Group, Served};
+use groupcache_group::loader::{LoadError, SourceAnswer};
+use groupcache_group::peer::Call;
+use groupcache_group::value::Key;
+use groupcache_ports::connection::Connection;
+use groupcache_ports::connection_budget::{ConnectionBudget, MULTIPLEXED_CALL_BYTES, Purpose};
+use groupcache_ports::outgoing::SendPermit;
+use tokio::time::{Instant, sleep_until};
+
+use crate::access::rules::Verb;
+use crate::calls::incoming::BudgetExhausted;
+use crate::calls::load_tokens::attempt::{TokenAttempt, TokenOffer};
+use crate::calls::load_tokens::token::Token;
+use crate::calls::responses::EXHAUSTED_RETRY_AFTER;
+use crate::calls::{CallError, CallerCalls, LargeHit};
+
+mod attempt;
+mod token;
+
+/// A Get whose caller offers to load the key.
+pub(crate) struct LoadingGet<'a> {
+    pub(crate) group: &'a str,
+    pub(crate) key: Bytes,
+    /// How long the caller wants to hold a token.
+    pub(crate) load_time: Duration,
+    pub(crate) deadline: Instant,
+}
+
+/// The result of a [`LoadingGet`].
+pub(crate) enum AnswerOrToken<A = (Served, Option<SendPermit>)> {
+    Answer(A),
+    Token { token: String, expires_in: Duration },
+}
+
+/// Gets a key, or a token with which the caller has to load it.
+pub(crate) async fn get_or_load(
+    calls: CallerCalls<'_>,
+    hit: Option<LargeHit>,
+    get: LoadingGet<'_>,
+    connection: &Connection,
+) -> Result<AnswerOrToken, CallError> {
+    let mut answer = match hit {
+        Some(LargeHit(answer)) => Some(answer),
+        None => calls.cached(get.group, &get.key)?,
+    };
+    if answer.is_none()
+        && let Some(miss) = TokenMiss::of(calls, &get)?
+    {
+        let wait = Box::pin(miss.wait(connection.unsent.budget()));
+        match connection.waiting.run(wait).await.map_err(|_| too_many_waiters())?? {
+            AnswerOrToken::Answer(loaded) => answer = Some(loaded),
+            AnswerOrToken::Token { token, expires_in } => {
+                return Ok(AnswerOrToken::Token { token, expires_in });
+            }
+        }
+    }
+    let (answer, permit) = calls
+        .get_with_hit(answer.map(LargeHit), get.group, get.key, get.deadline, &connection.unsent)
+        .await?;
+    // This caller trusts "not found".
+    if answer.lacks_getter {
+        return Err(CallError::NotCached);
+    }
+    Ok(AnswerOrToken::Answer((answer, permit)))
+}
+
+fn too_many_waiters() -> GetError {
+    let message = "too many Gets wait for loads on this connection, which would block its results; try again";
+    GetError::Load(LoadError::Overloaded { message: message.into(), retry_after: EXHAUSTED_RETRY_AFTER })
+}
+
+/// A miss in a group whose callers load its values.
+struct TokenMiss<'a> {
+    calls: CallerCalls<'a>,
+    request: &'a LoadingGet<'a>,
+    group: Arc<Group>,
+    loader: CallerLoader,
+    key: Key,
+}
+
+impl<'a> TokenMiss<'a> {
+    /// `None` if the group has a loader of its own.
+    fn of(calls: CallerCalls<'a>, request: &'a LoadingGet<'a>) -> Result<Option<Self>, CallError> {
+        let group = calls.readable(request.group)?;
+        if group.is_key_value() {
+            return Err(issues_no_tokens(request.group));
+        }
+        let Some(loader) = caller::loader_of(&group) else { return Ok(None) };
+        // A caller that may not return a result would only block the others.
+        calls.allow(Verb::Set, request.group)?;
+        let key = Key::new(request.key.clone(), group.settings().max_key_bytes)?;
+        Ok(Some(TokenMiss { calls, request, group, loader, key }))
+    }
+
+    /// Runs an ordinary Get with a getter on offer, until it is answered or that getter is chosen.
+    async fn wait(self, budget: &ConnectionBudget) -> Result<AnswerOrToken<Served>, CallError> {
+        let mut get = Box::pin(maybe_done(self.detached_get()));
+        loop {
+            let offer =
+                TokenOffer::new(&self.loader, Arc::clone(&self.group.settings().name), self.key.clone());
+            tokio::select! {
+                biased;
+                () = &mut get => {}
+                () = sleep_until(self.request.deadline) => return Err(GetError::DeadlineExceeded.into()),
+                () = offer.chosen() => {}
+            }
+            // An attempt of a Get that is answered is a refresh. This caller runs it, while others get the old value.
+            if let Some(attempt) = offer.accept() {
+                return self.issue(attempt, get, budget);
+            }
+            if let Some(answer) = get.as_mut().take_output() {
+                return answer.map(AnswerOrToken::Answer);
+            }
+        }
+    }
+
+    /// The Get outlives its call as the holder's place among the waiters, so that the load is not abandoned.
+    fn detached_get(&self) -> BoxFuture<'static, Result<Served, CallError>> {
+        let calls = self.calls.calls.clone();
+        let caller = self.calls.caller;
+        let group = self.request.group.to_owned();
+        let key = self.request.key.clone();
+        let deadline = self.request.deadline + caller::time_for_load(&self.group);
+        async move { calls.of(caller).answer(&group, key, deadline).await }.boxed()
+    }
+
+    fn issue(
+        self,
+        attempt: TokenAttempt,
+        get: BoxFuture<'static, ()>,
+        budget: &ConnectionBudget,
+    ) -> Result<AnswerOrToken<Served>, CallError> {
+        // Tokens outlive their calls, so a caller that returns none could otherwise take all memory for calls.
+        if !budget.allows_backlog() {
+            return Err(BudgetExhausted.into());
+        }
+        let charge = budget.try_charge(Purpose::Call, MULTIPLEXED_CALL_BYTES).ok_or(BudgetExhausted)?;
+        let view = self.calls.calls.groups().view().ok_or(GetError::NotReady)?;
+        let token = Token::random(view.me());
+        let now = Instant::now();
+        let expires_in = self.request.load_time.min(attempt.deadline.saturating_duration_since(now));
+        let hold = attempt.hold(self.loader.tokens().issue(token.id, self.key), now + expires_in);
+        tokio::spawn(async move {
+            join(hold, get).await;
+            drop(charge);
+        });
+        Ok(AnswerOrToken::Token { token: token.encode(), expires_in })
+    }
+}
+
+fn issues_no_tokens(group: &str) -> CallError {
+    CallError::Invalid(format!("the group {group} issues no load tokens: use a group with loader: Caller"))
+}
+
+/// A token that its holder returns, after all checks that do not need the result.
+pub(crate) struct Completion<'a> {
+    calls: CallerCalls<'a>,
+    group: Arc<str>,
+    loader: CallerLoader,
+    key: Key,
+    token: Token,
+}
+
+impl<'a> Completion<'a> {
+    pub(crate) fn new(
+        calls: CallerCalls<'a>,
+        name: &str,
+        key: Bytes,
+        token: &[u8],
+    ) -> Result<Self, CallError> {
+        calls.allow(Verb::Set, name)?;
+        let group = calls.group(name)?;
+        let settings = group.settings();
+        Ok(Completion {
+            calls,
+            group: Arc::clone(&settings.name),
+            loader: caller::loader_of(&group).ok_or_else(|| issues_no_tokens(name))?,
+            key: Key::new(key, settings.max_key_bytes)?,
+            token: Token::decode(token).ok_or(TokenError::Foreign)?,
+        })
+    }
+
+    /// Gives the result to the node that has issued the token; `None` declines.
+    pub(crate) async fn send(
+        self,
+        answer: Option<Result<SourceAnswer, LoadError>>,
+        deadline: Instant,
+    ) -> Result<(), CallError> {
+        let Completion { calls, group, loader, key, token } = self;
+        let groups = calls.calls.groups();
+        let view = groups.view().ok_or(GetError::NotReady)?;
+        let request = CompletedLoad { token: token.id, key, answer };
+        if token.issuer == view.me() {
+            return Ok(loader.tokens().redeem(request).await?);
+        }
+        let issuer = view.member(&token.issuer).ok_or(TokenError::Expired)?;
+        let call = Call { group: group.into(), version: view.version(), deadline, request };
+        Ok(groups.peers().complete_load(issuer, call).await?)
+    }
+}

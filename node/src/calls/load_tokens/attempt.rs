@@ -1,0 +1,65 @@
+//! The node's stand-in for a caller without a stream: it offers a getter, and holds the one attempt that it accepts.
+
+use std::future::poll_fn;
+use std::sync::Arc;
+use std::task::{Context, Poll};
+
+use groupcache_group::caller::{Attempts, CallerLoader, GetterCall, IssuedToken, Offer};
+use groupcache_group::value::Key;
+use tokio::time::{Instant, sleep_until};
+
+pub(super) struct TokenOffer {
+    offer: Offer,
+    attempts: Attempts,
+}
+
+impl TokenOffer {
+    pub(super) fn new(loader: &CallerLoader, group: Arc<str>, key: Key) -> Self {
+        let attempts = Attempts::default();
+        TokenOffer { offer: loader.offer(&attempts.getter(GetterCall::only(group)), vec![key]), attempts }
+    }
+
+    /// Waits until a load has started an attempt.
+    pub(super) async fn chosen(&self) {
+        poll_fn(|cx| if has_open(&self.attempts, cx) { Poll::Ready(()) } else { Poll::Pending }).await;
+    }
+
+    /// Ends the offer. If several loads have chosen it, the newest one gets it: the others were purged.
+    pub(super) fn accept(self) -> Option<TokenAttempt> {
+        let TokenOffer { offer, attempts } = self;
+        drop(offer);
+        let (id, deadline) = attempts.keep_newest()?;
+        Some(TokenAttempt { attempts, id, deadline })
+    }
+}
+
+/// Dropping it passes the load to the next caller.
+pub(super) struct TokenAttempt {
+    attempts: Attempts,
+    id: u64,
+    /// When its load times out.
+    pub(super) deadline: Instant,
+}
+
+impl TokenAttempt {
+    /// Gives the token's result to the load, unless the token expires or the load ends first.
+    pub(super) async fn hold(self, token: IssuedToken, expiry: Instant) {
+        let canceled =
+            poll_fn(|cx| if has_open(&self.attempts, cx) { Poll::Pending } else { Poll::Ready(()) });
+        let result = tokio::select! {
+            biased;
+            result = token.result() => result,
+            () = canceled => None,
+            () = sleep_until(expiry) => None,
+        };
+        if let Some(result) = result {
+            self.attempts.finish(self.id, result);
+        }
+    }
+}
+
+/// The task is woken when an attempt starts or is canceled.
+fn has_open(attempts: &Attempts, cx: &Context<'_>) -> bool {
+    attempts.take_events(cx);
+    !attempts.is_empty()
+}

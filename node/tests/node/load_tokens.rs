@@ -1,0 +1,237 @@
+//! Loads with a token over HTTP and unary gRPC, issued and returned at the owner and at other nodes.
+
+use futures::future::{join_all, select_all};
+use groupcache_node::node::Node;
+use groupcache_proto::cache::load_token_service_client::LoadTokenServiceClient;
+use groupcache_proto::cache::{
+    CompleteLoadRequest, GetOrLoadRequest, GetResponse, complete_load_request, get_or_load_response,
+};
+use groupcache_proto::cluster::{Access, Verb};
+use groupcache_ring::Version;
+use serde_json::json;
+use tokio::time::Instant;
+use tonic::Code;
+
+use crate::session_stub::{Stub, TIMEOUT};
+use crate::sessions::configuration;
+use crate::support::{Cluster, apply, channel, client, get, http, http_put, send_raw, text, value};
+use crate::tokens::{READER, WRITER, rule, start_without_snapshot};
+
+const OFFER: &str = "groupcache-load-ms: 20000\r\n";
+
+fn path(key: &str) -> String {
+    format!("/v1/groups/users/keys/{key}")
+}
+
+#[track_caller]
+fn assert_response(response: &str, status: u16, text: &str) {
+    assert!(response.starts_with(&format!("HTTP/1.1 {status}")) && response.contains(text), "{response}");
+}
+
+#[track_caller]
+fn token_of(response: &str) -> String {
+    assert_response(response, 202, "no-store");
+    response.lines().find_map(|line| line.strip_prefix("groupcache-load-token: ")).unwrap().to_owned()
+}
+
+/// A caller of one key, which reads through one node and returns its results through another.
+struct Caller<'a> {
+    reads: &'a Node,
+    returns: &'a Node,
+    key: String,
+}
+
+impl Caller<'_> {
+    async fn get(&self, headers: &str) -> String {
+        http(self.reads.data, "GET", &path(&self.key), headers).await
+    }
+
+    async fn token(&self) -> String {
+        token_of(&self.get(OFFER).await)
+    }
+
+    async fn complete(&self, token: &str, operation: &str, headers: &str, body: &str) -> String {
+        let request = format!(
+            "POST {} HTTP/1.1\r\nhost: x\r\nconnection: close\r\ncontent-length: {}\r\n\
+             groupcache-load-token: {token}\r\ngroupcache-operation: {operation}\r\n{headers}\r\n{body}",
+            path(&self.key),
+            body.len()
+        );
+        String::from_utf8(send_raw(self.returns.data, request.as_bytes()).await).unwrap()
+    }
+
+    async fn load(&self, token: &str, headers: &str, value: &str) {
+        assert_response(&self.complete(token, "loaded", headers, value).await, 204, "");
+    }
+
+    async fn get_over_grpc(&self) -> GetResponse {
+        client(self.reads).await.get(get(self.key.clone())).await.unwrap().into_inner()
+    }
+}
+
+/// One test, because a new cluster has to wait for its leases.
+#[tokio::test]
+async fn tokens_are_issued_and_returned_through_any_node() {
+    // A load must survive even here while its only caller is away with the token.
+    let cluster = Cluster::start(3, configuration(&json!({ "abandonedLoads": "Cancel" }))).await;
+    for (reads, returns) in [(0, 0), (0, 1), (1, 0), (1, 2)] {
+        let caller = |name: &str| Caller {
+            reads: &cluster.nodes[reads],
+            returns: &cluster.nodes[returns],
+            key: cluster.key_of(0, &format!("{name}-{reads}-{returns}")),
+        };
+        thirty_callers_share_one_token(&caller("herd"), &cluster).await;
+        a_token_passes_on_when_it_expires_or_is_declined(&caller("passed")).await;
+        a_failure_is_shared_and_not_found_is_cached(&caller("failing")).await;
+        one_caller_refreshes_a_stale_value(&caller("stale")).await;
+        a_wrong_request_leaves_the_token_valid(&caller("right"), &caller("wrong")).await;
+        a_large_value_is_loaded_over_grpc(&caller("grpc")).await;
+        for collection in ["keys", "tags", "prefixes"] {
+            a_removal_keeps_the_result_out_of_the_cache(&caller(collection), collection, &cluster).await;
+        }
+    }
+}
+
+async fn thirty_callers_share_one_token(caller: &Caller<'_>, cluster: &Cluster) {
+    let path = path(&caller.key);
+    let gets =
+        cluster.nodes.iter().cycle().take(30).map(|node| Box::pin(http(node.data, "GET", &path, OFFER)));
+    let (first, _, waiting) = select_all(gets).await;
+    caller.load(&token_of(&first), "content-type: text/csv\r\n", "a,b").await;
+    for response in join_all(waiting).await {
+        assert_response(&response, 200, "text/csv");
+        assert!(response.ends_with("a,b"));
+    }
+}
+
+async fn a_token_passes_on_when_it_expires_or_is_declined(caller: &Caller<'_>) {
+    let expired = token_of(&caller.get("groupcache-load-ms: 100\r\n").await);
+    let declined = caller.token().await;
+    assert_response(&caller.complete(&expired, "loaded", "", "late").await, 409, "token-lapsed");
+    assert_response(&caller.get(&format!("{OFFER}groupcache-timeout-ms: 50\r\n")).await, 504, "deadline");
+    let (token, response) = tokio::join!(caller.token(), caller.complete(&declined, "declined", "", ""));
+    assert_response(&response, 204, "");
+    caller.load(&token, "", "third").await;
+    assert_response(&caller.complete(&token, "loaded", "", "again").await, 409, "token-lapsed");
+    assert_response(&caller.get(OFFER).await, 200, "third");
+}
+
+async fn a_failure_is_shared_and_not_found_is_cached(caller: &Caller<'_>) {
+    assert!(caller.get_over_grpc().await.needs_getter);
+    let token = caller.token().await;
+    let mut session = Stub::open(caller.reads).await;
+    let call = session.get_or_load(&caller.key);
+    session.flush().await;
+    assert_response(&caller.complete(&token, "failed", "", "no database").await, 204, "");
+    assert_eq!(session.failure(call).await.message, "getter: no database");
+    assert_response(&caller.complete(&caller.token().await, "not-found", "", "").await, 204, "");
+    assert_response(&caller.get(OFFER).await, 404, "there is no such key");
+    assert!(!caller.get_over_grpc().await.needs_getter);
+}
+
+async fn one_caller_refreshes_a_stale_value(caller: &Caller<'_>) {
+    caller.load(&caller.token().await, "groupcache-ttl-ms: 100\r\n", "old").await;
+    let began = Instant::now();
+    let token = loop {
+        let response = caller.get(OFFER).await;
+        if !response.ends_with("old") {
+            break token_of(&response);
+        }
+        assert!(began.elapsed() < TIMEOUT);
+    };
+    assert_response(&caller.get(OFFER).await, 200, "old");
+    caller.load(&token, "", "new").await;
+    while !caller.get(OFFER).await.ends_with("new") {
+        assert!(began.elapsed() < TIMEOUT);
+    }
+}
+
+async fn a_wrong_request_leaves_the_token_valid(caller: &Caller<'_>, other: &Caller<'_>) {
+    for time in ["0", "-1", "2s"] {
+        assert_response(
+            &caller.get(&format!("groupcache-load-ms: {time}\r\n")).await,
+            400,
+            "groupcache-load-ms",
+        );
+    }
+    let token = token_of(&caller.get(&format!("groupcache-load-ms: {}\r\n", u64::MAX)).await);
+    assert_response(&other.complete(&token, "loaded", "", "v").await, 400, "token-foreign");
+    assert_response(&caller.complete("nonsense", "loaded", "", "v").await, 400, "token-foreign");
+    assert_response(&caller.complete(&token, "swap", "", "v").await, 400, "not-found");
+    assert_response(&caller.complete(&token, "loaded", "if-match: *\r\n", "v").await, 400, "conditions");
+    let header = format!("groupcache-load-token: {token}\r\n");
+    assert_response(&http_put(caller.returns.data, &path(&caller.key), &header, b"v").await, 400, "POST");
+    caller.load(&token, "", "").await;
+    assert_response(&caller.get(OFFER).await, 200, "content-length: 0");
+}
+
+async fn a_large_value_is_loaded_over_grpc(caller: &Caller<'_>) {
+    let large = "v".repeat(500_000);
+    let mut reads = LoadTokenServiceClient::new(channel(caller.reads.data).await);
+    let mut returns = LoadTokenServiceClient::new(channel(caller.returns.data).await);
+    let get = GetOrLoadRequest { group: "users".into(), key: caller.key.clone().into(), load_ms: 60_000 };
+    let miss = reads.get_or_load(get.clone()).await.unwrap().into_inner().result;
+    let Some(get_or_load_response::Result::Load(load)) = miss else { panic!("{miss:?}") };
+    assert!(load.expires_in_ms <= 25_000, "the load timeout limits it");
+    let result = CompleteLoadRequest {
+        group: "users".into(),
+        key: get.key.clone(),
+        token: load.token,
+        outcome: Some(complete_load_request::Outcome::Value(large.clone().into())),
+        source_version: Some(7),
+        ..Default::default()
+    };
+    returns.complete_load(result.clone()).await.unwrap();
+    assert_eq!(returns.complete_load(result).await.unwrap_err().code(), Code::FailedPrecondition);
+    let hit = reads.get_or_load(get).await.unwrap().into_inner().result;
+    let Some(get_or_load_response::Result::Response(hit)) = hit else { panic!("{hit:?}") };
+    assert!(text(&hit) == large && hit.source_version == Some(7));
+}
+
+async fn a_removal_keeps_the_result_out_of_the_cache(
+    caller: &Caller<'_>,
+    collection: &str,
+    cluster: &Cluster,
+) {
+    let key = &caller.key;
+    let tag = format!("cache-tag: {key}\r\n");
+    let removed = caller.token().await;
+    let target = format!("/v1/groups/users/{collection}/{key}");
+    assert_response(&http(caller.returns.data, "DELETE", &target, "").await, 204, "");
+    let (token, ()) = tokio::join!(caller.token(), caller.load(&removed, &tag, "old"));
+    caller.load(&token, &tag, "new").await;
+    for node in &cluster.nodes {
+        assert_eq!(value(node, key).await, "new");
+    }
+}
+
+#[tokio::test]
+async fn a_token_passes_on_when_its_node_dies() {
+    let mut cluster = Cluster::start(3, configuration(&json!({}))).await;
+    let key = cluster.key_of(0, "key");
+    let lost = token_of(&http(cluster.nodes[2].data, "GET", &path(&key), OFFER).await);
+    cluster.nodes.remove(2).kill().await;
+    let caller = Caller { reads: &cluster.nodes[0], returns: &cluster.nodes[1], key };
+    assert_response(&caller.complete(&lost, "loaded", "", "lost").await, 503, "did not answer");
+    caller.load(&caller.token().await, "", "second").await;
+    assert_response(&caller.get(OFFER).await, 200, "second");
+}
+
+#[tokio::test]
+async fn taking_and_returning_a_token_needs_the_right_to_set() {
+    let (node, _tokens) = start_without_snapshot().await;
+    let mut cluster = Cluster { nodes: vec![node], configuration: configuration(&json!({})) };
+    let tokens = vec![rule("reader", &[], &[Verb::Get]), rule("writer", &[], &[Verb::Get, Verb::Set])];
+    cluster.configuration.access = Some(Access { open: false, tokens });
+    apply(&cluster.nodes[0], cluster.snapshot(Version::new(1, 1))).await;
+    cluster.wait_until_serving().await;
+    let caller = Caller { reads: &cluster.nodes[0], returns: &cluster.nodes[0], key: "key".into() };
+    let reader = format!("{OFFER}authorization: Bearer {READER}\r\n");
+    let writer = format!("{OFFER}authorization: Bearer {WRITER}\r\n");
+    assert_response(&caller.get(&reader).await, 403, "Set");
+    let token = token_of(&caller.get(&writer).await);
+    assert_response(&caller.complete(&token, "loaded", "", "anonymous").await, 401, "");
+    assert_response(&caller.complete(&token, "loaded", &reader, "by the reader").await, 403, "Set");
+    caller.load(&token, &writer, "by the writer").await;
+    assert_response(&caller.get(&writer).await, 200, "by the writer");
+}
