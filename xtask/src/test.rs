@@ -12,6 +12,7 @@ mod examples;
 mod go_client;
 mod instructions;
 mod kubernetes;
+mod load_tokens;
 mod minutes;
 mod packaged;
 mod process;

@@ -82,9 +82,15 @@ const NETWORK_PACKAGES: &[Package] = &[
 /// The packages of clients and loaders in other languages.
 const LANGUAGE_PACKAGES: &[Package] = &[
     Package { name: "python3-pip", probe: "pip3", why: "installs gRPC for Python" },
-    Package { name: "default-jdk-headless", probe: "javac", why: "runs a client and a loader in Java" },
+    JDK,
     Package { name: "maven", probe: "mvn", why: "installs gRPC for Java" },
 ];
+
+const JDK: Package =
+    Package { name: "default-jdk-headless", probe: "javac", why: "runs a client and a loader in Java" };
+
+const CHECKSTYLE: Package =
+    Package { name: "checkstyle", probe: "checkstyle", why: "lints the Java example" };
 
 /// The additional packages of Redis clients.
 const REDIS_PACKAGES: &[Package] =
@@ -231,6 +237,14 @@ pub fn ensure_languages(progress: &Progress) -> Result<PathBuf> {
 pub fn ensure_opentelemetry(progress: &Progress) -> Result<PathBuf> {
     apt::ensure(&LANGUAGE_PACKAGES[..1], progress)?;
     languages::ensure_built("traces", "installing OpenTelemetry for Python", progress)
+}
+
+/// Installs a JDK and Checkstyle.
+///
+/// # Errors
+/// When one cannot be installed.
+pub fn ensure_java(progress: &Progress) -> Result<()> {
+    apt::ensure(&[JDK, CHECKSTYLE], progress)
 }
 
 /// Installs redis-cli and the Redis clients for Go, Python, Java and JavaScript. Returns the directory with their

@@ -17,6 +17,7 @@ use serde_json::Value;
 use crate::bench::overload;
 use crate::go_module;
 use crate::test::go_client;
+use crate::test::load_tokens;
 use crate::test::server::{self, Server, curl};
 use crate::test::world::World;
 
@@ -51,6 +52,9 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         progress.step(&title, || check_example(&examples, language, &node))?;
     }
     progress.step("the OpenAPI description", || check_openapi(&examples, &node))?;
+    progress.step("the examples for load tokens", || {
+        load_tokens::check(&node, &examples.folder("node"), progress)
+    })?;
     progress.step("Go programs with the client from a Git repository", || check_go_programs(&node))?;
     // Downloads and the tests both spend much of their time waiting.
     thread::scope(|scope| {

@@ -1,0 +1,106 @@
+import java.io.IOException;
+import java.net.URI;
+import java.net.URLEncoder;
+import java.net.http.HttpClient;
+import java.net.http.HttpRequest;
+import java.net.http.HttpResponse;
+import java.nio.charset.StandardCharsets;
+import java.nio.file.Files;
+import java.nio.file.Path;
+import java.time.Duration;
+import java.util.Optional;
+import java.util.concurrent.Callable;
+
+/** Read-through caching with load tokens, for Java 11 or later. See docs/load-tokens.md. */
+public final class Cache {
+  /** After this time, the cache takes the caller for dead and asks the next one. */
+  private static final int LOAD_MS = 4000;
+
+  private static final Duration TIMEOUT = Duration.ofSeconds(30);
+
+  private final HttpClient http =
+      HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
+  private final String groupUrl;
+
+  public Cache(String groupUrl) {
+    this.groupUrl = groupUrl;
+  }
+
+  /** Returns the key's value. On a miss, one caller in the whole cluster loads it. */
+  public Optional<String> getOrLoad(String key, Callable<Optional<String>> load) throws Exception {
+    var response = send(request(key).header("groupcache-load-ms", String.valueOf(LOAD_MS)));
+    if (response.statusCode() == 200) {
+      return Optional.of(response.body());
+    }
+    // A 404 without this header is about the URL, not about the key.
+    if (response.statusCode() == 404 && response.headers().firstValue("cache-status").isPresent()) {
+      return Optional.empty();
+    }
+    String token =
+        response.headers().firstValue("groupcache-load-token").orElseThrow(() -> error(response));
+    Optional<String> value;
+    try {
+      value = load.call();
+    } catch (Exception error) {
+      complete(key, token, "failed", error.toString());
+      throw error;
+    }
+    complete(key, token, value.isPresent() ? "loaded" : "not-found", value.orElse(""));
+    return value;
+  }
+
+  /** Invalidates the key on every node. Call it after the source has changed; retry on errors. */
+  public void remove(String key) throws IOException, InterruptedException {
+    write(request(key).DELETE());
+  }
+
+  /** Gives the result to the cache and the waiting callers. If that fails, it is still valid. */
+  private void complete(String key, String token, String operation, String body)
+      throws InterruptedException {
+    try {
+      write(
+          request(key)
+              .header("groupcache-load-token", token)
+              .header("groupcache-operation", operation)
+              .POST(HttpRequest.BodyPublishers.ofString(body)));
+    } catch (IOException error) {
+      System.err.println("not cached: " + error);
+    }
+  }
+
+  private HttpRequest.Builder request(String key) {
+    String encoded = URLEncoder.encode(key, StandardCharsets.UTF_8).replace("+", "%20");
+    return HttpRequest.newBuilder(URI.create(groupUrl + "/keys/" + encoded)).timeout(TIMEOUT);
+  }
+
+  private HttpResponse<String> send(HttpRequest.Builder request)
+      throws IOException, InterruptedException {
+    return http.send(request.build(), HttpResponse.BodyHandlers.ofString());
+  }
+
+  private void write(HttpRequest.Builder request) throws IOException, InterruptedException {
+    var response = send(request);
+    if (response.statusCode() != 204) {
+      throw error(response);
+    }
+  }
+
+  private static IOException error(HttpResponse<String> response) {
+    return new IOException("the cache answered " + response.statusCode() + ": " + response.body());
+  }
+
+  /** Reads a file through the cache, or invalidates it: GROUP_URL get|remove FILE. */
+  public static void main(String[] args) throws Exception {
+    var cache = new Cache(args[0]);
+    String file = args[2];
+    if (args[1].equals("remove")) {
+      cache.remove(file);
+    } else {
+      System.out.println(cache.getOrLoad(file, () -> read(Path.of(file))).orElse("not found"));
+    }
+  }
+
+  private static Optional<String> read(Path file) throws IOException {
+    return Files.exists(file) ? Optional.of(Files.readString(file)) : Optional.empty();
+  }
+}

@@ -1,0 +1,4 @@
+# A cache whose callers load its values, to run with `groupcache-node dev`.
+resources: { limits: { memory: 256Mi } }
+groups:
+  - { name: files, loader: Caller, maxBytes: 16Mi, negativeTtlSeconds: 60, loadTimeoutMilliseconds: 10000 }

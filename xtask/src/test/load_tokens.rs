@@ -1,0 +1,123 @@
+//! Lints the examples for load tokens in Node.js and Java, and runs them against a ring of three nodes.
+
+use std::fs;
+use std::path::Path;
+use std::process::Command;
+
+use anyhow::{Result, ensure};
+use groupcache_local_kubernetes::progress::Progress;
+use groupcache_local_kubernetes::tools::{self, host, run};
+
+use crate::test::server::{self, Server, curl};
+
+const EXAMPLES: &str = "examples/load-tokens";
+const TESTS: &str = "e2e/load-tokens";
+
+/// How often the test of several processes changes each key.
+const CHANGES: &str = "30";
+
+/// Runs all checks. `node_tools` is the directory with ESLint, its configuration, and TypeScript.
+pub(super) fn check(node: &Path, node_tools: &Path, progress: &Progress) -> Result<()> {
+    tools::ensure_java(progress)?;
+    let scratch = tempfile::tempdir()?;
+    let (_nodes, groups) = start_ring(node)?;
+    lint_javascript(node_tools)?;
+    lint_and_compile_java(scratch.path())?;
+    check_example(&["node", &format!("{EXAMPLES}/main.mjs")], &groups)?;
+    check_example(&["java", "-cp", &scratch.path().to_string_lossy(), "Cache"], &groups)?;
+    run::inherit_output(command("node").arg(format!("{TESTS}/check.mjs")).arg(CHANGES).args(&groups))
+}
+
+fn command(program: impl AsRef<Path>) -> Command {
+    let mut command = Command::new(program.as_ref());
+    command.current_dir(host::workspace());
+    command
+}
+
+fn lint_javascript(tools: &Path) -> Result<()> {
+    let mut eslint = command(tools.join("node_modules/.bin/eslint"));
+    eslint.args([EXAMPLES, TESTS, "--max-warnings=0", "--global=console,fetch,process,URL", "--config"]);
+    run::output(eslint.arg(tools.join("eslint.config.js")))?;
+    let mut tsc = command(tools.join("node_modules/.bin/tsc"));
+    tsc.args([
+        "--noEmit",
+        "--checkJs",
+        "--strict",
+        "--skipLibCheck",
+        "--module",
+        "nodenext",
+        "--lib",
+        "es2022",
+    ]);
+    tsc.args(["--types", "node", "--typeRoots"]).arg(tools.join("node_modules/@types"));
+    tsc.args([
+        format!("{EXAMPLES}/main.mjs"),
+        format!("{TESTS}/check.mjs"),
+        format!("{TESTS}/application.mjs"),
+    ]);
+    run::output(&mut tsc).map(drop)
+}
+
+fn lint_and_compile_java(classes: &Path) -> Result<()> {
+    let file = format!("{EXAMPLES}/Cache.java");
+    // This configuration reports only warnings, which do not change the exit code.
+    let report = run::output(command("checkstyle").args(["-c", "/google_checks.xml", &file]))?;
+    ensure!(!report.contains("[WARN]"), "{report}");
+    run::output(command("javac").args([&file, "--release=11", "-Xlint:all", "-Werror", "-d"]).arg(classes))
+        .map(drop)
+}
+
+/// Also returns the group's URL at each node.
+fn start_ring(program: &Path) -> Result<(Vec<Server>, Vec<String>)> {
+    let peers = [server::free_address()?, server::free_address()?, server::free_address()?];
+    let members: Vec<_> =
+        peers.iter().enumerate().map(|(index, peer)| format!("node-{index}={peer}")).collect();
+    // A node that lost its lease on a busy host would load a key again.
+    let config = tempfile::NamedTempFile::new()?;
+    let example = fs::read_to_string(host::workspace().join(EXAMPLES).join("cache.yaml"))?;
+    fs::write(&config, example + "invalidation: { stalenessBoundSeconds: 10 }\n")?;
+    let mut nodes = Vec::new();
+    let mut groups = Vec::new();
+    for (index, peer) in peers.iter().enumerate() {
+        let data = server::free_address()?;
+        let mut node = Command::new(program);
+        node.args([format!("--name=node-{index}"), format!("--members={}", members.join(","))]);
+        node.args([format!("--data-address={data}"), format!("--cluster-address={peer}")]);
+        nodes.push(Server::start(node.args(["--admin-address=127.0.0.1:0", "--config"]).arg(config.path()))?);
+        groups.push(format!("http://{data}/v1/groups/files"));
+    }
+    for (node, group) in nodes.iter_mut().zip(&groups) {
+        let url = format!("{group}/keys/first");
+        node.wait_until("the ring to cache a value", || {
+            curl(&["--request", "PUT", "--data", "1", &url])?;
+            curl(&[&url])
+        })?;
+    }
+    Ok((nodes, groups))
+}
+
+/// Checks that the program caches values and "not found", removes them, and reports a failure of its source.
+fn check_example(program: &[&str], groups: &[String]) -> Result<()> {
+    let folder = tempfile::tempdir()?;
+    let file = folder.path().join("a file+?");
+    let mut groups = groups.iter().cycle();
+    let mut call = |verb: &str, file: &Path| {
+        run::output(command(program[0]).args(&program[1..]).args(groups.next()).arg(verb).arg(file))
+    };
+    for (expected, next) in [("not found", "first"), ("first", "second")] {
+        let loaded = call("get", &file)?;
+        fs::write(&file, next)?;
+        let cached = call("get", &file)?;
+        ensure!(
+            loaded.trim() == expected && cached == loaded,
+            "{program:?} printed {loaded:?}, and then {cached:?}"
+        );
+        call("remove", &file)?;
+    }
+    let failure = call("get", folder.path()).unwrap_or_else(|error| format!("{error:#}"));
+    ensure!(
+        failure.contains("a directory") && !failure.contains("not cached"),
+        "{program:?} reported: {failure}"
+    );
+    Ok(())
+}
