@@ -1,4 +1,4 @@
-//! Reads: checks the near cache, then calls the owner of each key.
+//! The methods that read, and their use of the near cache.
 
 use bytes::Bytes;
 use groupcache_proto::cache::{self, get_response};

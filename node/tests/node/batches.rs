@@ -191,7 +191,7 @@ async fn a_slow_load_does_not_delay_other_calls_and_ends_with_its_caller() {
 async fn a_cached_key_is_answered_while_a_thousand_gets_wait_for_a_load() {
     let source = Source::start().await;
     let cluster = Cluster::start(1, users(source.address)).await;
-    let client = connect(Client::builder(), &cluster.nodes).await;
+    let client = connect(Client::builder().share_gets(false), &cluster.nodes).await;
     assert_eq!(get_value(&client, "key").await, "key");
     let mut waiting = Box::pin(join_all((0..1_000).map(|_| get_value(&client, "slow"))));
     tokio::select! {

@@ -244,3 +244,15 @@ async fn a_value_that_cannot_be_decoded_is_loaded_directly_and_removed_only_once
     client.reload("stale", "a", Duration::from_secs(10), getter).await.unwrap();
     until(async || client.get("stale", "a").await == Ok(None)).await;
 }
+
+/// Fails if results are not announced, or if keys that do not fit into one response are not requested again.
+#[tokio::test]
+async fn results_that_exceed_the_nodes_memory_for_requests_wait_instead_of_failing() {
+    let cluster = start(1).await;
+    let client = connect(Client::builder(), &cluster).await;
+    let keys: Vec<Bytes> = (0..200).map(|n| n.to_string().into()).collect();
+    let getter = |keys: Vec<Bytes>| echo(vec![Bytes::from(vec![b'v'; 200_000]); keys.len()]);
+    for value in client.get_or_load_many("app", keys, getter).await.unwrap() {
+        assert_eq!(value.unwrap().unwrap().bytes.len(), 200_000);
+    }
+}

@@ -51,9 +51,11 @@ impl Callers<CacheServiceClient<tonic::transport::Channel>> {
 }
 
 impl Callers<Client> {
-    /// The project's Rust client, connected as in applications.
+    /// The project's Rust client. Each Get reaches the node, as with the other clients.
     pub(super) fn rust_client(address: SocketAddr, order: &[u32]) -> anyhow::Result<Self> {
-        Self::new(order, async { Ok(Client::connect(&address.to_string()).await?) })
+        Self::new(order, async {
+            Ok(Client::builder().share_gets(false).connect(&address.to_string()).await?)
+        })
     }
 
     /// Gets one key per call.
