@@ -2,6 +2,7 @@
 //!
 //! A Remove joins only a batch that has not started, so each is still purged everywhere after it was called.
 
+use std::collections::VecDeque;
 use std::ops::Range;
 use std::time::Duration;
 
@@ -20,6 +21,9 @@ const MAX_DELAY: Duration = Duration::from_millis(20);
 /// A batch has the deadline of its first Remove. Others join it only if theirs is at most this much later.
 const DEADLINE_SLACK: Duration = Duration::from_millis(100);
 
+/// How many waiting batches a Remove tries to join. Callers with different timeouts need one each.
+const MAX_SEARCHED: usize = 8;
+
 #[derive(Default)]
 pub(super) struct Batches {
     state: Mutex<BatchState>,
@@ -31,7 +35,9 @@ pub(super) struct Batches {
 struct BatchState {
     /// The batches that are running or waiting.
     active: usize,
-    open: Option<Batch>,
+    /// The waiting batches, oldest first. A busy node starts them late. If the Removes that do not fit the first one
+    /// ran alone meanwhile, they would cost most when CPU time is short, and the node would never catch up.
+    open: VecDeque<Batch>,
 }
 
 /// The keys of several Removes.
@@ -60,8 +66,9 @@ impl Batches {
     /// Adds a Remove. Unless it has joined another batch, call [`Batches::end`] afterwards.
     pub(super) fn add(&self, mut new: Batch) -> Admission {
         let mut state = self.state.lock();
-        if let Some(open) = &mut state.open
-            && (open.deadline..=open.deadline + DEADLINE_SLACK).contains(&new.deadline)
+        let mut newest = state.open.iter_mut().rev().take(MAX_SEARCHED);
+        if let Some(open) =
+            newest.find(|open| (open.deadline..=open.deadline + DEADLINE_SLACK).contains(&new.deadline))
             && open.keys.len() + new.keys.len() <= MAX_KEYS
         {
             let offset = open.keys.len();
@@ -73,24 +80,47 @@ impl Batches {
             return Admission::Joined;
         }
         state.active += 1;
-        if state.active == 1 || state.open.is_some() || new.deadline < Instant::now() + DEADLINE_SLACK * 2 {
+        if state.active == 1 || new.deadline < Instant::now() + DEADLINE_SLACK * 2 {
             return Admission::Run(new);
         }
-        state.open = Some(new);
+        state.open.push_back(new);
         Admission::Open
     }
 
-    /// Waits until a running batch has ended, and returns the open one.
+    /// Waits until a running batch has ended, and returns the oldest open one.
     pub(super) async fn close(&self) -> Option<Batch> {
         let ended = self.ended.notified();
         if self.state.lock().active > 1 {
             let _ = timeout(MAX_DELAY, ended).await;
         }
-        self.state.lock().open.take()
+        self.state.lock().open.pop_front()
     }
 
     pub(super) fn end(&self) {
         self.state.lock().active -= 1;
         self.ended.notify_waiters();
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[tokio::test(start_paused = true)]
+    async fn removes_share_batches_although_none_is_started_for_a_second() {
+        let batches = Batches::default();
+        let mut sizes = Vec::new();
+        for index in 0..1000 {
+            let timeout = Duration::from_secs(5 + index % 2 * 5);
+            let deadline = Instant::now() + Duration::from_millis(index) + timeout;
+            let keys = vec![Key::new(index.to_string(), 10).unwrap()];
+            if let Admission::Run(batch) = batches.add(Batch { keys, deadline, callers: Vec::new() }) {
+                sizes.push(batch.keys.len());
+            }
+        }
+        while let Some(batch) = batches.close().await {
+            sizes.push(batch.keys.len());
+        }
+        assert_eq!((sizes.len(), sizes.iter().sum()), (21, 1000_usize));
     }
 }
