@@ -128,7 +128,7 @@ pub(super) fn read(
     before: Option<&ClusterSpec>,
 ) -> anyhow::Result<ClusterSpec> {
     let documents = cluster_object::documents(text)?;
-    let mut file = cluster_object::read(documents, before.map(|before| &before.object), Rules::Kubernetes)?;
+    let mut file = cluster_object::read(documents, before.map(|before| &before.object), Rules::Node)?;
     replace_addresses(&mut file.settings, addresses)?;
     let configuration = file.configuration()?;
     let spec = &file.checked["spec"];
@@ -341,10 +341,13 @@ spec:
     }
 
     #[test]
-    fn only_a_whole_object_needs_a_memory_limit() {
+    fn only_the_check_of_a_whole_object_needs_a_memory_limit() {
         let object = VALID_FILE.replace("resources", "# ");
         let error = format!("{:#}", check(&object).unwrap_err());
         assert!(error.contains("resources.limits.memory must be set") && error.contains("hint"), "{error}");
+        let running = parse(&object).unwrap();
+        assert_eq!(running.memory_limit, 256 << 20);
+        assert!(running.warnings[0].contains("which Kubernetes requires"), "{:?}", running.warnings);
 
         let spec = object.split_once("spec:\n").unwrap().1;
         assert!(check(spec).unwrap()[0].contains("dev gives each node 256Mi"));
