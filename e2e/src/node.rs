@@ -51,6 +51,7 @@ pub struct Node {
     proxy: Option<Proxy>,
     /// Its network namespace, if it has one.
     host: Option<LanHost>,
+    zone: Option<String>,
     ports: Ports,
     process: Option<ChildProcess>,
 }
@@ -144,7 +145,7 @@ impl Nodes {
         for (ports, name) in ports.chunks(4).zip('a'..) {
             let ports = Ports { data: ports[0], cluster: ports[1], admin: ports[2], redis: ports[3] };
             let proxy = Some(Proxy::to(ports.cluster)?);
-            nodes.push(Node { name: name.to_string(), proxy, host: None, ports, process: None });
+            nodes.push(Node { name: name.to_string(), proxy, host: None, zone: None, ports, process: None });
         }
         Self::launch_all(binary, flags, scenario, nodes, configuration, Discovery::List)
     }
@@ -174,6 +175,19 @@ impl Nodes {
         Self::launch_all(&current_binary()?, flags, scenario, nodes, configuration, Discovery::Gossip)
     }
 
+    /// Starts a gossip cluster on loopback, with one node for each entry of `zones`.
+    ///
+    /// # Errors
+    /// When one does not get ready; the error names its log.
+    pub fn join_in_zones(zones: &[&str], scenario: &str, configuration: &Value) -> Result<Self> {
+        let mut nodes = Vec::new();
+        for (name, zone) in ('a'..).zip(zones) {
+            nodes.push(Node { zone: Some((*zone).to_owned()), ..Node::on_loopback(&name.to_string())? });
+        }
+        let flags = ["--memory-limit", MEMORY_LIMIT];
+        Self::launch_all(&current_binary()?, &flags, scenario, nodes, configuration, Discovery::Gossip)
+    }
+
     /// Starts nodes from a given binary, such as that of another release, each in one of these network namespaces.
     ///
     /// # Errors
@@ -197,7 +211,7 @@ impl Nodes {
         let redis = ports::free(u16::try_from(addresses.len())?)?;
         let node = |((name, &[data, cluster, admin]), redis): ((char, &[SocketAddr; 3]), SocketAddr)| {
             let ports = Ports { data, cluster, admin, redis };
-            Node { name: name.to_string(), proxy: None, host: None, ports, process: None }
+            Node { name: name.to_string(), proxy: None, host: None, zone: None, ports, process: None }
         };
         let nodes = ('a'..).zip(addresses).zip(redis).map(node).collect();
         let flags = ["--memory-limit", MEMORY_LIMIT];
@@ -313,6 +327,9 @@ impl Nodes {
             .args(discovery)
             .arg("--config")
             .arg(folder.join("groups.json"));
+        if let Some(zone) = &node.zone {
+            command.args(["--zone", zone]);
+        }
         node.process =
             Some(ChildProcess::start(&format!("{}-node-{}", self.scenario, node.name), &mut command)?);
         Ok(())
@@ -330,7 +347,14 @@ impl Node {
     pub fn at(host: &LanHost) -> Self {
         let [data, cluster, admin, redis] = OWN_PORTS.map(|port| SocketAddr::new(host.address, port));
         let ports = Ports { data, cluster, admin, redis };
-        Node { name: host.name.clone(), proxy: None, host: Some(host.clone()), ports, process: None }
+        Node {
+            name: host.name.clone(),
+            proxy: None,
+            host: Some(host.clone()),
+            zone: None,
+            ports,
+            process: None,
+        }
     }
 
     /// A node on loopback without a proxy, which has not been started.
@@ -340,7 +364,7 @@ impl Node {
     pub fn on_loopback(name: &str) -> Result<Self> {
         let ports = ports::free(4)?;
         let ports = Ports { data: ports[0], cluster: ports[1], admin: ports[2], redis: ports[3] };
-        Ok(Node { name: name.to_owned(), proxy: None, host: None, ports, process: None })
+        Ok(Node { name: name.to_owned(), proxy: None, host: None, zone: None, ports, process: None })
     }
 
     /// The address that other nodes use.

@@ -8,6 +8,7 @@ mod herd;
 mod kubelet_killed;
 mod ledger_lost;
 mod linearizable;
+mod long_pauses;
 mod machine_lost;
 mod node_killed;
 mod operator_down;

@@ -2,6 +2,8 @@
 
 mod gossip;
 mod partitions;
+mod removes;
+mod zones;
 
 use std::thread;
 use std::time::{Duration, Instant};
