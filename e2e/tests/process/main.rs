@@ -25,6 +25,7 @@ mod memory;
 mod memory_limit;
 mod metrics;
 mod outages;
+mod overload;
 mod own_loader;
 mod pauses;
 mod postgres;
