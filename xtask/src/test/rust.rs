@@ -208,6 +208,8 @@ mod tests {
             "model",
             "postgres-server",
             "proxy",
+            // Its tests need Python.
+            "python",
             "scale",
             "sim",
             "xtask",

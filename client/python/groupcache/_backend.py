@@ -1,0 +1,36 @@
+"""The interface of a real and a fake cluster."""
+
+from dataclasses import dataclass
+from typing import Protocol
+
+from groupcache._native import Done, Failure, Load, Loaded, Lookup, Options, Request, Waker
+
+
+class Call(Protocol):
+    """A call in progress. No method blocks."""
+
+    def poll(self) -> Load | Done | Failure | None:
+        """Returns the next event. After None, the waker reports when there is one."""
+
+    def reply(self, results: list[Loaded | str], /) -> None:
+        """Answers the last Load with a result, or the text of an error, for each key."""
+
+    def close(self) -> None:
+        """Ends the call. Its unanswered loads pass to other callers."""
+
+
+class Backend(Protocol):
+    def lookup_near(self, group: str, key: bytes, /) -> Lookup | None: ...
+
+    def start(self, request: Request, options: Options, depth: int, waker: Waker, call_id: int, /) -> Call: ...
+
+    def stats(self) -> dict[str, int]: ...
+
+    def close(self) -> None: ...
+
+
+@dataclass(slots=True)
+class BackendSlot:
+    """Lets a test replace the backend of functions that were decorated at import."""
+
+    backend: Backend

@@ -1,0 +1,190 @@
+"""The client and its settings."""
+
+import asyncio
+import os
+from collections.abc import Callable, Iterable
+from dataclasses import dataclass, replace
+from pathlib import Path
+from typing import Any, overload
+
+from groupcache import _calls
+from groupcache._async_group import AsyncGroup
+from groupcache._backend import BackendSlot
+from groupcache._codecs import Bytes, Codec, Json
+from groupcache._connection import Connection
+from groupcache._decorator import Decorator
+from groupcache._group import Group
+from groupcache._handle import Handle
+from groupcache._keys import Template
+from groupcache._native import Options, Request, Settings
+from groupcache._stats import ClientStats, GroupStats
+from groupcache._transactions import Transactions
+from groupcache._values import Seconds, T, to_list, to_seconds, ttl_seconds
+
+
+@dataclass(frozen=True)
+class Tls:
+    """How to verify the nodes' certificates."""
+
+    ca_file: str | os.PathLike[str] | None = None
+    """The trusted CAs, as PEM. The default is those of the system."""
+    server_name: str | None = None
+    """The default is the host of the address."""
+
+
+class Client:
+    """A client for one cluster. Create one, and share it among threads, event loops and forked workers.
+
+    Each process connects at its first call, and disconnects when it exits.
+
+    Args:
+        address: `host:port`, or several separated by commas. `https://` enables TLS.
+        near_cache_bytes: The memory of each process for values of groups with `nearCache: Leased`. 0 disables it.
+        fallback: Whether getters run directly while the cluster is unavailable.
+        read_timeout: How long a read waits for the cluster and for the getters of other callers.
+        write_timeout: How long a write waits. An unreachable node delays it by about 5 s.
+        tls: Enables TLS, also with a private CA.
+        token: The bearer token.
+        token_file: A file with the bearer token, which is reloaded every 5 s.
+        transactions: Tells the client when its caller is in a database transaction.
+    """
+
+    def __init__(
+        self,
+        address: str,
+        *,
+        near_cache_bytes: int = 32 << 20,
+        fallback: bool = False,
+        read_timeout: Seconds = 5,
+        write_timeout: Seconds = 10,
+        tls: Tls | None = None,
+        token: str | None = None,
+        token_file: str | os.PathLike[str] | None = None,
+        transactions: Transactions | None = None,
+    ) -> None:
+        if token is not None and token_file is not None:
+            raise ValueError("pass either token or token_file")
+        if near_cache_bytes < 0:
+            raise ValueError("near_cache_bytes must be 0 or more")
+        trust = None
+        if tls is not None:
+            trust = (None if tls.ca_file is None else Path(tls.ca_file).read_bytes(), tls.server_name)
+        settings = Settings(
+            address,
+            near_cache_bytes,
+            to_seconds("read_timeout", read_timeout),
+            to_seconds("write_timeout", write_timeout),
+            trust,
+            token,
+            None if token_file is None else os.path.abspath(token_file),
+        )
+        self._slot = BackendSlot(Connection(settings))
+        self._fallback = fallback
+        self._transactions = transactions
+        self._group_stats: dict[str, GroupStats] = {}
+
+    def cached(
+        self,
+        group: str,
+        *,
+        ttl: Seconds | None = None,
+        tags: Iterable[str] | Callable[[Any], Iterable[str]] = (),
+        key: str | None = None,
+        ignore: Iterable[str] = (),
+        codec: Codec[Any] | None = None,
+        timeout: Seconds | None = None,
+        fallback: bool | None = None,
+    ) -> Decorator:
+        """Caches the results of a function or a coroutine function in a group with `loader: Caller`.
+
+        On a miss, one of the waiting callers of all processes runs the function, in its own thread or task. After
+        `function.remove(arguments)`, no process reads the old result.
+
+        Args:
+            group: The name of the group. Functions can share one.
+            ttl: Shortens the group's TTL.
+            tags: Templates of the arguments, such as `["team:{team_id}"]`, or a function of the result.
+            key: A template such as `"user:{user_id}"`. The default is the function's module, name and arguments.
+            ignore: The parameters on which the result does not depend, such as `self` or a connection pool.
+            codec: The default is JSON of the function's return type.
+            timeout: Replaces the client's timeouts.
+            fallback: Replaces the client's setting.
+        """
+        handle = self._handle(group, Bytes())
+        if timeout is not None:
+            handle = handle.with_timeout(timeout)
+        if fallback is not None:
+            handle = handle.with_fallback(fallback)
+        if not isinstance(key, str | None):
+            raise TypeError('key must be a template of the arguments, such as "user:{user_id}"')
+        return Decorator(
+            handle=handle,
+            codec=codec,
+            ttl=ttl_seconds(ttl),
+            tags=tags if callable(tags) else [Template(tag) for tag in to_list("tags", tags)],
+            key=None if key is None else Template(key),
+            ignore=to_list("ignore", ignore),
+        )
+
+    @overload
+    def group(self, name: str) -> Group[Any]: ...
+
+    @overload
+    def group(self, name: str, codec: Codec[T]) -> Group[T]: ...
+
+    def group(self, name: str, codec: Codec[Any] | None = None) -> Group[Any]:
+        """Returns the blocking calls to a group. The default codec is plain JSON."""
+        return Group(self._handle(name, codec or Json()))
+
+    @overload
+    def async_group(self, name: str) -> AsyncGroup[Any]: ...
+
+    @overload
+    def async_group(self, name: str, codec: Codec[T]) -> AsyncGroup[T]: ...
+
+    def async_group(self, name: str, codec: Codec[Any] | None = None) -> AsyncGroup[Any]:
+        """Returns the asyncio calls to a group. The default codec is plain JSON."""
+        return AsyncGroup(self._handle(name, codec or Json()))
+
+    def ready(self, timeout: Seconds = 5) -> None:
+        """Waits until a node is connected, or raises an UnavailableError that says why none is."""
+        request = Request.Ready(to_seconds("timeout", timeout))
+        _calls.run(self._slot.backend.start, request, Options("", None, False))
+
+    async def aready(self, timeout: Seconds = 5) -> None:
+        """Like `ready`, for asyncio."""
+        request = Request.Ready(to_seconds("timeout", timeout))
+        await _calls.run_async(self._slot.backend.start, request, Options("", None, False))
+
+    def stats(self) -> ClientStats:
+        """Returns a snapshot of the statistics."""
+        groups = {name: replace(stats) for name, stats in self._group_stats.copy().items()}
+        return ClientStats(groups, **self._slot.backend.stats())
+
+    def close(self) -> None:
+        """Disconnects, and releases the near cache so that no removal waits for it. A later call connects again."""
+        self._slot.backend.close()
+
+    async def aclose(self) -> None:
+        """Like `close`, for asyncio."""
+        await asyncio.to_thread(self.close)
+
+    def __enter__(self) -> "Client":
+        return self
+
+    def __exit__(self, *_: object) -> None:
+        self.close()
+
+    async def __aenter__(self) -> "Client":
+        return self
+
+    async def __aexit__(self, *_: object) -> None:
+        await self.aclose()
+
+    def _handle(self, group: str, codec: Codec[T]) -> Handle[T]:
+        if not isinstance(group, str):
+            raise TypeError(f'expected the name of a group, as in cached("users"), not {group!r}')
+        if isinstance(codec, type):
+            raise TypeError(f"expected a codec such as Text() or Json(User), not the class {codec.__name__}")
+        stats = self._group_stats.setdefault(group, GroupStats())
+        return Handle(self._slot, group, Options(group, None, self._fallback), codec, stats, self._transactions)

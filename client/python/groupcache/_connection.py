@@ -1,0 +1,133 @@
+"""Gives each process its own Rust client, from its first call until it exits."""
+
+import atexit
+import contextlib
+import os
+import socket
+import sys
+import weakref
+
+from groupcache import _calls, _native
+from groupcache._backend import Call
+
+# Bounds the delay of an exit. The lease of a node that does not answer expires by itself.
+_CLOSE_SECONDS = 2.0
+
+# Unlike a WeakSet, it can be copied while another thread adds to it.
+_connections: "set[weakref.ref[Connection]]" = set()
+
+
+class Connection:
+    """The backend for a real cluster. It takes no lock, because a fork could copy one while it is held."""
+
+    def __init__(self, settings: _native.Settings) -> None:
+        self._settings = settings
+        # By process id, because servers such as uWSGI fork without running Python's hooks.
+        self._clients: dict[int, _native.Client] = {}
+        _connections.add(weakref.ref(self, _connections.discard))
+
+    def lookup_near(self, group: str, key: bytes, /) -> _native.Lookup | None:
+        client = self._clients.get(os.getpid())
+        return None if client is None else client.lookup_near(group, key)
+
+    def start(
+        self, request: _native.Request, options: _native.Options, depth: int, waker: _native.Waker, call_id: int, /
+    ) -> Call:
+        client = self._clients.get(os.getpid()) or self._connect()
+        return client.start(request, options, depth, waker, call_id)
+
+    def stats(self) -> dict[str, int]:
+        client = self._clients.get(os.getpid())
+        return {} if client is None else client.stats()
+
+    def close(self) -> None:
+        if client := self._clients.pop(os.getpid(), None):
+            _calls.run(client.start, _native.Request.Close(), _native.Options("", _CLOSE_SECONDS, False))
+
+    def pause(self) -> None:
+        if client := self._clients.get(os.getpid()):
+            client.pause()
+
+    def resume(self) -> None:
+        if client := self._clients.get(os.getpid()):
+            client.resume()
+
+    def discard_inherited(self) -> None:
+        """The parent acknowledges the invalidations of these copies, so a child that served them would be stale."""
+        for pid in list(self._clients):
+            if pid != os.getpid() and (client := self._clients.pop(pid, None)):
+                for descriptor, ports in client.sockets().items():
+                    _close_inherited_socket(descriptor, ports)
+
+    def _connect(self) -> _native.Client:
+        self.discard_inherited()
+        if "multiprocessing.util" in sys.modules:
+            _close_at_end_of_worker(self)
+        # Of several threads, the first one wins. The other clients close when they are dropped.
+        return self._clients.setdefault(os.getpid(), _native.Client(self._settings))
+
+
+def _close_inherited_socket(descriptor: int, ports: tuple[int, int]) -> None:
+    """While a child holds its parent's socket, the node cannot see that the parent has died."""
+    # The connection may have ended before the fork, and the descriptor may be another file by now.
+    with contextlib.suppress(OSError):
+        if _ports_of(descriptor) == ports:
+            os.close(descriptor)
+
+
+def _ports_of(descriptor: int) -> tuple[int, int] | None:
+    if os.get_blocking(descriptor):
+        # Not one of ours, and a default timeout would make the socket object change its mode.
+        return None
+    borrowed = socket.SocketType(fileno=descriptor)
+    try:
+        if borrowed.family not in (socket.AF_INET, socket.AF_INET6):
+            return None
+        return borrowed.getsockname()[1], borrowed.getpeername()[1]
+    finally:
+        borrowed.detach()
+
+
+def _close_at_end_of_worker(connection: Connection) -> None:
+    """A worker of multiprocessing ends with os._exit, which skips atexit."""
+    from multiprocessing.util import Finalize, register_after_fork
+
+    def register(connection: Connection) -> None:
+        Finalize(connection, _close, args=(weakref.ref(connection),), exitpriority=0)
+
+    register(connection)
+    # A worker forgets the finalizers from the import of its main module.
+    register_after_fork(connection, register)
+
+
+def _close(reference: "weakref.ref[Connection]") -> None:
+    if connection := reference():
+        connection.close()
+
+
+def _open_connections() -> list[Connection]:
+    return [connection for reference in _connections.copy() if (connection := reference())]
+
+
+def _before_fork() -> None:
+    for connection in _open_connections():
+        connection.pause()
+
+
+def _after_fork_in_parent() -> None:
+    for connection in _open_connections():
+        connection.resume()
+
+
+def _after_fork_in_child() -> None:
+    for connection in _open_connections():
+        connection.discard_inherited()
+
+
+def _at_exit() -> None:
+    for connection in _open_connections():
+        connection.close()
+
+
+os.register_at_fork(before=_before_fork, after_in_parent=_after_fork_in_parent, after_in_child=_after_fork_in_child)
+atexit.register(_at_exit)

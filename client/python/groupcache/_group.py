@@ -1,0 +1,158 @@
+"""The blocking calls to one group."""
+
+from __future__ import annotations
+
+from collections.abc import Callable, Iterable, Mapping
+from typing import Generic
+
+from groupcache._handle import Handle
+from groupcache._native import Request
+from groupcache._reads import GetterResult, Read, encode_keys, in_order, read
+from groupcache._values import Entry, K, Key, Loaded, Seconds, T, encode_key, ttl_seconds
+from groupcache._writes import key_removals, prefix_removals, send, send_after_commit, tag_removals
+
+
+class Group(Generic[T]):
+    """A group with values of one type, from `Client.group`. Threads can share it."""
+
+    def __init__(self, handle: Handle[T]) -> None:
+        self._handle = handle
+
+    def with_timeout(self, timeout: Seconds) -> Group[T]:
+        """Returns the same group with another timeout for reads and writes."""
+        return Group(self._handle.with_timeout(timeout))
+
+    def with_fallback(self, enabled: bool = True) -> Group[T]:
+        """Returns the same group, which runs getters directly while the cluster is unavailable."""
+        return Group(self._handle.with_fallback(enabled))
+
+    def get(self, key: Key) -> T | None:
+        """Returns the value, or None if the key does not exist."""
+        encoded = encode_key(key)
+        if hit := self._handle.near_hit(encoded):
+            return hit[0]
+        result = read(self._handle, [encoded])
+        return result.value(encoded)
+
+    def get_entry(self, key: Key) -> Entry[T] | None:
+        """Like `get`, with the value's metadata."""
+        encoded = encode_key(key)
+        result = read(self._handle, [encoded])
+        return result.entry(encoded)
+
+    def get_many(self, keys: Iterable[K]) -> dict[K, T]:
+        """Returns the keys that exist. Raises BatchError, which has the other values, if any key fails."""
+        originals = encode_keys(keys)
+        result = read(self._handle, list(originals))
+        return result.values(originals)
+
+    def get_or_load(self, key: K, getter: Callable[[K], T | Loaded[T] | None]) -> T | None:
+        """Returns the value. On a miss, one of the waiting callers of all processes runs its getter.
+
+        The getter must read its source when it is called, and returns None if the key does not exist. Its own caller
+        gets its exception, and the others get a LoaderError.
+        """
+        encoded = encode_key(key)
+        if not self._handle.in_transaction() and (hit := self._handle.near_hit(encoded)):
+            return hit[0]
+        result = self._read_or_load(key, getter)
+        return result.value(encoded)
+
+    def get_or_load_entry(self, key: K, getter: Callable[[K], T | Loaded[T] | None]) -> Entry[T] | None:
+        """Like `get_or_load`, with the value's metadata."""
+        result = self._read_or_load(key, getter)
+        return result.entry(encode_key(key))
+
+    def get_or_load_many(
+        self, keys: Iterable[K], getter: Callable[[list[K]], Mapping[K, GetterResult[T]]]
+    ) -> dict[K, T]:
+        """Like `get_many`. The getter gets the missing keys, usually once per node, and returns those that exist.
+
+        An exception in place of a value fails only that key.
+        """
+        originals = encode_keys(keys)
+
+        def load(missing: list[bytes]) -> list[GetterResult[T]]:
+            wanted = [originals[key] for key in missing]
+            return in_order(wanted, getter(wanted.copy()))
+
+        result = read(self._handle, list(originals), load)
+        return result.values(originals)
+
+    def set(
+        self,
+        key: Key,
+        value: T,
+        *,
+        ttl: Seconds | None = None,
+        tags: Iterable[str] = (),
+        content_type: str | None = None,
+        source_version: int | None = None,
+    ) -> None:
+        """Stores a value, and invalidates the old one everywhere. `ttl` can shorten the group's TTL."""
+        encoded = self._handle.encode_loaded(Loaded(value, ttl, tags, content_type, source_version))
+        send_after_commit(self._handle, [Request.Set(encode_key(key), encoded)])
+
+    def remove(self, key: Key, *, source_version: int | None = None) -> None:
+        """Invalidates a key. Once this has succeeded, no process reads the old value. Change the source first."""
+        send_after_commit(self._handle, [Request.Remove(encode_key(key), source_version)])
+
+    def remove_many(self, keys: Iterable[Key]) -> None:
+        """Invalidates any number of keys."""
+        send_after_commit(self._handle, key_removals(keys))
+
+    def remove_tags(self, *tags: str) -> None:
+        """Invalidates the entries that have any of these tags."""
+        send_after_commit(self._handle, tag_removals(tags))
+
+    def remove_prefixes(self, *prefixes: Key) -> None:
+        """Invalidates the keys that start with any of these prefixes."""
+        send_after_commit(self._handle, prefix_removals(prefixes))
+
+    def flush(self) -> None:
+        """Invalidates all keys of the group."""
+        send_after_commit(self._handle, [Request.Flush()])
+
+    def set_if_missing(self, key: Key, value: T, *, ttl: Seconds | None = None) -> bool:
+        """Returns whether it stored the value. Like all atomic operations, it needs a key-value group."""
+        request = Request.SetIfMissing(encode_key(key), self._handle.encode(value), ttl_seconds(ttl))
+        return bool(send(self._handle, request))
+
+    def set_if_present(self, key: Key, value: T, *, ttl: Seconds | None = None) -> bool:
+        """Replaces a value, and returns whether there was one."""
+        request = Request.SetIfPresent(encode_key(key), self._handle.encode(value), ttl_seconds(ttl))
+        return bool(send(self._handle, request))
+
+    def compare_and_set(self, key: Key, etag: str, value: T, *, ttl: Seconds | None = None) -> bool:
+        """Replaces the value that has this `Entry.etag`, and returns whether it did."""
+        request = Request.CompareAndSet(encode_key(key), etag, self._handle.encode(value), ttl_seconds(ttl))
+        return bool(send(self._handle, request))
+
+    def compare_and_remove(self, key: Key, etag: str) -> bool:
+        """Removes the value that has this `Entry.etag`, and returns whether it did."""
+        return bool(send(self._handle, Request.CompareAndRemove(encode_key(key), etag)))
+
+    def swap(self, key: Key, value: T, *, ttl: Seconds | None = None) -> T | None:
+        """Stores a value, and returns the previous one."""
+        request = Request.Swap(encode_key(key), self._handle.encode(value), ttl_seconds(ttl))
+        previous = send(self._handle, request)
+        return None if previous is None else self._handle.decode(previous)
+
+    def take(self, key: Key) -> T | None:
+        """Removes a key, and returns its value to only one of any concurrent callers."""
+        previous = send(self._handle, Request.Take(encode_key(key)))
+        return None if previous is None else self._handle.decode(previous)
+
+    def add(self, key: Key, amount: int = 1, *, ttl: Seconds | None = None) -> int:
+        """Adds to a counter, and returns the sum. A missing key starts at 0, and only then gets `ttl`."""
+        return int(send(self._handle, Request.Add(encode_key(key), amount, ttl_seconds(ttl))))
+
+    def expire(self, key: Key, ttl: Seconds | None) -> bool:
+        """Resets the TTL, to the group's for None. Returns whether the key exists."""
+        return bool(send(self._handle, Request.Expire(encode_key(key), ttl_seconds(ttl))))
+
+    def _read_or_load(self, key: K, getter: Callable[[K], T | Loaded[T] | None]) -> Read[T]:
+        def load(_: list[bytes]) -> list[GetterResult[T]]:
+            return [getter(key)]
+
+        return read(self._handle, [encode_key(key)], load)

@@ -1,0 +1,38 @@
+"""The statistics of a client in this process."""
+
+from collections.abc import Mapping
+from dataclasses import dataclass
+
+
+@dataclass(slots=True)
+class GroupStats:
+    """Counts the calls to one group. Reads count once per key."""
+
+    near_hits: int = 0
+    """Reads that needed no network call."""
+    hits: int = 0
+    """Reads that a node answered from its cache."""
+    forwards: int = 0
+    """Reads that a node passed on to the owner of the key."""
+    loads: int = 0
+    """Reads that waited for a loader or a getter."""
+    bypasses: int = 0
+    """Reads that did not use the cache, because they were in a transaction."""
+    getter_calls: int = 0
+    writes: int = 0
+    errors: int = 0
+
+
+@dataclass(frozen=True, slots=True)
+class ClientStats:
+    """The state and the counters of a client."""
+
+    groups: Mapping[str, GroupStats]
+    connections: int = 0
+    retries: int = 0
+    fallbacks: int = 0
+    """Direct loads while the cluster was unavailable."""
+    throttled: int = 0
+    """Reads that were not sent, because their node was shedding load."""
+    near_cache_entries: int = 0
+    near_cache_bytes: int = 0

@@ -1,0 +1,82 @@
+//! The settings of a client, and the options of a group's calls.
+
+use std::path::PathBuf;
+
+use groupcache_client::client::Client;
+use groupcache_client::config::Builder;
+use groupcache_client::target::Target;
+use groupcache_client::tls::{Tls, TlsError};
+use groupcache_client::token::Token;
+use pyo3::prelude::*;
+
+use crate::failure::value_error;
+use crate::values::duration;
+
+/// Valid settings. They start no thread, so a server can create them before it forks.
+#[pyclass(frozen)]
+pub(crate) struct Settings {
+    pub(crate) address: String,
+    pub(crate) builder: Builder,
+}
+
+#[derive(FromPyObject)]
+struct TlsSettings(Option<Vec<u8>>, Option<String>);
+
+#[pymethods]
+impl Settings {
+    #[new]
+    fn new(
+        address: String,
+        near_bytes: u64,
+        read_timeout: f64,
+        write_timeout: f64,
+        tls: Option<TlsSettings>,
+        token: Option<&str>,
+        token_file: Option<PathBuf>,
+    ) -> PyResult<Self> {
+        let mut builder = Client::builder()
+            .leased_near_cache(near_bytes)
+            .deadline(duration(read_timeout))
+            .change_deadline(duration(write_timeout));
+        if let Some(tls) = tls {
+            builder = builder.tls(build_tls(tls).map_err(value_error)?);
+        }
+        if let Some(token) = token {
+            builder = builder.token(Token::new(token).map_err(value_error)?);
+        }
+        if let Some(file) = token_file {
+            builder = builder.token(Token::file(file).map_err(value_error)?);
+        }
+        let targets: Result<Vec<Target>, _> =
+            address.split(',').map(|target| target.trim().parse()).collect();
+        let builder = builder.for_targets(&targets.map_err(value_error)?).map_err(value_error)?;
+        Ok(Settings { address, builder })
+    }
+}
+
+fn build_tls(TlsSettings(authorities, server_name): TlsSettings) -> Result<Tls, TlsError> {
+    let tls = match authorities {
+        Some(pem) => Tls::authorities(&pem)?,
+        None => Tls::system()?,
+    };
+    match server_name {
+        Some(name) => tls.server_name(&name),
+        None => Ok(tls),
+    }
+}
+
+/// The group of a call, and what it changes in the client's settings.
+#[pyclass(frozen, get_all)]
+pub(crate) struct Options {
+    pub(crate) group: String,
+    pub(crate) timeout: Option<f64>,
+    pub(crate) fallback: bool,
+}
+
+#[pymethods]
+impl Options {
+    #[new]
+    fn new(group: String, timeout: Option<f64>, fallback: bool) -> Self {
+        Options { group, timeout, fallback }
+    }
+}

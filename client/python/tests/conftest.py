@@ -1,0 +1,74 @@
+"""The fixtures of all tests."""
+
+import os
+import signal
+import subprocess
+import sys
+from collections.abc import Callable, Iterator
+from contextlib import suppress
+from pathlib import Path
+
+import pytest
+
+import groupcache
+from cluster import Cluster, connect
+from groupcache.testing import fake_cluster
+
+TESTS = Path(__file__).parent
+EXAMPLES = TESTS.parents[2] / "examples/python"
+
+Python = Callable[..., subprocess.Popen[str]]
+
+
+@pytest.fixture(scope="session")
+def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+    with Cluster(tmp_path_factory.mktemp("cluster"), 3) as cluster:
+        cluster.wait_until_caching()
+        yield cluster
+
+
+@pytest.fixture
+def cache(cluster: Cluster) -> Iterator[groupcache.Client]:
+    with connect(cluster.address) as cache:
+        cache.group("users").flush()
+        yield cache
+
+
+@pytest.fixture
+def faked() -> Iterator[groupcache.Client]:
+    cache = groupcache.Client("127.0.0.1:1")
+    with fake_cluster(cache, {"users": "caller", "notes": "key-value"}):
+        yield cache
+
+
+@pytest.fixture(params=["cache", "faked"])
+def either(request: pytest.FixtureRequest) -> groupcache.Client:
+    """Holds the fake to the behavior of real nodes."""
+    cache: groupcache.Client = request.getfixturevalue(request.param)
+    return cache
+
+
+@pytest.fixture
+def python(cluster: Cluster, cache: groupcache.Client, tmp_path: Path) -> Iterator[Python]:
+    """Starts interpreters in the test's directory, and ends them with their children afterwards."""
+    path = os.pathsep.join([str(TESTS), str(EXAMPLES), os.environ.get("PYTHONPATH", "")])
+    environment = os.environ | {"CACHE_ADDRESS": cluster.address, "PYTHONPATH": path, "PYTHONUNBUFFERED": "1"}
+    started = []
+
+    def start(*arguments: str | Path) -> subprocess.Popen[str]:
+        process = subprocess.Popen(
+            [sys.executable, *arguments],
+            cwd=tmp_path,
+            env=environment,
+            stdin=subprocess.PIPE,
+            stdout=subprocess.PIPE,
+            text=True,
+            start_new_session=True,
+        )
+        started.append(process)
+        return process
+
+    yield start
+    for process in started:
+        with process, suppress(ProcessLookupError):
+            os.killpg(process.pid, signal.SIGKILL)

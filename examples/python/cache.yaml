@@ -1,0 +1,11 @@
+# The cache of the Python examples: groupcache-node dev cache.yaml
+apiVersion: groupcache.dev/v1alpha1
+kind: CacheCluster
+metadata:
+  name: users
+spec:
+  replicas: 3
+  resources:
+    limits: { memory: 256Mi }
+  groups:
+    - { name: users, loader: Caller, nearCache: Leased, ttlSeconds: 3600 }
