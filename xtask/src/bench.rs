@@ -10,7 +10,7 @@ use clap::{Args, Subcommand};
 use groupcache_local_kubernetes::output::Output;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::interrupt::Interrupt;
-use groupcache_local_kubernetes::tools::{self, cargo, go, go_bench, host};
+use groupcache_local_kubernetes::tools::{self, cargo, conda, go, go_bench, host, python};
 
 /// The page whose table `--write` replaces.
 const PAGE: &str = "docs/performance.md";
@@ -24,6 +24,9 @@ const GOODPUT: &str = "goodput";
 /// The benchmark of the Go client, which has tables of its own and runs only if it is named.
 const GO_CLIENT: &str = "go-client";
 
+/// The same for the Python client.
+const PYTHON_CLIENT: &str = "python-client";
+
 /// The benchmark of hits during handoffs, which also runs only if it is named.
 const HANDOFF: &str = "handoff";
 
@@ -31,7 +34,7 @@ const HANDOFF: &str = "handoff";
 const NODE_ROWS: [&str; 5] = ["entries", "loads", "full", "costs", "scripts"];
 
 /// The rows that `--only` accepts. Validated here because the benchmark binary takes minutes to build.
-const ROWS: [&str; 19] = [
+const ROWS: [&str; 20] = [
     "hit",
     "memory",
     "entries",
@@ -50,6 +53,7 @@ const ROWS: [&str; 19] = [
     "scripts",
     GOODPUT,
     GO_CLIENT,
+    PYTHON_CLIENT,
     HANDOFF,
 ];
 
@@ -59,7 +63,7 @@ const ROWS: [&str; 19] = [
 pub(crate) struct BenchCommand {
     #[command(subcommand)]
     benchmark: Option<Benchmark>,
-    /// Run only these benchmarks (rows of the results table, `goodput`, or `go-client` or `handoff` by itself)
+    /// Run only these benchmarks (rows of the table, `goodput`, or one of `go-client`, `python-client` and `handoff`)
     #[arg(long, value_name = "ROW", value_delimiter = ',', value_parser = ROWS)]
     only: Vec<String>,
     /// Number of rounds. The caches alternate, and the table shows each one's median
@@ -69,7 +73,7 @@ pub(crate) struct BenchCommand {
     /// skips `entries`, `loads`, `full`, `cluster`, `costs`, `scripts`, `languages` and `goodput` unless named
     #[arg(long)]
     quick: bool,
-    /// Measure this node binary in `entries`, `loads`, `full`, `costs`, `scripts`, `go-client` and `handoff`
+    /// Measure this node binary in `entries`, `loads`, `full`, `costs`, `scripts`, `handoff` and those of the clients
     #[arg(long, value_name = "PROGRAM", conflicts_with = "write")]
     node: Option<PathBuf>,
     /// Compare with this node binary, such as an earlier release, in the row `full`, instead of Redis
@@ -114,6 +118,9 @@ pub(crate) fn run(command: &BenchCommand, progress: &Progress) -> Result<()> {
     if rows.contains(&GO_CLIENT) {
         return compare_go_client(command, &interrupt, progress);
     }
+    if rows.contains(&PYTHON_CLIENT) {
+        return compare_python_client(command, &interrupt, progress);
+    }
     let built = progress.step("building the caches written in Rust", || {
         cargo::local_programs(&[("groupcache-bench", "bench")], true)
     })?;
@@ -148,6 +155,28 @@ fn compare_go_client(command: &BenchCommand, interrupt: &Interrupt, progress: &P
         interrupt.run(&mut bench)?;
     }
     Ok(())
+}
+
+fn compare_python_client(command: &BenchCommand, interrupt: &Interrupt, progress: &Progress) -> Result<()> {
+    ensure!(
+        command.only.len() == 1 && command.output == Output::Text,
+        "{PYTHON_CLIENT} cannot be combined with other rows or with --output json"
+    );
+    // Debian's Redis is too old for the client-side cache of redis-py.
+    let redis = conda::ensure("redis-server=8.8", progress)?.join("redis-server");
+    let node = std::path::absolute(command.node.clone().map_or_else(|| build_node(progress), Ok)?)?;
+    let scratch = tempfile::tempdir()?;
+    let wheel = python::build_wheel(&cargo::host_target()?, "release", scratch.path(), progress)?;
+    interrupt.run(python::install_into(scratch.path()).arg("--no-deps").arg(wheel))?;
+    let tests = host::workspace().join(python::CLIENT).join("tests");
+    let path = std::env::join_paths([scratch.path(), &tests, &python::ensure_test_libraries(progress)?])?;
+    let rounds = if command.quick { command.rounds.min(2) } else { command.rounds };
+    let mut bench = Command::new("python3");
+    bench
+        .arg(host::workspace().join("tests/bench/python-client/compare.py"))
+        .arg(redis)
+        .arg(rounds.to_string());
+    interrupt.run(bench.env("PYTHONPATH", path).env("GROUPCACHE_NODE", node))
 }
 
 fn measure_handoffs(

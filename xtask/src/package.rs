@@ -12,13 +12,13 @@ mod sbom;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use clap::Args;
 use groupcache_local_kubernetes::images::archive::{self, Archive, Content, append};
 use groupcache_local_kubernetes::images::build::IMAGES;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::distribution::Distribution;
-use groupcache_local_kubernetes::tools::{self, cargo, host};
+use groupcache_local_kubernetes::tools::{self, cargo, host, python};
 use tar::Builder;
 
 use crate::package::binaries::{Binaries, BuildOptions, PLUGIN};
@@ -77,12 +77,21 @@ pub(crate) fn write(
 ) -> Result<Vec<Archive>> {
     let helm = tools::ensure_clients(Distribution::quickest(), progress)?.helm;
     let built = build.binaries(progress)?;
+    let mut wheels = Vec::new();
+    if build.binaries.is_none() {
+        for binaries in &built {
+            wheels.push(wheel(binaries.architecture.target(), &build.profile, progress)?);
+        }
+    }
     progress.step(&format!("writing {}", folder.display()), || {
         let mut output = Output::create(folder)?;
         let mut downloads = Vec::new();
         for binaries in &built {
             let name = output::binaries_file(binaries.architecture.target());
             downloads.push((binaries.architecture, output.add_compressed(&name, &programs(binaries)?)?));
+        }
+        for (name, bytes) in &wheels {
+            output.add(name, bytes)?;
         }
         output.add("groupcache.yaml", krew::manifest(location, &downloads).as_bytes())?;
         let images = add_images(&mut output, location, &built)?;
@@ -93,6 +102,14 @@ pub(crate) fn write(
         output.add(&format!("groupcache-{VERSION}.cdx.json"), &sbom::write(&architectures)?)?;
         output.finish().map(|()| images)
     })
+}
+
+/// The name and the content of the Python client's wheel.
+fn wheel(target: &str, profile: &str, progress: &Progress) -> Result<(String, Vec<u8>)> {
+    let scratch = tempfile::tempdir()?;
+    let file = python::build_wheel(target, profile, scratch.path(), progress)?;
+    let name = file.file_name().context("the wheel has no name")?;
+    Ok((name.to_string_lossy().into_owned(), fs::read(&file)?))
 }
 
 /// A tar with the binaries for users' machines, and the license.

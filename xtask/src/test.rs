@@ -16,6 +16,7 @@ mod load_tokens;
 mod minutes;
 mod packaged;
 mod process;
+mod python_client;
 mod rbac;
 mod refusals;
 mod registry;

@@ -14,6 +14,7 @@ pub mod interrupt;
 pub mod languages;
 pub mod pgbouncer;
 pub mod previous_release;
+pub mod python;
 pub mod run;
 pub mod rust;
 

@@ -1,5 +1,5 @@
-//! The tier `clients`: tests the Go client, lints and runs what applications in other languages start from, and lints
-//! the tests of Redis clients.
+//! The tier `clients`: tests the Go and Python clients, lints and runs what applications in other languages start
+//! from, and lints the tests of Redis clients.
 
 use std::fs;
 use std::net::SocketAddr;
@@ -11,15 +11,14 @@ use anyhow::{Context, Result, ensure};
 use groupcache_local_kubernetes::images::archive::host_architecture;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::grpc_examples::{self, EXAMPLES, PYTHON_LIBRARIES};
-use groupcache_local_kubernetes::tools::{self, conda, go, host, run};
+use groupcache_local_kubernetes::tools::{self, conda, go, host, python, run};
 use serde_json::Value;
 
 use crate::bench::overload;
 use crate::go_module;
-use crate::test::go_client;
-use crate::test::load_tokens;
 use crate::test::server::{self, Server, curl};
 use crate::test::world::World;
+use crate::test::{go_client, load_tokens, python_client};
 
 const COMPOSE: &str = "docker-compose=5.5.1";
 const SHELLCHECK: &str = "shellcheck=0.11";
@@ -32,6 +31,7 @@ pub(crate) fn install_tools(progress: &Progress) -> Result<()> {
     for package in [COMPOSE, SHELLCHECK, go_client::STATICCHECK] {
         conda::ensure(package, progress)?;
     }
+    python::ensure_test_libraries(progress)?;
     grpc_examples::ensure_built(progress).map(drop)
 }
 
@@ -41,10 +41,7 @@ pub(crate) fn install_tools(progress: &Progress) -> Result<()> {
 /// When an example has a lint or a type error or does not work, or a description does not match the node.
 pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     let progress = world.progress;
-    let node = match &world.binaries {
-        Some(folder) => fs::canonicalize(folder.join(host_architecture()).join("groupcache-node"))?,
-        None => world.programs()?.remove("groupcache-node").context("the node was not built")?,
-    };
+    let node = node(world)?;
     tools::ensure_test_tools(progress)?;
     let examples = Examples { root: grpc_examples::ensure_built(progress)? };
     for language in LANGUAGES {
@@ -56,6 +53,8 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         load_tokens::check(&node, &examples.folder("node"), progress)
     })?;
     progress.step("Go programs with the client from a Git repository", || check_go_programs(&node))?;
+    let python_path = python_client::assemble(world)?;
+    progress.step("the tests of the Python client", || python_client::test(&python_path, &node))?;
     // Downloads and the tests both spend much of their time waiting.
     thread::scope(|scope| {
         let tests = scope.spawn(|| go_client::test(&node));
@@ -63,6 +62,14 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         let wait = || tests.join().unwrap_or_else(|payload| panic::resume_unwind(payload));
         progress.step("the tests of the Go client", wait).and(linted)
     })
+}
+
+/// The binary of the node that clients are tested with.
+pub(super) fn node(world: &mut World<'_>) -> Result<PathBuf> {
+    match &world.binaries {
+        Some(folder) => Ok(fs::canonicalize(folder.join(host_architecture()).join("groupcache-node"))?),
+        None => world.programs()?.remove("groupcache-node").context("the node was not built"),
+    }
 }
 
 fn lint_all(examples: &Examples, node: &Path, progress: &Progress) -> Result<()> {
@@ -73,6 +80,7 @@ fn lint_all(examples: &Examples, node: &Path, progress: &Progress) -> Result<()>
         lint_go(&overload::folder(), &["."])?;
         go_client::staticcheck(progress)
     })?;
+    progress.step("linting the Python client and checking its types", || python_client::lint(progress))?;
     progress.step("linting the examples and checking their types", || examples.lint(progress))?;
     progress.step("linting the tests of Redis clients", || examples.lint_redis_tests())
 }

@@ -8,32 +8,37 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use groupcache_local_kubernetes::images::build::{MAX_BYTES, check_size};
 use groupcache_local_kubernetes::images::push;
-use groupcache_local_kubernetes::tools::{self, cargo, run, rust};
+use groupcache_local_kubernetes::tools::{self, cargo, python, run, rust};
 
 use crate::package::binaries::{Architecture, BuildOptions};
 use crate::package::location::Location;
 use crate::package::output::VERSION;
 use crate::test::registry::Registry;
 use crate::test::world::World;
+use crate::test::{clients, python_client};
 use crate::{package, publish};
 
 const ARCHITECTURES: [Architecture; 2] = [Architecture::Amd64, Architecture::Arm64];
 /// The names of the checks, for `--only`.
-const CHECKS: [&str; 4] = ["crates", "minimum_rust", "binaries", "install"];
+const CHECKS: [&str; 5] = ["crates", "minimum_rust", "python", "binaries", "install"];
 
 /// Runs the selected checks.
 ///
 /// # Errors
 /// When one fails.
-pub(crate) fn run(world: &World<'_>) -> Result<()> {
+pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     let progress = world.progress;
-    let is_selected = |name: &str| world.only.as_ref().is_none_or(|word| name.contains(word));
+    let only = world.only.clone();
+    let is_selected = |name: &str| only.as_ref().is_none_or(|word| name.contains(word));
     ensure!(CHECKS.into_iter().any(is_selected), "--only matches none of {}", CHECKS.join(", "));
     if is_selected("crates") {
         progress.step("packaging and building the public crates", || check_crates(world))?;
     }
     if is_selected("minimum_rust") {
         progress.step(&format!("building with Rust {}", rust::MINIMUM), || check_minimum_rust(world))?;
+    }
+    if is_selected("python") {
+        check_python(world)?;
     }
     if !is_selected("binaries") && !is_selected("install") {
         return Ok(());
@@ -74,6 +79,19 @@ fn check_crates(world: &World<'_>) -> Result<()> {
     let selection: Vec<_> = public.map(|package| format!("--package={}", package.name)).collect();
     ensure!(!selection.is_empty(), "no crate may be published");
     world.run(cargo::command().args(["package", "--locked", "--allow-dirty"]).args(selection))
+}
+
+/// Installs the Python client from its wheel, and from the last commit of this repository.
+fn check_python(world: &mut World<'_>) -> Result<()> {
+    let node = clients::node(world)?;
+    let folder = tempfile::tempdir()?;
+    let wheel = python::build_wheel(&cargo::host_target()?, "release", folder.path(), world.progress)?;
+    let url = format!("git+file://{}#subdirectory={}", tools::host::workspace().display(), python::CLIENT);
+    for requirement in [wheel.display().to_string(), url] {
+        let title = format!("the Python client from {requirement}");
+        world.progress.step(&title, || python_client::test_installed(&requirement, &node))?;
+    }
+    Ok(())
 }
 
 fn check_minimum_rust(world: &World<'_>) -> Result<()> {

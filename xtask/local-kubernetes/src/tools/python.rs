@@ -1,0 +1,63 @@
+//! Installs the tools of the Python client, and builds its wheel.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+
+use crate::progress::Progress;
+use crate::tools::apt::{self, Package};
+use crate::tools::cached_build::{self, CachedBuild};
+use crate::tools::{cargo, host, run, rust};
+
+/// The Python client, in the workspace.
+pub const CLIENT: &str = "client/python";
+
+const MATURIN: &str = "maturin==1.17.1";
+const PIP: Package =
+    Package { name: "python3-pip", probe: "pip3", why: "installs the tools of the Python client" };
+
+/// A command that installs the requirements that are added to it into a directory.
+#[must_use]
+pub fn install_into(folder: &Path) -> Command {
+    let mut pip = Command::new("python3");
+    pip.args(["-m", "pip", "install", "--quiet", "--disable-pip-version-check", "--no-compile", "--target"]);
+    pip.arg(folder);
+    pip
+}
+
+/// Returns a directory for `PYTHONPATH` with the libraries and linters of the client's tests.
+///
+/// # Errors
+/// When they cannot be installed.
+pub fn ensure_test_libraries(progress: &Progress) -> Result<PathBuf> {
+    apt::ensure(&[PIP], progress)?;
+    let requirements = [host::workspace().join(CLIENT).join("tests/requirements.txt")];
+    // Compiled libraries work only with the Python that installed them.
+    let python = run::output(Command::new("python3").arg("--version"))?;
+    let version = cached_build::fingerprint(&requirements, &[&python])?;
+    let title = "installing the libraries of the Python client's tests";
+    CachedBuild { name: "python-client", version: &version, title }.ensure(progress, |folder| {
+        run::output(install_into(folder).arg("--requirement").args(&requirements)).map(drop)
+    })
+}
+
+/// Builds the wheel in an empty directory, and returns its path.
+///
+/// # Errors
+/// When maturin cannot be installed, or the build fails.
+pub fn build_wheel(target: &str, profile: &str, into: &Path, progress: &Progress) -> Result<PathBuf> {
+    apt::ensure(&[PIP], progress)?;
+    let version = cached_build::fingerprint(&[], &[MATURIN])?;
+    let tools = CachedBuild { name: "maturin", version: &version, title: "installing maturin" }
+        .ensure(progress, |folder| run::output(install_into(folder).arg(MATURIN)).map(drop))?;
+    let mut maturin = Command::new(tools.join("bin/maturin"));
+    maturin.args(["build", "--target", target, "--profile", profile, "--out"]).arg(into);
+    // The static binaries have other flags, so in one directory each build would discard the other.
+    maturin.arg("--target-dir").arg(cargo::target_folder()?.join("wheel"));
+    maturin.current_dir(host::workspace().join(CLIENT));
+    rust::prepare_for_target(&mut maturin, target, progress)?;
+    progress.step(&format!("building the wheel for {target}"), || run::inherit_output(&mut maturin))?;
+    Ok(fs::read_dir(into)?.next().context("maturin wrote no wheel")??.path())
+}
