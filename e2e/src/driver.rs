@@ -27,12 +27,14 @@ pub enum Language {
     Rust,
     /// `client/go/`
     Go,
+    /// `client/python/`. A getter runs in the task of its call, so the call does not end before it.
+    Python,
     /// `client/go/` of the previous release, whose driver lacks the newer commands.
     PreviousGo,
 }
 
 /// The clients of this release.
-pub const LANGUAGES: [Language; 2] = [Language::Rust, Language::Go];
+pub const LANGUAGES: [Language; 3] = [Language::Rust, Language::Go, Language::Python];
 
 type Callback = Box<dyn FnOnce(Result<String>) + Send>;
 
@@ -91,11 +93,7 @@ impl Driver {
         near_bytes: u64,
         loads: Sender<Load>,
     ) -> Result<Self> {
-        let mut command = Command::new(settings::path(match language {
-            Language::Rust => "RUST_DRIVER",
-            Language::Go => "GO_DRIVER",
-            Language::PreviousGo => "PREVIOUS_GO_DRIVER",
-        })?);
+        let mut command = command_for(language)?;
         command.args([addresses, group, &near_bytes.to_string()]);
         let (stdin, input) = pipe()?;
         let (output, stdout) = pipe()?;
@@ -225,6 +223,23 @@ pub fn source(result: impl Fn(&str) -> String + Send + 'static) -> Sender<Load> 
     let (sender, loads) = mpsc::channel::<Load>();
     thread::spawn(move || loads.iter().for_each(|load| load.answer(&result)));
     sender
+}
+
+fn command_for(language: Language) -> Result<Command> {
+    let program = settings::path(match language {
+        Language::Rust => "RUST_DRIVER",
+        Language::Go => "GO_DRIVER",
+        Language::Python => "PYTHON_DRIVER",
+        Language::PreviousGo => "PREVIOUS_GO_DRIVER",
+    })?;
+    if language != Language::Python {
+        return Ok(Command::new(program));
+    }
+    let mut python = Command::new("python3");
+    python.arg(program).env("PYTHONPATH", settings::text("PYTHON_PATH")?);
+    // Without bytecode, each driver would compile the package again.
+    python.env_remove("PYTHONDONTWRITEBYTECODE");
+    Ok(python)
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -1,4 +1,4 @@
-//! The Rust and Go clients run one getter per cluster, whatever happens to the caller that runs it.
+//! The clients run one getter per cluster, whatever happens to the caller that runs it.
 
 mod fleet;
 mod frozen;

@@ -10,6 +10,7 @@ use groupcache_local_kubernetes::tools::{self, cargo, conda, go, go_fleet, host,
 use crate::bench::overload;
 use crate::go_module;
 use crate::test::compiled::{Build, Compiled};
+use crate::test::python_client;
 use crate::test::scenarios::Scenarios;
 use crate::test::world::World;
 
@@ -44,6 +45,8 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     }
     if scenarios.has("clients") {
         scenarios.set("RUST_DRIVER", world.compiled(Build::Main)?.program("driver")?);
+        scenarios.set("PYTHON_DRIVER", host::workspace().join("client/python/tests/driver.py"));
+        scenarios.set("PYTHON_PATH", python_client::assemble(world)?);
     }
     for (module, variable, release) in [
         ("upgrade", "PREVIOUS_RELEASE_NODE", previous_release::PREVIOUS),
