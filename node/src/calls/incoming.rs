@@ -117,8 +117,8 @@ impl Incoming {
         self.budget.taken() + self.overdraft.taken()
     }
 
-    /// Waits for the memory of an announced value, in the order of arrival. The charge is capped, so that a value of any
-    /// size can be admitted.
+    /// Waits for the memory of an announced value, in the order of arrival. The charge is capped, so that a value of
+    /// any size can be admitted.
     pub(crate) async fn wait_for(self, bytes: u64) -> Reservation {
         let mut reservation = self.reservation();
         reservation.reserved_as_announced = self.announced.reserve(bytes).await;

@@ -2696,7 +2696,7 @@ pub mod load_token_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// CompleteLoad returns the result for a load token, through any node. It requires the right to Set. It fails with
-        /// FAILED_PRECONDITION (TOKEN_LAPSED) if the token has expired or was used, and with INVALID_ARGUMENT (TOKEN_FOREIGN) if
+        /// FAILED_PRECONDITION (TOKEN_LAPSED) if the token has expired or was used, or INVALID_ARGUMENT (TOKEN_FOREIGN) if
         /// it is not a load token for this key. The caller can still use its own result.
         pub async fn complete_load(
             &mut self,
@@ -2750,7 +2750,7 @@ pub mod load_token_service_server {
             tonic::Status,
         >;
         /// CompleteLoad returns the result for a load token, through any node. It requires the right to Set. It fails with
-        /// FAILED_PRECONDITION (TOKEN_LAPSED) if the token has expired or was used, and with INVALID_ARGUMENT (TOKEN_FOREIGN) if
+        /// FAILED_PRECONDITION (TOKEN_LAPSED) if the token has expired or was used, or INVALID_ARGUMENT (TOKEN_FOREIGN) if
         /// it is not a load token for this key. The caller can still use its own result.
         async fn complete_load(
             &self,

@@ -58,8 +58,8 @@ impl LoadTokens {
         IssuedToken { tokens: self.clone(), id, result }
     }
 
-    /// Ends a token with its result; `None` declines. It returns when the owner's load has taken the result, so that the
-    /// request's memory covers the value until then.
+    /// Ends a token with its result; `None` declines. It returns when the owner's load has taken the result, so that
+    /// the request's memory covers the value until then.
     ///
     /// # Errors
     /// If the token is not valid for this key.
