@@ -206,15 +206,13 @@ async fn a_removal_keeps_the_result_out_of_the_cache(
 }
 
 #[tokio::test]
-async fn a_token_passes_on_when_its_node_dies() {
+async fn a_result_for_a_node_that_is_gone_fails_with_that_cause() {
     let mut cluster = Cluster::start(3, configuration(&json!({}))).await;
     let key = cluster.key_of(0, "key");
     let lost = token_of(&http(cluster.nodes[2].data, "GET", &path(&key), OFFER).await);
     cluster.nodes.remove(2).kill().await;
     let caller = Caller { reads: &cluster.nodes[0], returns: &cluster.nodes[1], key };
     assert_response(&caller.complete(&lost, "loaded", "", "lost").await, 503, "did not answer");
-    caller.load(&caller.token().await, "", "second").await;
-    assert_response(&caller.get(OFFER).await, 200, "second");
 }
 
 #[tokio::test]

@@ -20,12 +20,26 @@ const CHANGES: &str = "30";
 pub(super) fn check(node: &Path, node_tools: &Path, progress: &Progress) -> Result<()> {
     tools::ensure_java(progress)?;
     let scratch = tempfile::tempdir()?;
-    let (_nodes, groups) = start_ring(node)?;
+    let (mut nodes, groups) = start_ring(node)?;
     lint_javascript(node_tools)?;
     lint_and_compile_java(scratch.path())?;
     check_example(&["node", &format!("{EXAMPLES}/main.mjs")], &groups)?;
     check_example(&["java", "-cp", &scratch.path().to_string_lossy(), "Cache"], &groups)?;
-    run::inherit_output(command("node").arg(format!("{TESTS}/check.mjs")).arg(CHANGES).args(&groups))
+    run::inherit_output(command("node").arg(format!("{TESTS}/check.mjs")).arg(CHANGES).args(&groups))?;
+    // The tokens of a node that is killed pass on before they expire.
+    take_tokens(&groups[2])?;
+    drop(nodes.pop());
+    take_tokens(&groups[0])
+}
+
+/// Takes enough tokens that some are for keys of other nodes. They are valid until their loads time out.
+fn take_tokens(group: &str) -> Result<()> {
+    for key in 0..6 {
+        let url = format!("{group}/keys/held-{key}");
+        let status = curl(&["--header", "groupcache-load-ms: 60000", "--write-out", "%{http_code}", &url])?;
+        ensure!(status == "202", "{url} was answered with {status} instead of a token");
+    }
+    Ok(())
 }
 
 fn command(program: impl AsRef<Path>) -> Command {
