@@ -1,7 +1,7 @@
-//! An HTTP/1.1 connection that serves cache hits without hyper.
+//! An HTTP/1.1 connection that serves Gets of small values without hyper.
 //!
-//! Other plain requests, such as misses, fall back to hyper one at a time (`hyper_fallback`), so that the fast path
-//! survives a miss. Any other request switches the connection to hyper permanently, along with all unprocessed bytes.
+//! Other plain requests, such as Removes, fall back to hyper one at a time (`hyper_fallback`), so that the fast path
+//! survives them. Any other request switches the connection to hyper permanently, along with all unprocessed bytes.
 
 use std::future::poll_fn;
 use std::io;
@@ -10,9 +10,9 @@ use std::pin::pin;
 use std::time::Duration;
 
 use axum::BoxError;
-use bytes::BytesMut;
+use bytes::{Bytes, BytesMut};
 use futures::FutureExt;
-use http::Extensions;
+use http::{Extensions, Response};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::AsyncWriteExt;
@@ -24,7 +24,7 @@ use crate::outgoing::SMALL_BYTES;
 use crate::poll_on_wake::poll_on_wake;
 use crate::preface::{PeekedStream, Protocol};
 use crate::refusal;
-use crate::serving::{ConnectionService, Hits, MAX_HEAD_BYTES, Served};
+use crate::serving::{ConnectionService, Hits, MAX_HEAD_BYTES, PlainMiss, Served, with_connection_close};
 use crate::spare_buffers::SpareBuffers;
 
 mod hyper_fallback;
@@ -45,12 +45,19 @@ enum Next {
     Send,
     /// Wait for the client.
     Read,
-    /// Let hyper serve the request in the next `bytes`, with these extensions.
-    Fallback { bytes: usize, extensions: Extensions },
+    /// Serve the request in the next `bytes`, which is not a small hit.
+    Slow { bytes: usize, handler: Handler },
     /// Let hyper serve all further requests.
     SwitchToHyper,
     /// Close the connection.
     End,
+}
+
+/// What answers a request that is not a small hit.
+enum Handler {
+    Miss(PlainMiss),
+    /// hyper and the router, which get these extensions.
+    Router(Extensions),
 }
 
 /// Serves a connection until it ends. After `shut_down` it ends as soon as no request is being answered.
@@ -113,7 +120,7 @@ async fn serve_plain(
             next = serve_hits(stream, served, hits, &mut responses, &mut spare) => next?,
             () = &mut idle => Next::End,
         };
-        let Next::Fallback { bytes, extensions } = next else {
+        let Next::Slow { bytes, handler } = next else {
             return Ok(matches!(next, Next::SwitchToHyper));
         };
         responses.text = BytesMut::new();
@@ -121,11 +128,54 @@ async fn serve_plain(
             refuse(stream).await?;
             return Ok(false);
         };
+        let extensions = match handler {
+            Handler::Router(extensions) => extensions,
+            Handler::Miss(miss) => match wait_for_miss(stream, bytes, served, miss).await? {
+                Ok(response) => {
+                    stream.consume(bytes);
+                    let is_last = served.connection.ending.is_cancelled();
+                    responses.add_built(&with_connection_close(response, is_last));
+                    if is_last {
+                        served.connection.unsent.write(stream, &responses.text, Vec::new()).await?;
+                        return Ok(false);
+                    }
+                    continue;
+                }
+                Err(extensions) => extensions,
+            },
+        };
         if !Box::pin(hyper_fallback::answer(stream, bytes, extensions, service.clone())).await? {
             stream.shutdown().await?;
             return Ok(false);
         }
         served.last_use.touch();
+    }
+}
+
+/// Runs a miss, whose request stays in the next `bytes`. Fails if the client leaves first, which cancels it.
+async fn wait_for_miss(
+    stream: &mut PeekedStream,
+    bytes: usize,
+    served: &Served,
+    miss: PlainMiss,
+) -> io::Result<Result<Response<Bytes>, Extensions>> {
+    // Without memory for the call, the router refuses it.
+    let Some(_call) = served.connection.unsent.begin_call() else { return Ok(Err(Extensions::new())) };
+    served.last_use.touch();
+    let is_pipelined = stream.peeked().len() > bytes;
+    tokio::select! {
+        biased;
+        answer = miss => Ok(answer),
+        error = wait_until_closed(stream), if !is_pipelined => Err(error),
+    }
+}
+
+/// Never returns once another request has arrived, because reading further would need unbounded memory.
+async fn wait_until_closed(stream: &mut PeekedStream) -> io::Error {
+    match poll_fn(|cx| stream.poll_peek(cx)).await {
+        Ok(0) => io::ErrorKind::UnexpectedEof.into(),
+        Ok(_) => std::future::pending().await,
+        Err(error) => error,
     }
 }
 
@@ -202,7 +252,8 @@ fn answer_arrived(
         let answered =
             if request.is_get { hits.answer_plain(&request, responses) } else { Err(Extensions::new()) };
         if let Err(extensions) = answered {
-            return Next::Fallback { bytes, extensions };
+            let miss = if request.is_get && extensions.is_empty() { hits.start_miss(&request) } else { None };
+            return Next::Slow { bytes, handler: miss.map_or(Handler::Router(extensions), Handler::Miss) };
         }
         stream.consume(bytes);
     }

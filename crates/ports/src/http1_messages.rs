@@ -2,8 +2,8 @@
 
 use std::time::{SystemTime, UNIX_EPOCH};
 
-use bytes::{BufMut, BytesMut};
-use http::{HeaderMap, HeaderName, HeaderValue, StatusCode, Uri};
+use bytes::{BufMut, Bytes, BytesMut};
+use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Uri};
 use httparse::Header;
 
 /// Headers that can give a request a body or change its connection. Only hyper may decide where such a request ends:
@@ -42,6 +42,11 @@ impl<'a> PlainRequest<'a> {
             .map(|header| header.value)
     }
 
+    /// The names of its headers, in the client's spelling.
+    pub fn header_names(&self) -> impl Iterator<Item = &str> {
+        self.headers.iter().map(|header| header.name)
+    }
+
     /// The headers with one of these names. Does not allocate in the common case that there are none.
     #[must_use]
     pub fn headers(&self, names: &[HeaderName]) -> Option<HeaderMap> {
@@ -65,6 +70,11 @@ pub struct Responses {
 }
 
 impl Responses {
+    /// Adds a response that was built for hyper.
+    pub fn add_built(&mut self, response: &Response<Bytes>) {
+        self.add(response.status(), |text| put_headers(response.headers(), text), response.body());
+    }
+
     /// Adds a response. `put_headers` writes complete header lines, except `content-length` and `date`.
     pub fn add(&mut self, status: StatusCode, put_headers: impl FnOnce(&mut BytesMut), body: &[u8]) {
         let now = SystemTime::now();
@@ -76,15 +86,29 @@ impl Responses {
         let text = &mut self.text;
         match status {
             StatusCode::OK => text.put_slice(b"HTTP/1.1 200 OK\r\n"),
-            _ => text.put_slice(format!("HTTP/1.1 {status}\r\n").as_bytes()),
+            _ => {
+                let reason = status.canonical_reason().unwrap_or("<none>");
+                for part in ["HTTP/1.1 ", status.as_str(), " ", reason, "\r\n"] {
+                    text.put_slice(part.as_bytes());
+                }
+            }
         }
         put_headers(text);
-        if status != StatusCode::NOT_MODIFIED {
+        if status != StatusCode::NOT_MODIFIED && status != StatusCode::NO_CONTENT {
             text.put_slice(b"content-length: ");
             text.put_slice(itoa::Buffer::new().format(body.len()).as_bytes());
             text.put_slice(b"\r\n");
         }
         text.put_slice(self.head_end.as_bytes());
         text.put_slice(body);
+    }
+}
+
+fn put_headers(headers: &HeaderMap, text: &mut BytesMut) {
+    for (name, value) in headers {
+        text.put_slice(name.as_ref());
+        text.put_slice(b": ");
+        text.put_slice(value.as_bytes());
+        text.put_slice(b"\r\n");
     }
 }

@@ -69,7 +69,9 @@ impl PeekedStream {
 
     /// Reads more bytes into the peek buffer, and returns how many; 0 means EOF.
     pub(super) fn poll_peek(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
-        self.peeked.reserve(PEEK_BYTES);
+        if self.peeked.capacity() - self.peeked.len() < PEEK_BYTES / 2 || self.peeked.is_empty() {
+            self.peeked.reserve(PEEK_BYTES);
+        }
         pin!(self.stream.read_buf(&mut self.peeked)).poll(cx)
     }
 

@@ -40,6 +40,10 @@ const IDLE_IN_SHORTAGE: Duration = Duration::from_secs(10);
 /// Such a connection checks at most this often whether it is idle, however many others are refused.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
+/// A miss that bypasses hyper and the router. It ends with a small response, or with the extensions from which the router
+/// answers its request.
+pub type PlainMiss = BoxFuture<'static, Result<Response<Bytes>, Extensions>>;
+
 /// The fast path: serves requests whose responses are ready, bypassing the router.
 pub trait Hits: Send + Sync + 'static {
     /// Returns the response, or `None` if the router must handle the request. `Pending` means that more of the body
@@ -51,6 +55,11 @@ pub trait Hits: Send + Sync + 'static {
     /// # Errors
     /// The extensions to attach to the request, if the router must handle it.
     fn answer_plain(&self, request: &PlainRequest<'_>, responses: &mut Responses) -> Result<(), Extensions>;
+
+    /// Starts a plain GET that is not a hit, unless the router must handle it.
+    fn start_miss(&self, _request: &PlainRequest<'_>) -> Option<PlainMiss> {
+        None
+    }
 
     /// Whether calls of this path are streams of Gets. The task of their connection then answers them.
     fn is_stream(&self, _path: &str) -> bool {
@@ -311,7 +320,7 @@ impl ConnectionService {
 }
 
 /// Adds `Connection: close` to the last HTTP/1.1 response of a connection.
-fn with_connection_close<B>(mut response: Response<B>, last: bool) -> Response<B> {
+pub(super) fn with_connection_close<B>(mut response: Response<B>, last: bool) -> Response<B> {
     if last {
         response.headers_mut().insert(CONNECTION, HeaderValue::from_static("close"));
     }

@@ -2,7 +2,7 @@
 
 use std::sync::LazyLock;
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::Bytes;
 use groupcache_ports::http1_messages::Responses;
 use groupcache_ports::serving::SmallBody;
 use http::Response;
@@ -27,14 +27,5 @@ pub(super) fn grpc_response() -> Response<SmallBody> {
 
 /// Answers a request that has not gone through hyper.
 pub(super) fn write_http_response(responses: &mut Responses) {
-    responses.add(HTTP.status(), put_http_headers, HTTP.body());
-}
-
-fn put_http_headers(text: &mut BytesMut) {
-    for (name, value) in HTTP.headers() {
-        text.put_slice(name.as_ref());
-        text.put_slice(b": ");
-        text.put_slice(value.as_bytes());
-        text.put_slice(b"\r\n");
-    }
+    responses.add_built(&HTTP);
 }

@@ -13,7 +13,7 @@ use groupcache_ports::deadlines::{self, GRPC_TIMEOUT, is_grpc};
 use groupcache_ports::http1_messages::{PlainRequest, Responses};
 use groupcache_ports::outgoing::SMALL_BYTES;
 use groupcache_ports::peeked_body::PeekedBody;
-use groupcache_ports::serving::{Hits, SmallBody};
+use groupcache_ports::serving::{Hits, PlainMiss, SmallBody};
 use groupcache_proto::cache::GetRequest;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, RANGE};
 use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri};
@@ -21,7 +21,7 @@ use prost::Message;
 
 use crate::calls::responses::get_response;
 use crate::calls::{Calls, LargeHit};
-use crate::data::busy;
+use crate::data::{busy, misses};
 use crate::grpc::{BATCH, PREFIX_BYTES, SESSION};
 use crate::http::key_response::KeyResponse;
 use crate::http::request::{self, Collection, KeyPath, TIMEOUT_HEADER};
@@ -81,6 +81,10 @@ impl Hits for CachedKeys {
             Some(Lookup::Shed) => Some(busy::grpc_response()),
             None => None,
         })
+    }
+
+    fn start_miss(&self, request: &PlainRequest<'_>) -> Option<PlainMiss> {
+        misses::start(&self.calls, request, request.headers(&HTTP_HEADERS)?)
     }
 
     fn is_stream(&self, path: &str) -> bool {

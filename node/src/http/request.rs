@@ -68,6 +68,10 @@ pub(super) struct PutOptions {
     pub(super) write: WriteOptions,
 }
 
+/// The deadline of a request that has waited for its value before it reaches the router.
+#[derive(Clone, Copy)]
+pub(crate) struct EarlierDeadline(pub(crate) Instant);
+
 /// The group and the key in a path.
 pub(crate) struct KeyPath<'a> {
     /// The name of the group.
@@ -108,11 +112,11 @@ pub fn parse<B>(request: &Request<B>) -> Result<KeyRequest, CallError> {
             Target::Matching { tags, prefixes: Vec::new() }
         }
     };
-    Ok(KeyRequest {
-        group: group.into_owned(),
-        target,
-        deadline: deadlines::deadline(requested_timeout(request.headers())?),
-    })
+    let deadline = match request.extensions().get() {
+        Some(EarlierDeadline(deadline)) => *deadline,
+        None => deadlines::deadline(requested_timeout(request.headers())?),
+    };
+    Ok(KeyRequest { group: group.into_owned(), target, deadline })
 }
 
 /// Parses group and key from the raw path.

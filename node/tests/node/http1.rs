@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use groupcache_ports::http1_messages::{PlainRequest, Responses};
 use groupcache_ports::peeked_body::PeekedBody;
-use groupcache_ports::serving::{Endpoints, Hits, SmallBody};
+use groupcache_ports::serving::{Endpoints, Hits, PlainMiss, SmallBody};
 use http::{Extensions, Request, Response};
 use regex::Regex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -33,6 +33,10 @@ struct Counted(Arc<dyn Hits>, Arc<AtomicUsize>);
 impl Hits for Counted {
     fn answer(&self, request: &mut Request<PeekedBody>) -> Poll<Option<Response<SmallBody>>> {
         self.0.answer(request)
+    }
+
+    fn start_miss(&self, request: &PlainRequest<'_>) -> Option<PlainMiss> {
+        self.0.start_miss(request)
     }
 
     fn answer_plain(&self, request: &PlainRequest<'_>, responses: &mut Responses) -> Result<(), Extensions> {
@@ -102,6 +106,10 @@ async fn plain_requests_get_the_responses_of_hyper_and_the_next_hit_is_answered_
         (get("k", "").replace("GET /", "GET http://x/"), 3),
         (get("k", "").repeat(200), 202),
         (get("missing", "").repeat(2), 3),
+        (get("unseen", "if-none-match: *\r\n"), 2),
+        (get("late", "groupcache-timeout-ms: 0\r\n"), 2),
+        (get("uncached", "Cache-Control: only-if-cached\r\n"), 2),
+        (get("k", "").replace("/users/", "/unknown/"), 2),
         (get("large", ""), 2),
         (get("large", "if-none-match: *\r\n"), 2),
         (get("k?x", ""), 2),
