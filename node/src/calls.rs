@@ -17,6 +17,7 @@ use groupcache_group::value::{Entry, Key, Outcome};
 use groupcache_member::cluster::MAX_KEYS;
 use groupcache_member::configuration::{MAX_KEY_BYTES, is_group_name};
 use groupcache_member::wire::millis;
+use groupcache_ports::client_queue;
 use groupcache_ports::outgoing::buffered::BufferReservation;
 use groupcache_ports::outgoing::{SendPermit, UnsentResponses};
 use groupcache_proto::cache::{self as wire, fill_request, get_response};
@@ -120,7 +121,17 @@ impl Calls {
         if !self.access.admits(headers, Verb::Get, group, || self.canonical_name(group)) {
             return None;
         }
+        self.rank_connection(group);
         self.groups.serve_cached(group, key, Origin::Client)
+    }
+
+    /// In an overload, lets a connection that reads from a quiet group overtake the others. Its next request cannot be
+    /// seen while it waits, but is probably for the same group.
+    fn rank_connection(&self, group: &str) {
+        if self.shedder.is_active() {
+            let is_quiet = self.canonical_name(group).is_some_and(|name| !self.shedder.is_flooding(&name));
+            client_queue::prefer_current(is_quiet);
+        }
     }
 
     /// Whether a read that is not a hit is shed. `timeout` is the one that its caller has stated.
@@ -249,6 +260,7 @@ impl CallerCalls<'_> {
     /// If the caller may not Get it.
     pub(crate) fn cached(&self, group: &str, key: &[u8]) -> Result<Option<Served>, CallError> {
         self.allow(Verb::Get, group)?;
+        self.calls.rank_connection(group);
         Ok(self.calls.groups.serve_cached(group, key, self.origin))
     }
 

@@ -52,6 +52,7 @@ use groupcache_group::primary::Interpreter;
 use groupcache_member::metrics::ConnectionMetrics;
 use groupcache_ports::accepting::{Acceptor, Opening};
 use groupcache_ports::admission::Admission;
+use groupcache_ports::client_queue::CURRENT_CONNECTION;
 use groupcache_ports::connection_budget::{Charge, Purpose};
 use groupcache_ports::io::BoxedIo;
 use groupcache_ports::listener::{self, FIRST_BYTES_TIMEOUT, Limits, PortShutdown};
@@ -147,9 +148,11 @@ impl RedisServer {
             let metrics = metrics.clone();
             async move {
                 let _charge = charge;
-                let Ok(Ok(accepted)) = timeout(FIRST_BYTES_TIMEOUT, opening).await else {
-                    metrics.count_refused(limits.port);
-                    return;
+                let accepted = match timeout(FIRST_BYTES_TIMEOUT, opening).await {
+                    Ok(Ok(accepted)) => accepted,
+                    // It was counted as abandoned.
+                    Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionAborted => return,
+                    _ => return metrics.count_refused(limits.port),
                 };
                 let unsent = UnsentResponses::new(&server.outgoing);
                 let _connected = server.statistics.connect();
@@ -159,6 +162,7 @@ impl RedisServer {
                         tracing::debug!(port = limits.port, %error, "a connection ended early");
                     }
                 });
+                let served = pin!(CURRENT_CONNECTION.scope(accepted.queued, served));
                 listener::run_unless_stalled(served, unsent.stalled(), &limits).await;
             }
         };

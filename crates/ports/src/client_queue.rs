@@ -32,6 +32,18 @@ const CONGESTED_WAIT: Duration = Duration::from_millis(250);
 /// How long the queue counts as congested after a client has given up in it.
 const CONGESTED_AFTER_ABANDONMENT: Duration = Duration::from_secs(1);
 
+tokio::task_local! {
+    /// The connection that the current task serves, if it usually has one caller.
+    pub static CURRENT_CONNECTION: Option<Arc<QueuedWaker>>;
+}
+
+/// Sets whether the next input of [`CURRENT_CONNECTION`] overtakes ordinary connections.
+pub fn prefer_current(is_preferred: bool) {
+    if let Ok(Some(connection)) = CURRENT_CONNECTION.try_get() {
+        connection.is_preferred.store(is_preferred, Ordering::Relaxed);
+    }
+}
+
 /// The queue of all client ports of a node. It holds each connection at most once.
 #[derive(Debug)]
 pub struct ClientQueue {

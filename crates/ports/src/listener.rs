@@ -18,7 +18,7 @@ use crate::accepting::{Accepted, Acceptor, Opening};
 use crate::admission::Admission;
 pub use crate::admission::PortShutdown;
 use crate::call_tasks::CallTasks;
-use crate::client_queue::QueuedWaker;
+use crate::client_queue::{CURRENT_CONNECTION, QueuedWaker};
 use crate::connection::Connection;
 use crate::connection_budget::{Charge, Purpose};
 use crate::http1_connection;
@@ -120,8 +120,11 @@ async fn serve_connection(opening: Opening, mut charge: Charge, port: Arc<OpenPo
         // The client has not sent a request.
         () = async { end.close.cancelled().await; sleep(CLOSING_FIRST_BYTES_TIMEOUT).await } => return,
     };
-    let Ok(Ok(((protocol, mut stream), caller, queued))) = opened else {
-        return metrics.count_refused(limits.port);
+    let ((protocol, mut stream), caller, queued) = match opened {
+        Ok(Ok(opened)) => opened,
+        // It was counted as abandoned.
+        Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionAborted => return,
+        _ => return metrics.count_refused(limits.port),
     };
     if protocol != Protocol::Http1 && !charge.try_grow(MULTIPLEXED_BYTES) {
         metrics.count_refused(limits.port);
@@ -136,7 +139,8 @@ async fn serve_connection(opening: Opening, mut charge: Charge, port: Arc<OpenPo
         (Protocol::Frames, Some(framed)) => serve_frames(stream, connection, &**framed, &port).boxed(),
         // Without `framed` a caller that does not use HTTP gets an HTTP error.
         (Protocol::Http1 | Protocol::Frames, _) => {
-            serve_http1(stream, http_service(connection, &port), queued.as_deref(), &port).boxed()
+            let served = serve_http1(stream, http_service(connection, &port), queued.as_deref(), &port);
+            CURRENT_CONNECTION.scope(queued.clone(), served).boxed()
         }
         (Protocol::Http2, _) => {
             serve_http2(stream, http_service(connection, &port), queued.as_deref(), &port).boxed()

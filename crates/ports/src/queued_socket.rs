@@ -17,8 +17,8 @@ use crate::io::Socket;
 /// A client that closes its side sooner after a request has not timed out.
 const MIN_TIMEOUT: Duration = Duration::from_millis(20);
 
-/// After a longer wait, the input of a closed connection is dropped. Its client may have sent the write to another node,
-/// and newer ones after it. Before that, it may be `printf … | nc`, which expects its commands to run.
+/// After a longer wait, the input of a closed connection is dropped. Its client may have sent the write to another
+/// node, and newer ones after it. Before that, it may be `printf … | nc`, which expects its commands to run.
 const DROP_AFTER: Duration = Duration::from_millis(100);
 
 /// What the sockets of one port share.

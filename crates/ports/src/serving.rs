@@ -40,8 +40,8 @@ const IDLE_IN_SHORTAGE: Duration = Duration::from_secs(10);
 /// Such a connection checks at most this often whether it is idle, however many others are refused.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A miss that bypasses hyper and the router. It ends with a small response, or with the extensions from which the router
-/// answers its request.
+/// A miss that bypasses hyper and the router. It ends with a small response, or with the extensions from which the
+/// router answers its request.
 pub type PlainMiss = BoxFuture<'static, Result<Response<Bytes>, Extensions>>;
 
 /// The fast path: serves requests whose responses are ready, bypassing the router.

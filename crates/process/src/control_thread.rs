@@ -1,7 +1,7 @@
 //! A thread for heartbeats and probes, so that they do not wait in the run queues behind requests.
 //!
 //! It is the main thread, which would otherwise be idle. It has no runtime of its own: sockets, timers and
-//! `tokio::spawn` stay with the workers. So a process whose workers all hang still fails its probes and loses its lease.
+//! `tokio::spawn` stay with the workers. So a process whose workers hang still fails its probes and loses its lease.
 //!
 //! A process that does not call [`run`], such as an application that embeds the cache, runs everything on its workers.
 

@@ -81,6 +81,11 @@ impl Shedder {
         self.delay() >= MIN_DELAY
     }
 
+    /// Whether the group with this canonical name is among those that cause the load.
+    pub(crate) fn is_flooding(&self, group: &str) -> bool {
+        self.flooding.load().iter().any(|(name, _)| **name == *group)
+    }
+
     /// Decides about a read of the group with this canonical name, and counts it if it is shed.
     pub(crate) fn sheds(&self, group: &str, timeout: Option<Duration>) -> bool {
         let flooding = self.flooding.load();

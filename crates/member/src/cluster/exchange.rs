@@ -33,7 +33,7 @@ use groupcache_ports::poll_on_wake::poll_on_wake;
 /// a call completes.
 const MAX_CONCURRENT_CALLS: usize = 1024;
 
-/// The largest value on a stream for large values. HTTP/2 interleaves larger ones, so that they do not delay each other.
+/// The largest value on a stream for large values. HTTP/2 interleaves larger ones, which would delay each other.
 const LARGE_STREAM_BYTES: usize = 512 << 10;
 
 /// The next event of a call in progress: a response, a fetch that continues, both or neither.

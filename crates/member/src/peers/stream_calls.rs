@@ -178,8 +178,8 @@ impl CallGuard {
         }
     }
 
-    /// When the call times out, by the peer's messages so far. A peer that still answers earlier calls of the stream will
-    /// get to this one.
+    /// When the call times out, by the peer's messages so far. A peer that still answers earlier calls of the stream
+    /// will get to this one.
     pub(super) fn idle_until(&self, timeout: IdleTimeout) -> Option<Instant> {
         let state = self.calls.state.lock();
         let last_keepalive = state.pending.get(&self.id).and_then(|call| call.last_keepalive);

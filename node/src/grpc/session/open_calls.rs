@@ -84,7 +84,8 @@ impl OpenCalls {
         let deadline = options.deadline(timeout);
         let getter = options.getter_call(id).map(|call| self.getters.attempts.getter(call));
         let call = SlowCall { id, deadline, options: Arc::clone(options), getter, missing };
-        if self.context.calls.sheds(&options.name, timeout) {
+        // The read of a getter is part of a load that has started.
+        if options.depth == 0 && self.context.calls.sheds(&options.name, timeout) {
             return output.send(call.failed(&CallError::Busy));
         }
         if let Some(rejection) = self.backlog.add(call) {
