@@ -52,10 +52,16 @@ const PROCESS: &[Entry] = &[
     always("alerts", Behavior, "every alert fires when it should").waits(),
     with_all("browser", Behavior, "a node's status page works in Chromium, at phone width, and with markup in keys"),
     always("clients", Guarantee, "P4: 1,000 callers in Rust or Go run one getter, even if it fails or is killed"),
+    always("clients::fleet", Behavior, "16 near caches share a small node; a dead one delays only its own keys"),
+    with_all("clients::fleet::hundred", Behavior, "100 near caches share a small node"),
     always("clients::frozen", Guarantee, "P13: a frozen client delays only its own keys, once"),
+    always("clients::getters", Behavior, "getters can be nested, slow, hung or without a cluster"),
+    with_all("clients::getters::large", Behavior, "12,000 nested getters do not deadlock"),
     always("clients::late_writes", Guarantee, "P3, P9: no late or resent write of a client undoes a later one")
         .waits(),
     with_all("clients::late_writes::long", Guarantee, "P3, P9: the same for ten minutes, with failing nodes"),
+    always("clients::proxies", Behavior, "getters and near caches work behind nginx with its defaults"),
+    with_all("clients::proxies::traefik", Behavior, "the same behind Traefik"),
     with_all("clients::rolling_restart", Guarantee, "P3, P9, and no write of a client fails in a rolling restart"),
     always("clients::stale_reads", Guarantee, "P13: no stale read from a near cache under faults").waits(),
     with_all("clients::stale_reads::long", Guarantee, "P13: the same for ten minutes, with scaling"),
@@ -203,6 +209,8 @@ const PROCESS: &[Entry] = &[
     always("pauses", Guarantee, "P14: paused nodes keep the entries that were not removed").waits(),
     with_all("pauses::partitions", Guarantee, "P14: the same through partitions"),
     with_all("pauses::gossip", Guarantee, "P14: the same outside the membership, with --join"),
+    with_all("pauses::removes", Guarantee, "P14: the same under 1,000 Removes a second for 20 s"),
+    with_all("pauses::zones", Guarantee, "P14: 3 to 15 nodes lose a zone, and Removes succeed"),
     always(
         "removes_hold",
         Guarantee,
@@ -260,6 +268,7 @@ const KUBERNETES: &[Entry] = &[
         Guarantee,
         "P9: histories are linearizable while the operator changes the membership",
     ),
+    with_all("alone::long_pauses", Guarantee, "P14: one, two and all nodes pause for a minute"),
     with_all("alone::machine_lost", Guarantee, "P1, P2: one host is partitioned, and another one drained"),
     with_all(
         "alone::node_killed",
