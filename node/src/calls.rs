@@ -129,9 +129,13 @@ impl Calls {
     /// seen while it waits, but is probably for the same group.
     fn rank_connection(&self, group: &str) {
         if self.shedder.is_active() {
-            let is_quiet = self.canonical_name(group).is_some_and(|name| !self.shedder.is_flooding(&name));
-            client_queue::prefer_current(is_quiet);
+            client_queue::prefer_current(!self.is_flooding(group));
         }
+    }
+
+    /// Whether the group is among the busiest. One that does not exist deserves no preference either.
+    pub(crate) fn is_flooding(&self, group: &str) -> bool {
+        self.canonical_name(group).is_none_or(|name| self.shedder.is_flooding(&name))
     }
 
     /// Whether a read that is not a hit is shed. `timeout` is the one that its caller has stated.

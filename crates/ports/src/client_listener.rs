@@ -7,7 +7,6 @@ use std::future::{poll_fn, ready};
 use std::io;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
-use std::task::{Poll, Wake};
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -66,12 +65,7 @@ impl ClientListener {
     async fn wait_for_turn(&mut self) {
         let queue = &self.port.queue;
         if queue.waiting() > 0 {
-            self.waker.wake_by_ref();
-            poll_fn(|cx| {
-                self.waker.register(cx.waker());
-                if self.waker.is_queued() { Poll::Pending } else { Poll::Ready(()) }
-            })
-            .await;
+            self.waker.wait_for_turn().await;
         } else if queue.is_congested() {
             yield_now().await;
         }

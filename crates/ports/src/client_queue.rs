@@ -6,9 +6,10 @@
 //! Only wake-ups are delayed. A task that runs for another reason reads its socket as usual.
 
 use std::collections::VecDeque;
+use std::future::poll_fn;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
 use std::sync::{Arc, Weak};
-use std::task::{Wake, Waker};
+use std::task::{Poll, Wake, Waker};
 use std::time::Duration;
 
 use futures::task::AtomicWaker;
@@ -44,7 +45,7 @@ pub fn prefer_current(is_preferred: bool) {
     }
 }
 
-/// The queue of all client ports of a node. It holds each connection at most once.
+/// The queue of all client ports of a node. It holds each connection or call at most once.
 #[derive(Debug)]
 pub struct ClientQueue {
     state: Mutex<QueueState>,
@@ -65,7 +66,7 @@ struct QueueState {
 
 #[derive(Debug)]
 struct Waiting {
-    waker: Arc<QueuedWaker>,
+    waker: Weak<QueuedWaker>,
     since: Instant,
 }
 
@@ -97,7 +98,9 @@ impl ClientQueue {
             let has_room = batch.len() < self.batch;
             let now = Instant::now();
             for Waiting { waker, since } in batch.drain(..) {
-                waker.release(now - since);
+                if let Some(waker) = waker.upgrade() {
+                    waker.release(now - since);
+                }
             }
             if has_room {
                 self.batch_is_full.notified().await;
@@ -108,14 +111,13 @@ impl ClientQueue {
     fn take_batch(&self, batch: &mut Vec<Waiting>) {
         let mut state = self.state.lock();
         let for_ordinary = state.ordinary.len().min(self.batch / 2);
-        let preferred = state.preferred.len().min(self.batch - for_ordinary);
-        let ordinary = state.ordinary.len().min(self.batch - preferred);
-        batch.extend(state.preferred.drain(..preferred));
-        batch.extend(state.ordinary.drain(..ordinary));
+        fill_batch(batch, self.batch - for_ordinary, &mut state.preferred);
+        fill_batch(batch, self.batch, &mut state.ordinary);
+        fill_batch(batch, self.batch, &mut state.preferred);
         state.room = self.batch - batch.len();
     }
 
-    fn wake_or_enqueue(&self, waker: Arc<QueuedWaker>) {
+    fn wake_or_enqueue(&self, waker: &Arc<QueuedWaker>) {
         let mut state = self.state.lock();
         if state.room > 0 {
             state.room -= 1;
@@ -128,7 +130,7 @@ impl ClientQueue {
         } else if !waker.is_queued.swap(true, Ordering::AcqRel) {
             let is_preferred = waker.is_preferred.load(Ordering::Relaxed);
             let queue = if is_preferred { &mut state.preferred } else { &mut state.ordinary };
-            queue.push_back(Waiting { waker, since: Instant::now() });
+            queue.push_back(Waiting { waker: Arc::downgrade(waker), since: Instant::now() });
         }
     }
 
@@ -166,7 +168,22 @@ impl ClientQueue {
     }
 }
 
-/// Wakes the task of one connection by way of the queue.
+/// Moves entries into the batch until it has this length. Canceled calls and closed connections use up no turn.
+fn fill_batch(batch: &mut Vec<Waiting>, length: usize, queue: &mut VecDeque<Waiting>) {
+    while batch.len() < length
+        && let Some(waiting) = queue.pop_front()
+    {
+        if waiting.waker.strong_count() > 0 {
+            batch.push(waiting);
+        }
+    }
+}
+
+/// Marks an HTTP/2 request that reads from a flooding group. Other calls overtake it.
+#[derive(Clone, Copy, Debug)]
+pub struct Flooding;
+
+/// Wakes the task of one connection or call by way of the queue.
 #[derive(Debug)]
 pub struct QueuedWaker {
     queue: Weak<ClientQueue>,
@@ -198,7 +215,25 @@ impl QueuedWaker {
         self.is_preferred.store(true, Ordering::Relaxed);
     }
 
-    pub(crate) fn is_queued(&self) -> bool {
+    /// Passes through the queue once.
+    pub(crate) async fn wait_for_turn(self: &Arc<Self>) {
+        self.wake_by_ref();
+        poll_fn(|cx| {
+            self.register(cx.waker());
+            if self.is_queued() { Poll::Pending } else { Poll::Ready(()) }
+        })
+        .await;
+    }
+
+    /// Waits until one of this connection's concurrent calls may start.
+    pub(crate) async fn wait_for_call(&self, is_preferred: bool) {
+        let Some(queue) = self.queue.upgrade() else { return };
+        let call = QueuedWaker::new(&queue);
+        call.is_preferred.store(is_preferred, Ordering::Relaxed);
+        call.wait_for_turn().await;
+    }
+
+    fn is_queued(&self) -> bool {
         self.is_queued.load(Ordering::Acquire)
     }
 
@@ -231,7 +266,7 @@ impl QueuedWaker {
 impl Wake for QueuedWaker {
     fn wake(self: Arc<Self>) {
         match self.queue.upgrade() {
-            Some(queue) => queue.wake_or_enqueue(self),
+            Some(queue) => queue.wake_or_enqueue(&self),
             None => self.task.wake(),
         }
     }

@@ -10,6 +10,8 @@ use thiserror::Error;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
 
+use crate::client_queue::{Flooding, QueuedWaker};
+
 /// The default and maximum timeout of a call.
 pub const MAX_DEADLINE: Duration = Duration::from_secs(30);
 
@@ -48,17 +50,24 @@ impl From<Refusal> for Status {
 pub type Refuse = fn(bool, Refusal) -> Response<Body>;
 
 /// Routes a request, and responds with an error once its deadline has passed. A streaming response must have started by
-/// then.
+/// then. With `queued`, it first waits for its turn.
 pub(super) async fn call_with_deadline(
     (router, refuse): (Router, Refuse),
     request: Request<Body>,
     arrived: Instant,
+    queued: Option<&QueuedWaker>,
 ) -> Response<Body> {
     let grpc = is_grpc(request.headers());
     let deadline = match grpc_timeout(request.headers()) {
         Ok(timeout) => arrived + allowed(timeout),
         Err(refusal) => return refuse(grpc, refusal),
     };
+    let is_preferred = request.extensions().get::<Flooding>().is_none();
+    if let Some(queued) = queued
+        && timeout_at(deadline, queued.wait_for_call(is_preferred)).await.is_err()
+    {
+        return refuse(grpc, Refusal::DeadlineExceeded);
+    }
     match timeout_at(deadline + DEADLINE_GRACE, tower::ServiceExt::oneshot(router, request)).await {
         Ok(Ok(response)) => response,
         Err(_) => refuse(grpc, Refusal::DeadlineExceeded),

@@ -139,17 +139,19 @@ async fn serve_connection(opening: Opening, mut charge: Charge, port: Arc<OpenPo
         (Protocol::Frames, Some(framed)) => serve_frames(stream, connection, &**framed, &port).boxed(),
         // Without `framed` a caller that does not use HTTP gets an HTTP error.
         (Protocol::Http1 | Protocol::Frames, _) => {
-            let served = serve_http1(stream, http_service(connection, &port), queued.as_deref(), &port);
-            CURRENT_CONNECTION.scope(queued.clone(), served).boxed()
+            let served = serve_http1(stream, http_service(connection, queued.clone(), &port), &port);
+            CURRENT_CONNECTION.scope(queued, served).boxed()
         }
-        (Protocol::Http2, _) => {
-            serve_http2(stream, http_service(connection, &port), queued.as_deref(), &port).boxed()
-        }
+        (Protocol::Http2, _) => serve_http2(stream, http_service(connection, queued, &port), &port).boxed(),
     };
     run_unless_stalled(Pin::new(&mut served), unsent.stalled(), limits).await;
 }
 
-fn http_service(connection: Connection, port: &OpenPort) -> ConnectionService {
+fn http_service(
+    connection: Connection,
+    queued: Option<Arc<QueuedWaker>>,
+    port: &OpenPort,
+) -> ConnectionService {
     let tasks = CallTasks::new(connection.unsent.clone());
     ConnectionService::new(Served {
         endpoints: port.endpoints.clone(),
@@ -157,6 +159,7 @@ fn http_service(connection: Connection, port: &OpenPort) -> ConnectionService {
         connection,
         last_use: LastUse::now(),
         tasks,
+        queued,
     })
 }
 
@@ -172,17 +175,12 @@ async fn serve_frames(
     run_until(served, |_| (), &port.limits, poll_on_wake(wait_for_close(port, None)), &ending).await;
 }
 
-async fn serve_http1(
-    stream: PeekedStream,
-    service: ConnectionService,
-    queued: Option<&QueuedWaker>,
-    port: &OpenPort,
-) {
-    let Served { connection, last_use, .. } = service.served();
+async fn serve_http1(stream: PeekedStream, service: ConnectionService, port: &OpenPort) {
+    let Served { connection, last_use, queued, .. } = service.served();
     let shut_down = CancellationToken::new();
     let http = pin!(http1_connection::serve(stream, &service, &shut_down));
     let until = poll_on_wake(async {
-        wait_for_close(port, queued).await;
+        wait_for_close(port, queued.as_deref()).await;
         // From now on each response contains `Connection: close`. Otherwise the connection could end just as the
         // client sends its next request.
         connection.ending.cancel();
@@ -192,16 +190,11 @@ async fn serve_http1(
     run_until(http, |_| shut_down.cancel(), &port.limits, until, &connection.ending).await;
 }
 
-async fn serve_http2(
-    stream: PeekedStream,
-    service: ConnectionService,
-    queued: Option<&QueuedWaker>,
-    port: &OpenPort,
-) {
+async fn serve_http2(stream: PeekedStream, service: ConnectionService, port: &OpenPort) {
+    let Served { connection, tasks, input, queued, .. } = service.served();
     if let Some(queued) = queued {
         queued.prefer();
     }
-    let Served { connection, tasks, input, .. } = service.served();
     let http = pin!({
         let stream = CoalescingStream::new(stream, connection.unsent.clone(), Arc::clone(input));
         let mut http = http2::Builder::new(tasks.clone());
@@ -212,7 +205,7 @@ async fn serve_http2(
     let until = poll_on_wake(async {
         tokio::select! {
             biased;
-            () = wait_for_close(port, queued) => {}
+            () = wait_for_close(port, queued.as_deref()) => {}
             () = service.idle_in_shortage() => {}
         }
     });

@@ -22,6 +22,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::call_tasks::{CallTasks, Placement};
+use crate::client_queue::QueuedWaker;
 use crate::connection::Connection;
 use crate::deadlines::{self, Refusal, Refuse};
 use crate::http1_messages::{PlainRequest, Responses};
@@ -165,6 +166,7 @@ pub(super) struct Served {
     pub(super) last_use: LastUse,
     pub(super) tasks: CallTasks,
     pub(super) input: Arc<UnreadInput>,
+    pub(super) queued: Option<Arc<QueuedWaker>>,
 }
 
 /// An error rejects the request.
@@ -307,12 +309,14 @@ impl ConnectionService {
         arrived: Instant,
         call: Option<RunningCall>,
     ) -> ServiceResult {
-        let Served { endpoints, connection, last_use, .. } = &*self.0;
+        let Served { endpoints, connection, last_use, queued, .. } = &*self.0;
         let is_http1 = request.version() < Version::HTTP_2;
+        // One turn of an HTTP/2 connection can read over a hundred calls, so each waits for a turn of its own.
+        let queued = if is_http1 { None } else { queued.as_deref() };
         let unsent = request.extensions_mut().remove().unwrap_or_else(|| connection.unsent.clone());
         request.extensions_mut().insert(Connection { unsent: unsent.clone(), ..connection.clone() });
         let router = (endpoints.router.clone(), endpoints.refuse);
-        let response = deadlines::call_with_deadline(router, request, arrived).await;
+        let response = deadlines::call_with_deadline(router, request, arrived, queued).await;
         let response = unsent.track(response, call).map(EitherBody::Right);
         last_use.touch();
         Ok(with_connection_close(response, is_http1 && connection.ending.is_cancelled()))

@@ -9,6 +9,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::{BufMut, Bytes, BytesMut};
 use groupcache_group::group::Served;
+use groupcache_ports::client_queue::Flooding;
 use groupcache_ports::deadlines::{self, GRPC_TIMEOUT, is_grpc};
 use groupcache_ports::http1_messages::{PlainRequest, Responses};
 use groupcache_ports::outgoing::SMALL_BYTES;
@@ -41,11 +42,13 @@ static HTTP_HEADERS: [HeaderName; 7] = [
     HeaderName::from_static(TIMEOUT_HEADER),
 ];
 
-/// Why a Get needs no load and no other node.
+/// What the fast path has found out about a Get.
 enum Lookup {
     Hit(Served),
     /// It is not cached here, and the node is overloaded.
     Shed,
+    /// It is not cached here, and its group is among the busiest.
+    FloodingMiss,
 }
 
 /// Answers Gets of cached keys. Cheap to clone.
@@ -79,6 +82,10 @@ impl Hits for CachedKeys {
             Some(Lookup::Hit(hit)) => Some(self.grpc_response(&hit)),
             Some(Lookup::Shed) if request.method() == Method::GET => Some(busy::http_response()),
             Some(Lookup::Shed) => Some(busy::grpc_response()),
+            Some(Lookup::FloodingMiss) => {
+                request.extensions_mut().insert(Flooding);
+                None
+            }
             None => None,
         })
     }
@@ -97,10 +104,13 @@ impl Hits for CachedKeys {
         if since.is_some() {
             headers.extend(request.headers(&traces::HEADERS).ok_or_else(Extensions::new)?);
         }
-        let lookup = self.http_hit(&request.uri, &headers, since).ok_or_else(Extensions::new)?;
-        let Lookup::Hit(hit) = lookup else {
-            busy::write_http_response(responses);
-            return Ok(());
+        let hit = match self.http_hit(&request.uri, &headers, since) {
+            Some(Lookup::Hit(hit)) => hit,
+            Some(Lookup::Shed) => {
+                busy::write_http_response(responses);
+                return Ok(());
+            }
+            Some(Lookup::FloodingMiss) | None => return Err(Extensions::new()),
         };
         if hit.entry.value_bytes() >= SMALL_BYTES {
             let mut extensions = Extensions::new();
@@ -167,7 +177,10 @@ impl CachedKeys {
         span: Option<(SystemTime, Call<'_>)>,
     ) -> Option<Lookup> {
         let Some(hit) = self.calls.hit(headers, group, key) else {
-            return self.calls.sheds_request(headers, group, timeout).then_some(Lookup::Shed);
+            if self.calls.sheds_request(headers, group, timeout) {
+                return Some(Lookup::Shed);
+            }
+            return self.calls.is_flooding(group).then_some(Lookup::FloodingMiss);
         };
         // A large value falls through to the router, which creates its span.
         if let Some(span) = span

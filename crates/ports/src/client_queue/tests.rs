@@ -12,10 +12,15 @@ use crate::accepting::Acceptor;
 use crate::client_listener::ClientListener;
 use crate::connection_budget::ConnectionBudget;
 
-type Log = Arc<Mutex<Vec<usize>>>;
+/// The open connections, and the numbers of those that were woken.
+#[derive(Default)]
+struct Connections {
+    open: Mutex<Vec<Arc<QueuedWaker>>>,
+    woken: Arc<Mutex<Vec<usize>>>,
+}
 
 /// A task that logs its number when it is woken.
-struct LoggedTask(usize, Log);
+struct LoggedTask(usize, Arc<Mutex<Vec<usize>>>);
 
 impl Wake for LoggedTask {
     fn wake(self: Arc<Self>) {
@@ -23,20 +28,21 @@ impl Wake for LoggedTask {
     }
 }
 
-fn connection(queue: &Arc<ClientQueue>, number: usize, log: &Log) -> Arc<QueuedWaker> {
+fn connection(queue: &Arc<ClientQueue>, number: usize, connections: &Connections) -> Arc<QueuedWaker> {
     let waker = QueuedWaker::new(queue);
-    waker.register(&Arc::new(LoggedTask(number, Arc::clone(log))).into());
+    waker.register(&Arc::new(LoggedTask(number, Arc::clone(&connections.woken))).into());
+    connections.open.lock().push(Arc::clone(&waker));
     waker
 }
 
 /// A queue in which this many connections have got input.
-fn queue_with(connections: usize) -> (Arc<ClientQueue>, Log) {
+fn queue_with(count: usize) -> (Arc<ClientQueue>, Connections) {
     let queue = ClientQueue::new(1);
-    let log = Log::default();
-    for number in 0..connections {
-        connection(&queue, number, &log).wake();
+    let connections = Connections::default();
+    for number in 0..count {
+        connection(&queue, number, &connections).wake();
     }
-    (queue, log)
+    (queue, connections)
 }
 
 async fn until(condition: impl Fn() -> bool) {
@@ -47,8 +53,8 @@ async fn until(condition: impl Fn() -> bool) {
 
 #[tokio::test]
 async fn connections_run_in_order_and_other_tasks_run_between_their_batches() {
-    let (queue, log) = queue_with(1000);
-    assert_eq!(log.lock().len(), BATCH_PER_WORKER);
+    let (queue, connections) = queue_with(1000);
+    assert_eq!(connections.woken.lock().len(), BATCH_PER_WORKER);
 
     tokio::spawn(Arc::clone(&queue).dispatch_forever());
     while queue.waiting() > 0 {
@@ -56,20 +62,20 @@ async fn connections_run_in_order_and_other_tasks_run_between_their_batches() {
         yield_now().await;
         assert!(before - queue.waiting() <= 2 * BATCH_PER_WORKER);
     }
-    assert_eq!(*log.lock(), Vec::from_iter(0..1000));
+    assert_eq!(*connections.woken.lock(), Vec::from_iter(0..1000));
 
     // The dispatcher has gone to sleep, and a full batch must wake it.
     for number in 1000..1100 {
-        connection(&queue, number, &log).wake();
+        connection(&queue, number, &connections).wake();
     }
-    until(|| log.lock().len() == 1100).await;
+    until(|| connections.woken.lock().len() == 1100).await;
 }
 
 #[tokio::test]
 async fn preferred_connections_overtake_the_others_but_do_not_starve_them() {
-    let (queue, log) = queue_with(500);
+    let (queue, connections) = queue_with(500);
     for number in 500..1000 {
-        let waker = connection(&queue, number, &log);
+        let waker = connection(&queue, number, &connections);
         waker.prefer();
         waker.wake_by_ref();
         waker.wake();
@@ -78,7 +84,7 @@ async fn preferred_connections_overtake_the_others_but_do_not_starve_them() {
 
     tokio::spawn(Arc::clone(&queue).dispatch_forever());
     until(|| queue.waiting() == 0).await;
-    let second_batch = &log.lock()[BATCH_PER_WORKER..2 * BATCH_PER_WORKER];
+    let second_batch = &connections.woken.lock()[BATCH_PER_WORKER..2 * BATCH_PER_WORKER];
     assert_eq!(second_batch.iter().filter(|number| **number >= 500).count(), BATCH_PER_WORKER / 2);
 }
 
@@ -98,6 +104,20 @@ async fn congestion_ends_with_its_cause() {
     assert!(queue.is_congested());
     advance(CONGESTED_AFTER_ABANDONMENT).await;
     assert!(!queue.is_congested());
+}
+
+#[tokio::test]
+async fn canceled_calls_use_up_no_turn() {
+    let (queue, connections) = queue_with(BATCH_PER_WORKER);
+    let multiplexed = connection(&queue, 0, &connections);
+    for _ in 0..1000 {
+        assert!(multiplexed.wait_for_call(false).now_or_never().is_none());
+    }
+    multiplexed.wake();
+
+    let mut batch = Vec::new();
+    queue.take_batch(&mut batch);
+    assert_eq!((batch.len(), queue.waiting()), (1, 0));
 }
 
 /// Catches: a write that is applied after its client has given up, and a patient client that is taken for one.
@@ -133,7 +153,7 @@ async fn a_queued_request_is_dropped_only_if_its_client_has_left() {
 
 #[tokio::test]
 async fn new_connections_take_turns_with_the_open_ones() {
-    let (queue, log) = queue_with(1000);
+    let (queue, connections) = queue_with(1000);
     let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let mut clients = Vec::new();
     for _ in 0..20 {
@@ -145,5 +165,5 @@ async fn new_connections_take_turns_with_the_open_ones() {
     for _ in &clients {
         drop(listener.accept(ConnectionBudget::unlimited()).await.unwrap());
     }
-    assert_eq!(log.lock().len(), 1000);
+    assert_eq!(connections.woken.lock().len(), 1000);
 }
