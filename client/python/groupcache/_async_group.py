@@ -7,7 +7,7 @@ from typing import Generic
 
 from groupcache._handle import Handle
 from groupcache._native import Request
-from groupcache._reads import GetterResult, Read, encode_keys, in_order, read_async
+from groupcache._reads import AsyncGetter, GetterResult, encode_keys, in_order, read_async, read_value_async
 from groupcache._values import Entry, K, Key, Loaded, Seconds, T, encode_key, ttl_seconds
 from groupcache._writes import key_removals, prefix_removals, send_after_commit_async, send_async, tag_removals
 
@@ -28,11 +28,7 @@ class AsyncGroup(Generic[T]):
 
     async def get(self, key: Key) -> T | None:
         """Returns the value, or None if the key does not exist."""
-        encoded = encode_key(key)
-        if hit := self._handle.near_hit(encoded):
-            return hit[0]
-        result = await read_async(self._handle, [encoded])
-        return result.value(encoded)
+        return await read_value_async(self._handle, encode_key(key))
 
     async def get_entry(self, key: Key) -> Entry[T] | None:
         """Like `get`, with the value's metadata."""
@@ -52,17 +48,13 @@ class AsyncGroup(Generic[T]):
         The getter must read its source when it is called, and returns None if the key does not exist. Its own caller
         gets its exception, and the others get a LoaderError.
         """
-        encoded = encode_key(key)
-        if not await self._handle.in_transaction_async() and (hit := self._handle.near_hit(encoded)):
-            return hit[0]
-        result = await self._read_or_load(key, getter)
-        return result.value(encoded)
+        return await read_value_async(self._handle, encode_key(key), _for_key(key, getter))
 
     async def get_or_load_entry(
         self, key: K, getter: Callable[[K], Awaitable[T | Loaded[T] | None]]
     ) -> Entry[T] | None:
         """Like `get_or_load`, with the value's metadata."""
-        result = await self._read_or_load(key, getter)
+        result = await read_async(self._handle, [encode_key(key)], _for_key(key, getter))
         return result.entry(encode_key(key))
 
     async def get_or_load_many(
@@ -153,8 +145,9 @@ class AsyncGroup(Generic[T]):
         """Resets the TTL, to the group's for None. Returns whether the key exists."""
         return bool(await send_async(self._handle, Request.Expire(encode_key(key), ttl_seconds(ttl))))
 
-    async def _read_or_load(self, key: K, getter: Callable[[K], Awaitable[T | Loaded[T] | None]]) -> Read[T]:
-        async def load(_: list[bytes]) -> list[GetterResult[T]]:
-            return [await getter(key)]
 
-        return await read_async(self._handle, [encode_key(key)], load)
+def _for_key(key: K, getter: Callable[[K], Awaitable[T | Loaded[T] | None]]) -> AsyncGetter[T]:
+    async def load(_: list[bytes]) -> list[GetterResult[T]]:
+        return [await getter(key)]
+
+    return load

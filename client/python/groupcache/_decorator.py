@@ -16,7 +16,7 @@ from groupcache._errors import CodecError
 from groupcache._handle import Handle
 from groupcache._keys import DerivedKey, Parameters, Template
 from groupcache._native import Request
-from groupcache._reads import read, read_async
+from groupcache._reads import read_value, read_value_async
 from groupcache._values import Loaded, T, encode_key
 from groupcache._writes import send_after_commit, send_after_commit_async
 
@@ -152,11 +152,10 @@ class _Cached:
 def _wrap_blocking(cached: _Cached, function: Callable[..., Any]) -> Callable[..., Any]:
     @functools.wraps(function)
     def wrapper(*args: Any, **kwargs: Any) -> Any:
-        handle = cached.handle
-        key = cached.key_of_call(args, kwargs)
-        if not handle.in_transaction() and (hit := handle.near_hit(key)):
-            return hit[0]
-        return read(handle, [key], lambda _: [cached.loaded(args, kwargs, function(*args, **kwargs))]).value(key)
+        def load(_: list[bytes]) -> list[Any]:
+            return [cached.loaded(args, kwargs, function(*args, **kwargs))]
+
+        return read_value(cached.handle, cached.key_of_call(args, kwargs), load)
 
     def remove(*args: object, **kwargs: object) -> None:
         send_after_commit(cached.handle, [cached.removal(*args, **kwargs)])
@@ -171,16 +170,10 @@ def _wrap_blocking(cached: _Cached, function: Callable[..., Any]) -> Callable[..
 def _wrap_coroutine(cached: _Cached, function: Callable[..., Any]) -> Callable[..., Any]:
     @functools.wraps(function)
     async def wrapper(*args: Any, **kwargs: Any) -> Any:
-        handle = cached.handle
-        key = cached.key_of_call(args, kwargs)
-        if not await handle.in_transaction_async() and (hit := handle.near_hit(key)):
-            return hit[0]
-
         async def load(_: list[bytes]) -> list[Any]:
             return [cached.loaded(args, kwargs, await function(*args, **kwargs))]
 
-        result = await read_async(handle, [key], load)
-        return result.value(key)
+        return await read_value_async(cached.handle, cached.key_of_call(args, kwargs), load)
 
     async def remove(*args: object, **kwargs: object) -> None:
         await send_after_commit_async(cached.handle, [cached.removal(*args, **kwargs)])

@@ -7,7 +7,7 @@ from typing import Generic
 
 from groupcache._handle import Handle
 from groupcache._native import Request
-from groupcache._reads import GetterResult, Read, encode_keys, in_order, read
+from groupcache._reads import Getter, GetterResult, encode_keys, in_order, read, read_value
 from groupcache._values import Entry, K, Key, Loaded, Seconds, T, encode_key, ttl_seconds
 from groupcache._writes import key_removals, prefix_removals, send, send_after_commit, tag_removals
 
@@ -28,11 +28,7 @@ class Group(Generic[T]):
 
     def get(self, key: Key) -> T | None:
         """Returns the value, or None if the key does not exist."""
-        encoded = encode_key(key)
-        if hit := self._handle.near_hit(encoded):
-            return hit[0]
-        result = read(self._handle, [encoded])
-        return result.value(encoded)
+        return read_value(self._handle, encode_key(key))
 
     def get_entry(self, key: Key) -> Entry[T] | None:
         """Like `get`, with the value's metadata."""
@@ -52,15 +48,11 @@ class Group(Generic[T]):
         The getter must read its source when it is called, and returns None if the key does not exist. Its own caller
         gets its exception, and the others get a LoaderError.
         """
-        encoded = encode_key(key)
-        if not self._handle.in_transaction() and (hit := self._handle.near_hit(encoded)):
-            return hit[0]
-        result = self._read_or_load(key, getter)
-        return result.value(encoded)
+        return read_value(self._handle, encode_key(key), _for_key(key, getter))
 
     def get_or_load_entry(self, key: K, getter: Callable[[K], T | Loaded[T] | None]) -> Entry[T] | None:
         """Like `get_or_load`, with the value's metadata."""
-        result = self._read_or_load(key, getter)
+        result = read(self._handle, [encode_key(key)], _for_key(key, getter))
         return result.entry(encode_key(key))
 
     def get_or_load_many(
@@ -151,8 +143,9 @@ class Group(Generic[T]):
         """Resets the TTL, to the group's for None. Returns whether the key exists."""
         return bool(send(self._handle, Request.Expire(encode_key(key), ttl_seconds(ttl))))
 
-    def _read_or_load(self, key: K, getter: Callable[[K], T | Loaded[T] | None]) -> Read[T]:
-        def load(_: list[bytes]) -> list[GetterResult[T]]:
-            return [getter(key)]
 
-        return read(self._handle, [encode_key(key)], load)
+def _for_key(key: K, getter: Callable[[K], T | Loaded[T] | None]) -> Getter[T]:
+    def load(_: list[bytes]) -> list[GetterResult[T]]:
+        return [getter(key)]
+
+    return load

@@ -52,15 +52,3 @@ class Handle(Generic[T]):
             return self.codec.decode(data)
         except Exception as error:
             raise CodecError(f"cannot decode a value of the group {self.group!r}: {error}") from error
-
-    def near_hit(self, key: bytes) -> tuple[T] | None:
-        """The fast path of a read. It leaves everything but a decodable value to the full one."""
-        lookup = self.slot.backend.lookup_near(self.group, key)
-        if lookup is None or (data := lookup.data) is None:
-            return None
-        try:
-            value = self.codec.decode(data)
-        except Exception:
-            return None
-        self.stats.near_hits += 1
-        return (value,)

@@ -3,6 +3,7 @@
 from __future__ import annotations
 
 from collections.abc import Awaitable, Callable, Iterable, Iterator, Mapping
+from functools import partial
 from typing import Generic, TypeAlias
 
 from groupcache import _calls, _native
@@ -14,6 +15,7 @@ from groupcache._values import Entry, K, Loaded, T, batches, encode_key, to_list
 GetterResult: TypeAlias = Loaded[T] | T | Exception | None
 Getter = Callable[[list[bytes]], list[GetterResult[T]]]
 AsyncGetter = Callable[[list[bytes]], Awaitable[list[GetterResult[T]]]]
+Answers = list[Lookup | Failure] | CacheError
 
 
 class Read(Generic[T]):
@@ -42,16 +44,31 @@ class Read(Generic[T]):
                 self._record(key, lookup)
         for batch in batches(missing):
             yield batch, Request.Get(batch, has_getter)
+        yield from self.reloads(has_getter)
+
+    def reloads(self, has_getter: bool) -> Iterator[tuple[list[bytes], Request]]:
         if has_getter and self._undecodable:
             for batch in batches(list(self._undecodable)):
                 yield batch, Request.Reload(batch, [self._undecodable[key] for key in batch])
-        handle.stats.errors += len(self._errors)
 
-    def complete(self, keys: list[bytes], answers: list[Lookup | Failure]) -> None:
+    def plain_hit(self, answers: Answers) -> tuple[T | None] | None:
+        """Returns the value of a single key if a node had it, and no getter has run."""
+        if self._own_results or not isinstance(answers, list):
+            return None
+        answer = answers[0]
+        if isinstance(answer, Lookup) and answer.source == "cache" and (hit := _try_decode(self._handle, answer)):
+            self._handle.stats.hits += 1
+            return hit
+        return None
+
+    def complete(self, keys: list[bytes], answers: Answers) -> None:
+        if isinstance(answers, CacheError):
+            self._fail(keys, answers)
+            return
         stats = self._handle.stats
         for key, answer in zip(keys, answers, strict=True):
             if isinstance(answer, Failure):
-                self.fail([key], exception_for(answer))
+                self._fail([key], exception_for(answer))
                 continue
             match answer.source:
                 case "loader":
@@ -64,7 +81,7 @@ class Read(Generic[T]):
                 _calls.logger.warning("a getter failed, but %r had a value", self._handle.group, exc_info=error)
             self._record(key, answer)
 
-    def fail(self, keys: list[bytes], error: CacheError) -> None:
+    def _fail(self, keys: list[bytes], error: CacheError) -> None:
         """A caller whose getter has run gets its value, which was read during the call, or its own exception."""
         for key in keys:
             result = self._own_results.get(key, error)
@@ -107,6 +124,7 @@ class Read(Generic[T]):
         values = {original: self._found[key][0] for key, original in keys.items() if key in self._found}
         if not self._errors:
             return values
+        self._handle.stats.errors += len(self._errors)
         first = next(iter(self._errors.values()))
         error = BatchError(f"{len(self._errors)} of {len(keys)} keys failed, the first with {first!r}")
         error.values = values
@@ -115,6 +133,7 @@ class Read(Generic[T]):
 
     def _result(self, key: bytes) -> tuple[T, Lookup] | None:
         if key in self._errors:
+            self._handle.stats.errors += 1
             raise self._errors[key]
         return self._found.get(key)
 
@@ -156,48 +175,107 @@ def in_order(keys: list[K], results: Mapping[K, GetterResult[T]]) -> list[Getter
     return [results.get(key) for key in keys]
 
 
+def _try_decode(handle: Handle[T], lookup: Lookup) -> tuple[T | None] | None:
+    data = lookup.data
+    try:
+        return (None if data is None else handle.codec.decode(data),)
+    except Exception:
+        return None
+
+
 def read(handle: Handle[T], keys: list[bytes], getter: Getter[T] | None = None) -> Read[T]:
     state = Read(handle)
-
-    def load(missing: list[bytes]) -> list[_native.Loaded | str]:
-        assert getter is not None
-        # An interrupt is no Exception. It ends the call instead of failing the load, so another caller takes over.
-        try:
-            results = getter(missing)
-        except Exception as error:
-            return state.loaded(missing, error)
-        return state.loaded(missing, results)
-
     if keys and getter is not None and handle.in_transaction():
-        load(keys)
+        _load(state, getter, keys)
         state.complete_without_cache()
         return state
     for batch, request in state.requests(keys, getter is not None):
-        try:
-            state.complete(batch, _calls.run(handle.slot.backend.start, request, handle.options, load))
-        except CacheError as error:
-            state.fail(batch, error)
+        state.complete(batch, _ask(handle, state, request, getter))
     return state
+
+
+def read_value(handle: Handle[T], key: bytes, getter: Getter[T] | None = None) -> T | None:
+    """Like reading a list of one key, but a hit skips the bookkeeping for loads and errors."""
+    if getter is not None and handle.transactions is not None and handle.in_transaction():
+        state = read(handle, [key], getter)
+        return state.value(key)
+    if copy := handle.slot.backend.lookup_near(handle.group, key):
+        if hit := _try_decode(handle, copy):
+            handle.stats.near_hits += 1
+            return hit[0]
+        state = read(handle, [key], getter)
+        return state.value(key)
+    state = Read(handle)
+    answers = _ask(handle, state, Request.Get([key], getter is not None), getter)
+    if hit := state.plain_hit(answers):
+        return hit[0]
+    state.complete([key], answers)
+    for batch, request in state.reloads(getter is not None):
+        state.complete(batch, _ask(handle, state, request, getter))
+    return state.value(key)
+
+
+def _ask(handle: Handle[T], state: Read[T], request: Request, getter: Getter[T] | None) -> Answers:
+    load = None if getter is None else partial(_load, state, getter)
+    try:
+        answers: Answers = _calls.run(handle.slot.backend.start, request, handle.options, load)
+    except CacheError as error:
+        return error
+    return answers
+
+
+def _load(state: Read[T], getter: Getter[T], keys: list[bytes]) -> list[_native.Loaded | str]:
+    # An interrupt is no Exception. It ends the call instead of failing the load, so another caller takes over.
+    try:
+        results = getter(keys)
+    except Exception as error:
+        return state.loaded(keys, error)
+    return state.loaded(keys, results)
 
 
 async def read_async(handle: Handle[T], keys: list[bytes], getter: AsyncGetter[T] | None = None) -> Read[T]:
     state = Read(handle)
-
-    async def load(missing: list[bytes]) -> list[_native.Loaded | str]:
-        assert getter is not None
-        try:
-            results = await getter(missing)
-        except Exception as error:
-            return state.loaded(missing, error)
-        return state.loaded(missing, results)
-
     if keys and getter is not None and await handle.in_transaction_async():
-        await load(keys)
+        await _load_async(state, getter, keys)
         state.complete_without_cache()
         return state
     for batch, request in state.requests(keys, getter is not None):
-        try:
-            state.complete(batch, await _calls.run_async(handle.slot.backend.start, request, handle.options, load))
-        except CacheError as error:
-            state.fail(batch, error)
+        state.complete(batch, await _ask_async(handle, state, request, getter))
     return state
+
+
+async def read_value_async(handle: Handle[T], key: bytes, getter: AsyncGetter[T] | None = None) -> T | None:
+    if getter is not None and handle.transactions is not None and await handle.in_transaction_async():
+        state = await read_async(handle, [key], getter)
+        return state.value(key)
+    if copy := handle.slot.backend.lookup_near(handle.group, key):
+        if hit := _try_decode(handle, copy):
+            handle.stats.near_hits += 1
+            return hit[0]
+        state = await read_async(handle, [key], getter)
+        return state.value(key)
+    state = Read(handle)
+    answers = await _ask_async(handle, state, Request.Get([key], getter is not None), getter)
+    if hit := state.plain_hit(answers):
+        return hit[0]
+    state.complete([key], answers)
+    for batch, request in state.reloads(getter is not None):
+        state.complete(batch, await _ask_async(handle, state, request, getter))
+    return state.value(key)
+
+
+async def _ask_async(handle: Handle[T], state: Read[T], request: Request, getter: AsyncGetter[T] | None) -> Answers:
+    load = None if getter is None else partial(_load_async, state, getter)
+    try:
+        answers: Answers = await _calls.run_async(handle.slot.backend.start, request, handle.options, load)
+    except CacheError as error:
+        return error
+    return answers
+
+
+async def _load_async(state: Read[T], getter: AsyncGetter[T], keys: list[bytes]) -> list[_native.Loaded | str]:
+    try:
+        results = await getter(keys)
+    except Exception as error:
+        return state.loaded(keys, error)
+    return state.loaded(keys, results)

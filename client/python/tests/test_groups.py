@@ -145,6 +145,17 @@ def test_a_wrong_call_names_its_cause(group: Open) -> None:
         users.set("k", 1, ttl=-1)
 
 
+def test_statistics_count_each_read_once(either: Client) -> None:
+    users = either.group("users")
+    for _ in range(3):
+        users.get_or_load("counted", str)
+    with pytest.raises(groupcache.InvalidArgumentError):
+        users.get("")
+    stats = either.stats().groups["users"]
+    assert (stats.getter_calls, stats.errors) == (1, 1)
+    assert stats.near_hits + stats.hits + stats.forwards + stats.loads == 3
+
+
 def test_the_fake_simulates_time_and_outages() -> None:
     cache = Client("127.0.0.1:1")
     users = cache.group("users")
