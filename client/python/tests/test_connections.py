@@ -2,6 +2,7 @@
 
 import itertools
 import threading
+from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
 
@@ -12,6 +13,16 @@ from cluster import TIMEOUT, Cluster, connect, wait_until
 from groupcache import Client, NotAllowedError, Tls, UnavailableError
 
 TOKEN = "reader-0123456789abcdef"
+# A node that starts waits this long for the leases of its predecessor.
+QUICK_START = "invalidation: { stalenessBoundSeconds: 2 }\n"
+
+
+@pytest.fixture
+def cluster(tmp_path: Path) -> Iterator[Cluster]:
+    """Not the one that the other tests share."""
+    with Cluster(tmp_path, 3, QUICK_START) as cluster:
+        cluster.wait_until_caching()
+        yield cluster
 
 
 def test_wrong_settings_fail_at_once(tmp_path: Path) -> None:
@@ -30,7 +41,7 @@ def test_tls_and_tokens(tmp_path: Path) -> None:
     (tmp_path / "tls.crt").write_bytes(certificate.cert_chain_pems[0].bytes())
     (tmp_path / "tls.key").write_bytes(certificate.private_key_pem.bytes())
     (tmp_path / "reader").write_text(TOKEN)
-    access = "access: { secretName: tokens, tokens: [{ name: reader, verbs: [Get] }] }"
+    access = QUICK_START + "access: { secretName: tokens, tokens: [{ name: reader, verbs: [Get] }] }"
     tls = Tls(tmp_path / "ca.pem", "cache.test")
     with Cluster(tmp_path, 1, access, f"--data-tls-dir={tmp_path}", f"--token-dir={tmp_path}") as cluster:
         wait_until(cluster.nodes[0].is_ready)
@@ -52,7 +63,7 @@ def test_tls_and_tokens(tmp_path: Path) -> None:
 
 def test_the_fallback_serves_an_outage_and_ends_with_it(tmp_path: Path) -> None:
     calls = itertools.count()
-    with Cluster(tmp_path, 1) as cluster, connect(cluster.address) as cache:
+    with Cluster(tmp_path, 1, QUICK_START) as cluster, connect(cluster.address) as cache:
 
         @cache.cached("users", fallback=True)
         def find() -> int:
