@@ -49,7 +49,7 @@ fn overloaded_nodes_keep_serving_and_recover() {
     let goodput = figure("goodputPercent");
     let quiet = figure("quietPercent");
     assert!(goodput >= 20.0, "the goodput collapsed:\n{output}");
-    assert!(quiet >= 50.0, "the quiet group was starved:\n{output}");
+    assert!(quiet >= 80.0, "the quiet group was starved:\n{output}");
     assert_eq!(row["recovered"], true, "the nodes did not recover:\n{output}");
     scenario.end(&format!(
         "goodput was {goodput:.0}% of the capacity, {quiet:.0}% of a quiet group's Gets succeeded, recovery took {} s",
