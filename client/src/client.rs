@@ -225,7 +225,7 @@ impl Client {
     /// Returns a clone for the reads that a getter makes from another task or thread. `depth` is the number of getters
     /// that wait for them: 1, or more if getters are nested.
     ///
-    /// Such reads must not queue behind the calls that wait for them. In a getter's own task, the client knows the depth.
+    /// Such reads must not queue behind the calls that wait for them. A getter's own task needs no such clone.
     #[must_use]
     pub fn with_depth(&self, depth: u32) -> Client {
         Client { min_depth: depth, ..self.clone() }

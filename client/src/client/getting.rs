@@ -46,8 +46,8 @@ impl Client {
         }
     }
 
-    /// Returns the near cache's result for a key, if it has a valid one. It does not block, and needs no runtime. A miss
-    /// is counted only by the read that follows it.
+    /// Returns the near cache's result for a key, if it has a valid one. It does not block, and needs no runtime. A
+    /// miss is counted only by the read that follows it.
     #[must_use]
     pub fn lookup_near(&self, group: &str, key: &[u8]) -> Option<Lookup> {
         match &self.inner.leased {

@@ -8,8 +8,8 @@ use groupcache_proto::reason::BUSY;
 use tokio::time::{sleep, timeout};
 use tonic::Code;
 
+use crate::connecting::{Name, connected};
 use crate::stub::{Reply, Stub};
-use crate::{Name, connected};
 
 const SHED: Reply = Reply::Failed(Code::ResourceExhausted, BUSY);
 

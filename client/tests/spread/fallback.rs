@@ -9,7 +9,7 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::task::JoinHandle;
 use tokio::time::timeout;
 
-use crate::Name;
+use crate::connecting::Name;
 
 /// A client without nodes, whose getters the test answers. Time is paused, so a timeout means that nothing can happen.
 struct Outage {

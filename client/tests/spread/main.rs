@@ -2,6 +2,7 @@
 #![expect(clippy::unwrap_used, reason = "in a helper of a test too it fails the test")]
 
 mod busy;
+mod connecting;
 mod fallback;
 mod groupcachectl;
 mod inspect;
@@ -9,68 +10,20 @@ mod proxied;
 mod secured;
 mod stub;
 
-use std::net::{SocketAddr, TcpListener};
+use std::net::TcpListener;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
+use connecting::{Name, connected, quick_builder, until};
 use futures::FutureExt;
-use futures::future::BoxFuture;
 use groupcache_client::client::{Client, Loaded, Source, UpdateError};
-use groupcache_client::config::Builder;
 use groupcache_client::error::{ConnectError, GetError, RemoveError};
-use groupcache_client::resolve::{Resolve, ResolveError};
-use parking_lot::Mutex;
 use stub::{Reply, Stub};
 use tonic::Code;
 
-/// A resolver whose addresses the test changes.
-#[derive(Clone, Default)]
-struct Name(Arc<Mutex<Vec<SocketAddr>>>);
-
-impl Name {
-    fn of(stubs: &[&Stub]) -> Name {
-        let name = Name::default();
-        name.set(stubs);
-        name
-    }
-
-    fn set(&self, stubs: &[&Stub]) {
-        *self.0.lock() = stubs.iter().map(|stub| stub.address()).collect();
-    }
-}
-
-impl Resolve for Name {
-    fn resolve(&self) -> BoxFuture<'_, Result<Vec<SocketAddr>, ResolveError>> {
-        let addresses = self.0.lock().clone();
-        Box::pin(async move {
-            if addresses.is_empty() { Err(ResolveError("no such name".to_owned())) } else { Ok(addresses) }
-        })
-    }
-}
-
 /// A short connect timeout, which a client that waits for the first node outlives.
 const CONNECT_TIMEOUT: Duration = Duration::from_millis(100);
-
-fn quick_builder() -> Builder {
-    Client::builder().resolve_every(Duration::from_millis(10)).deadline(Duration::from_secs(10))
-}
-
-async fn connected(name: &Name) -> Client {
-    let client = quick_builder().connect_resolved(name.clone()).await.unwrap();
-    assert!(client.wait_for_all(Duration::from_secs(20)).await);
-    assert_eq!(client.addresses().len(), name.0.lock().len());
-    client
-}
-
-async fn until(condition: impl Fn() -> bool) {
-    let waiting = async {
-        while !condition() {
-            tokio::task::yield_now().await;
-        }
-    };
-    tokio::time::timeout(Duration::from_secs(20), waiting).await.expect("the condition never held");
-}
 
 #[tokio::test]
 async fn a_node_without_sessions_gets_batches_in_which_slow_calls_block_no_others() {

@@ -6,8 +6,8 @@ use groupcache_client::error::GetError;
 use tonic::Code;
 use tonic::transport::Server;
 
+use crate::connecting::{Name, connected, quick_builder, until};
 use crate::stub::{Reply, Stub};
-use crate::{Name, connected, quick_builder, until};
 
 const STREAMING: Reply = Reply::Batched(Code::Unimplemented);
 
