@@ -31,9 +31,26 @@ const CONGESTED_ACCEPTS_PER_TURN: usize = 2;
 /// The backlog is then as long as what is accepted in this time. In a longer one, every client would give up.
 const BACKLOG_TIME: Duration = Duration::from_millis(250);
 
+/// A connection with a TLS handshake counts as this many. Otherwise slow responses make pools open connections, whose
+/// handshakes make the responses slower.
+const TLS_COST: usize = 8;
+
+/// The largest `close_notify` record, that of TLS 1.2.
+const CLOSE_NOTIFY_BYTES: usize = 31;
+
+/// What the connections of a port use on top of TCP.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Encryption {
+    /// Nothing.
+    Plaintext,
+    /// TLS.
+    Tls,
+}
+
 /// The listener of a port for applications.
 pub struct ClientListener {
     tcp: TcpListener,
+    encryption: Encryption,
     port: Arc<QueuedPort>,
     waker: Arc<QueuedWaker>,
     /// The connections that the current turn may still accept.
@@ -47,11 +64,13 @@ pub struct ClientListener {
 }
 
 impl ClientListener {
-    /// `closing_bytes` is how much a client of this port may send when it closes an idle connection.
+    /// Accepts connections whose input waits in `queue`.
     #[must_use]
-    pub fn new(tcp: TcpListener, queue: Arc<ClientQueue>, closing_bytes: usize) -> Self {
+    pub fn new(tcp: TcpListener, queue: Arc<ClientQueue>, encryption: Encryption) -> Self {
+        let closing_bytes = if encryption == Encryption::Tls { CLOSE_NOTIFY_BYTES } else { 0 };
         ClientListener {
             tcp,
+            encryption,
             waker: QueuedWaker::new(&queue),
             port: Arc::new(QueuedPort { queue, closing_bytes, dropped_unread: AtomicUsize::new(0) }),
             left_in_turn: ACCEPTS_PER_TURN,
@@ -66,16 +85,17 @@ impl ClientListener {
         let queue = &self.port.queue;
         if queue.waiting() > 0 {
             self.waker.wait_for_turn().await;
-        } else if queue.is_congested() {
+        } else if queue.is_congested() || self.encryption == Encryption::Tls {
             yield_now().await;
         }
         let dropped = self.port.dropped_unread.swap(0, Ordering::Relaxed);
         self.accepted = self.accepted.saturating_sub(dropped);
+        let cost = if self.encryption == Encryption::Tls { TLS_COST } else { 1 };
         self.left_in_turn = if queue.is_congested() {
             // Dropping is cheap, and no live client gets in before the others have left the backlog.
-            CONGESTED_ACCEPTS_PER_TURN + 2 * dropped
+            CONGESTED_ACCEPTS_PER_TURN.div_ceil(cost) + 2 * dropped
         } else {
-            ACCEPTS_PER_TURN + queue.waiting() / WAITING_PER_ACCEPT
+            (ACCEPTS_PER_TURN + queue.waiting() / WAITING_PER_ACCEPT) / cost
         };
     }
 
@@ -84,7 +104,9 @@ impl ClientListener {
         if elapsed < BACKLOG_TIME {
             return;
         }
-        let length = if self.port.queue.is_congested() {
+        // Clients stop giving up because the backlog is short, so it stays short for as long as it does not drain.
+        let is_standing = self.backlog_since.is_some_and(|since| since.elapsed() > BACKLOG_TIME);
+        let length = if self.port.queue.is_congested() || (is_standing && self.backlog_length < BACKLOG) {
             let in_time = self.accepted as f64 * BACKLOG_TIME.div_duration_f64(elapsed);
             (in_time as usize).clamp(CONGESTED_ACCEPTS_PER_TURN, BACKLOG)
         } else {

@@ -6,7 +6,7 @@ use std::sync::Arc;
 use anyhow::Context;
 use futures::future::BoxFuture;
 use groupcache_ports::accepting::{Accepted, Acceptor, Opening, TLS_BYTES};
-use groupcache_ports::client_listener::ClientListener;
+use groupcache_ports::client_listener::{ClientListener, Encryption};
 use groupcache_ports::client_queue::ClientQueue;
 use groupcache_ports::connection_budget::ConnectionBudget;
 use groupcache_tls::reloader::{Reloader, Renewable};
@@ -14,9 +14,6 @@ use groupcache_tls::server_certificate::{ServerCertificate, accept};
 use tokio::net::TcpListener;
 
 use crate::start::config::Config;
-
-/// The largest `close_notify` record, that of TLS 1.2.
-const CLOSE_NOTIFY_BYTES: usize = 31;
 
 /// Accepts TCP connections that wait in `queue`, with TLS if there is a certificate reloader.
 pub fn acceptor(
@@ -27,10 +24,10 @@ pub fn acceptor(
     let queue = Arc::clone(queue);
     match reloader {
         Some(reloader) => {
-            let tcp = ClientListener::new(tcp, queue, CLOSE_NOTIFY_BYTES);
+            let tcp = ClientListener::new(tcp, queue, Encryption::Tls);
             Box::new(Encrypted { tcp, reloader: reloader.clone() })
         }
-        None => Box::new(ClientListener::new(tcp, queue, 0)),
+        None => Box::new(ClientListener::new(tcp, queue, Encryption::Plaintext)),
     }
 }
 

@@ -9,7 +9,7 @@ use tokio::time::{advance, pause, resume};
 
 use super::*;
 use crate::accepting::Acceptor;
-use crate::client_listener::ClientListener;
+use crate::client_listener::{ClientListener, Encryption};
 use crate::connection_budget::ConnectionBudget;
 
 /// The open connections, and the numbers of those that were woken.
@@ -136,7 +136,7 @@ async fn a_queued_request_is_dropped_only_if_its_client_has_left() {
         if leaves {
             client.shutdown().await.unwrap();
         }
-        let mut listener = ClientListener::new(tcp, Arc::clone(&queue), 0);
+        let mut listener = ClientListener::new(tcp, Arc::clone(&queue), Encryption::Plaintext);
         let mut io = listener.accept(ConnectionBudget::unlimited()).await.unwrap().await.unwrap().io;
         assert!(io.read(&mut [0; 64]).now_or_never().is_none());
         until(|| queue.waiting() == 1).await;
@@ -159,7 +159,7 @@ async fn new_connections_take_turns_with_the_open_ones() {
     for _ in 0..20 {
         clients.push(TcpStream::connect(tcp.local_addr().unwrap()).await.unwrap());
     }
-    let mut listener = ClientListener::new(tcp, Arc::clone(&queue), 0);
+    let mut listener = ClientListener::new(tcp, Arc::clone(&queue), Encryption::Plaintext);
 
     tokio::spawn(queue.dispatch_forever());
     for _ in &clients {
