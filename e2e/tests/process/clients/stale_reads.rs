@@ -23,7 +23,7 @@ use crate::clients::{NEAR_BYTES, configuration};
 const BOUND_SECONDS: u64 = 2;
 /// Longer than a lease, plus the purge timeout after which a node is fenced.
 const LONG: Duration = Duration::from_millis(3500);
-const READ_PAUSE: Duration = Duration::from_millis(10);
+const READ_PAUSE: Duration = Duration::from_millis(20);
 
 #[derive(Clone, Copy, Debug)]
 enum Disruption {
