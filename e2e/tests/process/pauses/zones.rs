@@ -66,7 +66,10 @@ fn the_loss_of_any_zone_leaves_entries_and_removes() {
     for count in sizes {
         let source = CountingSource::start(Duration::ZERO).unwrap();
         let zones: Vec<&str> = (0..count).map(|node| ZONES[node * ZONES.len() / count]).collect();
-        let mut nodes = Nodes::join_in_zones(&zones, "pauses_zones", &source.configuration("5s")).unwrap();
+        let mut configuration = source.configuration("5s");
+        // The default: a shorter one fails Removes if 15 nodes share a busy host.
+        configuration["purgeTimeout"] = "1s".into();
+        let mut nodes = Nodes::join_in_zones(&zones, "pauses_zones", &configuration).unwrap();
         wait_until_spread(&nodes).unwrap();
         for zone in ZONES {
             println!("{count} nodes lose zone {zone}");
