@@ -1,6 +1,7 @@
 //! A client's socket whose input waits in the [`ClientQueue`]. Requests of a client that gave up there are dropped.
 
 use std::io::{self, IoSlice};
+use std::mem::MaybeUninit;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicUsize, Ordering};
@@ -8,6 +9,7 @@ use std::task::{Context, Poll, Waker, ready};
 use std::time::Duration;
 
 use futures::FutureExt;
+use socket2::SockRef;
 use tokio::io::{AsyncRead, AsyncWrite, Interest, ReadBuf, Ready};
 use tokio::task::coop::unconstrained;
 
@@ -36,7 +38,7 @@ pub(crate) struct QueuedSocket {
     queued: Arc<QueuedWaker>,
     /// `queued` as a waker.
     waker: Waker,
-    /// Until the first read: how long the connection may have waited to be accepted.
+    /// Until its first input is read: how long the connection may have waited to be accepted.
     backlog_wait: Option<Duration>,
 }
 
@@ -51,8 +53,11 @@ impl QueuedSocket {
         Arc::clone(&self.queued)
     }
 
-    /// Whether the client has closed its side. The runtime knows that without a system call.
-    fn has_hung_up(&self) -> bool {
+    /// Whether the client has closed its side. The runtime knows that without a system call, unless the socket is new.
+    fn has_hung_up(&self, is_new: bool) -> bool {
+        if is_new && matches!(SockRef::from(self.socket.tcp()).peek(&mut [MaybeUninit::uninit()]), Ok(0)) {
+            return true;
+        }
         let readiness = unconstrained(self.socket.tcp().ready(Interest::READABLE)).now_or_never();
         readiness.is_some_and(|readiness| readiness.is_ok_and(Ready::is_read_closed))
     }
@@ -66,10 +71,11 @@ impl AsyncRead for QueuedSocket {
         let before = buf.filled().len();
         ready!(Pin::new(&mut this.socket).poll_read(&mut Context::from_waker(&this.waker), buf))?;
 
-        let backlog_wait = this.backlog_wait.take();
+        // After a read that fills its buffer, the end of the input may still be hidden behind the rest.
+        let backlog_wait = if buf.remaining() == 0 { this.backlog_wait } else { this.backlog_wait.take() };
         let waited = queue_wait + backlog_wait.unwrap_or_default();
         let has_request = buf.filled().len() - before > this.port.closing_bytes;
-        if waited < MIN_TIMEOUT || !has_request || !this.has_hung_up() {
+        if waited < MIN_TIMEOUT || !has_request || !this.has_hung_up(backlog_wait.is_some()) {
             return Poll::Ready(Ok(()));
         }
         this.port.queue.note_abandoned();

@@ -132,13 +132,13 @@ async fn a_queued_request_is_dropped_only_if_its_client_has_left() {
         let (queue, _) = queue_with(BATCH_PER_WORKER);
         let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let mut client = TcpStream::connect(tcp.local_addr().unwrap()).await.unwrap();
+        let mut listener = ClientListener::new(tcp, Arc::clone(&queue), Encryption::Plaintext);
+        let mut io = listener.accept(ConnectionBudget::unlimited()).await.unwrap().await.unwrap().io;
+        assert!(io.read(&mut [0; 64]).now_or_never().is_none());
         client.write_all(request.as_bytes()).await.unwrap();
         if leaves {
             client.shutdown().await.unwrap();
         }
-        let mut listener = ClientListener::new(tcp, Arc::clone(&queue), Encryption::Plaintext);
-        let mut io = listener.accept(ConnectionBudget::unlimited()).await.unwrap().await.unwrap().io;
-        assert!(io.read(&mut [0; 64]).now_or_never().is_none());
         until(|| queue.waiting() == 1).await;
         pause();
         advance(Duration::from_secs(1)).await;
@@ -148,6 +148,25 @@ async fn a_queued_request_is_dropped_only_if_its_client_has_left() {
         until(|| queue.waiting() == 0).await;
         assert_eq!(io.read(&mut [0; 64]).await.map_err(|error| error.kind()), expected);
         assert_eq!(queue.abandoned(), u64::from(expected.is_err()));
+    }
+}
+
+/// Catches: a TLS handshake for each client that has given up, which keeps the backlog too long for all others.
+#[tokio::test]
+async fn a_connection_that_was_abandoned_in_the_backlog_is_dropped() {
+    let tcp = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    for _ in 0..2 {
+        let mut client = TcpStream::connect(tcp.local_addr().unwrap()).await.unwrap();
+        client.write_all(&[0; 200]).await.unwrap();
+    }
+    let mut listener = ClientListener::new(tcp, ClientQueue::new(1), Encryption::Tls);
+
+    for expected in [Ok(200), Err(ErrorKind::ConnectionAborted)] {
+        let mut io = listener.accept(ConnectionBudget::unlimited()).await.unwrap().await.unwrap().io;
+        assert_eq!(io.read(&mut [0; 512]).await.map_err(|error| error.kind()), expected);
+        pause();
+        advance(Duration::from_secs(1)).await;
+        resume();
     }
 }
 
