@@ -246,7 +246,7 @@ async fn a_fenced_node_stops_serving_copies_but_does_not_drop_them_immediately()
     let group = cluster.group(0);
     let removed = key.clone();
     let remove = tokio::spawn(async move { group.remove(vec![removed], None, long_deadline()).await });
-    advance_in_steps(WINDOW + DEFAULT_BOUND / 5).await;
+    tokio::time::sleep(WINDOW + DEFAULT_BOUND / 5).await;
     assert!(!cluster.nodes[2].leases().serves(Instant::now()), "before its lease has expired");
     assert_eq!((cluster.group(2).stats().lapses, cluster.group(2).sizes().main_entries), (0, 1));
     cluster.network.release(Message::Purge, "n2");
