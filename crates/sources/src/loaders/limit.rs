@@ -66,7 +66,7 @@ pub(crate) struct AdaptiveLimit {
     window_calls: u32,
     window_losses: Arc<AtomicU32>,
     average: f64,
-    /// The latency without a queue at the source; `None` until it has answered.
+    /// The latency without a queue at the source; `None` until it has answered or was overloaded.
     baseline: Option<f64>,
 }
 
@@ -118,6 +118,11 @@ impl AdaptiveLimit {
         let losses = call.window_losses.fetch_add(1, Ordering::Relaxed) + 1;
         if losses >= OVERLOAD_LOSSES {
             self.limit *= BACKOFF;
+            if self.get() <= 1 {
+                // A node whose first answer has waited behind the loads of other nodes would take that latency for
+                // the baseline, and keep the source's queue full. So all nodes start again from the same one.
+                self.baseline = Some(HARMLESS_LATENCY);
+            }
         } else if self.limit < self.max {
             self.limit -= LOSS_DECREASE;
         }

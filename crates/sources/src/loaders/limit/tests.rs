@@ -216,3 +216,21 @@ async fn the_keys_with_the_most_waiters_are_loaded_first() {
     assert_eq!(nodes.source.lock().asked[64..68], [90, 80, 64, 65]);
     assert_eq!(nodes.guards[0].in_flight(), 0);
 }
+
+#[test]
+fn a_first_answer_from_the_backlog_of_an_overload_is_not_the_baseline() {
+    let mut limit = AdaptiveLimit::new(64, SECOND);
+    for _ in 0..64 {
+        let call = limit.start_call(64);
+        limit.end_call(&call, CallEnd::Lost, SECOND, 64);
+    }
+    let call = limit.start_call(1);
+    limit.end_call(&call, CallEnd::Answered, SECOND * 9 / 10, 1);
+    // From now on, each call in flight adds 25 ms.
+    for _ in 0..1000 {
+        let in_flight = limit.get();
+        let call = limit.start_call(in_flight);
+        limit.end_call(&call, CallEnd::Answered, SECOND / 40 * in_flight as u32, in_flight);
+    }
+    assert!((4..24).contains(&limit.get()), "{limit:?}");
+}
