@@ -44,6 +44,8 @@ pub struct NearCacheStats {
 /// The copies of all groups and nodes.
 pub(crate) struct LeasedCache {
     copies: Cache<Vec<u8>, Arc<LeasedCopy>>,
+    /// Increases after each invalidation of keys has deleted their copies.
+    deletions: AtomicU64,
     large_bytes: u64,
     clock: Clock,
     hits: Counter,
@@ -107,6 +109,7 @@ impl LeasedCache {
         let copies = Cache::builder().eviction_policy(EvictionPolicy::lru());
         LeasedCache {
             copies: copies.max_capacity(max_bytes).weigher(weight).build(),
+            deletions: AtomicU64::new(0),
             large_bytes: large_entry_bytes(max_bytes),
             clock,
             hits: Counter::default(),
@@ -117,6 +120,7 @@ impl LeasedCache {
     /// Returns the copy of a key if it may be served (C1).
     pub(crate) fn look_up(&self, group: &str, key: &[u8]) -> Option<Lookup> {
         let name = entry_name(group, key);
+        let deletions = self.deletions.load(Ordering::Acquire);
         let copy = self.copies.get(&name)?;
         let now = (self.clock)();
         let lease = copy.lease.read();
@@ -130,6 +134,13 @@ impl LeasedCache {
             return None;
         }
         drop(lease);
+        // A Remove does not wait for an expired lease. Its invalidation and a renewal may both have arrived since the
+        // copy was found, although the Remove had succeeded before this Get began.
+        if self.deletions.load(Ordering::Acquire) != deletions
+            && !Arc::ptr_eq(&self.copies.get(&name)?, &copy)
+        {
+            return None;
+        }
         self.hits.add(1);
         Some(copy.lookup.clone().aged(now.saturating_sub(copy.requested_at)))
     }
@@ -268,6 +279,7 @@ impl Lease {
         for key in &invalidation.keys {
             self.cache.copies.invalidate(&entry_name(&invalidation.group, key));
         }
+        self.cache.deletions.fetch_add(1, Ordering::Release);
     }
 
     /// Stores a lent result, unless an invalidation has overtaken it (C5).

@@ -168,6 +168,28 @@ fn a_resumable_lease_suspends_its_copies_and_revives_those_that_were_not_invalid
 }
 
 #[test]
+fn a_renewal_does_not_revive_a_removed_copy_that_a_get_has_already_found() {
+    // A Get reads the clock between finding its copy and checking the lease.
+    let resuming = Arc::new(parking_lot::Mutex::new(None::<Lease>));
+    let to_resume = Arc::clone(&resuming);
+    let clock = Arc::new(move || {
+        let lease = to_resume.lock().take();
+        if let Some(lease) = lease {
+            lease.invalidate(&wire::Invalidation { keys: vec!["removed".into()], ..invalidation(2) });
+            lease.renew(LEASE);
+        }
+        Duration::ZERO
+    });
+    for key in ["removed", "kept"] {
+        let lease = Lease::new(Arc::new(LeasedCache::new(MAX_BYTES, clock.clone())));
+        lease.identify(b"id");
+        store(&lease, key, 1);
+        *resuming.lock() = Some(lease.clone());
+        assert_eq!(has(&lease, key), key == "kept");
+    }
+}
+
+#[test]
 fn a_moved_lease_ignores_its_old_stream_and_keeps_its_copies_only_under_the_same_id() {
     for id in ["id", "another", ""] {
         let (old, _) = resumable_lease();

@@ -105,6 +105,8 @@ func weigh(key string, c *Copy) uint32 {
 type Cache struct {
 	copies    *otter.Cache[string, *Copy]
 	evictions atomic.Uint64
+	// It increases after each invalidation of keys has deleted their copies.
+	deletions atomic.Uint64
 	// Whether the last copy that was stored has caused an eviction.
 	full atomic.Bool
 
@@ -137,8 +139,9 @@ func (c *Cache) Get(key string, now Instant) *Copy {
 	if c == nil {
 		return nil
 	}
+	deletions := c.deletions.Load()
 	entry, ok := c.copies.GetEntryQuietly(key)
-	if !ok || !entry.Value.isValid(key, now) {
+	if !ok || !entry.Value.isValid(key, now) || c.wasDeleted(key, entry.Value, deletions) {
 		return nil
 	}
 	entry.Value.term.markUsed()
@@ -146,6 +149,16 @@ func (c *Cache) Get(key string, now Instant) *Copy {
 		c.copies.GetIfPresent(key)
 	}
 	return entry.Value
+}
+
+// wasDeleted reports whether a copy has left the cache since that count of deletions. A Remove does not wait for an
+// expired lease, so its invalidation and a renewal may both arrive between finding a copy and checking its lease.
+func (c *Cache) wasDeleted(key string, found *Copy, deletions uint64) bool {
+	if c.deletions.Load() == deletions {
+		return false
+	}
+	entry, ok := c.copies.GetEntryQuietly(key)
+	return !ok || entry.Value != found
 }
 
 // Wants reports whether a miss should ask for a loan. A full cache replaces its invalid copies, and samples other keys.

@@ -157,6 +157,7 @@ func (l *Lease) Invalidate(invalidation *cachepb.Invalidation) {
 		for _, key := range keys {
 			b.cache.copies.Invalidate(key.text)
 		}
+		b.cache.deletions.Add(1)
 	}
 }
 

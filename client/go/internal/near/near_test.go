@@ -209,6 +209,19 @@ func TestAResumableLeaseRevivesOnlyCopiesThatWereNotInvalidated(t *testing.T) {
 	h.expect("removed", false)
 }
 
+func TestAGetNoticesThatTheCopyWhichItHasFoundWasRemoved(t *testing.T) {
+	for _, key := range []string{"removed", "kept"} {
+		h := newHolder(t)
+		h.store(key, 0)
+		deletions := h.cache.deletions.Load()
+		found := h.cache.Get(key, h.now)
+		h.Invalidate(&cachepb.Invalidation{Sequence: 1, Group: "g", Keys: [][]byte{[]byte("removed")}})
+		if got := h.cache.wasDeleted(key, found, deletions); got != (key == "removed") {
+			t.Errorf("%s: wasDeleted is %v", key, got)
+		}
+	}
+}
+
 func TestInvalidCopiesMakeRoomForNewKeys(t *testing.T) {
 	for cause, invalidate := range map[string]func(*holder){
 		"expiry": func(h *holder) { h.now = after(2000) },
