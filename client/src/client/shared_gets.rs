@@ -31,6 +31,8 @@ struct GetId {
     group: String,
     key: Bytes,
     has_getter: bool,
+    /// Without a fallback, a call waits for a node to become reachable.
+    has_fallback: bool,
     depth: u32,
 }
 
@@ -76,7 +78,14 @@ impl SharedGets {
         drop(counted);
         while Instant::now() < read.deadline {
             let has_getter = read.getter.is_some();
-            let id = GetId { group: read.group.to_owned(), key: key.clone(), has_getter, depth: read.depth };
+            let has_fallback = has_getter && read.client.loads_when_unreachable;
+            let id = GetId {
+                group: read.group.to_owned(),
+                key: key.clone(),
+                has_getter,
+                has_fallback,
+                depth: read.depth,
+            };
             let joined = self.flights.join(id);
             if let Some(flight) = joined.flight {
                 // In a task, so that the others do not depend on this caller being polled.
@@ -93,7 +102,8 @@ impl SharedGets {
 /// Makes the call of a flight, with the getter and the deadline of its first caller.
 async fn send(mut flight: Flight<GetId>, client: Client, getter: Option<Getter>, deadline: Instant) {
     let delay = BASE_DELAY.saturating_mul(2_u32.saturating_pow(flight.ahead)).min(MAX_DELAY);
-    let _ = timeout(delay, flight.wait_until_ready()).await;
+    let time_left = deadline.saturating_duration_since(Instant::now());
+    let _ = timeout(delay.min(time_left / 2), flight.wait_until_ready()).await;
     flight.start();
     let GetId { group, key, depth, .. } = flight.key.clone();
     let read = Read { client: &client, group: &group, getter: getter.as_ref(), depth, deadline };
