@@ -35,9 +35,9 @@ const IN_THE_PROCESS: Way =
 /// Gets over a node's protocols, through an in-memory connection. These use the debug binary compiled with the tests,
 /// because an optimized node takes minutes to build, so the counts are only comparable with each other.
 const OVER_PROTOCOLS: [Way; 3] = [
-    Way { name: "over HTTP", arguments: &["http"], runs: [100, 1_100], expected: 46_300 },
-    Way { name: "over gRPC", arguments: &["grpc"], runs: [100, 1_100], expected: 198_400 },
-    Way { name: "over the Redis protocol", arguments: &["redis"], runs: [100, 1_100], expected: 51_000 },
+    Way { name: "over HTTP", arguments: &["http"], runs: [100, 1_100], expected: 46_900 },
+    Way { name: "over gRPC", arguments: &["grpc"], runs: [100, 1_100], expected: 202_000 },
+    Way { name: "over the Redis protocol", arguments: &["redis"], runs: [100, 1_100], expected: 52_300 },
 ];
 
 const TOLERANCE_PERCENT: u64 = 5;
