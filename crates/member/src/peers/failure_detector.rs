@@ -21,6 +21,9 @@ const EXTRA_WAIT: Duration = Duration::from_millis(30);
 /// The idle timeout grows by this many stalls. A call and its response pass several tasks, and stalls are only sampled.
 const STALLS_PER_CALL: u32 = 16;
 
+/// The limit of that, so that a Get with a timeout of a second still fails over. Longer stalls count only twice.
+const USUAL_MAX_EXTENSION: Duration = Duration::from_millis(500);
+
 /// The longest extension. By then, pings end the stream to a peer that is dead.
 const MAX_EXTENSION: Duration = Duration::from_secs(3);
 
@@ -42,7 +45,9 @@ impl FailureDetector {
             Some((stall, reported)) if reported.elapsed() < STALL_WINDOW => stall,
             _ => Duration::ZERO,
         };
-        peer.max(scheduling::recent_stall()).saturating_mul(STALLS_PER_CALL).min(MAX_EXTENSION)
+        let stall = peer.max(scheduling::recent_stall());
+        let limit = stall.saturating_mul(2).clamp(USUAL_MAX_EXTENSION, MAX_EXTENSION);
+        stall.saturating_mul(STALLS_PER_CALL).min(limit)
     }
 
     /// Waits until the extended `idle_timeout` or the deadline, and returns the error for the earlier one.
@@ -113,8 +118,10 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn a_busy_peer_gets_more_time_for_a_while() {
         let detector = FailureDetector::default();
-        detector.note_stall(Duration::from_millis(50));
-        assert_eq!(time_to_failure(&detector).await, FIRST + Duration::from_millis(800));
+        for (stall, extension) in [(20, 320), (100, 500), (400, 800)] {
+            detector.note_stall(Duration::from_millis(stall));
+            assert_eq!(time_to_failure(&detector).await, FIRST + Duration::from_millis(extension));
+        }
 
         detector.note_stall(Duration::MAX);
         let now = Instant::now();
