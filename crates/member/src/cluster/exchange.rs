@@ -129,6 +129,11 @@ impl Exchange {
         if let Some(answer) = self.server.groups.serve_cached(group, &fetch.key, Origin::Peer) {
             let bytes = answer.entry.value_bytes();
             let version = self.server.groups.version();
+            if bytes > max_bytes && bytes <= LARGE_STREAM_BYTES {
+                // The second call will find it in the same way, so it needs no ticket.
+                let large = wire::Large { ticket: 0, hit: answer.is_hit, fits_large_stream: true };
+                return Some(response(id, Reply::Large(large)));
+            }
             let answer = FetchOutcome::Found(answer);
             if bytes > max_bytes {
                 let reply = peer::Reply { version, answer: Answer::Fetch(answer) };
