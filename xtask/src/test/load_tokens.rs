@@ -89,7 +89,7 @@ fn start_ring(program: &Path) -> Result<(Vec<Server>, Vec<String>)> {
     // A node that lost its lease on a busy host would load a key again.
     let config = tempfile::NamedTempFile::new()?;
     let example = fs::read_to_string(host::workspace().join(EXAMPLES).join("cache.yaml"))?;
-    fs::write(&config, example + "invalidation: { stalenessBoundSeconds: 10 }\n")?;
+    fs::write(&config, example + "  invalidation: { stalenessBoundSeconds: 10 }\n")?;
     let mut nodes = Vec::new();
     let mut groups = Vec::new();
     for (index, peer) in peers.iter().enumerate() {
