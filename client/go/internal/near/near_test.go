@@ -213,13 +213,30 @@ func TestAGetNoticesThatTheCopyWhichItHasFoundWasRemoved(t *testing.T) {
 	for _, key := range []string{"removed", "kept"} {
 		h := newHolder(t)
 		h.store(key, 0)
-		deletions := h.cache.deletions.Load()
-		found := h.cache.Get(key, h.now)
-		h.Invalidate(&cachepb.Invalidation{Sequence: 1, Group: "g", Keys: [][]byte{[]byte("removed")}})
-		if got := h.cache.wasDeleted(key, found, deletions); got != (key == "removed") {
-			t.Errorf("%s: wasDeleted is %v", key, got)
+		// After a purge, a Get needs this lock to check the copy that it has found.
+		h.Invalidate(&cachepb.Invalidation{Sequence: 1, Group: "g", Tags: []string{"unrelated"}})
+		purges := h.groups["g"].purges
+		purges.mu.Lock()
+		found := make(chan *Copy)
+		go func() { found <- h.cache.Get(key, h.now) }()
+		awaitCallOf(t, "(*Copy).isValid")
+		h.Invalidate(&cachepb.Invalidation{Sequence: 2, Group: "g", Keys: [][]byte{[]byte("removed")}})
+		purges.mu.Unlock()
+		if served := <-found != nil; served != (key == "kept") {
+			t.Errorf("%s: served is %v", key, served)
 		}
 	}
+}
+
+// awaitCallOf waits until a goroutine is in this function. synctest cannot wait for one that blocks on a mutex.
+func awaitCallOf(t *testing.T, function string) {
+	stacks := make([]byte, 1<<20)
+	for start := time.Now(); time.Since(start) < time.Minute; time.Sleep(time.Millisecond) {
+		if strings.Contains(string(stacks[:runtime.Stack(stacks, true)]), function) {
+			return
+		}
+	}
+	t.Fatalf("no goroutine has called %s", function)
 }
 
 func TestInvalidCopiesMakeRoomForNewKeys(t *testing.T) {
