@@ -74,7 +74,7 @@ func (s *sharedGets) get(
 			}
 			s.markSent(key)
 			c.result, c.failure = send()
-			c.abandoned = c.failure != nil && (hasEnded(ctx) || isCallTimeout(c.failure))
+			c.abandoned = c.failure != nil && (hasEnded(ctx) || key.ranOutOfTime(c.failure))
 			s.finish(key, c)
 			return c.result, c.failure
 		}
@@ -139,6 +139,14 @@ func (c *sharedCall) awaitStart(ctx context.Context, deadline time.Time, earlier
 	}
 }
 
-func isCallTimeout(failure *Failure) bool {
-	return failure.Code == codes.DeadlineExceeded && failure.Reason != cachepb.ReasonLoaderFailed
+// ranOutOfTime reports whether a call with a later deadline would have kept waiting.
+func (k sharedKey) ranOutOfTime(failure *Failure) bool {
+	switch failure.Reason {
+	case cachepb.ReasonLoaderFailed:
+		return false
+	case cachepb.ReasonNoRoom:
+		return waitsForRoom(k.hasGetter, k.depth)
+	default:
+		return failure.Code == codes.DeadlineExceeded || failure.Cause == context.DeadlineExceeded
+	}
 }

@@ -141,7 +141,11 @@ func (o *ReadOptions) isPlain() bool {
 }
 
 func (o *ReadOptions) retryPolicy(depth uint8) retryPolicy {
-	return retryPolicy{failsOver: (*Failure).unavailable, waitsForRoom: o.Getter != nil || depth > 0}
+	return retryPolicy{failsOver: (*Failure).unavailable, waitsForRoom: waitsForRoom(o.Getter != nil, depth)}
+}
+
+func waitsForRoom(hasGetter bool, depth uint8) bool {
+	return hasGetter || depth > 0
 }
 
 // Get reads one key.
