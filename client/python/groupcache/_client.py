@@ -78,10 +78,10 @@ class Client:
             token,
             None if token_file is None else os.path.abspath(token_file),
         )
-        self._slot = BackendSlot(Connection(settings))
+        self._group_stats: dict[str, GroupStats] = {}
+        self._slot = BackendSlot(Connection(settings, self._group_stats))
         self._fallback = fallback
         self._transactions = transactions
-        self._group_stats: dict[str, GroupStats] = {}
 
     def cached(
         self,

@@ -9,6 +9,7 @@ import weakref
 
 from groupcache import _calls, _native
 from groupcache._backend import Call
+from groupcache._stats import GroupStats, reset
 
 # Bounds the delay of an exit. The lease of a node that does not answer expires by itself.
 _CLOSE_SECONDS = 2.0
@@ -20,8 +21,10 @@ _connections: "set[weakref.ref[Connection]]" = set()
 class Connection:
     """The backend for a real cluster. It takes no lock, because a fork could copy one while it is held."""
 
-    def __init__(self, settings: _native.Settings) -> None:
+    def __init__(self, settings: _native.Settings, group_stats: dict[str, GroupStats]) -> None:
         self._settings = settings
+        self._group_stats = group_stats
+        self._stats_pid = os.getpid()
         # By process id, because servers such as uWSGI fork without running Python's hooks.
         self._clients: dict[int, _native.Client] = {}
         _connections.add(weakref.ref(self, _connections.discard))
@@ -54,6 +57,10 @@ class Connection:
 
     def discard_inherited(self) -> None:
         """The parent acknowledges the invalidations of these copies, so a child that served them would be stale."""
+        if self._stats_pid != os.getpid():
+            self._stats_pid = os.getpid()
+            for stats in self._group_stats.copy().values():
+                reset(stats)
         for pid in list(self._clients):
             if pid != os.getpid() and (client := self._clients.pop(pid, None)):
                 for descriptor, ports in client.sockets().items():

@@ -62,10 +62,11 @@ class DerivedKey:
         for value in values:
             try:
                 parts.append(_stable_form(value))
-            except UnstableKeyError as error:
+            except (UnstableKeyError, RecursionError) as error:
                 name = self.names[len(parts)]
+                cause = "it contains itself, or is nested too deeply" if isinstance(error, RecursionError) else error
                 raise UnstableKeyError(
-                    f"the argument {name!r} of {self._function} cannot be part of a key: {error}. Pass an id instead,"
+                    f"the argument {name!r} of {self._function} cannot be part of a key: {cause}. Pass an id instead,"
                     f" or use ignore=[{name!r}] if the result does not depend on it"
                 ) from None
         text = ",".join(parts)

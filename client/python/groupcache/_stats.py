@@ -1,7 +1,7 @@
 """The statistics of a client in this process."""
 
 from collections.abc import Mapping
-from dataclasses import dataclass
+from dataclasses import dataclass, fields
 
 
 @dataclass(slots=True)
@@ -21,6 +21,11 @@ class GroupStats:
     getter_calls: int = 0
     writes: int = 0
     errors: int = 0
+
+
+def reset(stats: GroupStats) -> None:
+    for field in fields(stats):
+        setattr(stats, field.name, 0)
 
 
 @dataclass(frozen=True, slots=True)

@@ -125,6 +125,10 @@ def test_long_and_odd_arguments_have_their_own_keys(either: Client) -> None:
 def test_an_unstable_key_is_refused(faked: Client) -> None:
     with pytest.raises(UnstableKeyError, match=r"'query' of test_decorator.search .* ignore=\['query'\]"):
         faked.cached("users")(search)([object()])
+    cyclic: list[object] = []
+    cyclic.append(cyclic)
+    with pytest.raises(UnstableKeyError, match="contains itself"):
+        faked.cached("users")(search)(cyclic)
     with pytest.raises(UnstableKeyError, match="is a set"):
         faked.cached("users", key="{query}")(search)({1, 2})
     with pytest.raises(UnstableKeyError, match="pass key="):

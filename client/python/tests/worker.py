@@ -81,6 +81,8 @@ def fork(how: str) -> None:
     if pid == 0:
         os.read(changed, 1)
         print(find("row"), asyncio.run(cache.async_group("users", Text()).get(find.key("row"))))
+        stats = cache.stats().groups["users"]
+        assert stats.near_hits + stats.hits + stats.forwards + stats.loads == 2, stats
         sys.exit()
     Path("row").write_text("1")
     find.remove("row")
