@@ -7,6 +7,9 @@ package integration
 import (
 	"context"
 	"fmt"
+	"strconv"
+	"sync"
+	"sync/atomic"
 	"syscall"
 	"testing"
 	"time"
@@ -66,6 +69,53 @@ func testNearGetMany(t *testing.T, ctx context.Context, b backend) {
 	ok(t, notes.Set(ctx, "not lent", "v"))
 	call(notes.Get(ctx, "not lent")).returns(t, "v")
 	equal(t, notes.NearCacheStats().Entries, 0)
+}
+
+func TestNoNearCacheServesAValueThatAnotherClientHasReplaced(t *testing.T) {
+	t.Parallel()
+	c := startCluster(t, 3, "")
+	writer := rowsOf(c.connect(groupcache.Config{}))
+	reader := rowsOf(c.connect(groupcache.Config{})).WithNearCache(nearBytes)
+	for _, key := range numbered("k", 6) {
+		replaceWhileReading(t, writer, reader, key)
+	}
+}
+
+func replaceWhileReading(t *testing.T, writer, reader *groupcache.Group[string], key string) {
+	// The newest version in the source, with a successful write, and in the near cache.
+	var stored, written, borrowed atomic.Int64
+	getter := func(context.Context, string) (loaded, error) { return loaded{Value: fmt.Sprint(stored.Load())}, nil }
+	var readers sync.WaitGroup
+	defer readers.Wait()
+	reading, stop := context.WithCancel(t.Context())
+	defer stop()
+	// Enough of them to share calls.
+	for range 6 {
+		readers.Go(func() {
+			for ; reading.Err() == nil; time.Sleep(time.Millisecond) {
+				oldest := written.Load()
+				entry, err := reader.GetOrLoadEntry(t.Context(), key, getter)
+				version, _ := strconv.ParseInt(entry.Value, 10, 64)
+				if err != nil || version < oldest {
+					t.Errorf("%s: got %+v after version %d: %v", key, entry, oldest, err)
+					return
+				}
+				if entry.Near {
+					borrowed.Store(version)
+				}
+			}
+		})
+	}
+	for range 10 {
+		version := stored.Add(1)
+		if version%2 == 0 {
+			ok(t, writer.Set(t.Context(), key, fmt.Sprint(version)))
+		} else {
+			ok(t, writer.Remove(t.Context(), key))
+		}
+		written.Store(version)
+		waitFor(t, "a near hit of "+key, func() bool { return borrowed.Load() == version || t.Failed() })
+	}
 }
 
 func TestAClientThatMissesAnInvalidationStopsServingBeforeTheRemoveSucceeds(t *testing.T) {
