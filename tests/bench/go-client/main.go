@@ -56,10 +56,19 @@ func main() {
 	gets := flag.Int("gets", 32_000, "the Gets of a round")
 	only := flag.String("only", "hit,uniform,zipf", "the workloads")
 	profile := flag.String("cpuprofile", "", "write a profile to this file, with the label \"client\"")
+	revision := flag.String("against", "", "compare with the Go client of this Git revision, not with other systems")
+	isReader := flag.Bool("reader", false, "run the rounds that standard input asks for (internal)")
 	peer := flag.String("mailgun-peer", "", "run as this one of the peers in the arguments (internal)")
 	flag.Parse()
 	if *peer != "" {
 		log.Fatal(serveMailgun(*peer, flag.Args()))
+	}
+	if *isReader {
+		serveRounds()
+		return
+	}
+	if *revision != "" && *profile != "" {
+		log.Fatal("-cpuprofile cannot be combined with -against, whose clients run in other processes")
 	}
 	if *nodes < 1 || *rounds < 1 || *gets < callers {
 		log.Fatalf("-nodes and -rounds must be at least 1, and -gets at least %d", callers)
@@ -68,7 +77,12 @@ func main() {
 
 	directory := must(os.MkdirTemp("", "go-client"))
 	defer os.RemoveAll(directory)
-	systems := []system{startNodes(*node, *nodes, directory), startRedis(*nodes, directory), startMailgun(*nodes)}
+	ours := startNodes(*node, *nodes, directory)
+	if *revision != "" {
+		compareBuilds(ours, buildWithClientOf(*revision, directory), selected, *rounds, *gets)
+		return
+	}
+	systems := []system{ours.system(), startRedis(*nodes, directory), startMailgun(*nodes)}
 	if *profile != "" {
 		check(pprof.StartCPUProfile(must(os.Create(*profile))))
 		defer pprof.StopCPUProfile()
@@ -97,7 +111,7 @@ func compare(w workload, systems []system, rounds, gets int) {
 	var clients []client
 	for _, newClient := range systems {
 		c := newClient(w.nearKeys)
-		measure(c, slices.Concat(keys, sampleKeys(w.skew, 4*keyCount)))
+		warmUp(c, w.skew)
 		clients = append(clients, c)
 	}
 	results := make(map[string][]round)

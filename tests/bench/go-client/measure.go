@@ -69,6 +69,10 @@ func median(rounds []round) round {
 	return rounds[len(rounds)/2]
 }
 
+func warmUp(c client, skew float64) {
+	measure(c, slices.Concat(keys, sampleKeys(skew, 4*keyCount)))
+}
+
 func measure(c client, order []string) round {
 	// No client pays for the garbage of the previous one.
 	runtime.GC()

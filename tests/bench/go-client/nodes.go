@@ -22,35 +22,59 @@ func load(context.Context, string) (groupcache.Loaded[[]byte], error) {
 	return groupcache.Loaded[[]byte]{Value: value}, nil
 }
 
-func startNodes(binary string, count int, directory string) system {
+// A cluster has cached all keys.
+type cluster struct {
+	servers *servers
+	address string
+	// The size of a key and its value in a near cache.
+	entryBytes int64
+}
+
+func startNodes(binary string, count int, directory string) cluster {
 	file := filepath.Join(directory, "cache.yaml")
 	check(os.WriteFile(file, []byte(configuration), 0o600))
 	data := addressesOf(freePorts(count))
-	cluster := addressesOf(freePorts(count))
+	peers := addressesOf(freePorts(count))
 	admin := addressesOf(freePorts(count))
 	var members []string
-	for i, address := range cluster {
+	for i, address := range peers {
 		members = append(members, fmt.Sprintf("cache-%d=%s", i, address))
 	}
 	s := new(servers)
 	for i := range count {
 		s.start(binary, fmt.Sprint("--name=cache-", i), "--members="+strings.Join(members, ","), "--config="+file,
-			"--data-address="+data[i], "--cluster-address="+cluster[i], "--admin-address="+admin[i], "--log=error")
+			"--data-address="+data[i], "--cluster-address="+peers[i], "--admin-address="+admin[i], "--log=error")
 	}
 
-	config := groupcache.Config{Address: strings.Join(data, ","), ReadTimeout: 30 * time.Second}
-	c := must(groupcache.New(config))
+	address := strings.Join(data, ",")
+	c := connect(address)
+	defer c.Close()
 	entryBytes := fill(groupcache.NewGroup(c, "bench", groupcache.Bytes()).WithNearCache(64 << 20))
+	return cluster{servers: s, address: address, entryBytes: entryBytes}
+}
+
+func connect(address string) *groupcache.Client {
+	return must(groupcache.New(groupcache.Config{Address: address, ReadTimeout: 30 * time.Second}))
+}
+
+func (nodes cluster) system() system {
+	var c *groupcache.Client
 	return func(nearKeys int) client {
-		check(c.Close())
-		c = must(groupcache.New(config))
-		group := groupcache.NewGroup(c, "bench", groupcache.Bytes()).WithNearCache(int64(nearKeys) * entryBytes)
-		nearHits := func() int64 { return int64(group.Stats().NearHits) }
-		return client{name: "this", servers: s, nearHits: nearHits, get: func(key string) (int, error) {
-			data, err := group.GetOrLoad(context.Background(), key, load)
-			return len(data), err
-		}}
+		if c != nil {
+			check(c.Close())
+		}
+		c = connect(nodes.address)
+		return clientOf(c, int64(nearKeys)*nodes.entryBytes, nodes.servers)
 	}
+}
+
+func clientOf(c *groupcache.Client, nearBytes int64, s *servers) client {
+	group := groupcache.NewGroup(c, "bench", groupcache.Bytes()).WithNearCache(nearBytes)
+	nearHits := func() int64 { return int64(group.Stats().NearHits) }
+	return client{name: "this", servers: s, nearHits: nearHits, get: func(key string) (int, error) {
+		data, err := group.GetOrLoad(context.Background(), key, load)
+		return len(data), err
+	}}
 }
 
 // fill waits until the nodes cache and lend all keys, and returns the size of one in a near cache.
