@@ -7,6 +7,7 @@ package wire
 
 import (
 	"cmp"
+	"encoding/binary"
 	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -160,14 +161,19 @@ func (r *Request) endGroup() {
 	}
 }
 
+// appendTag is for field numbers below 16. Unlike protowire's functions, it and binary.AppendUvarint are inlined.
+func appendTag(b []byte, field protowire.Number, wireType protowire.Type) []byte {
+	return append(b, byte(field)<<3|byte(wireType))
+}
+
 func appendVarint(b []byte, field protowire.Number, value uint64) []byte {
-	return protowire.AppendVarint(protowire.AppendTag(b, field, protowire.VarintType), value)
+	return binary.AppendUvarint(appendTag(b, field, protowire.VarintType), value)
 }
 
 func appendString(b []byte, field protowire.Number, value string) []byte {
-	return protowire.AppendString(protowire.AppendTag(b, field, protowire.BytesType), value)
+	return append(binary.AppendUvarint(appendTag(b, field, protowire.BytesType), uint64(len(value))), value...)
 }
 
 func appendMessage(b []byte, field protowire.Number, value []byte) []byte {
-	return protowire.AppendBytes(protowire.AppendTag(b, field, protowire.BytesType), value)
+	return append(binary.AppendUvarint(appendTag(b, field, protowire.BytesType), uint64(len(value))), value...)
 }

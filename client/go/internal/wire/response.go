@@ -4,6 +4,7 @@ package wire
 
 import (
 	"cmp"
+	"encoding/binary"
 	"slices"
 
 	"google.golang.org/protobuf/encoding/protowire"
@@ -174,6 +175,31 @@ func (f *fieldScanner) next() bool {
 	if len(f.rest) == 0 {
 		return false
 	}
+	// The usual field has a tag of one byte, and is read without the calls into protowire.
+	tag := f.rest[0]
+	number, wireType := protowire.DecodeTag(uint64(tag))
+	value, length := binary.Uvarint(f.rest[1:])
+	if tag >= 0x80 || number == 0 || length <= 0 {
+		return f.nextUnusual()
+	}
+	rest := f.rest[1+length:]
+	switch {
+	case wireType == protowire.VarintType:
+		f.varint = value
+		f.bytes = nil
+		f.rest = rest
+	case wireType == protowire.BytesType && value <= uint64(len(rest)):
+		f.varint = 0
+		f.bytes = rest[:value]
+		f.rest = rest[value:]
+	default:
+		return f.nextUnusual()
+	}
+	f.number = number
+	return true
+}
+
+func (f *fieldScanner) nextUnusual() bool {
 	number, wireType, length := protowire.ConsumeTag(f.rest)
 	if !f.advance(length) {
 		return false
