@@ -10,6 +10,7 @@ import (
 	"math"
 	"reflect"
 	"slices"
+	"sync"
 	"time"
 
 	"github.com/cespare/xxhash/v2"
@@ -112,15 +113,14 @@ func (g *Group[V]) GetMany(ctx context.Context, keys []string) (map[string]V, er
 
 func (g *Group[V]) get(ctx context.Context, key string, getter Getter[V]) (V, error) {
 	if g.near != nil {
-		if found := g.near.Get(key, near.Now()); found != nil {
+		if found := g.near.GetNow(key); found != nil {
 			if value, err := g.valueOf(&found.Result); getter == nil || !isUndecodable(err) {
 				g.counters.countNearRead(err)
 				return value, err
 			}
 		}
 	}
-	value, _, err := g.fetch(ctx, key, getter)
-	return value, err
+	return g.fetch(ctx, key, getter, new(transport.KeyResult))
 }
 
 // getEntry also returns the encoded value.
@@ -140,11 +140,12 @@ func (g *Group[V]) getEntry(ctx context.Context, key string, getter Getter[V]) (
 			}
 		}
 	}
-	value, result, err := g.fetch(ctx, key, getter)
+	var outcome transport.KeyResult
+	value, err := g.fetch(ctx, key, getter, &outcome)
 	if err != nil {
 		return Entry[V]{}, nil, err
 	}
-	return entryOf(value, &result, time.Now()), result.Value, nil
+	return entryOf(value, &outcome.Result, time.Now()), outcome.Result.Value, nil
 }
 
 func entryOf[V any](value V, result *wire.Result, now time.Time) Entry[V] {
@@ -214,31 +215,31 @@ func (g *Group[V]) getMany(ctx context.Context, keys []string, l *loader[V]) (ma
 	return values, nil
 }
 
-// fetch reads a key that is not in the near cache. getter may be nil.
-func (g *Group[V]) fetch(ctx context.Context, key string, getter Getter[V]) (V, wire.Result, error) {
+// fetch reads a key that is not in the near cache, and fills in outcome. getter may be nil.
+func (g *Group[V]) fetch(ctx context.Context, key string, getter Getter[V], outcome *transport.KeyResult) (V, error) {
 	if err := g.checkKey(key); err != nil {
-		value, err := g.finishRead(&wire.Result{}, err)
-		return value, wire.Result{}, err
+		return g.finishRead(&outcome.Result, err)
 	}
 	var l *loader[V]
 	if getter != nil {
 		l = g.newLoader(getter, nil)
+		defer g.recycle(l)
 	}
 	options := g.readOptions(l)
-	outcome := transport.KeyResult{Key: key}
-	outcome.Result, outcome.Failure = g.client.transport.Get(ctx, &options, key)
+	outcome.Key = key
+	outcome.Failure = g.client.transport.Get(ctx, &options, key, &outcome.Result)
 	if options.HasFallback && outcome.Failure.NoNodeCanServe() {
-		outcome = g.loadDirectly(ctx, l, []string{key})[0]
+		*outcome = g.loadDirectly(ctx, l, []string{key})[0]
 	}
 	value, err := g.valueOrFailure(&outcome.Result, outcome.Failure)
-	if l != nil && needsReload(&outcome, err) {
+	if l != nil && needsReload(outcome, err) {
 		age := fromMillis(outcome.Result.AgeMillis)
-		outcome = g.loadDirectly(ctx, l, []string{key})[0]
-		value, err = g.finishReload(&outcome, age)
+		*outcome = g.loadDirectly(ctx, l, []string{key})[0]
+		value, err = g.finishReload(outcome, age)
 	} else {
 		g.counters.countRead(outcome.Result.Source, err)
 	}
-	return value, outcome.Result, l.withCause(key, err)
+	return value, l.withCause(key, err)
 }
 
 func (g *Group[V]) fetchMany(ctx context.Context, keys []string, l *loader[V]) []transport.KeyResult {
@@ -278,8 +279,25 @@ func (g *Group[V]) loadDirectly(ctx context.Context, l *loader[V], keys []string
 	return loads.(*transport.DirectLoads).Load(ctx, l, keys)
 }
 
+// Most reads never start their loader. One of another value type is dropped: a pool in each handle would make
+// short-lived handles expensive.
+var unusedLoaders sync.Pool
+
 func (g *Group[V]) newLoader(one Getter[V], many BatchGetter[V]) *loader[V] {
-	return &loader[V]{codec: g.codec, counters: &g.counters, logger: g.client.logger, one: one, many: many}
+	l, ok := unusedLoaders.Get().(*loader[V])
+	if !ok {
+		l = new(loader[V])
+	}
+	*l = loader[V]{codec: g.codec, counters: &g.counters, logger: g.client.logger, one: one, many: many}
+	return l
+}
+
+// recycle is for the loader of a read that has ended. One that was started may still be running.
+func (g *Group[V]) recycle(l *loader[V]) {
+	if !l.started.Load() {
+		*l = loader[V]{}
+		unusedLoaders.Put(l)
+	}
 }
 
 func (g *Group[V]) readOptions(l *loader[V]) transport.ReadOptions {

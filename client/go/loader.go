@@ -12,6 +12,7 @@ import (
 	"slices"
 	"strings"
 	"sync"
+	"sync/atomic"
 
 	"groupcache.example/client/go/internal/cachepb"
 )
@@ -32,14 +33,20 @@ type loader[V any] struct {
 	codec    Codec[V]
 	counters *counters
 	logger   *slog.Logger
+	started  atomic.Bool
 
 	mu sync.Mutex
 	// Only the text of an error crosses the network, but this caller can have the original.
 	failed KeyErrors
 }
 
-// Load implements transport.Getter.
-func (l *loader[V]) Load(ctx context.Context, keys []string, report func([]*cachepb.GetterResult)) {
+// Start implements transport.Getter.
+func (l *loader[V]) Start(ctx context.Context, keys []string, report func([]*cachepb.GetterResult)) {
+	l.started.Store(true)
+	go l.load(ctx, keys, report)
+}
+
+func (l *loader[V]) load(ctx context.Context, keys []string, report func([]*cachepb.GetterResult)) {
 	results := make([]*cachepb.GetterResult, 0, len(keys))
 	defer func() {
 		if len(results) < len(keys) {

@@ -164,3 +164,40 @@ func TestTwoBuildsReadTheirOwnTypesAndRarelyEvictEachOther(t *testing.T) {
 		}
 	})
 }
+
+func TestAGetterThatOutlivesItsCallIsNotAffectedByLaterCalls(t *testing.T) {
+	synctest.Test(t, func(t *testing.T) {
+		fake, group := nearGroup(t, 0)
+		fake.SetUnavailable(true)
+		group = group.WithFallback()
+		proceed := make(chan struct{})
+		getter := func(ctx context.Context, key string) (loadedBytes, error) {
+			<-proceed
+			return echo(ctx, key)
+		}
+		var callers sync.WaitGroup
+		join := func(ctx context.Context) {
+			callers.Go(func() {
+				if value, err := group.GetOrLoad(ctx, "k", getter); ctx.Err() == nil && string(value) != "k" {
+					t.Errorf("got %q, %v", value, err)
+				}
+			})
+			time.Sleep(time.Second)
+		}
+		// The last two share a load, which the one with the most time runs.
+		runner, cancel := context.WithTimeout(t.Context(), time.Hour)
+		join(t.Context())
+		join(t.Context())
+		join(runner)
+		proceed <- struct{}{}
+		synctest.Wait()
+		cancel()
+		synctest.Wait()
+		mustLoad(t, group, "other")
+		close(proceed)
+		callers.Wait()
+		if calls := group.Stats().GetterCalls; calls != 3 {
+			t.Errorf("%d calls of the getter", calls)
+		}
+	})
+}

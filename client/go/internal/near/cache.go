@@ -27,6 +27,8 @@ const (
 	// of a copy, and then a sample.
 	unsampledHits = 15
 	hitsPerSample = 8
+	// Until the first eviction, the policy has nothing to decide.
+	hitsPerEarlySample = 64
 	// Most misses of a full cache are for cold keys, whose loans would cost CPU time on both sides and be evicted unread.
 	missesPerLoan = 8
 
@@ -34,6 +36,8 @@ const (
 	// about 1% of a core.
 	entriesPerEviction = 64
 	sweepPausePerEntry = 10 * time.Microsecond
+	// In a small cache, starting a scan costs more than its entries.
+	minSweepPause = 100 * time.Millisecond
 	// A lease that has been expired for this long is not in use.
 	suspendedGrace = time.Second
 )
@@ -85,10 +89,13 @@ func (c *Copy) isCurrent(key string, now Instant) bool {
 }
 
 // sampleHit reports whether the eviction policy should learn of a hit.
-func (c *Copy) sampleHit() bool {
+func (c *Copy) sampleHit(hasEvicted bool) bool {
 	if c.hits.Load() < unsampledHits {
 		c.hits.Add(1)
 		return true
+	}
+	if !hasEvicted {
+		return rand.Uint32()%hitsPerEarlySample == 0
 	}
 	return rand.Uint32()%hitsPerSample == 0
 }
@@ -136,16 +143,25 @@ func NewCache(maxBytes uint64) *Cache {
 
 // Get returns a valid copy, or nil. The clock must have been read during the application's call (C1). c may be nil.
 func (c *Cache) Get(key string, now Instant) *Copy {
+	return c.get(key, func() Instant { return now })
+}
+
+// GetNow is like Get, but reads the clock itself, and only if the key has a copy.
+func (c *Cache) GetNow(key string) *Copy {
+	return c.get(key, Now)
+}
+
+func (c *Cache) get(key string, now func() Instant) *Copy {
 	if c == nil {
 		return nil
 	}
 	deletions := c.deletions.Load()
 	entry, ok := c.copies.GetEntryQuietly(key)
-	if !ok || !entry.Value.isValid(key, now) || c.wasDeleted(key, entry.Value, deletions) {
+	if !ok || !entry.Value.isValid(key, now()) || c.wasDeleted(key, entry.Value, deletions) {
 		return nil
 	}
 	entry.Value.term.markUsed()
-	if entry.Value.sampleHit() {
+	if entry.Value.sampleHit(c.Evictions() > 0) {
 		c.copies.GetIfPresent(key)
 	}
 	return entry.Value
@@ -185,7 +201,7 @@ func (c *Cache) sweepIfDue(now Instant) {
 	}
 	entries := c.Len()
 	evictions := c.Evictions()
-	hasPaused := now.monotonic-c.sweptAt >= time.Duration(entries)*sweepPausePerEntry
+	hasPaused := now.monotonic-c.sweptAt >= max(time.Duration(entries)*sweepPausePerEntry, minSweepPause)
 	if !hasPaused || evictions-c.sweptEvictions < uint64(entries/entriesPerEviction) {
 		c.sweeping.Unlock()
 		return

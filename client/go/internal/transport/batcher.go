@@ -203,11 +203,11 @@ func (b *batcher) send(ctx context.Context, s *stream, rpc grpc.ClientStream) {
 		}
 		return rpc.SendMsg(&request) == nil
 	}
-	for {
-		select {
-		case <-ctx.Done():
+	// This costs less than a select for each message.
+	context.AfterFunc(ctx, func() { notify(s.wake) })
+	for range s.wake {
+		if ctx.Err() != nil {
 			return
-		case <-s.wake:
 		}
 		// Callers that were answered together make their next calls together. Let them run first.
 		runtime.Gosched()

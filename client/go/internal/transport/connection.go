@@ -34,6 +34,8 @@ const (
 	maxStreams     = 24
 	maxTracedReads = 32
 	maxWrites      = 64
+	// While a connection has no more calls than this, reads skip their semaphore and its two locks.
+	fewCalls = maxCallsPerStream
 )
 
 const (
@@ -111,7 +113,7 @@ func connect(p *pool, t target, address string) (*connection, *Failure) {
 		waitingWrites: make(chan struct{}, maxWaitingWrites),
 	}
 	for depth := range c.reads {
-		c.reads[depth] = make(chan struct{}, maxStreams*maxCallsPerStream)
+		c.reads[depth] = make(chan struct{}, maxStreams*maxCallsPerStream-fewCalls)
 	}
 	c.calls.Add(1)
 	c.ctx, c.cancel = context.WithCancelCause(context.Background())
@@ -248,6 +250,16 @@ func (c *connection) isRetired() bool {
 	default:
 		return false
 	}
+}
+
+// tryEnter admits a read if there are few calls. The caller must then call leave.
+func (c *connection) tryEnter() bool {
+	// Count first, as in admit.
+	if c.calls.Add(1) <= fewCalls && !c.isRetired() {
+		return true
+	}
+	c.leave()
+	return false
 }
 
 // tryAcquire admits a call if the semaphore has room. The caller must then call release.

@@ -105,7 +105,7 @@ func (d *DirectLoads) start(runner *directCall, keys []string) {
 			load.wanted++
 		}
 	}
-	go runner.getter.Load(ctx, keys, func(results []*cachepb.GetterResult) { d.finish(load, keys, results) })
+	runner.getter.Start(ctx, keys, func(results []*cachepb.GetterResult) { d.finish(load, keys, results) })
 }
 
 func (d *DirectLoads) finish(load *directLoad, keys []string, results []*cachepb.GetterResult) {

@@ -31,9 +31,11 @@ func depthOf(ctx context.Context) uint8 {
 
 // Getter is the application's function.
 type Getter interface {
-	// Load calls report once, with a result for each key, even if the function panics or ends its goroutine. The
-	// strings in the results must be UTF-8.
-	Load(ctx context.Context, keys []string, report func([]*cachepb.GetterResult))
+	// Start runs the function on a new goroutine. That calls report once, with a result for each key, even if the function
+	// panics or ends the goroutine. The strings in the results must be UTF-8.
+	//
+	// Start is never called after the read has returned, so a Getter that was not started can then be reused.
+	Start(ctx context.Context, keys []string, report func([]*cachepb.GetterResult))
 }
 
 // A load is one call of a getter. Its context has the caller's values, but not its lifetime: its result is cached even
@@ -90,7 +92,7 @@ func (l *loads) start(request *cachepb.GetterRequest, c *call) {
 		l.forget(running)
 		l.connection.leave()
 	})
-	go c.options.Getter.Load(ctx, keys, func(results []*cachepb.GetterResult) { l.finish(running, results) })
+	c.options.Getter.Start(ctx, keys, func(results []*cachepb.GetterResult) { l.finish(running, results) })
 }
 
 func (l *loads) finish(running *load, results []*cachepb.GetterResult) {

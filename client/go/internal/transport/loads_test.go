@@ -37,12 +37,12 @@ func TestOnlyOneLargeResultIsIncompleteAtATime(t *testing.T) {
 // keyGetter returns each key as its value.
 type keyGetter struct{}
 
-func (keyGetter) Load(_ context.Context, keys []string, report func([]*cachepb.GetterResult)) {
+func (keyGetter) Start(_ context.Context, keys []string, report func([]*cachepb.GetterResult)) {
 	var results []*cachepb.GetterResult
 	for _, key := range keys {
 		results = append(results, &cachepb.GetterResult{Outcome: &cachepb.GetterResult_Value{Value: []byte(key)}})
 	}
-	report(results)
+	go report(results)
 }
 
 func TestAnAnnouncedValueWaitsUntilTheNodeIsReady(t *testing.T) {

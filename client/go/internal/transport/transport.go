@@ -48,6 +48,7 @@ type Config struct {
 // Transport calls the nodes of one cluster. Keys and group names must have been validated.
 type Transport struct {
 	pool        *pool
+	started     time.Time
 	hotKeys     hotKeys
 	shared      sharedGets
 	failovers   retryBudget
@@ -78,6 +79,7 @@ func New(config Config) (*Transport, error) {
 	}
 	return &Transport{
 		pool:        newPool(config, targets, tokens),
+		started:     time.Now(),
 		shared:      sharedGets{keys: make(map[sharedKey]*sharedCalls)},
 		failovers:   retryBudget{cost: failoverCost},
 		busyRetries: retryBudget{cost: busyCost},
@@ -148,34 +150,40 @@ func waitsForRoom(hasGetter bool, depth uint8) bool {
 	return hasGetter || depth > 0
 }
 
-// Get reads one key.
-func (t *Transport) Get(ctx context.Context, options *ReadOptions, key string) (wire.Result, *Failure) {
-	deadline := deadlineOf(ctx, t.pool.config.ReadTimeout)
+// Get reads one key into result. Returning that through each layer would cost measurable time.
+func (t *Transport) Get(ctx context.Context, options *ReadOptions, key string, result *wire.Result) *Failure {
+	deadline, ok := ctx.Deadline()
+	if !ok {
+		// Unlike time.Now, this reads only the monotonic clock.
+		deadline = t.started.Add(time.Since(t.started)).Add(t.pool.config.ReadTimeout)
+	}
 	to := options.route(key)
 	concurrent := &t.shared.counters[to.hash%getCounters]
 	defer concurrent.Add(-1)
 	// How long a Get waits for a connection depends on its own deadline.
 	if concurrent.Add(1) <= maxUnsharedGets || (options.HasFallback && t.Connections() == 0) {
-		return t.get(ctx, deadline, options, to, key)
+		return t.get(ctx, deadline, options, to, key, result)
 	}
-	return t.getShared(ctx, deadline, options, to, key)
+	return t.getShared(ctx, deadline, options, to, key, result)
 }
 
 func (t *Transport) getShared(
-	ctx context.Context, deadline time.Time, options *ReadOptions, to route, key string,
-) (wire.Result, *Failure) {
+	ctx context.Context, deadline time.Time, options *ReadOptions, to route, key string, result *wire.Result,
+) (failure *Failure) {
 	shared := sharedKey{
 		group: options.Group, key: key, depth: depthOf(ctx),
 		hasGetter: options.Getter != nil, hasFallback: options.HasFallback, borrows: options.Near != nil,
 	}
-	return t.shared.get(ctx, deadline, shared, func() (wire.Result, *Failure) {
-		return t.get(ctx, deadline, options, to, key)
+	*result, failure = t.shared.get(ctx, deadline, shared, func() (wire.Result, *Failure) {
+		failure := t.get(ctx, deadline, options, to, key, result)
+		return *result, failure
 	})
+	return failure
 }
 
 func (t *Transport) get(
-	ctx context.Context, deadline time.Time, options *ReadOptions, to route, key string,
-) (wire.Result, *Failure) {
+	ctx context.Context, deadline time.Time, options *ReadOptions, to route, key string, result *wire.Result,
+) *Failure {
 	if options.isPlain() && t.hotKeys.record(to.hash) {
 		to = route{}
 	}
@@ -186,12 +194,13 @@ func (t *Transport) get(
 		if outcome.failure == nil {
 			return nil
 		}
-		if result, ok := outcome.loaded[key]; ok {
-			outcome = reply{result: result}
+		if own, ok := outcome.loaded[key]; ok {
+			outcome = reply{result: own}
 		}
 		return outcome.failure
 	})
-	return outcome.result, failure
+	*result = outcome.result
+	return failure
 }
 
 // read makes one attempt, unless it is throttled. The reply is not returned, because copying it costs measurable time.
@@ -234,11 +243,15 @@ func (t *Transport) sendRead(
 		}
 		query.Trace = traceOf(span)
 	}
-	if failure := c.acquire(ctx, deadline, slots); failure != nil {
-		*outcome = reply{failure: failure}
-		return
+	if c.tryEnter() {
+		defer c.leave()
+	} else {
+		if failure := c.acquire(ctx, deadline, slots); failure != nil {
+			*outcome = reply{failure: failure}
+			return
+		}
+		defer c.release(slots)
 	}
-	defer c.release(slots)
 	c.batcher.read(ctx, deadline, query, options, outcome)
 }
 
@@ -334,7 +347,8 @@ func (t *Transport) getChunk(
 	}
 	if len(overflow) > 0 {
 		// This value alone may exceed the limit of a GetMany. A Get has none.
-		result, failure := t.get(ctx, deadline, options, options.route(overflow[0]), overflow[0])
+		var result wire.Result
+		failure := t.get(ctx, deadline, options, options.route(overflow[0]), overflow[0], &result)
 		results = append(results, KeyResult{Key: overflow[0], Result: result, Failure: failure})
 	}
 	if len(overflow) > 1 {
