@@ -13,6 +13,7 @@ use std::time::Duration;
 use groupcache_ring::Version;
 use tokio::time::Instant;
 
+use crate::named::GroupName;
 use crate::peer::{LogCursor, LogPage, LoggedPurge, Process, PurgeTarget};
 use crate::rules;
 use crate::simulation::random_state;
@@ -195,10 +196,15 @@ impl PurgeLog {
 
     /// Removes the records up to `cursor` from its log.
     fn discard(&mut self, cursor: LogCursor) {
+        self.retain_logs(|record, log| record.number > cursor.position || log != cursor.log);
+    }
+
+    /// Keeps each record only in the logs that `keep` is true for, and frees those that are in none.
+    fn retain_logs(&mut self, keep: impl Fn(&Record, u64) -> bool) {
         self.records.retain_mut(|record| {
-            if record.number <= cursor.position {
-                record.logs.retain(|log| *log != cursor.log);
-            }
+            let mut logs = std::mem::take(&mut record.logs);
+            logs.retain(|log| keep(record, *log));
+            record.logs = logs;
             if record.logs.is_empty() {
                 self.bytes -= record.bytes;
             }
@@ -217,20 +223,23 @@ impl PurgeLog {
         }
         let Some((_, first)) = sizes.into_values().max_by_key(|(bytes, _)| *bytes) else { return };
         let flush = LoggedPurge { what: PurgeTarget::Group, source_version: None, ..first.clone() };
-        let mut logs = Vec::new();
-        self.records.retain(|record| {
-            if record.purge.group != flush.group {
-                return true;
-            }
-            self.bytes -= record.bytes;
-            for log in &record.logs {
-                if !logs.contains(log) {
-                    logs.push(*log);
-                }
-            }
-            false
-        });
+        let logs = self.longest_logs(&flush.group);
+        self.retain_logs(|record, log| record.purge.group != flush.group || !logs.contains(&log));
         self.append(logs, flush);
+    }
+
+    /// The logs that have at least half as much of the group as any other. The backlog of a dead node must not cost a
+    /// node that has only paused its entries. If the others still take too much, the next record merges again.
+    fn longest_logs(&self, group: &GroupName) -> Vec<u64> {
+        let mut sizes: BTreeMap<u64, usize> = BTreeMap::new();
+        for record in self.records.iter().filter(|record| record.purge.group == *group) {
+            for log in &record.logs {
+                *sizes.entry(*log).or_default() += record.bytes;
+            }
+        }
+        let longest = sizes.values().copied().max().unwrap_or(0);
+        sizes.retain(|_, bytes| *bytes >= longest / 2);
+        sizes.into_keys().collect()
     }
 }
 

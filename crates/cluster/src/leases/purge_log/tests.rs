@@ -125,3 +125,18 @@ fn a_log_that_has_lost_records_has_another_id() {
     assert_eq!(fixture.log.bytes(), 0);
     assert_ne!(fixture.read().end.log, fixture.cursor.log);
 }
+
+#[test]
+fn the_backlog_of_a_dead_node_does_not_flush_a_paused_one() {
+    let mut fixture = Fixture::new();
+    // It is not listed, so it gets every record.
+    let dead = fixture.log.read("dead".into(), LogCursor::default(), &fixture.view, fixture.now).end;
+    fixture.record_fenced(purge("busy", "missed"));
+    for n in 0..MAX_BYTES / 1_000 {
+        fixture.log.record(FIRST, &[], || purge("busy", &format!("{n:01000}")));
+        assert!(fixture.log.bytes() <= MAX_BYTES);
+    }
+    assert_eq!(fixture.read_all().0, [purge("busy", "missed")]);
+    let page = fixture.log.read("dead".into(), dead, &fixture.view, fixture.now);
+    assert_eq!(page.purges[0].what, PurgeTarget::Group);
+}
