@@ -194,3 +194,10 @@ pub fn has_separate_tables() -> bool {
 pub fn owners_to_ask(ranked: usize) -> usize {
     if is_off(Rule::SecondOwner) { 1 } else { ranked }
 }
+
+/// The source version of a purge that is repeated (R7) or read from a log (S4). Without one, it would clear the version
+/// that a later Remove has stated meanwhile. No result is older than version 0.
+#[must_use]
+pub fn version_of_late_purge(stated: Option<u64>) -> Option<u64> {
+    stated.or(Some(0))
+}

@@ -318,8 +318,10 @@ impl Generations {
             purges.count += 1;
             purges.all_purged = purges.count;
             purges.open.extend(OpenUntil::from(now, effect));
-            for record in &mut purges.records {
-                record.min_version = None;
+            if effect.min_version.is_none() {
+                for record in &mut purges.records {
+                    record.min_version = None;
+                }
             }
         }
     }
@@ -372,7 +374,7 @@ impl StripePurges {
     fn drop_record(&mut self, now: Instant) -> bool {
         let need = |record: &PurgeRecord| {
             let is_open = !record.open.is_closed(now);
-            (is_open && record.awaits_store, is_open, record.min_version.is_some(), record.purged)
+            (is_open && record.awaits_store, is_open, record.min_version > Some(0), record.purged)
         };
         let least = (0..self.records.len()).min_by_key(|at| need(&self.records[*at]));
         let Some(at) = least else { return true };

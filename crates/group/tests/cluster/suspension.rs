@@ -1,6 +1,7 @@
 //! A node without a lease keeps its entries if it can prove which purges it has missed, and drops them otherwise (P14).
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -233,5 +234,42 @@ async fn a_node_needs_the_voters_of_the_memberships_that_it_has_skipped() {
         cluster.network.block(Message::Heartbeat, "n0");
         assert_eq!(heal(&cluster).await, SuspensionEnd::Dropped(reason));
         assert_eq!(read(&cluster, &keys).await, (2, KEYS));
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_whose_name_another_process_has_had_drops_its_entries() {
+    let (cluster, keys) = with_missed_remove().await;
+    let own_view = cluster.nodes[2].view().unwrap();
+    cluster.nodes[2].adopt(Arc::new(own_view.of_another_process()));
+    Publisher::new(&cluster).publish(&cluster, &cluster.members);
+    push_to_n2(&cluster);
+    assert_eq!(heal(&cluster).await, SuspensionEnd::Dropped(DropReason::Replaced));
+    assert_eq!(read(&cluster, &keys).await, (1, KEYS));
+}
+
+/// The first Remove reaches `n2` after the second one: from a log if it has succeeded, and otherwise as a repeat.
+#[tokio::test(start_paused = true)]
+async fn a_late_purge_does_not_clear_the_source_version_of_a_newer_remove() {
+    for isolated in ["n2", "n0"] {
+        let (cluster, keys) = start_with(settings()).await;
+        let removed = &keys[..1];
+        cluster.source.versioned.store(true, Ordering::Relaxed);
+        cluster.network.isolate(isolated);
+        assert_eq!(cluster.remove(0, &removed[0]).await.is_ok(), isolated == "n2");
+        // Only heartbeats stay cut, so that the second Remove overtakes the first.
+        let voters = ["n0", "n1", "n2"];
+        voters.iter().for_each(|voter| cluster.network.block(Message::Heartbeat, voter));
+        cluster.network.rejoin(isolated);
+        cluster.group(1).remove(removed.to_vec(), Some(10), long_deadline()).await.unwrap();
+        voters.iter().for_each(|voter| cluster.network.release(Message::Heartbeat, voter));
+        sleep(OUTAGE).await;
+        for _ in 0..2 {
+            assert_eq!(
+                read(&cluster, removed).await,
+                (0, 1),
+                "version 0 was cached after {isolated} was away"
+            );
+        }
     }
 }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use futures::future::join_all;
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::peer::PurgeTarget;
+use groupcache_cluster::rules;
 use groupcache_cluster::stats::Count;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
@@ -110,6 +111,7 @@ impl Repeats {
 
     /// Repeats a Remove later. A Set is repeated without its value, which may be outdated by then.
     pub(super) fn add(self: &Arc<Self>, what: &PurgeTarget, source_version: Option<u64>) {
+        let source_version = rules::version_of_late_purge(source_version);
         let give_up_at = after(Instant::now(), MAX_AGE);
         self.push(Unfinished { what: what.compact(), source_version, attempts: 0, give_up_at });
         let was_running = std::mem::replace(&mut self.queue.lock().is_running, true);
