@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::future::ready;
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
-use std::sync::Arc;
+use std::sync::{Arc, Once};
 use std::time::Duration;
 
 use futures::{FutureExt, StreamExt, stream};
@@ -89,11 +89,12 @@ impl LoadConditions {
 pub(crate) struct Loads {
     cache: Arc<LocalCache>,
     peeks: Peeks,
+    oversize_warning: Once,
 }
 
 impl Loads {
     pub(crate) fn new(cache: Arc<LocalCache>) -> Arc<Self> {
-        Arc::new(Loads { peeks: Peeks::new(cache.clone()), cache })
+        Arc::new(Loads { peeks: Peeks::new(cache.clone()), cache, oversize_warning: Once::new() })
     }
 
     /// Joins or starts the key's load. A load started without a lease can be joined only until it is sent (K3).
@@ -360,6 +361,14 @@ impl Loads {
         } else if forgettable {
             Some(NotCached::NoSuchKey)
         } else if oversize {
+            self.oversize_warning.call_once(|| {
+                tracing::warn!(
+                    group = %self.cache.name,
+                    bytes = entry.value_bytes(),
+                    limit = settings.max_value_bytes,
+                    "a value exceeds maxValueBytes, so every Get loads it; groupcache_oversize_total counts further ones"
+                );
+            });
             Some(NotCached::TooLarge)
         } else if entry.metadata.has_invalid_tags() {
             Some(NotCached::InvalidTags)

@@ -270,6 +270,9 @@ impl LeaseHolder {
     pub fn expire_if_due(&mut self, now: Instant) -> bool {
         let due = self.covered_until().is_some_and(|covered_until| covered_until <= now);
         if due {
+            tracing::warn!(
+                "the read lease has expired: cached entries are suspended until most voters renew it"
+            );
             self.suspend();
         }
         due
