@@ -13,6 +13,7 @@ use std::time::Duration;
 
 use groupcache_embedded::{Cache, Definition, Error, Group, Json, Mode, Running, Settings};
 use groupcache_group::group::GetError;
+use groupcache_group::leases::DEFAULT_BOUND;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -71,9 +72,7 @@ async fn invalid_names_keys_and_addresses_are_rejected() {
     assert!(start_error(Cache::new("app").join(["a"], KEY)).await.contains("is not HOST:PORT"));
 }
 
-/// Fails if every instance loads by itself, or if one keeps a value that another one has removed.
-#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
-async fn three_instances_load_once_and_removes_reach_all() {
+async fn start_three() -> Vec<(Running, Group<User>)> {
     let loads = Arc::<AtomicU32>::default();
     let addresses: Vec<SocketAddr> = (0..3).map(|_| free_port()).collect();
     let mut instances: Vec<(Running, Group<User>)> = Vec::new();
@@ -86,6 +85,33 @@ async fn three_instances_load_once_and_removes_reach_all() {
     for (running, _) in &instances {
         running.ready().await.unwrap();
     }
+    instances
+}
+
+/// Fails if instances drop their entries with their leases.
+#[tokio::test]
+async fn instances_keep_their_entries_through_a_pause() {
+    let instances = start_three().await;
+    let read_all = async || {
+        let mut found = Vec::new();
+        for key in 0..30 {
+            found.push(instances[0].1.get(format!("user-{key}")).await.unwrap());
+        }
+        found
+    };
+    let before = read_all().await;
+    // All instances run on this thread.
+    std::thread::sleep(DEFAULT_BOUND + Duration::from_secs(1));
+    for ready in futures::future::join_all(instances.iter().map(|(running, _)| running.ready())).await {
+        ready.unwrap();
+    }
+    assert_eq!(read_all().await, before, "each load returns a new version");
+}
+
+/// Fails if every instance loads by itself, or if one keeps a value that another one has removed.
+#[tokio::test(flavor = "multi_thread", worker_threads = 2)]
+async fn three_instances_load_once_and_removes_reach_all() {
+    let mut instances = start_three().await;
     for round in 0..3 {
         for key in 0..20 {
             for (_, users) in &instances {
