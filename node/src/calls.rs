@@ -28,6 +28,7 @@ use tokio::time::{Instant, timeout_at};
 use crate::access::rules::Verb;
 use crate::access::{Access, Caller};
 use crate::calls::attempt_clock::AttemptClock;
+use crate::calls::getter_metrics::GetterMetrics;
 use crate::calls::incoming::{BudgetExhausted, Incoming};
 use crate::calls::responses::get_response as to_get_response;
 use crate::names::shortened;
@@ -36,6 +37,7 @@ use crate::traces;
 
 mod attempt_clock;
 mod error;
+pub mod getter_metrics;
 pub(crate) mod getter_results;
 pub mod incoming;
 pub(crate) mod load_tokens;
@@ -61,6 +63,7 @@ pub struct Calls {
     incoming: Incoming,
     access: Access,
     shedder: Arc<Shedder>,
+    getter_metrics: GetterMetrics,
     attempt_clock: AttemptClock,
 }
 
@@ -81,13 +84,29 @@ impl Calls {
     #[must_use]
     pub fn new(groups: Arc<Groups>, incoming: Incoming, access: Access) -> Self {
         let attempt_clock = AttemptClock::start(groups.leases().clock().now());
-        Calls { groups, incoming, access, shedder: Arc::default(), attempt_clock }
+        Calls {
+            groups,
+            incoming,
+            access,
+            shedder: Arc::default(),
+            getter_metrics: GetterMetrics::default(),
+            attempt_clock,
+        }
     }
 
     /// Sheds the reads that `shedder` chooses.
     #[must_use]
     pub(crate) fn with_shedder(self, shedder: Arc<Shedder>) -> Self {
         Calls { shedder, ..self }
+    }
+
+    #[must_use]
+    pub(crate) fn with_getter_metrics(self, getter_metrics: GetterMetrics) -> Self {
+        Calls { getter_metrics, ..self }
+    }
+
+    pub(crate) fn getter_metrics(&self) -> &GetterMetrics {
+        &self.getter_metrics
     }
 
     /// The groups being served.
@@ -278,6 +297,26 @@ impl CallerCalls<'_> {
         }
         self.allow(Verb::Get, group)?;
         if self.calls.sheds(group, timeout) { Err(CallError::Busy) } else { Ok(()) }
+    }
+
+    /// The same for a Get of one key, which is admitted if it is a hit. That hit is returned, to be counted once.
+    ///
+    /// # Errors
+    /// If it is shed, or the caller may not make it.
+    pub(crate) fn admit_get(
+        &self,
+        group: &str,
+        key: &[u8],
+        timeout: Option<Duration>,
+    ) -> Result<Option<LargeHit>, CallError> {
+        if !self.calls.shedder.is_active() {
+            return Ok(None);
+        }
+        let hit = self.cached(group, key)?;
+        if hit.is_none() {
+            self.admit(group, timeout)?;
+        }
+        Ok(hit.map(LargeHit))
     }
 
     /// Invalidates keys on every node. Values loaded later with a source version below `source_version` are not cached.

@@ -7,6 +7,7 @@ use axum::body::Body;
 use axum::extract::State;
 use axum::response::Response;
 use bytes::Bytes;
+use groupcache_ports::client_queue::Flooding;
 use groupcache_ports::connection::Connection;
 use groupcache_ports::deadlines;
 use groupcache_ports::deadlines::is_grpc;
@@ -22,7 +23,7 @@ use crate::calls::responses::truncate;
 use crate::calls::{CallError, Calls};
 use crate::http::key_response::KeyResponse;
 use crate::http::problem::{error_response, problem};
-use crate::http::request::{KeyRequest, Target, is_only_if_cached, parse};
+use crate::http::request::{KeyRequest, Target, is_only_if_cached, parse, requested_timeout};
 use crate::owner_headers;
 
 mod conditions;
@@ -101,9 +102,12 @@ async fn get(
     deadline: Instant,
     mut head: Parts,
 ) -> Result<Response, CallError> {
-    let hit = head.extensions.remove();
+    let mut hit = head.extensions.remove();
     let connection = Connection::of(&head.extensions);
     let mut caller_calls = calls.of(head.extensions.get().copied());
+    if hit.is_none() && head.extensions.get::<Flooding>().is_none() {
+        hit = caller_calls.admit_get(group, &key, requested_timeout(&head.headers)?)?;
+    }
     let mut load_time = None;
     if is_only_if_cached(&head.headers) {
         caller_calls = caller_calls.only_if_cached();

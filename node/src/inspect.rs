@@ -127,7 +127,10 @@ impl Inspector {
         findings.extend(self.program.loaders.finding(&settings.name));
         let bucket = |(time, loads)| wire::LoadTime { micros: micros(time), loads };
         let loader = (!group.is_key_value()).then(|| wire::LoaderStatus {
-            name: state.map(|state| state.loader.clone()).unwrap_or_default(),
+            name: match groupcache_group::caller::loader_of(group) {
+                Some(_) => "Caller".to_owned(),
+                None => state.map(|state| state.loader.clone()).unwrap_or_default(),
+            },
             failure: state
                 .filter(|state| state.reach() == LoaderReach::Fails)
                 .map(|state| state.failure.clone()),

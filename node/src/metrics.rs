@@ -11,6 +11,7 @@ use groupcache_sources::queries::QueryMetrics;
 use prometheus_client::registry::Registry;
 
 use crate::access::metrics::AccessMetrics;
+use crate::calls::getter_metrics::GetterMetrics;
 use crate::go_peers::metrics::GoMetrics;
 use crate::overload::shedder::ShedMetrics;
 
@@ -21,6 +22,8 @@ pub struct Metrics {
     pub member: MemberMetrics,
     /// Loads, by group.
     pub loads: LoadMetrics,
+    /// The health of getters, by group.
+    pub getters: GetterMetrics,
     /// Calls from and to Go processes.
     pub go: GoMetrics,
     /// Calls that were rejected because of their token.
@@ -35,9 +38,10 @@ pub struct Metrics {
 
 impl Metrics {
     fn all(self) -> impl Iterator<Item = Box<dyn MetricSet>> {
-        let Metrics { member, loads, go, access, feeds, queries, shed } = self;
-        let own: [Box<dyn MetricSet>; 6] = [
+        let Metrics { member, loads, getters, go, access, feeds, queries, shed } = self;
+        let own: [Box<dyn MetricSet>; 7] = [
             Box::new(loads),
+            Box::new(getters),
             Box::new(go),
             Box::new(access),
             Box::new(feeds),

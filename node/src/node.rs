@@ -95,7 +95,8 @@ impl Node {
         let mut member = Member::start(&config.member, adds, metrics, &readiness).await?;
         let parts = &member.parts;
         let calls = Calls::new(Arc::clone(&parts.groups), program.incoming.clone(), program.access.clone())
-            .with_shedder(Arc::clone(&program.shedder));
+            .with_shedder(Arc::clone(&program.shedder))
+            .with_getter_metrics(program.metrics.getters.clone());
         let control = Arc::clone(&parts.control) as Arc<dyn Control>;
         let (mut endpoints, health) = endpoints::data(&calls, Arc::clone(&control), &program.go)?;
         let inspector = Inspector::new(&calls, control, &program, &readiness, &config.member);

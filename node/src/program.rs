@@ -144,6 +144,7 @@ impl Program for NodeProgram {
         running.configure(configured);
         self.loader_changes.flush_changed(running);
         self.shedder.export_counters(running);
+        self.metrics.getters.export_counters(running);
     }
 
     fn loader_states(&self) -> Vec<LoaderState> {

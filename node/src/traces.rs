@@ -86,6 +86,11 @@ pub(crate) async fn follow(request: Request<Body>, next: Next) -> Response {
     if !request.headers().contains_key(PARENT) {
         return next.run(request).await;
     }
+    // Boxed, because the future of every request would have its size.
+    Box::pin(follow_traced(request, next)).await
+}
+
+async fn follow_traced(request: Request<Body>, next: Next) -> Response {
     let span = begin(request.headers(), Call::of(&request), None);
     let response = span.around(next.run(request)).await;
     // The status of a gRPC call that has failed is in its headers.

@@ -179,14 +179,14 @@ fn fill_batch(batch: &mut Vec<Waiting>, length: usize, queue: &mut VecDeque<Wait
     }
 }
 
-/// Marks an HTTP/2 request that reads from a flooding group. Other calls overtake it.
+/// Marks a read of a flooding group that the fast path has not shed. Over HTTP/2, other calls overtake it.
 #[derive(Clone, Copy, Debug)]
 pub struct Flooding;
 
 /// Wakes the task of one connection or call by way of the queue.
 #[derive(Debug)]
 pub struct QueuedWaker {
-    queue: Weak<ClientQueue>,
+    queue: Arc<ClientQueue>,
     task: AtomicWaker,
     is_queued: AtomicBool,
     is_preferred: AtomicBool,
@@ -197,7 +197,7 @@ pub struct QueuedWaker {
 impl QueuedWaker {
     pub(crate) fn new(queue: &Arc<ClientQueue>) -> Arc<Self> {
         Arc::new(QueuedWaker {
-            queue: Arc::downgrade(queue),
+            queue: Arc::clone(queue),
             task: AtomicWaker::new(),
             is_queued: AtomicBool::new(false),
             is_preferred: AtomicBool::new(false),
@@ -225,10 +225,17 @@ impl QueuedWaker {
         .await;
     }
 
+    /// Lets a call start at once if the current batch has room. Its last place is left to one that ends the batch.
+    pub(crate) fn try_start_call(&self) -> bool {
+        let mut state = self.queue.state.lock();
+        let has_room = state.room > 1;
+        state.room -= usize::from(has_room);
+        has_room
+    }
+
     /// Waits until one of this connection's concurrent calls may start.
     pub(crate) async fn wait_for_call(&self, is_preferred: bool) {
-        let Some(queue) = self.queue.upgrade() else { return };
-        let call = QueuedWaker::new(&queue);
+        let call = QueuedWaker::new(&self.queue);
         call.is_preferred.store(is_preferred, Ordering::Relaxed);
         call.wait_for_turn().await;
     }
@@ -239,14 +246,14 @@ impl QueuedWaker {
 
     /// As [`ClientQueue::is_congested`].
     pub(crate) fn is_congested(&self) -> bool {
-        self.queue.upgrade().is_some_and(|queue| queue.is_congested())
+        self.queue.is_congested()
     }
 
     /// How long the connection has waited since the last call.
     pub(crate) fn take_wait(&self) -> Duration {
         if self.is_queued() {
             // Something else has woken its task. It has waited at most as long as the oldest.
-            return self.queue.upgrade().map_or(Duration::ZERO, |queue| queue.delay());
+            return self.queue.delay();
         }
         // Nearly always zero, and a load is cheaper than a swap.
         if self.waited_ms.load(Ordering::Relaxed) == 0 {
@@ -265,10 +272,7 @@ impl QueuedWaker {
 
 impl Wake for QueuedWaker {
     fn wake(self: Arc<Self>) {
-        match self.queue.upgrade() {
-            Some(queue) => queue.wake_or_enqueue(&self),
-            None => self.task.wake(),
-        }
+        self.queue.wake_or_enqueue(&self);
     }
 }
 

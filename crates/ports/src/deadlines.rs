@@ -62,11 +62,13 @@ pub(super) async fn call_with_deadline(
         Ok(timeout) => arrived + allowed(timeout),
         Err(refusal) => return refuse(grpc, refusal),
     };
-    let is_preferred = request.extensions().get::<Flooding>().is_none();
     if let Some(queued) = queued
-        && timeout_at(deadline, queued.wait_for_call(is_preferred)).await.is_err()
+        && !queued.try_start_call()
     {
-        return refuse(grpc, Refusal::DeadlineExceeded);
+        let is_preferred = request.extensions().get::<Flooding>().is_none();
+        if timeout_at(deadline, queued.wait_for_call(is_preferred)).await.is_err() {
+            return refuse(grpc, Refusal::DeadlineExceeded);
+        }
     }
     match timeout_at(deadline + DEADLINE_GRACE, tower::ServiceExt::oneshot(router, request)).await {
         Ok(Ok(response)) => response,

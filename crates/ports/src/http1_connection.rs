@@ -24,7 +24,9 @@ use crate::outgoing::SMALL_BYTES;
 use crate::poll_on_wake::poll_on_wake;
 use crate::preface::{PeekedStream, Protocol};
 use crate::refusal;
-use crate::serving::{ConnectionService, Hits, MAX_HEAD_BYTES, PlainMiss, Served, with_connection_close};
+use crate::serving::{
+    ConnectionService, Handler, Hits, MAX_HEAD_BYTES, PlainMiss, Served, with_connection_close,
+};
 use crate::spare_buffers::SpareBuffers;
 
 mod hyper_fallback;
@@ -51,13 +53,6 @@ enum Next {
     SwitchToHyper,
     /// Close the connection.
     End,
-}
-
-/// What answers a request that is not a small hit.
-enum Handler {
-    Miss(PlainMiss),
-    /// hyper and the router, which get these extensions.
-    Router(Extensions),
 }
 
 /// Serves a connection until it ends. After `shut_down` it ends as soon as no request is being answered.
@@ -250,10 +245,9 @@ fn answer_arrived(
             return Next::SwitchToHyper;
         };
         let answered =
-            if request.is_get { hits.answer_plain(&request, responses) } else { Err(Extensions::new()) };
-        if let Err(extensions) = answered {
-            let miss = if request.is_get && extensions.is_empty() { hits.start_miss(&request) } else { None };
-            return Next::Slow { bytes, handler: miss.map_or(Handler::Router(extensions), Handler::Miss) };
+            if request.is_get { hits.answer_plain(&request, responses) } else { Err(Handler::default()) };
+        if let Err(handler) = answered {
+            return Next::Slow { bytes, handler };
         }
         stream.consume(bytes);
     }

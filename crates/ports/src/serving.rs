@@ -45,6 +45,26 @@ const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 /// router answers its request.
 pub type PlainMiss = BoxFuture<'static, Result<Response<Bytes>, Extensions>>;
 
+/// What answers a plain request that is not a small hit.
+pub enum Handler {
+    /// A future, which has not started yet.
+    Miss(PlainMiss),
+    /// hyper and the router, which get these extensions.
+    Router(Extensions),
+}
+
+impl Default for Handler {
+    fn default() -> Self {
+        Handler::Router(Extensions::new())
+    }
+}
+
+impl fmt::Debug for Handler {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Handler").finish_non_exhaustive()
+    }
+}
+
 /// The fast path: serves requests whose responses are ready, bypassing the router.
 pub trait Hits: Send + Sync + 'static {
     /// Returns the response, or `None` if the router must handle the request. `Pending` means that more of the body
@@ -54,13 +74,8 @@ pub trait Hits: Send + Sync + 'static {
     /// The same for a GET that has not gone through hyper. Appends its response, whose body is small.
     ///
     /// # Errors
-    /// The extensions to attach to the request, if the router must handle it.
-    fn answer_plain(&self, request: &PlainRequest<'_>, responses: &mut Responses) -> Result<(), Extensions>;
-
-    /// Starts a plain GET that is not a hit, unless the router must handle it.
-    fn start_miss(&self, _request: &PlainRequest<'_>) -> Option<PlainMiss> {
-        None
-    }
+    /// What must answer the request instead.
+    fn answer_plain(&self, request: &PlainRequest<'_>, responses: &mut Responses) -> Result<(), Handler>;
 
     /// Whether calls of this path are streams of Gets. The task of their connection then answers them.
     fn is_stream(&self, _path: &str) -> bool {

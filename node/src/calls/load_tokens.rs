@@ -12,7 +12,7 @@ use groupcache_group::loader::{LoadError, SourceAnswer};
 use groupcache_group::peer::Call;
 use groupcache_group::value::Key;
 use groupcache_ports::connection::Connection;
-use groupcache_ports::connection_budget::{ConnectionBudget, MULTIPLEXED_CALL_BYTES, Purpose};
+use groupcache_ports::connection_budget::{Charge, ConnectionBudget, MULTIPLEXED_CALL_BYTES, Purpose};
 use groupcache_ports::outgoing::SendPermit;
 use tokio::time::{Instant, sleep_until};
 
@@ -115,7 +115,11 @@ impl<'a> TokenMiss<'a> {
             }
             // An attempt of a Get that is answered is a refresh. This caller runs it, while others get the old value.
             if let Some(attempt) = offer.accept() {
-                return self.issue(attempt, get, budget);
+                if let Some(charge) = charge_for_token(budget) {
+                    return self.issue(attempt, get, charge);
+                }
+                let answer = get.as_mut().take_output().ok_or(BudgetExhausted)?;
+                return answer.map(AnswerOrToken::Answer);
             }
             if let Some(answer) = get.as_mut().take_output() {
                 return answer.map(AnswerOrToken::Answer);
@@ -137,13 +141,8 @@ impl<'a> TokenMiss<'a> {
         self,
         attempt: TokenAttempt,
         get: BoxFuture<'static, ()>,
-        budget: &ConnectionBudget,
+        charge: Charge,
     ) -> Result<AnswerOrToken<Served>, CallError> {
-        // Tokens outlive their calls, so a caller that returns none could otherwise take all memory for calls.
-        if !budget.allows_backlog() {
-            return Err(BudgetExhausted.into());
-        }
-        let charge = budget.try_charge(Purpose::Call, MULTIPLEXED_CALL_BYTES).ok_or(BudgetExhausted)?;
         let view = self.calls.calls.groups().view().ok_or(GetError::NotReady)?;
         let token = Token::random(view.me());
         let now = Instant::now();
@@ -155,6 +154,14 @@ impl<'a> TokenMiss<'a> {
         });
         Ok(AnswerOrToken::Token { token: token.encode(), expires_in })
     }
+}
+
+/// Tokens outlive their calls, so a caller that returns none could otherwise take all memory for calls.
+fn charge_for_token(budget: &ConnectionBudget) -> Option<Charge> {
+    if !budget.allows_backlog() {
+        return None;
+    }
+    budget.try_charge(Purpose::Call, MULTIPLEXED_CALL_BYTES)
 }
 
 fn issues_no_tokens(group: &str) -> CallError {

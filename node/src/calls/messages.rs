@@ -1,5 +1,7 @@
 //! The gRPC Gets that arrive both as calls of their own and on a stream.
 
+use std::time::Duration;
+
 use groupcache_ports::outgoing::{SendPermit, UnsentResponses};
 use groupcache_proto::cache::{self as wire, get_response::Outcome};
 use tokio::time::Instant;
@@ -11,12 +13,17 @@ use crate::calls::{CallError, CallerCalls};
 pub(crate) async fn get_with_options(
     calls: CallerCalls<'_>,
     request: wire::GetRequest,
+    timeout: Option<Duration>,
     deadline: Instant,
     unsent: &UnsentResponses,
 ) -> Result<(wire::GetResponse, Option<SendPermit>), CallError> {
     let wire::GetRequest { group, key, fill_token_wanted, only_if_cached } = request;
     if fill_token_wanted && only_if_cached {
         return Err(CallError::Invalid("use either fill_token_wanted or only_if_cached".to_owned()));
+    }
+    // An ordinary lookup would count the hit twice, and could start a refresh.
+    if calls.calls.shedder.is_active() && calls.peek(&group, &key)?.is_none() {
+        calls.admit(&group, timeout)?;
     }
     if fill_token_wanted {
         return calls.get_or_lock(&group, key, deadline, unsent).await;

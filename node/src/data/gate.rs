@@ -31,7 +31,8 @@ pub(crate) async fn authenticate(
             if is_grpc(request.headers()) {
                 status(&error).into_http()
             } else {
-                refuse(request, &error).await
+                // Boxed, because the future of every request would have its size.
+                Box::pin(refuse(request, &error)).await
             }
         }
     }

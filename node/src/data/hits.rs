@@ -4,6 +4,7 @@
 //! including Gets that have a large value, may have to be rejected, or whose message is slow to arrive. The client gets
 //! the same response either way. Gets are also shed here, because the router costs about as much as their answer.
 
+use std::borrow::Cow;
 use std::task::{Poll, ready};
 use std::time::{Duration, SystemTime};
 
@@ -14,7 +15,7 @@ use groupcache_ports::deadlines::{self, GRPC_TIMEOUT, is_grpc};
 use groupcache_ports::http1_messages::{PlainRequest, Responses};
 use groupcache_ports::outgoing::SMALL_BYTES;
 use groupcache_ports::peeked_body::PeekedBody;
-use groupcache_ports::serving::{Hits, PlainMiss, SmallBody};
+use groupcache_ports::serving::{Handler, Hits, SmallBody};
 use groupcache_proto::cache::GetRequest;
 use http::header::{AUTHORIZATION, CONTENT_TYPE, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, RANGE};
 use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri};
@@ -47,8 +48,30 @@ enum Lookup {
     Hit(Served),
     /// It is not cached here, and the node is overloaded.
     Shed,
-    /// It is not cached here, and its group is among the busiest.
+    /// It is not answered here, and its group is among the busiest.
     FloodingMiss,
+}
+
+/// A valid HTTP request for one key.
+struct HttpGet<'a> {
+    group: Cow<'a, str>,
+    key: Cow<'a, [u8]>,
+    timeout: Option<Duration>,
+}
+
+impl<'a> HttpGet<'a> {
+    fn parse(uri: &'a Uri, headers: &HeaderMap) -> Option<Self> {
+        let KeyPath { group, collection: Collection::Keys, key } = request::parse_path(uri).ok()? else {
+            return None;
+        };
+        // Usually a plain request has none of the headers that matter.
+        let timeout = if headers.is_empty() {
+            None
+        } else {
+            request::requested_timeout(headers).ok()?.or(deadlines::grpc_timeout(headers).ok()?)
+        };
+        Some(HttpGet { group, key: key?, timeout })
+    }
 }
 
 /// Answers Gets of cached keys. Cheap to clone.
@@ -63,7 +86,8 @@ impl Hits for CachedKeys {
         let since = traces::sampled_since(|name| request.headers().get(name).map(HeaderValue::as_bytes));
         let path = request.uri().path();
         let hit = if request.method() == Method::GET {
-            self.http_hit(request.uri(), request.headers(), since)
+            HttpGet::parse(request.uri(), request.headers())
+                .and_then(|get| self.http_hit(&get, request.headers(), since))
         } else if request.method() == Method::POST && path == GRPC_GET && is_grpc(request.headers()) {
             // Usually the message arrives together with its head, or right after it.
             let message = ready!(request.body_mut().peek(SMALL_BYTES)).cloned();
@@ -90,36 +114,38 @@ impl Hits for CachedKeys {
         })
     }
 
-    fn start_miss(&self, request: &PlainRequest<'_>) -> Option<PlainMiss> {
-        misses::start(&self.calls, request, request.headers(&HTTP_HEADERS)?)
-    }
-
     fn is_stream(&self, path: &str) -> bool {
         path == SESSION || path == BATCH
     }
 
-    fn answer_plain(&self, request: &PlainRequest<'_>, responses: &mut Responses) -> Result<(), Extensions> {
+    fn answer_plain(&self, request: &PlainRequest<'_>, responses: &mut Responses) -> Result<(), Handler> {
         let since = traces::sampled_since(|name| request.header(name));
-        let mut headers = request.headers(&HTTP_HEADERS).ok_or_else(Extensions::new)?;
+        let mut headers = request.headers(&HTTP_HEADERS).ok_or_else(Handler::default)?;
         if since.is_some() {
-            headers.extend(request.headers(&traces::HEADERS).ok_or_else(Extensions::new)?);
+            headers.extend(request.headers(&traces::HEADERS).ok_or_else(Handler::default)?);
         }
-        let hit = match self.http_hit(&request.uri, &headers, since) {
-            Some(Lookup::Hit(hit)) => hit,
-            Some(Lookup::Shed) => {
-                busy::write_http_response(responses);
-                return Ok(());
+        let get = HttpGet::parse(&request.uri, &headers).ok_or_else(Handler::default)?;
+        match self.http_hit(&get, &headers, since) {
+            Some(Lookup::Hit(hit)) if hit.entry.value_bytes() >= SMALL_BYTES => {
+                return Err(router_with(LargeHit(hit)));
             }
-            Some(Lookup::FloodingMiss) | None => return Err(Extensions::new()),
-        };
-        if hit.entry.value_bytes() >= SMALL_BYTES {
-            let mut extensions = Extensions::new();
-            extensions.insert(LargeHit(hit));
-            return Err(extensions);
+            Some(Lookup::Hit(hit)) => KeyResponse::new(&hit, self.calls.now(), &headers).write(responses),
+            Some(Lookup::Shed) => busy::write_http_response(responses),
+            _ if misses::is_usual(request) => {
+                let miss = misses::start(&self.calls, &get.group, &get.key, get.timeout, headers);
+                return Err(miss.map(Handler::Miss).unwrap_or_default());
+            }
+            Some(Lookup::FloodingMiss) => return Err(router_with(Flooding)),
+            None => return Err(Handler::default()),
         }
-        KeyResponse::new(&hit, self.calls.now(), &headers).write(responses);
         Ok(())
     }
+}
+
+fn router_with(extension: impl Clone + Send + Sync + 'static) -> Handler {
+    let mut extensions = Extensions::new();
+    extensions.insert(extension);
+    Handler::Router(extensions)
 }
 
 impl CachedKeys {
@@ -129,18 +155,8 @@ impl CachedKeys {
         CachedKeys { calls }
     }
 
-    /// Looks up the key of an HTTP request. `None` also if the request is invalid.
-    fn http_hit(&self, uri: &Uri, headers: &HeaderMap, since: Option<SystemTime>) -> Option<Lookup> {
-        let KeyPath { group, collection: Collection::Keys, key } = request::parse_path(uri).ok()? else {
-            return None;
-        };
-        // Usually a plain request has none of the headers that matter.
-        let timeout = if headers.is_empty() {
-            None
-        } else {
-            request::requested_timeout(headers).ok()?.or(deadlines::grpc_timeout(headers).ok()?)
-        };
-        self.hit(headers, &group, &key?, timeout, since.map(|since| (since, Call::HTTP_GET)))
+    fn http_hit(&self, get: &HttpGet<'_>, headers: &HeaderMap, since: Option<SystemTime>) -> Option<Lookup> {
+        self.hit(headers, &get.group, &get.key, get.timeout, since.map(|since| (since, Call::HTTP_GET)))
     }
 
     fn http_response(&self, hit: &Served, headers: &HeaderMap) -> Response<SmallBody> {
@@ -148,7 +164,7 @@ impl CachedKeys {
         response.map(|data| SmallBody { data: Some(data), trailers: None })
     }
 
-    /// Looks up the key of a gRPC request. `None` also if the message is invalid or asks for more than a value.
+    /// Looks up the key of a gRPC request. `None` also if the message is invalid.
     fn grpc_hit(&self, headers: &HeaderMap, message: &Bytes, since: Option<SystemTime>) -> Option<Lookup> {
         let (&[compressed, ref length @ ..], _) = message.split_first_chunk::<PREFIX_BYTES>()?;
         let length = u32::from_be_bytes(*length) as usize;
@@ -160,7 +176,8 @@ impl CachedKeys {
             GetRequest::decode(message.slice(PREFIX_BYTES..)).ok()?;
         let span = since.map(|since| (since, Call::Grpc(&GRPC_GET[1..])));
         if fill_token_wanted || only_if_cached {
-            None
+            // Its handler decides whether it is shed.
+            self.calls.is_flooding(&group).then_some(Lookup::FloodingMiss)
         } else {
             self.hit(headers, &group, &key, timeout, span)
         }

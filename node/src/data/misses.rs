@@ -1,5 +1,7 @@
 //! Serves the usual miss or forwarded Get over HTTP/1.1 without hyper and the router, which would be much of its cost.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 use groupcache_ports::deadlines;
 use groupcache_ports::http1_messages::PlainRequest;
@@ -11,27 +13,32 @@ use crate::access::rules::Verb;
 use crate::calls::{Calls, LargeHit};
 use crate::http::key_response::KeyResponse;
 use crate::http::problem::error_response_in_memory;
-use crate::http::request::{self, Collection, EarlierDeadline, KeyPath, TIMEOUT_HEADER};
+use crate::http::request::{EarlierDeadline, TIMEOUT_HEADER};
 use crate::owner_headers;
 
 /// A header that begins with one of these can change what a miss does.
 const ROUTED_PREFIXES: [&str; 4] = ["cache-control", "groupcache-", "grpc-", "traceparent"];
 
-/// Starts a Get, unless it is invalid, denied or unusual. `headers` are those on which its response depends.
-pub(super) fn start(calls: &Calls, request: &PlainRequest<'_>, headers: HeaderMap) -> Option<PlainMiss> {
-    if request.header_names().any(needs_router) {
-        return None;
-    }
-    let KeyPath { group, collection: Collection::Keys, key } = request::parse_path(&request.uri).ok()? else {
-        return None;
-    };
-    if !calls.access().admits(&headers, Verb::Get, &group, || calls.canonical_name(&group)) {
+/// False if only the router can answer a miss of this request.
+pub(super) fn is_usual(request: &PlainRequest<'_>) -> bool {
+    !request.header_names().any(needs_router)
+}
+
+/// Starts a Get, unless it is denied. `headers` are those on which its response depends.
+pub(super) fn start(
+    calls: &Calls,
+    group: &str,
+    key: &[u8],
+    timeout: Option<Duration>,
+    headers: HeaderMap,
+) -> Option<PlainMiss> {
+    if !calls.access().admits(&headers, Verb::Get, group, || calls.canonical_name(group)) {
         return None;
     }
     let caller = calls.access().identify(&headers).ok()?;
-    let deadline = deadlines::deadline(request::requested_timeout(&headers).ok()?);
-    let key = Bytes::from(key?.into_owned());
-    let group = group.into_owned();
+    let deadline = deadlines::deadline(timeout);
+    let key = Bytes::copy_from_slice(key);
+    let group = group.to_owned();
     let calls = calls.clone();
     Some(Box::pin(async move {
         let answer = match calls.of(caller).answer(&group, key.clone(), deadline).await {

@@ -4,6 +4,7 @@ use std::pin::Pin;
 
 use bytes::Bytes;
 use futures::Stream;
+use groupcache_ports::client_queue::Flooding;
 use groupcache_ports::connection::Connection;
 use groupcache_ports::deadlines::{self, call_deadline};
 use groupcache_ports::outgoing::{AttachedPermits, SendPermit, response_with};
@@ -47,7 +48,9 @@ impl CacheService for DataServer {
         &self,
         mut request: Request<wire::GetRequest>,
     ) -> Result<Response<wire::GetResponse>, Status> {
-        let hit = request.extensions_mut().remove();
+        let mut hit = request.extensions_mut().remove();
+        let is_admitted = hit.is_some() || request.extensions().get::<Flooding>().is_some();
+        let timeout = deadlines::grpc_timeout(request.metadata().as_ref())?;
         let deadline = deadline_of(request.metadata())?;
         let calls = self.calls.of(caller_of(&request));
         let Connection { unsent, waiting, .. } = Connection::of(request.extensions());
@@ -57,7 +60,7 @@ impl CacheService for DataServer {
         if request.fill_token_wanted || request.only_if_cached {
             let may_wait_for_fill = request.fill_token_wanted
                 && self.calls.groups().get(&request.group).is_some_and(|group| group.is_key_value());
-            let get = Box::pin(messages::get_with_options(calls, request, deadline, &unsent));
+            let get = Box::pin(messages::get_with_options(calls, request, timeout, deadline, &unsent));
             if !may_wait_for_fill {
                 return into_response(get.await);
             }
@@ -65,6 +68,9 @@ impl CacheService for DataServer {
             return into_response(answer.map_err(|_| Status::unavailable(TOO_MANY_WAITERS))?);
         }
         let wire::GetRequest { group, key, .. } = request;
+        if !is_admitted {
+            hit = calls.admit_get(&group, &key, timeout).map_err(|error| status(&error))?;
+        }
         let answer = calls.get_with_hit(hit, &group, key.clone(), deadline, &unsent).await;
         let (answer, permit) = answer.map_err(|error| status(&error))?;
         let mut response = response_with(get_response(&answer, self.calls.now()), permit);

@@ -14,7 +14,6 @@ use groupcache_ports::deadlines;
 use groupcache_ports::outgoing::{AttachedPermits, SendPermit, UnsentResponses};
 use groupcache_proto::cache::{self as wire, stream_request::Call, stream_response::Answer};
 use prost::Message;
-use tokio::time::Instant;
 use tonic::{Status, Streaming};
 
 use crate::access::Caller;
@@ -92,13 +91,13 @@ async fn answer_with_id(
 ) -> (wire::StreamResponse, Option<SendPermit>) {
     let id = request.id;
     let timeout = (request.deadline_ms > 0).then(|| Duration::from_millis(request.deadline_ms));
-    let deadline = deadlines::deadline(timeout);
     // Each call reserves its own memory until it is answered: many calls of a stream wait at the same time.
     let mut reservation = context.calls.incoming().reservation();
-    let (answer, permit) = match reservation.grow_to(request.encoded_len() as u64) {
-        Ok(()) => answer(&context, request, deadline, &unsent).await,
-        Err(exhausted) => (Answer::Failure(failure(&exhausted.into())), None),
+    let result = match reservation.grow_to(request.encoded_len() as u64) {
+        Ok(()) => answer(&context, request, timeout, &unsent).await,
+        Err(exhausted) => Err(exhausted.into()),
     };
+    let (answer, permit) = result.unwrap_or_else(|error| (Answer::Failure(failure(&error)), None));
     (wire::StreamResponse { id, answer: Some(answer) }, permit)
 }
 
@@ -106,44 +105,39 @@ async fn answer_with_id(
 async fn answer(
     context: &StreamContext,
     request: wire::StreamRequest,
-    deadline: Instant,
+    timeout: Option<Duration>,
     unsent: &UnsentResponses,
-) -> (Answer, Option<SendPermit>) {
+) -> Result<(Answer, Option<SendPermit>), CallError> {
     let calls = context.calls.of(context.caller);
-    let mut send_permit = None;
-    let answer = match request.call {
+    let deadline = deadlines::deadline(timeout);
+    match request.call {
         Some(Call::Get(get)) if get.fill_token_wanted || get.only_if_cached => {
-            let response = Box::pin(messages::get_with_options(calls, get, deadline, unsent)).await;
-            response.map(|(response, permit)| {
-                send_permit = permit;
-                Answer::Get(response)
-            })
+            let (response, permit) =
+                Box::pin(messages::get_with_options(calls, get, timeout, deadline, unsent)).await?;
+            Ok((Answer::Get(response), permit))
         }
         Some(Call::Get(get)) => {
-            let answer = calls.get(&get.group, get.key, deadline, unsent).await;
-            answer.map(|(answer, permit)| {
-                send_permit = permit;
-                Answer::Get(get_response(&answer, context.calls.now()))
-            })
+            let hit = calls.admit_get(&get.group, &get.key, timeout)?;
+            let (answer, permit) = calls.get_with_hit(hit, &get.group, get.key, deadline, unsent).await?;
+            Ok((Answer::Get(get_response(&answer, context.calls.now())), permit))
         }
         Some(Call::GetMany(many)) => {
-            let results = Box::pin(calls.get_many(&many.group, many.keys, deadline, unsent)).await;
+            calls.admit(&many.group, timeout)?;
+            let (results, permit) =
+                Box::pin(calls.get_many(&many.group, many.keys, deadline, unsent)).await?;
             let now = context.calls.now();
-            results.map(|(results, permit)| {
-                send_permit = permit;
-                Answer::GetMany(wire::GetManyResponse {
-                    results: results.into_iter().map(|result| key_result(result, now)).collect(),
-                })
-            })
+            let results = results.into_iter().map(|result| key_result(result, now)).collect();
+            Ok((Answer::GetMany(wire::GetManyResponse { results }), permit))
         }
-        Some(Call::Remove(remove)) => writes::remove(calls, remove, deadline).await.map(Answer::Remove),
+        Some(Call::Remove(remove)) => {
+            Ok((Answer::Remove(writes::remove(calls, remove, deadline).await?), None))
+        }
         Some(Call::RemoveMany(many)) => {
-            writes::remove_many(calls, many, deadline).await.map(Answer::RemoveMany)
+            Ok((Answer::RemoveMany(writes::remove_many(calls, many, deadline).await?), None))
         }
-        Some(Call::Set(set)) => writes::set(calls, set, deadline).await.map(Answer::Set),
+        Some(Call::Set(set)) => Ok((Answer::Set(writes::set(calls, set, deadline).await?), None)),
         None => {
             Err(CallError::Invalid("the call is missing, or of a kind this release does not support".into()))
         }
-    };
-    (answer.unwrap_or_else(|error| Answer::Failure(failure(&error))), send_permit)
+    }
 }

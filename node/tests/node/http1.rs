@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use groupcache_ports::http1_messages::{PlainRequest, Responses};
 use groupcache_ports::peeked_body::PeekedBody;
-use groupcache_ports::serving::{Endpoints, Hits, PlainMiss, SmallBody};
-use http::{Extensions, Request, Response};
+use groupcache_ports::serving::{Endpoints, Handler, Hits, SmallBody};
+use http::{Request, Response};
 use regex::Regex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -35,11 +35,7 @@ impl Hits for Counted {
         self.0.answer(request)
     }
 
-    fn start_miss(&self, request: &PlainRequest<'_>) -> Option<PlainMiss> {
-        self.0.start_miss(request)
-    }
-
-    fn answer_plain(&self, request: &PlainRequest<'_>, responses: &mut Responses) -> Result<(), Extensions> {
+    fn answer_plain(&self, request: &PlainRequest<'_>, responses: &mut Responses) -> Result<(), Handler> {
         self.0.answer_plain(request, responses)?;
         self.1.fetch_add(1, Ordering::Relaxed);
         Ok(())

@@ -1,5 +1,7 @@
 //! Loads with a token over HTTP and unary gRPC, issued and returned at the owner and at other nodes.
 
+use std::time::Duration;
+
 use futures::future::{join_all, select_all};
 use groupcache_node::node::Node;
 use groupcache_proto::cache::load_token_service_client::LoadTokenServiceClient;
@@ -13,7 +15,7 @@ use tokio::time::Instant;
 use tonic::Code;
 
 use crate::session_stub::{Stub, TIMEOUT};
-use crate::sessions::configuration;
+use crate::sessions::{configuration, with_memory};
 use crate::support::{Cluster, apply, channel, client, get, http, http_put, send_raw, text, value};
 use crate::tokens::{READER, WRITER, rule, start_without_snapshot};
 
@@ -161,6 +163,7 @@ async fn a_wrong_request_leaves_the_token_valid(caller: &Caller<'_>, other: &Cal
     assert_response(&caller.complete(&token, "loaded", "if-match: *\r\n", "v").await, 400, "conditions");
     let header = format!("groupcache-load-token: {token}\r\n");
     assert_response(&http_put(caller.returns.data, &path(&caller.key), &header, b"v").await, 400, "POST");
+    assert_response(&caller.get(&header).await, 400, "POST");
     caller.load(&token, "", "").await;
     assert_response(&caller.get(OFFER).await, 200, "content-length: 0");
 }
@@ -232,4 +235,21 @@ async fn taking_and_returning_a_token_needs_the_right_to_set() {
     assert_response(&caller.complete(&token, "loaded", &reader, "by the reader").await, 403, "Set");
     caller.load(&token, &writer, "by the writer").await;
     assert_response(&caller.get(&writer).await, 200, "by the writer");
+}
+
+#[tokio::test]
+async fn a_stale_value_is_served_while_there_is_no_memory_for_tokens() {
+    let cluster =
+        Cluster::start_with(1, configuration(&json!({ "maxBytes": "48Mi" })), with_memory(64 << 20)).await;
+    let node = &cluster.nodes[0];
+    let caller = Caller { reads: node, returns: node, key: "stale".into() };
+    caller.load(&caller.token().await, "groupcache-ttl-ms: 100\r\n", "old").await;
+    let stale_from = Instant::now() + Duration::from_millis(100);
+    let mut tokens = 0;
+    while http(node.data, "GET", &path(&format!("key-{tokens}")), OFFER).await.starts_with("HTTP/1.1 202") {
+        tokens += 1;
+        assert!(tokens < 1_000);
+    }
+    tokio::time::sleep_until(stale_from).await;
+    assert_response(&caller.get(OFFER).await, 200, "old");
 }

@@ -43,6 +43,13 @@ pub(crate) fn configuration(more: &Value) -> Configuration {
     }
 }
 
+pub(crate) fn with_memory(bytes: u64) -> impl Fn(Config) -> Config {
+    move |mut config| {
+        config.member.memory = Memory::detect(Some(bytes), 75);
+        config
+    }
+}
+
 /// Where a test's callers are connected, in a cluster whose first node owns the keys.
 #[derive(Clone, Copy)]
 struct Route<'a> {

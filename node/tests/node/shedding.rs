@@ -3,8 +3,9 @@
 use std::time::Duration;
 
 use groupcache_node::node::Node;
-use groupcache_proto::cache::GetManyRequest;
 use groupcache_proto::cache::batch_answer::Answer;
+use groupcache_proto::cache::stream_request::Call;
+use groupcache_proto::cache::{GetManyRequest, GetRequest, StreamRequest, stream_response};
 use tonic::{Code, Status};
 use tonic_types::StatusExt;
 
@@ -81,6 +82,45 @@ async fn every_port_refuses_misses_in_its_own_protocol() {
         })
         .await;
     }
+}
+
+async fn is_shed_on_stream(node: &Node, call: Call) -> bool {
+    let request = StreamRequest { id: 1, deadline_ms: 0, call: Some(call) };
+    let responses = client(node).await.stream(futures::stream::iter([request])).await.unwrap();
+    let answer = responses.into_inner().message().await.unwrap().unwrap().answer;
+    matches!(answer, Some(stream_response::Answer::Failure(failure)) if failure.reason == "BUSY")
+}
+
+#[tokio::test]
+async fn reads_without_a_fast_path_are_shed_unless_they_are_hits() {
+    let source = Source::start().await;
+    let cluster = Cluster::start(1, users(source.address)).await;
+    let node = &cluster.nodes[0];
+    value(node, "cached").await;
+    overload(node, "users");
+
+    for kind in ["head", "fill", "stream"] {
+        let is_shed = async |key: &str| match kind {
+            "head" => {
+                let response = http(node.data, "HEAD", &format!("/v1/groups/users/keys/{key}"), "").await;
+                response.starts_with("HTTP/1.1 503")
+            }
+            "fill" => {
+                let request = GetRequest { fill_token_wanted: true, ..get(key.to_owned()) };
+                client(node).await.get(request).await.is_err_and(|status| is_busy(&status))
+            }
+            _ => is_shed_on_stream(node, Call::Get(get(key.to_owned()))).await,
+        };
+        for _ in 0..CALLS {
+            assert!(!is_shed("cached").await, "{kind}");
+        }
+        assert_sheds(node, &source, kind, is_shed).await;
+    }
+    assert_sheds(node, &source, "stream-many", async |key| {
+        let request = GetManyRequest { group: "users".into(), keys: vec![key.to_owned().into()] };
+        is_shed_on_stream(node, Call::GetMany(request)).await
+    })
+    .await;
 }
 
 #[tokio::test]

@@ -44,13 +44,15 @@ pub struct GetterRequest {
     pub deadline: Instant,
 }
 
-/// What the other end of the stream has to be told.
+/// What has happened since the stream last asked.
 #[derive(Debug, Default)]
 pub struct AttemptEvents {
     /// New attempts.
     pub requests: Vec<GetterRequest>,
     /// Earlier attempts whose results are no longer needed.
     pub canceled: Vec<u64>,
+    /// How often the client was ejected, by group.
+    pub ejections: BTreeMap<Arc<str>, u64>,
 }
 
 /// The stream's side of its attempts. Dropping it declines them all.
@@ -66,6 +68,7 @@ struct AttemptTable {
     canceled: Vec<u64>,
     /// By group, because each has its own getters.
     health: BTreeMap<Arc<str>, GetterHealth>,
+    ejections: BTreeMap<Arc<str>, u64>,
     is_closed: bool,
     stream: Option<Waker>,
 }
@@ -137,6 +140,10 @@ impl AttemptTable {
         for other in self.open.values().filter(|other| other.call.group == group) {
             other.send_status(other.status(is_ejected));
         }
+        if is_ejected {
+            *self.ejections.entry(group).or_default() += 1;
+            self.wake();
+        }
     }
 
     /// An attempt that was never reported leaves no trace, so nothing piles up for a client that does not read.
@@ -204,7 +211,11 @@ impl Attempts {
     pub fn take_events(&self, cx: &Context<'_>) -> AttemptEvents {
         let mut table = self.0.lock();
         table.stream = Some(cx.waker().clone());
-        AttemptEvents { requests: table.new_requests(), canceled: std::mem::take(&mut table.canceled) }
+        AttemptEvents {
+            requests: table.new_requests(),
+            canceled: std::mem::take(&mut table.canceled),
+            ejections: std::mem::take(&mut table.ejections),
+        }
     }
 
     /// The group of an attempt, if it has been reported and its result is still needed.

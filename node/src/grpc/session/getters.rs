@@ -12,6 +12,7 @@ use groupcache_proto::cache::{self as wire, getter_result};
 use tokio::time::Instant;
 
 use crate::access::rules::Verb;
+use crate::calls::getter_metrics::GetterMetrics;
 use crate::calls::getter_results::{check_length, load_error, source_answer};
 use crate::grpc::session::getters::incoming_values::IncomingValues;
 use crate::grpc::stream::StreamContext;
@@ -28,6 +29,7 @@ const MIN_UNANNOUNCED_BYTES: usize = 1 << 10;
 pub(super) struct Getters {
     pub(super) attempts: Attempts,
     values: IncomingValues,
+    metrics: GetterMetrics,
 }
 
 impl Getters {
@@ -35,6 +37,7 @@ impl Getters {
         Getters {
             attempts: Attempts::default(),
             values: IncomingValues::new(context.calls.incoming().clone()),
+            metrics: context.calls.getter_metrics().clone(),
         }
     }
 
@@ -80,6 +83,9 @@ impl Getters {
     /// Adds the attempts that are new, canceled or ready for their values to a response.
     pub(super) fn add_events(&mut self, response: &mut wire::SessionResponse, cx: &mut Context<'_>) {
         let events = self.attempts.take_events(cx);
+        for (group, ejections) in &events.ejections {
+            self.metrics.count_ejections(group, *ejections);
+        }
         for id in &events.canceled {
             self.values.take(*id);
         }

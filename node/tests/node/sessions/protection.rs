@@ -1,8 +1,7 @@
 //! Getters that are broken, slow, nested or return large values, at the owner and through another node.
 
 use bytes::Bytes;
-use groupcache_member::memory::Memory;
-use groupcache_node::start::config::Config;
+use groupcache_ports::deadlines::MAX_DEADLINE;
 use groupcache_proto::cache::batch_call::Wanted;
 use groupcache_proto::cache::getter_result::Outcome;
 use groupcache_proto::cache::{GetterFailure, Keys};
@@ -10,8 +9,8 @@ use groupcache_proto::cluster::Configuration;
 use serde_json::json;
 
 use crate::session_stub::{Stub, loaded, result};
-use crate::sessions::{Route, configuration};
-use crate::support::{Cluster, text, value};
+use crate::sessions::{Route, configuration, with_memory};
+use crate::support::{Cluster, metric, text, value};
 
 /// One test, because a new cluster has to wait for its leases.
 #[tokio::test]
@@ -27,13 +26,6 @@ async fn getters_are_protected_at_the_owner_and_at_another_node() {
         }
     }
     a_nested_call_passes_the_relays_that_wait_for_it(routes[1]).await;
-}
-
-fn with_memory(bytes: u64) -> impl Fn(Config) -> Config {
-    move |mut config| {
-        config.member.memory = Memory::detect(Some(bytes), 75);
-        config
-    }
 }
 
 async fn a_result_outlives_its_callers(route: Route<'_>) {
@@ -56,6 +48,9 @@ async fn a_result_outlives_its_callers(route: Route<'_>) {
 }
 
 async fn a_healthy_client_takes_over_from_an_ejected_one(route: Route<'_>, healthy: Route<'_>) {
+    const EJECTIONS: &str = r#"groupcache_getter_ejections_total{group="users"}"#;
+    let node = &route.cluster.nodes[route.node];
+    let ejections = metric(node, EJECTIONS).await;
     let key = route.key(&format!("ejected-{}", healthy.node));
     let mut sick = route.stub().await;
     for _ in 0..3 {
@@ -68,6 +63,7 @@ async fn a_healthy_client_takes_over_from_an_ejected_one(route: Route<'_>, healt
     sick.attempt().await;
     assert_eq!(text(&healthy.stub().await.fill(&key, loaded(0, "value")).await), "value");
     assert_eq!(sick.value(hung).await, "value");
+    assert_eq!(metric(node, EJECTIONS).await, ejections + 1);
 }
 
 async fn a_nested_call_passes_the_relays_that_wait_for_it(route: Route<'_>) {
@@ -132,5 +128,22 @@ async fn announced_values_wait_for_memory() {
         stub.send(result(attempt, Outcome::AnnouncedBytes(u64::MAX)));
         assert!(stub.failure(call).await.message.contains("more than 8388608"));
         assert_eq!(stub.canceled, [attempt]);
+    }
+}
+
+#[tokio::test]
+async fn a_load_timeout_above_the_usual_limit_of_calls_holds() {
+    let cluster = Cluster::start(2, configuration(&json!({ "loadTimeoutMilliseconds": 60_000 }))).await;
+    let mut running = Vec::new();
+    for node in 0..2 {
+        let route = Route { cluster: &cluster, node };
+        let mut stub = route.stub().await;
+        let call = stub.get_or_load(&route.key("slow"));
+        running.push((call, stub.attempt().await, stub));
+    }
+    tokio::time::sleep(MAX_DEADLINE.mul_f64(1.05)).await;
+    for (call, attempt, mut stub) in running {
+        stub.send(loaded(attempt, "value"));
+        assert_eq!(stub.value(call).await, "value");
     }
 }
