@@ -32,6 +32,11 @@ impl FromStr for Target {
     type Err = AddressError;
 
     fn from_str(text: &str) -> Result<Self, AddressError> {
+        if let Some((_, host)) = text.rsplit_once('@') {
+            // The message must not repeat a password.
+            let reason = "it has a user name or a password, but a token is a setting of its own";
+            return Err(AddressError { text: format!("...@{host}"), reason });
+        }
         let wrong = |reason| AddressError { text: text.to_owned(), reason };
         let rest =
             ["dns:///", "dns:", "http://", "https://"].iter().find_map(|scheme| text.strip_prefix(scheme));
@@ -47,7 +52,7 @@ impl FromStr for Target {
         if host.is_empty() {
             return Err(wrong("missing host"));
         }
-        if host.contains('/') {
+        if host.contains('/') || port.is_some_and(|port| port.contains('/')) {
             return Err(wrong("unexpected path or unknown scheme"));
         }
         // Resolvers read 8080 as the address 0.0.31.144, and 127.1 as 127.0.0.1.
@@ -98,6 +103,14 @@ mod tests {
             ["", ":80", "https://", "http://a:1/b", "redis://a:1", "a:b", "a:70000", "8080", "127.1:80"]
         {
             assert!(wrong.parse::<Target>().is_err(), "{wrong}");
+        }
+    }
+
+    #[test]
+    fn an_error_names_its_cause_and_no_password() {
+        for (text, cause) in [("http://a:1/v1", "path"), ("http://me:secret@a:1", "password")] {
+            let message = text.parse::<Target>().unwrap_err().to_string();
+            assert!(message.contains(cause) && !message.contains("secret"), "{message}");
         }
     }
 }

@@ -149,7 +149,7 @@ fn without_byte_order_marks(pem: &[u8]) -> Vec<u8> {
     String::from_utf8_lossy(pem).replace('\u{feff}', "").into_bytes()
 }
 
-/// Replaces the error about an unsupported algorithm, which lists the bytes of its identifier.
+/// Names the likely cause of an error that rustls describes only by its bytes.
 fn explained(error: std::io::Error) -> std::io::Error {
     match error.get_ref().and_then(|inner| inner.downcast_ref()) {
         Some(rustls::Error::InvalidCertificate(
@@ -158,6 +158,9 @@ fn explained(error: std::io::Error) -> std::io::Error {
         )) => std::io::Error::other(
             "invalid peer certificate: it or its CA uses an unsupported algorithm, such as P-521, ECDSA with SHA-512, or SHA-1",
         ),
+        Some(rustls::Error::InvalidMessage(_)) => {
+            std::io::Error::other(format!("{error}; the port may not use TLS"))
+        }
         _ => error,
     }
 }
