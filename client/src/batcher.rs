@@ -25,6 +25,7 @@ use crate::node_clocks::NodeClocks;
 
 mod body_limit;
 mod calls;
+mod codec;
 pub(crate) mod connection;
 mod heartbeats;
 mod liveness;
@@ -91,7 +92,7 @@ impl Batcher {
         let slots = &self.slots[options.depth as usize];
         let _slot = match slots.try_acquire() {
             Ok(slot) => Ok(slot),
-            Err(_) => timeout_at(deadline, slots.acquire())
+            Err(_) => Box::pin(timeout_at(deadline, slots.acquire()))
                 .await
                 .map_err(|_| CallError::Failed(Failure::Deadline))?,
         };
@@ -116,6 +117,11 @@ impl Batcher {
     /// True if a stream takes calls.
     pub(crate) fn is_open(&self) -> bool {
         self.calls.lock().is_open()
+    }
+
+    /// True once the node has accepted or rejected a stream.
+    pub(crate) fn has_responded(&self) -> bool {
+        self.owners.borrow().is_some()
     }
 
     /// True if it will never take a call again.

@@ -143,6 +143,13 @@ impl KeyResult {
     }
 }
 
+/// When the function of a getter is called. The future that it returns always runs in its own task.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum Start {
+    AtOnce,
+    InTask,
+}
+
 type Function = dyn Fn(Vec<Bytes>) -> BoxFuture<'static, Vec<KeyResult>> + Send + Sync;
 
 /// The getter of one call. Clones share it.
@@ -152,6 +159,7 @@ pub(crate) struct Getter(Arc<GetterState<Function>>);
 struct GetterState<F: ?Sized> {
     /// The caller's span, because the getter runs in another task.
     span: Span,
+    start: Start,
     /// The depth of its call.
     depth: u32,
     counters: Arc<Counters>,
@@ -161,6 +169,12 @@ struct GetterState<F: ?Sized> {
     function: F,
 }
 
+impl GetterState<Function> {
+    fn call(&self, keys: &[Bytes]) -> std::thread::Result<BoxFuture<'static, Vec<KeyResult>>> {
+        std::panic::catch_unwind(AssertUnwindSafe(|| (self.function)(keys.to_vec())))
+    }
+}
+
 impl fmt::Debug for Getter {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
         f.debug_struct("Getter").finish_non_exhaustive()
@@ -168,7 +182,7 @@ impl fmt::Debug for Getter {
 }
 
 impl Getter {
-    pub(crate) fn new<F, R, E>(function: F, depth: u32, counters: Arc<Counters>) -> Self
+    pub(crate) fn new<F, R, E>(function: F, start: Start, depth: u32, counters: Arc<Counters>) -> Self
     where
         F: Fn(Vec<Bytes>) -> R + Send + Sync + 'static,
         R: Future<Output = Result<Vec<Result<Loaded, E>>, E>> + Send + 'static,
@@ -187,6 +201,7 @@ impl Getter {
         };
         Getter(Arc::new(GetterState {
             span: Span::current(),
+            start,
             depth,
             counters,
             is_abandoned: AtomicBool::new(false),
@@ -195,14 +210,17 @@ impl Getter {
         }))
     }
 
-    /// Calls the function at once. The future returns exactly one result per key: a missing one is an error, so that it
-    /// is never cached as "not found".
+    /// The future returns exactly one result per key: a missing one is an error, so that it is never cached as "not
+    /// found".
     pub(crate) fn run(&self, keys: Vec<Bytes>) -> impl Future<Output = Vec<KeyResult>> + use<> {
         let state = self.0.clone();
         state.counters.getter_calls.add(1);
-        let called = std::panic::catch_unwind(AssertUnwindSafe(|| (state.function)(keys.clone())));
-        let running = async move { AssertUnwindSafe(called?).catch_unwind().await };
+        let called = (state.start == Start::AtOnce).then(|| state.call(&keys));
         async move {
+            let running = async {
+                let results = called.unwrap_or_else(|| state.call(&keys))?;
+                AssertUnwindSafe(results).catch_unwind().await
+            };
             let count = keys.len();
             let results = match DEPTH.scope(state.depth + 1, running).instrument(state.span.clone()).await {
                 Ok(results) if results.len() == count => results,

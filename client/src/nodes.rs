@@ -145,7 +145,11 @@ impl Nodes {
 
     /// Picks a connection to the owner of a key. Falls back to round-robin, avoiding `except` if possible, when the
     /// owner is not connected, the key is hot or this is a retry. Returns `None` if no node is connected.
-    fn pick(&self, route: Option<Route<'_>>, except: Option<SocketAddr>) -> Option<Arc<Connection>> {
+    pub(crate) fn pick(
+        &self,
+        route: Option<Route<'_>>,
+        except: Option<SocketAddr>,
+    ) -> Option<Arc<Connection>> {
         let Connections { open, owners, .. } = &*self.shared.connections.borrow();
         let start = self.next.fetch_add(1, Ordering::Relaxed);
         let key = match route.filter(|_| except.is_none()) {
@@ -158,9 +162,11 @@ impl Nodes {
         {
             return Some(open[indexes[start % indexes.len()]].clone());
         }
-        let mut round_robin = (0..open.len()).map(|step| &open[start.wrapping_add(step) % open.len()]);
-        let first = round_robin.clone().next()?;
-        Some(round_robin.find(|node| Some(node.address) != except).unwrap_or(first).clone())
+        let round_robin = (0..open.len()).map(|step| &open[start.wrapping_add(step) % open.len()]);
+        let mut others = round_robin.clone().filter(|node| Some(node.address) != except);
+        // The kernel still accepts connections for a node that hangs.
+        let responsive = others.clone().find(|node| node.batcher.has_responded());
+        responsive.or_else(|| others.next()).or_else(|| round_robin.clone().next()).cloned()
     }
 
     /// Like `pick`, but waits for a connection until the deadline or the connect timeout, whichever comes first. A call

@@ -35,6 +35,9 @@ const GROUPS_SEARCHED: usize = 4;
 /// Withdrawn calls are removed from the queue once there are this many.
 const SWEEP_THRESHOLD: usize = 256;
 
+/// After this many calls that did not overlap, the next one is not expected to share its message either.
+const SEQUENTIAL_CALLS: u64 = 16;
+
 /// Whether a connection's stream accepts new calls.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Admission {
@@ -57,6 +60,8 @@ pub(super) struct Calls {
     /// That stream, and earlier ones that are draining.
     pub(super) streams: BTreeMap<u64, StreamState>,
     pub(super) last_id: u64,
+    /// The last call that began while another was pending.
+    last_concurrent_id: u64,
     queue: VecDeque<wire::SessionCalls>,
     /// The number of calls in the queue, including withdrawn ones.
     queued: usize,
@@ -94,6 +99,9 @@ impl Calls {
         }
         self.last_id += 1;
         let id = self.last_id;
+        if self.has_pending() {
+            self.last_concurrent_id = id;
+        }
         let (caller, answer) = oneshot::channel();
         let keys = if let Wanted::Keys(keys) = &wanted { keys.keys.len() } else { 1 };
         self.pending.insert(id, PendingCall::new(caller, keys, getter.cloned()));
@@ -117,6 +125,11 @@ impl Calls {
         let options = CallOptions { group: &group, getter: None, depth: 0 };
         self.probe_id = self.enqueue(options, Wanted::Keys(wire::Keys::default()), 0).ok().map(|(id, _)| id);
         self.probe_id.is_some()
+    }
+
+    /// True if a call is queued, and recent calls have come one at a time.
+    pub(super) fn has_single_caller(&self) -> bool {
+        self.queued == 1 && self.last_id - self.last_concurrent_id > SEQUENTIAL_CALLS
     }
 
     pub(super) fn has_pending(&self) -> bool {

@@ -2,14 +2,12 @@
 
 use std::pin::pin;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
 use std::time::Duration;
 
 use futures::FutureExt;
 use futures::future::Fuse;
 use groupcache_proto::cache as wire;
 use parking_lot::Mutex;
-use prost::Message;
 use tokio::sync::{Notify, oneshot};
 use tokio::time::{Instant, Sleep, sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
@@ -18,8 +16,8 @@ use tonic::codegen::http::uri::PathAndQuery;
 use tonic::metadata::{Ascii, MetadataValue};
 use tonic::transport::Channel;
 use tonic::{Request, Status, Streaming};
-use tonic_prost::ProstCodec;
 
+use crate::batcher::codec::SessionCodec;
 use crate::batcher::heartbeats::Heartbeats;
 use crate::batcher::liveness::UNRESPONSIVE;
 use crate::batcher::stream_state::{Method, StreamState};
@@ -27,9 +25,6 @@ use crate::batcher::{Batcher, MAX_ANSWER_BYTES};
 use crate::error::{is_connection_failure, root_cause};
 use crate::getter::{Getter, KeyResult};
 use crate::token::Token;
-
-/// What gRPC puts in front of each message.
-const PREFIX_BYTES: usize = 5;
 
 /// What to do when a stream has ended.
 pub(super) enum StreamEnd {
@@ -45,7 +40,7 @@ pub(super) struct CallStream {
     pub(super) number: u64,
     method: Method,
     token: Option<(Token, MetadataValue<Ascii>)>,
-    sent_bytes: AtomicUsize,
+    codec: SessionCodec,
     /// Wakes the writer.
     wake: Arc<Notify>,
     /// Taken by the side that ends the stream first.
@@ -64,16 +59,15 @@ impl CallStream {
         let token = token.zip(header);
         let wake = Arc::new(Notify::new());
         let number = batcher.calls.lock().begin_stream(StreamState::new(method, wake.clone()));
-        let sent_bytes = AtomicUsize::new(0);
+        let codec = SessionCodec::default();
         let end = Mutex::new(Some(end));
-        (Arc::new(CallStream { batcher, number, method, token, sent_bytes, wake, end }), ended)
+        (Arc::new(CallStream { batcher, number, method, token, codec, wake, end }), ended)
     }
 
     /// Returns when the node has accepted the stream.
     pub(super) async fn open(self: &Arc<Self>, channel: Channel) -> Result<(), Status> {
         let mut request = Request::new(futures::stream::unfold(self.clone(), |stream| async move {
             let message = stream.next_request().await?;
-            stream.sent_bytes.fetch_add(PREFIX_BYTES + message.encoded_len(), Ordering::Relaxed);
             Some((message, stream))
         }));
         if let Some((_, header)) = &self.token {
@@ -82,7 +76,7 @@ impl CallStream {
         let mut grpc = Grpc::new(channel).max_decoding_message_size(MAX_ANSWER_BYTES);
         grpc.ready().await.map_err(|error| Status::from_error(error.into()))?;
         let path = PathAndQuery::from_static(self.method.path());
-        let responses = grpc.streaming(request, path, ProstCodec::default()).await?;
+        let responses = grpc.streaming(request, path, self.codec.clone()).await?;
         // Read in a separate task, because responses keep arriving after the next stream has been opened.
         tokio::spawn(self.clone().read(responses.into_inner()));
         Ok(())
@@ -112,10 +106,12 @@ impl CallStream {
         loop {
             self.wake.notified().await;
             // Callers whose responses arrived in one message issue their next calls together. Yield so that all of them
-            // run first and those calls also share a message.
-            tokio::task::yield_now().await;
-            let is_outdated = self.has_new_token()
-                || self.batcher.body_limit.is_near(self.sent_bytes.load(Ordering::Relaxed));
+            // run first and those calls also share a message. That costs a system call, so a single caller skips it.
+            if !self.batcher.calls.lock().has_single_caller() {
+                tokio::task::yield_now().await;
+            }
+            let is_outdated =
+                self.has_new_token() || self.batcher.body_limit.is_near(self.codec.sent_bytes());
             if is_outdated {
                 self.update(StreamState::drain);
                 self.end(StreamEnd::Reopen);
@@ -196,7 +192,7 @@ impl CallStream {
         if is_reset {
             let getters = lost.iter().filter_map(|call| call.getter.as_ref());
             let value_bytes = getters.map(Getter::largest_value_bytes).max().unwrap_or(0);
-            self.batcher.body_limit.record_reset(self.sent_bytes.load(Ordering::Relaxed), value_bytes);
+            self.batcher.body_limit.record_reset(self.codec.sent_bytes(), value_bytes);
         }
         self.batcher.fail(lost, &reason);
         self.end(StreamEnd::Reconnect(reason));

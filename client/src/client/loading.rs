@@ -1,19 +1,17 @@
 //! Reads that load missing keys with the application's own function.
 
 use std::fmt::Display;
-use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::BoxFuture;
 use tokio::time::Instant;
 use tonic::Code;
 
 use crate::answer::{Lookup, Value};
 use crate::client::{Client, undecodable};
 use crate::error::{GetError, LookupError};
-use crate::getter::{Getter, Loaded};
+use crate::getter::{Getter, Loaded, Start};
 
 impl Client {
     /// Returns the value of a key, or `None` if it does not exist. On a miss in a group with `loader: Caller`, one
@@ -56,7 +54,7 @@ impl Client {
         let key = key.into();
         let lookup = match self.lookup_near(group, &key) {
             Some(copy) => copy,
-            None => self.read_or_load(group, key, self.single_getter(deferred(getter))).await?,
+            None => self.read_or_load(group, &key, &self.single_getter(getter, Start::InTask)).await?,
         };
         Ok(lookup.answer.into_value())
     }
@@ -82,7 +80,7 @@ impl Client {
         let key = key.into();
         match self.lookup_near(group, &key) {
             Some(copy) => Ok(copy),
-            None => self.read_or_load(group, key, self.single_getter(getter)).await,
+            None => self.read_or_load(group, &key, &self.single_getter(getter, Start::AtOnce)).await,
         }
     }
 
@@ -105,12 +103,15 @@ impl Client {
         D: Display,
     {
         let key = key.into();
-        let getter = deferred(getter);
-        let cached = self.lookup_or_load(group, key.clone(), getter.clone()).await?;
+        let getter = self.single_getter(getter, Start::InTask);
+        let cached = match self.lookup_near(group, &key) {
+            Some(copy) => copy,
+            None => self.read_or_load(group, &key, &getter).await?,
+        };
         if let Ok(value) = cached.bytes.as_deref().map(&decode).transpose() {
             return Ok(value);
         }
-        let loaded = self.load_directly(group, key.clone(), &self.single_getter(getter)).await?;
+        let loaded = self.load_directly(group, key.clone(), &getter).await?;
         let value = loaded.bytes.as_deref().map(&decode).transpose().map_err(|error| GetError::Failed {
             code: Code::DataLoss,
             message: format!("cannot decode the getter's value: {error:#}"),
@@ -140,7 +141,8 @@ impl Client {
         E: Display + 'static,
     {
         let key = key.into();
-        let loaded = self.load_directly(group, key.clone(), &self.single_getter(getter)).await?;
+        let loaded =
+            self.load_directly(group, key.clone(), &self.single_getter(getter, Start::AtOnce)).await?;
         undecodable::remove(self, group, key, age);
         Ok(loaded)
     }
@@ -163,7 +165,8 @@ impl Client {
         R: Future<Output = Result<Vec<Result<Loaded, E>>, E>> + Send + 'static,
         E: Display + 'static,
     {
-        let lookups = self.lookup_or_load_many(group, keys, deferred(getter)).await?;
+        let getter = Getter::new(getter, Start::InTask, self.depth(), self.inner.counters.clone());
+        let lookups = self.read_or_load_many(group, keys, getter).await?;
         Ok(lookups.into_iter().map(|lookup| Ok(lookup?.answer.into_value())).collect())
     }
 
@@ -183,7 +186,16 @@ impl Client {
         R: Future<Output = Result<Vec<Result<Loaded, E>>, E>> + Send + 'static,
         E: Display + 'static,
     {
-        let getter = Getter::new(getter, self.depth(), self.inner.counters.clone());
+        let getter = Getter::new(getter, Start::AtOnce, self.depth(), self.inner.counters.clone());
+        self.read_or_load_many(group, keys, getter).await
+    }
+
+    async fn read_or_load_many(
+        &self,
+        group: &str,
+        keys: Vec<Bytes>,
+        getter: Getter,
+    ) -> Result<Vec<Result<Lookup, LookupError>>, GetError> {
         let mut results = match self.read_many(group, &keys, Some(&getter)).await {
             Err(error) if self.falls_back_after(&error) => vec![Err(error.into()); keys.len()],
             results => results?,
@@ -207,7 +219,7 @@ impl Client {
         Ok(results)
     }
 
-    fn single_getter<F, R, E>(&self, getter: F) -> Getter
+    fn single_getter<F, R, E>(&self, getter: F, start: Start) -> Getter
     where
         F: Fn(Bytes) -> R + Send + Sync + 'static,
         R: Future<Output = Result<Loaded, E>> + Send + 'static,
@@ -215,14 +227,14 @@ impl Client {
     {
         let function =
             move |mut keys: Vec<Bytes>| getter(keys.pop().unwrap_or_default()).map(|result| Ok(vec![result]));
-        Getter::new(function, self.depth(), self.inner.counters.clone())
+        Getter::new(function, start, self.depth(), self.inner.counters.clone())
     }
 
-    async fn read_or_load(&self, group: &str, key: Bytes, getter: Getter) -> Result<Lookup, LookupError> {
-        match self.read_remote(group, &key, Some(&getter)).await {
+    async fn read_or_load(&self, group: &str, key: &Bytes, getter: &Getter) -> Result<Lookup, LookupError> {
+        match self.read_remote(group, key, Some(getter)).await {
             Err(failed) if self.falls_back_after(&failed.error) => {
                 self.inner.counters.fallbacks.add(1);
-                self.load_directly(group, key, &getter).await
+                self.load_directly(group, key.clone(), getter).await
             }
             result => result,
         }
@@ -235,21 +247,6 @@ impl Client {
 
     async fn load_directly(&self, group: &str, key: Bytes, getter: &Getter) -> Result<Lookup, LookupError> {
         let deadline = Instant::now() + self.deadline;
-        self.inner.direct_loads.load(group, &[key], getter, deadline).await.remove(0)
-    }
-}
-
-/// Defers the call of a function until its future is polled, so that all of a getter runs in its own task.
-fn deferred<A, R>(
-    function: impl Fn(A) -> R + Send + Sync + 'static,
-) -> impl Fn(A) -> BoxFuture<'static, R::Output> + Clone + Send + Sync + 'static
-where
-    A: Send + 'static,
-    R: Future + Send + 'static,
-{
-    let function = Arc::new(function);
-    move |argument| {
-        let function = function.clone();
-        async move { function(argument).await }.boxed()
+        Box::pin(self.inner.direct_loads.load(group, &[key], getter, deadline)).await.remove(0)
     }
 }

@@ -80,7 +80,11 @@ impl<'a> Call<'a> {
         R: Future<Output = Result<A, Failure>>,
     {
         let counters = &self.client.counters;
-        let mut node = self.pick(None).await?;
+        // Rare steps are boxed, because callers copy this future.
+        let mut node = match self.client.nodes.pick(self.route, None) {
+            Some(node) => node,
+            None => Box::pin(self.pick(None)).await?,
+        };
         loop {
             if self.read_group().is_some_and(|group| !node.throttle.admits(group)) {
                 counters.throttled.add(1);
@@ -97,7 +101,9 @@ impl<'a> Call<'a> {
             };
             self.record_failure(&node, &failure);
             match self.retry_after(&failure) {
-                Retry::OtherNode if is_repeatable(&failure) => node = self.pick(Some(&node)).await?,
+                Retry::OtherNode if is_repeatable(&failure) => {
+                    node = Box::pin(self.pick(Some(&node))).await?;
+                }
                 Retry::SameNodeAt(time) if time < self.deadline => sleep_until(time).await,
                 _ => return Err(failure),
             }

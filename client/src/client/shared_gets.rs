@@ -76,6 +76,10 @@ impl SharedGets {
             return read.get(key).await;
         }
         drop(counted);
+        Box::pin(self.share(read, key)).await
+    }
+
+    async fn share(&self, read: &Read<'_>, key: &Bytes) -> Result<Lookup, LookupError> {
         while Instant::now() < read.deadline {
             let has_getter = read.getter.is_some();
             let has_fallback = has_getter && read.client.loads_when_unreachable;

@@ -118,9 +118,11 @@ async fn a_call_that_a_closing_connection_cancels_is_retried_at_another_node() {
 async fn a_call_to_an_unresponsive_node_fails_over_within_seconds() {
     let unresponsive = TcpListener::bind("127.0.0.1:0").unwrap();
     let good = Stub::start(Reply::Value);
-    let name = Name::of(&[&good]);
+    let name = Name::of(&[]);
     name.0.lock().push(unresponsive.local_addr().unwrap());
     let client = connected(&name).await;
+    // The first call starts before the client resolves the name again.
+    name.0.lock().push(good.address());
     let began = Instant::now();
     for _ in 0..2 {
         let value = client.get("unicode", "key").await.unwrap().unwrap();
@@ -128,6 +130,19 @@ async fn a_call_to_an_unresponsive_node_fails_over_within_seconds() {
     }
     assert_eq!(client.attempts().failed, 1, "the silent node got no call: the test shows nothing");
     assert!(began.elapsed() < Duration::from_secs(8), "{:?}", began.elapsed());
+}
+
+#[tokio::test]
+async fn nodes_that_have_never_responded_get_no_calls_while_another_has() {
+    let unresponsive = [(); 2].map(|()| TcpListener::bind("127.0.0.1:0").unwrap());
+    let good = Stub::start(Reply::Value);
+    let name = Name::of(&[&good]);
+    name.0.lock().extend(unresponsive.iter().map(|listener| listener.local_addr().unwrap()));
+    let client = connected(&name).await;
+    for _ in 0..6 {
+        client.get("unicode", "key").await.unwrap();
+    }
+    assert_eq!(client.attempts().failed, 0);
 }
 
 #[tokio::test]

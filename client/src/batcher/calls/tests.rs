@@ -7,7 +7,7 @@ use groupcache_proto::cache::get_response::Outcome;
 use groupcache_proto::cache::key_result;
 
 use super::*;
-use crate::getter::Loaded;
+use crate::getter::{Loaded, Start};
 
 const MAX_IN_FLIGHT: usize = Method::Batch.max_in_flight();
 
@@ -155,7 +155,12 @@ fn the_end_of_a_stream_fails_only_its_own_calls() {
 /// Catches: a getter's call that goes out as a plain Get, whose miss would look like "not found".
 #[test]
 fn a_call_with_a_getter_is_sent_only_on_a_session() {
-    let getter = Getter::new(|_| async { Ok::<_, String>(vec![Ok(Loaded::not_found())]) }, 0, Arc::default());
+    let getter = Getter::new(
+        |_| async { Ok::<_, String>(vec![Ok(Loaded::not_found())]) },
+        Start::InTask,
+        0,
+        Arc::default(),
+    );
     let is_unavailable = |error| matches!(error, CallError::Failed(failure) if failure.is_unavailable());
     let mut calls = Calls::default();
     begin(&mut calls, Method::Session);
@@ -183,4 +188,17 @@ fn a_replaced_stream_stays_open_for_its_own_calls_only() {
     calls.withdraw(id);
     assert_eq!(calls.next_message(1).unwrap().canceled, [id]);
     assert!(calls.streams[&1].is_finished());
+}
+
+#[test]
+fn a_call_waits_for_others_unless_recent_calls_came_one_at_a_time() {
+    let mut calls = open_calls();
+    for id in 1..=2 * SEQUENTIAL_CALLS {
+        calls.complete(vec![answer(id - 1)]);
+        calls.enqueue(options("g", None), key(1), 1).unwrap();
+        assert_eq!(calls.has_single_caller(), id > SEQUENTIAL_CALLS);
+        send(&mut calls);
+    }
+    calls.enqueue(options("g", None), key(1), 1).unwrap();
+    assert!(!calls.has_single_caller());
 }
