@@ -95,11 +95,11 @@ class AsyncGroup(Generic[T]):
         """Invalidates any number of keys."""
         await send_after_commit_async(self._handle, key_removals(keys))
 
-    async def remove_tags(self, *tags: str) -> None:
+    async def remove_tags(self, *tags: str | Iterable[str]) -> None:
         """Invalidates the entries that have any of these tags."""
         await send_after_commit_async(self._handle, tag_removals(tags))
 
-    async def remove_prefixes(self, *prefixes: Key) -> None:
+    async def remove_prefixes(self, *prefixes: Key | Iterable[Key]) -> None:
         """Invalidates the keys that start with any of these prefixes."""
         await send_after_commit_async(self._handle, prefix_removals(prefixes))
 

@@ -7,10 +7,12 @@ import asyncio
 import contextvars
 import itertools
 import logging
+import os
 import select
 import weakref
 from collections import deque
 from collections.abc import Awaitable, Callable
+from types import BuiltinFunctionType
 from typing import Any
 
 from groupcache._backend import Call
@@ -39,10 +41,11 @@ def run(
         while True:
             event = call.poll()
             if event is None:
-                poll = select.poll()
-                poll.register(waker.fileno(), select.POLLIN)
-                poll.poll()
-                waker.take()
+                # With gevent, this lets other greenlets run. Otherwise the read waits, which saves a system call.
+                if not isinstance(select.poll, BuiltinFunctionType):
+                    _wait_until_readable(waker)
+                os.read(waker.fileno(), 1)
+                waker.clear()
             elif isinstance(event, Load):
                 assert load is not None
                 outer = _depth.set(_depth.get() + 1)
@@ -51,10 +54,11 @@ def run(
                 finally:
                     _depth.reset(outer)
             else:
+                # Not after an interrupt, which may have come between reading and clearing it.
+                _idle_wakers.append(waker)
                 return _result(event)
     finally:
         call.close()
-        _idle_wakers.append(waker)
 
 
 async def run_async(
@@ -97,6 +101,12 @@ def _result(event: Done | Failure) -> Any:
     for warning in event.warnings:
         logger.warning("%s", warning)
     return event.value
+
+
+def _wait_until_readable(waker: Waker) -> None:
+    poll = select.poll()
+    poll.register(waker.fileno(), select.POLLIN)
+    poll.poll()
 
 
 def _take_waker() -> Waker:

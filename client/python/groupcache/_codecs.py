@@ -8,7 +8,7 @@ from typing import Any, Generic, NewType, Protocol, cast, overload
 from groupcache._errors import CodecError
 from groupcache._values import T
 
-_REMEDY = "declare the exact type, use a dataclass or a pydantic model, or pass codec=groupcache.Pickle()"
+_REMEDY = "declare the exact type, use a dataclass or a pydantic model, or pass a codec: Bytes() or Pickle()"
 
 
 class Codec(Protocol[T]):

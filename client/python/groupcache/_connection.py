@@ -9,6 +9,7 @@ import weakref
 
 from groupcache import _calls, _native
 from groupcache._backend import Call
+from groupcache._native import process_id
 from groupcache._stats import GroupStats, reset
 
 # Bounds the delay of an exit. The lease of a node that does not answer expires by itself.
@@ -24,45 +25,45 @@ class Connection:
     def __init__(self, settings: _native.Settings, group_stats: dict[str, GroupStats]) -> None:
         self._settings = settings
         self._group_stats = group_stats
-        self._stats_pid = os.getpid()
+        self._stats_pid = process_id()
         # By process id, because servers such as uWSGI fork without running Python's hooks.
         self._clients: dict[int, _native.Client] = {}
         _connections.add(weakref.ref(self, _connections.discard))
 
     def lookup_near(self, group: str, key: bytes, /) -> _native.Lookup | None:
-        client = self._clients.get(os.getpid())
+        client = self._clients.get(process_id())
         return None if client is None else client.lookup_near(group, key)
 
     def start(
         self, request: _native.Request, options: _native.Options, depth: int, waker: _native.Waker, call_id: int, /
     ) -> Call:
-        client = self._clients.get(os.getpid()) or self._connect()
+        client = self._clients.get(process_id()) or self._connect()
         return client.start(request, options, depth, waker, call_id)
 
     def stats(self) -> dict[str, int]:
-        client = self._clients.get(os.getpid())
+        client = self._clients.get(process_id())
         return {} if client is None else client.stats()
 
     def close(self) -> None:
-        if client := self._clients.pop(os.getpid(), None):
+        if client := self._clients.pop(process_id(), None):
             _calls.run(client.start, _native.Request.Close(), _native.Options("", _CLOSE_SECONDS, False))
 
     def pause(self) -> None:
-        if client := self._clients.get(os.getpid()):
+        if client := self._clients.get(process_id()):
             client.pause()
 
     def resume(self) -> None:
-        if client := self._clients.get(os.getpid()):
+        if client := self._clients.get(process_id()):
             client.resume()
 
     def discard_inherited(self) -> None:
         """The parent acknowledges the invalidations of these copies, so a child that served them would be stale."""
-        if self._stats_pid != os.getpid():
-            self._stats_pid = os.getpid()
+        if self._stats_pid != process_id():
+            self._stats_pid = process_id()
             for stats in self._group_stats.copy().values():
                 reset(stats)
         for pid in list(self._clients):
-            if pid != os.getpid() and (client := self._clients.pop(pid, None)):
+            if pid != process_id() and (client := self._clients.pop(pid, None)):
                 for descriptor, ports in client.sockets().items():
                     _close_inherited_socket(descriptor, ports)
 
@@ -71,7 +72,7 @@ class Connection:
         if "multiprocessing.util" in sys.modules:
             _close_at_end_of_worker(self)
         # Of several threads, the first one wins. The other clients close when they are dropped.
-        return self._clients.setdefault(os.getpid(), _native.Client(self._settings))
+        return self._clients.setdefault(process_id(), _native.Client(self._settings))
 
 
 def _close_inherited_socket(descriptor: int, ports: tuple[int, int]) -> None:

@@ -93,11 +93,11 @@ class Group(Generic[T]):
         """Invalidates any number of keys."""
         send_after_commit(self._handle, key_removals(keys))
 
-    def remove_tags(self, *tags: str) -> None:
+    def remove_tags(self, *tags: str | Iterable[str]) -> None:
         """Invalidates the entries that have any of these tags."""
         send_after_commit(self._handle, tag_removals(tags))
 
-    def remove_prefixes(self, *prefixes: Key) -> None:
+    def remove_prefixes(self, *prefixes: Key | Iterable[Key]) -> None:
         """Invalidates the keys that start with any of these prefixes."""
         send_after_commit(self._handle, prefix_removals(prefixes))
 

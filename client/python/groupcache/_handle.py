@@ -1,5 +1,6 @@
 """What the calls to one group share: the backend, the codec and the options."""
 
+from collections.abc import Callable
 from dataclasses import dataclass, replace
 from typing import Generic
 
@@ -45,10 +46,23 @@ class Handle(Generic[T]):
         except CodecError:
             raise
         except Exception as error:
+            if not _fails(self.codec.encode, value):
+                raise
             raise CodecError(f"cannot encode a value for the group {self.group!r}: {error}") from error
 
     def decode(self, data: bytes) -> T:
         try:
             return self.codec.decode(data)
         except Exception as error:
+            if not _fails(self.codec.decode, data):
+                raise
             raise CodecError(f"cannot decode a value of the group {self.group!r}: {error}") from error
+
+
+def _fails(convert: Callable[[T], object], value: T) -> bool:
+    """Tells a codec's error from that of a signal handler, such as a task's time limit, which does not repeat."""
+    try:
+        convert(value)
+    except Exception:
+        return True
+    return False

@@ -5,6 +5,8 @@ from typing import Any, Literal
 
 _Source = Literal["cache", "stale", "peer", "loader"]
 
+def process_id() -> int: ...
+
 class Settings:
     def __init__(
         self,
@@ -34,6 +36,7 @@ class Call:
 class Waker:
     def fileno(self) -> int: ...
     def is_inherited(self) -> bool: ...
+    def clear(self) -> None: ...
     def take(self) -> list[int]: ...
 
 @dataclass(frozen=True)

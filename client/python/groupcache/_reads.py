@@ -178,8 +178,8 @@ def in_order(keys: list[K], results: Mapping[K, GetterResult[T]]) -> list[Getter
 def _try_decode(handle: Handle[T], lookup: Lookup) -> tuple[T | None] | None:
     data = lookup.data
     try:
-        return (None if data is None else handle.codec.decode(data),)
-    except Exception:
+        return (None if data is None else handle.decode(data),)
+    except CodecError:
         return None
 
 

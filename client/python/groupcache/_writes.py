@@ -1,6 +1,6 @@
 """Sends writes, at once or after the caller's transaction has committed."""
 
-from collections.abc import Iterable
+from collections.abc import Iterable, Iterator
 from functools import partial
 from typing import Any
 
@@ -15,12 +15,20 @@ def key_removals(keys: Iterable[Key]) -> list[Request]:
     return [Request.RemoveMany(batch) for batch in batches(map(encode_key, to_list("keys", keys)))]
 
 
-def tag_removals(tags: Iterable[str]) -> list[Request]:
-    return [Request.RemoveTags([tag.decode() for tag in batch]) for batch in batches(map(str.encode, tags))]
+def tag_removals(tags: Iterable[str | Iterable[str]]) -> list[Request]:
+    return [Request.RemoveTags([tag.decode() for tag in batch]) for batch in batches(_flatten(tags))]
 
 
-def prefix_removals(prefixes: Iterable[Key]) -> list[Request]:
-    return [Request.RemovePrefixes(batch) for batch in batches(map(encode_key, prefixes))]
+def prefix_removals(prefixes: Iterable[Key | Iterable[Key]]) -> list[Request]:
+    return [Request.RemovePrefixes(batch) for batch in batches(_flatten(prefixes))]
+
+
+def _flatten(arguments: Iterable[Key | Iterable[Key]]) -> Iterator[bytes]:
+    for argument in arguments:
+        if isinstance(argument, str | bytes):
+            yield encode_key(argument)
+        else:
+            yield from map(encode_key, argument)
 
 
 def send(handle: Handle[T], request: Request) -> Any:

@@ -47,7 +47,7 @@ impl Client {
 
     fn start(
         &self,
-        request: Request,
+        request: &Request,
         options: &Options,
         depth: u32,
         waker: &Waker,
@@ -59,7 +59,7 @@ impl Client {
             client = client.with_deadline(duration(timeout));
         }
         let caller = Caller::new(waker.ready.get()?.clone(), call_id);
-        let call = Box::pin(request::send(client, options.group.clone(), request, caller.clone()));
+        let call = request::start(client, options.group.clone(), request, caller.clone());
         Ok(Call::spawn(runtime.clone(), caller, call))
     }
 

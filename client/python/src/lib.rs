@@ -20,6 +20,7 @@ use pyo3::prelude::*;
 // The GIL ensures that no other Python thread is inside this module during a fork.
 #[pymodule(gil_used = true)]
 fn _native(module: &Bound<'_, PyModule>) -> PyResult<()> {
+    module.add_function(wrap_pyfunction!(process_local::process_id, module)?)?;
     module.add_class::<call::Call>()?;
     module.add_class::<call::Done>()?;
     module.add_class::<call::Load>()?;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::join_all;
+use futures::future::{BoxFuture, join_all};
 use groupcache_client::client::{self, Client, ETag, SetOptions};
 use groupcache_client::error::LookupError;
 use pyo3::prelude::*;
@@ -13,7 +13,7 @@ use crate::call::{Answer, Caller, Output};
 use crate::failure::Failure;
 use crate::values::{Loaded, duration};
 
-#[pyclass(frozen, from_py_object)]
+#[pyclass(frozen)]
 #[derive(Clone)]
 pub(crate) enum Request {
     Get { keys: Vec<Vec<u8>>, has_getter: bool },
@@ -37,7 +37,35 @@ pub(crate) enum Request {
     Close {},
 }
 
-pub(crate) async fn send(
+/// The future of a call. A Get of one key has its own, which is a fraction of the size of that for any request.
+pub(crate) fn start(
+    client: Client,
+    group: String,
+    request: &Request,
+    caller: Arc<Caller>,
+) -> BoxFuture<'static, Result<Output, Failure>> {
+    if let Request::Get { keys, has_getter } = request
+        && let [key] = keys.as_slice()
+    {
+        return get_one(client, group, Bytes::copy_from_slice(key), has_getter.then_some(caller)).boxed();
+    }
+    send(client, group, request.clone(), caller).boxed()
+}
+
+async fn get_one(
+    client: Client,
+    group: String,
+    key: Bytes,
+    getter: Option<Arc<Caller>>,
+) -> Result<Output, Failure> {
+    let lookup = match getter {
+        Some(caller) => client.lookup_or_load(&group, key, move |key| load_one(&caller, key)).await,
+        None => client.lookup(&group, key).await,
+    };
+    Ok(answers([lookup]))
+}
+
+async fn send(
     client: Client,
     group: String,
     request: Request,
@@ -45,9 +73,10 @@ pub(crate) async fn send(
 ) -> Result<Output, Failure> {
     let group = group.as_str();
     let output = match request {
-        Request::Get { keys, has_getter } => {
-            answers(get(&client, group, to_bytes(keys), has_getter.then_some(caller)).await?)
-        }
+        Request::Get { keys, has_getter: false } => answers(client.lookup_many(group, to_bytes(keys)).await?),
+        Request::Get { keys, has_getter: true } => answers(
+            client.lookup_or_load_many(group, to_bytes(keys), move |keys| caller.load(keys).map(Ok)).await?,
+        ),
         Request::Reload { keys, ages } => {
             let reloads = keys.into_iter().zip(ages).map(|(key, age)| {
                 let caller = caller.clone();
@@ -100,30 +129,11 @@ pub(crate) async fn send(
     Ok(output)
 }
 
-async fn get(
-    client: &Client,
-    group: &str,
-    keys: Vec<Bytes>,
-    getter: Option<Arc<Caller>>,
-) -> Result<Vec<Result<client::Lookup, LookupError>>, Failure> {
-    let lookups = match (keys.as_slice(), getter) {
-        ([key], None) => vec![client.lookup(group, key.clone()).await],
-        ([key], Some(caller)) => {
-            vec![client.lookup_or_load(group, key.clone(), move |key| load_one(&caller, key)).await]
-        }
-        (_, None) => client.lookup_many(group, keys).await?,
-        (_, Some(caller)) => {
-            client.lookup_or_load_many(group, keys, move |keys| caller.load(keys).map(Ok)).await?
-        }
-    };
-    Ok(lookups)
-}
-
 fn load_one(caller: &Caller, key: Bytes) -> impl Future<Output = Result<client::Loaded, String>> + use<> {
     caller.load(vec![key]).map(|mut results| results.pop().unwrap_or_else(|| Ok(client::Loaded::declined())))
 }
 
-fn answers(lookups: Vec<Result<client::Lookup, LookupError>>) -> Output {
+fn answers(lookups: impl IntoIterator<Item = Result<client::Lookup, LookupError>>) -> Output {
     let answers = lookups.into_iter().map(|lookup| match lookup {
         Ok(lookup) => Answer::Found(lookup.into()),
         Err(error) => Answer::Failed(error.into()),

@@ -1,5 +1,6 @@
 //! Encoded values with their metadata, on their way to and from the cache. Times are in seconds.
 
+use std::borrow::Cow;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -56,7 +57,7 @@ impl From<Loaded> for client::Loaded {
 pub(crate) struct Lookup {
     data: Option<Bytes>,
     #[pyo3(get)]
-    source: String,
+    source: Cow<'static, str>,
     #[pyo3(get)]
     age: f64,
     #[pyo3(get)]
@@ -72,7 +73,7 @@ impl Lookup {
     #[new]
     fn new(value: Loaded, source: String, age: f64, ttl: Option<f64>) -> Self {
         let Loaded { data, content_type, source_version, .. } = value;
-        Lookup { data: data.map(Bytes::from), source, age, ttl, content_type, source_version }
+        Lookup { data: data.map(Bytes::from), source: source.into(), age, ttl, content_type, source_version }
     }
 
     #[getter]
@@ -97,7 +98,7 @@ impl From<client::Lookup> for Lookup {
         };
         Lookup {
             data: answer.bytes,
-            source: source.to_owned(),
+            source: source.into(),
             age: answer.age.as_secs_f64(),
             ttl: answer.ttl.map(|ttl| ttl.as_secs_f64()),
             content_type: lookup.content_type,

@@ -52,6 +52,12 @@ impl Waker {
         self.ready.is_inherited()
     }
 
+    /// Forgets the ready calls. Call it after reading the byte from the pipe.
+    fn clear(&self) -> PyResult<()> {
+        self.ready.get()?.ids.lock().clear();
+        Ok(())
+    }
+
     /// Returns the ready calls. Call it when the pipe is readable.
     fn take(&self) -> PyResult<Vec<u64>> {
         let ready = self.ready.get()?;

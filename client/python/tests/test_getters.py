@@ -11,7 +11,7 @@ from concurrent.futures import ThreadPoolExecutor
 import pytest
 
 from cluster import Cluster, connect, wait_until
-from groupcache import Client, DeadlineExceededError, Loaded, LoaderError
+from groupcache import Client, DeadlineExceededError, Loaded, LoaderError, Text
 
 
 def test_a_getter_runs_in_the_thread_or_the_task_of_its_caller(cache: Client) -> None:
@@ -97,3 +97,20 @@ def test_event_loops_and_dropped_clients_leave_no_open_files(cluster: Cluster) -
     for _ in range(10):
         asyncio.run(connect(cluster.address).async_group("users").get("k"))
     wait_until(lambda: len(os.listdir("/dev/fd")) <= before)
+
+
+def test_the_exception_of_a_signal_handler_is_not_taken_for_a_codec_error(cache: Client) -> None:
+    interrupts: list[Exception] = []
+
+    class Interrupted(Text):
+        def decode(self, data: bytes, /) -> str:
+            if interrupts:
+                raise interrupts.pop()
+            return super().decode(data)
+
+    users = cache.group("users", Interrupted())
+    # A miss, and then hits.
+    for _ in range(3):
+        interrupts.append(TimeoutError())
+        with pytest.raises(TimeoutError):
+            users.get_or_load("interrupted", lambda _: "value")

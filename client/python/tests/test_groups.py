@@ -65,7 +65,7 @@ def test_each_removal_invalidates_only_its_keys(group: Open) -> None:
     assert list(users.get_many(keys)) == keys[1:]
     users.remove_many(["b"])
     assert list(users.get_many(keys)) == keys[2:]
-    users.remove_tags("tag-c")
+    users.remove_tags(["tag-c"])
     assert list(users.get_many(keys)) == keys[3:]
     users.remove_prefixes("d")
     assert list(users.get_many(keys)) == keys[4:]
