@@ -78,6 +78,7 @@ fn lint_all(examples: &Examples, node: &Path, progress: &Progress) -> Result<()>
         go_module::check()?;
         lint_go(&go_module::folder(), &["./..."])?;
         lint_go(&overload::folder(), &["."])?;
+        lint_go(&host::workspace().join(go_client::BENCHMARK), &["./..."])?;
         go_client::staticcheck(progress)
     })?;
     progress.step("linting the Python client and checking its types", || python_client::lint(progress))?;

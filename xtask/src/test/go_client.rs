@@ -8,12 +8,13 @@ use anyhow::Result;
 use groupcache_local_kubernetes::cluster::Cluster;
 use groupcache_local_kubernetes::images::archive::{self, Content, ImageRef};
 use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{conda, go, run};
+use groupcache_local_kubernetes::tools::{conda, go, host, run};
 
 use crate::bench::overload;
 use crate::go_module::{self, FOLDER};
 
 pub(super) const STATICCHECK: &str = "staticcheck=2026.1";
+pub(super) const BENCHMARK: &str = "tests/bench/go-client";
 
 /// Runs the module's tests with the race detector.
 pub(super) fn test(node: &Path) -> Result<()> {
@@ -33,14 +34,14 @@ pub(super) fn test(node: &Path) -> Result<()> {
     run::inherit_output(&mut go)
 }
 
-/// Lints the client, and the overload benchmark, which has the same dependencies.
+/// Lints the client, and the benchmarks that share its dependencies.
 pub(super) fn staticcheck(progress: &Progress) -> Result<()> {
     let go = go::command(&go_module::folder())?;
     let mut staticcheck = Command::new(conda::ensure(STATICCHECK, progress)?.join("staticcheck"));
     // With the same settings, it uses the packages that Go has compiled for the examples.
     staticcheck.envs(go.get_envs().filter_map(|(name, value)| Some((name, value?))));
     staticcheck.arg("./...");
-    for module in [go_module::folder(), overload::folder()] {
+    for module in [go_module::folder(), overload::folder(), host::workspace().join(BENCHMARK)] {
         run::output(staticcheck.current_dir(module))?;
     }
     Ok(())
