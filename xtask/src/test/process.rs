@@ -49,6 +49,7 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         scenarios.set("PYTHON_PATH", python_client::assemble(world)?);
     }
     for (module, variable, release) in [
+        ("clients::stale_reads::releases", "PREVIOUS_RELEASE_NODE", previous_release::PREVIOUS),
         ("upgrade", "PREVIOUS_RELEASE_NODE", previous_release::PREVIOUS),
         ("upgrade::first_release", "FIRST_RELEASE_NODE", previous_release::FIRST),
         ("upgrade::first_release", "SECOND_RELEASE_NODE", previous_release::SECOND),

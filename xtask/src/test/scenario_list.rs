@@ -65,6 +65,7 @@ const PROCESS: &[Entry] = &[
     with_all("clients::rolling_restart", Guarantee, "P3, P9, and no write of a client fails in a rolling restart"),
     always("clients::stale_reads", Guarantee, "P13: no stale read from a near cache under faults").waits(),
     with_all("clients::stale_reads::long", Guarantee, "P13: the same for ten minutes, with scaling"),
+    always("clients::stale_reads::releases", Guarantee, "P13: the same through a rollback and an upgrade").waits(),
     with_all(
         "connections",
         Behavior,

@@ -1,6 +1,7 @@
 //! No near cache returns a removed value while clients and nodes are killed, frozen, partitioned, restarted and scaled.
 
 mod long;
+mod releases;
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, Mutex, PoisonError};
@@ -35,6 +36,8 @@ enum Disruption {
     KillClients,
     /// A node restarts while its clients cannot notice that.
     HiddenRestart,
+    /// A node restarts with the binary that this setting names.
+    Replace(&'static str),
 }
 
 /// The disruptions of the run in CI.
@@ -151,6 +154,10 @@ impl Applications {
                 Fault::Kill(Duration::ZERO).inject(lan, nodes, at)?;
                 nodes.wait_serving()?;
                 self.proxies[at].restore();
+            }
+            Disruption::Replace(binary) => {
+                nodes.stop(at)?;
+                nodes.launch_binary(&settings::path(binary)?, at)?;
             }
         }
         wait_until_healed(&nodes.nodes)

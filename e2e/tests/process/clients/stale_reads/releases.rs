@@ -1,0 +1,25 @@
+//! The check for stale reads from near caches while the nodes are rolled back to the previous release, and upgraded.
+
+use std::time::Duration;
+
+use groupcache_e2e::fault::Fault;
+use groupcache_e2e::node::Discovery;
+
+use crate::clients::stale_reads::{Disruption, LONG, run};
+
+const ROLL_BACK: Disruption = Disruption::Replace("PREVIOUS_RELEASE_NODE");
+const UPGRADE: Disruption = Disruption::Replace("GROUPCACHE_NODE");
+const PAUSE: Disruption = Disruption::Node(Fault::Pause(LONG));
+
+/// Catches: a client that does not work with older nodes, or resumes their leases; a node that resumes without proof
+/// from older voters.
+#[test]
+fn near_caches_return_no_removed_value_through_a_rollback_and_an_upgrade() {
+    // Each column is a node. The last one is paused first, while both of the others are older.
+    let rounds = [
+        [ROLL_BACK, ROLL_BACK, PAUSE],
+        [Disruption::CutClients(LONG), Disruption::KillClients, ROLL_BACK],
+        [UPGRADE, UPGRADE, UPGRADE],
+    ];
+    run("clients_stale_reads_releases", 3, Discovery::List, rounds.concat(), Duration::ZERO);
+}
