@@ -15,6 +15,9 @@ use groupcache_e2e::{stopped, wait};
 const KEYS: usize = 1000;
 /// Longer than an unready member keeps its keys.
 const PAUSE: Duration = Duration::from_secs(60);
+/// Longer than the period of the liveness probe. Unless one succeeds in between, the kubelet sees two pauses as one.
+/// It reports no such success, so there is no condition to wait for.
+const BETWEEN_PAUSES: Duration = Duration::from_secs(15);
 const LIMIT: Duration = Duration::from_secs(120);
 
 /// Catches: a liveness probe that restarts a paused node; a member that drops its entries when it is demoted.
@@ -34,6 +37,7 @@ fn nodes_keep_their_entries_through_a_pause_of_a_minute() {
         let pods = cluster.pods()?;
         let mut losses = Vec::new();
         for count in 1..=pods.len() {
+            thread::sleep(BETWEEN_PAUSES);
             let suspensions = scraper.sum("groupcache_suspensions_total", &[]);
             let mut paused = Vec::new();
             for pod in &pods[..count] {
