@@ -12,7 +12,6 @@ use std::sync::{Arc, Weak};
 use std::task::{Poll, Wake, Waker};
 use std::time::Duration;
 
-use futures::task::AtomicWaker;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::task::yield_now;
@@ -123,7 +122,7 @@ impl ClientQueue {
             state.room -= 1;
             let is_full = state.room == 0;
             drop(state);
-            waker.task.wake();
+            waker.task.lock().wake_by_ref();
             if is_full {
                 self.batch_is_full.notify_one();
             }
@@ -187,7 +186,8 @@ pub struct Flooding;
 #[derive(Debug)]
 pub struct QueuedWaker {
     queue: Arc<ClientQueue>,
-    task: AtomicWaker,
+    /// It stays set after a wake-up, so that a socket need not register it again for each read.
+    task: Mutex<Waker>,
     is_queued: AtomicBool,
     is_preferred: AtomicBool,
     /// How long it has waited in the queue since it was last asked.
@@ -198,7 +198,7 @@ impl QueuedWaker {
     pub(crate) fn new(queue: &Arc<ClientQueue>) -> Arc<Self> {
         Arc::new(QueuedWaker {
             queue: Arc::clone(queue),
-            task: AtomicWaker::new(),
+            task: Mutex::new(Waker::noop().clone()),
             is_queued: AtomicBool::new(false),
             is_preferred: AtomicBool::new(false),
             waited_ms: AtomicU64::new(0),
@@ -207,7 +207,7 @@ impl QueuedWaker {
 
     /// Sets the task to wake.
     pub(crate) fn register(&self, task: &Waker) {
-        self.task.register(task);
+        self.task.lock().clone_from(task);
     }
 
     /// Lets the connection overtake ordinary ones. That suits one that carries many callers, or a lease.
@@ -266,7 +266,7 @@ impl QueuedWaker {
         self.waited_ms.store(waited.as_millis() as u64, Ordering::Relaxed);
         // Before the task is woken, so that input that it does not see is queued again.
         self.is_queued.swap(false, Ordering::AcqRel);
-        self.task.wake();
+        self.task.lock().wake_by_ref();
     }
 }
 

@@ -36,6 +36,8 @@ pub(crate) struct QueuedSocket {
     socket: Box<dyn Socket>,
     port: Arc<QueuedPort>,
     queued: Arc<QueuedWaker>,
+    /// The task that is registered with `queued`.
+    task: Waker,
     /// `queued` as a waker.
     waker: Waker,
     /// Until its first input is read: how long the connection may have waited to be accepted.
@@ -46,7 +48,14 @@ impl QueuedSocket {
     pub(crate) fn new(socket: Box<dyn Socket>, port: Arc<QueuedPort>, backlog_wait: Duration) -> Self {
         let queued = QueuedWaker::new(&port.queue);
         let waker = Waker::from(Arc::clone(&queued));
-        QueuedSocket { socket, port, queued, waker, backlog_wait: Some(backlog_wait) }
+        QueuedSocket {
+            socket,
+            port,
+            queued,
+            task: Waker::noop().clone(),
+            waker,
+            backlog_wait: Some(backlog_wait),
+        }
     }
 
     pub(crate) fn waker(&self) -> Arc<QueuedWaker> {
@@ -66,7 +75,10 @@ impl QueuedSocket {
 impl AsyncRead for QueuedSocket {
     fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
         let this = self.get_mut();
-        this.queued.register(cx.waker());
+        if !this.task.will_wake(cx.waker()) {
+            this.task = cx.waker().clone();
+            this.queued.register(&this.task);
+        }
         let queue_wait = this.queued.take_wait();
         let before = buf.filled().len();
         ready!(Pin::new(&mut this.socket).poll_read(&mut Context::from_waker(&this.waker), buf))?;
