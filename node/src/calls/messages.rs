@@ -21,9 +21,9 @@ pub(crate) async fn get_with_options(
     if fill_token_wanted && only_if_cached {
         return Err(CallError::Invalid("use either fill_token_wanted or only_if_cached".to_owned()));
     }
-    // An ordinary lookup would count the hit twice, and could start a refresh.
+    // Admission counts a hit, and so does the Get. The peek avoids that for all but hot copies.
     if calls.calls.shedder.is_active() && calls.peek(&group, &key)?.is_none() {
-        calls.admit(&group, timeout)?;
+        calls.admit_get(&group, &key, timeout)?;
     }
     if fill_token_wanted {
         return calls.get_or_lock(&group, key, deadline, unsent).await;
