@@ -103,8 +103,14 @@ impl Client {
         D: Display,
     {
         let key = key.into();
+        let copy = self.lookup_near(group, &key);
+        if let Some(copy) = &copy
+            && let Ok(value) = copy.bytes.as_deref().map(&decode).transpose()
+        {
+            return Ok(value);
+        }
         let getter = self.single_getter(getter, Start::InTask);
-        let cached = match self.lookup_near(group, &key) {
+        let cached = match copy {
             Some(copy) => copy,
             None => self.read_or_load(group, &key, &getter).await?,
         };
