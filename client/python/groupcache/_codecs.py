@@ -12,7 +12,10 @@ _REMEDY = "declare the exact type, use a dataclass or a pydantic model, or pass 
 
 
 class Codec(Protocol[T]):
-    """Converts values of one type. Callers get its exceptions as the cause of a CodecError."""
+    """Converts values of one type.
+
+    A conversion that fails is repeated. If it fails again, callers get a CodecError, and otherwise the first exception.
+    """
 
     def encode(self, value: T, /) -> bytes: ...
 
