@@ -1,6 +1,5 @@
 //! The metrics of the getters that run in clients.
 
-use groupcache_group::caller;
 use groupcache_group::groups::Groups;
 use groupcache_sources::loaders::metrics::GROUP;
 
@@ -20,14 +19,12 @@ impl GetterMetrics {
         self.ejections.with([group]).inc_by(ejections);
     }
 
-    /// Exports a counter for each group whose callers load its values, and for no other.
+    /// Exports a counter for each of these groups, and for no other.
     pub(crate) fn export_counters(&self, groups: &Groups) {
         let mut counters = Vec::new();
         for group in groups.all() {
-            if caller::loader_of(&group).is_some() {
-                let name = &group.settings().name;
-                counters.push((vec![name.to_string()], self.ejections.with([name])));
-            }
+            let name = &group.settings().name;
+            counters.push((vec![name.to_string()], self.ejections.with([name])));
         }
         self.ejections.replace(&[], counters);
     }
