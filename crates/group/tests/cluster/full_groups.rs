@@ -1,5 +1,6 @@
 //! Key-value groups that are full: which entries stay, and that the replicas agree on it.
 
+use std::collections::BTreeMap;
 use std::ops::Range;
 use std::sync::Arc;
 use std::time::Duration;
@@ -263,7 +264,9 @@ async fn count_writes(cluster: &Cluster, keys: &[Key]) -> usize {
     let end = Instant::now() + Duration::from_secs(3);
     let mut count = 0;
     while Instant::now() < end {
+        let began = Instant::now();
         set_page(cluster, &keys[count], None).await.unwrap();
+        assert!(began.elapsed() < Duration::from_millis(250), "a write has waited for the slow node");
         count += 1;
     }
     count
@@ -282,8 +285,10 @@ async fn stall(cluster: &Cluster, interval: Duration) {
 #[tokio::test(start_paused = true)]
 async fn a_slow_node_neither_delays_the_writes_of_other_keys_nor_empties_their_nodes() {
     const MAX_BYTES: u64 = 4 * LIMIT;
-    let mut counts = Vec::new();
-    for milliseconds in [1, 300, 4_000] {
+    // The hash seeds of a cluster decide how many writes need a second round trip for a grant: up to one in six.
+    const CLUSTERS: usize = 4;
+    let mut counts = BTreeMap::<u64, usize>::new();
+    for milliseconds in [1, 300, 4_000].repeat(CLUSTERS) {
         let cluster = Cluster::key_value_cluster(5, Settings { max_bytes: MAX_BYTES, ..owned(2) }).await;
         for some in named("page", 0..3_000).chunks(50) {
             set_pages(&cluster, some).await;
@@ -293,7 +298,7 @@ async fn a_slow_node_neither_delays_the_writes_of_other_keys_nor_empties_their_n
         tokio::select! {
             biased;
             () = stall(&cluster, Duration::from_millis(milliseconds)) => {}
-            count = count_writes(&cluster, &keys) => counts.push(count),
+            count = count_writes(&cluster, &keys) => *counts.entry(milliseconds).or_default() += count,
         }
         cluster.network.release(Message::KeyValue, "n4");
         sleep(Duration::from_secs(1)).await;
@@ -302,7 +307,7 @@ async fn a_slow_node_neither_delays_the_writes_of_other_keys_nor_empties_their_n
             assert!((MAX_BYTES * 9 / 10..=MAX_BYTES).contains(&bytes), "{bytes} after {milliseconds} ms");
         }
     }
-    assert!(counts.iter().all(|count| count * 10 >= counts[0] * 9), "{counts:?}");
+    assert!(counts.values().all(|count| count * 10 >= counts[&1] * 9), "{counts:?}");
 }
 
 #[tokio::test(start_paused = true)]
