@@ -190,6 +190,7 @@ pub struct QueuedWaker {
     task: Mutex<Waker>,
     is_queued: AtomicBool,
     is_preferred: AtomicBool,
+    is_writing: AtomicBool,
     /// How long it has waited in the queue since it was last asked.
     waited_ms: AtomicU64,
 }
@@ -201,6 +202,7 @@ impl QueuedWaker {
             task: Mutex::new(Waker::noop().clone()),
             is_queued: AtomicBool::new(false),
             is_preferred: AtomicBool::new(false),
+            is_writing: AtomicBool::new(false),
             waited_ms: AtomicU64::new(0),
         })
     }
@@ -213,6 +215,12 @@ impl QueuedWaker {
     /// Lets the connection overtake ordinary ones. That suits one that carries many callers, or a lease.
     pub(crate) fn prefer(&self) {
         self.is_preferred.store(true, Ordering::Relaxed);
+    }
+
+    /// While its only call is a write, a connection skips the queue. If its end waited there, the node would confirm
+    /// a write whose caller has left, and which may replace a newer one (O4).
+    pub(crate) fn set_writing(&self, is_writing: bool) {
+        self.is_writing.store(is_writing, Ordering::Release);
     }
 
     /// Passes through the queue once.
@@ -272,7 +280,11 @@ impl QueuedWaker {
 
 impl Wake for QueuedWaker {
     fn wake(self: Arc<Self>) {
-        self.queue.wake_or_enqueue(&self);
+        if self.is_writing.load(Ordering::Acquire) {
+            self.task.lock().wake_by_ref();
+        } else {
+            self.queue.wake_or_enqueue(&self);
+        }
     }
 }
 

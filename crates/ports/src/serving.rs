@@ -326,12 +326,19 @@ impl ConnectionService {
     ) -> ServiceResult {
         let Served { endpoints, connection, last_use, queued, .. } = &*self.0;
         let is_http1 = request.version() < Version::HTTP_2;
+        let writer = queued.as_deref().filter(|_| is_http1 && !request.method().is_safe());
+        if let Some(writer) = writer {
+            writer.set_writing(true);
+        }
         // One turn of an HTTP/2 connection can read over a hundred calls, so each waits for a turn of its own.
         let queued = if is_http1 { None } else { queued.as_deref() };
         let unsent = request.extensions_mut().remove().unwrap_or_else(|| connection.unsent.clone());
         request.extensions_mut().insert(Connection { unsent: unsent.clone(), ..connection.clone() });
         let router = (endpoints.router.clone(), endpoints.refuse);
         let response = deadlines::call_with_deadline(router, request, arrived, queued).await;
+        if let Some(writer) = writer {
+            writer.set_writing(false);
+        }
         let response = unsent.track(response, call).map(EitherBody::Right);
         last_use.touch();
         Ok(with_connection_close(response, is_http1 && connection.ending.is_cancelled()))

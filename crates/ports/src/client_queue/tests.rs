@@ -186,3 +186,12 @@ async fn new_connections_take_turns_with_the_open_ones() {
     }
     assert_eq!(connections.woken.lock().len(), 1000);
 }
+
+#[test]
+fn a_connection_whose_write_is_running_skips_the_queue() {
+    let (queue, connections) = queue_with(100);
+    let writer = connection(&queue, 100, &connections);
+    writer.set_writing(true);
+    writer.wake();
+    assert_eq!(connections.woken.lock().last(), Some(&100));
+}
