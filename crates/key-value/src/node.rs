@@ -15,7 +15,7 @@ use groupcache_cluster::stats::Counters;
 use groupcache_ring::Member;
 use tokio::sync::Semaphore;
 use tokio::sync::futures::Notified;
-use tokio::time::{Instant, sleep, timeout, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::layout::Epoch;
 use crate::layout::local_status::LocalStatus;
@@ -26,7 +26,7 @@ use crate::replica::active_layout::ActiveLayout;
 use crate::table::Table;
 use crate::wire::codec::{decode, encode};
 use crate::wire::message::{Request, Response};
-use crate::write::callers::{CANCELLATION_DELAY, Callers};
+use crate::write::callers::Callers;
 use crate::write::router::Router;
 
 /// The longest wait before a condition is checked again. Most changes end it earlier.
@@ -203,14 +203,6 @@ impl Node {
                 return;
             }
             self.pause(changed).await;
-        }
-    }
-
-    /// After a suspension, gives connections time to report that their callers have given up. Their futures are then
-    /// dropped, so that their writes cannot replace the retries on other nodes (O4).
-    pub(crate) async fn wait_for_cancellations(&self) {
-        if self.callers.was_suspended(self.now()) {
-            Box::pin(sleep(CANCELLATION_DELAY)).await;
         }
     }
 }

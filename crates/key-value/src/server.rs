@@ -27,12 +27,8 @@ pub(crate) async fn answer(node: &Node, asker: &str, request: Request, deadline:
         Request::Summarize(key) => Box::pin(summary::get(node, &key, Origin::Peer, deadline))
             .await
             .map_or(Response::No, Response::Summary),
-        Request::Confirm(id) => {
-            node.wait_for_cancellations().await;
-            yes_if(node.callers.is_waiting(id, node.now()))
-        }
+        Request::Confirm(id) => yes_if(node.callers.is_waiting(id, node.now())),
         Request::Decide(id, value, version) => {
-            node.wait_for_cancellations().await;
             let mut item = value.map(|value| value.into_item(node.now()));
             if let Some(item) = &mut item {
                 item.source_version = Some(version);

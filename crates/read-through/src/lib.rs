@@ -69,5 +69,4 @@ pub use lending::pending::PendingHolders;
 pub use lending::table::LendingStats;
 pub use purge::{Purged, StoreError};
 pub use read_through::ReadThrough;
-pub use remove::cancellation::check_for_cancellation;
 pub use replica_set::{ReplicaSet, Replication};

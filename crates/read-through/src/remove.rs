@@ -25,7 +25,6 @@ use crate::remove::set_purge::SetPurge;
 
 mod batches;
 mod broadcast;
-pub(crate) mod cancellation;
 mod clients;
 mod direct;
 mod fencing;

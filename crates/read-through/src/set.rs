@@ -24,7 +24,6 @@ use tokio::time::{Instant, timeout_at};
 use crate::cache::LocalCache;
 use crate::generation::Generation;
 use crate::purge;
-use crate::remove::cancellation::check_for_cancellation;
 use crate::remove::set_purge::SetPurge;
 use crate::remove::{Reach, Removes};
 
@@ -58,12 +57,10 @@ pub(crate) async fn set(
     if deadlines.has_attempt_expired(called.time) {
         return Err(RemoveError::NotReady.into());
     }
-    let started = Instant::now();
     let mut reach = Reach::ReplicasIfPossible;
     loop {
         let (purge, clients) =
             removes.purge_for_set(key.clone(), entry.source_version, reach, deadlines.call).await?;
-        check_for_cancellation(started).await;
         // The value comes first, because a slow client would make it late.
         let stored = store(&removes.cache, &purge, &key, &entry, called, deadlines).await;
         if purge.is_direct() && !matches!(stored, Ok(Stored::NeedsBroadcast)) {

@@ -9,13 +9,10 @@ use groupcache_ports::connection_budget::{Charge, ConnectionBudget, Purpose};
 use groupcache_ports::outgoing::SMALL_BYTES;
 use groupcache_ports::spare_buffers::SpareBuffers;
 use tokio::io::{AsyncRead, ReadHalf};
-use tokio::time::{Instant, timeout};
+use tokio::time::Instant;
 
 use crate::calls::incoming::{BudgetExhausted, ReceiveError, Reservation};
 use crate::redis::request::{MAX_COMMAND_BYTES, ProtocolError, ReceiveBuffer, Words};
-
-/// How long the end of the input may take to be reported after a suspension of the process, or a failed reply.
-const EOF_WAIT: Duration = Duration::from_millis(10);
 
 /// A client that closes its input after being idle this long has given up waiting. One that closes it right after its
 /// last command, as `printf … | nc` does, still expects its commands to run.
@@ -34,7 +31,7 @@ pub(super) struct Input<I> {
     is_full: bool,
     /// True once the client sends no more.
     pub(super) has_ended: bool,
-    /// True if the client has given up. It may retry its writes on another node, and send newer ones.
+    /// True if the client has probably given up. Skipping its writes only saves work.
     pub(super) has_given_up: bool,
     /// When the input became idle.
     idle_since: Option<Instant>,
@@ -107,13 +104,10 @@ impl<I: AsyncRead> Input<I> {
         Ok(())
     }
 
-    /// Reads everything that has arrived.
+    /// Reads what is left of the input of a broken connection.
     pub(super) async fn read_all(&mut self, in_use: usize) -> io::Result<()> {
         while !self.has_ended && !self.is_full {
-            match timeout(EOF_WAIT, self.read(in_use)).await {
-                Ok(read) => read?,
-                Err(_) => break,
-            }
+            self.read(in_use).await?;
         }
         Ok(())
     }

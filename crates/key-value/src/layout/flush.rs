@@ -20,7 +20,6 @@ pub(crate) async fn run(node: &Arc<Node>, deadlines: WriteDeadlines) -> Result<(
         let node = node.router.view().map(|view| view.me().to_owned()).unwrap_or_default();
         RemoveError::Partial(vec![NodeFailure { node, reason: reason.to_owned() }])
     };
-    node.wait_for_cancellations().await;
     // In a task, because a round that is dropped would hold up writes until it times out.
     let (result, done) = oneshot::channel();
     tokio::spawn(flush_until_done(node.clone(), deadlines, result));

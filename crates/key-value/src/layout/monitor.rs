@@ -39,7 +39,6 @@ async fn tick(node: &Node) {
     let mut without_notices_since = None;
     loop {
         let now = node.now();
-        node.callers.tick(now);
         node.replica.note_lease();
         node.local.note_lease(node.has_lease(), now);
 

@@ -1,8 +1,6 @@
 //! The callers on this node that wait for a primary, which may ask whether they still do (O4).
 
 use std::collections::{BTreeMap, BTreeSet};
-use std::sync::atomic::{AtomicU64, Ordering};
-use std::time::Duration;
 
 use groupcache_cluster::operation::Update;
 use groupcache_cluster::simulation::random_state;
@@ -14,12 +12,6 @@ use tokio::time::Instant;
 
 use crate::layout::{Instance, Layout};
 use crate::wire::command::CallId;
-
-/// After this many microseconds without a [`Callers::tick`], the process may have been suspended.
-const SUSPENSION_MICROS: u64 = 200_000;
-
-/// How long connections then need to report that their callers have given up.
-pub(crate) const CANCELLATION_DELAY: Duration = Duration::from_millis(10);
 
 /// Clock rates may differ by 1/64.
 const DRIFT_SHARE: u64 = 64;
@@ -35,9 +27,6 @@ pub(crate) struct Callers {
     state: Mutex<CallersState>,
     /// The start of the group's clock.
     started: Instant,
-    /// Between these times on that clock, callers that have given up are known to be gone. Both are 0 before a tick.
-    awake_from: AtomicU64,
-    awake_until: AtomicU64,
 }
 
 #[derive(Default)]
@@ -85,13 +74,7 @@ impl Drop for Waiting<'_> {
 
 impl Callers {
     pub(crate) fn new(now: Instant) -> Self {
-        Callers {
-            origin: random_state().hash_one(0u8),
-            state: Mutex::default(),
-            started: now,
-            awake_from: AtomicU64::new(0),
-            awake_until: AtomicU64::new(0),
-        }
+        Callers { origin: random_state().hash_one(0u8), state: Mutex::default(), started: now }
     }
 
     /// A time on the group's clock, which counts microseconds from 1.
@@ -124,24 +107,6 @@ impl Callers {
         let (decision, decided) = oneshot::channel();
         decider.send((present, decision)).await.ok()?;
         decided.await.ok()
-    }
-
-    /// Records that the process is running.
-    pub(crate) fn tick(&self, now: Instant) {
-        let now = self.micros(now);
-        let was_awake_until = self.awake_until.load(Ordering::Relaxed);
-        if was_awake_until != 0 && was_awake_until <= now {
-            self.awake_from.store(now + CANCELLATION_DELAY.as_micros() as u64, Ordering::Relaxed);
-        }
-        self.awake_until.store(now + SUSPENSION_MICROS, Ordering::Release);
-    }
-
-    /// True if callers may have given up, and retried on another node, while this process was suspended.
-    pub(crate) fn was_suspended(&self, now: Instant) -> bool {
-        // In the reverse order of `tick`, so that a new end is never combined with an old start.
-        let until = self.awake_until.load(Ordering::Acquire);
-        let from = self.awake_from.load(Ordering::Relaxed);
-        until != 0 && !(from..until).contains(&self.micros(now))
     }
 
     pub(crate) fn note_clock(&self, instance: Instance, theirs: u64, now: Instant) {

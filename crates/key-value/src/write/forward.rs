@@ -12,7 +12,7 @@ use tokio::sync::futures::Notified;
 use tokio::time::{Instant, timeout_at};
 
 use crate::node::{Node, SendError};
-use crate::wire::command::{CallId, Command, Hazard, Hint, Reply};
+use crate::wire::command::{CallId, Command, Hint, Reply};
 use crate::wire::message::{Forward, Forwarded, Request, Response};
 use crate::write::callers::Decider;
 use crate::write::evaluation::Job;
@@ -98,9 +98,6 @@ pub(crate) async fn run(
     let program = hint.and_then(Hint::program);
     let mut retries = Retries::new(node, deadline);
     loop {
-        if command.hazard(program) != Hazard::None {
-            node.wait_for_cancellations().await;
-        }
         let changed = node.replica.changed();
         let reply = match node.router.route(hash) {
             Route::Local(epoch) => {
