@@ -53,6 +53,9 @@ pub const DEFAULT_BOUND: Duration = Duration::from_secs(5);
 /// fetch the view first. Voters that take longer are unreachable rather than slow.
 const MAX_WAIT: Duration = Duration::from_millis(100);
 
+/// A renewal under a new view can take two heartbeats, and each side may have to fetch a view from the other.
+const CALLS_PER_RENEWAL: u64 = 4;
+
 /// The value of [`Leases::serves_until`] in a process that needs no lease.
 const ALWAYS: u64 = u64::MAX;
 
@@ -74,6 +77,10 @@ pub struct Leases {
     /// Nanoseconds after `started_at` until which a Get may wait for a lease under the current view; 0 if the lease has
     /// arrived or is not expected.
     awaited_until: AtomicU64,
+    /// The same for read-through groups, which also wait for a first lease, and through several views in a row.
+    expected_until: AtomicU64,
+    /// [`Leases::call_delay`] in nanoseconds.
+    call_delay: AtomicU64,
     /// Nanoseconds after `started_at` until which this node may coordinate direct writes, while it holds its lease.
     direct_until: AtomicU64,
     /// Unset if the cluster always broadcasts.
@@ -114,6 +121,8 @@ impl Leases {
             started_at,
             serves_until: AtomicU64::new(0),
             awaited_until: AtomicU64::new(0),
+            expected_until: AtomicU64::new(0),
+            call_delay: AtomicU64::new(0),
             direct_until: AtomicU64::new(0),
             direct_timing: OnceLock::new(),
             restrictions: Mutex::default(),
@@ -198,17 +207,22 @@ impl Leases {
         let now = self.clock.now();
         let served = self.serves(now);
         let has_expired = lease_holder.expire_if_due(now);
+        let was_joining = lease_holder.is_joining();
         let may_not_cache = lease_holder.adopt(view);
         if has_expired || may_not_cache {
-            self.awaited_until.store(0, Ordering::Release);
+            self.stop_waiting();
             self.serves_until.store(0, Ordering::Release);
             expire();
             return;
         }
-        // Renewals under the new view are requested immediately. A node that was not serving may need far more than one
-        // round trip to get a lease, so Gets do not wait there.
+        // Renewals under the new view are requested immediately. A node that has lost its lease may need far more than
+        // one round trip to get another, so Gets do not wait there.
+        let until = self.nanos(after(now, MAX_WAIT));
         if served {
-            self.awaited_until.store(self.nanos(after(now, MAX_WAIT)), Ordering::Release);
+            self.awaited_until.store(until, Ordering::Release);
+        }
+        if served || was_joining || self.is_expected() {
+            self.expected_until.store(until, Ordering::Release);
         }
         self.publish(&mut lease_holder);
     }
@@ -224,24 +238,57 @@ impl Leases {
     ///
     /// Gets are correct without this wait, but expensive: they load entries that this node still has cached.
     pub async fn wait_after_change(&self, deadline: Instant) -> bool {
-        self.wait_longer_after_change(Duration::ZERO, deadline).await
+        let awaited = self.time_until(self.awaited_until.load(Ordering::Acquire));
+        self.wait_for_arrival(awaited, deadline).await
     }
 
-    /// True from a change of the view until the lease under it has arrived, however late.
+    /// True while [`Leases::wait_if_expected`] may wait.
     #[must_use]
-    pub fn is_changing(&self) -> bool {
-        self.awaited_until.load(Ordering::Acquire) > 0
+    pub fn is_expected(&self) -> bool {
+        !self.longest_wait().is_zero()
     }
 
-    /// Like [`Leases::wait_after_change`], if the lease is expected to take longer by this `extension`.
-    pub async fn wait_longer_after_change(&self, extension: Duration, deadline: Instant) -> bool {
-        let awaited = self.awaited_until.load(Ordering::Acquire);
-        let now = Duration::from_nanos(self.nanos(self.clock.now()));
-        let remaining = Duration::from_nanos(awaited).saturating_add(extension).saturating_sub(now);
-        if awaited == 0 || remaining.is_zero() {
+    /// How much longer than usual a call to a voter may take.
+    #[must_use]
+    pub fn call_delay(&self) -> Duration {
+        Duration::from_nanos(self.call_delay.load(Ordering::Relaxed))
+    }
+
+    /// Sets [`Leases::call_delay`].
+    pub fn set_call_delay(&self, delay: Duration) {
+        self.call_delay.store(u64::try_from(delay.as_nanos()).unwrap_or(u64::MAX), Ordering::Relaxed);
+    }
+
+    /// Like [`Leases::wait_after_change`], for read-through groups. While nodes are short of CPU, it waits for up to
+    /// `spare_time`, because loads would delay the renewals even more.
+    pub async fn wait_if_expected(&self, spare_time: Duration, deadline: Instant) -> bool {
+        let usual = self.time_until(self.expected_until.load(Ordering::Acquire));
+        self.wait_for_arrival(self.longest_wait().min(spare_time).max(usual), deadline).await
+    }
+
+    fn longest_wait(&self) -> Duration {
+        let expected = self.expected_until.load(Ordering::Acquire);
+        if expected == 0 {
+            return Duration::ZERO;
+        }
+        let delay = self.call_delay.load(Ordering::Relaxed).saturating_mul(CALLS_PER_RENEWAL);
+        self.time_until(expected.saturating_add(delay))
+    }
+
+    fn time_until(&self, nanos: u64) -> Duration {
+        Duration::from_nanos(nanos.saturating_sub(self.nanos(self.clock.now())))
+    }
+
+    fn stop_waiting(&self) {
+        self.awaited_until.store(0, Ordering::Release);
+        self.expected_until.store(0, Ordering::Release);
+    }
+
+    async fn wait_for_arrival(&self, time: Duration, deadline: Instant) -> bool {
+        if time.is_zero() {
             return false;
         }
-        let until = deadline.min(after(Instant::now(), remaining));
+        let until = deadline.min(after(Instant::now(), time));
         let arrival = async {
             loop {
                 let arrival = self.arrival.notified();
@@ -407,7 +454,7 @@ impl Leases {
         let mut lease_holder = self.lease_holder.lock();
         self.is_released.store(true, Ordering::Release);
         lease_holder.release();
-        self.awaited_until.store(0, Ordering::Release);
+        self.stop_waiting();
         self.serves_until.store(0, Ordering::Release);
         expire();
     }
@@ -614,7 +661,7 @@ impl Leases {
         self.direct_until.store(direct_until, Ordering::Release);
         self.serves_until.store(until, Ordering::Release);
         if until > 0 {
-            self.awaited_until.store(0, Ordering::Release);
+            self.stop_waiting();
             self.arrival.notify_waiters();
         }
     }

@@ -1,5 +1,6 @@
 //! Dispatches requests from peers, independently of the transport.
 
+use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -9,6 +10,7 @@ use groupcache_cluster::peer::{
     Answer, BarRequest, Call, FetchManyRequest, FetchOptions, FetchOutcome, FetchRequest, KeyValueAnswer,
     KeyValueRequest, PeekManyRequest, PeekRequest, PeerError, Process, Reply, Request, StoreRequest,
 };
+use groupcache_cluster::view::Place;
 use groupcache_store::metadata::Item;
 use groupcache_store::value::{Key, Outcome};
 use tokio::time::{Instant, timeout_at};
@@ -17,7 +19,7 @@ use crate::group::{GetError, Group, Origin, ServeError, Served, ValueBudget};
 use crate::groups::Groups;
 use crate::invalidation::answer_purge;
 
-/// How long a peek may wait for this node's lease after a view change. Shorter than the sender's peek timeout.
+/// How long a peek usually waits for this node's lease after a view change. Shorter than the sender's peek timeout.
 const PEEK_WAIT: Duration = Duration::from_millis(40);
 
 impl Groups {
@@ -91,18 +93,25 @@ impl Groups {
     /// True if this node should adopt the sender's newer view before it answers the call.
     #[must_use]
     pub fn should_catch_up(&self, call: &Call) -> bool {
-        let depends_on_view = match call.request {
-            Request::Heartbeat(_) => true,
-            Request::Fetch(_) | Request::FetchMany(_) => self.get(&call.group).is_none(),
-            _ => false,
+        if call.version <= self.version() {
+            return false;
+        }
+        let keys = match &call.request {
+            Request::Heartbeat(_) => return true,
+            Request::Fetch(fetch) => slice::from_ref(&fetch.key),
+            Request::FetchMany(fetch) => &fetch.keys[..],
+            _ => return false,
         };
-        depends_on_view && call.version > self.version()
+        let Some(view) = self.view().filter(|_| self.get(&call.group).is_some()) else { return true };
+        // A node that does not know yet that it owns a key would load it without asking the previous owner.
+        keys.iter().any(|key| view.owner(key.as_bytes()) != Some(Place::Me))
     }
 
     /// Waits briefly for the lease to be renewed after a view change. Without a lease this node must not expose its
     /// entries.
     async fn wait_for_leases(&self) {
-        self.leases().wait_after_change(Instant::now() + PEEK_WAIT).await;
+        let delay = self.leases().call_delay();
+        self.leases().wait_if_expected(delay, Instant::now() + PEEK_WAIT + delay).await;
     }
 }
 

@@ -25,7 +25,7 @@ use tonic::{Response, Status};
 
 use crate::agreement::Agreement;
 use crate::metrics::PeerMetrics;
-use crate::peers::links::Links;
+use crate::peers::links::{Link, Links};
 use crate::peers::target::{LocalNode, Target};
 use crate::wire::invalidation::PurgeCall;
 use crate::wire::{peer_error, span_name};
@@ -144,10 +144,14 @@ impl TonicPeers {
         self.links.with_process(member, see)
     }
 
+    fn link_to(&self, peer: &Member) -> Arc<Link> {
+        self.links.with_process(peer, |boot, address| self.links.to(boot, address))
+    }
+
     /// Splits a call into its destination and its request.
     fn target<'a, R>(&'a self, peer: &'a Member, call: Call<R>) -> (Target<'a>, R) {
         let Call { group, version, deadline, request } = call;
-        let link = self.links.with_process(peer, |boot, address| self.links.to(boot, address));
+        let link = self.link_to(peer);
         let to = Target {
             local: &self.local,
             link,
@@ -321,7 +325,7 @@ impl Peers for TonicPeers {
     }
 
     fn timeout_extension(&self, peer: &Member) -> Duration {
-        self.links.with_process(peer, |boot, address| self.links.to(boot, address)).detector.extension()
+        self.link_to(peer).detector.extension()
     }
 
     fn list_page<'a>(
@@ -329,7 +333,7 @@ impl Peers for TonicPeers {
         peer: &'a Member,
         call: Call<PageRequest>,
     ) -> BoxFuture<'a, Result<Page, PeerError>> {
-        let link = self.links.with_process(peer, |boot, address| self.links.to(boot, address));
+        let link = self.link_to(peer);
         Box::pin(async move { handoff::list_page(&self.local, &link, &peer.name, call).await })
     }
 }

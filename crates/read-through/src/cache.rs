@@ -231,25 +231,23 @@ impl LocalCache {
         self.adopted.send_replace(version);
     }
 
-    /// Waits briefly for the lease after a view change, if this node would otherwise have to load the key without one.
+    /// Waits briefly for the lease after a view change, if this node would otherwise have to load a key without one.
     /// Returns true if the lease has arrived.
     ///
     /// This is equivalent to the Get starting later: all lookups happen after the wait, and read the clock then (G1).
     pub(crate) async fn wait_for_new_leases(&self, key: &Key, origin: Origin, deadline: Instant) -> bool {
-        self.leases.is_changing()
-            && self.would_load_without_lease(key, origin)
-            && self.leases.wait_longer_after_change(self.lease_delay(deadline), deadline).await
+        self.needs_new_lease(key, origin) && self.wait_for_lease(deadline).await
     }
 
-    /// The extra wait for a lease while this node or a voter is short of CPU. Most of a Get's time is left for a load.
-    fn lease_delay(&self, deadline: Instant) -> Duration {
-        let Some(view) = self.view() else { return Duration::ZERO };
-        let voters = view.others().filter(|member| view.snapshot().voters().contains(&member.name));
-        let extension = voters.map(|voter| self.peers.timeout_extension(voter)).max().unwrap_or_default();
-        extension.min(deadline.saturating_duration_since(Instant::now()) / 4)
+    pub(crate) async fn wait_for_lease(&self, deadline: Instant) -> bool {
+        // Boxed, because the wait is rare, and its timer would make the future of every miss larger.
+        Box::pin(self.leases.wait_if_expected(time_before_load(deadline), deadline)).await
     }
 
-    fn would_load_without_lease(&self, key: &Key, origin: Origin) -> bool {
+    pub(crate) fn needs_new_lease(&self, key: &Key, origin: Origin) -> bool {
+        if !self.leases.is_expected() {
+            return false;
+        }
         let state = self.state.load();
         !state.may_serve_to(origin, self.leases.clock().now())
             && state.view().is_some_and(|view| origin == Origin::Peer || is_mine(view, key))
@@ -678,6 +676,11 @@ impl LocalCache {
         sizes.flights = (self.load_flights.running() + self.fetch_flights.running()) as u64;
         sizes
     }
+}
+
+/// How long a Get may wait for a chance to avoid a load. Most of its time is left for the load.
+pub(crate) fn time_before_load(deadline: Instant) -> Duration {
+    deadline.saturating_duration_since(Instant::now()) / 4
 }
 
 fn other_cache(caches: &Caches, kind: CacheKind) -> &Cache {

@@ -122,9 +122,8 @@ where
 {
     let limit = gets.cache.settings().max_key_bytes;
     let keys: Vec<_> = rest.iter().map(|key| key.into_key(limit)).collect();
-    for key in keys.iter().flatten() {
-        // Only the first of these calls can wait: after it, the lease has arrived or the wait has timed out.
-        gets.cache.wait_for_new_leases(key, origin, deadline).await;
+    if keys.iter().flatten().any(|key| gets.cache.needs_new_lease(key, origin)) {
+        gets.cache.wait_for_lease(deadline).await;
     }
     let (mut batch_keys, mut misses) = look_up_all(gets, results, keys, origin);
     let mut batch = Batch::new(batch_keys.iter().map(BatchKey::bytes).collect(), &mut budget);

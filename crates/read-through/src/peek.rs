@@ -3,7 +3,7 @@
 //! Shortly after a ring change, a key's previous owners are asked for their copy before the loader is called, and in a
 //! group with zone copies, so are its other replicas. A Get that must not load asks the current owner in the same way.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 use std::iter;
 use std::sync::Arc;
 use std::time::Duration;
@@ -21,7 +21,7 @@ use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
 use tokio::time::{Instant, timeout_at};
 
-use crate::cache::{Asked, LocalCache};
+use crate::cache::{Asked, LocalCache, time_before_load};
 use crate::flight_outcome::FlightOutcome;
 use crate::miss::{Miss, finish_miss};
 use crate::owners::is_mine;
@@ -141,6 +141,11 @@ impl Peeks {
     /// A peek counts as a fetch, so there is none within the key's window, where its result could be neither cached nor
     /// shared (K2). Without a lease (K3) only zone copies are asked for, and only for the Gets that wait already.
     pub(crate) async fn peek(&self, misses: Vec<Miss>) -> Vec<Miss> {
+        // The view may have changed since these flights started with a lease.
+        let shared = misses.iter().filter(|miss| miss.flight.is_joinable_when_sent());
+        if let Some(deadline) = shared.map(Miss::deadline).min() {
+            self.cache.wait_for_lease(deadline).await;
+        }
         let (mut peeks, mut unanswered, context) = self.plan_peeks(misses);
         while !peeks.is_empty() {
             if Instant::now() >= context.deadline {
@@ -209,12 +214,15 @@ impl Peeks {
     }
 
     fn time_limits(&self, state: &GroupState, peeks: &[PendingPeek]) -> TimeLimits {
-        let now = Instant::now();
-        let earliest = peeks.iter().map(|peek| peek.miss.deadline()).min().unwrap_or(now);
-        let first_asked = peeks.iter().filter_map(|peek| peek.owners.last());
-        let extension =
-            first_asked.map(|owner| self.cache.peers.timeout_extension(owner)).max().unwrap_or_default();
-        TimeLimits::new(state.has_zone_copies(), extension, earliest.saturating_duration_since(now))
+        let earliest = peeks.iter().map(|peek| peek.miss.deadline()).min().unwrap_or_else(Instant::now);
+        let mut first_asked = BTreeSet::new();
+        let mut extension = Duration::ZERO;
+        for owner in peeks.iter().filter_map(|peek| peek.owners.last()) {
+            if first_asked.insert(&owner.name) {
+                extension = extension.max(self.cache.peers.timeout_extension(owner));
+            }
+        }
+        TimeLimits::new(state.has_zone_copies(), extension, time_before_load(earliest))
     }
 
     /// True if a peer may share the result under a grant whose mark a running direct write does not see (D3).

@@ -231,6 +231,8 @@ pub(crate) fn store(
         return Ok(true);
     };
     let own_purge = cache.generations.purged_at(hash);
+    // While a node waits for renewals under a new membership, it serves nothing, but misses no purge (G2).
+    let is_renewing = !state.serves(now) && cache.leases.covered_until().is_some_and(|until| now < until);
     let mut is_marked = false;
     let put = || {
         // The current entry is dropped in any case, because it is older.
@@ -239,8 +241,13 @@ pub(crate) fn store(
         is_marked = is_direct && cache.is_marked(key, now);
         let is_purged = cache.tombstone_of(key, entry).is_after(own_purge);
         let is_unchanged = Arc::ptr_eq(&present.caches, &state.caches) && Ttls::of(&present.settings) == ttls;
-        if !is_marked && !is_purged && present.serves(now) && is_unchanged {
+        if is_marked || is_purged {
+            return;
+        }
+        if is_unchanged && (present.serves(now) || (is_renewing && !state.is_suspended())) {
             present.caches.main.insert(prepared, now);
+        } else {
+            cache.count(Count::SetsNotStored);
         }
     };
     let stored =

@@ -144,6 +144,10 @@ impl LeaseHolder {
         expire
     }
 
+    pub(super) fn is_joining(&self) -> bool {
+        self.view.as_ref().is_some_and(|view| view.my_state() == Some(State::Joining))
+    }
+
     /// How far this node has read a voter's log.
     #[must_use]
     pub fn cursor(&self, voter: &str) -> LogCursor {

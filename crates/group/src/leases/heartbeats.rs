@@ -34,6 +34,7 @@ pub async fn renew_forever(groups: Arc<Groups>) {
     loop {
         adopted.borrow_and_update();
         groups.advance_restriction();
+        note_call_delay(&groups);
         send_heartbeats(&groups, &mut pending);
         let leases = groups.leases();
         leases.trim_logs();
@@ -58,6 +59,14 @@ pub async fn renew_forever(groups: Arc<Groups>) {
             () = tokio::time::sleep(wait) => groups.expire_if_due(),
         }
     }
+}
+
+/// Lets Gets wait longer for a new lease while this node or a voter is short of CPU.
+fn note_call_delay(groups: &Groups) {
+    let Some(view) = groups.view() else { return };
+    let voters = view.others().filter(|member| view.snapshot().voters().contains(&member.name));
+    let delay = voters.map(|voter| groups.peers().timeout_extension(voter)).max();
+    groups.leases().set_call_delay(delay.unwrap_or_default());
 }
 
 /// Frees the memory of a node that may never get a lease again.

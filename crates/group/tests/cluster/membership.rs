@@ -162,7 +162,7 @@ async fn after_a_change_of_the_membership_a_get_waits_briefly_for_a_lease_instea
 
 #[tokio::test(start_paused = true)]
 async fn a_get_waits_longer_for_the_lease_while_nodes_are_short_of_cpu() {
-    for (delay, expected) in [(400, Source::Main), (700, Source::Loader)] {
+    for (delay, expected) in [(400, Source::Main), (2_000, Source::Main), (2_200, Source::Loader)] {
         let mut cluster = Cluster::start(3).await;
         let key = cluster.key_owned_by(&[2]);
         cluster.get(2, &key).await.unwrap();
@@ -205,4 +205,20 @@ async fn a_get_waits_for_a_missing_lease_only_once_and_only_briefly() {
         GetError::DeadlineExceeded,
         "the deadline is shorter than the wait for a lease"
     );
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_set_is_stored_while_its_owner_waits_for_a_lease_under_a_new_membership() {
+    let mut cluster = Cluster::start(3).await;
+    let key = cluster.key_owned_by(&[2]);
+    cluster.network.hold_heartbeats();
+    cluster.adopt(2, vec![member(0, State::Draining), member(1, State::Active), member(2, State::Active)]);
+    cluster.group(2).set(key.clone(), "new".into(), None, None, default_deadline()).await.unwrap();
+    assert!(cluster.group(2).cached(key.as_bytes(), Origin::Client).is_none(), "it has no lease");
+
+    for node in ["n0", "n1", "n2"] {
+        cluster.network.release(Message::Heartbeat, node);
+    }
+    cluster.wait_until_serving().await;
+    assert_eq!(cluster.get(2, &key).await.unwrap().entry.value().unwrap(), "new");
 }

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use groupcache_group::group::{Origin, Settings, Source};
+use groupcache_group::peer::{Call, FetchOptions, FetchRequest, Request};
 use groupcache_group::value::{Key, Outcome};
 use groupcache_ring::{Member, Ring, State};
 use tokio::time::Instant;
 
-use crate::network::{Cluster, Message, default_deadline, key, member, settings};
+use crate::network::{Cluster, Message, default_deadline, key, member, settings, view};
 use crate::source::{Response, counter};
 
 const PEEK_TIME: Duration = Duration::from_millis(50);
@@ -295,4 +296,38 @@ async fn a_node_does_not_peek_for_a_key_that_it_has_loaded_since_the_ring_change
         assert_eq!(counter(cluster.get_many(3, &[key.clone(), other]).await[0].as_ref().unwrap()), 1);
     })
     .await;
+}
+
+/// Both the new owner and the previous one need a lease under the new membership.
+#[tokio::test(start_paused = true)]
+async fn a_node_that_becomes_active_waits_for_its_lease_and_peeks() {
+    let mut cluster = three_active_and_one_joining(settings()).await;
+    let key = &keys_that_move(1)[0];
+    prevent_handoff(&cluster);
+    cluster.get(0, key).await.unwrap();
+    *cluster.network.timeout_extension.lock() = Duration::from_millis(500);
+    cluster.network.hold_heartbeats();
+    cluster.adopt(4, four_active_members());
+    let renew_late = async {
+        tokio::time::sleep(Duration::from_millis(300)).await;
+        for node in ["n0", "n1", "n2", "n3"] {
+            cluster.network.release(Message::Heartbeat, node);
+        }
+    };
+    assert_eq!(tokio::join!(cluster.get(3, key), renew_late).0.unwrap().source, Source::Peer);
+    assert_eq!(cluster.source.loads_of(key), 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_catches_up_with_a_peer_that_takes_it_for_the_owner() {
+    let cluster = three_active_and_one_joining(settings()).await;
+    let fetch = FetchRequest { key: keys_that_move(1).remove(0), options: FetchOptions::default() };
+    let call = Call {
+        group: (&*settings().name).into(),
+        version: view("n1", 4, &four_active_members()).version(),
+        deadline: default_deadline(),
+        request: Request::Fetch(fetch),
+    };
+    assert!(cluster.nodes[3].should_catch_up(&call));
+    assert!(!cluster.nodes[0].should_catch_up(&call), "it has the key");
 }

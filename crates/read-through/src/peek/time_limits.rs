@@ -11,9 +11,6 @@ const ZONE_REPLICA_TIME: Duration = Duration::from_millis(200);
 /// So many zone replicas may time out for one key.
 const ZONE_TIMEOUTS: u32 = 2;
 
-/// Peeks take at most this share of the time that their Gets have left.
-const SHARE: u32 = 4;
-
 pub(super) struct TimeLimits {
     pub(super) per_node: Duration,
     pub(super) total: Duration,
@@ -22,10 +19,10 @@ pub(super) struct TimeLimits {
 impl TimeLimits {
     /// `extension` is for nodes that are short of CPU. A quota pauses them for up to 100 ms at a time, most of all
     /// during a handoff.
-    pub(super) fn new(has_zone_copies: bool, extension: Duration, remaining: Duration) -> Self {
+    pub(super) fn new(has_zone_copies: bool, extension: Duration, available: Duration) -> Self {
         let (usual, timeouts) =
             if has_zone_copies { (ZONE_REPLICA_TIME, ZONE_TIMEOUTS) } else { (MIN_TIME, 1) };
-        let total = usual.saturating_add(extension).saturating_mul(timeouts).min(remaining / SHARE);
+        let total = usual.saturating_add(extension).saturating_mul(timeouts).min(available);
         TimeLimits { per_node: (total / timeouts).max(MIN_TIME), total: total.max(MIN_TIME) }
     }
 }
