@@ -10,7 +10,7 @@ use anyhow::{Context, Result, ensure};
 use groupcache_proxy::Proxy;
 use serde_json::{Value, json};
 
-use crate::cgroup::MemoryCgroup;
+use crate::cgroup::Cgroup;
 use crate::child_process::ChildProcess;
 use crate::http;
 use crate::lan::LanHost;
@@ -116,7 +116,7 @@ impl Nodes {
     /// When it does not get ready; the error names its log.
     pub fn start_in(
         binary: &Path,
-        cgroup: &MemoryCgroup,
+        cgroup: &Cgroup,
         workers: usize,
         scenario: &str,
         configuration: &Value,

@@ -1,5 +1,6 @@
 //! The clients run one getter per cluster, whatever happens to the caller that runs it.
 
+mod cpu_quota;
 mod direct_writes;
 mod fleet;
 mod frozen;

@@ -64,7 +64,7 @@ fn run_until(streams: &mut [LeaseStream], end: Instant) -> Result<()> {
     }
 }
 
-fn cpu_seconds(node: &mut Node) -> Result<f64> {
+pub(crate) fn cpu_seconds(node: &mut Node) -> Result<f64> {
     let stat = fs::read_to_string(format!("/proc/{}/stat", node.process()?.id()))?;
     let user_and_system = stat.split(' ').skip(13).take(2).map(str::parse::<f64>);
     Ok(user_and_system.sum::<Result<f64, _>>()? / TICKS_PER_SECOND)

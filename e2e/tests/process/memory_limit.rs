@@ -13,7 +13,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use groupcache_e2e::cgroup::MemoryCgroup;
+use groupcache_e2e::cgroup::Cgroup;
 use groupcache_e2e::node::{Node, Nodes};
 use groupcache_e2e::redis::Connection;
 use groupcache_e2e::scenario::Scenario;
@@ -46,7 +46,7 @@ struct Crowd {
 struct LimitedNode {
     nodes: Nodes,
     next_key: AtomicUsize,
-    _cgroup: MemoryCgroup,
+    _cgroup: Cgroup,
 }
 
 impl LimitedNode {
@@ -64,7 +64,7 @@ impl LimitedNode {
             "groups": [group],
             "loaders": [{"name": "sized", "http": {"url": format!("http://{source}/{{key}}")}, "timeout": "30s"}],
         });
-        let cgroup = MemoryCgroup::create(scenario, LIMIT_MIB << 20)?;
+        let cgroup = Cgroup::with_memory_limit(scenario, LIMIT_MIB << 20)?;
         let nodes = Nodes::start_in(binary, &cgroup, workers, scenario, &configuration)?;
         nodes.wait_serving()?;
         Ok(LimitedNode { nodes, next_key: AtomicUsize::new(0), _cgroup: cgroup })

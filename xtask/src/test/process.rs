@@ -61,8 +61,9 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         scenarios.set("LARGE_PAGE_NODE", build_large_page_node(world)?);
     }
     // `memory::mixed` needs a release build, as in the images. The code of a debug build adds about 16 MiB to a node's
-    // resident memory, which is more than the scenario's margin. `many_near_caches` also measures CPU time.
-    let binaries = if scenarios.has("memory::mixed") || scenarios.has("many_near_caches") {
+    // resident memory, which is more than the scenario's margin. The other two depend on CPU time.
+    let optimized = ["memory::mixed", "many_near_caches", "clients::cpu_quota"];
+    let binaries = if optimized.iter().any(|module| scenarios.has(module)) {
         build::programs(&IMAGES, world.progress)?
     } else {
         world.programs()?

@@ -52,6 +52,7 @@ const PROCESS: &[Entry] = &[
     always("alerts", Behavior, "every alert fires when it should").waits(),
     with_all("browser", Behavior, "a node's status page works in Chromium, at phone width, and with markup in keys"),
     always("clients", Guarantee, "P4: 1,000 callers in Rust or Go run one getter, even if it fails or is killed"),
+    with_all("clients::cpu_quota", Guarantee, "P12: twelve nodes at half their CPU quota restart, and one crashes"),
     with_all("clients::direct_writes", Guarantee, "P1, P13: no stale read while direct writes begin and end"),
     always("clients::fleet", Behavior, "16 near caches share a small node; a dead one delays only its own keys"),
     with_all("clients::fleet::hundred", Behavior, "100 near caches share a small node"),
