@@ -20,6 +20,9 @@ use crate::shared::{Shared, name};
 const FIRST_KEEPALIVE: Duration = Duration::from_millis(50);
 const NEXT_KEEPALIVE: Duration = Duration::from_secs(1);
 
+/// How late the timers of a running process fire at most.
+const TIMER_PRECISION: Duration = Duration::from_millis(2);
+
 /// The timeout for fetching the newer membership of a caller.
 const CATCH_UP: Duration = Duration::from_millis(500);
 
@@ -134,8 +137,12 @@ async fn fetch(
             }
             () = sleep_until(next_keepalive) => {
                 send_pending();
+                // A process that was frozen until now has had no chance to start its load.
+                let was_frozen = next_keepalive.elapsed() > TIMER_PRECISION;
                 next_keepalive = Instant::now() + NEXT_KEEPALIVE;
-                idle = if has_loader && !forward { check_progress(node, key, idle) } else { 0 };
+                if has_loader && !forward && !was_frozen {
+                    idle = check_progress(node, key, idle);
+                }
             }
         }
     }
@@ -187,8 +194,7 @@ fn check_progress(node: &Node, key: &Key, idle: u32) -> u32 {
     if node.shared.database.lock().is_loading(node.shared.key_index(key), node.me) {
         return 0;
     }
-    // Peeks at zone replicas outlast the first check, and a process that is then frozen meets the second one at once.
-    if idle > u32::from(node.shared.plan.zones > 0) {
+    if idle > 0 {
         let flights = node.group().map_or(0, |group| group.sizes().flights);
         let what = format!("n{} waits for {key:?} and loads nothing ({flights} flights)", node.me);
         node.shared.checker.lock().report_violation(node.shared.now(), "deadlock", what);
