@@ -3,10 +3,11 @@
 use std::fs::{self, File};
 use std::io::{PipeReader, PipeWriter};
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, ExitStatus, Stdio};
+use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use groupcache_launcher::process::Process;
 
 use crate::program;
 use crate::settings;
@@ -16,7 +17,7 @@ use crate::wait;
 #[derive(Debug)]
 pub struct ChildProcess {
     name: String,
-    child: Child,
+    process: Process,
     log: PathBuf,
 }
 
@@ -47,12 +48,9 @@ impl ChildProcess {
         fs::create_dir_all(&folder)?;
         let log = folder.join(format!("{name}.log"));
         let out = File::options().create(true).append(true).open(&log)?;
-        let child = command
-            .stdout(stdout.unwrap_or(out.try_clone()?.into()))
-            .stderr(out)
-            .spawn()
-            .with_context(|| format!("could not start {name}"))?;
-        Ok(Self { name: name.to_owned(), child, log })
+        command.stdout(stdout.unwrap_or(out.try_clone()?.into())).stderr(out);
+        let process = Process::start(command).with_context(|| format!("could not start {name}"))?;
+        Ok(Self { name: name.to_owned(), process, log })
     }
 
     /// Its output so far.
@@ -64,7 +62,7 @@ impl ChildProcess {
     /// Its process id.
     #[must_use]
     pub fn id(&self) -> u32 {
-        self.child.id()
+        self.process.child.id()
     }
 
     /// The path of its log.
@@ -78,7 +76,7 @@ impl ChildProcess {
     /// # Errors
     /// When its status cannot be read.
     pub fn is_running(&mut self) -> Result<bool> {
-        Ok(self.child.try_wait()?.is_none())
+        Ok(self.process.child.try_wait()?.is_none())
     }
 
     /// Sends a signal by its name, for example `TERM` or `KILL`.
@@ -90,7 +88,7 @@ impl ChildProcess {
             bail!("{} has already exited; its output is in {}", self.name, self.log.display());
         }
         // The process has not been reaped yet, so its PID cannot have been reused.
-        program::output(Command::new("kill").args(["-s", signal, &self.child.id().to_string()]), None)?;
+        program::output(Command::new("kill").args(["-s", signal, &self.id().to_string()]), None)?;
         Ok(())
     }
 
@@ -100,14 +98,6 @@ impl ChildProcess {
     /// When it still runs after `limit`.
     pub fn wait(&mut self, limit: Duration) -> Result<ExitStatus> {
         let what = format!("the end of {}", self.name);
-        wait::until(&what, limit, || self.child.try_wait()?.context("it runs"))
-    }
-}
-
-impl Drop for ChildProcess {
-    fn drop(&mut self) {
-        // Both fail only if the process has already exited and been reaped.
-        self.child.kill().ok();
-        self.child.wait().ok();
+        wait::until(&what, limit, || self.process.child.try_wait()?.context("it runs"))
     }
 }

@@ -44,7 +44,6 @@ pub mod near_checker;
 pub mod node;
 pub mod operator;
 pub mod page;
-pub mod ports;
 pub mod postgres;
 pub mod program;
 pub mod promtool;
@@ -64,3 +63,5 @@ pub mod versions;
 pub mod wait;
 pub mod watch;
 pub mod wrong_flag;
+
+pub use groupcache_launcher::ports;

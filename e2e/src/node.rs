@@ -1,12 +1,13 @@
 //! Cache nodes as processes without Kubernetes, on loopback or each in a network namespace.
 
 use std::fs;
-use std::net::SocketAddr;
+use std::net::{Ipv4Addr, SocketAddr};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use groupcache_launcher::node::Ports;
 use groupcache_proxy::Proxy;
 use serde_json::{Value, json};
 
@@ -32,15 +33,6 @@ const MEMORY_LIMIT: &str = "512Mi";
 
 /// The ports of a node that has its own address: data, cluster, admin, and for Redis clients.
 pub const OWN_PORTS: [u16; 4] = [8080, 8081, 8082, 6379];
-
-/// The ports of one node.
-#[derive(Clone, Debug)]
-struct Ports {
-    data: SocketAddr,
-    cluster: SocketAddr,
-    admin: SocketAddr,
-    redis: SocketAddr,
-}
 
 /// One node; killed when dropped.
 #[derive(Debug)]
@@ -140,12 +132,10 @@ impl Nodes {
         count: usize,
         configuration: &Value,
     ) -> Result<Self> {
-        let ports = ports::free(4 * u16::try_from(count)?)?;
-        let mut nodes: Vec<Node> = Vec::new();
-        for (ports, name) in ports.chunks(4).zip('a'..) {
-            let ports = Ports { data: ports[0], cluster: ports[1], admin: ports[2], redis: ports[3] };
-            let proxy = Some(Proxy::to(ports.cluster)?);
-            nodes.push(Node { name: name.to_string(), proxy, host: None, zone: None, ports, process: None });
+        let mut nodes = Vec::new();
+        for name in ('a'..).take(count) {
+            let node = Node::on_loopback(&name.to_string())?;
+            nodes.push(Node { proxy: Some(Proxy::to(node.ports.cluster)?), ..node });
         }
         Self::launch_all(binary, flags, scenario, nodes, configuration, Discovery::List)
     }
@@ -314,19 +304,14 @@ impl Nodes {
         // An IPv6 node gets its addresses as in a pod: its own without a port, and 0.0.0.0 to listen on.
         let peer = node.peer_address();
         let advertise = if peer.is_ipv6() { peer.ip().to_string() } else { peer.to_string() };
-        let listen =
-            |at: SocketAddr| if at.is_ipv6() { format!("0.0.0.0:{}", at.port()) } else { at.to_string() };
-        command
-            .args(&self.flags)
-            .args(["--name", &node.name, "--drain-delay", DRAIN])
-            .args(["--redis-address", &listen(node.ports.redis)])
-            .args(["--data-address", &listen(node.ports.data)])
-            .args(["--cluster-address", &listen(node.ports.cluster)])
-            .args(["--admin-address", &listen(node.ports.admin)])
-            .args(["--advertise", &advertise])
-            .args(discovery)
-            .arg("--config")
-            .arg(folder.join("groups.json"));
+        let mut listen = node.ports;
+        for address in [&mut listen.data, &mut listen.cluster, &mut listen.admin, &mut listen.redis] {
+            if address.is_ipv6() {
+                address.set_ip(Ipv4Addr::UNSPECIFIED.into());
+            }
+        }
+        command.args(&self.flags).args(listen.flags(&node.name, &folder.join("groups.json")));
+        command.args(["--drain-delay", DRAIN, "--advertise", &advertise]).args(discovery);
         if let Some(zone) = &node.zone {
             command.args(["--zone", zone]);
         }
@@ -362,8 +347,7 @@ impl Node {
     /// # Errors
     /// When no ports are free.
     pub fn on_loopback(name: &str) -> Result<Self> {
-        let ports = ports::free(4)?;
-        let ports = Ports { data: ports[0], cluster: ports[1], admin: ports[2], redis: ports[3] };
+        let ports = Ports::free()?;
         Ok(Node { name: name.to_owned(), proxy: None, host: None, zone: None, ports, process: None })
     }
 

@@ -17,7 +17,7 @@ TIMEOUT = 30
 
 # Below the ephemeral ports, so that no connection takes one before its server listens. The order is random, because
 # several test runs may share a machine.
-_PORTS = iter(random.sample(range(22_800, 23_000), 200))
+_PORTS = iter(random.sample(range(18_800, 19_000), 200))
 
 CONFIGURATION = """
 resources: { limits: { memory: 1Gi } }

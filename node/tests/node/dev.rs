@@ -8,6 +8,8 @@ use std::sync::Arc;
 use axum::Router;
 use axum::routing::{get, post};
 use bytes::Bytes;
+use groupcache_launcher::ports::free_port;
+use groupcache_launcher::process::Process;
 use http::{HeaderMap, StatusCode, Uri};
 use parking_lot::Mutex;
 use rustix::process::{Pid, Signal, kill_process};
@@ -16,11 +18,21 @@ use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
 use tokio::time::{Duration, sleep};
 
-use crate::drain::Process;
-use crate::fixtures::free_port;
 use crate::support::{Source, http};
 
 const PARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-03";
+
+fn dev_command(port: u16) -> Command {
+    let mut command = Command::new(env!("CARGO_BIN_EXE_groupcache-node"));
+    command.args(["dev", "-", "--admin-port=0", &format!("--port={port}")]);
+    command
+}
+
+fn start(command: &mut Command, spec: &str) -> Process {
+    let mut process = Process::start(command.stdin(Stdio::piped()).stdout(Stdio::piped())).unwrap();
+    process.child.stdin.take().unwrap().write_all(spec.as_bytes()).unwrap();
+    process
+}
 
 /// One node in front of a server that is both its loader and a collector. A value is the trace context of its load.
 struct Dev {
@@ -47,19 +59,10 @@ impl Dev {
             .fallback(async |uri: Uri| (StatusCode::INTERNAL_SERVER_ERROR, format!("cannot read {uri}")));
         tokio::spawn(async { axum::serve(listener, router).await });
 
-        let mut command = Command::new(env!("CARGO_BIN_EXE_groupcache-node"));
-        command.args([
-            "dev",
-            "-",
-            "--output=json",
-            "--admin-port=0",
-            &format!("--port={}", free_port().port()),
-        ]);
+        let mut command = dev_command(free_port().port());
         command
             .env_clear()
             .envs(variables.iter().map(|(name, value)| (name, value.replace("SERVER", &server))));
-        let mut process =
-            Process(command.args(flags).stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
         let spec = json!({
             "replicas": 1,
             "resources": {"limits": {"memory": "256Mi"}},
@@ -67,9 +70,9 @@ impl Dev {
             "groups": [{"name": "g", "maxBytes": "8Mi"}],
             "loaders": [{"name": "l", "http": {"url": format!("{server}/{{key}}")}, "timeoutMilliseconds": 25_000}],
         });
-        process.0.stdin.take().unwrap().write_all(spec.to_string().as_bytes()).unwrap();
+        let mut process = start(command.arg("--output=json").args(flags), &spec.to_string());
         let wait_until_ready = move || {
-            let lines = BufReader::new(process.0.stdout.as_mut().unwrap()).lines();
+            let lines = BufReader::new(process.child.stdout.as_mut().unwrap()).lines();
             let mut events = lines.map(|line| serde_json::from_str::<Value>(&line.unwrap()).unwrap());
             let ready = events.find(|event| event["event"] == "ready").unwrap();
             Dev { data: ready["nodes"][0]["data"].as_str().unwrap().parse().unwrap(), process, exported }
@@ -90,8 +93,8 @@ impl Dev {
 
     /// Stops the node, which exports its last spans. Returns all exports.
     async fn stop(mut self) -> String {
-        kill_process(Pid::from_child(&self.process.0), Signal::TERM).unwrap();
-        while self.process.0.try_wait().unwrap().is_none() {
+        kill_process(Pid::from_child(&self.process.child), Signal::TERM).unwrap();
+        while self.process.child.try_wait().unwrap().is_none() {
             sleep(Duration::from_millis(10)).await;
         }
         self.exported()
@@ -113,18 +116,15 @@ async fn it_listens_on_the_given_address_and_needs_no_tmp_directory() {
 async fn a_spec_without_resources_runs_and_is_announced_when_it_caches() {
     let source = Source::start().await;
     let data = free_port();
-    let mut command = Command::new(env!("CARGO_BIN_EXE_groupcache-node"));
-    command.args(["dev", "-", "--admin-port=0", &format!("--port={}", data.port())]);
-    let mut process = Process(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
     let spec = json!({
         "replicas": 1,
         "invalidation": {"stalenessBoundSeconds": 2},
         "groups": [{"name": "users", "sourceLagSeconds": 5}],
         "loaders": [{"name": "source", "grpc": {"target": source.address.to_string()}}],
     });
-    process.0.stdin.take().unwrap().write_all(spec.to_string().as_bytes()).unwrap();
+    let mut process = start(&mut dev_command(data.port()), &spec.to_string());
     let (_process, printed) = spawn_blocking(move || {
-        let lines = BufReader::new(process.0.stdout.as_mut().unwrap()).lines().map(Result::unwrap);
+        let lines = BufReader::new(process.child.stdout.as_mut().unwrap()).lines().map(Result::unwrap);
         let printed: String = lines.take_while(|line| !line.contains("nodes are serving")).collect();
         (process, printed)
     })
@@ -140,12 +140,9 @@ async fn a_spec_without_resources_runs_and_is_announced_when_it_caches() {
 #[test]
 fn it_prints_its_redis_port_and_commands_for_a_key_value_group() {
     let [data, redis] = [(); 2].map(|()| free_port().port());
-    let mut command = Command::new(env!("CARGO_BIN_EXE_groupcache-node"));
-    command.args(["dev", "-", "--admin-port=0", &format!("--port={data}"), &format!("--redis-port={redis}")]);
-    let mut process = Process(command.stdin(Stdio::piped()).stdout(Stdio::piped()).spawn().unwrap());
     let spec = "{replicas: 1, redis: {}, resources: {limits: {memory: 256Mi}}, groups: [{name: app, loader: None, maxBytes: 8Mi}]}";
-    process.0.stdin.take().unwrap().write_all(spec.as_bytes()).unwrap();
-    let lines = BufReader::new(process.0.stdout.as_mut().unwrap()).lines().map(Result::unwrap);
+    let mut process = start(dev_command(data).arg(format!("--redis-port={redis}")), spec);
+    let lines = BufReader::new(process.child.stdout.as_mut().unwrap()).lines().map(Result::unwrap);
     let printed: String =
         lines.take_while(|line| !line.contains("Ctrl-C") && !line.contains("no groups")).collect();
     for expected in [

@@ -12,6 +12,8 @@ use std::time::Duration;
 use futures::{StreamExt, stream};
 use groupcache_control::configuration::to_wire;
 use groupcache_group::peer::RemoveId;
+use groupcache_launcher::node::{Ports, member_flags};
+use groupcache_launcher::process::Process;
 use groupcache_node::node::Node;
 use groupcache_node::start::config::Config;
 use groupcache_process::shutdown::{Shutdown, ShutdownResult};
@@ -344,32 +346,17 @@ async fn idle_http_1_connections_stay_open_for_more_than_90_seconds() {
     assert!(answered.elapsed() > Duration::from_secs(90), "{:?}", answered.elapsed());
 }
 
-/// A child process, which is killed when this value is dropped.
-pub(crate) struct Process(pub(crate) std::process::Child);
-
-impl Drop for Process {
-    fn drop(&mut self) {
-        let _ = self.0.kill();
-        let _ = self.0.wait();
-    }
-}
-
 #[test]
 fn the_process_drains_on_sigterm_and_exits_with_zero() {
     let folder = tempfile::tempdir().unwrap();
     let file = folder.path().join("groups.json");
     std::fs::write(&file, r#"{"groups": [], "loaders": []}"#).unwrap();
-    let mut child = Command::new(env!("CARGO_BIN_EXE_groupcache-node"))
-        .args(["--name=a", "--members=a=127.0.0.1:1", "--drain-delay=100ms", "--log-format=json"])
-        .args(["--data-address=127.0.0.1:0", "--cluster-address=127.0.0.1:0", "--admin-address=127.0.0.1:0"])
-        .arg("--config")
-        .arg(&file)
-        .stderr(Stdio::piped())
-        .spawn()
-        .unwrap();
-    let log = BufReader::new(child.stderr.take().unwrap());
-    let mut child = Process(child);
-    let pid = Pid::from_child(&child.0);
+    let mut command = Command::new(env!("CARGO_BIN_EXE_groupcache-node"));
+    command.args(member_flags(&[Ports::free().unwrap()], 0, &file));
+    command.args(["--drain-delay=100ms", "--log-format=json"]).stderr(Stdio::piped());
+    let mut process = Process::start(&mut command).unwrap();
+    let log = BufReader::new(process.child.stderr.take().unwrap());
+    let pid = Pid::from_child(&process.child);
     let mut messages = Vec::new();
     for line in log.lines().map(Result::unwrap) {
         let event: serde_json::Value = serde_json::from_str(&line).unwrap();
@@ -379,7 +366,7 @@ fn the_process_drains_on_sigterm_and_exits_with_zero() {
         }
     }
     assert_eq!(messages.last().unwrap(), "stopped", "{messages:?}");
-    assert_eq!(child.0.wait().unwrap().code(), Some(0));
+    assert_eq!(process.child.wait().unwrap().code(), Some(0));
 }
 
 #[test]
@@ -389,10 +376,8 @@ fn the_binary_prints_every_error_of_its_configuration_and_fails() {
     let group = r#"{"name": "g", "loader": "nobody", "maxBytes": "0"}"#;
     std::fs::write(&file, format!(r#"{{"groups": [{group}], "loaders": []}}"#)).unwrap();
     let output = Command::new(env!("CARGO_BIN_EXE_groupcache-node"))
-        .args(["--name=a", "--members=a=127.0.0.1:1", "--log=error"])
-        .args(["--data-address=127.0.0.1:0", "--cluster-address=127.0.0.1:0", "--admin-address=127.0.0.1:0"])
-        .arg("--config")
-        .arg(&file)
+        .args(member_flags(&[Ports::free().unwrap()], 0, &file))
+        .arg("--log=error")
         .output()
         .unwrap();
     let log = String::from_utf8_lossy(&output.stderr);

@@ -3,6 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
+use groupcache_launcher::ports::free_port;
 use groupcache_node::node::Node;
 use groupcache_proto::cluster::{AnnounceRequest, Caller, Configuration, SignedSnapshot};
 use groupcache_proto::convert;
@@ -11,7 +12,6 @@ use tokio::time::{sleep, timeout};
 use tonic::Code;
 
 use crate::edit_settings::EditSettings;
-use crate::fixtures::free_port;
 use crate::support::{
     Cluster, Source, changed, client, cluster_client, failed_nodes, get, remove, start, users, value,
 };

@@ -1,9 +1,6 @@
-//! Ports and loader settings for tests, and direct calls of a loader.
+//! Loader settings for tests, and direct calls of a loader.
 
-use std::iter;
-use std::net::{SocketAddr, TcpListener};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, Ordering};
 use std::time::Duration;
 
 use groupcache_group::loader::{LoadError, LoadRequest, Loaded, Loader};
@@ -19,15 +16,6 @@ pub(crate) const LONG: Duration = Duration::from_secs(300);
 /// The limits of the groups that load.
 pub(crate) const CACHE_LIMITS: CacheLimits =
     CacheLimits { max_value_bytes: 1 << 20, ttl: None, negative_ttl: None };
-
-/// A free port. It is below the range from which the OS chooses ports for connections and for listeners on port 0, so
-/// that none of them takes it before the node listens.
-pub(crate) fn free_port() -> SocketAddr {
-    static NEXT: AtomicU16 = AtomicU16::new(21_000);
-    let mut ports =
-        iter::repeat_with(|| SocketAddr::from(([127, 0, 0, 1], NEXT.fetch_add(1, Ordering::Relaxed))));
-    ports.find(|port| TcpListener::bind(port).is_ok()).unwrap()
-}
 
 pub(crate) fn settings(kind: LoaderKind) -> LoaderSettings {
     let breaker = BreakerSettings {

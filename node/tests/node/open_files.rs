@@ -3,12 +3,11 @@
 use std::process::{Command, Stdio};
 use std::time::Duration;
 
+use groupcache_launcher::node::{Ports, member_flags};
+use groupcache_launcher::process::Process;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::{sleep, timeout};
-
-use crate::drain::Process;
-use crate::fixtures::free_port;
 
 const CONNECTIONS: usize = 400;
 
@@ -17,24 +16,19 @@ async fn a_node_accepts_more_connections_than_the_soft_limit_that_it_inherits() 
     rlimit::increase_nofile_limit(u64::MAX).unwrap();
     let config = tempfile::NamedTempFile::new().unwrap();
     std::fs::write(&config, r#"{"groups": [], "loaders": []}"#).unwrap();
-    let redis = free_port();
+    let ports = Ports::free().unwrap();
     let mut command = Command::new("sh");
     command.args(["-c", r#"ulimit -S -n 256 && exec "$0" "$@""#, env!("CARGO_BIN_EXE_groupcache-node")]);
-    command.args(["--name=a", "--members=a=127.0.0.1:1", "--log=error", &format!("--redis-address={redis}")]);
-    command.args([
-        "--data-address=127.0.0.1:0",
-        "--cluster-address=127.0.0.1:0",
-        "--admin-address=127.0.0.1:0",
-    ]);
-    let _node = Process(command.arg("--config").arg(config.path()).stdin(Stdio::null()).spawn().unwrap());
+    command.args(member_flags(&[ports], 0, config.path())).arg("--log=error");
+    let _node = Process::start(command.stdin(Stdio::null())).unwrap();
 
     let mut connections = Vec::new();
     let connect = async {
-        while TcpStream::connect(redis).await.is_err() {
+        while TcpStream::connect(ports.redis).await.is_err() {
             sleep(Duration::from_millis(10)).await;
         }
         for _ in 0..CONNECTIONS {
-            let mut connection = TcpStream::connect(redis).await.unwrap();
+            let mut connection = TcpStream::connect(ports.redis).await.unwrap();
             connection.write_all(b"*1\r\n$4\r\nPING\r\n").await.unwrap();
             let mut reply = [0; 7];
             connection.read_exact(&mut reply).await.unwrap();

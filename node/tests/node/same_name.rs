@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use groupcache_launcher::ports::free_port;
 use groupcache_node::node::Node;
 use groupcache_proto::cluster::{Caller, PurgeRequest};
 use groupcache_ring::{Member, Version};
@@ -9,7 +10,6 @@ use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::fixed::{fixed_snapshot, start_fixed};
-use crate::fixtures::free_port;
 use crate::support::{
     Cluster, Source, apply, client, cluster_client, config, metric, remove, snapshot, start, users, value,
     wait_until_serving,

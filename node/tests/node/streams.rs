@@ -13,6 +13,7 @@ use groupcache_group::peer::{
     RemoveId, Reply, StoreRequest,
 };
 use groupcache_group::value::{Entry, Key, Outcome};
+use groupcache_launcher::ports::free_port;
 use groupcache_member::cluster::control::Control;
 use groupcache_member::metrics::PeerMetrics;
 use groupcache_member::peers::{IdleTimeout, TonicPeers};
@@ -26,7 +27,6 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
-use crate::fixtures::free_port;
 use crate::support::{Cluster, Source, config, start, users, value};
 
 /// The size of a value that is too large for the stream of small calls.

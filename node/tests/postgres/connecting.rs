@@ -1,6 +1,7 @@
 //! The ways to reach a database: URLs, certificates from Secrets, and PgBouncer.
 
 use futures::future::join_all;
+use groupcache_launcher::ports::free_port;
 use groupcache_postgres_server::client::Client;
 use groupcache_postgres_server::pooler::Pooler;
 use groupcache_postgres_server::server::{Options, Server};
@@ -9,7 +10,6 @@ use rcgen::{BasicConstraints, CertificateParams, DnType, IsCa, Issuer, KeyPair};
 use serde_json::{Value, json};
 
 use crate::fed_cluster::{FedCluster, settings, sql};
-use crate::fixtures::free_port;
 use crate::postgres_server::{LoadResult, NAME, PASSWORD, Postgres, SqlLoader, value};
 use crate::support::{client, get, text};
 

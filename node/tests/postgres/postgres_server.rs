@@ -9,6 +9,7 @@ use futures::future::BoxFuture;
 use groupcache_group::loader::{LoadError, LoadManyRequest, LoadRequest, Loader};
 use groupcache_group::metadata::Metadata;
 use groupcache_group::value::{Key, Outcome};
+use groupcache_launcher::ports::free_port;
 use groupcache_member::configuration::{Database, LoaderKind, LoaderSettings};
 use groupcache_postgres::server::{self, Login, Tls};
 use groupcache_postgres::socket::ConnectionLimit;
@@ -23,7 +24,7 @@ use tempfile::TempDir;
 use tokio::net::TcpStream;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::fixtures::{CACHE_LIMITS, free_port, settings};
+use crate::fixtures::{CACHE_LIMITS, settings};
 
 /// The password of the first login.
 pub(crate) const PASSWORD: &str = "the first password";

@@ -1,13 +1,14 @@
 //! A temporary API server with etcd on the loopback interface. It validates and stores objects, but runs no pods.
 
 use std::fs::File;
-use std::net::TcpListener;
 use std::path::{Path, PathBuf};
-use std::process::{Child, Command, Stdio};
+use std::process::{Command, Stdio};
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
+use groupcache_launcher::ports::free_port;
+use groupcache_launcher::process::Process;
 use rcgen::KeyPair;
 use serde_json::json;
 use tempfile::TempDir;
@@ -59,7 +60,7 @@ pub struct ApiServer {
     /// The Kubernetes release that it runs.
     pub release: Release,
     clients: KubernetesClients,
-    processes: Vec<Child>,
+    processes: Vec<Process>,
     folder: TempDir,
 }
 
@@ -74,7 +75,7 @@ impl ApiServer {
         let clients = tools::ensure_clients(Distribution::quickest(), progress)?;
         let folder = tempfile::tempdir()?;
         let mut server = ApiServer { release, clients, processes: Vec::new(), folder };
-        let [port, store, peers] = free_ports()?;
+        let [port, store, peers] = [(); 3].map(|()| free_port().port());
         server.write_credentials(port)?;
         let store = format!("http://127.0.0.1:{store}");
         server.spawn(Command::new(etcd).args([
@@ -148,15 +149,16 @@ impl ApiServer {
         let log = File::options().create(true).append(true).open(self.path("log"))?;
         // The programs must not inherit proxy settings or etcd's variables from the user's shell.
         command.env_clear().current_dir(self.folder.path());
-        let started = command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log).spawn();
-        self.processes.push(started.with_context(|| format!("starting `{}`", run::command_line(command)))?);
+        command.stdin(Stdio::null()).stdout(log.try_clone()?).stderr(log);
+        self.processes.push(Process::start(command)?);
         Ok(())
     }
 
     fn wait(&mut self) -> Result<()> {
         let started = Instant::now();
         while let Err(error) = run::output(self.kubectl().args(["get", "--raw=/readyz"])) {
-            let has_exited = self.processes.iter_mut().any(|process| !matches!(process.try_wait(), Ok(None)));
+            let has_exited =
+                self.processes.iter_mut().any(|process| !matches!(process.child.try_wait(), Ok(None)));
             if has_exited || started.elapsed() > START_TIMEOUT {
                 bail!("{error:#}\nThe end of the log:\n{}", run::last_lines(&self.path("log"), QUOTED_LINES));
             }
@@ -164,22 +166,4 @@ impl ApiServer {
         }
         Ok(())
     }
-}
-
-impl Drop for ApiServer {
-    fn drop(&mut self) {
-        for process in self.processes.iter_mut().rev() {
-            // These fail only if the process is gone already.
-            process.kill().ok();
-            process.wait().ok();
-        }
-    }
-}
-
-/// Ports that the system has just assigned and released.
-fn free_ports() -> Result<[u16; 3]> {
-    let bind = || TcpListener::bind("127.0.0.1:0");
-    let listeners = [bind()?, bind()?, bind()?];
-    let [first, second, third] = listeners.each_ref().map(TcpListener::local_addr);
-    Ok([first?.port(), second?.port(), third?.port()])
 }

@@ -5,12 +5,13 @@
 use std::io::{BufRead, BufReader, Write};
 use std::net::{Ipv4Addr, TcpListener};
 use std::path::{Path, PathBuf};
-use std::process::{Child, ChildStdin, Command, Stdio};
+use std::process::{ChildStdin, Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
+use groupcache_launcher::process::Process;
 use groupcache_local_kubernetes::tools::run;
 use minreq::Method;
 use serde_json::Value;
@@ -34,7 +35,7 @@ const BEFORE_KILL: Duration = Duration::from_millis(800);
 
 /// The `groupcache-node dev` process, which runs all nodes and the loader. Killed on drop.
 pub(crate) struct LocalNodes {
-    process: Child,
+    process: Process,
     /// Accepts commands such as `kill 2`.
     stdin: Mutex<ChildStdin>,
     groupcachectl: PathBuf,
@@ -52,15 +53,15 @@ impl LocalNodes {
     /// When the nodes do not become ready. The process prints the reason.
     pub(crate) fn start(node: &Path, groupcachectl: &Path, arguments: &[&str]) -> Result<Self> {
         let (data, admin) = free_ports()?;
-        let mut process = Command::new(node)
+        let mut command = Command::new(node);
+        command
             .args(["dev", "--output=json", &format!("--port={data}"), &format!("--admin-port={admin}")])
             .args(arguments)
             .stdin(Stdio::piped())
-            .stdout(Stdio::piped())
-            .spawn()
-            .context("starting groupcache-node dev")?;
-        let stdin = process.stdin.take().context("standard input is not a pipe")?;
-        let stdout = process.stdout.take().context("standard output is not a pipe")?;
+            .stdout(Stdio::piped());
+        let mut process = Process::start(&mut command)?;
+        let stdin = process.child.stdin.take().context("standard input is not a pipe")?;
+        let stdout = process.child.stdout.take().context("standard output is not a pipe")?;
         let mut nodes = Self {
             process,
             stdin: Mutex::new(stdin),
@@ -93,14 +94,6 @@ impl LocalNodes {
 
     fn path(key: &str) -> String {
         format!("/v1/groups/unicode/keys/{key}")
-    }
-}
-
-impl Drop for LocalNodes {
-    fn drop(&mut self) {
-        // Killing fails if the process has already exited.
-        self.process.kill().ok();
-        self.process.wait().ok();
     }
 }
 
@@ -161,7 +154,7 @@ impl DemoCache for LocalNodes {
     }
 
     fn pause(&self, time: Duration) -> Result<()> {
-        let pid = self.process.id().to_string();
+        let pid = self.process.child.id().to_string();
         run::output(Command::new("kill").args(["-s", "STOP", &pid]))?;
         thread::sleep(time);
         run::output(Command::new("kill").args(["-s", "CONT", &pid]))?;

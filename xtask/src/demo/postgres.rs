@@ -1,12 +1,12 @@
 //! The PostgreSQL demo: the cluster from `docs/postgres.md` in front of a temporary database.
 
 use std::hash::{BuildHasher, RandomState};
-use std::net::{Ipv4Addr, TcpListener};
 use std::path::Path;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
+use groupcache_launcher::ports;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::host;
 use groupcache_postgres_server::client::Client;
@@ -89,7 +89,7 @@ pub(crate) fn run(node: &Path, groupcachectl: &Path, progress: &Progress) -> Res
 }
 
 fn start_database() -> Result<Server> {
-    let address = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?.local_addr()?;
+    let address = ports::free(1)?[0];
     // Other users of this machine must not log in as the superuser.
     let password = format!("{:x}", RandomState::new().hash_one(address));
     let options = Options { settings: SETTINGS, ..Options::default() };

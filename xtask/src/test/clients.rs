@@ -8,6 +8,7 @@ use std::process::Command;
 use std::{panic, thread};
 
 use anyhow::{Context, Result, ensure};
+use groupcache_launcher::ports::free_port;
 use groupcache_local_kubernetes::images::archive::host_architecture;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::grpc_examples::{self, EXAMPLES, PYTHON_LIBRARIES};
@@ -172,25 +173,13 @@ fn lint_go(folder: &Path, packages: &[&str]) -> Result<()> {
 
 /// Starts a ring of one node with this configuration, and returns its data port when it is ready.
 fn start_node(program: &Path, config: &str) -> Result<(Server, SocketAddr)> {
-    let file = tempfile::NamedTempFile::new()?;
-    fs::write(&file, config)?;
-    let data = server::free_address()?;
-    let admin = server::free_address()?;
-    let peer = server::free_address()?;
-    let mut node = Command::new(program);
-    node.args(["--name=a", &format!("--members=a={peer}"), "--config"]).arg(file.path());
-    node.args(
-        [("data", data), ("admin", admin), ("cluster", peer)]
-            .map(|(port, at)| format!("--{port}-address={at}")),
-    );
-    let mut node = Server::start(&mut node)?;
-    node.wait_until("the node to be ready", || curl(&[&format!("http://{admin}/readyz")]))?;
-    Ok((node, data))
+    let node = server::start_ring(&mut [Command::new(program)], config)?.remove(0);
+    Ok((node.server, node.ports.data))
 }
 
 /// Checks that the client gets the loader's values, and that its Remove removes the key that it has read.
 fn check_example(examples: &Examples, language: &str, node: &Path) -> Result<()> {
-    let address = server::free_address()?;
+    let address = free_port();
     let mut loader = Server::start(examples.program(language, "loader").arg(address.to_string()))?;
     loader.wait_until("the loader to listen", || Ok(std::net::TcpStream::connect(address)?))?;
     let config = format!(
@@ -228,7 +217,7 @@ fn check_go_programs(node: &Path) -> Result<()> {
 
 fn check_openapi(examples: &Examples, node: &Path) -> Result<()> {
     let config = fs::read_to_string(host::workspace().join("e2e/openapi/cache.yaml"))?;
-    let (mut node, data) = start_node(node, &config.replace("LOADER", &server::free_address()?.to_string()))?;
+    let (mut node, data) = start_node(node, &config.replace("LOADER", &free_port().to_string()))?;
     let url = format!("http://{data}/v1/groups/notes/keys/first");
     node.wait_until("the node to accept writes", || curl(&["--request", "PUT", "--data", "1", &url]))?;
     let files = [OPENAPI_CHECK, "docs/reference/openapi.yaml"].map(|file| host::workspace().join(file));

@@ -8,7 +8,7 @@ use anyhow::{Result, ensure};
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{self, host, run};
 
-use crate::test::server::{self, Server, curl};
+use crate::test::server::{self, Node, curl};
 
 const EXAMPLES: &str = "examples/load-tokens";
 const TESTS: &str = "e2e/load-tokens";
@@ -85,27 +85,16 @@ fn lint_and_compile_java(classes: &Path) -> Result<()> {
 }
 
 /// Also returns the group's URL at each node.
-fn start_ring(program: &Path) -> Result<(Vec<Server>, Vec<String>)> {
-    let peers = [server::free_address()?, server::free_address()?, server::free_address()?];
-    let members: Vec<_> =
-        peers.iter().enumerate().map(|(index, peer)| format!("node-{index}={peer}")).collect();
+fn start_ring(program: &Path) -> Result<(Vec<Node>, Vec<String>)> {
     // A node that lost its lease on a busy host would load a key again.
-    let config = tempfile::NamedTempFile::new()?;
     let example = fs::read_to_string(host::workspace().join(EXAMPLES).join("cache.yaml"))?;
-    fs::write(&config, example + "  invalidation: { stalenessBoundSeconds: 10 }\n")?;
-    let mut nodes = Vec::new();
-    let mut groups = Vec::new();
-    for (index, peer) in peers.iter().enumerate() {
-        let data = server::free_address()?;
-        let mut node = Command::new(program);
-        node.args([format!("--name=node-{index}"), format!("--members={}", members.join(","))]);
-        node.args([format!("--data-address={data}"), format!("--cluster-address={peer}")]);
-        nodes.push(Server::start(node.args(["--admin-address=127.0.0.1:0", "--config"]).arg(config.path()))?);
-        groups.push(format!("http://{data}/v1/groups/files"));
-    }
+    let config = example + "  invalidation: { stalenessBoundSeconds: 10 }\n";
+    let mut nodes = server::start_ring(&mut [program; 3].map(Command::new), &config)?;
+    let groups: Vec<String> =
+        nodes.iter().map(|node| format!("http://{}/v1/groups/files", node.ports.data)).collect();
     for (node, group) in nodes.iter_mut().zip(&groups) {
         let url = format!("{group}/keys/first");
-        node.wait_until("the ring to cache a value", || {
+        node.server.wait_until("the ring to cache a value", || {
             curl(&["--request", "PUT", "--data", "1", &url])?;
             curl(&[&url])
         })?;

@@ -6,12 +6,13 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
+use groupcache_launcher::ports::free_port;
 use groupcache_local_kubernetes::cluster::Cluster;
 use groupcache_local_kubernetes::images::{build, push};
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{self, run};
 
-use crate::test::server::{self, Server};
+use crate::test::server::Server;
 
 const PROGRAM: &str = "docker-registry";
 const CONFIGURATION: &str = "registry.yml";
@@ -25,7 +26,7 @@ pub(super) struct Registry {
 impl Registry {
     /// Starts a registry that stores its images in `folder`.
     pub(super) fn start(folder: &Path) -> Result<Self> {
-        let address = server::free_address()?;
+        let address = free_port();
         let storage = folder.join("storage");
         let text = format!(
             "version: 0.1\nstorage:\n  filesystem:\n    rootdirectory: {}\nhttp:\n  addr: {address}\n",

@@ -204,6 +204,7 @@ mod tests {
             "bench",
             "e2e",
             "examples",
+            "launcher",
             "local-kubernetes",
             "model",
             "postgres-server",

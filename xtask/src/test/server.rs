@@ -1,14 +1,12 @@
-//! Runs a server in the background for the length of a test.
+//! Runs servers in the background for the length of a test.
 
-use std::iter;
-use std::net::{Ipv4Addr, SocketAddr, TcpListener};
-use std::ops::Range;
-use std::process::{Child, Command, Stdio};
-use std::sync::atomic::{AtomicU16, Ordering};
-use std::thread;
+use std::process::{Command, Stdio};
 use std::time::{Duration, Instant};
+use std::{fs, thread};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Result, bail};
+use groupcache_launcher::node::{Ports, member_flags};
+use groupcache_launcher::process::Process;
 use groupcache_local_kubernetes::tools::run;
 use tempfile::NamedTempFile;
 
@@ -16,12 +14,9 @@ use tempfile::NamedTempFile;
 const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
-/// Below the ephemeral ports, so that no connection takes one before its server listens.
-const PORTS: Range<u16> = 22_400..22_800;
-
 /// A running process, killed on drop.
 pub(super) struct Server {
-    child: Child,
+    process: Process,
     log: NamedTempFile,
 }
 
@@ -29,8 +24,7 @@ impl Server {
     pub(super) fn start(command: &mut Command) -> Result<Self> {
         let log = NamedTempFile::new()?;
         command.stdin(Stdio::null()).stdout(log.as_file().try_clone()?).stderr(log.as_file().try_clone()?);
-        let child = command.spawn().with_context(|| format!("starting `{}`", run::command_line(command)))?;
-        Ok(Self { child, log })
+        Ok(Self { process: Process::start(command)?, log })
     }
 
     /// Repeats `attempt` until it succeeds. Fails with the end of the server's log if it exits or time runs out.
@@ -41,7 +35,7 @@ impl Server {
                 Ok(value) => return Ok(value),
                 Err(error) => error,
             };
-            let exit = self.child.try_wait()?;
+            let exit = self.process.child.try_wait()?;
             if exit.is_some() || started.elapsed() > TIMEOUT {
                 let state = exit.map_or("is running".to_owned(), |status| format!("ended ({status})"));
                 bail!(
@@ -54,22 +48,25 @@ impl Server {
     }
 }
 
-impl Drop for Server {
-    fn drop(&mut self) {
-        // Killing fails if the process has already exited.
-        self.child.kill().ok();
-        self.child.wait().ok();
-    }
+pub(super) struct Node {
+    pub(super) server: Server,
+    pub(super) ports: Ports,
 }
 
-/// A loopback address that no program uses. Each is given out once.
-pub(super) fn free_address() -> Result<SocketAddr> {
-    static NEXT: AtomicU16 = AtomicU16::new(PORTS.start);
-    iter::repeat_with(|| NEXT.fetch_add(1, Ordering::Relaxed))
-        .take_while(|port| PORTS.contains(port))
-        .map(|port| SocketAddr::from((Ipv4Addr::LOCALHOST, port)))
-        .find(|address| TcpListener::bind(address).is_ok())
-        .with_context(|| format!("no free port in {PORTS:?}"))
+/// Starts a ring with one node for each command, and waits until all are ready.
+pub(super) fn start_ring(commands: &mut [Command], config: &str) -> Result<Vec<Node>> {
+    let file = NamedTempFile::new()?;
+    fs::write(&file, config)?;
+    let ring = commands.iter().map(|_| Ports::free()).collect::<Result<Vec<_>>>()?;
+    let mut nodes = Vec::new();
+    for (index, command) in commands.iter_mut().enumerate() {
+        let server = Server::start(command.args(member_flags(&ring, index, file.path())))?;
+        nodes.push(Node { server, ports: ring[index] });
+    }
+    for Node { server, ports } in &mut nodes {
+        server.wait_until("a node to be ready", || curl(&[&format!("http://{}/readyz", ports.admin)]))?;
+    }
+    Ok(nodes)
 }
 
 /// Makes an HTTP request. The error for a status of 400 or above contains the body.

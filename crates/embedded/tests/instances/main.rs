@@ -6,15 +6,15 @@ mod traces;
 mod type_changes;
 mod values;
 
-use std::iter;
-use std::net::{SocketAddr, TcpListener};
+use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU16, AtomicU32, Ordering};
+use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
 
 use groupcache_embedded::{Cache, Definition, Error, Group, Json, Mode, Running, Settings};
 use groupcache_group::group::GetError;
 use groupcache_group::leases::DEFAULT_BOUND;
+use groupcache_launcher::ports::free_port;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
 use tokio::io::{AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt};
@@ -313,13 +313,4 @@ fn tls_of_application() -> (TlsAcceptor, TlsConnector) {
     let server = server.with_single_cert(vec![certificate], key.try_into().unwrap()).unwrap();
     let client = ClientConfig::builder().with_root_certificates(roots).with_no_client_auth();
     (Arc::new(server).into(), Arc::new(client).into())
-}
-
-/// A free port. It is below the range from which the system chooses ports for connections and for listeners on port 0,
-/// so that none of them takes it before the instance listens.
-fn free_port() -> SocketAddr {
-    static NEXT: AtomicU16 = AtomicU16::new(22_000);
-    let mut ports =
-        iter::repeat_with(|| SocketAddr::from(([127, 0, 0, 1], NEXT.fetch_add(1, Ordering::Relaxed))));
-    ports.find(|port| TcpListener::bind(port).is_ok()).unwrap()
 }

@@ -3,13 +3,14 @@
 use std::time::Duration;
 
 use futures::future::join_all;
+use groupcache_launcher::ports::free_port;
 use groupcache_postgres::database::Database;
 use groupcache_postgres::query::Query;
 use groupcache_postgres::row_result::RowResult;
 use groupcache_postgres_server::client::USER;
 use groupcache_postgres_server::pooler::Pooler;
 
-use crate::support::{LIMIT, Postgres, free_port, load, server_at, value};
+use crate::support::{LIMIT, Postgres, load, server_at, value};
 
 /// The driver has to look up types such as these.
 const TABLES: &str = "create type state as enum ('new'); create domain number as int;

@@ -1,11 +1,10 @@
 //! A real PostgreSQL in a temporary directory, and the ways to reach it.
 
-use std::net::{SocketAddr, TcpListener};
-use std::sync::atomic::{AtomicU16, Ordering};
+use std::net::SocketAddr;
 use std::time::Duration;
-use std::{iter, process};
 
 use futures::future::BoxFuture;
+use groupcache_launcher::ports::free_port;
 use groupcache_postgres::connection::{Connection, Limits};
 use groupcache_postgres::database::Database;
 use groupcache_postgres::error::Error;
@@ -21,15 +20,6 @@ use tokio::time::{Instant, sleep};
 
 /// How long a test waits for a condition.
 pub(crate) const LIMIT: Duration = Duration::from_secs(60);
-
-/// A free port below those that the system assigns, so that no outgoing connection takes it meanwhile.
-pub(crate) fn free_port() -> SocketAddr {
-    static NEXT: AtomicU16 = AtomicU16::new(0);
-    // Test binaries that run at the same time use different ranges.
-    let first = 10_000 + (process::id() % 50) as u16 * 200;
-    let next = || SocketAddr::from(([127, 0, 0, 1], first + NEXT.fetch_add(1, Ordering::Relaxed)));
-    iter::repeat_with(next).find(|port| TcpListener::bind(port).is_ok()).unwrap()
-}
 
 /// A database server, which ends when this is dropped.
 pub(crate) struct Postgres {

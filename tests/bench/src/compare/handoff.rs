@@ -4,17 +4,18 @@
 //! the donor of the join, and at the receiver of the stop.
 
 use std::net::SocketAddr;
-use std::path::{self, Path, PathBuf};
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 use std::{fs, panic, thread};
 
 use anyhow::ensure;
+use groupcache_launcher::node::Ports;
 use serde::Serialize;
 use serde_json::json;
 
-use crate::compare::process::{ChildProcess, free_ports};
+use crate::compare::process::ChildProcess;
 use crate::compare::workloads::capacity::client::Client;
 use crate::compare::workloads::capacity::server::metric;
 use crate::compare::workloads::capacity::source::{SizedKey, Source};
@@ -81,18 +82,18 @@ impl Handoff {
         self.write_files(folder.path(), source.address)?;
         let mut first = Node::start(&self.node, folder.path(), None)?;
         first.wait_ready()?;
-        self.fill(first.redis)?;
-        let quiet = time_hits("no handoff", first.redis, || {
+        self.fill(first.ports.redis)?;
+        let quiet = time_hits("no handoff", first.ports.redis, || {
             thread::sleep(QUIET_TIME);
             Ok(())
         })?;
 
-        let second = Node::start(&self.node, folder.path(), Some(first.cluster))?;
+        let second = Node::start(&self.node, folder.path(), Some(first.ports.cluster))?;
         retry(|| {
             ensure!(second.metric("offered_total")? > 0, "the handoff has not started");
             Ok(())
         })?;
-        let join = time_hits("donor of a join", first.redis, || {
+        let join = time_hits("donor of a join", first.ports.redis, || {
             retry(|| {
                 ensure!(second.metric("handoff_pending_entries")? == 0, "the handoff has not ended");
                 Ok(())
@@ -100,7 +101,7 @@ impl Handoff {
         })?;
 
         second.wait_ready()?;
-        let stop = time_hits("receiver of a stop", second.redis, || first.process.terminate())?;
+        let stop = time_hits("receiver of a stop", second.ports.redis, || first.process.terminate())?;
         ensure!(second.metric("handoff_left_behind_total")? == 0, "entries were left behind");
         Ok([quiet, join, stop])
     }
@@ -132,35 +133,32 @@ impl Handoff {
 /// A node that finds the other one by gossip.
 struct Node {
     process: ChildProcess,
-    cluster: SocketAddr,
-    redis: SocketAddr,
-    admin: SocketAddr,
+    ports: Ports,
 }
 
 impl Node {
     fn start(program: &Path, folder: &Path, seed: Option<SocketAddr>) -> anyhow::Result<Self> {
-        let ports = free_ports(4)?;
-        let cluster = ports[0];
-        let mut command = Command::new(path::absolute(program)?);
-        command.current_dir(folder).args(["--config=config.json", "--key-file=key", "--log=error"]);
-        command.args([format!("--name=node-{}", cluster.port()), format!("--advertise={cluster}")]);
-        command.args([format!("--join={}", seed.unwrap_or(cluster)), "--drain-delay=0s".to_owned()]);
-        for (port, address) in ["cluster", "redis", "admin", "data"].iter().zip(&ports) {
-            command.arg(format!("--{port}-address={address}"));
-        }
-        let process = ChildProcess::start_server(&mut command, ports[2])?;
-        Ok(Node { process, cluster, redis: ports[1], admin: ports[2] })
+        let ports = Ports::free()?;
+        let cluster = ports.cluster;
+        let mut command = Command::new(program);
+        command.args(ports.flags(&format!("node-{}", cluster.port()), &folder.join("config.json")));
+        command.args([format!("--advertise={cluster}"), format!("--join={}", seed.unwrap_or(cluster))]);
+        command.args(["--log=error", "--drain-delay=0s", "--key-file"]).arg(folder.join("key"));
+        Ok(Node { process: ChildProcess::start_server(&mut command, ports.admin)?, ports })
     }
 
     fn wait_ready(&self) -> anyhow::Result<()> {
         retry(|| {
-            ensure!(metric(self.admin, "groupcache_serving_copies ")? == 1, "the node has no read lease");
-            http_get(self.admin, "/readyz").map(drop)
+            ensure!(
+                metric(self.ports.admin, "groupcache_serving_copies ")? == 1,
+                "the node has no read lease"
+            );
+            http_get(self.ports.admin, "/readyz").map(drop)
         })
     }
 
     fn metric(&self, name: &str) -> anyhow::Result<u64> {
-        metric(self.admin, &format!("groupcache_{name}{{group=\"items\"}} "))
+        metric(self.ports.admin, &format!("groupcache_{name}{{group=\"items\"}} "))
     }
 }
 

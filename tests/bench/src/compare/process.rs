@@ -1,14 +1,15 @@
 //! Starts drivers and servers as child processes, which are killed when the comparison ends.
 
 use std::io::{BufRead, BufReader, Write};
-use std::net::{Ipv4Addr, SocketAddr, TcpListener, TcpStream};
+use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
-use std::process::{Child, ChildStdin, ChildStdout, Command, Stdio};
+use std::process::{ChildStdin, ChildStdout, Command, Stdio};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, ensure};
 use clap::ValueEnum;
 use clap::builder::PossibleValue;
+use groupcache_launcher::{ports, process};
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::driver::{Ready, Round};
@@ -19,19 +20,14 @@ const TIMEOUT: Duration = Duration::from_secs(30);
 /// The number of clock ticks per second, the unit in which Linux reports the CPU time of a process.
 const TICKS_PER_SECOND: f64 = 100.0;
 
-/// The loopback address of the servers. Outgoing connections use 127.0.0.1, so that they cannot take a server's port
-/// before the server starts.
-const SERVER_ADDRESS: Ipv4Addr = Ipv4Addr::new(127, 1, 0, 1);
-
 /// A process that is killed when this is dropped.
 #[derive(Debug)]
-pub(super) struct ChildProcess(Child);
+pub(super) struct ChildProcess(process::Process);
 
 impl ChildProcess {
     /// Starts a process.
     pub(super) fn start(command: &mut Command) -> anyhow::Result<Self> {
-        let child = command.spawn();
-        Ok(ChildProcess(child.with_context(|| format!("starting {}", command.get_program().display()))?))
+        process::Process::start(command).map(ChildProcess)
     }
 
     /// Starts a server and waits until it listens at the address.
@@ -39,7 +35,7 @@ impl ChildProcess {
         let mut program = Self::start(command.stdin(Stdio::null()).stdout(Stdio::null()))?;
         let started = Instant::now();
         while TcpStream::connect(address).is_err() {
-            let ended = program.0.try_wait()?;
+            let ended = program.0.child.try_wait()?;
             ensure!(
                 ended.is_none() && started.elapsed() < TIMEOUT,
                 "{command:?} does not listen at {address}"
@@ -51,16 +47,16 @@ impl ChildProcess {
 
     /// Asks the process to shut down gracefully, and waits until it has.
     pub(super) fn terminate(&mut self) -> anyhow::Result<()> {
-        kill_process(Pid::from_child(&self.0), Signal::TERM)?;
-        let status = self.0.wait()?;
+        kill_process(Pid::from_child(&self.0.child), Signal::TERM)?;
+        let status = self.0.child.wait()?;
         ensure!(status.success(), "a process has failed to shut down: {status}");
         Ok(())
     }
 
     /// The CPU time that the process has used, in seconds.
     pub(super) fn cpu_time(&self) -> anyhow::Result<f64> {
-        let stat =
-            std::fs::read_to_string(format!("/proc/{}/stat", self.0.id())).context("a process has ended")?;
+        let stat = std::fs::read_to_string(format!("/proc/{}/stat", self.0.child.id()))
+            .context("a process has ended")?;
         // The binary's name is in parentheses and may contain spaces.
         let fields: Vec<&str> = stat.rsplit(')').next().unwrap_or_default().split_whitespace().collect();
         let ticks = |at: usize| fields.get(at).and_then(|field| field.parse::<f64>().ok());
@@ -72,21 +68,13 @@ impl ChildProcess {
     pub(super) fn cpu_time_of_threads(&self) -> anyhow::Result<f64> {
         let mut nanoseconds = 0;
         for thread in
-            std::fs::read_dir(format!("/proc/{}/task", self.0.id())).context("a process has ended")?
+            std::fs::read_dir(format!("/proc/{}/task", self.0.child.id())).context("a process has ended")?
         {
             let stat = std::fs::read_to_string(thread?.path().join("schedstat")).unwrap_or_default();
             nanoseconds += stat.split(' ').next().and_then(|field| field.parse::<u64>().ok()).unwrap_or(0);
         }
         ensure!(nanoseconds > 0, "the kernel does not report the CPU time of threads in schedstat");
         Ok(Duration::from_nanos(nanoseconds).as_secs_f64())
-    }
-}
-
-impl Drop for ChildProcess {
-    fn drop(&mut self) {
-        // Killing fails if the process has already ended.
-        let _ = self.0.kill();
-        let _ = self.0.wait();
     }
 }
 
@@ -105,7 +93,7 @@ impl Process {
     /// Starts a driver and waits until it is ready.
     pub(super) fn start(command: &mut Command) -> anyhow::Result<Self> {
         let mut program = ChildProcess::start(command.stdin(Stdio::piped()).stdout(Stdio::piped()))?;
-        let pipes = program.0.stdin.take().zip(program.0.stdout.take());
+        let pipes = program.0.child.stdin.take().zip(program.0.child.stdout.take());
         let (input, output) = pipes.context("a process has no pipes")?;
         let mut output = BufReader::new(output);
         let ready = read_line(&mut output).with_context(|| format!("{command:?}"))?;
@@ -165,8 +153,5 @@ pub(super) fn go_driver(program: &Path, role: GoRole, library: GoLibrary, keys: 
 
 /// Free ports for servers.
 pub(super) fn free_ports(count: usize) -> anyhow::Result<Vec<SocketAddr>> {
-    // All ports are bound at the same time, so that they differ.
-    let bound: Vec<TcpListener> =
-        (0..count).map(|_| TcpListener::bind((SERVER_ADDRESS, 0))).collect::<Result<_, _>>()?;
-    Ok(bound.iter().map(TcpListener::local_addr).collect::<Result<_, _>>()?)
+    ports::free(u16::try_from(count)?)
 }

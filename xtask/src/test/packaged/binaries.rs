@@ -11,20 +11,12 @@ use groupcache_local_kubernetes::tools::{run, rust};
 
 use crate::package::binaries::Architecture::{self, Amd64, Arm64};
 use crate::package::output::{self, VERSION};
-use crate::test::server::{self, Server, curl};
+use crate::test::server::{self, Node, curl};
 
-/// The last node is the one under test.
-const NODES: [(&str, Architecture); 3] = [("a", Amd64), ("b", Amd64), ("arm", Arm64)];
 const KEYS: usize = 30;
 /// A key-value group, in which a node finds a value only if it computes the same owner as the writer.
 const CONFIG: &str =
     "resources: { limits: { memory: 256Mi } }\ngroups: [{ name: notes, loader: None, maxBytes: 16Mi }]\n";
-
-struct Node {
-    server: Server,
-    data: SocketAddr,
-    admin: SocketAddr,
-}
 
 /// Checks that nodes of both architectures form a ring, agree on the owners of keys, and read each other's writes.
 pub(super) fn check(package: &Path, progress: &Progress) -> Result<()> {
@@ -40,43 +32,26 @@ pub(super) fn check(package: &Path, progress: &Progress) -> Result<()> {
             run::output(command(architecture, program)?.arg("--help"))?;
         }
     }
-    fs::write(folder.path().join("cache.yaml"), CONFIG)?;
-    let peers = [server::free_address()?, server::free_address()?, server::free_address()?];
-    let members: Vec<_> = NODES.iter().zip(peers).map(|((name, _), peer)| format!("{name}={peer}")).collect();
-    let mut nodes = Vec::new();
-    for ((name, architecture), peer) in NODES.into_iter().zip(peers) {
-        let data = server::free_address()?;
-        let admin = server::free_address()?;
-        let mut node = command(architecture, "groupcache-node")?;
-        node.args(["--name", name, "--config=cache.yaml", "--members", &members.join(",")])
-            .current_dir(&folder);
-        node.args(
-            [("data", data), ("admin", admin), ("cluster", peer)]
-                .map(|(port, at)| format!("--{port}-address={at}")),
-        );
-        nodes.push(Node { server: Server::start(&mut node)?, data, admin });
-    }
-    for Node { server, admin, .. } in &mut nodes {
-        server.wait_until("a node to be ready", || curl(&[&format!("http://{admin}/readyz")]))?;
-    }
+    let node = |architecture| command(architecture, "groupcache-node");
+    let mut nodes = server::start_ring(&mut [node(Amd64)?, node(Amd64)?, node(Arm64)?], CONFIG)?;
     check_keys(&mut nodes)
 }
 
-/// Writes each key at one node and reads it at all. The arm64 node must own some of the keys.
+/// Writes each key at one node and reads it at all. The arm64 node, which is the last, must own some of the keys.
 fn check_keys(nodes: &mut [Node]) -> Result<()> {
-    let addresses: Vec<_> = nodes.iter().map(|node| node.data).collect();
+    let addresses: Vec<_> = nodes.iter().map(|node| node.ports.data).collect();
     let mut served_by_arm64 = 0;
     for key in 0..KEYS {
         let url = |address: &SocketAddr| format!("http://{address}/v1/groups/notes/keys/{key}");
         let value = format!("value-{key}");
         let writer = &mut nodes[key % addresses.len()];
-        let put = url(&writer.data);
+        let put = url(&writer.ports.data);
         // A ready node rejects writes until its peers have answered it.
         writer.server.wait_until("a write", || curl(&["--request", "PUT", "--data", &value, &put]))?;
         for address in &addresses {
             let response = curl(&["--include", &url(address)])?;
             ensure!(response.ends_with(&format!("\r\n\r\n{value}")), "{address} returned {response:?}");
-            served_by_arm64 += usize::from(response.contains("groupcache-owner: arm\r\n"));
+            served_by_arm64 += usize::from(response.contains("groupcache-owner: node-2\r\n"));
         }
     }
     ensure!(served_by_arm64 > 0, "the amd64 nodes forwarded none of {KEYS} keys to the arm64 node");

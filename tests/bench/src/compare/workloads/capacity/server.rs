@@ -5,10 +5,11 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, ensure};
+use groupcache_launcher::node::{Ports, member_flags};
 use serde_json::json;
 
 use crate::compare::Bench;
-use crate::compare::process::{ChildProcess, free_ports};
+use crate::compare::process::ChildProcess;
 use crate::compare::workloads::capacity::client::{Client, TTL_SECONDS};
 use crate::compare::workloads::capacity::source::SizedKey;
 use crate::compare::workloads::costs::servers::{http_get, retry};
@@ -16,8 +17,6 @@ use crate::compare::workloads::costs::servers::{http_get, retry};
 /// The share of the limit for entries: the default of a CacheCluster, and what is commonly advised for Redis.
 const NODE_PERCENT: usize = 70;
 const OTHERS_PERCENT: usize = 80;
-
-const PORT_FLAGS: [&str; 4] = ["--redis-address", "--admin-address", "--cluster-address", "--data-address"];
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum System {
@@ -68,21 +67,21 @@ impl Server {
         mib: usize,
         kind: GroupKind,
     ) -> anyhow::Result<Self> {
-        let ports = free_ports(PORT_FLAGS.len())?;
+        let ports = Ports::free()?;
         let mut command = match system {
-            System::Node => node(bench, program.context("this row needs --node")?, mib, kind, &ports)?,
-            System::Redis => redis(bench, mib, ports[0]),
-            System::Memcached => memcached(mib, ports[0]),
+            System::Node => node(bench, program.context("this row needs --node")?, mib, kind, ports)?,
+            System::Redis => redis(bench, mib, ports.redis),
+            System::Memcached => memcached(mib, ports.redis),
         };
-        let process = ChildProcess::start_server(&mut command, ports[0])?;
-        let admin = ports[1];
+        let process = ChildProcess::start_server(&mut command, ports.redis)?;
+        let admin = ports.admin;
         if system == System::Node {
             retry(|| {
                 ensure!(metric(admin, "groupcache_serving_copies ")? == 1, "the node has no read lease");
                 http_get(admin, "/readyz")
             })?;
         }
-        Ok(Server { system, client: Client::connect(ports[0])?, admin, process })
+        Ok(Server { system, client: Client::connect(ports.redis)?, admin, process })
     }
 
     /// In seconds.
@@ -122,13 +121,7 @@ pub(crate) fn metric(admin: SocketAddr, series: &str) -> anyhow::Result<u64> {
     Ok(value.with_context(|| format!("the node does not export {series}"))?.parse()?)
 }
 
-fn node(
-    bench: &Bench,
-    program: &Path,
-    mib: usize,
-    kind: GroupKind,
-    ports: &[SocketAddr],
-) -> anyhow::Result<Command> {
+fn node(bench: &Bench, program: &Path, mib: usize, kind: GroupKind, ports: Ports) -> anyhow::Result<Command> {
     let mut settings = json!({
         "resources": {"limits": {"memory": format!("{mib}Mi")}},
         "memory": {"cachePercent": NODE_PERCENT},
@@ -147,11 +140,7 @@ fn node(
     let config = bench.folder.path().join("capacity.json");
     std::fs::write(&config, settings.to_string())?;
     let mut command = Command::new(program);
-    command.args(["--name", "node", "--members", &format!("node={}", ports[2])]);
-    command.args(["--log", "error", "--config"]).arg(config);
-    for (flag, address) in PORT_FLAGS.iter().zip(ports) {
-        command.arg(flag).arg(address.to_string());
-    }
+    command.args(member_flags(&[ports], 0, &config)).arg("--log=error");
     Ok(command)
 }
 
