@@ -6,7 +6,9 @@ use std::time::Duration;
 
 use axum::Router;
 use futures::future::join_all;
+use groupcache_group::clock::Clock;
 use groupcache_group::groups::Groups;
+use groupcache_member::clock::boot_time;
 use groupcache_member::cluster::control::Control;
 use groupcache_member::member::Member;
 use groupcache_member::membership::Membership;
@@ -76,6 +78,19 @@ impl Node {
     /// # Errors
     /// If a port cannot be bound, or the fixed membership is invalid.
     pub async fn start(config: Config, shutdown: Shutdown, log: Option<LogFilter>) -> anyhow::Result<Node> {
+        Self::start_with_clock(config, shutdown, log, boot_time()).await
+    }
+
+    /// Like [`Node::start`], with another clock for leases and TTLs, such as the virtual time of a test.
+    ///
+    /// # Errors
+    /// As for [`Node::start`].
+    pub async fn start_with_clock(
+        config: Config,
+        shutdown: Shutdown,
+        log: Option<LogFilter>,
+        clock: Clock,
+    ) -> anyhow::Result<Node> {
         groupcache_group::pack_medium_entries();
         let data = bind(config.data_address, "data").await?;
         let admin = bind(config.admin_address, "admin").await?;
@@ -89,7 +104,7 @@ impl Node {
 
         let readiness = Readiness::new();
         let accepting = readiness.condition("accepting", "starting");
-        let program = Arc::new(NodeProgram::new(&config)?);
+        let program = Arc::new(NodeProgram::new(&config, clock)?);
         let adds = Arc::clone(&program) as Arc<dyn Program>;
         let metrics = program.metrics.member.clone();
         let mut member = Member::start(&config.member, adds, metrics, &readiness).await?;

@@ -36,6 +36,7 @@ use crate::start::config::Config;
 /// What a node adds to a member.
 pub(crate) struct NodeProgram {
     own_groups: Option<OwnGroups>,
+    clock: Clock,
     pub(crate) loaders: Loaders,
     pub(crate) feeds: Feeds,
     queries: Queries,
@@ -60,7 +61,7 @@ impl NodeProgram {
     ///
     /// # Errors
     /// If they are invalid.
-    pub(crate) fn new(config: &Config) -> anyhow::Result<Self> {
+    pub(crate) fn new(config: &Config, clock: Clock) -> anyhow::Result<Self> {
         let metrics = Metrics::default();
         let share = config.member.memory.in_flight_share();
         let load_budget = MemoryBudget::new(share);
@@ -68,6 +69,7 @@ impl NodeProgram {
         let loaders = Loaders::new(load_budget.clone(), metrics.loads.clone(), secrets.clone());
         Ok(NodeProgram {
             own_groups: config.own_groups.clone(),
+            clock,
             queries: Queries::new(loaders.databases(), metrics.queries.clone()),
             loader_changes: LoaderChanges::default(),
             feeds: Feeds::new(loaders.databases(), config.feed_slots_stay, metrics.feeds.clone()),
@@ -158,6 +160,10 @@ impl Program for NodeProgram {
 
     fn feed_states(&self) -> Vec<FeedState> {
         self.feeds.states()
+    }
+
+    fn clock(&self) -> Clock {
+        self.clock.clone()
     }
 
     fn peers(&self, nodes: Arc<TonicPeers>, clock: Clock) -> Arc<dyn Peers> {

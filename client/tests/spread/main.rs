@@ -217,10 +217,10 @@ async fn no_such_key_is_not_an_error() {
 #[tokio::test]
 async fn a_call_to_a_node_that_hangs_fails_at_its_deadline() {
     let stub = Stub::start(Reply::Nothing);
-    let client = quick_builder().deadline(Duration::from_millis(200));
-    let client = client.connect_resolved(Name::of(&[&stub])).await.unwrap();
+    let client = connected(&Name::of(&[&stub])).await.with_deadline(Duration::from_millis(200));
     assert_eq!(client.get("unicode", "key").await, Err(GetError::DeadlineExceeded));
     assert_eq!(client.remove("unicode", "key").await, Err(RemoveError::Call(GetError::DeadlineExceeded)));
+    until(|| stub.calls() >= 2).await;
     assert_eq!(stub.calls(), 2);
 }
 

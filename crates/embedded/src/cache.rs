@@ -250,3 +250,49 @@ impl Cache {
         Running { member, readiness, groups, list: self.list }
     }
 }
+
+#[cfg(test)]
+mod tests {
+    use std::convert::Infallible;
+    use std::sync::atomic::{AtomicU32, Ordering};
+
+    use groupcache_group::leases::DEFAULT_BOUND;
+    use groupcache_launcher::ports::free_port;
+
+    use super::*;
+
+    async fn count_load(_key: String) -> Result<Option<u32>, Infallible> {
+        static LOADS: AtomicU32 = AtomicU32::new(0);
+        Ok(Some(LOADS.fetch_add(1, Ordering::Relaxed)))
+    }
+
+    /// Fails if instances drop their entries with their leases.
+    #[tokio::test]
+    async fn instances_keep_their_entries_through_a_pause() {
+        let addresses = [free_port(), free_port(), free_port()];
+        let mut instances: Vec<(Running, Group<u32>)> = Vec::new();
+        for (at, address) in addresses.iter().enumerate() {
+            let seeds = addresses.iter().map(ToString::to_string);
+            let mut cache =
+                Cache::new(&format!("app-{at}")).listen(*address).join(seeds, "the key of these instances");
+            let versions = cache.group("versions", 1 << 20, count_load);
+            instances.push((cache.start().await.unwrap(), versions));
+        }
+        let read_all = async || {
+            for (running, _) in &instances {
+                running.ready().await.unwrap();
+            }
+            let mut found = Vec::new();
+            for key in 0..30 {
+                found.push(instances[0].1.get(format!("user-{key}")).await.unwrap());
+            }
+            found
+        };
+        let before = read_all().await;
+        tokio::time::pause();
+        tokio::time::advance(DEFAULT_BOUND + Duration::from_secs(1)).await;
+        tokio::time::resume();
+        assert!(!instances[0].0.groups.leases().serves_now(), "the lease has outlasted the pause");
+        assert_eq!(read_all().await, before, "each load returns a new version");
+    }
+}

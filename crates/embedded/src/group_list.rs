@@ -53,6 +53,12 @@ impl Program for GroupList {
         Vec::new()
     }
 
+    /// Lets unit tests advance the time of leases.
+    #[cfg(test)]
+    fn clock(&self) -> groupcache_group::clock::Clock {
+        groupcache_group::clock::Clock::runtime()
+    }
+
     fn install(&self, _: program::Groups, running: &Groups) {
         self.change(running, |_| {});
     }

@@ -14,7 +14,6 @@ use tokio::sync::mpsc;
 use tokio::task::JoinSet;
 
 use crate::certificates::certificates;
-use crate::clock;
 use crate::config::Config;
 use crate::control::NodeControl;
 use crate::join::PendingJoin;
@@ -117,7 +116,7 @@ pub(crate) fn build(
     metrics: MemberMetrics,
     background: &mut JoinSet<()>,
 ) -> (Parts, Option<Gossip>, mpsc::Receiver<PeerVersion>) {
-    let clock = clock::boot_time();
+    let clock = program.clock();
     let (version_sender, versions) = mpsc::channel(VERSION_QUEUE);
     let peers = Arc::new(TonicPeers::new(
         Arc::clone(&me.name),

@@ -10,6 +10,7 @@ use groupcache_group::peer::Peers;
 use groupcache_group::view::View;
 use groupcache_proto::cluster::{FeedState, LoaderState};
 
+use crate::clock::boot_time;
 use crate::configuration::ValidConfiguration;
 use crate::peers::TonicPeers;
 
@@ -41,6 +42,11 @@ pub trait Program: Send + Sync + 'static {
     /// The state of the change feeds, for the operator.
     fn feed_states(&self) -> Vec<FeedState> {
         Vec::new()
+    }
+
+    /// The clock for leases and TTLs. Except in tests, it must keep running while the host is suspended.
+    fn clock(&self) -> Clock {
+        boot_time()
     }
 
     /// The client for all key owners, for hosts where some owners are not nodes. `clock` is the groups' clock.

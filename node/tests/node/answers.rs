@@ -1,6 +1,6 @@
 //! The gRPC API: the response to each kind of valid and invalid request.
 
-use std::time::{Duration, Instant};
+use std::time::Duration;
 
 use bytes::Bytes;
 use futures::StreamExt;
@@ -14,11 +14,13 @@ use groupcache_proto::family;
 use groupcache_proto::family::group_cache_client::GroupCacheClient;
 use hyper_util::client::legacy::Client;
 use hyper_util::rt::TokioExecutor;
+use tokio::time::Instant;
 use tonic::{Code, Request};
 use tonic_types::StatusExt;
 
 use crate::edit_settings::EditSettings;
 use crate::support::{Cluster, Source, channel, client, config, get, http, remove, set, start, text, users};
+use crate::virtual_time;
 
 #[tokio::test]
 async fn each_invalid_request_gets_its_own_error() {
@@ -74,7 +76,7 @@ async fn a_node_without_a_membership_rejects_every_request_as_not_ready() {
 #[tokio::test]
 async fn a_call_ends_at_its_deadline_and_does_not_delay_others() {
     let source = Source::start().await;
-    let cluster = Cluster::start(1, users(source.address)).await;
+    let cluster = virtual_time::start_cluster(1, users(source.address)).await;
     // With tonic's own channel, the client would enforce the deadline instead of the node.
     let plain = Client::builder(TokioExecutor::new()).http2_only(true).build_http();
     let origin = format!("http://{}", cluster.nodes[0].data).parse().unwrap();

@@ -12,8 +12,9 @@ use tonic::{Code, Request};
 use crate::edit_settings::EditSettings;
 use crate::support::{
     Cluster, Source, apply, client, config, failed_nodes, get, http, http_put, metric, remove, set, snapshot,
-    start, users, value, wait_until_serving,
+    users, value, wait_until_serving,
 };
+use crate::virtual_time;
 
 fn flush() -> FlushRequest {
     FlushRequest { group: "users".into(), attempt: None }
@@ -206,9 +207,10 @@ async fn recording_peer() -> (String, tokio::sync::mpsc::UnboundedReceiver<Vec<u
 /// Fails if one of the APIs accepts the version but does not send it to other nodes.
 #[tokio::test]
 async fn every_api_sends_the_source_version_to_the_other_nodes() {
+    virtual_time::start();
     let source = Source::start().await;
     let (address, mut received) = recording_peer().await;
-    let node = start(config("a")).await;
+    let node = virtual_time::node(config("a")).await;
     let members = vec![Member::active("a", node.cluster.to_string()), Member::active("b", address)];
     apply(&node, snapshot(Version::new(1, 1), members, users(source.address))).await;
     wait_until_serving(&node).await;

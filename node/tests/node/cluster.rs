@@ -11,6 +11,7 @@ use crate::support::{
     Cluster, Source, apply, changed, client, cluster_client, config, get, remove, snapshot, start, text,
     users, value,
 };
+use crate::virtual_time;
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 2)]
 async fn a_thousand_gets_of_an_uncached_key_cause_one_load() {
@@ -108,10 +109,11 @@ async fn gets_of_a_dead_nodes_keys_go_to_the_second_owner() {
 
 #[tokio::test]
 async fn an_unresponsive_owner_delays_a_get_only_by_milliseconds() {
+    virtual_time::start();
     let source = Source::start().await;
     // The member accepts connections but never answers.
     let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let node = start(changed("a", |member| member.idle_timeout = IdleTimeout::default())).await;
+    let node = virtual_time::node(changed("a", |member| member.idle_timeout = IdleTimeout::default())).await;
     let members = vec![
         Member::active("a", node.cluster.to_string()),
         Member::active("silent", silent.local_addr().unwrap().to_string()),
@@ -119,7 +121,7 @@ async fn an_unresponsive_owner_delays_a_get_only_by_milliseconds() {
     let ring = groupcache_ring::Ring::new(&members);
     let key = (0..).map(|n| format!("key-{n}")).find(|key| ring.owner(key.as_bytes()) == Some(1)).unwrap();
     apply(&node, snapshot(Version::new(1, 1), members, users(source.address))).await;
-    let started = std::time::Instant::now();
+    let started = tokio::time::Instant::now();
     assert_eq!(value(&node, &key).await, key);
     let took = started.elapsed();
     assert!(took >= Duration::from_millis(140) && took < Duration::from_millis(1500), "{took:?}");

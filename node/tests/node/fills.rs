@@ -15,6 +15,7 @@ use tokio::time::{sleep, timeout};
 use tonic::Code;
 
 use crate::support::{self, Cluster};
+use crate::virtual_time;
 
 /// More than one connection carries at the same time.
 const CALLERS: usize = 200;
@@ -22,12 +23,11 @@ const CALLERS: usize = 200;
 /// Less than the 5 s after which a fill lock expires.
 const BEFORE_EXPIRY: Duration = Duration::from_secs(4);
 
-/// One node, and a client that waits for long.
+/// One node in virtual time, and a client that waits for long.
 async fn start() -> (Cluster, Client) {
     let settings = r#"{"groups":[{"name":"pages","mode":"Replicated","maxBytes":"16Mi"}]}"#.to_owned();
-    // Hundreds of callers share the node's thread, and must not cost it its lease.
     let configuration = Configuration { settings, staleness_bound_ms: 5_000, ..Configuration::default() };
-    let cluster = Cluster::start(1, configuration).await;
+    let cluster = virtual_time::start_cluster(1, configuration).await;
     let node = &cluster.nodes[0];
     while node.groups().get("pages").unwrap().waiting_for().is_some() {
         sleep(Duration::from_millis(10)).await;
@@ -45,7 +45,7 @@ async fn a_slow_value_is_computed_once_for_hundreds_of_callers() {
     let fills = AtomicUsize::new(0);
     let fill = || async {
         fills.fetch_add(1, Ordering::SeqCst);
-        sleep(Duration::from_secs(6)).await;
+        virtual_time::fast_forward(Duration::from_secs(6)).await;
         Ok::<_, Infallible>(Some(Bytes::from("computed")))
     };
     for value in join_all((0..CALLERS).map(|_| client.get_or_fill("pages", "slow", fill))).await {

@@ -19,10 +19,15 @@ use tokio::sync::{mpsc, oneshot};
 use tokio::time::{sleep, timeout};
 
 use crate::support::Cluster;
+use crate::virtual_time;
 
 const TIMEOUT: Duration = Duration::from_secs(20);
 
 async fn start(nodes: usize) -> Cluster {
+    Cluster::start(nodes, configuration()).await
+}
+
+fn configuration() -> Configuration {
     let groups = json!([
         {"name": "app", "aliases": ["alias"], "loader": "Caller", "maxBytes": "32Mi", "nearCache": "Leased",
             "loadTimeoutMilliseconds": 15_000, "negativeTtlSeconds": 60},
@@ -30,13 +35,7 @@ async fn start(nodes: usize) -> Cluster {
         {"name": "hasty", "loader": "Caller", "maxBytes": "16Mi", "loadTimeoutMilliseconds": 1000},
     ]);
     let settings = json!({"groups": groups}).to_string();
-    let configuration = Configuration {
-        settings,
-        staleness_bound_ms: 2_000,
-        purge_timeout_ms: 1_000,
-        ..Configuration::default()
-    };
-    Cluster::start(nodes, configuration).await
+    Configuration { settings, staleness_bound_ms: 2_000, purge_timeout_ms: 1_000, ..Configuration::default() }
 }
 
 async fn connect(builder: Builder, cluster: &Cluster) -> Client {
@@ -221,7 +220,7 @@ async fn waiters_for_one_key_share_calls_and_bytes_but_not_a_load_from_before_a_
 
 #[tokio::test]
 async fn a_call_falls_back_within_its_deadline_if_all_nodes_hang_but_not_if_its_load_is_slow() {
-    let cluster = start(1).await;
+    let cluster = virtual_time::start_cluster(1, configuration()).await;
     let proxy = Proxy::to(cluster.nodes[0].data).unwrap();
     let builder = Client::builder().load_when_unreachable(true).deadline(TIMEOUT).connect_timeout(TIMEOUT);
     let client = builder.connect(&proxy.address.to_string()).await.unwrap();

@@ -13,6 +13,7 @@ use groupcache_sources::secrets::Secrets;
 
 use crate::fixtures::{CACHE_LIMITS, key, load, settings};
 use crate::frames::{Reaction, ScriptedLoader};
+use crate::virtual_time;
 
 const DEADLINE_EXCEEDED: i32 = 4;
 const UNAVAILABLE: i32 = 14;
@@ -127,6 +128,7 @@ async fn no_load_fails_on_a_connection_that_was_closed_while_idle() {
 /// Fails if the node still uses a connection on which a call has timed out.
 #[tokio::test]
 async fn an_unresponsive_connection_delays_only_one_load() {
+    virtual_time::start();
     let source = ScriptedLoader::start(|connection, place| match (connection, place) {
         (1, 2) => Reaction::Hang,
         _ => Reaction::Answer("ada"),

@@ -79,4 +79,5 @@ mod tags;
 mod tokens;
 mod unread;
 mod updates;
+mod virtual_time;
 mod zones;

@@ -14,14 +14,16 @@ use tokio::net::TcpListener;
 use tokio::time::{Instant, timeout};
 
 use crate::streams::{
-    call, fetch_many_request, fetch_request, fetched_value, long_idle_timeout, peers, purge_request,
-    start_behind_proxy, start_node,
+    call, default_deadline, fetch_many_request, fetch_request, fetched_value, long_idle_timeout, peers,
+    purge_request, start_behind_proxy,
 };
 use crate::support::{Source, apply, config, snapshot, users};
+use crate::virtual_time;
 
 /// Fails without a circuit breaker, or if it also stops heartbeats.
 #[tokio::test]
 async fn an_unresponsive_node_delays_only_the_first_fetches() {
+    virtual_time::start();
     // The node accepts connections but never answers.
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let a = Member::active("a", silent.local_addr().unwrap().to_string());
@@ -30,7 +32,7 @@ async fn an_unresponsive_node_delays_only_the_first_fetches() {
     // Many calls that fail at the same time count as one failure, so there are three rounds.
     for round in 0..3 {
         for answer in join_all((0..64).map(|_| peers.ask(&a, fetch_request("k")))).await {
-            // On a busy host the calls of one round fail at different times, so that the breaker opens sooner.
+            // The breaker may open before the last round.
             let is_silence = |why: &str| why.contains("peer timed out") || round > 0;
             assert!(matches!(&answer, Err(PeerError::Unreachable(why)) if is_silence(why)), "{answer:?}");
         }
@@ -54,6 +56,7 @@ async fn an_unresponsive_node_delays_only_the_first_fetches() {
 /// Fails if calls for several keys ignore the circuit breaker, or do not report their failures to it.
 #[tokio::test]
 async fn the_circuit_breaker_includes_calls_for_several_keys() {
+    virtual_time::start();
     let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
     let a = Member::active("a", silent.local_addr().unwrap().to_string());
     let peers = peers(IdleTimeout::default());
@@ -94,10 +97,20 @@ async fn any_answer_of_a_node_closes_the_circuit_breaker() {
     // The connection may have been replaced meanwhile, so the first heartbeats can fail.
     let beat =
         || Call { deadline: Instant::now() + Duration::from_secs(1), ..call(HeartbeatRequest::default()) };
-    while peers.ask(&a, beat()).await.is_err() {
-        tokio::task::yield_now().await;
-    }
-    assert_eq!(fetched_value(peers.ask(&a, fetch_request("k")).await), "k");
+    let deadline = default_deadline();
+    let answer = loop {
+        while peers.ask(&a, beat()).await.is_err() {
+            tokio::task::yield_now().await;
+        }
+        match peers.ask(&a, fetch_request("k")).await {
+            // The breaker has let it through, but a busy host has delayed the answer.
+            Err(PeerError::Unreachable(why)) if why.contains("peer timed out") => {
+                assert!(Instant::now() < deadline, "every fetch times out");
+            }
+            answer => break answer,
+        }
+    };
+    assert_eq!(fetched_value(answer), "k");
 }
 
 /// Fails if calls on a closed stream wait until they time out, or if no new stream is opened.
@@ -153,7 +166,8 @@ async fn an_unresponsive_connection_is_replaced() {
 #[tokio::test]
 async fn a_fetch_ends_at_its_deadline_despite_keepalives() {
     let source = Source::start().await;
-    let (_cluster, a) = start_node(&source).await;
+    let cluster = virtual_time::start_cluster(1, users(source.address)).await;
+    let a = cluster.members().remove(0);
     let peers = peers(long_idle_timeout());
     let deadline = Instant::now() + Duration::from_millis(300);
     let answer = peers.ask(&a, Call { deadline, ..fetch_request("slow") }).await;

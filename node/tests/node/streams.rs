@@ -28,6 +28,7 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
 use crate::support::{Cluster, Source, config, start, users, value};
+use crate::virtual_time;
 
 /// The size of a value that is too large for the stream of small calls.
 const LARGE: usize = 512 << 10;
@@ -217,7 +218,8 @@ async fn hangs_up_after(reply: &'static [u8]) -> String {
 #[tokio::test]
 async fn keepalives_keep_a_slow_fetch_from_timing_out() {
     let source = Source::start().await;
-    let (_cluster, a) = start_node(&source).await;
+    let cluster = virtual_time::start_cluster(1, users(source.address)).await;
+    let a = cluster.members().remove(0);
     let peers = peers(IdleTimeout { first: Duration::from_millis(500), next: Duration::from_secs(10) });
     let fetch = tokio::spawn(async move { peers.ask(&a, fetch_request("slow")).await });
     source.wait_for_slow_loads(1).await;

@@ -13,7 +13,6 @@ use std::time::Duration;
 
 use groupcache_embedded::{Cache, Definition, Error, Group, Json, Mode, Running, Settings};
 use groupcache_group::group::GetError;
-use groupcache_group::leases::DEFAULT_BOUND;
 use groupcache_launcher::ports::free_port;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};
@@ -87,26 +86,6 @@ async fn start_three() -> Vec<(Running, Group<User>)> {
         running.ready().await.unwrap();
     }
     instances
-}
-
-/// Fails if instances drop their entries with their leases.
-#[tokio::test]
-async fn instances_keep_their_entries_through_a_pause() {
-    let instances = start_three().await;
-    let read_all = async || {
-        let mut found = Vec::new();
-        for key in 0..30 {
-            found.push(instances[0].1.get(format!("user-{key}")).await.unwrap());
-        }
-        found
-    };
-    let before = read_all().await;
-    // All instances run on this thread.
-    std::thread::sleep(DEFAULT_BOUND + Duration::from_secs(1));
-    for ready in futures::future::join_all(instances.iter().map(|(running, _)| running.ready())).await {
-        ready.unwrap();
-    }
-    assert_eq!(read_all().await, before, "each load returns a new version");
 }
 
 /// Fails if every instance loads by itself, or if one keeps a value that another one has removed.

@@ -11,6 +11,7 @@ use serde_json::json;
 use crate::session_stub::{Stub, loaded, result};
 use crate::sessions::{Route, configuration, with_memory};
 use crate::support::{Cluster, metric, text, value};
+use crate::virtual_time;
 
 /// One test, because a new cluster has to wait for its leases.
 #[tokio::test]
@@ -133,7 +134,8 @@ async fn announced_values_wait_for_memory() {
 
 #[tokio::test]
 async fn a_load_timeout_above_the_usual_limit_of_calls_holds() {
-    let cluster = Cluster::start(2, configuration(&json!({ "loadTimeoutMilliseconds": 60_000 }))).await;
+    let cluster =
+        virtual_time::start_cluster(2, configuration(&json!({ "loadTimeoutMilliseconds": 60_000 }))).await;
     let mut running = Vec::new();
     for node in 0..2 {
         let route = Route { cluster: &cluster, node };
@@ -141,7 +143,7 @@ async fn a_load_timeout_above_the_usual_limit_of_calls_holds() {
         let call = stub.get_or_load(&route.key("slow"));
         running.push((call, stub.attempt().await, stub));
     }
-    tokio::time::sleep(MAX_DEADLINE.mul_f64(1.05)).await;
+    virtual_time::fast_forward(MAX_DEADLINE.mul_f64(1.05)).await;
     for (call, attempt, mut stub) in running {
         stub.send(loaded(attempt, "value"));
         assert_eq!(stub.value(call).await, "value");
