@@ -6,11 +6,12 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use groupcache_launcher::ports;
 use serde_json::Value;
 
 use crate::child_process::ChildProcess;
 use crate::page::workspace;
-use crate::{ports, settings, wait};
+use crate::{settings, wait};
 
 /// The timeout for the start, and for spans to arrive. Nodes send them every 5 s.
 const LIMIT: Duration = Duration::from_secs(60);

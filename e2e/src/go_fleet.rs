@@ -8,13 +8,13 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use groupcache_launcher::ports;
 use serde_json::json;
 
 use crate::caller::Caller;
 use crate::child_process::ChildProcess;
 use crate::counting::CountingSource;
 use crate::node::Nodes;
-use crate::ports;
 use crate::settings;
 use crate::wait;
 

@@ -8,6 +8,7 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
 use groupcache_launcher::node::Ports;
+use groupcache_launcher::ports;
 use groupcache_proxy::Proxy;
 use serde_json::{Value, json};
 
@@ -15,7 +16,6 @@ use crate::cgroup::MemoryCgroup;
 use crate::child_process::ChildProcess;
 use crate::http;
 use crate::lan::LanHost;
-use crate::ports;
 use crate::settings;
 use crate::wait;
 

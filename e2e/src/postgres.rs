@@ -5,11 +5,11 @@ use std::os::unix::fs::PermissionsExt;
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use groupcache_launcher::ports;
 use groupcache_postgres_server::client::Client;
 use groupcache_postgres_server::server::{Options, Server};
 use tempfile::TempDir;
 
-use crate::ports;
 use crate::program;
 use crate::settings;
 
