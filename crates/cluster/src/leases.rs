@@ -29,6 +29,7 @@ use crate::leases::clock_pause::ClockReadings;
 use crate::leases::lease_holder::{Acquired, HeartbeatPlan, LeaseHolder};
 use crate::leases::other_lists::OtherLists;
 use crate::leases::purge_log::PurgeLog;
+use crate::leases::renewal_wait::RenewalWait;
 use crate::leases::restrictions::{Decision, Restrictions};
 use crate::leases::suspension::SuspensionEnd;
 use crate::leases::voter::Voter;
@@ -42,19 +43,13 @@ mod clock_pause;
 pub mod lease_holder;
 pub mod other_lists;
 mod purge_log;
+pub mod renewal_wait;
 mod restrictions;
 pub mod suspension;
 pub mod voter;
 
 /// The default staleness bound.
 pub const DEFAULT_BOUND: Duration = Duration::from_secs(5);
-
-/// How long a Get waits for the lease after a view change. This is enough for all voters to respond, even if some must
-/// fetch the view first. Voters that take longer are unreachable rather than slow.
-const MAX_WAIT: Duration = Duration::from_millis(100);
-
-/// A renewal under a new view can take two heartbeats, and each side may have to fetch a view from the other.
-const CALLS_PER_RENEWAL: u64 = 4;
 
 /// The value of [`Leases::serves_until`] in a process that needs no lease.
 const ALWAYS: u64 = u64::MAX;
@@ -74,13 +69,7 @@ pub struct Leases {
     started_at: Instant,
     /// Nanoseconds after `started_at` until which copies may be served. Every Get reads it.
     serves_until: AtomicU64,
-    /// Nanoseconds after `started_at` until which a Get may wait for a lease under the current view; 0 if the lease has
-    /// arrived or is not expected.
-    awaited_until: AtomicU64,
-    /// The same for read-through groups, which also wait for a first lease, and through several views in a row.
-    expected_until: AtomicU64,
-    /// [`Leases::call_delay`] in nanoseconds.
-    call_delay: AtomicU64,
+    renewal_wait: RenewalWait,
     /// Nanoseconds after `started_at` until which this node may coordinate direct writes, while it holds its lease.
     direct_until: AtomicU64,
     /// Unset if the cluster always broadcasts.
@@ -120,9 +109,7 @@ impl Leases {
         Arc::new(Leases {
             started_at,
             serves_until: AtomicU64::new(0),
-            awaited_until: AtomicU64::new(0),
-            expected_until: AtomicU64::new(0),
-            call_delay: AtomicU64::new(0),
+            renewal_wait: RenewalWait::default(),
             direct_until: AtomicU64::new(0),
             direct_timing: OnceLock::new(),
             restrictions: Mutex::default(),
@@ -210,78 +197,36 @@ impl Leases {
         let was_joining = lease_holder.is_joining();
         let may_not_cache = lease_holder.adopt(view);
         if has_expired || may_not_cache {
-            self.stop_waiting();
+            self.renewal_wait.end();
             self.serves_until.store(0, Ordering::Release);
             expire();
             return;
         }
-        // Renewals under the new view are requested immediately. A node that has lost its lease may need far more than
-        // one round trip to get another, so Gets do not wait there.
-        let until = self.nanos(after(now, MAX_WAIT));
-        if served {
-            self.awaited_until.store(until, Ordering::Release);
-        }
-        if served || was_joining || self.is_expected() {
-            self.expected_until.store(until, Ordering::Release);
-        }
+        self.renewal_wait.begin(served, was_joining, self.nanos(now));
         self.publish(&mut lease_holder);
     }
 
-    /// True while a lease under a new view is still expected.
+    /// How long calls wait for the lease under a new view.
+    #[must_use]
+    pub fn renewal_wait(&self) -> &RenewalWait {
+        &self.renewal_wait
+    }
+
+    /// True while a node that served under the previous view still expects a lease under the new one.
     #[must_use]
     pub fn are_awaited(&self) -> bool {
-        let awaited = self.awaited_until.load(Ordering::Acquire);
-        awaited > 0 && self.nanos(self.clock.now()) < awaited
+        self.renewal_wait.has_begun() && !self.renewal_wait.awaited(self.nanos(self.clock.now())).is_zero()
     }
 
-    /// Waits until `deadline` for the lease under a new view. Returns true if it has arrived.
-    ///
-    /// Gets are correct without this wait, but expensive: they load entries that this node still has cached.
+    /// Waits for that lease, at most until `deadline`. Returns true if it has arrived.
     pub async fn wait_after_change(&self, deadline: Instant) -> bool {
-        let awaited = self.time_until(self.awaited_until.load(Ordering::Acquire));
-        self.wait_for_arrival(awaited, deadline).await
+        self.wait_for_arrival(self.renewal_wait.awaited(self.nanos(self.clock.now())), deadline).await
     }
 
-    /// True while [`Leases::wait_if_expected`] may wait.
-    #[must_use]
-    pub fn is_expected(&self) -> bool {
-        !self.longest_wait().is_zero()
-    }
-
-    /// How much longer than usual a call to a voter may take.
-    #[must_use]
-    pub fn call_delay(&self) -> Duration {
-        Duration::from_nanos(self.call_delay.load(Ordering::Relaxed))
-    }
-
-    /// Sets [`Leases::call_delay`].
-    pub fn set_call_delay(&self, delay: Duration) {
-        self.call_delay.store(u64::try_from(delay.as_nanos()).unwrap_or(u64::MAX), Ordering::Relaxed);
-    }
-
-    /// Like [`Leases::wait_after_change`], for read-through groups. While nodes are short of CPU, it waits for up to
-    /// `spare_time`, because loads would delay the renewals even more.
+    /// The same for read-through groups. While nodes are short of CPU, it may take all of `spare_time`.
     pub async fn wait_if_expected(&self, spare_time: Duration, deadline: Instant) -> bool {
-        let usual = self.time_until(self.expected_until.load(Ordering::Acquire));
-        self.wait_for_arrival(self.longest_wait().min(spare_time).max(usual), deadline).await
-    }
-
-    fn longest_wait(&self) -> Duration {
-        let expected = self.expected_until.load(Ordering::Acquire);
-        if expected == 0 {
-            return Duration::ZERO;
-        }
-        let delay = self.call_delay.load(Ordering::Relaxed).saturating_mul(CALLS_PER_RENEWAL);
-        self.time_until(expected.saturating_add(delay))
-    }
-
-    fn time_until(&self, nanos: u64) -> Duration {
-        Duration::from_nanos(nanos.saturating_sub(self.nanos(self.clock.now())))
-    }
-
-    fn stop_waiting(&self) {
-        self.awaited_until.store(0, Ordering::Release);
-        self.expected_until.store(0, Ordering::Release);
+        let time = self.renewal_wait.expected(spare_time, self.nanos(self.clock.now()));
+        self.wait_for_arrival(time, deadline).await
     }
 
     async fn wait_for_arrival(&self, time: Duration, deadline: Instant) -> bool {
@@ -454,7 +399,7 @@ impl Leases {
         let mut lease_holder = self.lease_holder.lock();
         self.is_released.store(true, Ordering::Release);
         lease_holder.release();
-        self.stop_waiting();
+        self.renewal_wait.end();
         self.serves_until.store(0, Ordering::Release);
         expire();
     }
@@ -661,7 +606,7 @@ impl Leases {
         self.direct_until.store(direct_until, Ordering::Release);
         self.serves_until.store(until, Ordering::Release);
         if until > 0 {
-            self.stop_waiting();
+            self.renewal_wait.end();
             self.arrival.notify_waiters();
         }
     }

@@ -110,7 +110,7 @@ impl Groups {
     /// Waits briefly for the lease to be renewed after a view change. Without a lease this node must not expose its
     /// entries.
     async fn wait_for_leases(&self) {
-        let delay = self.leases().call_delay();
+        let delay = self.leases().renewal_wait().call_delay();
         self.leases().wait_if_expected(delay, Instant::now() + PEEK_WAIT + delay).await;
     }
 }

@@ -245,7 +245,7 @@ impl LocalCache {
     }
 
     pub(crate) fn needs_new_lease(&self, key: &Key, origin: Origin) -> bool {
-        if !self.leases.is_expected() {
+        if !self.leases.renewal_wait().has_begun() {
             return false;
         }
         let state = self.state.load();

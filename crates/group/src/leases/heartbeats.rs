@@ -66,7 +66,7 @@ fn note_call_delay(groups: &Groups) {
     let Some(view) = groups.view() else { return };
     let voters = view.others().filter(|member| view.snapshot().voters().contains(&member.name));
     let delay = voters.map(|voter| groups.peers().timeout_extension(voter)).max();
-    groups.leases().set_call_delay(delay.unwrap_or_default());
+    groups.leases().renewal_wait().set_call_delay(delay.unwrap_or_default());
 }
 
 /// Frees the memory of a node that may never get a lease again.
