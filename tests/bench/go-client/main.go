@@ -57,21 +57,12 @@ func main() {
 	gets := flag.Int("gets", 32_000, "the Gets of a round")
 	only := flag.String("only", "hit,uniform,zipf", "the workloads")
 	profile := flag.String("cpuprofile", "", "write a profile to this file, with the label \"client\"")
-	revision := flag.String("against", "", "compare with the Go client of this Git revision, not with other systems")
-	isReader := flag.Bool("reader", false, "run the rounds that standard input asks for (internal)")
 	peer := flag.String("mailgun-peer", "", "run as this one of the peers in the arguments (internal)")
 	var mixed mixFlags
 	mixed.register()
 	flag.Parse()
 	if *peer != "" {
 		log.Fatal(serveMailgun(*peer, flag.Args()))
-	}
-	if *isReader {
-		serveRounds()
-		return
-	}
-	if *revision != "" && *profile != "" {
-		log.Fatal("-cpuprofile cannot be combined with -against, whose clients run in other processes")
 	}
 	if *nodes < 1 || *rounds < 1 || *gets < callers {
 		log.Fatalf("-nodes and -rounds must be at least 1, and -gets at least %d", callers)
@@ -84,12 +75,7 @@ func main() {
 		mixed.plan(*node, *rounds).run(directory)
 		return
 	}
-	ours := startNodes(*node, *nodes, directory)
-	if *revision != "" {
-		compareBuilds(ours, buildWithClientOf(*revision, directory), selected, *rounds, *gets)
-		return
-	}
-	systems := []system{ours.system(), startRedis(*nodes, directory), startMailgun(*nodes)}
+	systems := []system{startNodes(*node, *nodes, directory).system(), startRedis(*nodes, directory), startMailgun(*nodes)}
 	if *profile != "" {
 		check(pprof.StartCPUProfile(must(os.Create(*profile))))
 		defer pprof.StopCPUProfile()

@@ -14,13 +14,8 @@ use groupcache_local_kubernetes::tools::{self, cargo, host, run};
 use crate::test::compiled::Build;
 use crate::test::world::World;
 
-const SOURCES: [&str; 5] = [
-    "client/python/groupcache",
-    "client/python/tests",
-    "examples/python",
-    "tests/bench/python-client",
-    "tests/bench/releases",
-];
+const SOURCES: [&str; 4] =
+    ["client/python/groupcache", "client/python/tests", "examples/python", "tests/bench/python-client"];
 
 /// Returns a `PYTHONPATH` with the package and the libraries of its tests. The extension module is the one that was
 /// compiled with the other tests, because maturin would compile all dependencies again.
