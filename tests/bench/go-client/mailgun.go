@@ -11,11 +11,13 @@ import (
 	"time"
 
 	"github.com/mailgun/groupcache/v2"
+
+	"groupcache.dev/benchmarks/launch"
 )
 
 func startMailgun(count int) system {
 	s := new(servers)
-	peers := addressesOf(freePorts(count))
+	peers := must(launch.FreeAddresses(launch.Loopback, count))
 	for _, peer := range peers {
 		s.start(must(os.Executable()), append([]string{"-mailgun-peer", peer}, peers...)...)
 		waitFor("a peer", func() error {

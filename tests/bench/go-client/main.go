@@ -4,6 +4,7 @@
 package main
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"log"
@@ -12,7 +13,8 @@ import (
 	"runtime/pprof"
 	"slices"
 	"strings"
-	"time"
+
+	"groupcache.dev/benchmarks/launch"
 )
 
 // A get reads a key, and returns the length of its value.
@@ -117,21 +119,13 @@ func compare(w workload, systems []system, rounds, gets int) {
 	baseline := median(results[w.baseline]).total()
 	for _, c := range clients {
 		r := median(results[c.name])
-		fmt.Printf("| %s | %d | %s | %.2f | %.2f | %.2f | %.0f%% | %.2f |\n", w.name, len(c.servers.pids), c.name,
+		fmt.Printf("| %s | %d | %s | %.2f | %.2f | %.2f | %.0f%% | %.2f |\n", w.name, len(c.servers.processes), c.name,
 			r.clientMicros, r.serverMicros, r.allocations, 100*r.nearHits, r.total()/baseline)
 	}
 }
 
 func waitFor(what string, attempt func() error) {
-	for start := time.Now(); ; time.Sleep(200 * time.Millisecond) {
-		err := attempt()
-		if err == nil {
-			return
-		}
-		if time.Since(start) > 2*time.Minute {
-			log.Fatalf("timed out waiting for %s: %v", what, err)
-		}
-	}
+	check(launch.WaitFor(context.Background(), what, attempt))
 }
 
 func check(err error) {

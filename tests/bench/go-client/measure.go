@@ -105,7 +105,7 @@ func totalsOf(c client) round {
 	runtime.ReadMemStats(&memory)
 	totals := round{
 		clientMicros: cpuMicros(os.Getpid()),
-		serverMicros: cpuMicros(c.servers.pids...),
+		serverMicros: c.servers.cpuMicros(),
 		allocations:  float64(memory.Mallocs),
 	}
 	if c.nearHits != nil {

@@ -3,15 +3,14 @@
 package main
 
 import (
-	"crypto/rand"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
+
+	"groupcache.dev/benchmarks/launch"
 )
 
 const mixConfiguration = `
@@ -19,8 +18,6 @@ resources: { limits: { memory: 512Mi } }
 groups: [{ name: bench, maxBytes: 64Mi, ttlSeconds: 3600 }]
 loaders: [{ name: source, http: { url: '%s/{key}' } }]
 `
-
-const seeds = 3
 
 // The calls between nodes for reads and for the membership.
 var unrelatedCall = regexp.MustCompile(`call="(fetch|peek|relay|beat|snapshot|announce|follow|describe|list_page)`)
@@ -49,11 +46,7 @@ func (setup nodeSetup) start(count int, directory, sourceURL string) nodeProcess
 	if setup.direct == directOff {
 		config += "invalidation: { directWrites: Disabled }\n"
 	}
-	keyFile := filepath.Join(directory, "shared.key")
-	check(os.WriteFile(keyFile, []byte(rand.Text()), 0o600))
-	nodes := launchNodes(setup.binary, count, directory, config, func(peers []string) []string {
-		return []string{"--join=" + strings.Join(peers[:min(seeds, count)], ","), "--key-file=" + keyFile}
-	})
+	nodes := launchNodes(setup.binary, count, directory, config, launch.Joined)
 	awaitGauge(nodes.admin, `groupcache_members{state="active"}`, count)
 	awaitGauge(nodes.admin, "groupcache_serving_copies", 1)
 	if setup.direct == directOn {

@@ -83,11 +83,11 @@ type mixMeter struct {
 
 func newMixMeter(s *servers, admin []string, filler store) mixMeter {
 	// The first Remove in a new cluster waits for the leases that earlier processes might have granted.
-	perform(filler, mix{removes: 1}.sample(0, 10*len(s.pids)), callers)
+	perform(filler, mix{removes: 1}.sample(0, 10*len(s.processes)), callers)
 	start := time.Now()
-	before := cpuMicros(s.pids...)
+	before := s.cpuMicros()
 	time.Sleep(idleSampleTime)
-	idle := (cpuMicros(s.pids...) - before) / time.Since(start).Seconds()
+	idle := (s.cpuMicros() - before) / time.Since(start).Seconds()
 	return mixMeter{servers: s, admin: admin, filler: filler, idleMicrosPerSecond: idle}
 }
 
@@ -104,7 +104,7 @@ func (m mixMeter) medianRound(s store, w mixWorkload, rounds, operations int) mi
 	for range 1 + rounds {
 		m.fill()
 		sample := mixes[w.mix].sample(skews[w.keys], operations)
-		costs = append(costs, m.round(s, sample, callersPerServer*len(m.servers.pids)))
+		costs = append(costs, m.round(s, sample, callersPerServer*len(m.servers.processes)))
 	}
 	// The first round opens connections.
 	costs = costs[1:]
@@ -115,9 +115,9 @@ func (m mixMeter) medianRound(s store, w mixWorkload, rounds, operations int) mi
 func (m mixMeter) round(s store, operations []operation, callers int) mixCost {
 	callsBefore := peerCallsOfWrites(m.admin)
 	start := time.Now()
-	before := cpuMicros(m.servers.pids...)
+	before := m.servers.cpuMicros()
 	perform(s, operations, callers)
-	used := cpuMicros(m.servers.pids...) - before - m.idleMicrosPerSecond*time.Since(start).Seconds()
+	used := m.servers.cpuMicros() - before - m.idleMicrosPerSecond*time.Since(start).Seconds()
 	cost := mixCost{micros: used / float64(len(operations))}
 	writes := 0
 	for _, o := range operations {

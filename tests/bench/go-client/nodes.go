@@ -5,11 +5,10 @@ package main
 import (
 	"context"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"time"
 
+	"groupcache.dev/benchmarks/launch"
 	groupcache "groupcache.example/client/go"
 )
 
@@ -38,35 +37,19 @@ type nodeProcesses struct {
 	admin   []string
 }
 
-// launchNodes gets the flags by which nodes find each other from discovery, for the addresses of their cluster ports.
-func launchNodes(binary string, count int, directory, config string, discovery func([]string) []string) nodeProcesses {
-	file := filepath.Join(directory, "cache.yaml")
-	check(os.WriteFile(file, []byte(config), 0o600))
-	data := addressesOf(freePorts(count))
-	peers := addressesOf(freePorts(count))
-	admin := addressesOf(freePorts(count))
+func launchNodes(binary string, count int, directory, config string, membership launch.Membership) nodeProcesses {
+	nodes := must(launch.PrepareNodes(count, launch.Loopback, directory, config))
 	s := new(servers)
 	for i := range count {
-		flags := []string{
-			fmt.Sprint("--name=cache-", i), fmt.Sprint("--zone=zone-", i%zones), fmt.Sprint("--machine=machine-", i),
-			"--data-address=" + data[i], "--cluster-address=" + peers[i], "--admin-address=" + admin[i],
-			"--config=" + file, "--log=error",
-		}
-		s.start(binary, append(flags, discovery(peers)...)...)
+		zone := fmt.Sprint("--zone=zone-", i%zones)
+		machine := fmt.Sprint("--machine=machine-", i)
+		s.start(binary, append(nodes.Flags(i, membership), zone, machine, "--log=error")...)
 	}
-	return nodeProcesses{servers: s, data: data, admin: admin}
-}
-
-func memberList(peers []string) []string {
-	var members []string
-	for i, address := range peers {
-		members = append(members, fmt.Sprintf("cache-%d=%s", i, address))
-	}
-	return []string{"--members=" + strings.Join(members, ",")}
+	return nodeProcesses{servers: s, data: nodes.Data, admin: nodes.Admin}
 }
 
 func startNodes(binary string, count int, directory string) cluster {
-	nodes := launchNodes(binary, count, directory, configuration, memberList)
+	nodes := launchNodes(binary, count, directory, configuration, launch.Static)
 	address := strings.Join(nodes.data, ",")
 	c := connect(address)
 	defer c.Close()

@@ -12,6 +12,8 @@ import (
 	"time"
 
 	"github.com/redis/rueidis"
+
+	"groupcache.dev/benchmarks/launch"
 )
 
 const (
@@ -23,22 +25,32 @@ const (
 // startRedisCluster also returns the addresses of the servers.
 func startRedisCluster(count int, directory string) (*servers, []string) {
 	s := new(servers)
-	ports := freePorts(count)
-	busPorts := freePorts(count)
+	addresses := must(launch.FreeAddresses(launch.Loopback, count))
+	ports := portsOf(addresses)
+	busPorts := portsOf(must(launch.FreeAddresses(launch.Loopback, count)))
 	for i, port := range ports {
-		s.start("redis-server", "--bind", host, "--port", port, "--cluster-port", busPorts[i], "--cluster-enabled", "yes",
-			"--dir", directory, "--cluster-config-file", port+".conf", "--save", "")
+		s.start("redis-server", "--bind", launch.Loopback, "--port", port, "--cluster-port", busPorts[i],
+			"--cluster-enabled", "yes", "--dir", directory, "--cluster-config-file", port+".conf", "--save", "")
 	}
 	for i, port := range ports {
 		first := strconv.Itoa(redisSlots * i / count)
 		last := strconv.Itoa(redisSlots*(i+1)/count - 1)
 		awaitReply(port, "OK", "cluster", "addslotsrange", first, last)
-		awaitReply(port, "OK", "cluster", "meet", host, ports[0], busPorts[0])
+		awaitReply(port, "OK", "cluster", "meet", launch.Loopback, ports[0], busPorts[0])
 	}
 	for _, port := range ports {
 		awaitReply(port, "cluster_state:ok", "cluster", "info")
 	}
-	return s, addressesOf(ports)
+	return s, addresses
+}
+
+func portsOf(addresses []string) []string {
+	var ports []string
+	for _, address := range addresses {
+		_, port, _ := strings.Cut(address, ":")
+		ports = append(ports, port)
+	}
+	return ports
 }
 
 func startRedis(count int, directory string) system {
@@ -79,7 +91,7 @@ func cachingRueidis(s *servers, addresses []string, nearKeys int) client {
 
 func awaitReply(port, want string, command ...string) {
 	waitFor("Redis", func() error {
-		reply, err := exec.Command("redis-cli", append([]string{"-h", host, "-p", port}, command...)...).Output()
+		reply, err := exec.Command("redis-cli", append([]string{"-h", launch.Loopback, "-p", port}, command...)...).Output()
 		if err == nil && !strings.Contains(string(reply), want) {
 			return errors.New(string(reply))
 		}

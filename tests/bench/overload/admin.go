@@ -13,6 +13,8 @@ import (
 	"strings"
 	"sync/atomic"
 	"time"
+
+	"groupcache.dev/benchmarks/launch"
 )
 
 // The kubelet opens a connection for each probe.
@@ -47,7 +49,7 @@ func startKubelet(ctx context.Context, addresses []string) *kubelet {
 }
 
 func (k *kubelet) probe(ctx context.Context, address, path string, period, timeout time.Duration) {
-	for next := time.Now(); sleep(ctx, time.Until(next)) == nil; next = next.Add(period) {
+	for next := time.Now(); launch.Sleep(ctx, time.Until(next)) == nil; next = next.Add(period) {
 		if _, err := fetch(address, path, timeout); err != nil {
 			k.failures.Add(1)
 		}
@@ -60,7 +62,7 @@ type metrics map[string]float64
 // scrapeWhenLeased waits until all nodes hold a read lease, because a node counts an expiry only when it has a new one.
 func scrapeWhenLeased(ctx context.Context, addresses []string) (metrics, error) {
 	m := make(metrics)
-	err := waitFor(ctx, "the nodes' read leases", func() error {
+	err := launch.WaitFor(ctx, "the nodes' read leases", func() error {
 		clear(m)
 		for _, address := range addresses {
 			text, err := fetch(address, "/metrics", setupTimeout)

@@ -130,9 +130,13 @@ func returnPackets(tun *os.File, packets <-chan packet) {
 	}
 }
 
-// listenAddress returns where a server must listen for callers that connect to this address.
-func listenAddress(address string) string {
-	return strings.Replace(address, delayedHost, deviceHost, 1)
+// dialAddresses returns where callers must connect to reach servers that listen at these addresses.
+func dialAddresses(listeners []string) []string {
+	var addresses []string
+	for _, listener := range listeners {
+		addresses = append(addresses, strings.Replace(listener, deviceHost, delayedHost, 1))
+	}
+	return addresses
 }
 
 // printListenerCounters prints what the kernel has done with connections since the namespace was created.

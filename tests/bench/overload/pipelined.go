@@ -8,6 +8,8 @@ import (
 	"crypto/tls"
 	"math/rand/v2"
 	"time"
+
+	"groupcache.dev/benchmarks/launch"
 )
 
 const (
@@ -62,7 +64,7 @@ func (p *pipelinedClient) call(r request) outcome {
 }
 
 func (p *pipelinedClient) keepConnected(ctx context.Context, address string, unsent <-chan *pipelinedCall) {
-	for sleep(ctx, reconnectDelay) == nil {
+	for launch.Sleep(ctx, reconnectDelay) == nil {
 		c, err := dial(address, p.tls, time.Time{})
 		if err != nil {
 			continue

@@ -11,6 +11,8 @@ import (
 	"path/filepath"
 	"sync/atomic"
 	"time"
+
+	"groupcache.dev/benchmarks/launch"
 )
 
 const (
@@ -202,7 +204,7 @@ func (e *experiment) observe(ctx context.Context, name phaseName, seconds int) (
 	began := time.Now()
 	var samples phase
 	for second := 1; second <= seconds; second++ {
-		if err := sleep(ctx, time.Duration(second)*time.Second-time.Since(began)); err != nil {
+		if err := launch.Sleep(ctx, time.Duration(second)*time.Second-time.Since(began)); err != nil {
 			return nil, err
 		}
 		millis := takeCPUMillis(pids, used)
@@ -230,7 +232,7 @@ func (e *experiment) observe(ctx context.Context, name phaseName, seconds int) (
 func takeCPUMillis(pids []int, used []time.Duration) []int {
 	millis := make([]int, len(pids))
 	for i, pid := range pids {
-		now := cpuTime(pid)
+		now, _ := launch.CPUTime(pid) // If a server has exited, the run is aborted.
 		millis[i] = int((now - used[i]).Milliseconds())
 		used[i] = now
 	}

@@ -6,10 +6,10 @@ import (
 	"context"
 	"crypto/tls"
 	"fmt"
-	"os"
-	"path/filepath"
 	"strings"
 	"time"
+
+	"groupcache.dev/benchmarks/launch"
 )
 
 const nodeCount = 3
@@ -45,33 +45,25 @@ type system struct {
 	admin []string
 }
 
-// clientHost returns the host to which callers connect.
+// clientHost returns the host on which servers listen for callers.
 func (s *system) clientHost() string {
 	if s.options.latency > 0 {
-		return delayedHost
+		return deviceHost
 	}
-	return loopback
+	return launch.Loopback
 }
 
 func (s *system) startNodes(ctx context.Context) error {
-	file := filepath.Join(s.directory, "cache.yaml")
-	if err := os.WriteFile(file, fmt.Appendf(nil, configuration, s.source.server.URL), 0o600); err != nil {
+	config := fmt.Sprintf(configuration, s.source.server.URL)
+	nodes, err := launch.PrepareNodes(nodeCount, s.clientHost(), s.directory, config)
+	if err != nil {
 		return err
 	}
-	s.data = freeAddresses(s.clientHost(), nodeCount)
-	s.redis = freeAddresses(s.clientHost(), nodeCount)
-	s.admin = freeAddresses(loopback, nodeCount)
-	cluster := freeAddresses(loopback, nodeCount)
-	var members []string
-	for i, address := range cluster {
-		members = append(members, fmt.Sprintf("cache-%d=%s", i, address))
-	}
+	s.data = dialAddresses(nodes.Data)
+	s.redis = dialAddresses(nodes.Redis)
+	s.admin = nodes.Admin
 	for i := range nodeCount {
-		flags := []string{
-			fmt.Sprint("--name=cache-", i), "--members=" + strings.Join(members, ","), "--config=" + file,
-			"--data-address=" + listenAddress(s.data[i]), "--redis-address=" + listenAddress(s.redis[i]),
-			"--cluster-address=" + cluster[i], "--admin-address=" + s.admin[i],
-		}
+		flags := nodes.Flags(i, launch.Static)
 		if s.tls != nil {
 			flags = append(flags, "--data-tls-dir="+s.directory)
 		}
@@ -82,7 +74,7 @@ func (s *system) startNodes(ctx context.Context) error {
 	if _, err := scrapeWhenLeased(ctx, s.admin); err != nil {
 		return err
 	}
-	return s.servers.withoutQuota(func() error { return waitFor(ctx, "all keys to be cached", s.readAll) })
+	return s.servers.withoutQuota(func() error { return launch.WaitFor(ctx, "all keys to be cached", s.readAll) })
 }
 
 // readAll fails unless all keys were cached already.
@@ -105,8 +97,12 @@ func (s *system) readAll() error {
 }
 
 func (s *system) startRedisServer(ctx context.Context) error {
-	s.redis = freeAddresses(s.clientHost(), 1)
-	host, port, _ := strings.Cut(listenAddress(s.redis[0]), ":")
+	listeners, err := launch.FreeAddresses(s.clientHost(), 1)
+	if err != nil {
+		return err
+	}
+	s.redis = dialAddresses(listeners)
+	host, port, _ := strings.Cut(listeners[0], ":")
 	flags := []string{"--bind", host, "--protected-mode", "no", "--save", "", "--dir", s.directory}
 	if s.tls == nil {
 		flags = append(flags, "--port", port)
@@ -117,7 +113,7 @@ func (s *system) startRedisServer(ctx context.Context) error {
 	if err := s.servers.start("redis-server", flags...); err != nil {
 		return err
 	}
-	return s.servers.withoutQuota(func() error { return waitFor(ctx, "all keys to be set", s.setAll) })
+	return s.servers.withoutQuota(func() error { return launch.WaitFor(ctx, "all keys to be set", s.setAll) })
 }
 
 func (s *system) setAll() error {

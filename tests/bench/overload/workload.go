@@ -8,6 +8,8 @@ import (
 	"sync"
 	"sync/atomic"
 	"time"
+
+	"groupcache.dev/benchmarks/launch"
 )
 
 // tick is the shortest time between two batches of arrivals.
@@ -43,7 +45,7 @@ func (w *workload) startOpenLoop(ctx context.Context, perSecond float64) {
 	interval := time.Duration(float64(time.Second) / perSecond)
 	w.running.Go(func() {
 		due := time.Now()
-		for sleep(ctx, max(tick, time.Until(due))) == nil {
+		for launch.Sleep(ctx, max(tick, time.Until(due))) == nil {
 			for now := time.Now(); due.Before(now) && ctx.Err() == nil; due = due.Add(interval) {
 				w.arrive(due)
 			}

@@ -27,14 +27,10 @@ pub(super) fn run(command: &OverloadCommand, node: &Path, progress: &Progress) -
     Interrupt::listen()?.run(&mut bench)
 }
 
-pub(crate) fn folder() -> PathBuf {
-    host::workspace().join("tests/bench/overload")
-}
-
 /// Returns the binary, which the scenario `overload` also runs.
 pub(crate) fn build(progress: &Progress) -> Result<PathBuf> {
     let program = cargo::target_folder()?.join("overload-bench");
-    let mut go = go::command(&folder())?;
+    let mut go = go::command(&host::workspace().join("tests/bench/overload"))?;
     go.args(["build", "-buildvcs=false", "-o"]).arg(&program);
     progress.step("building the overload benchmark", || run::output(&mut go))?;
     Ok(program)

@@ -14,7 +14,6 @@ use groupcache_local_kubernetes::tools::grpc_examples::{self, EXAMPLES, PYTHON_L
 use groupcache_local_kubernetes::tools::{self, conda, go, host, python, run};
 use serde_json::Value;
 
-use crate::bench::overload;
 use crate::go_module;
 use crate::test::server::{self, Server, curl};
 use crate::test::world::World;
@@ -77,8 +76,7 @@ fn lint_all(examples: &Examples, node: &Path, progress: &Progress) -> Result<()>
     progress.step("linting the Go client and checking its generated code", || {
         go_module::check()?;
         lint_go(&go_module::folder(), &["./..."])?;
-        lint_go(&overload::folder(), &["."])?;
-        lint_go(&host::workspace().join(go_client::BENCHMARK), &["./..."])?;
+        lint_go(&host::workspace().join(go_client::BENCHMARKS), &["./..."])?;
         go_client::staticcheck(progress)
     })?;
     progress.step("linting the Python client and checking its types", || python_client::lint(progress))?;

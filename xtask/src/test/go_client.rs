@@ -10,11 +10,10 @@ use groupcache_local_kubernetes::images::archive::{self, Content, ImageRef};
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{conda, go, host, run};
 
-use crate::bench::overload;
 use crate::go_module::{self, FOLDER};
 
 pub(super) const STATICCHECK: &str = "staticcheck=2026.1";
-pub(super) const BENCHMARK: &str = "tests/bench/go-client";
+pub(super) const BENCHMARKS: &str = "tests/bench";
 
 /// Runs the module's tests with the race detector.
 pub(super) fn test(node: &Path) -> Result<()> {
@@ -41,7 +40,7 @@ pub(super) fn staticcheck(progress: &Progress) -> Result<()> {
     // With the same settings, it uses the packages that Go has compiled for the examples.
     staticcheck.envs(go.get_envs().filter_map(|(name, value)| Some((name, value?))));
     staticcheck.arg("./...");
-    for module in [go_module::folder(), overload::folder(), host::workspace().join(BENCHMARK)] {
+    for module in [go_module::folder(), host::workspace().join(BENCHMARKS)] {
         run::output(staticcheck.current_dir(module))?;
     }
     Ok(())

@@ -145,9 +145,8 @@ mod tests {
     fn no_module_needs_a_newer_go_than_the_oldest_accepted_one() {
         for module in [
             "client/go",
+            "tests/bench",
             "tests/bench/go",
-            "tests/bench/go-client",
-            "tests/bench/overload",
             "e2e/go-fleet",
             "examples/grpc/go",
             "e2e/languages/go",
