@@ -13,10 +13,11 @@ import (
 	"groupcache.dev/benchmarks/launch"
 )
 
+// The source shares saturated cores with all nodes and callers, so a load can exceed the default timeout.
 const mixConfiguration = `
 resources: { limits: { memory: 512Mi } }
 groups: [{ name: bench, maxBytes: 64Mi, ttlSeconds: 3600 }]
-loaders: [{ name: source, http: { url: '%s/{key}' } }]
+loaders: [{ name: source, timeoutMilliseconds: 10000, http: { url: '%s/{key}' } }]
 `
 
 // The calls between nodes for reads and for the membership.
