@@ -1,40 +1,37 @@
-//! `cargo xtask bench`: builds and runs the benchmark binary and the systems under test.
+//! `cargo xtask bench`: runs benchmarks, and writes their results into the documentation.
 
+mod commands;
 pub(crate) mod overload;
+mod page;
 
+use std::fs::{self, File};
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
+use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use groupcache_local_kubernetes::output::Output;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::interrupt::Interrupt;
-use groupcache_local_kubernetes::tools::{self, cargo, conda, go, go_bench, host, python};
 
-/// The page whose table `--write` replaces.
-const PAGE: &str = "docs/performance.md";
+use crate::bench::commands::{Commands, SUMMARY};
 
-/// The plot that `--write` replaces.
-const PLOT: &str = "docs/goodput.svg";
-
-/// The benchmark that has a plot instead of rows in the table.
-const GOODPUT: &str = "goodput";
-
-/// The benchmark of the Go client, which has tables of its own and runs only if it is named.
+const MAIN: &str = "main";
+const MIXES: &str = "mixes";
+const COSTS: &str = "costs";
 const GO_CLIENT: &str = "go-client";
-
-/// The same for the Python client.
+const CAPACITY: &str = "capacity";
+const OVERLOAD: &str = "overload";
+const GOODPUT: &str = "goodput";
 const PYTHON_CLIENT: &str = "python-client";
-
-/// The benchmark of hits during handoffs, which also runs only if it is named.
 const HANDOFF: &str = "handoff";
 
-/// The rows that measure node processes, and need no Go.
-const NODE_ROWS: [&str; 5] = ["entries", "loads", "full", "costs", "scripts"];
+/// The benchmarks that have a section in the performance page.
+const SECTIONS: [&str; 7] = [MAIN, MIXES, COSTS, GO_CLIENT, CAPACITY, OVERLOAD, GOODPUT];
 
-/// The rows that `--only` accepts. Validated here because the benchmark binary takes minutes to build.
-const ROWS: [&str; 20] = [
+/// The other values of `--only`. Validated here because the benchmark binary takes minutes to build.
+const OTHERS: [&str; 17] = [
     "hit",
     "memory",
     "entries",
@@ -49,13 +46,12 @@ const ROWS: [&str; 20] = [
     "owner",
     "cluster",
     "changes",
-    "costs",
     "scripts",
-    GOODPUT,
-    GO_CLIENT,
     PYTHON_CLIENT,
     HANDOFF,
 ];
+
+const WITHOUT_JSON: [&str; 5] = [MIXES, GO_CLIENT, OVERLOAD, PYTHON_CLIENT, HANDOFF];
 
 /// The options of `cargo xtask bench`.
 #[derive(Args)]
@@ -63,33 +59,33 @@ const ROWS: [&str; 20] = [
 pub(crate) struct BenchCommand {
     #[command(subcommand)]
     benchmark: Option<Benchmark>,
-    /// Run only these benchmarks (rows of the table, `goodput`, or one of `go-client`, `python-client` and `handoff`)
-    #[arg(long, value_name = "ROW", value_delimiter = ',', value_parser = ROWS)]
+    /// Run these benchmarks, which tests/bench/README.md describes. Default: `main`, or with --write all that it writes
+    #[arg(long, value_name = "NAME", value_delimiter = ',',
+          value_parser = PossibleValuesParser::new(SECTIONS.into_iter().chain(OTHERS)))]
     only: Vec<String>,
-    /// Number of rounds. The caches alternate, and the table shows each one's median
-    #[arg(long, default_value_t = 9, value_parser = clap::value_parser!(u32).range(1..=1_000))]
-    rounds: u32,
-    /// Get rough results within a minute: at most 2 short rounds;
-    /// skips `entries`, `loads`, `full`, `cluster`, `costs`, `scripts`, `languages` and `goodput` unless named
+    /// Number of rounds, of which the tables show the median. Default: 5, and 3 for `mixes`
+    #[arg(long, value_parser = clap::value_parser!(u32).range(1..=1_000))]
+    rounds: Option<u32>,
+    /// Get rough results from at most 2 short rounds. `main` then takes about a minute
     #[arg(long)]
     quick: bool,
-    /// Measure this node binary in `entries`, `loads`, `full`, `costs`, `scripts`, `handoff` and those of the clients
+    /// Measure this node binary in the benchmarks that start node processes
     #[arg(long, value_name = "PROGRAM", conflicts_with = "write")]
     node: Option<PathBuf>,
-    /// Compare with this node binary, such as an earlier release, in the row `full`, instead of Redis
+    /// Compare with this node binary, such as an earlier release, in `mixes` and `full`
     #[arg(long, value_name = "PROGRAM", conflicts_with = "write")]
     baseline_node: Option<PathBuf>,
-    /// Compare with this binary of Redis or Valkey in the rows `entries`, `loads` and `full`, instead of redis-server
+    /// Compare with this binary of Redis or Valkey in `capacity`, `entries`, `loads` and `full`
     #[arg(long, value_name = "PROGRAM")]
     redis: Option<PathBuf>,
-    /// Also replay this trace in the row `loads`: each key is a big-endian word of 4 bytes. Repeatable
+    /// Also replay this trace in `capacity` and `loads`: each key is a big-endian word of 4 bytes. Repeatable
     #[arg(long, value_name = "FILE")]
     trace: Vec<PathBuf>,
-    /// Output format
+    /// Output format of each benchmark
     #[arg(long, value_enum, default_value_t = Output::Text)]
     output: Output,
-    /// Replace the table and the plot in docs/performance.md; with `--only goodput`, only the plot
-    #[arg(long, conflicts_with = "quick")]
+    /// Replace the results in docs/performance.md and the README. All of them take about 25 minutes, and need root
+    #[arg(long, conflicts_with_all = ["quick", "output"])]
     write: bool,
 }
 
@@ -104,156 +100,67 @@ enum Benchmark {
 ///
 /// # Errors
 /// When something cannot be installed or built, or a cache returns a wrong value.
-pub(crate) fn run(command: &BenchCommand, progress: &Progress) -> Result<()> {
-    if let Some(Benchmark::Overload(command)) = &command.benchmark {
-        let node = command.node.clone().map_or_else(|| build_node(progress), Ok)?;
-        return overload::run(command, &node, progress);
-    }
-    let rows: Vec<&str> = command.only.iter().map(String::as_str).filter(|row| *row != GOODPUT).collect();
-    ensure!(
-        !command.write || rows.is_empty(),
-        "--write replaces the whole table, so --only may name only {GOODPUT}"
-    );
+pub(crate) fn run(options: &BenchCommand, progress: &Progress) -> Result<()> {
+    let names = selected(options)?;
     let interrupt = Interrupt::listen()?;
-    if rows.contains(&GO_CLIENT) {
-        return compare_go_client(command, &interrupt, progress);
-    }
-    if rows.contains(&PYTHON_CLIENT) {
-        return compare_python_client(command, &interrupt, progress);
-    }
-    let built = progress.step("building the caches written in Rust", || {
-        cargo::local_programs(&[("groupcache-bench", "bench")], true)
-    })?;
-    let program = built.first().context("cargo reported no binary for groupcache-bench")?;
-    if rows.contains(&HANDOFF) {
-        return measure_handoffs(program, command, &interrupt, progress);
-    }
-    if command.only.is_empty() || !rows.is_empty() {
-        let mut bench = comparison(program, command, &rows, progress)?;
-        progress.step("running the benchmarks", || interrupt.run(&mut bench))?;
-    }
-    // JSON output is one document, unless both benchmarks are named.
-    let is_default =
-        command.only.is_empty() && !command.quick && (command.write || command.output != Output::Json);
-    if is_default || rows.len() < command.only.len() {
-        progress.step("measuring goodput", || interrupt.run(&mut goodput(program, command)))?;
-    }
-    Ok(())
-}
-
-fn compare_go_client(command: &BenchCommand, interrupt: &Interrupt, progress: &Progress) -> Result<()> {
-    ensure!(
-        command.only.len() == 1 && command.output == Output::Text,
-        "{GO_CLIENT} cannot be combined with other rows or with --output json"
-    );
-    tools::ensure_stores(progress)?;
-    let node = std::path::absolute(command.node.clone().map_or_else(|| build_node(progress), Ok)?)?;
-    let rounds = if command.quick { command.rounds.min(2) } else { command.rounds };
-    for flags in [["-nodes=3", "-only=hit,uniform,zipf"], ["-nodes=12", "-only=uniform,zipf"]] {
-        let mut bench = go::command(&host::workspace().join("tests/bench/go-client"))?;
-        bench.args(["run", ".", &format!("-rounds={rounds}"), "-node"]).arg(&node).args(flags);
-        interrupt.run(&mut bench)?;
-    }
-    Ok(())
-}
-
-fn compare_python_client(command: &BenchCommand, interrupt: &Interrupt, progress: &Progress) -> Result<()> {
-    ensure!(
-        command.only.len() == 1 && command.output == Output::Text,
-        "{PYTHON_CLIENT} cannot be combined with other rows or with --output json"
-    );
-    // Debian's Redis is too old for the client-side cache of redis-py.
-    let redis = conda::ensure("redis-server=8.8", progress)?.join("redis-server");
-    let node = std::path::absolute(command.node.clone().map_or_else(|| build_node(progress), Ok)?)?;
     let scratch = tempfile::tempdir()?;
-    let wheel = python::build_wheel(&cargo::host_target()?, "release", scratch.path(), progress)?;
-    interrupt.run(python::install_into(scratch.path()).arg("--no-deps").arg(wheel))?;
-    let tests = host::workspace().join(python::CLIENT).join("tests");
-    let path = std::env::join_paths([scratch.path(), &tests, &python::ensure_test_libraries(progress)?])?;
-    let rounds = if command.quick { command.rounds.min(2) } else { command.rounds };
-    let mut bench = Command::new("python3");
-    bench
-        .arg(host::workspace().join("tests/bench/python-client/compare.py"))
-        .arg(redis)
-        .arg(rounds.to_string());
-    interrupt.run(bench.env("PYTHONPATH", path).env("GROUPCACHE_NODE", node))
-}
-
-fn measure_handoffs(
-    program: &Path,
-    command: &BenchCommand,
-    interrupt: &Interrupt,
-    progress: &Progress,
-) -> Result<()> {
-    ensure!(
-        command.only.len() == 1 && command.output == Output::Text,
-        "{HANDOFF} cannot be combined with other rows or with --output json"
-    );
-    let node = command.node.clone().map_or_else(|| build_node(progress), Ok)?;
-    for size in [["--entries=5000000", "--value-bytes=40"], ["--entries=65536", "--value-bytes=32768"]] {
-        interrupt.run(Command::new(program).args([HANDOFF, "--node"]).arg(&node).args(size))?;
+    let mut commands = Commands::new(options, scratch.path(), progress);
+    if let Some(Benchmark::Overload(custom)) = &options.benchmark {
+        let node = custom.node.clone().map_or_else(|| commands.node(), Ok)?;
+        return interrupt.run(overload::command(&node, progress)?.args(&custom.flags));
     }
+    let mut failed = Vec::new();
+    for name in names {
+        let result = progress.step(&format!("measuring {name}"), || {
+            let mut parts = commands.prepare(name)?;
+            if options.write {
+                write_section(name, &mut parts, scratch.path(), &interrupt)
+            } else {
+                parts.iter_mut().try_for_each(|part| interrupt.run(part))
+            }
+        });
+        interrupt.check()?;
+        if let Err(error) = result {
+            progress.say(&format!("{error:#}"));
+            failed.push(name);
+        }
+    }
+    ensure!(failed.is_empty(), "some benchmarks failed: repeat them with --only {}", failed.join(","));
     Ok(())
 }
 
-/// The command that measures the goodput curve.
-fn goodput(program: &Path, command: &BenchCommand) -> Command {
-    let mut bench = Command::new(program);
-    bench.arg(GOODPUT);
-    if command.quick {
-        bench.args(["--seconds", "4"]);
+fn selected(options: &BenchCommand) -> Result<Vec<&str>> {
+    if options.only.is_empty() {
+        return Ok(if options.write { SECTIONS.to_vec() } else { vec![MAIN] });
     }
-    if command.output == Output::Json {
-        bench.args(["--output", "json"]);
+    let names: Vec<&str> = options.only.iter().map(String::as_str).collect();
+    for name in &names {
+        if options.write {
+            ensure!(
+                SECTIONS.contains(name),
+                "--write has no section for {name}: use {}",
+                SECTIONS.join(", ")
+            );
+        }
+        if options.output == Output::Json {
+            ensure!(!WITHOUT_JSON.contains(name), "{name} does not support --output json");
+        }
     }
-    if command.write {
-        bench.arg("--plot").arg(host::workspace().join(PLOT));
-    }
-    bench
+    Ok(names)
 }
 
-/// Installs the other caches, and returns the command that compares them in these rows, or in all.
-fn comparison(program: &Path, command: &BenchCommand, rows: &[&str], progress: &Progress) -> Result<Command> {
-    tools::ensure_stores(progress)?;
-    let mut bench = Command::new(program);
-    bench.args(["compare", "--rounds", &command.rounds.to_string()]);
-    if rows.is_empty() || rows.iter().any(|row| !NODE_ROWS.contains(row)) {
-        bench.arg("--go").arg(go_bench::ensure_built(progress)?);
+/// Runs the commands of a benchmark, and puts what they print in the documentation.
+fn write_section(name: &str, parts: &mut [Command], scratch: &Path, interrupt: &Interrupt) -> Result<()> {
+    let path = scratch.join(name);
+    let output = File::create(&path)?;
+    for part in parts {
+        interrupt.run(part.stdout(output.try_clone()?))?;
     }
-    let includes = |row| rows.contains(&row) || (rows.is_empty() && !command.quick);
-    if NODE_ROWS.into_iter().any(includes) {
-        bench.arg("--node").arg(command.node.clone().map_or_else(|| build_node(progress), Ok)?);
+    let results = fs::read_to_string(&path)?;
+    print!("{results}");
+    page::write(page::PERFORMANCE, name, &results)?;
+    if name == MAIN {
+        page::write(page::README, name, &fs::read_to_string(scratch.join(SUMMARY))?)?;
     }
-    if let Some(node) = &command.baseline_node {
-        bench.arg("--baseline-node").arg(node);
-    }
-    if let Some(redis) = &command.redis {
-        bench.arg("--redis").arg(redis);
-    }
-    for trace in &command.trace {
-        bench.arg("--trace").arg(trace);
-    }
-    if includes("languages") {
-        bench.arg("--languages").arg(tools::ensure_languages(progress)?);
-    }
-    if !rows.is_empty() {
-        bench.args(["--only", &rows.join(",")]);
-    }
-    if command.quick {
-        bench.arg("--quick");
-    }
-    if command.output == Output::Json {
-        bench.args(["--output", "json"]);
-    }
-    if command.write {
-        bench.arg("--page").arg(host::workspace().join(PAGE));
-    }
-    Ok(bench)
-}
-
-fn build_node(progress: &Progress) -> Result<PathBuf> {
-    let built = progress.step("building the node", || {
-        cargo::local_programs(&[("groupcache-node", "groupcache-node")], true)
-    })?;
-    built.into_iter().next().context("cargo reported no binary for groupcache-node")
+    Ok(())
 }

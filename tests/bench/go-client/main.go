@@ -59,6 +59,7 @@ func main() {
 	gets := flag.Int("gets", 32_000, "the Gets of a round")
 	only := flag.String("only", "hit,uniform,zipf", "the workloads")
 	profile := flag.String("cpuprofile", "", "write a profile to this file, with the label \"client\"")
+	header := flag.Bool("header", true, "print the header of the table of Gets")
 	peer := flag.String("mailgun-peer", "", "run as this one of the peers in the arguments (internal)")
 	var mixed mixFlags
 	mixed.register()
@@ -82,8 +83,10 @@ func main() {
 		check(pprof.StartCPUProfile(must(os.Create(*profile))))
 		defer pprof.StopCPUProfile()
 	}
-	fmt.Println("| Workload | Servers | Client | Client µs | Servers µs | Allocations | Near hits | Ratio |")
-	fmt.Println("|---|--:|---|--:|--:|--:|--:|--:|")
+	if *header {
+		fmt.Println("| Workload | Servers | Client | Client µs | Servers µs | Allocations | Near hits | Ratio |")
+		fmt.Println("|---|--:|---|--:|--:|--:|--:|--:|")
+	}
 	for _, w := range selected {
 		compare(w, systems, *rounds, *gets*w.scale)
 	}

@@ -27,6 +27,7 @@ var (
 	skews       = map[string]float64{"even": 0, "zipf": 0.9}
 	nodeClients = map[string]func(addresses []string) store{"go": newGoStore, "http": newHTTPStore}
 	directModes = map[string]directWrites{"on": directOn, "off": directOff}
+	directNames = map[string]string{"on": "Direct", "off": "Broadcast"}
 )
 
 type mixFlags struct {
@@ -67,10 +68,10 @@ func (f *mixFlags) plan(node string, rounds int) mixPlan {
 		}
 	}
 	for _, mode := range choose("direct", f.direct, directModes) {
-		p.setups = append(p.setups, nodeSetup{name: "direct " + mode, binary: node, direct: directModes[mode]})
+		p.setups = append(p.setups, nodeSetup{name: directNames[mode], binary: node, direct: directModes[mode]})
 	}
 	if f.baseline != "" {
-		p.setups = append(p.setups, nodeSetup{name: "baseline", binary: f.baseline})
+		p.setups = append(p.setups, nodeSetup{name: "Baseline", binary: f.baseline})
 	}
 	return p
 }
@@ -108,16 +109,46 @@ type mixPlan struct {
 func (p mixPlan) run(directory string) {
 	source := startSource()
 	defer source.Close()
-	fmt.Println("| Servers | Nodes | Via | Mix | Keys | µs | Redis µs | Ratio | Peer calls per write | With one caller |")
-	fmt.Println("|--:|---|---|---|---|--:|--:|--:|--:|--:|")
+	header := []string{"Servers", "Via", "Mix", "Keys", "Redis µs"}
+	for _, setup := range p.setups {
+		header = append(header, setup.name+" µs", "Ratio", "Peer calls")
+	}
+	printRow(header)
+	fmt.Println("|--:|---|---|---|--:|" + strings.Repeat("--:|--:|--:|", len(p.setups)))
 	for _, size := range p.sizes {
-		redisMicros := p.measureRedis(size, directory)
+		rows := p.newRows(size, p.measureRedis(size, directory))
 		for _, setup := range p.setups {
 			nodes := setup.start(size, directory, source.URL)
-			p.compareNodes(setup, nodes, redisMicros)
+			p.compareNodes(setup, nodes, rows)
 			nodes.servers.stop()
 		}
+		for _, row := range rows {
+			printRow(row.cells)
+		}
 	}
+}
+
+// A mixRow gets further cells for each setup.
+type mixRow struct {
+	via         string
+	workload    mixWorkload
+	redisMicros float64
+	cells       []string
+}
+
+func (p mixPlan) newRows(size int, redisMicros map[mixWorkload]float64) []*mixRow {
+	var rows []*mixRow
+	for _, via := range p.via {
+		for _, w := range p.workloads {
+			cells := []string{strconv.Itoa(size), via, mixes[w.mix].String(), w.keys, fmt.Sprintf("%.1f", redisMicros[w])}
+			rows = append(rows, &mixRow{via: via, workload: w, redisMicros: redisMicros[w], cells: cells})
+		}
+	}
+	return rows
+}
+
+func printRow(cells []string) {
+	fmt.Println("|", strings.Join(cells, " | "), "|")
 }
 
 func (p mixPlan) measureRedis(size int, directory string) map[mixWorkload]float64 {
@@ -133,23 +164,23 @@ func (p mixPlan) measureRedis(size int, directory string) map[mixWorkload]float6
 	return micros
 }
 
-func (p mixPlan) compareNodes(setup nodeSetup, nodes nodeProcesses, redisMicros map[mixWorkload]float64) {
+func (p mixPlan) compareNodes(setup nodeSetup, nodes nodeProcesses, rows []*mixRow) {
 	filler := newGoStore(nodes.data)
 	defer filler.close()
 	meter := newMixMeter(nodes.servers, nodes.admin, filler)
 	var hotCopiesEnd time.Time
-	for _, via := range p.via {
-		for _, w := range p.workloads {
-			time.Sleep(time.Until(hotCopiesEnd))
-			s := nodeClients[via](nodes.data)
-			busy := meter.medianRound(s, w, p.rounds, p.operations)
-			alone := meter.round(s, mixes[w.mix].onlyWrites().sample(skews[w.keys], sequentialWrites), 1)
-			s.close()
-			fmt.Printf("| %d | %s | %s | %s | %s | %.1f | %.1f | %.2f | %.2f | %.2f |\n", len(nodes.data), setup.name, via,
-				w.mix, w.keys, busy.micros, redisMicros[w], busy.micros/redisMicros[w], busy.peerCalls, alone.peerCalls)
-			if setup.direct == directOn && (via != "go" || w.keys != "even") {
-				hotCopiesEnd = time.Now().Add(hotCopyTime)
-			}
+	for _, row := range rows {
+		time.Sleep(time.Until(hotCopiesEnd))
+		w := row.workload
+		s := nodeClients[row.via](nodes.data)
+		busy := meter.medianRound(s, w, p.rounds, p.operations)
+		alone := meter.round(s, mixes[w.mix].onlyWrites().sample(skews[w.keys], sequentialWrites), 1)
+		s.close()
+		row.cells = append(row.cells, fmt.Sprintf("%.1f", busy.micros), fmt.Sprintf("%.2f", busy.micros/row.redisMicros),
+			fmt.Sprintf("%.1f (%.1f)", busy.peerCalls, alone.peerCalls))
+		log.Print("measured: ", strings.Join(row.cells, " | "))
+		if setup.direct == directOn && (row.via != "go" || w.keys != "even") {
+			hotCopiesEnd = time.Now().Add(hotCopyTime)
 		}
 	}
 }

@@ -4,8 +4,10 @@ package main
 
 import (
 	"cmp"
+	"fmt"
 	"math/rand/v2"
 	"slices"
+	"strings"
 	"sync"
 	"sync/atomic"
 	"time"
@@ -22,6 +24,17 @@ const (
 type mix struct {
 	removes float64
 	sets    float64
+}
+
+func (m mix) String() string {
+	var shares []string
+	if m.removes > 0 {
+		shares = append(shares, fmt.Sprintf("%.0f%% Removes", 100*m.removes))
+	}
+	if m.sets > 0 {
+		shares = append(shares, fmt.Sprintf("%.0f%% Sets", 100*m.sets))
+	}
+	return cmp.Or(strings.Join(shares, ", "), "Only reads")
 }
 
 type operation struct {

@@ -9,6 +9,7 @@ import (
 	"time"
 
 	"groupcache.dev/benchmarks/launch"
+
 	groupcache "groupcache.example/client/go"
 )
 

@@ -52,8 +52,7 @@ func runAll() error {
 			printHeader()
 		}
 		rows = append(rows, r.row())
-		rows[i].print()
-		r.printWarnings()
+		rows[i].print(r.warnings())
 		if o.verbose && o.latency > 0 {
 			printListenerCounters()
 		}

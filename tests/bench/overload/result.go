@@ -70,26 +70,29 @@ func (r *result) row() row {
 	}
 }
 
-// printWarnings says why the row cannot be trusted, if so.
-func (r *result) printWarnings() {
+// warnings says why the row cannot be trusted, if so.
+func (r *result) warnings() []string {
+	var warnings []string
+	add := func(format string, arguments ...any) { warnings = append(warnings, fmt.Sprintf(format, arguments...)) }
 	all := r.openLoop().totals()
 	if wrong := r.row().WrongValues; wrong > 0 {
-		warn("%d Gets returned a wrong value", wrong)
+		add("%d Gets returned a wrong value", wrong)
 	}
 	if lag := percentile(all.lags, 99); lag > r.options.deadline/10 {
-		warn("the driver was a bottleneck: 1%% of the calls began over %v late; use fewer -millicores", lag)
+		add("the driver was a bottleneck: 1%% of the calls began over %v late; use fewer -millicores", lag)
 	}
 	if r.row().GoodputPercent > 125 {
-		warn("the goodput is far above the capacity, which may be understated; try more -callers")
+		add("the goodput is far above the capacity, which may be understated; try more -callers")
 	}
 	closedLoop := r.closedLoop.totals()
 	if quota := r.options.millicores * len(r.closedLoop); closedLoop.serverMillis < quota*9/10 {
-		warn("the capacity is understated: the closed loop used %d%% of the quota; use more -callers",
+		add("the capacity is understated: the closed loop used %d%% of the quota; use more -callers",
 			100*closedLoop.serverMillis/quota)
 	}
 	if r.closedLoop.failures() > closedLoop.flood.total()/100 {
-		warn("the capacity is understated: the closed loop had failures (%v); use fewer -callers", closedLoop.flood)
+		add("the capacity is understated: the closed loop had failures (%v); use fewer -callers", closedLoop.flood)
 	}
+	return warnings
 }
 
 func warn(format string, arguments ...any) {

@@ -42,13 +42,17 @@ func printCells(cells ...string) {
 	fmt.Println("|", strings.Join(cells, " | "), "|")
 }
 
-func (r row) print() {
+func (r row) print(warnings []string) {
+	name := r.Run
+	if len(warnings) > 0 {
+		name += " (unreliable)"
+	}
 	recovery := fmt.Sprint(r.RecoverySeconds, " s")
 	if !r.Recovered {
 		recovery = "over " + recovery
 	}
 	printCells(
-		r.Run,
+		name,
 		fmt.Sprintf("%.0f/s", r.Capacity),
 		fmt.Sprint(r.FailedBefore),
 		fmt.Sprintf("%.0f%%", r.GoodputPercent),
@@ -61,6 +65,9 @@ func (r row) print() {
 		fmt.Sprint(r.Loads),
 		fmt.Sprint(r.DriverMillicores, "m"),
 	)
+	for _, warning := range warnings {
+		warn("%s", warning)
+	}
 }
 
 func writeJSON(file string, rows []row) error {

@@ -2,7 +2,7 @@
 //!
 //! * `workloads`: the workloads and systems under test. `rounds`: runs the rounds, and computes medians and ratios.
 //! * `process`: starts drivers and servers. `connections` and `calls`: the load generators.
-//! * [`command`]: the command line. `table`: formats the results. `page`: writes the table into the documentation.
+//! * [`command`]: the command line. `table`: formats the results. `summary`: selects those for the README.
 //! * [`goodput`]: a node alone, beyond its capacity. [`handoff`]: hits while entries move between two nodes.
 
 use std::path::PathBuf;
@@ -19,10 +19,10 @@ pub mod command;
 mod connections;
 pub mod goodput;
 pub mod handoff;
-mod page;
 mod process;
 mod protocol;
 pub mod rounds;
+mod summary;
 mod table;
 mod workloads;
 

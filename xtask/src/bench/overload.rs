@@ -1,4 +1,4 @@
-//! `cargo xtask bench overload`: builds and runs the Go program in `tests/bench/overload`.
+//! `cargo xtask bench overload`: the options and the command of the Go program in `tests/bench/overload`.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;
@@ -6,7 +6,6 @@ use std::process::Command;
 use anyhow::Result;
 use clap::Args;
 use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::interrupt::Interrupt;
 use groupcache_local_kubernetes::tools::{self, cargo, go, host, run};
 
 /// The options of `cargo xtask bench overload`.
@@ -17,14 +16,14 @@ pub(super) struct OverloadCommand {
     pub(super) node: Option<PathBuf>,
     /// Flags of the benchmark, such as `-protocol=grpc -tls -v`. See tests/bench/overload/README.md
     #[arg(last = true)]
-    flags: Vec<String>,
+    pub(super) flags: Vec<String>,
 }
 
-pub(super) fn run(command: &OverloadCommand, node: &Path, progress: &Progress) -> Result<()> {
+pub(super) fn command(node: &Path, progress: &Progress) -> Result<Command> {
     tools::ensure_stores(progress)?;
     let mut bench = Command::new(build(progress)?);
-    bench.arg("-node").arg(std::path::absolute(node)?).args(&command.flags);
-    Interrupt::listen()?.run(&mut bench)
+    bench.arg("-node").arg(std::path::absolute(node)?);
+    Ok(bench)
 }
 
 /// Returns the binary, which the scenario `overload` also runs.

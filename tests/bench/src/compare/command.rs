@@ -1,16 +1,15 @@
 //! `bench compare`: the arguments of the command, and its output.
 
-use std::num::NonZero;
 use std::path::{Path, PathBuf};
 use std::process::Command;
-use std::thread::available_parallelism;
 use std::time::Duration;
 
+use anyhow::Context;
 use clap::{Args, ValueEnum};
 use groupcache_process::telemetry::{self, LogFormat, TelemetryArgs};
 
 use crate::compare::rounds::Workload;
-use crate::compare::{self, Row, Settings, page, table};
+use crate::compare::{self, Row, Settings, summary, table};
 
 /// How long each system under test works in a round, without and with `--quick`.
 const LENGTH: Duration = Duration::from_millis(500);
@@ -56,16 +55,19 @@ pub struct Compare {
     /// The numbers of servers in the `costs` row
     #[arg(long, value_delimiter = ',', default_value = "3,12", value_parser = clap::value_parser!(u8).range(2..=32))]
     cluster_sizes: Vec<u8>,
-    /// Replace the table in this page
+    /// Print one line for each workload, with only the medians
+    #[arg(long)]
+    compact: bool,
+    /// Also write the README's table to this file. Needs the rows `hit`, `memory` and `wire`
     #[arg(long, value_name = "FILE")]
-    page: Option<PathBuf>,
+    summary: Option<PathBuf>,
 }
 
 impl Compare {
     /// Runs the comparison, and prints the table or one JSON document.
     ///
     /// # Errors
-    /// If a system under test fails, or the page cannot be written.
+    /// If a system under test fails, or the summary cannot be written.
     pub fn run(&self, json: bool) -> anyhow::Result<()> {
         // As in an application. Without a subscriber, each span of tonic's client would be forwarded to the `log`
         // crate.
@@ -97,46 +99,56 @@ impl Compare {
             traces: self.trace.clone(),
             cluster_sizes: self.cluster_sizes.iter().copied().map(usize::from).collect(),
         };
-        let rounds = settings.rounds;
+        let caption = caption(&settings);
         let workloads =
             compare::run(settings, |workload: &Workload| eprintln!("measured: {}", workload.name))?;
-        let text = format!("{}\n{}", table::table(&workloads), environment(rounds, self.go.is_some()));
-        if let Some(page) = &self.page {
-            page::write(page, &text)?;
+        if let Some(file) = &self.summary {
+            std::fs::write(file, table::compact(&summary::select(&workloads)?))
+                .with_context(|| format!("writing {}", file.display()))?;
         }
         if json {
             println!("{}", serde_json::to_string(&workloads)?);
+        } else if self.compact {
+            println!("{}\n{caption}", table::compact(&workloads));
         } else {
-            println!("{text}");
+            println!("{}\n{caption}", table::table(&workloads));
         }
         Ok(())
     }
 }
 
-/// The number and model of the cores.
-pub(super) fn host() -> String {
-    let cores = available_parallelism().map_or(1, NonZero::get);
-    let information = std::fs::read_to_string(Path::new("/proc/cpuinfo")).unwrap_or_default();
-    let model = information.lines().find_map(|line| line.strip_prefix("model name")?.split_once(": "));
-    format!("{cores} cores, {}", model.map_or("unknown", |(_, model)| model.trim()))
+/// The number of rounds and the versions of the other servers, for the line below the table.
+fn caption(settings: &Settings) -> String {
+    let has = |row: Row| settings.only.contains(&row);
+    let has_capacity = has(Row::Entries) || has(Row::Loads);
+    let mut servers = Vec::new();
+    if settings.go.is_some() || has(Row::Costs) {
+        servers.push(version(Path::new("redis-server"), "v="));
+    }
+    if has_capacity {
+        servers.push(version(&settings.redis, "v="));
+    }
+    if settings.go.is_some() || has_capacity {
+        servers.push(version(Path::new("memcached"), "memcached "));
+    }
+    servers.dedup();
+    let rounds = match settings.rounds {
+        1 => "One round".to_owned(),
+        count => format!("Medians of {count} rounds"),
+    };
+    if servers.is_empty() {
+        format!("{rounds}.")
+    } else {
+        format!("{rounds}, with {}.", servers.join(" and "))
+    }
 }
 
-/// Describes the host, the number of rounds and the versions of the servers, for the line below the table.
-fn environment(rounds: usize, with_servers: bool) -> String {
-    let servers = if with_servers {
-        let versions = [("redis-server", "v="), ("memcached", "memcached ")].map(|(program, before)| {
-            let output = Command::new(program)
-                .arg("--version")
-                .output()
-                .map(|output| output.stdout)
-                .unwrap_or_default();
-            let output = String::from_utf8_lossy(&output).into_owned();
-            let version = output.split_once(before).and_then(|(_, rest)| rest.split_whitespace().next());
-            format!("{program} {}", version.unwrap_or("of an unknown version"))
-        });
-        format!(", with {}", versions.join(" and "))
-    } else {
-        String::new()
-    };
-    format!("Medians of {rounds} rounds on {}{servers}.", host())
+/// A program's name, and the version that it prints after `prefix`.
+fn version(program: &Path, prefix: &str) -> String {
+    let output =
+        Command::new(program).arg("--version").output().map(|output| output.stdout).unwrap_or_default();
+    let output = String::from_utf8_lossy(&output);
+    let number = output.split_once(prefix).and_then(|(_, rest)| rest.split_whitespace().next());
+    let name = program.file_name().unwrap_or_default();
+    format!("{} {}", name.display(), number.unwrap_or("of an unknown version"))
 }

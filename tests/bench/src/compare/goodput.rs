@@ -9,7 +9,6 @@ use clap::Args;
 use rustix::process::{Resource, Rlimit, getrlimit, setrlimit};
 use serde::Serialize;
 
-use crate::compare::command::host;
 use crate::compare::goodput::clients::{Clients, Counts};
 use crate::compare::process::{Process, free_ports, rust_driver};
 use crate::driver::sized::{SMALL, large};
@@ -65,7 +64,7 @@ impl Goodput {
             .context("raising the limit on open files")?;
         let points = self.rates.iter().map(|rate| self.measure(*rate)).collect::<anyhow::Result<Vec<_>>>()?;
         let build = if cfg!(debug_assertions) { "Debug" } else { "Release" };
-        let caption = format!("{build} build, {} s per load, on {}.", self.seconds, host());
+        let caption = format!("{build} build, {} s per load.", self.seconds);
         if let Some(file) = &self.plot {
             std::fs::write(file, plot::svg(&points, self.mib, &caption)?)
                 .with_context(|| format!("writing {}", file.display()))?;

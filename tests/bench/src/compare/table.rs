@@ -48,6 +48,24 @@ fn row(workload: &Workload, result: &SystemResult, is_first: bool) -> [String; 7
     ]
 }
 
+/// A table with one line for each workload. Its first system under test must be this cache.
+pub(super) fn compact(workloads: &[Workload]) -> String {
+    let lines: String = workloads.iter().filter_map(compact_line).collect();
+    format!("| Benchmark | This cache | For comparison |\n|---|---|---|\n{lines}")
+}
+
+fn compact_line(workload: &Workload) -> Option<String> {
+    let (ours, others) = workload.systems.split_first()?;
+    let mut figures = vec![format!("{} {}", short(ours.median), workload.unit)];
+    if others.iter().any(|other| other.is_reference) {
+        figures.push(format!("ratio {:.2}", ours.ratio));
+    }
+    figures.extend(ours.peer_calls.map(|calls| format!("{calls:.1} peer calls")));
+    let others: Vec<String> =
+        others.iter().map(|other| format!("{}: {}", other.name, short(other.median))).collect();
+    Some(format!("| {} | {} | {} |\n", workload.name, figures.join(", "), others.join("; ")))
+}
+
 /// A number with three digits, and with k for thousands and M for millions.
 fn short(value: f64) -> String {
     match value {
@@ -77,7 +95,9 @@ mod tests {
             peer_calls: None,
         };
         let systems = vec![result("this cache", 1.5, false), result("other", 1.0, true)];
-        let table = table(&[Workload { name: "Get".to_owned(), unit: "requests/s", systems }]);
+        let workloads = [Workload { name: "Get".to_owned(), unit: "requests/s", systems }];
+        assert!(compact(&workloads).ends_with("| Get | 123 k requests/s, ratio 1.50 | other: 123 k |\n"));
+        let table = table(&workloads);
         let cells: Vec<Vec<&str>> =
             table.lines().map(|line| line.split('|').map(str::trim).collect()).collect();
         assert_eq!(

@@ -46,7 +46,7 @@ const CLUSTER_CASES: [Case; 6] = [
     ("DEL, 2 copies", Operation::Delete, TWO_COPIES),
     ("INCR, 2 copies", Operation::Increment, TWO_COPIES),
     ("INCR of one key, 2 copies", Operation::IncrementOneKey, TWO_COPIES),
-    ("Remove in a read-through group", Operation::Delete, READ_THROUGH),
+    ("Broadcast Remove in a read-through group", Operation::Delete, READ_THROUGH),
 ];
 
 /// Measures every case at each cluster size, and a pipelined SET on one node.

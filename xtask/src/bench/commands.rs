@@ -1,0 +1,210 @@
+//! Builds and installs what a benchmark needs, and returns the commands that run it.
+
+use std::collections::BTreeMap;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result};
+use groupcache_local_kubernetes::output::Output;
+use groupcache_local_kubernetes::progress::Progress;
+use groupcache_local_kubernetes::tools::{self, cargo, conda, go, go_bench, host, python, run};
+
+use crate::bench::{
+    BenchCommand, CAPACITY, COSTS, GO_CLIENT, GOODPUT, HANDOFF, MAIN, MIXES, OVERLOAD, PYTHON_CLIENT,
+    overload,
+};
+
+/// The file in the scratch directory to which [`MAIN`] writes the README's table.
+pub(super) const SUMMARY: &str = "summary.md";
+
+/// The rows of the main table, besides `cluster`, whose fifty nodes take half a minute to start.
+const QUICK_ROWS: [&str; 7] = ["hit", "memory", "wire", "many", "shared", "traces", "owner"];
+
+/// The rows that measure node processes, and need no Go.
+const NODE_ROWS: [&str; 5] = ["entries", "loads", "full", COSTS, "scripts"];
+
+const ROUNDS: u32 = 5;
+const MIX_ROUNDS: u32 = 3;
+const QUICK_ROUNDS: u32 = 2;
+
+/// Prepares the benchmarks of one run.
+pub(super) struct Commands<'a> {
+    options: &'a BenchCommand,
+    scratch: &'a Path,
+    progress: &'a Progress,
+    /// Each package is built once, so that all sections measure the same code.
+    built: BTreeMap<&'static str, PathBuf>,
+}
+
+impl<'a> Commands<'a> {
+    pub(super) fn new(options: &'a BenchCommand, scratch: &'a Path, progress: &'a Progress) -> Self {
+        Self { options, scratch, progress, built: BTreeMap::new() }
+    }
+
+    /// The commands that together print the results of a benchmark.
+    pub(super) fn prepare(&mut self, name: &str) -> Result<Vec<Command>> {
+        Ok(match name {
+            MAIN => vec![self.main_table()?],
+            MIXES => vec![self.mixes()?],
+            COSTS => vec![self.costs()?],
+            GO_CLIENT => vec![
+                self.go_client(ROUNDS, &["-nodes=3"])?,
+                self.go_client(ROUNDS, &["-nodes=12", "-only=uniform,zipf", "-header=false"])?,
+            ],
+            CAPACITY => vec![self.capacity()?],
+            OVERLOAD => vec![self.overload()?],
+            GOODPUT => vec![self.goodput()?],
+            PYTHON_CLIENT => vec![self.python_client()?],
+            HANDOFF => vec![
+                self.handoff(&["--entries=5000000", "--value-bytes=40"])?,
+                self.handoff(&["--entries=65536", "--value-bytes=32768"])?,
+            ],
+            row => vec![self.comparison(&[row], self.rounds(ROUNDS))?],
+        })
+    }
+
+    pub(super) fn node(&mut self) -> Result<PathBuf> {
+        match &self.options.node {
+            Some(node) => Ok(std::path::absolute(node)?),
+            None => self.build("groupcache-node", "groupcache-node"),
+        }
+    }
+
+    fn main_table(&mut self) -> Result<Command> {
+        let mut rows = QUICK_ROWS.to_vec();
+        if !self.options.quick {
+            rows.push("cluster");
+        }
+        let mut bench = self.comparison(&rows, self.rounds(ROUNDS))?;
+        bench.arg("--summary").arg(self.scratch.join(SUMMARY));
+        Ok(bench)
+    }
+
+    fn mixes(&mut self) -> Result<Command> {
+        let mut bench = self.go_client(MIX_ROUNDS, &["-mixes=etc,twitter,removes", "-sizes=24"])?;
+        if let Some(node) = &self.options.baseline_node {
+            bench.arg("-baseline-node").arg(std::path::absolute(node)?);
+        }
+        Ok(bench)
+    }
+
+    fn costs(&mut self) -> Result<Command> {
+        let mut bench = self.comparison(&[COSTS], self.rounds(ROUNDS))?;
+        bench.arg("--compact");
+        Ok(bench)
+    }
+
+    fn capacity(&mut self) -> Result<Command> {
+        let mut bench = self.comparison(&["entries", "loads"], 1)?;
+        bench.arg("--compact");
+        if self.options.redis.is_none() {
+            // It needs less memory per entry than Debian's Redis.
+            bench
+                .arg("--redis")
+                .arg(conda::ensure("valkey-server=9.1", self.progress)?.join("valkey-server"));
+        }
+        Ok(bench)
+    }
+
+    fn overload(&mut self) -> Result<Command> {
+        let node = self.node()?;
+        let mut bench = overload::command(&node, self.progress)?;
+        if self.options.write {
+            bench.arg("-plot").arg(host::workspace().join("docs/overload.svg"));
+        }
+        Ok(bench)
+    }
+
+    fn goodput(&mut self) -> Result<Command> {
+        let mut bench = self.rust_benchmark(GOODPUT)?;
+        if self.options.quick {
+            bench.args(["--seconds", "4"]);
+        }
+        if self.options.write {
+            bench.arg("--plot").arg(host::workspace().join("docs/goodput.svg"));
+        }
+        Ok(bench)
+    }
+
+    fn handoff(&mut self, size: &[&str]) -> Result<Command> {
+        let mut bench = self.rust_benchmark(HANDOFF)?;
+        bench.arg("--node").arg(self.node()?).args(size);
+        Ok(bench)
+    }
+
+    fn go_client(&mut self, default_rounds: u32, flags: &[&str]) -> Result<Command> {
+        tools::ensure_stores(self.progress)?;
+        let mut bench = go::command(&host::workspace().join("tests/bench/go-client"))?;
+        bench.args(["run", ".", "-rounds"]).arg(self.rounds(default_rounds).to_string());
+        bench.arg("-node").arg(self.node()?).args(flags);
+        Ok(bench)
+    }
+
+    fn python_client(&mut self) -> Result<Command> {
+        // Debian's Redis is too old for the client-side cache of redis-py.
+        let redis = conda::ensure("redis-server=8.8", self.progress)?.join("redis-server");
+        let wheel = python::build_wheel(&cargo::host_target()?, "release", self.scratch, self.progress)?;
+        run::output(python::install_into(self.scratch).arg("--no-deps").arg(wheel))?;
+        let tests = host::workspace().join(python::CLIENT).join("tests");
+        let libraries = python::ensure_test_libraries(self.progress)?;
+        let mut bench = Command::new("python3");
+        bench.arg(host::workspace().join("tests/bench/python-client/compare.py"));
+        bench.arg(redis).arg(self.rounds(ROUNDS).to_string());
+        bench.env("PYTHONPATH", std::env::join_paths([self.scratch, &tests, &libraries])?);
+        bench.env("GROUPCACHE_NODE", self.node()?);
+        Ok(bench)
+    }
+
+    fn comparison(&mut self, rows: &[&str], rounds: u32) -> Result<Command> {
+        tools::ensure_stores(self.progress)?;
+        let mut bench = self.rust_benchmark("compare")?;
+        bench.args(["--rounds", &rounds.to_string(), "--only", &rows.join(",")]);
+        if rows.iter().all(|row| NODE_ROWS.contains(row)) {
+            bench.arg("--node").arg(self.node()?);
+        } else {
+            bench.arg("--go").arg(go_bench::ensure_built(self.progress)?);
+        }
+        if rows.contains(&"languages") {
+            bench.arg("--languages").arg(tools::ensure_languages(self.progress)?);
+        }
+        if let Some(node) = &self.options.baseline_node {
+            bench.arg("--baseline-node").arg(node);
+        }
+        if let Some(redis) = &self.options.redis {
+            bench.arg("--redis").arg(redis);
+        }
+        for trace in &self.options.trace {
+            bench.arg("--trace").arg(trace);
+        }
+        if self.options.quick {
+            bench.arg("--quick");
+        }
+        Ok(bench)
+    }
+
+    fn rust_benchmark(&mut self, subcommand: &str) -> Result<Command> {
+        let mut bench = Command::new(self.build("groupcache-bench", "bench")?);
+        bench.arg(subcommand);
+        if self.options.output == Output::Json {
+            bench.args(["--output", "json"]);
+        }
+        Ok(bench)
+    }
+
+    fn rounds(&self, default: u32) -> u32 {
+        let rounds = self.options.rounds.unwrap_or(default);
+        if self.options.quick { rounds.min(QUICK_ROUNDS) } else { rounds }
+    }
+
+    fn build(&mut self, package: &'static str, binary: &str) -> Result<PathBuf> {
+        if let Some(program) = self.built.get(package) {
+            return Ok(program.clone());
+        }
+        let title = format!("building {package}");
+        let mut programs =
+            self.progress.step(&title, || cargo::local_programs(&[(package, binary)], true))?;
+        let program = programs.pop().with_context(|| format!("cargo reported no binary for {package}"))?;
+        self.built.insert(package, program.clone());
+        Ok(program)
+    }
+}
