@@ -98,7 +98,11 @@ func (s httpStore) close() {
 }
 
 func request(c *http.Client, method, url string, body []byte) ([]byte, error) {
-	response, err := c.Do(must(http.NewRequest(method, url, bytes.NewReader(body))))
+	r := must(http.NewRequest(method, url, bytes.NewReader(body)))
+	// The pool dials spare connections, which a node closes if they stay unused. With this entry, which is not sent,
+	// net/http also resends a write that races with the close.
+	r.Header["Idempotency-Key"] = nil
+	response, err := c.Do(r)
 	if err != nil {
 		return nil, err
 	}
