@@ -34,7 +34,7 @@ type Nodes struct {
 	keyFile    string
 }
 
-// PrepareNodes writes the nodes' files to the directory, and allocates their ports. Those for clients are on clientHost.
+// PrepareNodes writes the nodes' files to the directory, and allocates their ports. Client ports are on clientHost.
 func PrepareNodes(count int, clientHost, directory, config string) (Nodes, error) {
 	public, err := FreeAddresses(clientHost, 2*count)
 	if err != nil {
