@@ -4,6 +4,7 @@
 package main
 
 import (
+	"context"
 	"flag"
 	"fmt"
 	"log"
@@ -12,7 +13,8 @@ import (
 	"runtime/pprof"
 	"slices"
 	"strings"
-	"time"
+
+	"groupcache.dev/benchmarks/launch"
 )
 
 // A get reads a key, and returns the length of its value.
@@ -57,21 +59,13 @@ func main() {
 	gets := flag.Int("gets", 32_000, "the Gets of a round")
 	only := flag.String("only", "hit,uniform,zipf", "the workloads")
 	profile := flag.String("cpuprofile", "", "write a profile to this file, with the label \"client\"")
-	revision := flag.String("against", "", "compare with the Go client of this Git revision, not with other systems")
-	isReader := flag.Bool("reader", false, "run the rounds that standard input asks for (internal)")
+	header := flag.Bool("header", true, "print the header of the table of Gets")
 	peer := flag.String("mailgun-peer", "", "run as this one of the peers in the arguments (internal)")
 	var mixed mixFlags
 	mixed.register()
 	flag.Parse()
 	if *peer != "" {
 		log.Fatal(serveMailgun(*peer, flag.Args()))
-	}
-	if *isReader {
-		serveRounds()
-		return
-	}
-	if *revision != "" && *profile != "" {
-		log.Fatal("-cpuprofile cannot be combined with -against, whose clients run in other processes")
 	}
 	if *nodes < 1 || *rounds < 1 || *gets < callers {
 		log.Fatalf("-nodes and -rounds must be at least 1, and -gets at least %d", callers)
@@ -84,18 +78,15 @@ func main() {
 		mixed.plan(*node, *rounds).run(directory)
 		return
 	}
-	ours := startNodes(*node, *nodes, directory)
-	if *revision != "" {
-		compareBuilds(ours, buildWithClientOf(*revision, directory), selected, *rounds, *gets)
-		return
-	}
-	systems := []system{ours.system(), startRedis(*nodes, directory), startMailgun(*nodes)}
+	systems := []system{startNodes(*node, *nodes, directory).system(), startRedis(*nodes, directory), startMailgun(*nodes)}
 	if *profile != "" {
 		check(pprof.StartCPUProfile(must(os.Create(*profile))))
 		defer pprof.StopCPUProfile()
 	}
-	fmt.Println("| Workload | Servers | Client | Client µs | Servers µs | Allocations | Near hits | Ratio |")
-	fmt.Println("|---|--:|---|--:|--:|--:|--:|--:|")
+	if *header {
+		fmt.Println("| Workload | Servers | Client | Client µs | Servers µs | Allocations | Near hits | Ratio |")
+		fmt.Println("|---|--:|---|--:|--:|--:|--:|--:|")
+	}
 	for _, w := range selected {
 		compare(w, systems, *rounds, *gets*w.scale)
 	}
@@ -131,21 +122,13 @@ func compare(w workload, systems []system, rounds, gets int) {
 	baseline := median(results[w.baseline]).total()
 	for _, c := range clients {
 		r := median(results[c.name])
-		fmt.Printf("| %s | %d | %s | %.2f | %.2f | %.2f | %.0f%% | %.2f |\n", w.name, len(c.servers.pids), c.name,
+		fmt.Printf("| %s | %d | %s | %.2f | %.2f | %.2f | %.0f%% | %.2f |\n", w.name, len(c.servers.processes), c.name,
 			r.clientMicros, r.serverMicros, r.allocations, 100*r.nearHits, r.total()/baseline)
 	}
 }
 
 func waitFor(what string, attempt func() error) {
-	for start := time.Now(); ; time.Sleep(200 * time.Millisecond) {
-		err := attempt()
-		if err == nil {
-			return
-		}
-		if time.Since(start) > 2*time.Minute {
-			log.Fatalf("timed out waiting for %s: %v", what, err)
-		}
-	}
+	check(launch.WaitFor(context.Background(), what, attempt))
 }
 
 func check(err error) {

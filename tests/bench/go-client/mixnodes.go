@@ -3,24 +3,22 @@
 package main
 
 import (
-	"crypto/rand"
 	"fmt"
 	"net/http"
 	"net/http/httptest"
-	"os"
-	"path/filepath"
 	"regexp"
 	"strconv"
 	"strings"
+
+	"groupcache.dev/benchmarks/launch"
 )
 
+// The source shares saturated cores with all nodes and callers, so a load can exceed the default timeout.
 const mixConfiguration = `
 resources: { limits: { memory: 512Mi } }
 groups: [{ name: bench, maxBytes: 64Mi, ttlSeconds: 3600 }]
-loaders: [{ name: source, http: { url: '%s/{key}' } }]
+loaders: [{ name: source, timeoutMilliseconds: 10000, http: { url: '%s/{key}' } }]
 `
-
-const seeds = 3
 
 // The calls between nodes for reads and for the membership.
 var unrelatedCall = regexp.MustCompile(`call="(fetch|peek|relay|beat|snapshot|announce|follow|describe|list_page)`)
@@ -49,11 +47,7 @@ func (setup nodeSetup) start(count int, directory, sourceURL string) nodeProcess
 	if setup.direct == directOff {
 		config += "invalidation: { directWrites: Disabled }\n"
 	}
-	keyFile := filepath.Join(directory, "shared.key")
-	check(os.WriteFile(keyFile, []byte(rand.Text()), 0o600))
-	nodes := launchNodes(setup.binary, count, directory, config, func(peers []string) []string {
-		return []string{"--join=" + strings.Join(peers[:min(seeds, count)], ","), "--key-file=" + keyFile}
-	})
+	nodes := launchNodes(setup.binary, count, directory, config, launch.Joined)
 	awaitGauge(nodes.admin, `groupcache_members{state="active"}`, count)
 	awaitGauge(nodes.admin, "groupcache_serving_copies", 1)
 	if setup.direct == directOn {
