@@ -37,6 +37,9 @@ use tracing::subscriber::NoSubscriber;
 
 const MEMORY_BYTES: u64 = 64 << 20;
 
+/// Every run encodes this many requests, so that the difference between two runs is the work of the node.
+const MAX_GETS: u32 = 2_000;
+
 const USAGE: &str = "usage: gets-by-port http|grpc|session|redis hit|miss GETS";
 
 /// The first bytes of an HTTP/2 client, with flow-control windows for all responses.
@@ -213,7 +216,7 @@ async fn main() -> Result<()> {
         Some("miss") => false,
         _ => bail!(USAGE),
     };
-    let gets: u32 = arguments.next().context(USAGE)?.parse()?;
+    let gets: usize = arguments.next().context(USAGE)?.parse()?;
     // As in a node, where events are not logged at most levels.
     tracing::subscriber::set_global_default(NoSubscriber::default())?;
     let groups = Arc::new(Groups::new(Arc::new(NoPeers), Leases::standalone()));
@@ -227,15 +230,18 @@ async fn main() -> Result<()> {
     serve(protocol, groups, server)?;
     client.write_all(&protocol.preface()).await?;
     let mut response = Vec::with_capacity(64 << 10);
-    for number in 0..gets {
-        let key = key(if is_hit { 0 } else { number + 1 });
-        client.write_all(&protocol.request(number, key)).await?;
+    let mut requests = Vec::new();
+    for number in 0..MAX_GETS {
+        requests.push(protocol.request(number, key(if is_hit { 0 } else { number + 1 })));
+    }
+    for request in requests.get(..gets).with_context(|| format!("the limit is {MAX_GETS} Gets"))? {
+        client.write_all(request).await?;
         response.clear();
         while !protocol.is_complete(&response) {
             ensure!(client.read_buf(&mut response).await? > 0, "the node has closed the connection");
         }
     }
     let counted = if is_hit { group.stats().main_hits } else { group.stats().loads - 1 };
-    ensure!(counted == u64::from(gets), "only {counted} of {gets} Gets had that outcome");
+    ensure!(counted == gets as u64, "only {counted} of {gets} Gets had that outcome");
     Ok(())
 }

@@ -220,7 +220,8 @@ impl Service<Request<Incoming>> for ConnectionService {
                     if !is_http1 && hits.is_stream(request.uri().path()) {
                         let (stream, registration) = AbortHandle::new_pair();
                         self.0.tasks.place_next(Placement::Streaming(registration));
-                        request.extensions_mut().insert(self.0.connection.unsent.for_stream(stream));
+                        let unsent = self.0.connection.unsent.for_stream(stream);
+                        request.extensions_mut().insert(Connection { unsent, ..self.0.connection.clone() });
                     }
                     Either::Right(self.start_call(self.track_input(request), arrived, call))
                 }
@@ -344,8 +345,8 @@ impl ConnectionService {
         let is_http1 = request.version() < Version::HTTP_2;
         // One turn of an HTTP/2 connection can read over a hundred calls, so each waits for a turn of its own.
         let queued = if is_http1 { None } else { queued.as_deref() };
-        let unsent = request.extensions_mut().remove().unwrap_or_else(|| connection.unsent.clone());
-        request.extensions_mut().insert(Connection { unsent: unsent.clone(), ..connection.clone() });
+        // A stream brings its own.
+        let unsent = request.extensions_mut().get_or_insert_with(|| connection.clone()).unsent.clone();
         let router = (endpoints.router.clone(), endpoints.refuse);
         let response = deadlines::call_with_deadline(router, request, arrived, queued).await;
         let response = unsent.track(response, call).map(EitherBody::Right);

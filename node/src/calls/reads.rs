@@ -311,8 +311,7 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Serves an admitted read, by its deadline even if the group does not keep that. The waits are boxed, so that the
-    /// future of a hit is small.
+    /// Serves an admitted read by its deadline. The waits are boxed, so that the future of a hit is small.
     async fn serve(&self, key: Bytes, deadline: Instant) -> Result<Served, CallError> {
         let group = self.calls.group(self.name)?;
         // The key may have been cached while the read was queued.
@@ -323,6 +322,10 @@ impl<'a> Reader<'a> {
         if self.mode == ReadMode::OnlyIfCached {
             let found = Box::pin(timeout_at(deadline, group.serve_without_loading(key, deadline))).await;
             return call_result(found)?.ok_or(CallError::NotCached);
+        }
+        if !group.is_key_value() {
+            // Each wait of a read-through group ends by the deadline, so a second timer would only cost time.
+            return Ok(Box::pin(group.serve_uncached(key, self.origin(), deadline)).await?);
         }
         call_result(Box::pin(timeout_at(deadline, group.serve_uncached(key, self.origin(), deadline))).await)
     }

@@ -5,10 +5,11 @@
 //! the same response either way. Gets are also shed here, because the router costs about as much as their answer.
 
 use std::borrow::Cow;
+use std::sync::LazyLock;
 use std::task::{Poll, ready};
 use std::time::{Duration, SystemTime};
 
-use bytes::{BufMut, Bytes, BytesMut};
+use bytes::{Buf, BufMut, Bytes, BytesMut};
 use groupcache_group::group::Served;
 use groupcache_ports::client_queue::Flooding;
 use groupcache_ports::deadlines::{self, GRPC_TIMEOUT, Timing, is_grpc};
@@ -98,8 +99,10 @@ impl Hits for CachedKeys {
             self.look_up_http(request, since)
         } else if request.method() == Method::POST && path == GRPC_GET && is_grpc(request.headers()) {
             // Usually the message arrives together with its head, or right after it.
-            let message = ready!(request.body_mut().peek(SMALL_BYTES)).cloned();
-            message.and_then(|message| self.look_up_grpc(request.headers(), &message, since))
+            let Some(message) = ready!(request.body_mut().peek(SMALL_BYTES)).cloned() else {
+                return Poll::Ready(None);
+            };
+            self.look_up_grpc(request.headers(), message, since)
         } else {
             None
         };
@@ -195,7 +198,7 @@ impl CachedKeys {
     fn look_up_grpc(
         &self,
         headers: &HeaderMap,
-        message: &Bytes,
+        mut message: Bytes,
         since: Option<SystemTime>,
     ) -> Option<(Lookup, Option<Flooding>)> {
         let (&[compressed, ref length @ ..], _) = message.split_first_chunk::<PREFIX_BYTES>()?;
@@ -204,8 +207,9 @@ impl CachedKeys {
             return None;
         }
         let timeout = deadlines::grpc_timeout(headers).ok()?;
+        message.advance(PREFIX_BYTES);
         let GetRequest { group, key, fill_token_wanted, only_if_cached } =
-            GetRequest::decode(message.slice(PREFIX_BYTES..)).ok()?;
+            GetRequest::decode(message).ok()?;
         let span = since.map(|since| (since, Call::Grpc(&GRPC_GET[1..])));
         let has_options = fill_token_wanted || only_if_cached;
         let lookup =
@@ -255,13 +259,14 @@ impl CachedKeys {
         const TYPE: HeaderValue = HeaderValue::from_static("application/grpc");
         const STATUS: HeaderName = HeaderName::from_static("grpc-status");
         const OK: HeaderValue = HeaderValue::from_static("0");
+        static TRAILERS: LazyLock<HeaderMap> = LazyLock::new(|| HeaderMap::from_iter([(STATUS, OK)]));
         let message = get_response(answer, self.calls.now());
         let length = message.encoded_len();
         let mut data = BytesMut::with_capacity(PREFIX_BYTES + length);
         data.put_u8(0);
         data.put_u32(length as u32);
         message.encode_raw(&mut data);
-        let trailers = HeaderMap::from_iter([(STATUS, OK)]);
+        let trailers = TRAILERS.clone();
         let mut response = Response::new(SmallBody { data: Some(data.freeze()), trailers: Some(trailers) });
         response.headers_mut().insert(CONTENT_TYPE, TYPE);
         response

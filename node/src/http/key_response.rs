@@ -49,6 +49,8 @@ pub(crate) struct KeyResponse<'a> {
 enum HeaderText<'a> {
     /// The same in every response.
     Fixed(&'a HeaderValue),
+    /// The same with its whole line, which the fast path copies in one piece.
+    Usual(&'a HeaderValue, &'static [u8]),
     /// Written by this function, because `format!` costs more than the cache lookup.
     Formatted(&'a dyn Fn(&mut BytesMut)),
 }
@@ -95,7 +97,7 @@ impl<'a> KeyResponse<'a> {
         let mut text = BytesMut::with_capacity(HEADER_BYTES);
         self.each_header(|name, value| {
             let value = match value {
-                HeaderText::Fixed(value) => Some(value.clone()),
+                HeaderText::Fixed(value) | HeaderText::Usual(value, _) => Some(value.clone()),
                 HeaderText::Formatted(put) => {
                     put(&mut text);
                     HeaderValue::from_maybe_shared(text.split().freeze()).ok()
@@ -111,14 +113,10 @@ impl<'a> KeyResponse<'a> {
     /// Appends the raw response to those that the connection writes without hyper.
     pub(crate) fn write(&self, responses: &mut Responses) {
         let put_headers = |text: &mut BytesMut| {
-            self.each_header(|name, value| {
-                text.put_slice(name.as_str().as_bytes());
-                text.put_slice(b": ");
-                match value {
-                    HeaderText::Fixed(value) => text.put_slice(value.as_bytes()),
-                    HeaderText::Formatted(put) => put(text),
-                }
-                text.put_slice(b"\r\n");
+            self.each_header(|name, value| match value {
+                HeaderText::Usual(_, line) => text.put_slice(line),
+                HeaderText::Fixed(value) => put_line(text, &name, &|text| text.put_slice(value.as_bytes())),
+                HeaderText::Formatted(put) => put_line(text, &name, put),
             });
         };
         responses.add(self.status, put_headers, self.body());
@@ -155,7 +153,11 @@ impl<'a> KeyResponse<'a> {
         }
         add(ETAG, HeaderText::Formatted(&|text| put_tag(text, value)));
         add(AGE, HeaderText::Formatted(&|text| put_number(text, age)));
-        add(CACHE_CONTROL, HeaderText::Fixed(if self.is_storable() { &NO_CACHE } else { &NO_STORE }));
+        if self.is_storable() {
+            add(CACHE_CONTROL, HeaderText::Usual(&NO_CACHE, b"cache-control: no-cache\r\n"));
+        } else {
+            add(CACHE_CONTROL, HeaderText::Fixed(&NO_STORE));
+        }
         add(CACHE_STATUS, HeaderText::Formatted(&cache_status));
         // Also with 304: the ETag covers only the bytes, so the client's copy may have another type.
         if let Some(content_type) = metadata.content_type() {
@@ -163,7 +165,7 @@ impl<'a> KeyResponse<'a> {
             add(CONTENT_SECURITY_POLICY, HeaderText::Fixed(&SANDBOX));
             add(X_CONTENT_TYPE_OPTIONS, HeaderText::Fixed(&NO_SNIFF));
         } else if self.status != StatusCode::NOT_MODIFIED {
-            add(CONTENT_TYPE, HeaderText::Fixed(&BYTES));
+            add(CONTENT_TYPE, HeaderText::Usual(&BYTES, b"content-type: application/octet-stream\r\n"));
         }
     }
 }
@@ -177,6 +179,13 @@ fn without_value(answer: &Served) -> &'static Response<Bytes> {
     } else {
         &NO_SUCH_KEY
     }
+}
+
+fn put_line(text: &mut BytesMut, name: &HeaderName, put_value: &dyn Fn(&mut BytesMut)) {
+    text.put_slice(name.as_str().as_bytes());
+    text.put_slice(b": ");
+    put_value(text);
+    text.put_slice(b"\r\n");
 }
 
 fn put_content_range(text: &mut BytesMut, selection: &Selection, total: usize) {

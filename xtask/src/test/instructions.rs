@@ -1,4 +1,4 @@
-//! The tier `instructions`: counts the instructions of a cache hit, in process and over each protocol, to catch
+//! The tier `instructions`: counts the instructions of a Get, in process and over each protocol, to catch
 //! performance regressions.
 //!
 //! Unlike timings, instruction counts do not depend on system load. Valgrind counts two runs of different length, and
@@ -15,7 +15,7 @@ use groupcache_local_kubernetes::tools::{self, cargo, run};
 use crate::test::compiled::{Build, Compiled};
 use crate::test::world::World;
 
-/// A way to get a cached key.
+/// A way to get a key.
 struct Way {
     /// The name in messages.
     name: &'static str,
@@ -23,26 +23,33 @@ struct Way {
     arguments: &'static [&'static str],
     /// The number of Gets in the two runs.
     runs: [u64; 2],
-    /// The instruction count of one hit on x86-64, with the pinned compiler. Update this number with a change that
-    /// makes a hit cheaper, or more expensive for a good reason.
+    /// The instruction count of one Get on x86-64, with the pinned compiler. Update this number with a change that
+    /// makes it cheaper, or more expensive for a good reason.
     expected: u64,
 }
 
 /// `Group::get`, in a release build. The first 100,000 hits in 30 seconds cost more, because more are recorded.
 const IN_THE_PROCESS: Way =
-    Way { name: "in process", arguments: &[], runs: [110_000, 210_000], expected: 820 };
+    Way { name: "a hit in process", arguments: &[], runs: [110_000, 210_000], expected: 820 };
 
 /// Gets over a node's protocols, through an in-memory connection. These use the debug binary compiled with the tests,
 /// because an optimized node takes minutes to build, so the counts are only comparable with each other.
-const OVER_PROTOCOLS: [Way; 3] = [
-    Way { name: "over HTTP", arguments: &["http"], runs: [100, 1_100], expected: 46_900 },
-    Way { name: "over gRPC", arguments: &["grpc"], runs: [100, 1_100], expected: 202_000 },
-    Way { name: "over the Redis protocol", arguments: &["redis"], runs: [100, 1_100], expected: 52_300 },
+const OVER_PROTOCOLS: [Way; 8] = [
+    Way { name: "a hit over HTTP", arguments: &["http", "hit"], runs: RUNS, expected: 44_200 },
+    Way { name: "a hit over gRPC", arguments: &["grpc", "hit"], runs: RUNS, expected: 195_600 },
+    Way { name: "a hit over Session", arguments: &["session", "hit"], runs: RUNS, expected: 145_300 },
+    Way { name: "a hit over Redis", arguments: &["redis", "hit"], runs: RUNS, expected: 50_600 },
+    Way { name: "a miss over HTTP", arguments: &["http", "miss"], runs: RUNS, expected: 186_800 },
+    Way { name: "a miss over gRPC", arguments: &["grpc", "miss"], runs: RUNS, expected: 435_900 },
+    Way { name: "a miss over Session", arguments: &["session", "miss"], runs: RUNS, expected: 326_500 },
+    Way { name: "a miss over Redis", arguments: &["redis", "miss"], runs: RUNS, expected: 196_700 },
 ];
+
+const RUNS: [u64; 2] = [100, 1_100];
 
 const TOLERANCE_PERCENT: u64 = 5;
 
-/// Counts the instructions of a hit for each way.
+/// Counts the instructions of a Get for each way.
 ///
 /// # Errors
 /// When a count differs from the expected one, in either direction.
@@ -59,13 +66,13 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     let tested = world.compiled(Build::Main)?;
     let mut ways = vec![(optimised.program("hits")?, IN_THE_PROCESS)];
     for way in OVER_PROTOCOLS {
-        ways.push((tested.program("hits-by-port")?, way));
+        ways.push((tested.program("gets-by-port")?, way));
     }
     let mut changed = Vec::new();
     for (program, Way { name, arguments, runs, expected }) in ways {
         let [few, many] = runs.map(|gets| instructions(program, arguments, gets));
         let counted = (many? - few?) / (runs[1] - runs[0]);
-        let result = format!("a hit {name} takes {counted} instructions; {expected} are expected");
+        let result = format!("{name} takes {counted} instructions; {expected} are expected");
         world.progress.say(&result);
         if counted.abs_diff(expected) * 100 > expected * TOLERANCE_PERCENT {
             changed.push(result);

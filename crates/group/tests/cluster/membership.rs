@@ -220,5 +220,5 @@ async fn a_set_is_stored_while_its_owner_waits_for_a_lease_under_a_new_membershi
         cluster.network.release(Message::Heartbeat, node);
     }
     cluster.wait_until_serving().await;
-    assert_eq!(cluster.get(2, &key).await.unwrap().entry.value().unwrap(), "new");
+    assert_eq!(cluster.get(2, &key).await.unwrap().entry.value().unwrap(), b"new");
 }

@@ -159,6 +159,10 @@ impl Backlog {
 
     /// The next call that has ended. Otherwise the task is woken when one does.
     pub(super) fn take_finished(&mut self, cx: &mut Context<'_>) -> Option<FinishedCall> {
+        // Polling even an empty set would register a waker, on every hit.
+        if self.running.is_empty() && self.queue.is_empty() {
+            return None;
+        }
         let call = self.take_completed(cx).or_else(|| self.take_expired(cx))?;
         if call.answer.is_some() {
             self.handles.remove(&call.id);
