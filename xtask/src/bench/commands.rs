@@ -1,10 +1,9 @@
 //! Builds and installs what a benchmark needs, and returns the commands that run it.
 
-use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use groupcache_local_kubernetes::output::Output;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{self, cargo, conda, go, go_bench, host, python, run};
@@ -32,13 +31,13 @@ pub(super) struct Commands<'a> {
     options: &'a BenchCommand,
     scratch: &'a Path,
     progress: &'a Progress,
-    /// Each package is built once, so that all sections measure the same code.
-    built: BTreeMap<&'static str, PathBuf>,
+    /// There is one build, so that all sections measure the same code.
+    is_built: bool,
 }
 
 impl<'a> Commands<'a> {
     pub(super) fn new(options: &'a BenchCommand, scratch: &'a Path, progress: &'a Progress) -> Self {
-        Self { options, scratch, progress, built: BTreeMap::new() }
+        Self { options, scratch, progress, is_built: false }
     }
 
     /// The commands that together print the results of a benchmark.
@@ -66,7 +65,7 @@ impl<'a> Commands<'a> {
     pub(super) fn node(&mut self) -> Result<PathBuf> {
         match &self.options.node {
             Some(node) => Ok(std::path::absolute(node)?),
-            None => self.build("groupcache-node", "groupcache-node"),
+            None => self.build("groupcache-node"),
         }
     }
 
@@ -183,7 +182,7 @@ impl<'a> Commands<'a> {
     }
 
     fn rust_benchmark(&mut self, subcommand: &str) -> Result<Command> {
-        let mut bench = Command::new(self.build("groupcache-bench", "bench")?);
+        let mut bench = Command::new(self.build("bench")?);
         bench.arg(subcommand);
         if self.options.output == Output::Json {
             bench.args(["--output", "json"]);
@@ -196,15 +195,15 @@ impl<'a> Commands<'a> {
         if self.options.quick { rounds.min(QUICK_ROUNDS) } else { rounds }
     }
 
-    fn build(&mut self, package: &'static str, binary: &str) -> Result<PathBuf> {
-        if let Some(program) = self.built.get(package) {
-            return Ok(program.clone());
+    /// Builds both binaries at once and as for the images, so that they share the compiled cache.
+    fn build(&mut self, binary: &str) -> Result<PathBuf> {
+        if !self.is_built {
+            let mut build = cargo::optimised("build")?;
+            build.args(["--package=groupcache-node", "--bin=groupcache-node"]);
+            build.args(["--package=groupcache-bench", "--bin=bench"]);
+            self.progress.step("building the node and the benchmark", || run::inherit_output(&mut build))?;
+            self.is_built = true;
         }
-        let title = format!("building {package}");
-        let mut programs =
-            self.progress.step(&title, || cargo::local_programs(&[(package, binary)], true))?;
-        let program = programs.pop().with_context(|| format!("cargo reported no binary for {package}"))?;
-        self.built.insert(package, program.clone());
-        Ok(program)
+        Ok(cargo::programs_folder()?.join(binary))
     }
 }
