@@ -12,8 +12,13 @@ use crate::reference::table::table;
 /// The path of the page, from the repository's root.
 pub const PATH: &str = "docs/reference/cachecluster.md";
 
+const POLICY_PEER: &str = "as in the `from` of a [NetworkPolicy](https://kubernetes.io/docs/concepts/services-networking/network-policies/)";
+
 /// The paths of Kubernetes' own types, each with a link that replaces their long descriptions.
-const KUBERNETES_TYPES: [(&str, &str); 3] = [
+const KUBERNETES_TYPES: [(&str, &str); 6] = [
+    ("spec.networkPolicy.adminFrom[]", POLICY_PEER),
+    ("spec.networkPolicy.dataFrom[]", POLICY_PEER),
+    ("spec.networkPolicy.redisFrom[]", POLICY_PEER),
     (
         "status.conditions[]",
         "as in any Kubernetes condition. See [Conditions](../operations/conditions.md) for their meanings and remedies",

@@ -2764,9 +2764,9 @@ spec:
               conditions:
                 description: |-
                   Conditions of the cluster: Available, RingConverged, Progressing, Degraded, ConfigurationApplied,
-                  CertificatesReady, LoadersReachable, Paused, VotersSpread, ChangesFollowed (with `changeFeeds`), QueriesVerified
-                  (while it is False) and PromisesHold (with `goPeers`). Ready summarizes them; while it is False, Reconciling or
-                  Stalled is set.
+                  CertificatesReady, LoadersReachable, Paused, VotersSpread, Replicated, FeaturesActive, ChangesFollowed (with
+                  `changeFeeds`), QueriesVerified (while it is False) and PromisesHold (with `goPeers`). Ready summarizes them;
+                  while it is False, Reconciling or Stalled is set.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:

@@ -10,7 +10,14 @@ fn definition() -> Value {
 }
 
 /// Kubernetes' own types, whose fields the page does not explain.
-const KUBERNETES_TYPES: [&str; 3] = [".conditions[]", ".scheduling.affinity", ".topologySpreadConstraints[]"];
+const KUBERNETES_TYPES: [&str; 6] = [
+    ".adminFrom[]",
+    ".dataFrom[]",
+    ".redisFrom[]",
+    ".conditions[]",
+    ".scheduling.affinity",
+    ".topologySpreadConstraints[]",
+];
 
 /// Collects the path of every field, as the page has it.
 fn fields(path: &str, schema: &Value, found: &mut BTreeSet<String>) {
