@@ -5,10 +5,12 @@ use std::io;
 use std::task::Poll;
 use std::time::Duration;
 
+use futures::FutureExt;
 use groupcache_ports::connection_budget::{Charge, ConnectionBudget, Purpose};
 use groupcache_ports::outgoing::SMALL_BYTES;
 use groupcache_ports::spare_buffers::SpareBuffers;
 use tokio::io::{AsyncRead, ReadHalf};
+use tokio::task::coop::unconstrained;
 use tokio::time::Instant;
 
 use crate::calls::incoming::{BudgetExhausted, ReceiveError, Reservation};
@@ -31,7 +33,7 @@ pub(super) struct Input<I> {
     is_full: bool,
     /// True once the client sends no more.
     pub(super) has_ended: bool,
-    /// True if the client has probably given up. Skipping its writes only saves work.
+    /// True if the client has given up. It may retry its writes on another node, and send newer ones.
     pub(super) has_given_up: bool,
     /// When the input became idle.
     idle_since: Option<Instant>,
@@ -104,9 +106,20 @@ impl<I: AsyncRead> Input<I> {
         Ok(())
     }
 
+    /// Reads everything that has arrived.
+    pub(super) fn read_arrived(&mut self, in_use: usize) -> io::Result<()> {
+        while let Some(read) = unconstrained(self.read(in_use)).now_or_never() {
+            read?;
+            if self.receive_error.is_some() {
+                break;
+            }
+        }
+        Ok(())
+    }
+
     /// Reads what is left of the input of a broken connection.
-    pub(super) async fn read_all(&mut self, in_use: usize) -> io::Result<()> {
-        while !self.has_ended && !self.is_full {
+    pub(super) async fn read_rest(&mut self, in_use: usize) -> io::Result<()> {
+        while !self.has_ended && !self.is_full && self.receive_error.is_none() {
             self.read(in_use).await?;
         }
         Ok(())

@@ -210,7 +210,8 @@ impl Queue {
         self.charge.resize(self.memory());
     }
 
-    /// Cancels the running commands and all later ones, except for removals. The client has given up.
+    /// Cancels the running commands and all later ones, except for removals. The client has given up, and may have
+    /// sent its writes to another node.
     pub(super) fn abandon(&mut self) {
         if mem::replace(&mut self.is_abandoned, true) {
             return;
