@@ -19,7 +19,6 @@ use std::time::Duration;
 
 use groupcache_ring::Version;
 use parking_lot::Mutex;
-use tokio::sync::Notify;
 use tokio::time::{Instant, timeout_at};
 
 use crate::clock::Clock;
@@ -74,8 +73,6 @@ pub struct Leases {
     direct_until: AtomicU64,
     /// Unset if the cluster always broadcasts.
     direct_timing: OnceLock<DirectTiming>,
-    /// Notified when the awaited lease arrives.
-    arrival: Notify,
     lease_holder: Mutex<LeaseHolder>,
     voter: Mutex<Voter>,
     /// Locked before `purge_log`.
@@ -113,7 +110,6 @@ impl Leases {
             direct_until: AtomicU64::new(0),
             direct_timing: OnceLock::new(),
             restrictions: Mutex::default(),
-            arrival: Notify::new(),
             lease_holder: Mutex::new(LeaseHolder::new(DEFAULT_BOUND)),
             voter: Mutex::new(Voter::new(started_at, DEFAULT_BOUND)),
             purge_log: Mutex::default(),
@@ -225,8 +221,17 @@ impl Leases {
 
     /// The same for read-through groups. While nodes are short of CPU, it may take all of `spare_time`.
     pub async fn wait_if_expected(&self, spare_time: Duration, deadline: Instant) -> bool {
-        let time = self.renewal_wait.expected(spare_time, self.nanos(self.clock.now()));
-        self.wait_for_arrival(time, deadline).await
+        let spare_until = deadline.min(after(Instant::now(), spare_time));
+        let mut time = self.renewal_wait.expected(spare_time, self.nanos(self.clock.now()));
+        while !time.is_zero() {
+            if self.wait_for_arrival(time, deadline).await {
+                return true;
+            }
+            // The shortage of CPU may have begun with the change, or another view may have followed.
+            let left = spare_until.saturating_duration_since(Instant::now());
+            time = self.renewal_wait.expected(left, self.nanos(self.clock.now())).min(left);
+        }
+        false
     }
 
     async fn wait_for_arrival(&self, time: Duration, deadline: Instant) -> bool {
@@ -234,16 +239,7 @@ impl Leases {
             return false;
         }
         let until = deadline.min(after(Instant::now(), time));
-        let arrival = async {
-            loop {
-                let arrival = self.arrival.notified();
-                if self.serves_now() {
-                    return;
-                }
-                arrival.await;
-            }
-        };
-        timeout_at(until, arrival).await.is_ok()
+        timeout_at(until, self.renewal_wait.ended()).await.is_ok() && self.serves_now()
     }
 
     /// Sets the staleness bound for new renewals. Older ones, including those granted by this node's predecessor, may
@@ -428,6 +424,7 @@ impl Leases {
     pub fn expire_if_due(&self, expire: impl FnOnce()) {
         let mut lease_holder = self.lease_holder.lock();
         if lease_holder.expire_if_due(self.clock.now()) {
+            self.renewal_wait.end();
             self.serves_until.store(0, Ordering::Release);
             expire();
         }
@@ -607,7 +604,6 @@ impl Leases {
         self.serves_until.store(until, Ordering::Release);
         if until > 0 {
             self.renewal_wait.end();
-            self.arrival.notify_waiters();
         }
     }
 

@@ -125,7 +125,7 @@ counters! {
     Flushes => flushes, "groupcache_flushes_total": "Flushes that purged every key here, by any node";
     Sets => sets: "Sets that this node coordinated and that succeeded";
     SetsFailed => sets_failed: "Sets that this node coordinated and that failed";
-    SetsNotStored => sets_not_stored, "groupcache_sets_not_stored_total": "Successful Sets that only invalidated their key, because they took longer than the purge timeout or the owner was fenced";
+    SetsNotStored => sets_not_stored, "groupcache_sets_not_stored_total": "Successful Sets that only invalidated their key, because they took longer than the purge timeout or the owner had no lease";
     DirectWrites => direct_writes, "groupcache_direct_write_calls_total": "Removes and Sets coordinated here that involved only the replicas of their keys";
     BroadcastsDisabled => broadcasts_disabled: "Writes that went to all members because of the settings of the group or the cluster";
     BroadcastsUnstable => broadcasts_unstable: "Writes that went to all members because the voters did not allow direct writes";

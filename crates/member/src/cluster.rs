@@ -126,7 +126,9 @@ impl ClusterServer {
         budget: impl ValueBudget,
     ) -> Result<Reply, PeerError> {
         if self.groups.should_catch_up(&call) {
-            let until = call.deadline.min(Instant::now() + CATCH_UP);
+            // A fetch needs the rest of its time for a load.
+            let now = Instant::now();
+            let until = now + CATCH_UP.min(call.deadline.saturating_duration_since(now) / 2);
             self.control.catch_up(&caller.node, call.version, until).await;
         }
         if call.request.is_of_member() {

@@ -20,7 +20,7 @@ use groupcache_ring::{Member, Version};
 use groupcache_tls::reloader::Reloader;
 use parking_lot::Mutex;
 use tokio::sync::{Notify, mpsc, watch};
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::cluster::control::Control;
 use crate::gone_members::DeclarationError;
@@ -57,6 +57,8 @@ pub struct NodeControl {
     outdated_peer_added: Notify,
     /// When each member stopped responding while another process claims its name.
     unheard_since: Mutex<HashMap<String, Instant>>,
+    /// A lock for each member whose snapshot is being fetched, so that concurrent calls share one fetch.
+    pulls: Mutex<HashMap<String, Arc<tokio::sync::Mutex<()>>>>,
     /// Host and port at which others reach the cluster port; empty: the address in their membership is used.
     address: String,
     certificates: Option<Reloader>,
@@ -98,6 +100,7 @@ impl NodeControl {
             outdated_peers,
             outdated_peer_added,
             unheard_since: Mutex::default(),
+            pulls: Mutex::default(),
             address,
             certificates,
             program,
@@ -204,6 +207,9 @@ impl NodeControl {
             named
         };
         for member in sources {
+            let Ok(_pulling) = timeout_at(deadline, self.pull_lock(&member.name).lock_owned()).await else {
+                return;
+            };
             if self.membership.version() >= version {
                 return;
             }
@@ -217,6 +223,12 @@ impl NodeControl {
                 }
             }
         }
+    }
+
+    fn pull_lock(&self, member: &str) -> Arc<tokio::sync::Mutex<()>> {
+        let mut pulls = self.pulls.lock();
+        pulls.retain(|_, lock| Arc::strong_count(lock) > 1);
+        Arc::clone(pulls.entry(member.to_owned()).or_default())
     }
 
     /// Offers a pushed snapshot to the membership, and builds the response.

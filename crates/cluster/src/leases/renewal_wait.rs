@@ -4,6 +4,8 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use tokio::sync::Notify;
+
 /// Enough for all voters to respond, even if some must fetch the view first. Voters that take longer are unreachable or
 /// short of CPU.
 const USUAL_WAIT_NANOS: u64 = 100_000_000;
@@ -19,6 +21,7 @@ pub struct RenewalWait {
     /// The same for read-through groups, which also wait for a first lease, and through several views in a row.
     expected_until: AtomicU64,
     call_delay: AtomicU64,
+    end: Notify,
 }
 
 impl RenewalWait {
@@ -53,6 +56,18 @@ impl RenewalWait {
     pub(super) fn end(&self) {
         self.awaited_until.store(0, Ordering::Release);
         self.expected_until.store(0, Ordering::Release);
+        self.end.notify_waiters();
+    }
+
+    /// Waits until the lease has arrived, or is no longer expected.
+    pub(super) async fn ended(&self) {
+        loop {
+            let end = self.end.notified();
+            if !self.has_begun() {
+                return;
+            }
+            end.await;
+        }
     }
 
     /// The rest of the wait of a key-value group.

@@ -222,3 +222,18 @@ async fn a_set_is_stored_while_its_owner_waits_for_a_lease_under_a_new_membershi
     cluster.wait_until_serving().await;
     assert_eq!(cluster.get(2, &key).await.unwrap().entry.value().unwrap(), b"new");
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_get_stops_waiting_for_a_lease_that_the_node_gives_up() {
+    let mut cluster = Cluster::start(3).await;
+    let key = cluster.key_owned_by(&[2]);
+    cluster.network.hold_heartbeats();
+    add_joining_member(&mut cluster, 2);
+    let started = Instant::now();
+    let release = async {
+        tokio::time::sleep(Duration::from_millis(30)).await;
+        cluster.nodes[2].release_lease();
+    };
+    tokio::join!(cluster.get(2, &key), release).0.unwrap();
+    assert_eq!(started.elapsed(), Duration::from_millis(30));
+}
