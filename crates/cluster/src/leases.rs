@@ -193,9 +193,7 @@ impl Leases {
         let was_joining = lease_holder.is_joining();
         let may_not_cache = lease_holder.adopt(view);
         if has_expired || may_not_cache {
-            self.renewal_wait.end();
-            self.serves_until.store(0, Ordering::Release);
-            expire();
+            self.stop_serving(expire);
             return;
         }
         self.renewal_wait.begin(served, was_joining, self.nanos(now));
@@ -271,8 +269,7 @@ impl Leases {
         let mut lease_holder = self.lease_holder.lock();
         let now = self.clock.now();
         if lease_holder.expire_if_due(now) {
-            self.serves_until.store(0, Ordering::Release);
-            expire();
+            self.stop_serving(expire);
         }
         lease_holder.add_lease(by, term, sent, length);
         if let Some(seen) = self.other_lists.last_majority() {
@@ -370,8 +367,7 @@ impl Leases {
         if self.clocks.lock().detect_pause(voter, uptime, (sent, now), least) {
             let mut lease_holder = self.lease_holder.lock();
             lease_holder.expire();
-            self.serves_until.store(0, Ordering::Release);
-            expire();
+            self.stop_serving(expire);
         }
     }
 
@@ -395,9 +391,7 @@ impl Leases {
         let mut lease_holder = self.lease_holder.lock();
         self.is_released.store(true, Ordering::Release);
         lease_holder.release();
-        self.renewal_wait.end();
-        self.serves_until.store(0, Ordering::Release);
-        expire();
+        self.stop_serving(expire);
     }
 
     /// True once this process has [released](Leases::release) its lease.
@@ -424,9 +418,7 @@ impl Leases {
     pub fn expire_if_due(&self, expire: impl FnOnce()) {
         let mut lease_holder = self.lease_holder.lock();
         if lease_holder.expire_if_due(self.clock.now()) {
-            self.renewal_wait.end();
-            self.serves_until.store(0, Ordering::Release);
-            expire();
+            self.stop_serving(expire);
         }
     }
 
@@ -593,6 +585,13 @@ impl Leases {
     #[inline]
     pub fn second(&self, at: Instant) -> u32 {
         u32::try_from(at.saturating_duration_since(self.started_at).as_secs()).unwrap_or(u32::MAX)
+    }
+
+    /// Ends the lease, and with it the wait for its renewal. Call it while `lease_holder` is locked.
+    fn stop_serving(&self, expire: impl FnOnce()) {
+        self.serves_until.store(0, Ordering::Release);
+        self.renewal_wait.end();
+        expire();
     }
 
     fn publish(&self, lease_holder: &mut LeaseHolder) {

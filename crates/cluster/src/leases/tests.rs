@@ -454,3 +454,19 @@ async fn only_another_process_makes_removes_wait_for_a_released_member_again() {
     leases.note_alive(new);
     assert!(!leases.is_unresponsive(LEASE_HOLDER));
 }
+
+#[tokio::test(start_paused = true)]
+async fn no_call_waits_for_a_renewal_after_a_pause_of_the_clock_has_ended_the_lease() {
+    let leases = Leases::new(Clock::runtime());
+    leases.adopt(&view(LEASE_HOLDER, &["a".to_owned()]), || {});
+    let term = leases.heartbeat_plan().unwrap().term;
+    let sent = leases.clock().now();
+    leases.add_lease("a", term, sent, FIRST_BOUND, || {}, |_| {});
+    leases.check_clock("a", Duration::ZERO, sent, || {});
+    leases.adopt(&view(LEASE_HOLDER, &["a".to_owned(), "b".to_owned()]), || {});
+    assert!(leases.are_awaited());
+
+    leases.check_clock("a", Duration::from_secs(60), sent, || {});
+
+    assert!(!leases.are_awaited() && !leases.renewal_wait().has_begun());
+}
