@@ -11,6 +11,7 @@ use groupcache_group::operation::AddError;
 use groupcache_group::selector::RemoveMatchingError;
 use groupcache_group::tags::TagError;
 use groupcache_group::value::KeyError;
+use groupcache_member::configuration::{MAX_KEY_BYTES, MAX_VALUE_BYTES};
 use groupcache_ports::deadlines::Refusal;
 use groupcache_ports::outgoing::PermitError;
 use thiserror::Error;
@@ -23,8 +24,8 @@ use crate::calls::incoming::{BudgetExhausted, ReceiveError};
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum CallError {
     /// The key is invalid.
-    #[error(transparent)]
-    Key(#[from] KeyError),
+    #[error("{}", invalid_key_message(*.0))]
+    Key(KeyError),
     /// Another part of the request is invalid.
     #[error("{0}")]
     Invalid(String),
@@ -62,7 +63,7 @@ pub enum CallError {
     ValueTooLarge {
         /// The length of the value; `None` if it was not read completely.
         bytes: Option<u64>,
-        /// The group's limit.
+        /// The group's limit, or that of all groups.
         limit: usize,
     },
     /// The write needs more memory, and the group is full and forbids eviction.
@@ -121,8 +122,23 @@ fn reasons(failures: &[NodeFailure]) -> String {
     reasons.join("; ")
 }
 
+/// A Remove is checked against the limit of all groups, which is not that of its own.
+fn invalid_key_message(error: KeyError) -> String {
+    match error {
+        KeyError::TooLong { len, limit } if limit == MAX_KEY_BYTES as usize => {
+            format!("the key is {len} bytes long; no group allows more than {limit} bytes")
+        }
+        KeyError::Empty { limit } if limit == MAX_KEY_BYTES as usize => "the key is empty".to_owned(),
+        KeyError::TooLong { .. } | KeyError::Empty { .. } => error.to_string(),
+    }
+}
+
+/// A request can exceed the limit of all groups before its own group is known.
 fn too_large_message(bytes: Option<u64>, limit: usize) -> String {
     let bytes = bytes.map_or("too long".to_owned(), |bytes| format!("{bytes} bytes long"));
+    if limit == MAX_VALUE_BYTES as usize {
+        return format!("the value is {bytes}; no group allows more than {limit} bytes");
+    }
     format!(
         "the value is {bytes}; the limit is {limit} bytes: the group's maxValueBytes, but at most half of its cache"
     )
@@ -213,6 +229,12 @@ impl From<TagError> for CallError {
     }
 }
 
+impl From<KeyError> for CallError {
+    fn from(error: KeyError) -> Self {
+        CallError::Key(error)
+    }
+}
+
 impl From<SetError> for CallError {
     fn from(error: SetError) -> Self {
         match error {
@@ -237,5 +259,21 @@ impl From<UpdateError> for CallError {
             UpdateError::Set(SetError::Remove(RemoveError::NotReady)) => GetError::NotReady.into(),
             UpdateError::Set(error) => error.into(),
         }
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn the_limit_of_all_groups_is_not_called_that_of_one_group() {
+        let value = |limit| CallError::ValueTooLarge { bytes: None, limit }.to_string();
+        let key = |limit| CallError::from(KeyError::TooLong { len: 9000, limit }).to_string();
+
+        assert_eq!(value(8 << 20), "the value is too long; no group allows more than 8388608 bytes");
+        assert!(value(1000).contains("1000 bytes: the group's maxValueBytes"));
+        assert_eq!(key(8192), "the key is 9000 bytes long; no group allows more than 8192 bytes");
+        assert_eq!(key(1024), "the key is 9000 bytes long; a key of this group is 1 to 1024 bytes");
     }
 }
