@@ -21,6 +21,9 @@ const DEADLINE_GRACE: Duration = Duration::from_millis(25);
 /// The header with the timeout of a gRPC call.
 pub const GRPC_TIMEOUT: HeaderName = HeaderName::from_static("grpc-timeout");
 
+/// The header with the timeout of an HTTP request in milliseconds. Without it the server's longest timeout applies.
+pub const TIMEOUT_HEADER: &str = "groupcache-timeout-ms";
+
 /// When a call has arrived, and how long its caller waits. Every deadline is computed from these two.
 #[derive(Clone, Copy, Debug)]
 pub struct Timing {
@@ -101,7 +104,9 @@ pub(super) async fn call_with_deadline(
         && !queued.try_start_call()
     {
         let is_preferred = request.extensions().get::<Flooding>().is_none();
-        if timeout_at(deadline, queued.wait_for_call(is_preferred)).await.is_err() {
+        let end = read_timeout(&request)
+            .map_or(deadline, |timeout| Timing { arrived, timeout: Some(timeout) }.deadline());
+        if timeout_at(end, queued.wait_for_call(is_preferred)).await.is_err() {
             return refuse(grpc, Refusal::DeadlineExceeded);
         }
     }
@@ -109,6 +114,13 @@ pub(super) async fn call_with_deadline(
         Ok(Ok(response)) => response,
         Err(_) => refuse(grpc, Refusal::DeadlineExceeded),
     }
+}
+
+/// The timeout of an HTTP read. Its handler rejects an invalid one. A write waits for its turn regardless, because a
+/// removal that has arrived must run.
+fn read_timeout(request: &Request<Body>) -> Option<Duration> {
+    let value = request.headers().get(TIMEOUT_HEADER).filter(|_| request.method().is_safe())?;
+    value.to_str().ok()?.parse().ok().map(Duration::from_millis)
 }
 
 /// True for a gRPC call.
@@ -155,7 +167,40 @@ fn parse_timeout(text: &str) -> Option<Duration> {
 
 #[cfg(test)]
 mod tests {
+    use http::Method;
+    use tonic::Code;
+
     use super::*;
+    use crate::client_queue::ClientQueue;
+
+    fn refuse(_: bool, refusal: Refusal) -> Response<Body> {
+        Status::from(refusal).into_http()
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_read_waits_for_its_turn_only_until_its_deadline() {
+        let stated = Duration::from_millis(50);
+        for (method, header, value, expected) in [
+            (Method::POST, "grpc-timeout", "50m", stated),
+            (Method::GET, TIMEOUT_HEADER, "50", stated),
+            (Method::HEAD, TIMEOUT_HEADER, "50", stated),
+            (Method::DELETE, TIMEOUT_HEADER, "50", MAX_DEADLINE),
+        ] {
+            // Nothing starts the next batch of this queue.
+            let queued = QueuedWaker::new(&ClientQueue::new(1));
+            while queued.try_start_call() {}
+            queued.wait_for_call(false).await;
+            let request =
+                Request::builder().method(&method).header(header, value).body(Body::empty()).unwrap();
+            let arrived = Instant::now();
+
+            let response = call_with_deadline((Router::new(), refuse), request, arrived, Some(&queued)).await;
+
+            let status = Status::from_header_map(response.headers()).unwrap();
+            assert_eq!(status.code(), Code::DeadlineExceeded, "{method}");
+            assert_eq!(arrived.elapsed(), expected, "{method}");
+        }
+    }
 
     #[test]
     fn a_grpc_timeout_is_digits_and_a_unit() {

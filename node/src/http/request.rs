@@ -9,6 +9,7 @@ use bytes::Bytes;
 use groupcache_group::metadata::Metadata;
 use groupcache_group::operation::Condition;
 use groupcache_group::tags::check_tag;
+pub use groupcache_ports::deadlines::TIMEOUT_HEADER;
 use groupcache_ports::deadlines::Timing;
 use groupcache_sources::loaders::tag_headers;
 use http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_RANGE, CONTENT_TYPE, IF_MATCH};
@@ -17,9 +18,6 @@ use percent_encoding::percent_decode_str;
 
 use crate::calls::{CallError, metadata_with};
 use crate::http::conditions;
-
-/// The header with the caller's timeout in milliseconds. Without it the server's longest timeout applies.
-pub const TIMEOUT_HEADER: &str = "groupcache-timeout-ms";
 
 /// The header with the TTL of a stored value in milliseconds. Without it the group's TTL applies.
 pub const TTL_HEADER: &str = "groupcache-ttl-ms";
