@@ -93,6 +93,7 @@ impl Tier {
     /// Describes what `--all` adds to this tier; empty if it adds nothing.
     pub(crate) fn added_by_all(self) -> String {
         match self {
+            Self::Unit => "long tests".to_owned(),
             Self::Docs => "a build of the API documentation".to_owned(),
             Self::Simulation => "200 seeds, and a run with each rule disabled".to_owned(),
             Self::Services => "long tests, PostgreSQL 18 and a recent PgBouncer".to_owned(),
