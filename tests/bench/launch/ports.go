@@ -15,8 +15,8 @@ const Loopback = "127.0.0.1"
 // A connection could take an ephemeral port before the server listens on it.
 const firstEphemeralPort = 32_768
 
-// The random start keeps concurrent runs apart.
-var nextPort = 26_000 + rand.IntN(4_000)
+// The Rust tests use lower ports. The random start keeps concurrent runs apart.
+var nextPort = 30_000 + rand.IntN(1_000)
 
 // FreeAddresses returns each port only once. It is not safe for concurrent use.
 func FreeAddresses(host string, count int) ([]string, error) {
