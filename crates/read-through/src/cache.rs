@@ -40,6 +40,7 @@ use crate::flight::Flights;
 use crate::flight_outcome::FlightOutcome;
 use crate::generation::{Generation, Generations, PurgeEffect, PurgeState};
 use crate::getters::Getters;
+use crate::grant_policy::GrantPolicy;
 use crate::insert_meter::InsertMeter;
 use crate::lending::group_loans::GroupLoans;
 use crate::lending::pending::PendingHolders;
@@ -108,6 +109,7 @@ pub(crate) struct LocalCache {
     pub(crate) predictor: Predictor,
     pub(crate) insert_meter: InsertMeter,
     marks: Marks,
+    pub(crate) grant_policy: GrantPolicy,
     freed: FreedEntries,
     pub(crate) peers: Arc<dyn Peers>,
     pub(crate) leases: Arc<Leases>,
@@ -157,6 +159,7 @@ impl LocalCache {
             predictor: Predictor::new(now),
             insert_meter: InsertMeter::default(),
             marks: Marks::default(),
+            grant_policy: GrantPolicy::default(),
             freed: FreedEntries::default(),
             peers,
             leases,
@@ -241,7 +244,8 @@ impl LocalCache {
 
     pub(crate) async fn wait_for_lease(&self, deadline: Instant) -> bool {
         // Boxed, because the wait is rare, and its timer would make the future of every miss larger.
-        Box::pin(self.leases.wait_if_expected(time_before_load(deadline), deadline)).await
+        self.leases.renewal_wait().has_begun()
+            && Box::pin(self.leases.wait_if_expected(time_before_load(deadline), deadline)).await
     }
 
     pub(crate) fn needs_new_lease(&self, key: &Key, origin: Origin) -> bool {

@@ -26,6 +26,7 @@ use crate::fetch::call_time::CallTime;
 use crate::fetch::context::{FetchContext, Step, has_grant};
 use crate::flight::{JoinPolicy, WaitError, Waiter, spawn_flights, start_span, while_active};
 use crate::flight_outcome::FlightOutcome;
+use crate::grant_policy::HotFetch;
 use crate::load::Loads;
 use crate::miss::{
     Coverage, JoinedFlight, KeyRequest, Miss, finish_miss, flights, is_outdated, join_or_start, key_requests,
@@ -65,6 +66,7 @@ impl Fetches {
             && origin == Origin::Client
             && state.caches.hot.is_enabled()
             && self.recent_requests.is_hot(request.hash, now)
+            && self.wants_grant(request.hash, state, now)
         {
             Coverage::Grant(Timestamp::of(now).after(self.cache.grant_time()))
         } else {
@@ -78,6 +80,16 @@ impl Fetches {
         let (waiter, miss) =
             join_or_start(&self.cache, &self.cache.fetch_flights, request, policy, origin, None)?;
         Ok((waiter, miss.map(|miss| Miss { coverage, ..miss })))
+    }
+
+    fn wants_grant(&self, hash: u64, state: &GroupState, now: Instant) -> bool {
+        let fetch = HotFetch {
+            hash,
+            second: self.cache.leases.second(now),
+            members: state.view().map_or(0, |view| view.snapshot().members().len()),
+            grant_time: self.cache.grant_time(),
+        };
+        self.cache.grant_policy.wants_grant(fetch, &self.cache.recorder.counters)
     }
 
     /// Starts fetching in the background. Keys that are asked for at the same peer share its calls.

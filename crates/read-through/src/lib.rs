@@ -27,6 +27,7 @@ mod flight_outcome;
 pub mod generation;
 mod get;
 mod getters;
+mod grant_policy;
 mod handoff;
 mod handoff_source;
 mod insert_meter;

@@ -68,6 +68,7 @@ pub(crate) fn purge_as_replica(
     store_follows: bool,
 ) -> Purged {
     let now = cache.leases.clock().now();
+    cache.grant_policy.count_purges(keys.len());
     let mut marked = KeyPositions::NONE;
     for (at, key) in keys.iter().enumerate() {
         // All members know the source version of an earlier write, and this one must clear it.

@@ -85,6 +85,51 @@ async fn p16_the_calls_of_a_write_do_not_grow_with_the_cluster() {
     }
 }
 
+/// One second in which 100 keys are removed, and then read twice through a node that is mostly not their replica.
+async fn write_and_read_through_any_node(cluster: &Cluster, version: u64) {
+    let nodes = cluster.nodes.len();
+    for number in 0..100 {
+        let key = key(&format!("k{number}"));
+        change(cluster, number % nodes, &key).await;
+        for _ in 0..2 {
+            assert_eq!(read(cluster, (number / 2) % nodes, &key).await, version);
+        }
+    }
+    sleep(Duration::from_secs(1)).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn p16_reads_through_any_node_cause_no_broadcasts_in_a_write_heavy_group() {
+    let cluster = start(12).await;
+    let broadcasts = || (0..12).map(|at| cluster.group(at).stats().broadcasts_hot_key).sum::<u64>();
+    for version in 1..=8 {
+        write_and_read_through_any_node(&cluster, version).await;
+    }
+    let before = broadcasts();
+    for version in 9..=12 {
+        write_and_read_through_any_node(&cluster, version).await;
+    }
+    assert_eq!(broadcasts(), before);
+
+    // A key that could overload its owner still gets a copy, and a new one right after a write.
+    let hot = cluster.key_owned_by(&[1, 2]);
+    for _ in 0..10 {
+        read(&cluster, 4, &hot).await;
+    }
+    assert_eq!(cluster.get(4, &hot).await.unwrap().source, Source::Hot);
+    write_and_read_through_any_node(&cluster, 13).await;
+    let old = read(&cluster, 4, &hot).await;
+    change(&cluster, 0, &hot).await;
+    assert_eq!(read(&cluster, 4, &hot).await, old + 1);
+    assert_eq!(cluster.get(4, &hot).await.unwrap().source, Source::Hot);
+
+    // Without writes, two Gets are enough again.
+    sleep(Duration::from_secs(30)).await;
+    read(&cluster, 5, &hot).await;
+    read(&cluster, 5, &hot).await;
+    assert_eq!(cluster.get(5, &hot).await.unwrap().source, Source::Hot);
+}
+
 #[tokio::test(start_paused = true)]
 async fn d2_a_copy_ends_with_its_grant_but_states_the_expiry_of_its_value() {
     for ttl in [None, Some(Duration::from_secs(3600))] {
