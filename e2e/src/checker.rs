@@ -38,6 +38,8 @@ pub struct Workload {
     pub removers: usize,
     /// Readers per node.
     pub readers: usize,
+    /// Every fourth time, a reader gets its key this many times without a pause.
+    pub burst: usize,
     /// The pause between a response and the next call; with zero, callers run at full speed.
     pub pause: Duration,
     /// The token of every call, if nodes require one.
@@ -241,19 +243,34 @@ impl CheckState {
     fn read(&self, node: &Address, group: &str, keys: &[usize], seed: usize, load: Workload) {
         let mut caller = Caller::with_token(node.clone(), load.token);
         let mut at = seed;
+        let mut round = seed;
         while !self.stopped.load(Ordering::Relaxed) {
             thread::sleep(load.pause);
             at = (at * 31 + 17) % 10_007;
             let key = keys[at % keys.len()];
-            let floor = self.floors[key].load(Ordering::SeqCst);
-            let response = caller.call("GET", &format!("/v1/groups/{group}/keys/key-{key}"), GET_TIMEOUT);
-            match response {
-                Ok((200, body)) => self.check_value(node, key, floor, &body),
-                other => {
-                    self.failed_reads.fetch_add(1, Ordering::Relaxed);
-                    add_example(&self.failed_read_examples, || format!("at {}: {other:?}", node.now()));
+            round += 1;
+            let gets = if round.is_multiple_of(4) { load.burst } else { 1 };
+            for _ in 0..gets {
+                if !self.read_key(&mut caller, node, group, key) {
                     thread::sleep(RETRY_PAUSE);
+                    break;
                 }
+            }
+        }
+    }
+
+    /// Returns false if the Get has failed.
+    fn read_key(&self, caller: &mut Caller, node: &Address, group: &str, key: usize) -> bool {
+        let floor = self.floors[key].load(Ordering::SeqCst);
+        match caller.call("GET", &format!("/v1/groups/{group}/keys/key-{key}"), GET_TIMEOUT) {
+            Ok((200, body)) => {
+                self.check_value(node, key, floor, &body);
+                true
+            }
+            other => {
+                self.failed_reads.fetch_add(1, Ordering::Relaxed);
+                add_example(&self.failed_read_examples, || format!("at {}: {other:?}", node.now()));
+                false
             }
         }
     }

@@ -19,8 +19,10 @@ pub(crate) const ZONES: [&str; 6] = ["east", "east", "west", "west", "north", "n
 pub(crate) const LAST_NODE: usize = ZONES.len() - 1;
 
 pub(crate) const GROUP: &str = "counters";
+
+/// The group is write-heavy, so only bursts make hot copies at other nodes than the replicas.
 pub(crate) const LOAD: Workload =
-    Workload { keys: 40, removers: 1, readers: 15, pause: Duration::from_secs(1), token: None };
+    Workload { keys: 40, removers: 1, readers: 15, burst: 10, pause: Duration::from_secs(1), token: None };
 
 /// Direct writes begin a minute after the last change of the membership, and a busy host may cause further changes.
 pub(crate) const LIMIT: Duration = Duration::from_secs(240);

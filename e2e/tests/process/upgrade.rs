@@ -23,7 +23,7 @@ mod gossip;
 
 const NODES: usize = 3;
 const LOAD: Workload =
-    Workload { keys: 8, removers: 1, readers: 2, pause: Duration::from_millis(5), token: None };
+    Workload { keys: 8, removers: 1, readers: 2, burst: 1, pause: Duration::from_millis(5), token: None };
 /// Long enough for a load to overlap Removes.
 const LOAD_TIME: Duration = Duration::from_millis(5);
 /// The Owned and the Replicated read-through group in which the checker looks for stale reads.

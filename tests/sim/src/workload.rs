@@ -12,6 +12,10 @@ const REMOVE_TIMEOUTS: [u64; 8] = [5, 100, 1000, 5000, 20_000, 20_000, 30_000, 3
 const FOLLOWED: u64 = 300;
 const FOLLOWED_WITHIN: u64 = 40;
 
+/// With direct writes, the fraction of Gets (per mille) that are repeated at their node often enough for a grant, even
+/// if the group is write-heavy.
+const LONG_BURSTS: u64 = 200;
+
 /// The fraction of Gets (per mille) whose callers fill a missing key. Key-value groups only.
 const FILLS: u64 = 100;
 
@@ -69,6 +73,7 @@ pub struct Workload {
     /// The fraction of Gets (per mille) whose callers fill a missing key.
     fills: u64,
     has_tags: bool,
+    has_long_bursts: bool,
     /// Gets that follow a Remove: their times and keys.
     follow_ups: Vec<(u64, usize)>,
     /// The times of Removes that are called because the membership changes.
@@ -93,6 +98,7 @@ impl Workload {
             removes,
             fills,
             has_tags: plan.has_tags,
+            has_long_bursts: plan.direct.is_some(),
             follow_ups: Vec::new(),
             extra_removes: Vec::new(),
         }
@@ -137,6 +143,9 @@ impl Workload {
 
     /// Adds one or more Gets of a key, at one or more nodes, and occasionally a GetMany.
     fn add_gets(&mut self, running: &[usize], calls: &mut Vec<CallSpec>) {
+        if self.has_long_bursts && self.rng.permille(LONG_BURSTS) {
+            return self.add_long_burst(running, calls);
+        }
         let burst = if self.rng.permille(40) { self.rng.number(2, 8) } else { 1 };
         let key = self.key();
         let same = self.rng.permille(500);
@@ -148,6 +157,14 @@ impl Workload {
         if self.rng.permille(60) {
             let keys = self.several_keys(5);
             calls.push(self.get(first, keys));
+        }
+    }
+
+    fn add_long_burst(&mut self, running: &[usize], calls: &mut Vec<CallSpec>) {
+        let key = self.key();
+        let node = self.rng.one_of(running);
+        for _ in 0..self.rng.number(9, 12) {
+            calls.push(self.get(node, vec![key]));
         }
     }
 
