@@ -10,7 +10,6 @@
 //! * `commands`: the command table and its handlers. `keys`: which arguments are keys.
 //! * `call`: a running command with keys. `client`: per-client state.
 //! * `database`: maps Redis databases to groups.
-//! * `suspensions`: detects clients that gave up while this process was suspended.
 //! * `transaction`: the commands between MULTI and EXEC. `watch`: the key on which they depend.
 //! * `atomic`: runs a transaction or a script as one write. `draft`: the working copy of its key.
 //! * `program`: the form in which commands travel to their key's primary.
@@ -36,7 +35,6 @@ pub mod request;
 mod script_cache;
 mod session;
 mod statistics;
-mod suspensions;
 mod tracking;
 mod transaction;
 mod transaction_reply;
@@ -69,7 +67,6 @@ use crate::redis::request::MAX_COMMAND_BYTES;
 use crate::redis::script_cache::ScriptCache;
 use crate::redis::session::Session;
 use crate::redis::statistics::Statistics;
-use crate::redis::suspensions::Suspensions;
 use crate::redis::tracking::Tracker;
 
 /// Tracked keys may use 1/16 of the node's memory limit: about 90,000 keys with 256 MiB.
@@ -88,7 +85,6 @@ pub struct RedisServer {
     pub(super) outgoing: Outgoing,
     database: Database,
     tracker: Arc<Tracker>,
-    suspensions: Suspensions,
     max_transaction_bytes: usize,
     scripts: Arc<ScriptCache>,
     slow_runs: SlowRuns,
@@ -111,7 +107,6 @@ impl RedisServer {
             outgoing,
             database,
             tracker,
-            suspensions: Suspensions::new(),
             max_transaction_bytes,
             scripts: Arc::new(ScriptCache::new(part(SCRIPTS_DIVISOR), &budget)),
             slow_runs: SlowRuns::new(memory_limit, budget),
@@ -131,7 +126,6 @@ impl RedisServer {
         self.calls.groups().roles().set_interpreter(&interpreter);
         let purges = self.calls.groups().purges();
         let tracker = Arc::clone(&self.tracker);
-        let suspensions = self.suspensions.clone();
         let closing = end.close.clone();
         let admission = Admission {
             port: limits.port,
@@ -171,7 +165,6 @@ impl RedisServer {
             () = poll_on_wake(admission.accept_all(acceptor, end, connection)) => {}
             () = tracker.run(purges) => {}
             () = poll_on_wake(tracker.follow_configuration()) => {}
-            () = poll_on_wake(suspensions.watch()) => {}
         }
     }
 }

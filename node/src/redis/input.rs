@@ -5,12 +5,10 @@ use std::io;
 use std::task::Poll;
 use std::time::Duration;
 
-use futures::FutureExt;
 use groupcache_ports::connection_budget::{Charge, ConnectionBudget, Purpose};
 use groupcache_ports::outgoing::SMALL_BYTES;
 use groupcache_ports::spare_buffers::SpareBuffers;
 use tokio::io::{AsyncRead, ReadHalf};
-use tokio::task::coop::unconstrained;
 use tokio::time::Instant;
 
 use crate::calls::incoming::{BudgetExhausted, ReceiveError, Reservation};
@@ -33,7 +31,7 @@ pub(super) struct Input<I> {
     is_full: bool,
     /// True once the client sends no more.
     pub(super) has_ended: bool,
-    /// True if the client has given up. It may retry its writes on another node, and send newer ones.
+    /// True if the client has probably given up. Skipping its writes only saves work.
     pub(super) has_given_up: bool,
     /// When the input became idle.
     idle_since: Option<Instant>,
@@ -103,17 +101,6 @@ impl<I: AsyncRead> Input<I> {
         let idle_since = self.idle_since.take();
         self.has_given_up = self.has_ended && idle_since.is_some_and(|since| since.elapsed() > IDLE_TIMEOUT);
         self.is_full = self.received.len() > MAX_COMMAND_BYTES || self.reserve(in_use).is_err();
-        Ok(())
-    }
-
-    /// Reads everything that has arrived.
-    pub(super) fn read_arrived(&mut self, in_use: usize) -> io::Result<()> {
-        while let Some(read) = unconstrained(self.read(in_use)).now_or_never() {
-            read?;
-            if self.receive_error.is_some() {
-                break;
-            }
-        }
         Ok(())
     }
 

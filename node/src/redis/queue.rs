@@ -210,8 +210,7 @@ impl Queue {
         self.charge.resize(self.memory());
     }
 
-    /// Cancels the running commands and all later ones, except for removals. The client has given up, and may have
-    /// sent its writes to another node.
+    /// Cancels the running commands and all later ones, except for removals. The client has given up.
     pub(super) fn abandon(&mut self) {
         if mem::replace(&mut self.is_abandoned, true) {
             return;

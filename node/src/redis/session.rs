@@ -27,7 +27,6 @@ use crate::redis::output::Output;
 use crate::redis::queue::{Queue, Started, lacked_memory};
 use crate::redis::reply::Reply;
 use crate::redis::request::{Words, bytes_of};
-use crate::redis::suspensions::DisconnectCheck;
 use crate::redis::tracking::{Delivery, Push, Tracking};
 use crate::redis::transaction_reply::TransactionReply;
 use crate::redis::work::Work;
@@ -59,11 +58,10 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         let input = Input::new(input, server.calls.incoming().reservation(), unsent.budget());
         let queue = Queue::new(unsent.budget());
         let spare = SpareBuffers::new(unsent.budget());
-        let disconnect_check = DisconnectCheck::new(server.suspensions.clone());
         Session {
             connection: Arc::new(Connection { server, unsent, noloop_id: None }),
             client: Client::new(),
-            work: Work::new(input, queue, disconnect_check),
+            work: Work::new(input, queue),
             postponed: None,
             end: None,
             last_message: None,

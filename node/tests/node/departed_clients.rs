@@ -115,22 +115,3 @@ async fn a_remove_on_a_stream_runs_although_the_stream_is_dropped() {
 
     wait_until_removed(node, "k").await;
 }
-
-/// The client would retry at another node, and the late write would then undo its next one.
-#[tokio::test]
-async fn a_redis_set_is_dropped_if_its_client_has_left_during_a_pause_of_the_node() {
-    let source = Source::start().await;
-    let cluster = Cluster::start(1, users(source.address)).await;
-    let node = &cluster.nodes[0];
-    cache_old_value(node, &source, "a").await;
-    let mut client = Client::connect(&cluster, 0).await;
-    client.call("PING", "+PONG\r\n").await;
-
-    client.send_lines("SET other x\r\nDEL a").await;
-    drop(client);
-    // The node runs on this thread.
-    std::thread::sleep(Duration::from_millis(300));
-
-    wait_until_removed(node, "a").await;
-    assert_eq!(value(node, "other").await, "other");
-}

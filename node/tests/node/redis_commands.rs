@@ -166,10 +166,13 @@ async fn values_of_one_command_may_be_larger_than_those_of_a_get_many() {
     client.call("MGET a b a b none a", &format!("*6\r\n{a}{b}{a}{b}$-1\r\n{a}")).await;
 }
 
-/// Catches: commands that are dropped because the reply to an earlier one could not be written.
+/// Catches: commands that are dropped because the reply to an earlier one could not be written, or because the node
+/// has stalled.
 #[tokio::test]
 async fn all_commands_of_a_client_that_closes_immediately_are_run() {
     let cluster = start_key_value(2).await;
+    // The nodes run on this thread, so they stall, as on a busy host.
+    std::thread::sleep(Duration::from_millis(300));
     Client::connect(&cluster, 0).await.send_lines(&["INCR n"; 30].join("\r\n")).await;
     let mut other = Client::connect(&cluster, 1).await;
     let all_ran = async {
