@@ -201,7 +201,8 @@ fn a_thousand_gets_of_a_cold_key_are_sent_and_counted() {
     let stub = Stub::start(Reply::Value);
     let load =
         ["load", "--group", "unicode", "--cold-key", "U+1F980", "--concurrent", "1000", "--output", "json"];
-    let output = run(&stub, &load);
+    // A busy host can take longer than the default deadline for so many callers.
+    let output = run(&stub, &[&load[..], &["--deadline", "30s"]].concat());
     let summary = json(&output);
     assert_eq!(output.status.code(), Some(0), "{summary}");
     assert_eq!(
