@@ -203,8 +203,8 @@ func TestAWritePassesMoreWaitingRemovesThanAConnectionCarries(t *testing.T) {
 	})
 }
 
+// It runs alone, because hundreds of Removes must reach the node within one lease.
 func TestRemovesForWhichASmallNodeHasNoRoomWait(t *testing.T) {
-	t.Parallel()
 	// It allows 256 waiting requests.
 	c := startClusterWith(t, 1, `
 resources: { limits: { memory: 128Mi } }
