@@ -5,7 +5,7 @@ use std::time::Duration;
 use axum::Router;
 use axum::body::Body;
 use http::header::CONTENT_TYPE;
-use http::{Extensions, HeaderMap, HeaderName, Request, Response};
+use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Request, Response};
 use thiserror::Error;
 use tokio::time::{Instant, timeout_at};
 use tonic::Status;
@@ -120,7 +120,14 @@ pub(super) async fn call_with_deadline(
 /// removal that has arrived must run.
 fn read_timeout(request: &Request<Body>) -> Option<Duration> {
     let value = request.headers().get(TIMEOUT_HEADER).filter(|_| request.method().is_safe())?;
-    value.to_str().ok()?.parse().ok().map(Duration::from_millis)
+    parse_number(value).map(Duration::from_millis)
+}
+
+/// Parses a header that consists of decimal digits alone.
+#[must_use]
+pub fn parse_number(value: &HeaderValue) -> Option<u64> {
+    let digits = value.to_str().ok().filter(|text| text.bytes().all(|b| b.is_ascii_digit()))?;
+    digits.parse().ok()
 }
 
 /// True for a gRPC call.
@@ -184,6 +191,7 @@ mod tests {
             (Method::POST, "grpc-timeout", "50m", stated),
             (Method::GET, TIMEOUT_HEADER, "50", stated),
             (Method::HEAD, TIMEOUT_HEADER, "50", stated),
+            (Method::GET, TIMEOUT_HEADER, "+50", MAX_DEADLINE),
             (Method::DELETE, TIMEOUT_HEADER, "50", MAX_DEADLINE),
         ] {
             // Nothing starts the next batch of this queue.

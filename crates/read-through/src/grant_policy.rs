@@ -8,7 +8,7 @@ use std::sync::OnceLock;
 use std::sync::atomic::{AtomicU32, AtomicU64, Ordering};
 use std::time::Duration;
 
-use groupcache_cluster::stats::{Count, Counters};
+use groupcache_cluster::stats::Counters;
 use parking_lot::Mutex;
 
 /// The weight that past Gets and purges keep after each second.
@@ -60,12 +60,9 @@ impl GrantPolicy {
     fn is_write_heavy(&self, fetch: HotFetch, counters: &Counters) -> bool {
         let mut recent = self.recent.lock();
         if fetch.second > recent.second {
-            let gets = counters.total(Count::MainHits)
-                + counters.total(Count::HotHits)
-                + counters.total(Count::Misses);
             let elapsed = fetch.second - recent.second;
             recent.second = fetch.second;
-            recent.gets.update(gets, elapsed);
+            recent.gets.update(counters.read().gets, elapsed);
             recent.purges.update(self.purges.load(Ordering::Relaxed), elapsed);
         }
         // A write purges about two replicas, so this compares the Gets with twice the writes times the members.
@@ -127,6 +124,8 @@ impl Bursts {
 
 #[cfg(test)]
 mod tests {
+    use groupcache_cluster::stats::Count;
+
     use super::*;
 
     const GRANT_SECONDS: u32 = 15;

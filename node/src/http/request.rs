@@ -10,7 +10,7 @@ use groupcache_group::metadata::Metadata;
 use groupcache_group::operation::Condition;
 use groupcache_group::tags::check_tag;
 pub use groupcache_ports::deadlines::TIMEOUT_HEADER;
-use groupcache_ports::deadlines::Timing;
+use groupcache_ports::deadlines::{Timing, parse_number};
 use groupcache_sources::loaders::tag_headers;
 use http::header::{CACHE_CONTROL, CONTENT_ENCODING, CONTENT_RANGE, CONTENT_TYPE, IF_MATCH};
 use http::{HeaderMap, HeaderName, HeaderValue, Request, Uri};
@@ -226,8 +226,7 @@ fn metadata(headers: &HeaderMap) -> Result<Metadata, CallError> {
 
 pub(super) fn number(headers: &HeaderMap, name: &HeaderName, form: &str) -> Result<Option<u64>, CallError> {
     let Some(value) = headers.get(name) else { return Ok(None) };
-    let digits = value.to_str().ok().filter(|text| text.bytes().all(|b| b.is_ascii_digit()));
-    match digits.and_then(|text| text.parse().ok()) {
+    match parse_number(value) {
         Some(number) => Ok(Some(number)),
         None => Err(CallError::Invalid(format!("invalid {name} {value:?}: use {form}"))),
     }
