@@ -205,7 +205,7 @@ func TestAWritePassesMoreWaitingRemovesThanAConnectionCarries(t *testing.T) {
 
 // It runs alone, because hundreds of Removes must reach the node within one lease.
 func TestRemovesForWhichASmallNodeHasNoRoomWait(t *testing.T) {
-	// It allows 256 waiting requests.
+	// It allows 256 waiting requests. The 200 Removes on the client's stream of writes do not count as requests.
 	c := startClusterWith(t, 1, `
 resources: { limits: { memory: 128Mi } }
 groups:
@@ -224,7 +224,7 @@ loaders:
 	}})
 	waitFor(t, "a refused Remove", func() bool {
 		retries := client.Stats().Retries
-		removeHeld(t, c, rowsOf(client), 400).Wait()
+		removeHeld(t, c, rowsOf(client), 600).Wait()
 		return client.Stats().Retries > retries
 	})
 	// This fails on a closed socket, if the client has taken a refusal for a broken connection.

@@ -402,10 +402,11 @@ func (c *connection) invoke(
 		return nil
 	}
 	failure := c.explain(err)
+	isRefused := wasNotStarted(err)
 	if failure.Reason == "" {
 		if ctx.Err() != nil {
 			failure = interrupted(ctx.Err())
-		} else if strings.HasSuffix(failure.Message, refusedStream) && c.writeSlots.pauseExtras() {
+		} else if isRefused && c.writeSlots.pauseExtras() {
 			return tooManyWrites
 		} else if failure.unavailable() {
 			// The retry must not pick this connection, although its stream may not have failed yet.
@@ -413,8 +414,14 @@ func (c *connection) invoke(
 		}
 	}
 	// gRPC reports the peer of every call for which it has opened a stream.
-	failure.Unsent = node.Addr == nil
+	failure.Unsent = isRefused || node.Addr == nil
 	return failure
+}
+
+// wasNotStarted reports whether a unary call was refused. gRPC retries such a call once. If that attempt ends before
+// its request is written, gRPC returns io.EOF instead of a status.
+func wasNotStarted(err error) bool {
+	return errors.Is(err, io.EOF) || strings.HasSuffix(err.Error(), refusedStream)
 }
 
 // explain converts the error of a call or a stream on this connection.
