@@ -6,7 +6,8 @@
 //! 4. [`Reader::finish_with_permit`] also waits for the memory to send the value.
 //!
 //! The first two neither wait nor allocate. A read that continues in another task takes its [`Read`] along and opens a
-//! new reader there, so it is counted and admitted once, but its token is checked again.
+//! new reader there, so it is counted and admitted once, but its token is checked again. Only a value that
+//! was dropped for lack of memory is looked up, and counted, a second time.
 
 use std::borrow::Borrow;
 use std::sync::Arc;
@@ -38,9 +39,22 @@ pub(crate) enum Read {
     Miss(Admitted),
 }
 
-/// Shows that a read was not shed. Only [`Reader::admit`] makes one.
+/// Shows that a read was not shed. Only this module makes one.
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Admitted(());
+
+/// A hit that waits in a queue, with the memory for its value.
+pub(crate) struct QueuedHit {
+    hit: Served,
+    _buffer: BufferReservation,
+}
+
+impl QueuedHit {
+    /// Releases the memory, because [`Reader::finish_with_permit`] reserves its own.
+    pub(crate) fn into_read(self) -> Read {
+        Read::Hit(self.hit)
+    }
+}
 
 /// A read is refused because the node is short of CPU.
 #[derive(Clone, Copy, Debug)]
@@ -157,6 +171,21 @@ impl<'a> Reader<'a> {
             return Err(Shed);
         }
         Ok(Admitted(()))
+    }
+
+    /// Prepares a hit that cannot be sent now for a queue. It is not shed, but it keeps its value only if there is
+    /// memory for that.
+    pub(crate) fn queue_hit(
+        &self,
+        hit: Served,
+        unsent: &UnsentResponses,
+    ) -> (Admitted, Option<Box<QueuedHit>>) {
+        let bytes = hit.bytes();
+        let mut buffer = unsent.buffer_reservation(self.name, bytes);
+        if !buffer.grow(bytes) {
+            return (Admitted(()), None);
+        }
+        (Admitted(()), Some(Box::new(QueuedHit { hit, _buffer: buffer })))
     }
 
     /// The answer to a read that has begun.

@@ -3,11 +3,12 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_proto::cache::batch_call::Wanted;
 use groupcache_proto::cache::load_token_service_client::LoadTokenServiceClient;
 use groupcache_proto::cache::stream_request::Call;
 use groupcache_proto::cache::{
-    Failure, GetManyRequest, GetManyResponse, GetOrLoadRequest, GetRequest, StreamRequest, batch_answer,
-    key_result, stream_response,
+    Failure, GetManyRequest, GetManyResponse, GetOrLoadRequest, GetRequest, Keys, StreamRequest,
+    batch_answer, key_result, stream_response,
 };
 use groupcache_proto::cluster::Verb;
 use groupcache_proto::family::{self, group_cache_client::GroupCacheClient};
@@ -17,8 +18,9 @@ use tonic::{Code, Request, Status};
 use crate::redis;
 use crate::session_stub::Stub;
 use crate::shedding::{CALLS, SHED, assert_sheds, overload};
-use crate::support::{Cluster, Source, apply, channel, client, get, http, metric};
+use crate::support::{Cluster, Source, apply, channel, client, get, http, metric, value};
 use crate::tokens::{OTHER, READER, authorized, rule, start_with_tokens};
+use crate::unread::start_with_memory;
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Kind {
@@ -31,11 +33,12 @@ enum Kind {
     StreamGet,
     StreamGetMany,
     Session,
+    SessionGetMany,
     GoLibrary,
     Redis(&'static str),
 }
 
-const KINDS: [Kind; 18] = [
+const KINDS: [Kind; 19] = [
     Kind::Http("GET", ""),
     Kind::Http("GET", "cache-control: max-age=5\r\n"),
     Kind::Http("GET", "groupcache-load-ms: 1000\r\n"),
@@ -47,6 +50,7 @@ const KINDS: [Kind; 18] = [
     Kind::StreamGet,
     Kind::StreamGetMany,
     Kind::Session,
+    Kind::SessionGetMany,
     Kind::GoLibrary,
     Kind::Redis("GET"),
     Kind::Redis("MGET"),
@@ -135,16 +139,22 @@ impl Caller<'_> {
             }
             Kind::StreamGet => self.on_stream(Call::Get(one)).await,
             Kind::StreamGetMany => self.on_stream(Call::GetMany(many)).await,
-            Kind::Session => {
-                let mut session = Stub::with_token(node, self.token).await;
-                session.deadline_ms = self.timeout_ms;
-                let call = session.get(name);
-                match session.answer(call).await {
-                    batch_answer::Answer::Failure(failure) => Err(status_of(&failure)),
-                    _ => Ok(()),
-                }
+            Kind::Session => self.in_session(Wanted::Key(key)).await,
+            Kind::SessionGetMany => {
+                self.in_session(Wanted::Keys(Keys { keys: many.keys, packed: false })).await
             }
             _ => client(node).await.get(self.request(one)).await.map(drop),
+        }
+    }
+
+    async fn in_session(&self, wanted: Wanted) -> Result<(), Status> {
+        let mut session = Stub::with_token(&self.cluster.nodes[0], self.token).await;
+        session.deadline_ms = self.timeout_ms;
+        let call = session.call(wanted, false);
+        match session.answer(call).await {
+            batch_answer::Answer::Failure(failure) => Err(status_of(&failure)),
+            batch_answer::Answer::GetMany(response) => first_result(&response),
+            _ => Ok(()),
         }
     }
 
@@ -238,6 +248,26 @@ async fn in_an_overload_misses_are_shed_and_hits_of_one_key_are_not() {
             }
         }
     }
+}
+
+#[tokio::test]
+async fn hits_that_wait_for_the_memory_of_their_session_are_counted_once_and_not_shed() {
+    // Together they exceed one connection's share of the memory for responses.
+    const GETS: u64 = 30;
+    const BYTES: usize = 60_000;
+    let source = Source::start().await;
+    source.put("large", &"v".repeat(BYTES));
+    let cluster = start_with_memory(&source, 128 << 20).await;
+    let node = &cluster.nodes[0];
+    value(node, "large").await;
+    let mut session = Stub::open(node).await;
+    overload(node, "users");
+
+    let calls: Vec<u64> = (0..GETS).map(|_| session.get("large")).collect();
+    for call in calls {
+        assert_eq!(session.value(call).await.len(), BYTES);
+    }
+    assert_eq!(node.groups().get("users").unwrap().stats().gets, 1 + GETS);
 }
 
 /// Redis commands state no timeout.

@@ -80,6 +80,7 @@ impl OpenCalls {
         let wire::BatchCall { id, deadline_ms, wanted } = call;
         let timeout = if deadline_ms > 0 { Some(Duration::from_millis(deadline_ms)) } else { None };
         let reader = options.target.reader(self.context.calls.of(self.context.caller));
+        let mut queued_hit = None;
         let (missing, admission) = match wanted {
             Some(Wanted::Key(key)) => {
                 let admission = match reader.begin(&key, timeout) {
@@ -87,7 +88,9 @@ impl OpenCalls {
                         if self.send_hit(id, &hit, options, now, output) {
                             return options.lend(&key, &hit, id, 0);
                         }
-                        reader.admit(timeout)
+                        let (admitted, queued) = reader.queue_hit(hit, &self.unsent);
+                        queued_hit = queued;
+                        Ok(admitted)
                     }
                     Ok(Read::Miss(admitted)) => Ok(admitted),
                     Err(shed) => Err(shed),
@@ -109,7 +112,8 @@ impl OpenCalls {
         };
         let deadline = options.deadline(timeout);
         let getter = options.getter_call(id).map(|call| self.getters.attempts.getter(call));
-        let call = SlowCall { id, admitted, deadline, options: Arc::clone(options), getter, missing };
+        let call =
+            SlowCall { id, admitted, deadline, options: Arc::clone(options), getter, missing, queued_hit };
         if let Some(rejection) = self.backlog.add(call) {
             output.send(rejection);
         }

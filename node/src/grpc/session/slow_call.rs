@@ -12,7 +12,7 @@ use groupcache_proto::cache::{self as wire, key_result};
 use tokio::time::Instant;
 
 use crate::calls::CallError;
-use crate::calls::reads::{Admitted, Read, Reader};
+use crate::calls::reads::{Admitted, QueuedHit, Read, Reader};
 use crate::calls::responses::{failure, key_result as result_of};
 use crate::grpc::session::answer_parts::AnswerParts;
 use crate::grpc::session::options::CallOptions;
@@ -55,6 +55,8 @@ pub(super) struct SlowCall {
     pub(super) options: Arc<CallOptions>,
     pub(super) getter: Option<Getter>,
     pub(super) missing: MissingKeys,
+    /// The value of a Get that waits only for the memory to send it.
+    pub(super) queued_hit: Option<Box<QueuedHit>>,
 }
 
 impl SlowCall {
@@ -84,10 +86,11 @@ impl SlowCall {
         self.missing.failed(self.id, error)
     }
 
-    pub(super) async fn run(self, context: StreamContext, unsent: UnsentResponses) -> AnswerParts {
+    pub(super) async fn run(mut self, context: StreamContext, unsent: UnsentResponses) -> AnswerParts {
+        let queued_hit = self.queued_hit.take();
         let _offer = self.offer();
         let span = traces::session_call(&self.options.trace);
-        let answer = std::pin::pin!(self.answer(&context, &unsent));
+        let answer = std::pin::pin!(self.answer(queued_hit, &context, &unsent));
         span.around(answer).await.unwrap_or_else(|error| self.failed(&error))
     }
 
@@ -98,15 +101,19 @@ impl SlowCall {
 
     async fn answer(
         &self,
+        queued_hit: Option<Box<QueuedHit>>,
         context: &StreamContext,
         unsent: &UnsentResponses,
     ) -> Result<AnswerParts, CallError> {
         let reader = Reader::open(context.calls.of(context.caller), &self.options.target.name)?;
         match &self.missing {
             MissingKeys::Get(key) => {
-                let (answer, permit) = reader
-                    .finish_with_permit(Read::Miss(self.admitted), key.clone(), self.deadline, unsent)
-                    .await?;
+                let read = match queued_hit {
+                    Some(hit) => hit.into_read(),
+                    None => Read::Miss(self.admitted),
+                };
+                let (answer, permit) =
+                    reader.finish_with_permit(read, key.clone(), self.deadline, unsent).await?;
                 let result = result_of(self.accept(key, 0, answer), context.calls.now());
                 Ok(AnswerParts::get(self.id, result, permit))
             }
