@@ -36,7 +36,7 @@ async fn wait_for_direct_writes(cluster: &Cluster, nodes: std::ops::Range<usize>
     }
 }
 
-async fn start(nodes: usize) -> Cluster {
+pub(crate) async fn start(nodes: usize) -> Cluster {
     let cluster = Cluster::start(nodes).await;
     enable(&cluster).await;
     cluster
@@ -47,19 +47,19 @@ fn sent(cluster: &Cluster, message: Message) -> usize {
 }
 
 /// Changes a key and removes it. Returns the purges that this has sent.
-async fn change(cluster: &Cluster, at: usize, key: &Key) -> usize {
+pub(crate) async fn change(cluster: &Cluster, at: usize, key: &Key) -> usize {
     let before = sent(cluster, Message::Purge);
     cluster.source.bump(key);
     cluster.remove(at, key).await.unwrap();
     sent(cluster, Message::Purge) - before
 }
 
-async fn set(cluster: &Cluster, at: usize, key: &Key, value: u64) -> Result<(), SetError> {
+pub(crate) async fn set(cluster: &Cluster, at: usize, key: &Key, value: u64) -> Result<(), SetError> {
     let value = Bytes::copy_from_slice(&value.to_le_bytes());
     cluster.group(at).set(key.clone(), value, None, None, default_deadline()).await
 }
 
-async fn read(cluster: &Cluster, at: usize, key: &Key) -> u64 {
+pub(crate) async fn read(cluster: &Cluster, at: usize, key: &Key) -> u64 {
     counter(&cluster.get(at, key).await.unwrap())
 }
 
@@ -299,22 +299,6 @@ async fn d3_all_nodes_agree_if_direct_writes_end_before_the_value_of_a_set_arriv
     };
     tokio::join!(set(&cluster, 0, &key, 7), copy).0.unwrap();
     assert_eq!(read(&cluster, 4, &key).await, read(&cluster, 1, &key).await);
-}
-
-#[tokio::test(start_paused = true)]
-async fn p5_a_dead_node_delays_only_the_writes_of_its_keys() {
-    let cluster = start(12).await;
-    cluster.network.isolate("n7");
-    let cluster = &cluster;
-    let writes = (0..300).map(async |number| {
-        let began = Instant::now();
-        change(cluster, 0, &key(&format!("k{number}"))).await;
-        began.elapsed() > Duration::from_millis(50)
-    });
-    let delayed = join_all(writes).await.into_iter().filter(|is_delayed| *is_delayed).count();
-    assert!((1..75).contains(&delayed), "{delayed} of 300");
-    sleep(Duration::from_secs(20)).await;
-    assert_eq!(change(cluster, 1, &cluster.key_owned_by(&[1, 2])).await, 1);
 }
 
 #[tokio::test(start_paused = true)]

@@ -8,6 +8,7 @@ mod abandoned;
 mod batches;
 mod callers;
 mod direct;
+mod direct_failures;
 mod distance;
 mod edits;
 mod expiry;

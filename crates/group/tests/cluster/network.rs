@@ -118,6 +118,8 @@ enum LinkState {
     #[default]
     Open,
     Held,
+    /// Messages arrive this much later.
+    Slow(Duration),
     /// Calls fail immediately, as if the node were unreachable.
     Blocked,
 }
@@ -163,6 +165,21 @@ impl Network {
     pub(crate) fn make_unreachable(&self, node: &str) {
         for message in REQUESTS {
             self.block(message, node);
+        }
+    }
+
+    /// Freezes a node until [`Network::rejoin`]: it makes no calls, and those to it wait.
+    pub(crate) fn freeze(&self, node: &str) {
+        self.isolate(node);
+        for message in REQUESTS {
+            self.hold(message, node);
+        }
+    }
+
+    /// Delays all calls to a node, until [`Network::rejoin`].
+    pub(crate) fn slow_down(&self, node: &str, delay: Duration) {
+        for message in REQUESTS {
+            self.set_state(message, node, LinkState::Slow(delay));
         }
     }
 
@@ -234,6 +251,9 @@ impl Network {
             tokio::time::sleep(Duration::from_millis(random_below(max_delay))).await;
         }
         let state = link.subscribe().wait_for(|(_, state)| *state != LinkState::Held).await.unwrap().1;
+        if let LinkState::Slow(delay) = state {
+            tokio::time::sleep(delay).await;
+        }
         if state == LinkState::Blocked {
             Err(PeerError::Unreachable(format!("{node} is cut off").into()))
         } else {
