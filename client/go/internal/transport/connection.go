@@ -402,7 +402,7 @@ func (c *connection) invoke(
 		return nil
 	}
 	failure := c.explain(err)
-	isRefused := wasNotStarted(err)
+	isRefused := failure.Reason == "" && wasNotStarted(err)
 	if failure.Reason == "" {
 		if ctx.Err() != nil {
 			failure = interrupted(ctx.Err())

@@ -32,7 +32,7 @@ type Failure struct {
 	Nodes []string
 	// Cause is the context's error or ErrClosed, if that ended the call.
 	Cause error
-	// Unsent is true if the request is known not to have left this process.
+	// Unsent is true if the request has not left this process, or the node has refused its stream.
 	Unsent bool
 
 	// A read was lost with a stream that had worked, as when a proxy ends it.
