@@ -74,6 +74,9 @@ pub(crate) fn transport(world: &mut World<'_>) -> Result<()> {
                 .run(Command::new(&program).args([sim::WIRE, sim::WRITES, flag]))
                 .context("the simulation of late writes failed")?;
         }
+        world
+            .run(Command::new(&program).args([sim::WIRE, sim::NEAR, sim::DIRECT, "--seeds=1000"]))
+            .context("the simulation of near caches with direct writes failed")?;
     }
     Ok(())
 }

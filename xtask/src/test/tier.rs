@@ -97,7 +97,9 @@ impl Tier {
             Self::Docs => "a build of the API documentation".to_owned(),
             Self::Simulation => "200 seeds, and a run with each rule disabled".to_owned(),
             Self::Services => "long tests, PostgreSQL 18 and a recent PgBouncer".to_owned(),
-            Self::Transport => "10 seeds".to_owned(),
+            Self::Transport => {
+                "10 seeds, and 1,000 each for near caches, direct writes and late writes".to_owned()
+            }
             Self::Process => scenario_list::added_by_all("process"),
             Self::Chart => format!("Kubernetes {}", Distribution::Source.version()),
             Self::Kubernetes => format!(
