@@ -170,12 +170,24 @@ impl Nodes {
     /// # Errors
     /// When one does not get ready; the error names its log.
     pub fn join_in_zones(zones: &[&str], scenario: &str, configuration: &Value) -> Result<Self> {
+        Self::join_in_zones_as(&["--memory-limit", MEMORY_LIMIT], zones, scenario, configuration)
+    }
+
+    /// Like [`Nodes::join_in_zones`], with extra flags for each node, which must include a memory limit.
+    ///
+    /// # Errors
+    /// When one does not get ready; the error names its log.
+    pub fn join_in_zones_as(
+        flags: &[&str],
+        zones: &[&str],
+        scenario: &str,
+        configuration: &Value,
+    ) -> Result<Self> {
         let mut nodes = Vec::new();
         for (name, zone) in ('a'..).zip(zones) {
             nodes.push(Node { zone: Some((*zone).to_owned()), ..Node::on_loopback(&name.to_string())? });
         }
-        let flags = ["--memory-limit", MEMORY_LIMIT];
-        Self::launch_all(&current_binary()?, &flags, scenario, nodes, configuration, Discovery::Gossip)
+        Self::launch_all(&current_binary()?, flags, scenario, nodes, configuration, Discovery::Gossip)
     }
 
     /// Starts nodes from a given binary, such as that of another release, each in one of these network namespaces.

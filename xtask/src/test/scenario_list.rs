@@ -203,6 +203,7 @@ const PROCESS: &[Entry] = &[
         Guarantee,
         "P11: a failover of PostgreSQL 17 loses no change, and leaves no row that the standby lacks",
     ),
+    with_all("postgres::feed::failed_node", Guarantee, "P5, P11: one failed node of twelve delays only its own rows"),
     with_all("postgres::feed::many", Guarantee, "P11: 100 rows in one call are faster than one by one"),
     with_all("postgres::feed::outage", Guarantee, "P11: cached rows are served while the database is down"),
     with_all(

@@ -1,5 +1,6 @@
 //! Five nodes follow a table's change feed through failures of the nodes and of the database.
 
+mod failed_node;
 mod failover;
 mod many;
 mod outage;
@@ -16,7 +17,7 @@ use groupcache_e2e::postgres::{self, PASSWORD};
 use groupcache_e2e::scenario::{Scenario, format_count, format_time};
 use groupcache_e2e::wait;
 use groupcache_postgres_server::server::Server;
-use serde_json::json;
+use serde_json::{Value, json};
 use tempfile::TempDir;
 
 use self::watch::{Readers, Writers, get};
@@ -50,6 +51,14 @@ impl FeedCluster {
 
     /// Like `start`, with a given database and number of nodes.
     fn start_with(name: &str, server: Server, count: usize) -> Result<Self> {
+        Self::start_by(server, |flags, mut configuration| {
+            configuration["invalidation"] = json!({"stalenessBoundSeconds": 2});
+            Nodes::start_as(flags, name, count, &configuration)
+        })
+    }
+
+    /// Like `start`, with a function that starts nodes from their flags and configuration.
+    fn start_by(server: Server, start_nodes: impl FnOnce(&[&str], Value) -> Result<Nodes>) -> Result<Self> {
         server.client.run(TABLE)?;
         let logins = tempfile::tempdir()?;
         for (file, text) in [("login_username", "postgres"), ("login_password", PASSWORD)] {
@@ -67,16 +76,10 @@ impl FeedCluster {
             "changeFeeds": [{"database": "shop", "publication": "cache", "tables": [
                 {"name": "items", "groups": ["items"], "key": "{id}"},
             ]}],
-            "invalidation": {"stalenessBoundSeconds": 2},
             "resources": {"limits": {"memory": "256Mi"}},
         });
         let folder = logins.path().to_str().context("the folder has no UTF-8 name")?;
-        let nodes = Nodes::start_as(
-            &["--secret-dir", folder, "--memory-limit", "256Mi"],
-            name,
-            count,
-            &configuration,
-        )?;
+        let nodes = start_nodes(&["--secret-dir", folder, "--memory-limit", "256Mi"], configuration)?;
         nodes.wait_serving()?;
         let cluster = Self { nodes, server, _logins: logins };
         cluster.wait_caught_up()?;
@@ -104,10 +107,10 @@ impl FeedCluster {
     fn reader(&self) -> Result<usize> {
         let name = "groupcache_feed_keys_total{database=\"shop\"}";
         let removed = |at: usize| self.nodes.nodes[at].metric(name).ok().flatten();
-        let before: Vec<_> = (0..NODES).map(removed).collect();
+        let before: Vec<_> = (0..self.nodes.nodes.len()).map(removed).collect();
         self.server.client.run("update items set version = version + 1 where id = 0")?;
         wait::until("a node that removes a change", LIMIT, || {
-            (0..NODES).find(|at| removed(*at) > before[*at]).context("there is none")
+            (0..before.len()).find(|at| removed(*at) > before[*at]).context("there is none")
         })
     }
 
