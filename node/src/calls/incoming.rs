@@ -5,7 +5,7 @@
 //! that one stalled upload cannot block smaller ones. Several stalled clients could still take the whole budget, so a
 //! slow request is aborted once another request has been rejected.
 //!
-//! Only a value that its client announces and holds back can wait for memory: see [`Incoming::wait_for`].
+//! Only a value that its client announces and holds back can wait for memory: see `Incoming::wait_for`.
 
 use std::pin::Pin;
 use std::sync::Arc;
