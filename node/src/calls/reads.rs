@@ -78,6 +78,13 @@ pub(crate) enum ReadMode {
     Peer,
 }
 
+impl ReadMode {
+    #[inline(always)]
+    fn origin(self) -> Origin {
+        if matches!(self, ReadMode::Peer) { Origin::Peer } else { Origin::Client }
+    }
+}
+
 /// The results of a multi-key Get in request order, before a send permit is acquired.
 #[derive(Debug)]
 pub(crate) struct ManyResults {
@@ -115,6 +122,12 @@ impl OpenGroup {
     /// `calls` are those with which it was opened.
     pub(crate) fn reader<'a>(&'a self, calls: CallerCalls<'a>) -> Reader<'a> {
         Reader { calls, name: &self.name, resolved: Some(&self.group), mode: self.mode }
+    }
+
+    /// Step 2 for several keys: counts the leading hits, and passes them to `see` while it returns true. The other keys
+    /// need [`Reader::admit`].
+    pub(crate) fn begin_many(&self, keys: &[Bytes], see: impl FnMut(Served) -> bool) {
+        self.group.serve_cached_first(keys, self.mode.origin(), see);
     }
 }
 
@@ -335,8 +348,8 @@ impl<'a> Reader<'a> {
     #[inline(always)]
     fn cached(&self, key: &[u8]) -> Option<Served> {
         match self.resolved {
-            Some(group) => group.serve_cached(key, self.origin()),
-            None => self.calls.calls.groups.serve_cached(self.name, key, self.origin()),
+            Some(group) => group.serve_cached(key, self.mode.origin()),
+            None => self.calls.calls.groups.serve_cached(self.name, key, self.mode.origin()),
         }
     }
 
@@ -344,7 +357,7 @@ impl<'a> Reader<'a> {
     async fn serve(&self, key: Bytes, deadline: Instant) -> Result<Served, CallError> {
         let group = self.calls.group(self.name)?;
         // The key may have been cached while the read was queued.
-        if let Some(hit) = group.serve_cached(&key, self.origin()) {
+        if let Some(hit) = group.serve_cached(&key, self.mode.origin()) {
             return Ok(hit);
         }
         let key = Key::new(key, group.settings().max_key_bytes)?;
@@ -354,14 +367,11 @@ impl<'a> Reader<'a> {
         }
         if !group.is_key_value() {
             // Each wait of a read-through group ends by the deadline, so a second timer would only cost time.
-            return Ok(Box::pin(group.serve_uncached(key, self.origin(), deadline)).await?);
+            return Ok(Box::pin(group.serve_uncached(key, self.mode.origin(), deadline)).await?);
         }
-        call_result(Box::pin(timeout_at(deadline, group.serve_uncached(key, self.origin(), deadline))).await)
-    }
-
-    #[inline(always)]
-    fn origin(&self) -> Origin {
-        if matches!(self.mode, ReadMode::Peer) { Origin::Peer } else { Origin::Client }
+        call_result(
+            Box::pin(timeout_at(deadline, group.serve_uncached(key, self.mode.origin(), deadline))).await,
+        )
     }
 }
 

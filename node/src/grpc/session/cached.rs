@@ -1,13 +1,14 @@
 //! Answers the leading keys of a GetMany from the cache.
 
 use bytes::Bytes;
-use groupcache_group::group::{Group, Origin, Served};
+use groupcache_group::group::Served;
 use groupcache_member::cluster::MAX_KEYS;
 use groupcache_ports::outgoing::{SMALL_BYTES, SendPermit};
 use groupcache_proto::cache::{self as wire, key_result};
 use groupcache_proto::packed::Packer;
 use tokio::time::Instant;
 
+use crate::calls::reads::OpenGroup;
 use crate::calls::responses::{get_response, response_metadata};
 use crate::grpc::session::answer_parts::{AnswerParts, PART_BYTES};
 
@@ -23,7 +24,7 @@ pub(super) struct CachedAnswers {
 impl CachedAnswers {
     /// `see` gets each answer.
     pub(super) fn of(
-        group: &Group,
+        group: &OpenGroup,
         keys: &[Bytes],
         packs: bool,
         now: Instant,
@@ -39,7 +40,7 @@ impl CachedAnswers {
         } else {
             cached.results.reserve_exact(keys.len());
         }
-        group.serve_cached_first(keys, Origin::Client, |answer| {
+        group.begin_many(keys, |answer| {
             let bytes = answer.bytes();
             cached.bytes += bytes;
             let is_plain = bytes < SMALL_BYTES && answer.metadata.http_status().is_none();

@@ -155,7 +155,7 @@ impl OpenCalls {
         }
         // They are lent only once it is certain that these answers are the ones that are sent.
         let mut to_lend = Vec::new();
-        let cached = CachedAnswers::of(&options.target.group, &many.keys, many.packed, now, |answer| {
+        let cached = CachedAnswers::of(&options.target, &many.keys, many.packed, now, |answer| {
             if options.lease.is_some() {
                 to_lend.push(answer);
             }
