@@ -96,8 +96,9 @@ impl CallTasks {
         .await;
     }
 
-    pub(super) fn has_waiting(&self) -> bool {
-        !self.0.waiting.lock().is_empty()
+    /// The number of calls that wait for their messages.
+    pub(super) fn waiting(&self) -> usize {
+        self.0.waiting.lock().len()
     }
 
     /// Polls the calls that are waiting for their messages. Returns whether any has stopped waiting.

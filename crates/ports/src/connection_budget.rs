@@ -22,6 +22,9 @@ const SOCKET_RESERVE_DIVISOR: usize = 8;
 /// Connections ask for a loan when they leave less than 1/4 of the budget's own memory to calls.
 const HEADROOM_DIVISOR: usize = 4;
 
+/// Connections keep optional memory for their whole life only while less than 1/4 of the budget is in use.
+const MOSTLY_FREE_DIVISOR: usize = 4;
+
 /// Loans change in steps of this size, because each change resizes caches.
 const LOAN_STEP_BYTES: usize = 4 << 20;
 
@@ -146,6 +149,11 @@ impl ConnectionBudget {
     #[must_use]
     pub fn allows_backlog(&self) -> bool {
         self.used_for(Purpose::Call) < self.free()
+    }
+
+    /// Whether a connection may take optional memory that it cannot return.
+    pub(crate) fn is_mostly_free(&self) -> bool {
+        self.taken() < self.limit() / MOSTLY_FREE_DIVISOR
     }
 
     /// Whether so much output is unsent that streams must pause.

@@ -12,7 +12,7 @@ use tokio::time::{Sleep, sleep};
 
 use crate::call_tasks::{Call, CallTasks};
 use crate::wake_flags::{Part, WakeFlags};
-use crate::write_coalescing::CoalescingStream;
+use crate::write_coalescing::{CoalescingStream, Input};
 
 /// How long a call may wait for its message in the connection's task. Clients send the message together with the head
 /// of the call, or right after it.
@@ -48,11 +48,8 @@ impl<C, S> Http2Connection<C, S> {
         Http2Connection { http, stream, tasks, timeout: None, streaming: None }
     }
 
-    /// Polls calls that have waited too long, so that they move to their own tasks. Returns whether there may be any.
+    /// Polls calls that have waited too long, so that they move to their own tasks. Returns whether their time was up.
     fn poll_overdue(&mut self, cx: &mut Context<'_>) -> bool {
-        if !self.tasks.has_waiting() {
-            return false;
-        }
         let timeout = self.timeout.get_or_insert_with(|| Box::pin(sleep(MESSAGE_TIMEOUT)));
         if timeout.as_mut().poll(cx).is_pending() {
             return false;
@@ -81,8 +78,13 @@ where
             if let Poll::Ready(ended) = Pin::new(&mut self.http).poll(cx) {
                 return Poll::Ready(ended);
             }
-            let answered = self.stream.take_has_read() && self.tasks.poll_waiting();
-            if !answered && !self.poll_overdue(cx) {
+            let waiting = self.tasks.waiting();
+            let input = self.stream.end_reading(waiting);
+            let answered = waiting > 0 && !matches!(input, Input::Nothing) && self.tasks.poll_waiting();
+            if answered || matches!(input, Input::Part) {
+                continue;
+            }
+            if waiting == 0 || !self.poll_overdue(cx) {
                 return Poll::Pending;
             }
         }

@@ -13,7 +13,7 @@
 //! * `http1_connection`: serves HTTP/1.1 cache hits without hyper, using [`http1_messages`].
 //! * `http2_connection`: serves HTTP/2, with `write_coalescing`. `call_tasks`: the executor for its calls.
 //! * `wake_flags`: lets a streaming call share the task of its connection.
-//! * `unread_input`: charges for the input of paused HTTP/2 streams.
+//! * `unread_input`: charges for the input of paused HTTP/2 streams. `read_ahead`: for the tables of calls.
 //! * [`outgoing`]: the memory budget for responses; disconnects clients that do not read.
 //! * [`waiting_calls`]: keeps streams free for the calls that others wait for.
 //! * [`frames`]: length-prefixed messages without HTTP. `preface`: protocol detection.
@@ -43,6 +43,7 @@ pub mod poll_on_wake;
 pub mod port;
 mod preface;
 mod queued_socket;
+mod read_ahead;
 pub mod refusal;
 pub mod secured;
 #[cfg(target_os = "linux")]

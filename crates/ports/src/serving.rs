@@ -275,7 +275,7 @@ impl ConnectionService {
         }
         loop {
             connection.unsent.budget().shortage().await;
-            if !connection.unsent.has_calls() && last_use.0.lock().elapsed() >= IDLE_IN_SHORTAGE {
+            if connection.unsent.calls() == 0 && last_use.0.lock().elapsed() >= IDLE_IN_SHORTAGE {
                 return;
             }
             sleep(IDLE_CHECK_INTERVAL).await;

@@ -16,13 +16,13 @@ use tokio::time::{Instant, Sleep, sleep};
 
 use crate::outgoing::calls::HeldAnswer;
 use crate::outgoing::{SMALL_BYTES, UnsentResponses};
+use crate::read_ahead::ReadAhead;
 use crate::unread_input::UnreadInput;
 
 /// Maximum bytes to buffer. Beyond that, writes wait until the kernel accepts the data.
 const MAX_BYTES: usize = 16 << 10;
 
-/// Read size while most of the budget for calls is in use. The HTTP/2 library retains memory for the most calls that it
-/// has ever read ahead, which can exceed 100 KB per connection.
+/// The input per turn while memory is short. It is charged after the turn, so the connection cannot pause sooner.
 const LOW_BUDGET_READ_BYTES: usize = 2 << 10;
 
 /// Buffer capacity that a connection retains for later responses.
@@ -43,17 +43,27 @@ struct Inner<S> {
     input: Arc<UnreadInput>,
     pause: Option<Pause>,
     /// The bytes read since the last [`CoalescingStream::poll_send`]. By the next one, their calls have started.
-    read_ahead: usize,
+    received: usize,
+    read_ahead: ReadAhead,
     /// Set while the socket is full because the client is not reading.
     held: Option<HeldAnswer>,
     unsent: Vec<u8>,
     /// Something was written to the stream since it was flushed. It may have a buffer of its own.
     is_unflushed: bool,
-    /// Something was read since the last call of [`CoalescingStream::take_has_read`].
-    has_read: bool,
-    /// Nothing more is read until the next [`CoalescingStream::poll_send`], by which time all calls that were read
-    /// have been accepted or rejected. The HTTP/2 library tries to read before it accepts each single call.
-    answers_first: bool,
+    /// Since the last call of [`CoalescingStream::end_reading`].
+    progress: Input,
+}
+
+/// What the HTTP/2 library has read in one poll.
+#[derive(Clone, Copy)]
+pub(super) enum Input {
+    Nothing,
+    Some,
+    /// New calls, and all that has arrived. It gets no more until they have started, so that calls which replace them
+    /// do not count as concurrent.
+    All,
+    /// New calls, but not what follows them. Nothing wakes the library for the rest, so it must be polled again.
+    Part,
 }
 
 struct Pause {
@@ -72,22 +82,28 @@ impl<S: AsyncWrite + Unpin> CoalescingStream<S> {
     pub(super) fn new(stream: S, responses: UnsentResponses, input: Arc<UnreadInput>) -> Self {
         let inner = Inner {
             stream,
+            read_ahead: ReadAhead::new(responses.budget()),
             responses,
             input,
             pause: None,
             held: None,
             unsent: Vec::new(),
             is_unflushed: false,
-            has_read: false,
-            read_ahead: 0,
-            answers_first: false,
+            progress: Input::Nothing,
+            received: 0,
         };
         CoalescingStream(Arc::new(Mutex::new(inner)))
     }
 
-    /// Whether something was read since the last call.
-    pub(super) fn take_has_read(&self) -> bool {
-        mem::take(&mut self.0.lock().has_read)
+    /// Must follow each poll of the library, with the number of calls that wait for their messages.
+    pub(super) fn end_reading(&self, waiting_calls: usize) -> Input {
+        let mut inner = self.0.lock();
+        let progress = mem::replace(&mut inner.progress, Input::Nothing);
+        if inner.read_ahead.has_unstarted() {
+            let open_calls = inner.responses.calls() + waiting_calls;
+            inner.read_ahead.note_started(open_calls);
+        }
+        progress
     }
 
     /// Charges for what was read, before a call in the same task consumes it.
@@ -98,7 +114,6 @@ impl<S: AsyncWrite + Unpin> CoalescingStream<S> {
     /// Sends everything that was written.
     pub(super) fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut inner = self.0.lock();
-        inner.answers_first = false;
         inner.note_input();
         ready!(inner.poll_write_buffered(cx))?;
         if inner.is_unflushed {
@@ -111,7 +126,7 @@ impl<S: AsyncWrite + Unpin> CoalescingStream<S> {
 
 impl<S> Inner<S> {
     fn note_input(&mut self) {
-        self.input.note_received(mem::take(&mut self.read_ahead));
+        self.input.note_received(mem::take(&mut self.received));
     }
 
     /// Waits until there is memory for more input.
@@ -155,29 +170,49 @@ impl<S: AsyncWrite + Unpin> Inner<S> {
     }
 }
 
-impl<S: AsyncRead + Unpin> AsyncRead for CoalescingStream<S> {
-    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
-        let mut inner = self.0.lock();
+impl<S: AsyncRead + Unpin> Inner<S> {
+    fn poll_input(&mut self, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        ready!(self.poll_may_read(cx))?;
+        if self.read_ahead.has_deferred() {
+            self.read_ahead.read_deferred(buf);
+            return Poll::Ready(Ok(()));
+        }
         let before = buf.filled().len();
-        if inner.answers_first {
+        if !self.responses.budget().is_low() {
+            ready!(Pin::new(&mut self.stream).poll_read(cx, buf))?;
+        } else if self.received == 0 {
+            let mut chunk =
+                ReadBuf::new(buf.initialize_unfilled_to(buf.remaining().min(LOW_BUDGET_READ_BYTES)));
+            ready!(Pin::new(&mut self.stream).poll_read(cx, &mut chunk))?;
+            let read = chunk.filled().len();
+            buf.advance(read);
+        } else {
             cx.waker().wake_by_ref();
             return Poll::Pending;
         }
-        ready!(inner.poll_may_read(cx))?;
-        let polled = if inner.responses.is_call_budget_low() {
-            let mut chunk =
-                ReadBuf::new(buf.initialize_unfilled_to(buf.remaining().min(LOW_BUDGET_READ_BYTES)));
-            let polled = Pin::new(&mut inner.stream).poll_read(cx, &mut chunk);
-            let read = chunk.filled().len();
-            buf.advance(read);
-            inner.answers_first = read > 0;
-            polled
-        } else {
-            Pin::new(&mut inner.stream).poll_read(cx, buf)
-        };
+        self.read_ahead.defer_excess(buf, before);
+        Poll::Ready(Ok(()))
+    }
+}
+
+impl<S: AsyncRead + Unpin> AsyncRead for CoalescingStream<S> {
+    fn poll_read(self: Pin<&mut Self>, cx: &mut Context<'_>, buf: &mut ReadBuf<'_>) -> Poll<io::Result<()>> {
+        let inner = &mut *self.0.lock();
+        if matches!(inner.progress, Input::All | Input::Part) {
+            return Poll::Pending;
+        }
+        let before = buf.filled().len();
+        let polled = inner.poll_input(cx, buf);
         let read = buf.filled().len() - before;
-        inner.has_read |= read > 0;
-        inner.read_ahead += read;
+        if read > 0 {
+            inner.progress = Input::Some;
+            inner.received += read;
+        } else if inner.read_ahead.has_unstarted() {
+            // The end of the input must also wait: the library would drop these calls, but a removal has to run even
+            // if its client has left. The socket reports its end again.
+            inner.progress = if polled.is_ready() { Input::Part } else { Input::All };
+            return Poll::Pending;
+        }
         polled
     }
 }

@@ -10,6 +10,7 @@ use tokio::runtime::Builder;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};
 
+use crate::http2::burst;
 use crate::support::{Source, changed, http, metric, send_raw, start, value};
 use crate::unread::{connect, over_http, start_with_memory};
 
@@ -108,4 +109,39 @@ fn an_idle_connection_takes_no_more_than_its_charge() {
         allocation_counter::measure(|| runtime.block_on(connect_all)).bytes_current / CONNECTIONS
     });
     assert!(sizes.iter().all(|bytes| *bytes < 8 << 10), "{sizes:?}");
+}
+
+const MARKER: &str = "a value to count";
+
+/// Opens an HTTP/2 connection, sends all Gets at once, and waits for their values.
+async fn connect_with_burst(node: &Node, keys: &[String]) -> TcpStream {
+    let mut stream = TcpStream::connect(node.data).await.unwrap();
+    stream.write_all(&burst(keys)).await.unwrap();
+    let mut received = Vec::new();
+    while String::from_utf8_lossy(&received).matches(MARKER).count() < keys.len() {
+        let read = timeout(LIMIT, stream.read_buf(&mut received)).await.unwrap().unwrap();
+        assert!(read > 0, "the node has closed the connection");
+    }
+    stream
+}
+
+/// Fails if the tables of the HTTP/2 library grow without a charge.
+#[test]
+fn a_connection_takes_no_more_than_its_charge_after_a_burst_of_calls() {
+    let runtime = Builder::new_current_thread().enable_all().build().unwrap();
+    let source = runtime.block_on(Source::start());
+    source.put("k", MARKER);
+    let cluster = runtime.block_on(start_with_memory(&source, 1 << 30));
+    let node = &cluster.nodes[0];
+    runtime.block_on(value(node, "k"));
+    let keys = vec!["k".to_owned(); 128];
+    let mut open = Vec::new();
+    let connect_all = async {
+        for _ in 0..30 {
+            open.push(connect_with_burst(node, &keys).await);
+        }
+    };
+    let allocated = allocation_counter::measure(|| runtime.block_on(connect_all)).bytes_current;
+    let charged = runtime.block_on(metric(node, "groupcache_connections_bytes"));
+    assert!(allocated.unsigned_abs() <= charged, "{allocated} bytes are charged as {charged}");
 }

@@ -81,6 +81,16 @@ fn complete_get(stream: u32, key: &str) -> Vec<u8> {
     [head(stream), frame(DATA, END_STREAM, stream, &message(key))].concat()
 }
 
+/// All bytes of a client that connects, and sends Gets of these keys at once.
+pub(crate) fn burst(keys: &[String]) -> Vec<u8> {
+    let mut bytes = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
+    bytes.extend(frame(SETTINGS, 0, 0, &[]));
+    for (stream, key) in streams(0..u32::MAX).zip(keys) {
+        bytes.extend(complete_get(stream, key));
+    }
+    bytes
+}
+
 /// Odd numbers, as clients use them.
 fn streams(numbers: Range<u32>) -> impl DoubleEndedIterator<Item = u32> {
     numbers.map(|number| 2 * number + 1)
@@ -348,4 +358,22 @@ async fn of_the_writes_that_are_canceled_while_they_wait_only_removals_run() {
         let expected = (method != "Set").then(|| Bytes::from(message("k")));
         assert_eq!(received.try_recv().ok(), expected, "{method}");
     }
+}
+
+/// Fails if the HTTP/2 library reads the end of the input before it starts the calls.
+#[tokio::test(start_paused = true)]
+async fn deletes_run_although_their_client_closes_right_after_them() {
+    let (sender, received) = mpsc::channel(10);
+    let router = Router::new().fallback(move || async move { sender.try_send(()).unwrap() });
+    let endpoints = Endpoints { router, ..endpoints_with(&["k"]).await };
+    let mut client = Client::connect(endpoints, LARGE_BUFFER, 65_535).await;
+    // The method as a literal, then http, the path `/` and the authority.
+    let headers = b"\x02\x06DELETE\x86\x84\x01\x01x";
+    for stream in streams(0..10) {
+        client.send(&frame(HEADERS, END_HEADERS | END_STREAM, stream, headers)).await;
+    }
+    drop(client);
+    // Time passes only when all tasks wait.
+    sleep(Duration::from_secs(1)).await;
+    assert_eq!(received.len(), 10);
 }

@@ -98,15 +98,9 @@ impl UnsentResponses {
         fits.then_some(call)
     }
 
-    /// Whether the connection has a call in progress.
-    pub(crate) fn has_calls(&self) -> bool {
-        self.shared.running.load(Ordering::Relaxed) > 0
-    }
-
-    /// Whether more than half of the budget for calls is in use, or nearly all of that for connections.
-    pub(crate) fn is_call_budget_low(&self) -> bool {
-        let running = &self.shared.outgoing.running;
-        running.taken() > running.free() || self.budget().is_low()
+    /// The number of calls in progress on the connection.
+    pub(crate) fn calls(&self) -> usize {
+        self.shared.running.load(Ordering::Relaxed)
     }
 
     /// True while the client has not read enough to be sent another answer.
