@@ -55,6 +55,9 @@ use crate::sync::Mutex;
 use crate::tombstones::{Tombstone, Tombstones};
 use crate::ttl::Ttls;
 
+/// From this size on, a second copy of a value costs more than a lookup.
+const SHARED_VALUE_BYTES: usize = 256 << 10;
+
 /// The limit on concurrent loads per group and node, and likewise on fetches. Each is a task of a few kilobytes.
 /// Further callers are told to retry later.
 pub(crate) const MAX_FLIGHTS: usize = 16_384;
@@ -523,6 +526,17 @@ impl LocalCache {
     /// still cache entries (K1, K3). Returns whether it was cached.
     pub(crate) fn keep(&self, kind: CacheKind, key: &Key, hash: u64, entry: &Item, asked: Asked) -> bool {
         self.keep_if(kind, key, hash, entry, asked, || true)
+    }
+
+    /// Replaces a large value with the copy that the store has made, so that slow readers do not keep both in memory.
+    pub(crate) fn share_value(&self, key: &Key, entry: &mut Entry, now: Instant) {
+        // The comparison is needed because a write may have replaced the cached value meanwhile.
+        if entry.value_bytes() >= SHARED_VALUE_BYTES
+            && let Some(cached) = self.state.load().caches.peek(key.as_bytes(), now)
+            && cached.outcome == entry.outcome
+        {
+            entry.outcome = cached.entry.outcome;
+        }
     }
 
     /// Like [`LocalCache::keep`], but only if `is_wanted` returns true under the generation lock.

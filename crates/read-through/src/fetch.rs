@@ -369,8 +369,11 @@ impl Fetches {
                     self.cache.count(Count::Oversize);
                 }
                 let keep = keep && !stale && fits && context.serves;
-                let entry = Item { entry, metadata };
+                let mut entry = Item { entry, metadata };
                 let kept = keep && self.keep_copy(miss, context, &entry, now);
+                if kept {
+                    self.cache.share_value(&request.key, &mut entry.entry, now);
+                }
                 // If a key is read less often than it expires, the owner's answer is always stale. It must still
                 // displace a copy of an earlier value.
                 let confirms_copy = stale

@@ -358,7 +358,7 @@ impl Loads {
         let settings = self.cache.settings();
         let now = self.cache.leases.clock().now();
         self.cache.note_loaded(hash, now);
-        let entry = Item { entry: conditions.entry(loaded, &settings, hash, now), metadata };
+        let mut entry = Item { entry: conditions.entry(loaded, &settings, hash, now), metadata };
         let forgettable = entry.outcome == Outcome::NotFound && settings.negative_ttl.is_none();
         let oversize = !self.cache.fits(entry.value_bytes());
         if oversize || entry.metadata.has_invalid_tags() {
@@ -395,6 +395,7 @@ impl Loads {
             self.cache.count(Count::Fenced);
             Some(NotCached::SourceLag)
         } else if self.insert_loaded(key, hash, &entry, conditions) {
+            self.cache.share_value(key, &mut entry.entry, now);
             None
         } else if self.cache.check_size(key, entry.value_bytes()).is_err() {
             Some(NotCached::NoRoom)

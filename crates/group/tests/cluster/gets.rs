@@ -260,3 +260,14 @@ async fn every_get_is_counted_with_one_result() {
     }
     assert_eq!(gets, 6 * 430);
 }
+
+#[tokio::test(start_paused = true)]
+async fn the_caller_that_loads_a_large_value_shares_it_with_the_cache() {
+    let cluster = Cluster::start(1).await;
+    cluster.source.respond_with(Response::LargeValue(300 << 10));
+    let key = key("large");
+    let loaded = cluster.get(0, &key).await.unwrap();
+    let hit = cluster.get(0, &key).await.unwrap();
+    assert_eq!(cluster.source.loads(), 1);
+    assert_eq!(loaded.entry.value().unwrap().as_ptr(), hit.entry.value().unwrap().as_ptr());
+}

@@ -28,6 +28,10 @@ use crate::timestamp::Timestamp;
 /// The prefetch batch size: about as many memory reads as a CPU can have in flight.
 const PREFETCHED_KEYS: usize = 16;
 
+/// From this size on, room is made for a new entry before it is copied. Smaller ones are inserted first, so that their
+/// own queue pays for them.
+const EVICT_FIRST_BYTES: usize = 2 << 20;
+
 /// The work of one step of maintenance, which takes less than a millisecond.
 const EVICTIONS_PER_STEP: usize = 128;
 const PAGES_PER_STEP: usize = 4;
@@ -137,6 +141,9 @@ impl Store {
                 if !evict_least_used(writer, may_evict, entry.second, now) {
                     return false;
                 }
+            }
+            if entry.item.bytes() >= EVICT_FIRST_BYTES && !self.matches(entry.key, |_| true) {
+                evict_beyond(writer, limit - added, now);
             }
             writer.state.queues.newest = writer.insert(entry, class);
             evict_beyond(writer, limit, now);

@@ -59,6 +59,21 @@ fn memory_stays_within_the_limit_while_value_sizes_shift_around_popular_entries(
 }
 
 #[test]
+fn the_copy_of_a_large_value_does_not_take_a_full_cache_over_its_limit() {
+    const LIMIT: u64 = 40 * MIB;
+    let large = entry(4 * MIB as usize);
+    let cache = new_cache(LIMIT, 0, None);
+    let memory = allocation_counter::measure(|| {
+        fill(&cache, 0..1_000, 50_000);
+        assert!(keep(&cache, &key("large"), &large));
+    });
+    assert!(memory.bytes_max < LIMIT + MIB, "{memory:?}");
+    let evictions = cache.evictions();
+    assert!(keep(&cache, &key("large"), &large));
+    assert_eq!(cache.evictions(), evictions, "a replacement needs no room");
+}
+
+#[test]
 fn a_small_entry_takes_about_fifty_bytes_beside_its_key_and_value() {
     assert_eq!(Cache::charge(20, 0, 44), 64 + 47);
 }
