@@ -31,7 +31,8 @@ pub fn begin() -> Result<Undo<'static>> {
     let deployment = format!("deployment/{name}");
     let undo = Undo::later("the operator still has a wrong flag", move || {
         operator.run(&["rollout", "undo", &deployment])?;
-        operator.run(&["rollout", "status", &deployment, "--timeout=120s"]).map(drop)
+        operator.run(&["rollout", "status", &deployment, "--timeout=120s"])?;
+        release_fields(&operator, &deployment)
     });
     wait::until("a new operator to reject the flag while all old ones run", LIMIT, || {
         let now = kubectl.get("deployment", &name)?;
@@ -41,6 +42,15 @@ pub fn begin() -> Result<Undo<'static>> {
         Ok(())
     })?;
     Ok(undo)
+}
+
+/// Ends kubectl's ownership of the flags. Helm would otherwise refuse to change them in a later scenario.
+fn release_fields(kubectl: &Kubectl, deployment: &str) -> Result<()> {
+    let text = kubectl.run(&["get", deployment, "--output=jsonpath={.metadata.managedFields}"])?;
+    let mut owners: Vec<Value> = serde_json::from_str(&text)?;
+    owners.retain(|owner| !owner["manager"].as_str().is_some_and(|name| name.starts_with("kubectl")));
+    let patch = json!({"metadata": {"managedFields": owners}}).to_string();
+    kubectl.run(&["patch", deployment, "--type=merge", "--patch", &patch]).map(drop)
 }
 
 fn ended_because_of_flag(pod: &Value) -> bool {

@@ -117,6 +117,12 @@ fn break_and_correct(
     cluster.wait_converged(good.replicas)?;
     let took = started.elapsed();
     cluster.wait_condition("Degraded", "False", "AsExpected")?;
+    // The next step must not take a surge pod that is still terminating for a node.
+    wait::until("the end of the surge pod", LIMIT, || {
+        let pods = cluster.pods()?;
+        ensure!(pods.len() == before.len(), "{pods:?}");
+        Ok(())
+    })?;
     let after = cluster.pods()?;
     ensure!(untouched.iter().all(|pod| after.contains(pod)), "{reason}: before {before:?}, after {after:?}");
     Ok(took)
