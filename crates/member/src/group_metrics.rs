@@ -158,6 +158,14 @@ const RING_METRICS: &[(Metric, Reader)] = &[
         |groups| one(groups.leases().fenced() as u64),
     ),
     (
+        Metric::read(
+            "groupcache_view_earlier_memberships",
+            &[],
+            "Previous memberships whose voters are still needed; 0 once the ring has settled",
+        ),
+        |groups| one(groups.view().map_or(0, |view| view.snapshot().previous_memberships().len() as u64)),
+    ),
+    (
         Metric::read("groupcache_view_epoch", &[], "Epoch of the current membership; 0 if there is none"),
         |groups| one(groups.view().map_or(0, |view| view.version().epoch)),
     ),

@@ -22,6 +22,11 @@ fn wait_until_spread(nodes: &Nodes) -> Result<()> {
         let mut check = Command::new(settings::path("GROUPCACHECTL")?);
         let report = program::output(check.args(["--address", &nodes.addresses(), "check"]), None)?;
         ensure!(report.contains("the quorum survives the loss of a zone"), "{report}");
+        // The voters from the last outage are in two zones, and count until their membership has ended.
+        for node in &nodes.nodes {
+            let earlier = node.metric("groupcache_view_earlier_memberships")?;
+            ensure!(earlier == Some(0.0), "{earlier:?} earlier memberships are in effect");
+        }
         Ok(())
     })?;
     nodes.wait_serving()
