@@ -11,8 +11,9 @@ use tokio::runtime::Handle;
 use tokio::time::{Sleep, sleep};
 
 use crate::call_tasks::{Call, CallTasks};
+use crate::paced_input::ReadProgress;
 use crate::wake_flags::{Part, WakeFlags};
-use crate::write_coalescing::{CoalescingStream, Input};
+use crate::write_coalescing::CoalescingStream;
 
 /// How long a call may wait for its message in the connection's task. Clients send the message together with the head
 /// of the call, or right after it.
@@ -80,8 +81,9 @@ where
             }
             let waiting = self.tasks.waiting();
             let input = self.stream.end_reading(waiting);
-            let answered = waiting > 0 && !matches!(input, Input::Nothing) && self.tasks.poll_waiting();
-            if answered || matches!(input, Input::Part) {
+            let answered =
+                waiting > 0 && !matches!(input, ReadProgress::Nothing) && self.tasks.poll_waiting();
+            if answered || matches!(input, ReadProgress::Deferred) {
                 continue;
             }
             if waiting == 0 || !self.poll_overdue(cx) {

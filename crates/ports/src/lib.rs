@@ -38,6 +38,7 @@ pub mod io;
 pub mod listener;
 pub mod metrics;
 pub mod outgoing;
+mod paced_input;
 pub mod peeked_body;
 pub mod poll_on_wake;
 pub mod port;

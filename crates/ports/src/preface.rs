@@ -11,7 +11,7 @@ use crate::frames::HELLO;
 use crate::io::BoxedIo;
 
 /// The first bytes of every HTTP/2 connection.
-const HTTP2: &[u8; HELLO.len()] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+pub(super) const HTTP2: &[u8; HELLO.len()] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
 /// Up to this size several buffers, such as a head and its short body, are copied into one: that is faster than a
 /// vectored write.

@@ -6,6 +6,7 @@
 use tokio::io::ReadBuf;
 
 use crate::connection_budget::{Charge, ConnectionBudget, Purpose};
+use crate::preface;
 
 /// The calls for which the charge of every connection has room.
 const INITIAL_CAPACITY: usize = 4;
@@ -13,8 +14,7 @@ const INITIAL_CAPACITY: usize = 4;
 /// The table entries of one call: its stream, and the frames of its request and its response.
 const ENTRY_BYTES: usize = 1536;
 
-/// The sizes of the client's preface and of the parts of a frame header (RFC 9113, sections 3.4 and 4.1).
-const PREFACE_BYTES: usize = 24;
+/// The sizes of the parts of a frame header (RFC 9113, section 4.1).
 const LENGTH_BYTES: usize = 3;
 const FRAME_HEADER_BYTES: usize = 9;
 
@@ -47,7 +47,7 @@ struct Position {
 impl ReadAhead {
     pub(super) fn new(budget: &ConnectionBudget) -> Self {
         ReadAhead {
-            position: Position { skip: PREFACE_BYTES, ..Position::default() },
+            position: Position { skip: preface::HTTP2.len(), ..Position::default() },
             unstarted: 0,
             capacity: INITIAL_CAPACITY,
             tables: budget.charge(Purpose::Client),
@@ -148,7 +148,7 @@ mod tests {
         let mut call = vec![0, 0, 0, HEADERS, 4, 0, 0, 0, 1];
         call.extend([0, 1, 44, 0, 1, 0, 0, 0, 1]);
         call.extend([HEADERS; MESSAGE_BYTES]);
-        [vec![HEADERS; PREFACE_BYTES], call.repeat(count)].concat()
+        [vec![HEADERS; preface::HTTP2.len()], call.repeat(count)].concat()
     }
 
     /// Reads as the library does: in pieces, until it gets no more.
@@ -181,7 +181,7 @@ mod tests {
             let mut passed = Vec::new();
             for expected in [4, 8, 12, 14] {
                 passed.extend(read(&mut ahead, &mut socket, piece + expected % 3));
-                assert_eq!((passed.len() - PREFACE_BYTES) / CALL_BYTES, expected, "pieces of {piece}");
+                assert_eq!((passed.len() - preface::HTTP2.len()) / CALL_BYTES, expected, "pieces of {piece}");
                 ahead.note_started(0);
             }
             assert_eq!(passed, input);

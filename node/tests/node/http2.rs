@@ -29,6 +29,8 @@ use tokio::time::{Instant, sleep, timeout};
 use crate::hits::{endpoints_with, serve_at};
 use crate::support::get;
 
+const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
+
 const DATA: u8 = 0;
 const HEADERS: u8 = 1;
 const RST_STREAM: u8 = 3;
@@ -83,7 +85,7 @@ fn complete_get(stream: u32, key: &str) -> Vec<u8> {
 
 /// All bytes of a client that connects, and sends Gets of these keys at once.
 pub(crate) fn burst(keys: &[String]) -> Vec<u8> {
-    let mut bytes = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n".to_vec();
+    let mut bytes = PREFACE.to_vec();
     bytes.extend(frame(SETTINGS, 0, 0, &[]));
     for (stream, key) in streams(0..u32::MAX).zip(keys) {
         bytes.extend(complete_get(stream, key));
@@ -154,7 +156,7 @@ impl Client {
         tokio::spawn(serve_at(Box::new(One(Some(counted))), endpoints));
         let mut client = Client { stream, writes };
         let initial_window = [&[0, 4], &window.to_be_bytes()[..]].concat();
-        client.send(b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n").await;
+        client.send(PREFACE).await;
         client.send(&frame(SETTINGS, 0, 0, &initial_window)).await;
         client.wait_until_read().await;
         client
