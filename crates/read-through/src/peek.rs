@@ -310,10 +310,13 @@ impl Peeks {
                 && !asked.is_outdated_by(self.cache.tombstone_of(&request.key, entry))
         };
         let entry = entry.map(|entry| Ttls::of(&self.cache.settings()).cap(&entry, now).into_owned());
-        let Some(entry) = entry.filter(is_usable) else { return Some(peek) };
+        let Some(mut entry) = entry.filter(is_usable) else { return Some(peek) };
         self.cache.count(Count::PeekHits);
         let keep = peek.miss.flight.is_joinable_when_sent()
             && self.cache.keep(CacheKind::Main, &request.key, request.hash, &entry, asked);
+        if keep {
+            self.cache.share_value(&request.key, &mut entry.entry, now);
+        }
         finish_miss(&self.cache, peek.miss, FlightOutcome::Answered(Served::new(entry, Source::Peer, keep)));
         None
     }
