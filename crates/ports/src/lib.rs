@@ -46,6 +46,7 @@ mod preface;
 mod queued_socket;
 mod read_ahead;
 pub mod refusal;
+mod removal_body;
 pub mod secured;
 #[cfg(target_os = "linux")]
 mod send_buffer;

@@ -31,6 +31,7 @@ use crate::http2_connection::MESSAGE_TIMEOUT;
 use crate::io::BoxedIo;
 use crate::outgoing::calls::RunningCall;
 use crate::peeked_body::PeekedBody;
+use crate::removal_body::RemovalBody;
 use crate::unread_input::UnreadInput;
 
 /// Maximum size of a request head.
@@ -256,13 +257,16 @@ impl ConnectionService {
     /// Routes a request. A removal runs even if its client leaves, because an old value would otherwise stay.
     fn start_call(
         &self,
-        request: Request<Body>,
+        mut request: Request<Body>,
         arrived: Instant,
         call: RunningCall,
     ) -> BoxFuture<'static, ServiceResult> {
         let hits = self.0.endpoints.hits.as_ref();
-        let is_removal = request.method() == Method::DELETE
-            || hits.is_some_and(|hits| hits.is_removal(request.uri().path()));
+        let is_grpc_removal = hits.is_some_and(|hits| hits.is_removal(request.uri().path()));
+        if is_grpc_removal {
+            request = request.map(|body| Body::new(RemovalBody(body)));
+        }
+        let is_removal = is_grpc_removal || request.method() == Method::DELETE;
         let response = Box::pin(self.clone().route(request, arrived, Some(call)));
         if is_removal { Box::pin(FinishOnDrop::new(response)) } else { response }
     }

@@ -23,11 +23,13 @@ use prost::Message;
 use tokio::io::{
     AsyncRead, AsyncReadExt, AsyncWrite, AsyncWriteExt, BufWriter, DuplexStream, ReadBuf, duplex,
 };
+use tokio::net::TcpStream;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::hits::{endpoints_with, serve_at};
-use crate::support::get;
+use crate::support::{Source, get, remove, value};
+use crate::unread::start_with_memory;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
@@ -75,7 +77,11 @@ fn head_of(method: &str, stream: u32) -> Vec<u8> {
 
 /// The message of a Get with its prefix.
 fn message(key: &str) -> Vec<u8> {
-    let message = get(key.to_owned()).encode_to_vec();
+    with_prefix(&get(key.to_owned()))
+}
+
+fn with_prefix(message: &impl Message) -> Vec<u8> {
+    let message = message.encode_to_vec();
     [&[0], &u32::try_from(message.len()).unwrap().to_be_bytes()[..], &message].concat()
 }
 
@@ -378,4 +384,33 @@ async fn deletes_run_although_their_client_closes_right_after_them() {
     // Time passes only when all tasks wait.
     sleep(Duration::from_secs(1)).await;
     assert_eq!(received.len(), 10);
+}
+
+#[tokio::test]
+async fn a_remove_whose_client_closes_right_after_it_runs_unless_it_is_incomplete() {
+    let source = Source::start().await;
+    let cluster = start_with_memory(&source, 256 << 20).await;
+    let node = &cluster.nodes[0];
+    for key in ["incomplete", "complete"] {
+        source.put(key, "old");
+        assert_eq!(value(node, key).await, "old");
+        source.put(key, "new");
+    }
+    // What arrives of it would be a valid request, but its prefix announces more.
+    let mut incomplete = with_prefix(&remove("incomplete"));
+    incomplete[4] += 2;
+    let input = [
+        burst(&[]),
+        head_of("Remove", 1),
+        frame(DATA, 0, 1, &incomplete),
+        head_of("Remove", 3),
+        frame(DATA, END_STREAM, 3, &with_prefix(&remove("complete"))),
+    ];
+    let mut stream = TcpStream::connect(node.data).await.unwrap();
+    stream.write_all(&input.concat()).await.unwrap();
+    stream.shutdown().await.unwrap();
+
+    let removed = async { while value(node, "complete").await == "old" {} };
+    timeout(Duration::from_secs(20), removed).await.expect("the Remove was dropped");
+    assert_eq!(value(node, "incomplete").await, "old");
 }
