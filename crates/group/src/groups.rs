@@ -154,6 +154,12 @@ impl Groups {
         self.table.load().find(wanted.into())?.serve_cached(key, origin)
     }
 
+    /// The cached answer to a peer's Get that was counted already, but whose value could not be sent then.
+    #[must_use]
+    pub fn serve_peer_again<'a>(&self, wanted: impl Into<GroupRef<'a>>, key: &[u8]) -> Option<Served> {
+        self.table.load().find(wanted.into())?.kind.serve_peer_again(key)
+    }
+
     /// All groups, in order of their names.
     #[must_use]
     pub fn all(&self) -> Vec<Arc<Group>> {

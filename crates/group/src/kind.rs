@@ -4,6 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_cluster::answer::{Served, Source};
 use groupcache_cluster::failure::{RemoveError, SetError};
 use groupcache_cluster::leases::Entries;
 use groupcache_cluster::loader::Loader;
@@ -133,6 +134,15 @@ impl Kind {
     /// The key's entry in the main cache, if this node may serve it to peers (K6).
     pub(crate) fn held_item(&self, key: &[u8]) -> Option<Item> {
         either!(self, group => group.held_item(key))
+    }
+
+    /// Answers a peer from the cache without counting a Get.
+    pub(crate) fn serve_peer_again(&self, key: &[u8]) -> Option<Served> {
+        match self {
+            Kind::ReadThrough(group) => Some(Served::new(group.held_item(key)?, Source::Main, true)),
+            // Not `held_item`, which also returns a backup's entry.
+            Kind::KeyValue(_) => self.engine()?.serve_peer_again(key),
+        }
     }
 
     /// The entries for as many leading keys as fit into one response; `None` if this node may not serve them.

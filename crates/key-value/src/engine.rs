@@ -199,6 +199,12 @@ impl Engine {
         read::cached(&self.node, &contents, key, origin, self.node.table.lookup_time(&contents, origin)?)
     }
 
+    /// Like [`Self::cached`] for a peer, without counting a Get.
+    #[must_use]
+    pub fn serve_peer_again(&self, key: &[u8]) -> Option<Served> {
+        read::cached_again(&self.node, key)
+    }
+
     /// Passes the leading hits to `see`, which returns whether to continue. Returns their number, and whether they were
     /// all the keys.
     pub fn cached_first<'a, A: FromHit>(

@@ -60,6 +60,15 @@ pub(crate) fn cached<A: FromHit>(
     Some(A::from_hit(hit.entry(), source, origin == Origin::Client, extra))
 }
 
+/// The same for a peer's Get that was counted already.
+pub(crate) fn cached_again(node: &Node, key: &[u8]) -> Option<Served> {
+    let contents = node.table.contents();
+    let at = node.table.lookup_time(&contents, Origin::Peer)?;
+    let ((mut hit, extra), source) = node.table.look_up::<Served>(&contents, key, Origin::Peer, at)?;
+    hit.source_version = None;
+    Some(Served::from_hit(hit.entry(), source, false, extra))
+}
+
 #[cold]
 #[inline(never)]
 fn note_sampled_hit(node: &Node, key: &[u8]) {

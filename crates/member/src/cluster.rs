@@ -9,7 +9,7 @@ use futures::{Stream, stream};
 use groupcache_group::group::{Group, ValueBudget};
 use groupcache_group::groups::Groups;
 use groupcache_group::named::GroupName;
-use groupcache_group::peer::{Ask, Call, PeerError, Process, Reply};
+use groupcache_group::peer::{self, Answer, Ask, Call, FetchOutcome, PeerError, Process, Reply};
 use groupcache_group::trace::{Headers, Span};
 use groupcache_proto::cluster::cluster_service_server::ClusterService;
 use groupcache_proto::cluster::{self as wire, fetch_response};
@@ -62,6 +62,14 @@ impl std::fmt::Debug for ClusterServer {
     fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
         f.debug_struct("ClusterServer").finish_non_exhaustive()
     }
+}
+
+/// Whether a call is answered for the first time, or again because its value could not be sent then.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Attempt {
+    First,
+    /// It was counted, so a cached value is no further hit.
+    Repeated,
 }
 
 /// A stream of responses.
@@ -124,7 +132,13 @@ impl ClusterServer {
         caller: &wire::Caller,
         call: Call,
         budget: impl ValueBudget,
+        attempt: Attempt,
     ) -> Result<Reply, PeerError> {
+        if attempt == Attempt::Repeated
+            && let Some(reply) = self.fetch_again(&call)
+        {
+            return Ok(reply);
+        }
         if self.groups.should_catch_up(&call) {
             // A fetch needs the rest of its time for a load.
             let now = Instant::now();
@@ -143,15 +157,27 @@ impl ClusterServer {
         reply
     }
 
+    /// Answers a fetch from the cache without counting it.
+    fn fetch_again(&self, call: &Call) -> Option<Reply> {
+        let peer::Request::Fetch(fetch) = &call.request else { return None };
+        if fetch.options.mark {
+            self.groups.mark(&call.group, fetch.key.as_bytes());
+        }
+        let found = self.groups.serve_peer_again(&call.group, fetch.key.as_bytes())?;
+        Some(Reply { version: self.groups.version(), answer: Answer::Fetch(FetchOutcome::Found(found)) })
+    }
+
     /// Handles a call, and acquires a permit to send the response.
     async fn answer_with_permit(
         &self,
         caller: &wire::Caller,
         call: &Call,
         unsent: &UnsentResponses,
+        attempt: Attempt,
     ) -> Result<(Reply, Option<SendPermit>), PeerError> {
-        let again = || self.answer(caller, call.clone(), usize::MAX);
-        with_permit(unsent, call, again().await?, again).await
+        let reply = self.answer(caller, call.clone(), usize::MAX, attempt).await?;
+        let again = || self.answer(caller, call.clone(), usize::MAX, Attempt::Repeated);
+        with_permit(unsent, call, reply, again).await
     }
 
     /// Encodes a reply as a response message.
@@ -175,7 +201,7 @@ impl ClusterServer {
         let unsent = Connection::of(request.extensions()).unsent;
         let (caller, mut call) = self.receive(request.into_inner())?;
         call.deadline = deadline;
-        let answered = self.answer_with_permit(&caller, &call, &unsent).await;
+        let answered = self.answer_with_permit(&caller, &call, &unsent, Attempt::First).await;
         let (reply, permit) = answered.map_err(|error| error_status(&error))?;
         Ok(response_with(self.message_of::<M>(reply)?, permit))
     }
@@ -183,7 +209,7 @@ impl ClusterServer {
     /// Handles a message whose response needs no permit.
     async fn respond<M: RequestMessage>(&self, request: Request<M>) -> Result<M::Answer, Status> {
         let (caller, call) = self.receive(request.into_inner())?;
-        let reply = self.answer(&caller, call, usize::MAX).await;
+        let reply = self.answer(&caller, call, usize::MAX, Attempt::First).await;
         self.message_of::<M>(reply.map_err(|error| error_status(&error))?)
     }
 }
@@ -212,7 +238,10 @@ impl ClusterService for ClusterServer {
                         Err(error) => without_permit(&call, reply.version, error),
                     }
                 }
-                None => server.answer_with_permit(&caller, &call, &connection.unsent).await,
+                // Nodes make this call only after a fetch on their stream has found a large value.
+                None => {
+                    server.answer_with_permit(&caller, &call, &connection.unsent, Attempt::Repeated).await
+                }
             };
             match answered {
                 Ok((reply, permit)) => (server.message_of::<wire::FetchRequest>(reply), permit),

@@ -27,7 +27,8 @@ use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout};
 
-use crate::support::{Cluster, Source, config, start, users, value};
+use crate::redis_commands::start_key_value;
+use crate::support::{Cluster, Source, config, http_put, start, users, value};
 use crate::virtual_time;
 
 /// The size of a value that is too large for the stream of small calls.
@@ -335,6 +336,42 @@ async fn a_large_value_that_is_not_cached_is_loaded_once_for_each_fetch() {
     assert_eq!(source.loads_of("huge"), 1);
     assert_eq!(fetched_value(peers.ask(&a, fetch_request("huge")).await).len(), 2 << 20);
     assert_eq!(source.loads_of("huge"), 2);
+}
+
+/// A value for each way to another node: the peer stream, the stream for large values, and gRPC.
+const SIZES: [usize; 3] = [10 << 10, 100 << 10, 600 << 10];
+
+/// Fails if the second call for a large value counts as a hit.
+#[tokio::test]
+async fn a_fetch_of_any_size_counts_once() {
+    let source = Source::start().await;
+    let (cluster, a) = start_node(&source).await;
+    let group = cluster.nodes[0].groups().get("users").unwrap();
+    let peers = peers(long_idle_timeout());
+    for bytes in SIZES {
+        let key = format!("of-{bytes}");
+        source.put(&key, &"v".repeat(bytes));
+        for hits in [0, 1] {
+            let before = group.stats();
+            assert_eq!(fetched_value(peers.ask(&a, fetch_request(&key)).await).len(), bytes);
+            assert_eq!(group.stats().peer_gets - before.peer_gets, 1, "{key}");
+            assert_eq!(group.stats().main_hits - before.main_hits, hits, "{key}");
+        }
+    }
+}
+
+#[tokio::test]
+async fn a_fetch_of_any_size_counts_once_in_a_key_value_group() {
+    let cluster = start_key_value(1).await;
+    let group = cluster.nodes[0].groups().get("sessions").unwrap();
+    let peers = peers(long_idle_timeout());
+    for bytes in SIZES {
+        http_put(cluster.nodes[0].data, "/v1/groups/sessions/keys/k", "", &vec![0; bytes]).await;
+        let before = group.stats();
+        let request = Call { group: "sessions".into(), ..fetch_request("k") };
+        assert_eq!(fetched_value(peers.ask(&cluster.members()[0], request).await).len(), bytes);
+        assert_eq!(group.stats().peer_gets - before.peer_gets, 1, "{bytes} bytes");
+    }
 }
 
 /// Fails if values up to 512 KiB take the expensive gRPC call, which shares its connection with larger ones.

@@ -18,10 +18,10 @@ use groupcache_proto::cluster::exchange_response::Answer as Reply;
 use groupcache_proto::cluster::{self as wire, fetch_response};
 use tonic::Status;
 
-use crate::cluster::ClusterServer;
 use crate::cluster::parked::{ParkedAnswers, Ticket};
 use crate::cluster::pending_answer::{PendingAnswer, Progress};
 use crate::cluster::permits::with_permit;
+use crate::cluster::{Attempt, ClusterServer};
 use crate::response_memory::value_bytes;
 use crate::wire::{LARGE_BYTES, RequestMessage, StreamMessage, error_status, requested_group};
 use groupcache_ports::connection::Connection;
@@ -129,7 +129,12 @@ impl Exchange {
             self.server.groups.mark(group, &fetch.key);
         }
         let max_bytes = if fetch.on_large_stream { LARGE_STREAM_BYTES } else { LARGE_BYTES };
-        if let Some(answer) = self.server.groups.serve_cached(group, &fetch.key, Origin::Peer) {
+        let mut attempt = if fetch.on_large_stream { Attempt::Repeated } else { Attempt::First };
+        let cached = match attempt {
+            Attempt::First => self.server.groups.serve_cached(group, &fetch.key, Origin::Peer),
+            Attempt::Repeated => self.server.groups.serve_peer_again(group, &fetch.key),
+        };
+        if let Some(answer) = cached {
             let bytes = answer.entry.value_bytes();
             let version = self.server.groups.version();
             if bytes > max_bytes && bytes <= LARGE_STREAM_BYTES {
@@ -148,16 +153,18 @@ impl Exchange {
                     wire::FetchRequest::new_answer(peer::Reply { version, answer }, self.server.now());
                 return Some(response(id, Reply::Fetch(reply)));
             }
+            attempt = Attempt::Repeated;
         }
-        let answer = self.final_reply(fetch, max_bytes);
+        let answer = self.final_reply(fetch, max_bytes, attempt);
         self.continue_fetch(id, PendingAnswer::begin(Box::pin(answer)));
         None
     }
 
     /// Handles a call immediately, or as soon as its response is ready.
     fn answer<M: StreamMessage>(&mut self, id: u64, message: M) -> Option<wire::ExchangeResponse> {
-        let mut answer: BoxFuture<'static, (u64, CallEvent)> =
-            Box::pin(self.final_reply(message, LARGE_BYTES).map(move |reply| (id, reply.into())));
+        let mut answer: BoxFuture<'static, (u64, CallEvent)> = Box::pin(
+            self.final_reply(message, LARGE_BYTES, Attempt::First).map(move |reply| (id, reply.into())),
+        );
         if let Some((id, event)) = (&mut answer).now_or_never() {
             return self.handle_event(id, event);
         }
@@ -168,7 +175,7 @@ impl Exchange {
     /// Like [`Exchange::answer`], but a call that waits ends when its caller cancels it.
     fn key_value(&mut self, id: u64, message: wire::KeyValueRequest) -> Option<wire::ExchangeResponse> {
         // Boxed first, because each wrapper would copy the large future.
-        let mut answer = Box::pin(self.final_reply(message, LARGE_BYTES));
+        let mut answer = Box::pin(self.final_reply(message, LARGE_BYTES, Attempt::First));
         if let Some(reply) = (&mut answer).now_or_never() {
             return self.handle_event(id, reply.into());
         }
@@ -181,6 +188,7 @@ impl Exchange {
         &self,
         message: M,
         max_bytes: usize,
+        attempt: Attempt,
     ) -> impl Future<Output = FinalReply> + use<M> {
         let server = Arc::clone(&self.server);
         let unsent = self.connection.unsent.clone();
@@ -192,8 +200,8 @@ impl Exchange {
                     return FinalReply { reply: failure(status.clone()), permit: None, ticket: None };
                 }
             };
-            let again = || server.answer(caller, call.clone(), usize::MAX);
-            let answered = match again().await {
+            let again = || server.answer(caller, call.clone(), usize::MAX, Attempt::Repeated);
+            let answered = match server.answer(caller, call.clone(), usize::MAX, attempt).await {
                 Ok(reply) if value_bytes(&reply) > max_bytes => return large_reply(&server.parked, reply),
                 // Most replies are small, and need no allocation for the wait below.
                 Ok(reply) if value_bytes(&reply) < SMALL_BYTES => Ok((reply, None)),

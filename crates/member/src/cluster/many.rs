@@ -8,7 +8,7 @@ use groupcache_proto::cluster as wire;
 use tonic::Status;
 
 use crate::cluster::pending_answer::{PendingAnswer, Progress};
-use crate::cluster::{Answers, ClusterServer};
+use crate::cluster::{Answers, Attempt, ClusterServer};
 use crate::response_memory::ReservedBudget;
 use crate::wire::{RequestMessage, error_status};
 use groupcache_ports::outgoing::UnsentResponses;
@@ -43,7 +43,7 @@ pub(super) fn answer_fetch_many(
     let handler = server.clone();
     let batch = async move {
         let mut buffer = unsent.buffer_reservation(&call.group, MAX_BYTES);
-        let reply = handler.answer(&caller, call, ReservedBudget(&mut buffer)).await?;
+        let reply = handler.answer(&caller, call, ReservedBudget(&mut buffer), Attempt::First).await?;
         Ok((FetchManyRequest::answer(reply.answer).unwrap_or_default(), buffer))
     };
     let call = Some(PendingAnswer::begin(Box::pin(batch)));
