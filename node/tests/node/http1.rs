@@ -6,10 +6,12 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 use std::task::Poll;
 use std::time::Duration;
 
+use axum::Router;
+use axum::body::Body;
 use groupcache_ports::http1_messages::{PlainRequest, Responses};
 use groupcache_ports::peeked_body::PeekedBody;
 use groupcache_ports::serving::{Endpoints, Handler, Hits, SmallBody};
-use http::{Request, Response};
+use http::{Extensions, Request, Response};
 use regex::Regex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
@@ -216,4 +218,31 @@ async fn a_client_that_neither_completes_a_request_nor_reads_loses_its_connectio
         assert!(timeout(Duration::from_secs(3_600), send).await.is_ok(), "{first:?}");
         tokio::time::resume();
     }
+}
+
+/// Passes a value whose references can be counted to the router, as the fast path does with a large one.
+struct LargeValues;
+
+impl Hits for LargeValues {
+    fn answer(&self, _: &mut Request<PeekedBody>) -> Poll<Option<Response<SmallBody>>> {
+        Poll::Ready(None)
+    }
+
+    fn answer_plain(&self, _: &PlainRequest<'_>, _: &mut Responses) -> Result<(), Handler> {
+        let mut extensions = Extensions::new();
+        extensions.insert(Arc::new(()));
+        Err(Handler::Router(extensions))
+    }
+}
+
+/// Fails if a value stays in memory although its call has dropped it to stay within the budget.
+#[tokio::test]
+async fn the_connection_keeps_no_reference_to_a_value_that_it_passes_to_the_router() {
+    let router = Router::new().fallback(|request: Request<Body>| async move {
+        format!("references: {:?}", request.extensions().get::<Arc<()>>().map(Arc::strong_count))
+    });
+    let endpoints = Endpoints { router, hits: Some(Arc::new(LargeValues)), ..endpoints_with(&[]).await };
+    let requests = get("k", "") + &get("k", CLOSE);
+    let responses = exchange(serve(endpoints).await, &requests, usize::MAX).await;
+    assert!(responses.contains("references: Some(1)"), "{responses}");
 }

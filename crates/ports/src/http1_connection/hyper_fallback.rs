@@ -1,5 +1,6 @@
 //! Falls back to hyper for one plain request, and then returns the connection to the fast path.
 
+use std::cell::Cell;
 use std::future::poll_fn;
 use std::io::{self, IoSlice};
 use std::pin::{Pin, pin};
@@ -28,8 +29,10 @@ pub(super) async fn answer(
 ) -> hyper::Result<bool> {
     let stays_open = Arc::new(OnceLock::new());
     let answered = Arc::clone(&stays_open);
+    // Moved, not cloned: they may contain a large value, which the call drops if it has no memory for it.
+    let extensions = Cell::new(extensions);
     let route = service_fn(move |mut request: Request<Incoming>| {
-        request.extensions_mut().extend(extensions.clone());
+        request.extensions_mut().extend(extensions.take());
         let answered = Arc::clone(&answered);
         service.call_router(request).inspect_ok(move |response| {
             answered.get_or_init(|| !response.headers().contains_key(CONNECTION));
