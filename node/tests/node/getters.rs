@@ -266,7 +266,7 @@ async fn a_value_that_cannot_be_decoded_is_loaded_directly_and_removed_only_once
 /// Fails if results are not announced, or if keys that do not fit into one response are not requested again.
 #[tokio::test]
 async fn results_that_exceed_the_nodes_memory_for_requests_wait_instead_of_failing() {
-    let cluster = start(1).await;
+    let cluster = virtual_time::start_cluster(1, configuration()).await;
     let client = connect(Client::builder(), &cluster).await;
     let keys: Vec<Bytes> = (0..200).map(|n| n.to_string().into()).collect();
     let getter = |keys: Vec<Bytes>| echo(vec![Bytes::from(vec![b'v'; 200_000]); keys.len()]);
