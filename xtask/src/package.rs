@@ -15,13 +15,13 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use clap::Args;
 use groupcache_local_kubernetes::images::archive::{self, Archive, Content, append};
-use groupcache_local_kubernetes::images::build::IMAGES;
+use groupcache_local_kubernetes::images::build::{IMAGES, PLUGIN};
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::distribution::Distribution;
 use groupcache_local_kubernetes::tools::{self, cargo, host, python};
 use tar::Builder;
 
-use crate::package::binaries::{Binaries, BuildOptions, PLUGIN};
+use crate::package::binaries::{Binaries, BuildOptions};
 use crate::package::location::{Location, LocationOptions};
 use crate::package::output::{CHECKSUMS, IMAGE_LIST, INSTALL, Output, QUICKSTART, VERSION};
 

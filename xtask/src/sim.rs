@@ -5,7 +5,7 @@ use std::process::Command;
 
 use anyhow::Result;
 use clap::Args;
-use groupcache_local_kubernetes::images::build::IMAGES;
+use groupcache_local_kubernetes::images::build::release_packages;
 use groupcache_local_kubernetes::tools::{cargo, run};
 
 /// The simulation's flag to run over the node's real transport.
@@ -65,11 +65,7 @@ pub(crate) fn run(command: &SimCommand) -> Result<()> {
 pub(crate) fn build() -> Result<Command> {
     let mut command = cargo::optimised("build")?;
     command.args(["--bin", "sim", "--features", "groupcache-sim/wire", "--package", "groupcache-sim"]);
-    // Cargo selects the features of shared crates by the packages on the command line. Naming those of the images
-    // lets it reuse what it has compiled for them.
-    for definition in IMAGES {
-        command.args(["--package", definition.package]);
-    }
+    command.args(release_packages());
     Ok(command)
 }
 

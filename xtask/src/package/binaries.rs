@@ -5,18 +5,9 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
-use groupcache_local_kubernetes::images::build::{IMAGES, ImageDefinition};
+use groupcache_local_kubernetes::images::build::release_binaries;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{cargo, run, rust};
-
-/// The kubectl plugin. It is built like the binaries in the images, but has no image.
-pub(super) const PLUGIN: ImageDefinition =
-    ImageDefinition { image: "", package: "groupcache-kubectl", program: "kubectl-groupcache" };
-
-/// All binaries of a release.
-pub(super) fn definitions() -> impl Iterator<Item = ImageDefinition> {
-    IMAGES.into_iter().chain([PLUGIN])
-}
 
 /// A processor architecture that releases support, on Linux.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -85,7 +76,7 @@ impl BuildOptions {
                 Some(folder) => folder.join(architecture.name()),
                 None => build(architecture, &self.profile, progress)?,
             };
-            for path in definitions().map(|definition| folder.join(definition.program)) {
+            for path in release_binaries().map(|definition| folder.join(definition.program)) {
                 let checked =
                     fs::read(&path).map_err(Into::into).and_then(|bytes| check(&bytes, architecture));
                 checked.with_context(|| format!("cannot package {}", path.display()))?;
@@ -100,7 +91,7 @@ fn build(architecture: Architecture, profile: &str, progress: &Progress) -> Resu
     ensure!(cfg!(target_os = "linux"), "a release can only be built on Linux; elsewhere use the Dockerfile");
     let mut command = cargo::for_images("build", profile, architecture.target());
     rust::prepare_for_target(&mut command, architecture.target(), progress)?;
-    for definition in definitions() {
+    for definition in release_binaries() {
         command.args(["--package", definition.package, "--bin", definition.program]);
     }
     progress.step(&format!("building for {}", architecture.name()), || run::inherit_output(&mut command))?;

@@ -1,6 +1,8 @@
 //! The manifest with which krew installs the kubectl plugin.
 
-use crate::package::binaries::{Architecture, PLUGIN};
+use groupcache_local_kubernetes::images::build::PLUGIN;
+
+use crate::package::binaries::Architecture;
 use crate::package::location::Location;
 use crate::package::output::{self, VERSION};
 

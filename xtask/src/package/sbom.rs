@@ -3,10 +3,11 @@
 use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result};
+use groupcache_local_kubernetes::images::build::release_packages;
 use groupcache_local_kubernetes::tools::{cargo, run};
 use serde_json::{Value, json};
 
-use crate::package::binaries::{self, Architecture};
+use crate::package::binaries::Architecture;
 use crate::package::output::VERSION;
 
 /// The crate in the wheels.
@@ -25,7 +26,7 @@ pub(super) fn write(architectures: &[Architecture]) -> Result<Vec<u8>> {
         "--format=|{p}|{l}|",
     ]);
     tree.args(architectures.iter().map(|architecture| format!("--target={}", architecture.target())));
-    tree.args(binaries::definitions().map(|definition| format!("--package={}", definition.package)));
+    tree.args(release_packages());
     tree.arg(format!("--package={EXTENSION}"));
     Ok(serde_json::to_vec_pretty(&from_tree(&run::output(&mut tree)?)?)?)
 }

@@ -47,6 +47,21 @@ const CTL: ImageDefinition =
 /// All images with binaries of this project.
 pub const IMAGES: [ImageDefinition; 4] = [NODE, OPERATOR, UNICODE_LOADER, CTL];
 
+/// The kubectl plugin. It is built like the binaries in the images, but has no image.
+pub const PLUGIN: ImageDefinition =
+    ImageDefinition { image: "", package: "groupcache-kubectl", program: "kubectl-groupcache" };
+
+/// All binaries of a release.
+pub fn release_binaries() -> impl Iterator<Item = ImageDefinition> {
+    IMAGES.into_iter().chain([PLUGIN])
+}
+
+/// The arguments that select the packages of a release. Cargo chooses the features of shared crates by the selected
+/// packages, so every build with these reuses what the others have compiled.
+pub fn release_packages() -> impl Iterator<Item = String> {
+    release_binaries().map(|definition| format!("--package={}", definition.package))
+}
+
 /// The names of the images, for the chart's values and for manifests.
 #[derive(Clone, Debug)]
 pub struct Images {
@@ -201,6 +216,7 @@ pub fn programs(
         );
     }
     let mut command = cargo::optimised("build")?;
+    command.args(release_packages());
     for definition in definitions {
         command.args(["--package", definition.package, "--bin", definition.program]);
     }
