@@ -11,6 +11,7 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::{self, Command};
+use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result, ensure};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
@@ -240,6 +241,9 @@ pub fn inside(namespace: &str, program: impl AsRef<OsStr>) -> Command {
 
 /// Removes the namespaces of earlier runs that were killed, and kills the processes in them.
 fn sweep() -> Result<()> {
+    // Scenarios that start at the same time would each remove the same namespaces.
+    static SWEEPING: Mutex<()> = Mutex::new(());
+    let _guard = SWEEPING.lock().unwrap_or_else(PoisonError::into_inner);
     let entries = fs::read_dir(NAMESPACES).into_iter().flatten().flatten();
     for name in entries.filter_map(|entry| entry.file_name().into_string().ok()) {
         let Some(pid) = owner_pid(&name).filter(|pid| !Path::new(&format!("/proc/{pid}")).exists()) else {
