@@ -66,7 +66,7 @@ pub fn check(
     for member in active() {
         match reports.get(&member.pod_uid).filter(|report| report.applied.is_some()) {
             None => return Fit::Unknown,
-            // Eviction is not forbidden beside such a node, and only a rollout changes that.
+            // Such a node reports no usage, and only a rollout changes that.
             Some(report) if report.is_older_release => return Fit::Fits,
             Some(report) => owners.push(Owner { member, report, stays: !departure.includes(&member.name) }),
         }

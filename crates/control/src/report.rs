@@ -23,7 +23,7 @@ pub struct Report {
     pub taking_over: bool,
     /// How far its latest handoff has come.
     pub handoff: HandoffProgress,
-    /// Whether its release lacks ordered eviction, caller loads and lending.
+    /// Whether it runs a release before 0.4.
     pub is_older_release: bool,
     /// The machine that it runs on.
     pub machine: String,

@@ -1,5 +1,5 @@
-//! Decides whether to push a new configuration, or defer it because of a pause, insufficient memory, missing Secrets
-//! or nodes of an older release. Pure.
+//! Decides whether to push a new configuration, or defer it because of a pause, insufficient memory or missing Secrets.
+//! Pure.
 //!
 //! A node rejects a snapshot whose budgets exceed its cache memory, and with it every membership change. That memory is
 //! set in the pod template, so larger budgets are deferred until every pod has the new template, while smaller budgets
@@ -16,7 +16,6 @@ use groupcache_control::report::Report;
 use groupcache_crds::CacheCluster;
 use groupcache_proto::cluster::Configuration;
 use groupcache_settings::Settings;
-use groupcache_settings::group::Group;
 use groupcache_settings::secret::SecretUse;
 
 use crate::observe::pods::PodFacts;
@@ -27,8 +26,6 @@ pub struct SpecConfiguration {
     settings: Settings,
     configuration: Result<Configuration, Vec<String>>,
     deferred: Option<Deferral>,
-    /// Applies only if the configuration turns on a feature that needs all nodes.
-    older_nodes: Option<Deferral>,
     /// The files with values of Secrets that some node lacks.
     missing_files: HashSet<String>,
     /// The memory for budgets in the smallest pod.
@@ -44,8 +41,6 @@ pub enum Deferral {
     PodsTooSmall(Vec<String>),
     /// These nodes lack values of Secrets.
     SecretsMissing(Vec<String>),
-    /// These nodes are not known to support caller loads and lending.
-    OlderNodes(Vec<String>),
 }
 
 impl SpecConfiguration {
@@ -62,14 +57,7 @@ impl SpecConfiguration {
                 .or_else(|| (!nodes.is_empty()).then_some(Deferral::SecretsMissing(nodes))),
             Err(_) => None,
         };
-        let older_nodes = older_nodes(pods, reports).filter(|_| !cluster.spec.is_paused());
-        SpecConfiguration { settings, configuration, deferred, older_nodes, missing_files, cache_memory }
-    }
-
-    /// What keeps this configuration from replacing that of the ledger.
-    fn obstacle(&self, ledger: &Ledger) -> Option<&Deferral> {
-        let older_nodes = self.older_nodes.as_ref().filter(|_| turns_on_feature(&self.settings, ledger));
-        older_nodes.or(self.deferred.as_ref())
+        SpecConfiguration { settings, configuration, deferred, missing_files, cache_memory }
     }
 
     /// The configuration for the ledger, if it must change.
@@ -78,7 +66,7 @@ impl SpecConfiguration {
     #[must_use]
     pub fn for_ledger(&self, ledger: Option<&Ledger>) -> Option<Configuration> {
         let wanted = self.configuration.as_ref().ok()?;
-        match (ledger, ledger.and_then(|ledger| self.obstacle(ledger))) {
+        match (ledger, &self.deferred) {
             (None, _) | (_, None) => Some(wanted.clone()),
             (Some(ledger), Some(Deferral::SecretsMissing(_))) if !ledger.is_configured_as(wanted) => {
                 let current = settings(&ledger.configuration).ok()?;
@@ -96,7 +84,7 @@ impl SpecConfiguration {
     #[must_use]
     pub fn deferred(&self, ledger: &Ledger) -> Option<&Deferral> {
         let differs = self.configuration.as_ref().is_ok_and(|wanted| !ledger.is_configured_as(wanted));
-        self.obstacle(ledger).filter(|_| differs)
+        self.deferred.as_ref().filter(|_| differs)
     }
 
     /// The configuration's validation errors.
@@ -104,25 +92,6 @@ impl SpecConfiguration {
     pub fn errors(&self) -> &[String] {
         self.configuration.as_ref().err().map(Vec::as_slice).unwrap_or_default()
     }
-}
-
-/// Whether a group starts to use caller loads or lending. Key-value groups wait for older nodes by themselves.
-fn turns_on_feature(wanted: &Settings, ledger: &Ledger) -> bool {
-    let current = settings(&ledger.configuration).unwrap_or_default();
-    let features: [fn(&Group) -> bool; 2] = [Group::is_loaded_by_callers, Group::lends];
-    wanted.groups.iter().any(|group| {
-        let before = current.groups.iter().find(|before| before.name == group.name);
-        features.iter().any(|uses| uses(group) && !before.is_some_and(uses))
-    })
-}
-
-fn older_nodes(pods: &[PodFacts], reports: &HashMap<String, Report>) -> Option<Deferral> {
-    let may_be_older = |pod: &&PodFacts| {
-        let report = reports.get(&pod.uid).filter(|report| report.applied.is_some());
-        report.map_or(pod.ready, |report| report.is_older_release)
-    };
-    let names: Vec<String> = pods.iter().filter(may_be_older).map(|pod| pod.name.clone()).collect();
-    (!names.is_empty()).then_some(Deferral::OlderNodes(names))
 }
 
 fn small_pods(budgets: u64, pods: &[PodFacts]) -> Option<Deferral> {

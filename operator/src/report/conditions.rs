@@ -28,7 +28,7 @@ pub const PROMISES_HOLD: &str = "PromisesHold";
 pub const QUERIES_VERIFIED: &str = "QueriesVerified";
 /// All entries of key-value groups have all of their replicas. Absent while no node reports such a group.
 pub const REPLICATED: &str = "Replicated";
-/// Present only while a feature of a group waits for nodes of an older release.
+/// Present only while nodes are too old for this operator.
 pub const FEATURES_ACTIVE: &str = "FeaturesActive";
 /// No zone or host has a majority of the voters. Absent while the ring has no voters.
 pub const VOTERS_SPREAD: &str = "VotersSpread";
@@ -138,7 +138,7 @@ pub mod reason {
     pub const SHORT_OF_MEMORY: &str = "ShortOfMemory";
     /// Replicated: no node serves a group.
     pub const NOT_IN_SYNC: &str = "NotInSync";
-    /// FeaturesActive, ConfigurationApplied: nodes of an older release lack a feature.
+    /// FeaturesActive: nodes run a release that is too old for this operator.
     pub const OLDER_NODES: &str = "OlderNodes";
     /// VotersSpread: the loss of any zone leaves a majority.
     pub const ACROSS_ZONES: &str = "AcrossZones";

@@ -86,7 +86,7 @@ pub fn status(facts: &Facts<'_>) -> CacheClusterStatus {
     findings.extend(facts.queries_verified());
     findings.extend(facts.promises());
     findings.extend(key_value::replicated(&facts.live_reports()));
-    findings.extend(features::active(&facts.cluster.spec.groups, &facts.live_reports()));
+    findings.extend(features::active(&facts.live_reports()));
     findings.extend(readiness::readiness(&findings, before, facts.now));
     let selector = names::selector(facts.cluster);
     let selector: Vec<String> = selector.iter().map(|(key, value)| format!("{key}={value}")).collect();

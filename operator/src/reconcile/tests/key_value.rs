@@ -1,4 +1,4 @@
-//! Changes that wait for a group that forbids eviction, or for nodes of an older release.
+//! Changes that wait for a group that forbids eviction, and nodes that are too old.
 
 use super::*;
 
@@ -85,24 +85,11 @@ async fn allowing_eviction_or_scaling_to_zero_ends_a_hold() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn caller_loads_and_lending_start_when_no_older_node_is_left() {
-    let in_effect = |world: &World| convert::open(&world.ledger()).unwrap().configuration.unwrap().settings;
-    for (field, value) in [("loader", "Caller"), ("nearCache", "Leased")] {
-        let mut spec = spec("256Mi", 70, "64Mi");
-        let mut world = World::new(&spec).await;
-        world.nodes_are_older = true;
-        world.until("created", is_done).await;
-        let before = in_effect(&world);
-        spec["groups"][0][field] = json!(value);
-        world.change(&spec);
-        // A new operator has no reports yet.
-        world.replace_operator().await;
-        world.until("reported", |world| world.has_condition("FeaturesActive=False/OlderNodes")).await;
-        assert!(world.has_condition("ConfigurationApplied=False/OlderNodes"));
-        assert_eq!(in_effect(&world), before);
-
-        world.nodes_are_older = false;
-        world.until("applied", is_done).await;
-        assert!(in_effect(&world) != before && !world.has_condition("FeaturesActive=False/OlderNodes"));
-    }
+async fn nodes_that_are_too_old_are_reported_until_they_are_upgraded() {
+    const TOO_OLD: &str = "FeaturesActive=False/OlderNodes";
+    let mut world = World::new(&spec("256Mi", 70, "64Mi")).await;
+    world.nodes_are_older = true;
+    world.until("reported", |world| world.has_condition(TOO_OLD)).await;
+    world.nodes_are_older = false;
+    world.until("upgraded", |world| is_done(world) && !world.has_condition(TOO_OLD)).await;
 }

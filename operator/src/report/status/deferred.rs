@@ -35,14 +35,6 @@ impl Facts<'_> {
                     format!("the groups' budgets need more memory than {pods} have; {until}"),
                 )
             }
-            Deferral::OlderNodes(nodes) => {
-                let until = "the previous configuration stays in effect until they are upgraded";
-                let nodes = nodes.join(", ");
-                (
-                    reason::OLDER_NODES,
-                    format!("loader: Caller and nearCache: Leased wait for {nodes}; {until}"),
-                )
-            }
             Deferral::SecretsMissing(nodes) => {
                 let why = if self.pending.is_empty() {
                     let nodes = nodes.join(", ");
