@@ -300,7 +300,7 @@ impl Client {
     ///
     /// # Errors
     /// Same as [`Client::remove`]. It also fails for an empty tag or prefix, in a key-value group, and in a cluster
-    /// that has nodes of an older release or Go processes.
+    /// that has Go processes.
     pub async fn remove_matching(
         &self,
         group: &str,

@@ -115,8 +115,8 @@ impl<T, F> Group<T, F> {
     /// from a [tagged loader](crate::Definition::with_tagged_loader) or [`Group::set_tagged`].
     ///
     /// # Errors
-    /// Returns [`MatchingError::Remove`] if some instances do not acknowledge in time or run an older release, for an
-    /// invalid tag, and in a key-value group.
+    /// Returns [`MatchingError::Remove`] if some instances do not acknowledge in time, for an invalid tag, and in a
+    /// key-value group.
     pub async fn remove_tags(
         &self,
         tags: impl IntoIterator<Item = impl Into<String>>,

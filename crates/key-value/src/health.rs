@@ -5,9 +5,9 @@ use std::sync::Arc;
 use groupcache_cluster::settings::{Eviction, Settings};
 use groupcache_ring::shares::{self, Location};
 
+use crate::layout::Layout;
 use crate::layout::history::LayoutChanges;
 use crate::layout::placement::Placement;
-use crate::layout::{Layout, Protocol};
 use crate::node::Node;
 
 /// The state of a key-value group on one node.
@@ -48,7 +48,7 @@ pub struct Replication {
     pub missing_replicas: usize,
     /// True while entries are copied to their new nodes.
     pub is_migrating: bool,
-    /// True while members of an older release keep eviction from being ordered or forbidden.
+    /// Always false: nodes without ordered eviction cannot be members.
     pub has_older_members: bool,
     /// This node's part if all backups are in other failure domains, in percent of an even part. `None` if it is not a
     /// replica.
@@ -102,7 +102,7 @@ fn replication(placement: &Placement, settings: &Settings) -> Replication {
         redundancy,
         missing_replicas,
         is_migrating: !layout.target.is_empty(),
-        has_older_members: layout.protocol != Protocol::V2,
+        has_older_members: false,
         share_percent: placement
             .me
             .and_then(|me| share_percent(layout, &layout.participants[me].name, settings)),

@@ -34,7 +34,7 @@ fn group(health: &Health) -> wire::KeyValueGroup {
         redundancy: redundancy.into(),
         is_replica: share_percent.is_some(),
         share_percent: share_percent.unwrap_or_default(),
-        has_older_members: health.replication.is_some_and(|replication| replication.has_older_members),
+        has_older_members: false,
         usage: (health.eviction == Eviction::Forbidden).then(|| usage(health)),
     }
 }

@@ -350,7 +350,7 @@ pub struct KeyValueGroup {
     /// This node's part of the entries, in percent of an even part. Uneven zones or machines raise it.
     #[prost(uint32, tag = "4")]
     pub share_percent: u32,
-    /// True while members of an older release keep eviction from being ordered or forbidden.
+    /// Always false from release 0.5 on: nodes without ordered eviction cannot be members.
     #[prost(bool, tag = "5")]
     pub has_older_members: bool,
     /// Absent unless the group forbids eviction.

@@ -999,8 +999,8 @@ pub mod cache_service_client {
             self.inner.unary(req, path, codec).await
         }
         /// RemoveMatching is Remove for the entries that have certain tags, or whose keys have certain prefixes. It requires a
-        /// read-through group (otherwise BAD_REQUEST). It fails with UNIMPLEMENTED (UNSUPPORTED) if the cluster has nodes of an
-        /// older release, or Go processes.
+        /// read-through group (otherwise BAD_REQUEST). It fails with UNIMPLEMENTED (UNSUPPORTED) if the cluster has Go
+        /// processes.
         pub async fn remove_matching(
             &mut self,
             request: impl tonic::IntoRequest<super::RemoveMatchingRequest>,
@@ -1198,8 +1198,8 @@ pub mod cache_service_server {
             tonic::Status,
         >;
         /// RemoveMatching is Remove for the entries that have certain tags, or whose keys have certain prefixes. It requires a
-        /// read-through group (otherwise BAD_REQUEST). It fails with UNIMPLEMENTED (UNSUPPORTED) if the cluster has nodes of an
-        /// older release, or Go processes.
+        /// read-through group (otherwise BAD_REQUEST). It fails with UNIMPLEMENTED (UNSUPPORTED) if the cluster has Go
+        /// processes.
         async fn remove_matching(
             &self,
             request: tonic::Request<super::RemoveMatchingRequest>,

@@ -45,12 +45,6 @@ pub(super) async fn checks(fanout: &Fanout<'_>) -> Vec<Check> {
             findings(&nodes, nearly_full),
             "it rejects writes when it is full: raise the limit, add nodes, or remove keys",
         ),
-        Check::new(
-            ["no key-value group waits for older members", "a key-value group waits for older members"],
-            Warning,
-            findings(&nodes, |_, group| older_members(group)),
-            "finish the upgrade",
-        ),
     ]
 }
 
@@ -79,15 +73,4 @@ fn nearly_full(node: &str, group: &KeyValueGroup) -> Option<String> {
         }
     }
     None
-}
-
-fn older_members(group: &KeyValueGroup) -> Option<String> {
-    if !group.has_older_members {
-        return None;
-    }
-    let effect = match group.usage {
-        Some(_) => "eviction: Forbidden is not in effect yet",
-        None => "each node still evicts on its own",
-    };
-    Some(format!("group {}: {effect}", group.name))
 }
