@@ -100,9 +100,9 @@ enum EvictionOutcome {
 
 fn pass_or_evict(writer: &mut Writer<'_>, place: Place, may_pass: bool, now: Timestamp) -> EvictionOutcome {
     let mut shard = writer.shards.of_page(place.page()).write();
-    let header = shard.pages.record(place).header;
-    let queue = header.queue();
-    if may_pass && header.counter.uses() > 0 {
+    let record = shard.pages.record(place);
+    let queue = record.header.queue();
+    if may_pass && (record.header.counter.uses() > 0 || record.is_pinned()) {
         writer.requeue(&mut shard, place, Queue::Main).age(queue);
         return EvictionOutcome::Passed;
     }

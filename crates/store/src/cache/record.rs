@@ -39,6 +39,9 @@ const CACHE_LINE: usize = 64;
 /// The CPU fetches the rest of a longer entry ahead by itself.
 const PREFETCHED_LINES: usize = 4;
 
+/// Smaller values are sent too quickly to be worth keeping for their readers.
+const MIN_PINNED_BYTES: usize = 256 << 10;
+
 const _: () = assert!(size_of::<Header>() == HEADER_BYTES);
 
 /// The part of a record that has a fixed size.
@@ -178,6 +181,11 @@ impl<'a> Record<'a> {
 
     pub(super) fn idle(&self, now: u32) -> u32 {
         idle_time(self.used(), now)
+    }
+
+    /// Whether a reader still holds its large value, so that evicting it would free no memory.
+    pub(super) fn is_pinned(&self) -> bool {
+        self.buffer.is_some_and(|buffer| buffer.bytes.len() >= MIN_PINNED_BYTES && !buffer.bytes.is_unique())
     }
 
     pub(super) fn class(&self) -> Class {

@@ -74,6 +74,27 @@ fn the_copy_of_a_large_value_does_not_take_a_full_cache_over_its_limit() {
 }
 
 #[test]
+fn a_large_value_that_is_being_sent_does_not_take_a_full_cache_over_its_limit() {
+    const LIMIT: u64 = 40 * MIB;
+    let large = entry(4 * MIB as usize);
+    let cache = new_cache(LIMIT, 0, None);
+    let now = Instant::now();
+    let memory = allocation_counter::measure(|| {
+        assert!(keep(&cache, &key("large"), &large));
+        let being_sent = cache.peek(b"large", now).unwrap();
+        fill(&cache, 0..3_000, 50_000);
+        drop(being_sent);
+    });
+    assert!(memory.bytes_max < LIMIT + MIB, "{memory:?}");
+    // It goes like any other entry once it has been sent.
+    for n in 3_000..6_000 {
+        fill(&cache, n..n + 1, 50_000);
+        read(&cache, n..n + 1);
+    }
+    assert!(cache.peek(b"large", now).is_none());
+}
+
+#[test]
 fn a_small_entry_takes_about_fifty_bytes_beside_its_key_and_value() {
     assert_eq!(Cache::charge(20, 0, 44), 64 + 47);
 }
