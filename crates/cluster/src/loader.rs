@@ -13,7 +13,7 @@ use tokio::time::Instant;
 
 mod answer;
 
-pub use answer::{SourceAnswer, SourceError, SourceStatus};
+pub use answer::{ReservedMemory, SourceAnswer, SourceError, SourceStatus};
 
 /// Loads keys that no node has cached. To use a closure, see [`FnLoader`].
 pub trait Loader: Send + Sync + 'static {

@@ -299,8 +299,10 @@ impl Loads {
         &self,
         miss: Miss,
         took: Option<Duration>,
-        loaded: Result<(LoadConditions, SourceAnswer), SourceError>,
+        mut loaded: Result<(LoadConditions, SourceAnswer), SourceError>,
     ) {
+        // The cache copies the value. Until then, no other load may take the memory of the original.
+        let _memory = loaded.as_mut().ok().map(|(_, answer)| std::mem::take(&mut answer.memory));
         let KeyRequest { key, hash, .. } = &miss.request;
         let outcome = match loaded.and_then(|(sent, answer)| sent.complete(answer)) {
             Ok((sent, loaded, metadata)) => {

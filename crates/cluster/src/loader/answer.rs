@@ -1,5 +1,7 @@
 //! The detailed results of a load: values with metadata, "not modified", and errors with what the source said.
 
+use std::fmt;
+use std::panic::{RefUnwindSafe, UnwindSafe};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -22,19 +24,50 @@ pub struct SourceAnswer {
     pub version: Option<u64>,
     /// What the source says about the value.
     pub metadata: Metadata,
+    #[doc(hidden)]
+    pub memory: ReservedMemory,
+}
+
+/// A loader's reservation for the memory of a value. The group drops it once it has cached the value.
+#[doc(hidden)]
+#[derive(Clone, Default)]
+pub struct ReservedMemory {
+    _reservation: Option<Arc<dyn Send + Sync + RefUnwindSafe + UnwindSafe>>,
+}
+
+impl ReservedMemory {
+    #[must_use]
+    pub fn new(reservation: impl Send + Sync + RefUnwindSafe + UnwindSafe + 'static) -> Self {
+        ReservedMemory { _reservation: Some(Arc::new(reservation)) }
+    }
+}
+
+/// It is no part of what the source has answered.
+impl PartialEq for ReservedMemory {
+    fn eq(&self, _: &Self) -> bool {
+        true
+    }
+}
+
+impl Eq for ReservedMemory {}
+
+impl fmt::Debug for ReservedMemory {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("ReservedMemory").finish_non_exhaustive()
+    }
 }
 
 impl SourceAnswer {
     /// A value, or "no such key", with its metadata.
     #[must_use]
     pub fn new(Loaded { outcome, ttl, version }: Loaded, metadata: Metadata) -> Self {
-        SourceAnswer { outcome: Some(outcome), ttl, version, metadata }
+        SourceAnswer { outcome: Some(outcome), ttl, version, metadata, memory: ReservedMemory::default() }
     }
 
     /// The cached value is still current, and gets a new TTL. `metadata` replaces the cached metadata.
     #[must_use]
     pub fn not_modified(ttl: Option<Duration>, metadata: Metadata) -> Self {
-        SourceAnswer { outcome: None, ttl, version: None, metadata }
+        SourceAnswer { outcome: None, ttl, version: None, metadata, memory: ReservedMemory::default() }
     }
 
     /// The answer without its metadata, for [`Loader::load`](crate::loader::Loader::load).

@@ -12,7 +12,7 @@ use http_body::Body;
 use http_body_util::BodyExt;
 use thiserror::Error;
 
-use crate::loaders::budget::GroupBudget;
+use crate::loaders::budget::{GroupBudget, Reservation};
 use crate::loaders::freshness::elements;
 
 /// The memory of a gzip decoder: its window, its tables and its output buffer.
@@ -51,7 +51,7 @@ pub(crate) async fn read_value<B>(
     response: Response<B>,
     budget: &GroupBudget,
     usual_bytes: usize,
-) -> Result<Bytes, BodyError<B::Error>>
+) -> Result<(Bytes, Reservation), BodyError<B::Error>>
 where
     B: Body<Data = Bytes, Error: std::error::Error + 'static> + Unpin,
 {
@@ -66,7 +66,7 @@ pub(crate) async fn read<B>(
     encoding: Encoding,
     limits: SizeLimits,
     budget: &GroupBudget,
-) -> Result<Bytes, BodyError<B::Error>>
+) -> Result<(Bytes, Reservation), BodyError<B::Error>>
 where
     B: Body<Data = Bytes, Error: std::error::Error + 'static> + Unpin,
 {
@@ -95,7 +95,7 @@ where
         return Err(BodyError::TooLarge);
     }
     value.shrink_to_fit();
-    Ok(value.into())
+    Ok((value.into(), reserved))
 }
 
 /// Reads up to `max_bytes` of a body, or as much of it as is readable.
@@ -211,7 +211,8 @@ mod tests {
     }
 
     async fn read(encoding: &str, body: Vec<u8>) -> Result<Bytes, BodyError<Infallible>> {
-        read_value(response(encoding, Full::from(body)), &MemoryBudget::new(64 << 20).group(), MIB).await
+        let budget = MemoryBudget::new(64 << 20).group();
+        Ok(read_value(response(encoding, Full::from(body)), &budget, MIB).await?.0)
     }
 
     #[tokio::test]
@@ -222,7 +223,7 @@ mod tests {
                 body.chunks(size).map(|part| Ok::<_, Infallible>(Frame::data(Bytes::from(part.to_vec()))));
             let response = response("GZip", StreamBody::new(stream::iter(frames)));
             let value = read_value(response, &MemoryBudget::new(64 << 20).group(), MIB).await;
-            assert_eq!(value.unwrap(), "two members", "{size} bytes per frame");
+            assert_eq!(value.unwrap().0, "two members", "{size} bytes per frame");
         }
         assert_eq!(read("gzip", Vec::new()).await.unwrap(), "");
         assert_eq!(read("identity", b"plain".to_vec()).await.unwrap(), "plain");

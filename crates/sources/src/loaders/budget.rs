@@ -9,9 +9,12 @@
 //! reservation before requesting a larger one.
 
 use std::collections::VecDeque;
+use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 
+use groupcache_group::loader::{ReservedMemory, SourceAnswer};
+use groupcache_group::value::Outcome;
 use parking_lot::Mutex;
 use tokio::sync::{Semaphore, SemaphorePermit, oneshot};
 
@@ -20,6 +23,9 @@ use crate::loaders::stopwatch::own_wait;
 /// A reservation is limited to the budget divided by this. Otherwise a large response could wait forever if the budget
 /// is small.
 const MAX_SHARE_DIVISOR: u64 = 2;
+
+/// The reservation for a value of this size or more lasts until it is cached. Smaller ones are not worth an allocation.
+const LARGE_VALUE_BYTES: usize = 64 << 10;
 
 /// A node whose budget is this size (a memory limit of 256 MiB) or less queues up to [`QUEUED_LOADS`] loads per group;
 /// a larger one proportionally more. Each may hold a caller's connection, about 60 KB that no other budget covers.
@@ -155,6 +161,16 @@ impl GroupBudget {
 
     fn reserved(&self, bytes: u64) -> Reservation {
         Reservation { shared: Arc::clone(&self.shared), account: Arc::clone(&self.account), bytes }
+    }
+}
+
+impl Reservation {
+    /// Leaves the reservation with the answer that it was made for. Its receiver must not wait for another load.
+    pub(crate) fn attach_to(self, mut answer: SourceAnswer) -> SourceAnswer {
+        if matches!(&answer.outcome, Some(Outcome::Value(value)) if value.len() >= LARGE_VALUE_BYTES) {
+            answer.memory = ReservedMemory::new(AssertUnwindSafe(self));
+        }
+        answer
     }
 }
 

@@ -25,7 +25,7 @@ use tonic::Code;
 
 use crate::loaders::balancer::Route;
 use crate::loaders::batch_limit::BatchLimit;
-use crate::loaders::budget::GroupBudget;
+use crate::loaders::budget::{GroupBudget, Reservation};
 use crate::loaders::connections::Connections;
 use crate::loaders::credentials::Credentials;
 use crate::loaders::dialer::Dialer;
@@ -91,7 +91,10 @@ impl GrpcLoader {
         let LoadRequest { group, key, deadline } = request;
         let message = unary::encode(&wire::LoadRequest { group: group.to_string(), key: key.to_bytes() });
         let call = Call { url: &self.load_url, headers: self.headers()?, message, deadline, route };
-        self.call(&call).await.map_or_else(key_result, |response| loaded(&self.name, response))
+        match self.call(&call).await {
+            Ok((response, reservation)) => Ok(reservation.attach_to(loaded(&self.name, response)?)),
+            Err(failure) => key_result(failure),
+        }
     }
 
     async fn load_batch(&self, request: LoadManyRequest, route: &Route<'_>) -> Result<KeyResults, Failure> {
@@ -100,7 +103,7 @@ impl GrpcLoader {
         let keys = keys.iter().map(Key::to_bytes).collect();
         let message = unary::encode(&wire::LoadManyRequest { group: group.to_string(), keys });
         let call = Call { url: &self.load_many_url, headers: self.headers()?, message, deadline, route };
-        let response: wire::LoadManyResponse =
+        let (response, _reservation): (wire::LoadManyResponse, _) =
             self.call(&call).await.map_err(|failure| self.batch_failure(failure, requested))?;
         self.batch_limit.note_support();
         let received = response.results.len();
@@ -145,22 +148,23 @@ impl GrpcLoader {
     }
 
     /// Calls the loader, resending the call if it was definitely not processed.
-    async fn call<A: Message + Default>(&self, call: &Call<'_>) -> Result<A, Failure> {
+    async fn call<A: Message + Default>(&self, call: &Call<'_>) -> Result<(A, Reservation), Failure> {
         trace::note(|| {
             let (host, _) = self.target.rsplit_once(':').unwrap_or_default();
             [KeyValue::new("rpc.system", "grpc"), KeyValue::new("server.address", host.to_owned())]
         });
         let (connections, _window) = self.windows.choose(&self.budget);
         let mut resends = 0;
-        let message = loop {
+        let (message, reservation) = loop {
             match self.call_once(connections, call).await {
-                CallResult::Response(message) => break message,
+                CallResult::Response(message, reservation) => break (message, reservation),
                 CallResult::Unprocessed(_) if resends < MAX_RESENDS => resends += 1,
                 CallResult::Unprocessed(failure) | CallResult::Failed(failure) => return Err(failure),
             }
         };
-        A::decode(message)
-            .map_err(|error| failure(&self.name, INTERNAL, error).with_verdict(Verdict::KeyFailed))
+        let response = A::decode(message)
+            .map_err(|error| failure(&self.name, INTERNAL, error).with_verdict(Verdict::KeyFailed))?;
+        Ok((response, reservation))
     }
 
     async fn call_once(&self, connections: &Connections, call: &Call<'_>) -> CallResult {
@@ -194,9 +198,9 @@ impl GrpcLoader {
         let result = Stopwatch::current().timeout_at(deadline, || true, exchange).await;
         let is_unresponsive = connection.reads() == reads;
         let error = match result {
-            Some(Ok(message)) => {
+            Some(Ok((message, reservation))) => {
                 connection.note_response();
-                return CallResult::Response(message);
+                return CallResult::Response(message, reservation);
             }
             // Servers cancel a call at its deadline, which may arrive before this node's timer fires.
             Some(Err(error)) if error.is_cancellation() && Instant::now() >= deadline => {
@@ -243,7 +247,7 @@ struct Call<'a> {
 }
 
 enum CallResult {
-    Response(Bytes),
+    Response(Bytes, Reservation),
     /// The loader has certainly not processed the call: sending it again causes no second load.
     Unprocessed(Failure),
     Failed(Failure),

@@ -18,8 +18,8 @@ use std::time::Duration;
 use futures::TryFutureExt;
 use futures::future::BoxFuture;
 use groupcache_group::loader::{
-    Admission, LatestDeadline, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer,
-    SourceError, WaiterCount,
+    Admission, LatestDeadline, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, ReservedMemory,
+    SourceAnswer, SourceError, WaiterCount,
 };
 use groupcache_group::metadata::Metadata;
 use groupcache_group::trace::{self, KeyValue, Span, SpanKind};
@@ -474,8 +474,12 @@ impl Guard {
         let wanted = if self.circuit() == Circuit::Closed { keys.len().min(UNTRIED_KEYS) } else { 1 };
         let permits: Vec<_> =
             std::iter::from_fn(|| self.permits.try_acquire()).take(wanted.saturating_sub(1)).collect();
-        let load = |key| {
-            self.load_one(LoadRequest { group: Arc::clone(group), key, deadline: *deadline }, Metadata::NONE)
+        let load = |key| async move {
+            let request = LoadRequest { group: Arc::clone(group), key, deadline: *deadline };
+            let mut answer = self.load_one(request, Metadata::NONE).await?;
+            // The loads of the other keys may be waiting for that memory.
+            answer.memory = ReservedMemory::default();
+            Ok(answer)
         };
         batch_split::load_singly(keys.clone(), 1 + permits.len(), load).await
     }

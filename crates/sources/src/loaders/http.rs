@@ -159,9 +159,10 @@ impl HttpLoader {
                 let ttl = freshness.ttl(limits.ttl);
                 let metadata =
                     metadata::of_value(status, headers, &self.tags, &freshness, ttl.or(limits.ttl).is_some());
-                let value = body::read_value(response, &self.budget, limits.max_value_bytes).await;
-                let outcome = Outcome::Value(value.map_err(|error| self.body_failure(&error))?);
-                Ok(SourceAnswer::new(Loaded { outcome, ttl, version: None }, metadata))
+                let read = body::read_value(response, &self.budget, limits.max_value_bytes).await;
+                let (value, reservation) = read.map_err(|error| self.body_failure(&error))?;
+                let loaded = Loaded { outcome: Outcome::Value(value), ttl, version: None };
+                Ok(reservation.attach_to(SourceAnswer::new(loaded, metadata)))
             }
             StatusCode::NOT_MODIFIED if cached.has_validators() => {
                 let freshness = Freshness::revalidated(headers, cached);

@@ -12,7 +12,7 @@ use groupcache_postgres::row_result::RowResult;
 
 use crate::loaders::balancer::Route;
 use crate::loaders::batch_limit::BatchLimit;
-use crate::loaders::budget::GroupBudget;
+use crate::loaders::budget::{GroupBudget, Reservation};
 use crate::loaders::failure::{
     FAILED_PRECONDITION, Failure, INVALID_ARGUMENT, OUT_OF_RANGE, UNAVAILABLE, UNKNOWN, failure,
 };
@@ -51,8 +51,8 @@ impl SqlLoader {
         if matches!(answers, Err(Error::TooLarge(_))) {
             answers = self.ask(&[key.as_bytes()], LARGE_ANSWER_BYTES).await;
         }
-        let answer = answers.map_err(|error| self.failure(&error))?.pop();
-        self.loaded(answer.unwrap_or(RowResult::NoRow))
+        let (mut answers, reservation) = answers.map_err(|error| self.failure(&error))?;
+        Ok(reservation.attach_to(self.loaded(answers.pop().unwrap_or(RowResult::NoRow))?))
     }
 
     async fn load_batch(&self, keys: &[Key]) -> Result<KeyResults, Failure> {
@@ -61,14 +61,14 @@ impl SqlLoader {
         if matches!(answers, Err(Error::TooLarge(_))) {
             self.batch_limit.note_too_large(keys.len());
         }
-        let answers = answers.map_err(|error| self.failure(&error))?;
+        let (answers, _reservation) = answers.map_err(|error| self.failure(&error))?;
         Ok(answers.into_iter().map(|answer| self.loaded(answer)).collect())
     }
 
-    async fn ask(&self, keys: &[&[u8]], max_bytes: usize) -> Result<Vec<RowResult>, Error> {
-        let _reserved = self.budget.reserve(max_bytes as u64).await;
+    async fn ask(&self, keys: &[&[u8]], max_bytes: usize) -> Result<(Vec<RowResult>, Reservation), Error> {
+        let reservation = self.budget.reserve(max_bytes as u64).await;
         let turn = own_wait(self.database.reserve()).await;
-        self.database.load(turn, &self.query, keys, max_bytes).await
+        Ok((self.database.load(turn, &self.query, keys, max_bytes).await?, reservation))
     }
 
     fn loaded(&self, answer: RowResult) -> Result<SourceAnswer, Failure> {

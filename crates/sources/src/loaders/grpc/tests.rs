@@ -20,7 +20,7 @@ use crate::loaders::breaker::Circuit;
 use crate::loaders::budget::{LARGE_WINDOW_BYTES, MemoryBudget};
 use crate::loaders::guard::Guard;
 use crate::loaders::health::Health;
-use crate::loaders::test_servers::Protocol::Grpc;
+use crate::loaders::test_servers::Protocol::{Grpc, Http};
 use crate::loaders::test_servers::{PATIENT, Reply, get, loader, loader_with, patient, serve, value_of};
 
 async fn always(reply: Reply) -> Guard {
@@ -82,6 +82,19 @@ async fn a_message_is_decoded_however_it_is_split_or_compressed() {
             let guard = always(Reply { data, ..reply.clone() }).await;
             assert_eq!(get(&guard, "k").await, Ok(Loaded::value(vec![b'x'; 20]).into()));
         }
+    }
+}
+
+#[tokio::test]
+async fn a_large_value_keeps_its_reservation_after_it_was_read() {
+    let page = Reply { data: vec![vec![b'x'; 3 << 20].into()], ..Reply::page(200) };
+    for (protocol, reply) in [(Http, page), (Grpc, gzipped(3 << 20))] {
+        let server = serve(move |_| Some(reply.clone())).await;
+        let budget = MemoryBudget::new(8 << 20);
+        let answer = get(&loader_with(protocol, &[server], &patient(), &budget), "k").await.unwrap();
+        assert!(budget.taken() >= 3 << 20, "{protocol:?}");
+        drop(answer);
+        assert_eq!(budget.taken(), 0, "{protocol:?}");
     }
 }
 

@@ -21,7 +21,7 @@ use tonic::Code;
 
 use crate::loaders::AGENT;
 use crate::loaders::body::{self, BodyError, Encoding, SizeLimits};
-use crate::loaders::budget::GroupBudget;
+use crate::loaders::budget::{GroupBudget, Reservation};
 use crate::loaders::connections::RequestBody;
 
 /// Size limit of a response, to one key or to several: the largest possible value, and space for the other fields.
@@ -174,7 +174,7 @@ impl ResponseMessage {
     }
 
     /// Reserves memory, reads and decompresses the message, and waits for the final status.
-    pub(super) async fn read(self, budget: &GroupBudget) -> Result<Bytes, CallError> {
+    pub(super) async fn read(self, budget: &GroupBudget) -> Result<(Bytes, Reservation), CallError> {
         let encoding = self.encoding;
         Ok(body::read(self, encoding, LIMITS, budget).await?)
     }
