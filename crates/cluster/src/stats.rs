@@ -1,8 +1,8 @@
 //! Counters of one group, and how they are exported as metrics.
 //!
 //! Every Get ends in exactly one way. So while none is in progress, `gets + peer_gets = main_hits + hot_hits +
-//! stale_hits + fetches + loaded + joined + failed + not_ready + deadline_exceeded + abandoned`. The other counters
-//! count loads, fetches, refreshes, entries and Removes, not Gets.
+//! stale_hits + missing + fetches + loaded + joined + failed + not_ready + deadline_exceeded + abandoned`. The other
+//! counters count loads, fetches, refreshes, entries and Removes, not Gets.
 
 use std::collections::BTreeSet;
 use std::sync::atomic::{AtomicU64, Ordering};
@@ -90,6 +90,7 @@ macro_rules! counters {
 
 counters! {
     StaleHits => stale_hits: "Gets served an expired value by this node or the owner, during a refresh or because their load or fetch failed";
+    Missing => missing: "Gets of a key-value group that this node answered, and whose key has no value";
     Fetches => fetches: "Gets served by a fetch that they started, from the key's owner or previous owner";
     Loaded => loaded: "Gets answered by a load that they started";
     Joined => joined: "Gets coalesced into a load or fetch that another Get had started";
@@ -203,6 +204,7 @@ const COMBINED_METRICS: &[Metric] = &[
                     "main",
                     "hot",
                     "stale",
+                    "missing",
                     "peer",
                     "load",
                     "joined",
@@ -213,12 +215,12 @@ const COMBINED_METRICS: &[Metric] = &[
                 ],
             ),
         ],
-        help: "Gets from applications and peers by how they ended: main, hot, stale, peer, load, joined, error, deadline, not_ready or abandoned",
+        help: "Gets from applications and peers by how they ended: main, hot, stale, missing (in a key-value group), peer, load, joined, error, deadline, not_ready or abandoned",
         read: |s, _| {
-            let kept = [s.main_hits, s.hot_hits, s.stale_hits];
-            let asked = [s.fetches, s.loaded, s.joined];
+            let hits = [s.main_hits, s.hot_hits, s.stale_hits];
+            let misses = [s.missing, s.fetches, s.loaded, s.joined];
             let unanswered = [s.failed, s.deadline_exceeded, s.not_ready, s.abandoned];
-            [&kept[..], &asked, &unanswered].concat()
+            [&hits[..], &misses, &unanswered].concat()
         },
     },
     Metric {

@@ -154,10 +154,16 @@ impl Groups {
         self.table.load().find(wanted.into())?.serve_cached(key, origin)
     }
 
-    /// The cached answer to a peer's Get that was counted already, but whose value could not be sent then.
+    /// The cached answer to a Get that was counted already, but whose value could not be sent then. It is stale if a
+    /// new Get's would be.
     #[must_use]
-    pub fn serve_peer_again<'a>(&self, wanted: impl Into<GroupRef<'a>>, key: &[u8]) -> Option<Served> {
-        self.table.load().find(wanted.into())?.kind.serve_peer_again(key)
+    pub fn serve_again<'a>(
+        &self,
+        wanted: impl Into<GroupRef<'a>>,
+        key: &[u8],
+        origin: Origin,
+    ) -> Option<Served> {
+        self.table.load().find(wanted.into())?.kind.serve_again(key, origin)
     }
 
     /// All groups, in order of their names.

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_cluster::answer::{Served, Source};
+use groupcache_cluster::answer::{Origin, Served};
 use groupcache_cluster::failure::{RemoveError, SetError};
 use groupcache_cluster::leases::Entries;
 use groupcache_cluster::loader::Loader;
@@ -136,12 +136,11 @@ impl Kind {
         either!(self, group => group.held_item(key))
     }
 
-    /// Answers a peer from the cache without counting a Get.
-    pub(crate) fn serve_peer_again(&self, key: &[u8]) -> Option<Served> {
+    /// Answers from the cache without counting a Get.
+    pub(crate) fn serve_again(&self, key: &[u8], origin: Origin) -> Option<Served> {
         match self {
-            Kind::ReadThrough(group) => Some(Served::new(group.held_item(key)?, Source::Main, true)),
-            // Not `held_item`, which also returns a backup's entry.
-            Kind::KeyValue(_) => self.engine()?.serve_peer_again(key),
+            Kind::ReadThrough(group) => group.serve_again(key, origin),
+            Kind::KeyValue(_) => self.engine()?.serve_again(key, origin),
         }
     }
 

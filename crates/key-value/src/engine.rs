@@ -199,10 +199,10 @@ impl Engine {
         read::cached(&self.node, &contents, key, origin, self.node.table.lookup_time(&contents, origin)?)
     }
 
-    /// Like [`Self::cached`] for a peer, without counting a Get.
+    /// Like [`Self::cached`], without counting a Get.
     #[must_use]
-    pub fn serve_peer_again(&self, key: &[u8]) -> Option<Served> {
-        read::cached_again(&self.node, key)
+    pub fn serve_again(&self, key: &[u8], origin: Origin) -> Option<Served> {
+        read::cached_again(&self.node, key, origin)
     }
 
     /// Passes the leading hits to `see`, which returns whether to continue. Returns their number, and whether they were

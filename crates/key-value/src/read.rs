@@ -60,13 +60,13 @@ pub(crate) fn cached<A: FromHit>(
     Some(A::from_hit(hit.entry(), source, origin == Origin::Client, extra))
 }
 
-/// The same for a peer's Get that was counted already.
-pub(crate) fn cached_again(node: &Node, key: &[u8]) -> Option<Served> {
+/// The same for a Get that was counted already.
+pub(crate) fn cached_again(node: &Node, key: &[u8], origin: Origin) -> Option<Served> {
     let contents = node.table.contents();
-    let at = node.table.lookup_time(&contents, Origin::Peer)?;
-    let ((mut hit, extra), source) = node.table.look_up::<Served>(&contents, key, Origin::Peer, at)?;
+    let at = node.table.lookup_time(&contents, origin)?;
+    let ((mut hit, extra), source) = node.table.look_up::<Served>(&contents, key, origin, at)?;
     hit.source_version = None;
-    Some(Served::from_hit(hit.entry(), source, false, extra))
+    Some(Served::from_hit(hit.entry(), source, origin == Origin::Client, extra))
 }
 
 #[cold]
@@ -91,6 +91,7 @@ pub(crate) fn end(
     result: Result<Found, Failure>,
 ) -> Result<Served, GetError> {
     get.end_with(match &result {
+        Ok(Found { source: Source::Main, item: None }) => Count::Missing,
         Ok(Found { source: Source::Main, .. }) => Count::LateMainHits,
         Ok(Found { source: Source::Hot, .. }) => Count::LateHotHits,
         Ok(Found { source: Source::Loader, .. }) => Count::Loaded,
@@ -233,9 +234,15 @@ pub(crate) fn lend(node: &Node, borrower: &str, epoch: Epoch, key: &Key) -> Resp
         Lending::Missing => Borrowed::Missing,
         Lending::Rejected => return Response::No,
     };
-    // A large value counts when it is fetched.
-    if value != Borrowed::TooLarge {
-        node.table.counters.add(Count::PeerMainHits);
+    let counters = &node.table.counters;
+    match value {
+        Borrowed::Value(_) => counters.add(Count::PeerMainHits),
+        Borrowed::Missing => {
+            begin(node, key, Origin::Peer).end_with(Count::Missing);
+            counters.add(Count::NotFound);
+        }
+        // It counts when it is fetched.
+        Borrowed::TooLarge => {}
     }
     Response::Borrowed { value, is_lent }
 }

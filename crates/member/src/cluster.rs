@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::{Stream, stream};
-use groupcache_group::group::{Group, ValueBudget};
+use groupcache_group::group::{Group, Origin, ValueBudget};
 use groupcache_group::groups::Groups;
 use groupcache_group::named::GroupName;
 use groupcache_group::peer::{self, Answer, Ask, Call, FetchOutcome, PeerError, Process, Reply};
@@ -163,7 +163,7 @@ impl ClusterServer {
         if fetch.options.mark {
             self.groups.mark(&call.group, fetch.key.as_bytes());
         }
-        let found = self.groups.serve_peer_again(&call.group, fetch.key.as_bytes())?;
+        let found = self.groups.serve_again(&call.group, fetch.key.as_bytes(), Origin::Peer)?;
         Some(Reply { version: self.groups.version(), answer: Answer::Fetch(FetchOutcome::Found(found)) })
     }
 

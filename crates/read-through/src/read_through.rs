@@ -40,6 +40,7 @@ use crate::lending::lender::Lender;
 use crate::lending::messages::Loan;
 use crate::owners::is_mine;
 use crate::purge::{Purged, StoreError};
+use crate::refresh::may_serve_stale;
 use crate::remove::Removes;
 use crate::replica_set::{ReplicaSet, Replication};
 use crate::ttl::Ttls;
@@ -135,6 +136,16 @@ impl ReadThrough {
     #[must_use]
     pub fn serve_cached(&self, key: &[u8], origin: Origin) -> Option<Served> {
         self.cache.cached(key, origin)
+    }
+
+    /// The cached answer to a Get that was counted already. It may be stale, but starts no refresh.
+    #[must_use]
+    pub fn serve_again(&self, key: &[u8], origin: Origin) -> Option<Served> {
+        let state = self.cache.state.load();
+        let now = self.cache.leases.clock().now();
+        let found = state.find(key, origin, now)?;
+        let is_usable = found.is_fresh(now) || may_serve_stale(&state, found.entry.key(), &found, now);
+        is_usable.then(|| found.answer(now))
     }
 
     /// Gets several keys, and returns the results of as many leading keys as fit the budget, at least one.

@@ -23,6 +23,7 @@ use crate::load::Loads;
 use crate::miss::{Miss, join_or_start, key_request};
 use crate::owners::is_mine;
 use crate::stale::{FoundEntry, stale_while_revalidate};
+use crate::state::GroupState;
 
 /// The limit on concurrent refreshes per group and node: half of a loader's default concurrency, which leaves capacity
 /// for loads that callers are waiting for.
@@ -33,6 +34,17 @@ const SOURCE_RETRY_PAUSE: Duration = Duration::from_secs(1);
 
 /// The delay before the owner is asked again if it had nothing newer. It is short, because asking costs no load.
 const OWNER_RETRY_PAUSE: Duration = Duration::from_millis(100);
+
+/// Whether an expired entry is served during its refresh.
+pub(crate) fn may_serve_stale(state: &GroupState, key: &Key, found: &FoundEntry, now: Instant) -> bool {
+    let is_mine = state.view().is_some_and(|view| is_mine(view, key));
+    let main = found.source == Source::Main;
+    // A stale entry in main is not used if the key has moved away: its new owner refreshes it. A Get with a
+    // getter has to reach the owner, which answers at once and needs the getter for its refresh.
+    let usable = is_mine || ((!main || state.is_zone_replica(key)) && !state.getters.is_offered(key));
+    let limit = stale_while_revalidate(&state.settings, &found.entry.metadata());
+    usable && found.entry.freshness.is_stale_within(limit, now)
+}
 
 /// Serves the entries that the fast path skips, and refreshes them.
 pub(crate) struct Refreshes {
@@ -56,10 +68,8 @@ impl Refreshes {
     ) -> Option<Served> {
         let state = self.cache.state.load_full();
         let found = state.find(key.as_bytes(), origin, now)?;
-        let is_mine = state.view().is_some_and(|view| is_mine(view, key));
-        let main = found.source == Source::Main;
         if found.is_fresh(now) {
-            if main && is_mine {
+            if found.source == Source::Main && state.view().is_some_and(|view| is_mine(view, key)) {
                 self.refresh(key, &found, now);
             } else {
                 // Another node refreshes this entry. Until it expires, its hits are answered on the fast path.
@@ -73,11 +83,7 @@ impl Refreshes {
             }
             return Some(found.answer(now));
         }
-        // A stale entry in main is not used if the key has moved away: its new owner refreshes it. A Get with a
-        // getter has to reach the owner, which answers at once and needs the getter for its refresh.
-        let usable = is_mine || ((!main || state.is_zone_replica(key)) && !state.getters.is_offered(key));
-        let limit = stale_while_revalidate(&state.settings, &found.entry.metadata());
-        if usable && found.entry.freshness.is_stale_within(limit, now) {
+        if may_serve_stale(&state, key, &found, now) {
             self.refresh(key, &found, now);
             return Some(found.answer(now));
         }

@@ -24,12 +24,9 @@ pub(crate) async fn get_with_options(
     let reader = Reader::open(calls, &name)?;
     let group = calls.group(&name)?;
     if fill_token_wanted && group.is_key_value() {
-        return match reader.get_or_lock(&group, key, timing).await? {
-            GetOrLock::Answer(answer) => {
-                let bytes = answer.entry.value_bytes();
-                let permit = unsent.reserve(&group.settings().name, bytes, timing.deadline()).await?;
-                Ok((get_response(&answer.into(), calls.calls.now()), permit))
-            }
+        let (result, permit) = reader.get_or_lock(&group, key, timing, unsent).await?;
+        return match result {
+            GetOrLock::Answer(answer) => Ok((get_response(&answer.into(), calls.calls.now()), permit)),
             GetOrLock::Turn(lock) => {
                 let token = wire::FillToken {
                     token: lock.token,

@@ -5,16 +5,18 @@
 //! 3. [`Reader::finish`] loads or fetches a miss. Only an [`Admitted`] read gets there.
 //! 4. [`Reader::finish_with_permit`] also waits for the memory to send the value.
 //!
-//! The first two neither wait nor allocate. A read that continues in another task takes its [`Read`] along and opens a
-//! new reader there, so it is counted and admitted once, but its token is checked again. Only a value that
-//! was dropped for lack of memory is looked up, and counted, a second time.
+//! A read of several keys is admitted before its lookup, except in a Session, where it may be answered at once.
+//!
+//! The first two steps neither wait nor allocate. A read that continues in another task takes its [`Read`] along and opens a
+//! new reader there, so it is counted and admitted once, but its token is checked again. A value that was dropped for
+//! lack of memory is looked up again, which counts as another Get only if it is no longer cached.
 
 use std::borrow::Borrow;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_group::group::{GetOrLock, Group, Origin, Served};
+use groupcache_group::group::{GetOrLock, Group, Origin, Served, Source};
 use groupcache_group::primary::{self, Summary};
 use groupcache_group::value::Key;
 use groupcache_member::response_memory::ReservedBudget;
@@ -43,17 +45,14 @@ pub(crate) enum Read {
 #[derive(Clone, Copy, Debug)]
 pub(crate) struct Admitted(());
 
-/// A hit that waits in a queue, with the memory for its value.
-pub(crate) struct QueuedHit {
-    hit: Served,
-    _buffer: BufferReservation,
-}
-
-impl QueuedHit {
-    /// Releases the memory, because [`Reader::finish_with_permit`] reserves its own.
-    pub(crate) fn into_read(self) -> Read {
-        Read::Hit(self.hit)
-    }
+/// A hit that waits in a queue.
+pub(crate) enum QueuedHit {
+    Kept {
+        hit: Served,
+        _buffer: BufferReservation,
+    },
+    /// There was no memory for its value.
+    Dropped,
 }
 
 /// A read is refused because the node is short of CPU.
@@ -188,17 +187,29 @@ impl<'a> Reader<'a> {
 
     /// Prepares a hit that cannot be sent now for a queue. It is not shed, but it keeps its value only if there is
     /// memory for that.
-    pub(crate) fn queue_hit(
-        &self,
-        hit: Served,
-        unsent: &UnsentResponses,
-    ) -> (Admitted, Option<Box<QueuedHit>>) {
+    pub(crate) fn queue_hit(&self, hit: Served, unsent: &UnsentResponses) -> (Admitted, QueuedHit) {
         let bytes = hit.bytes();
         let mut buffer = unsent.buffer_reservation(self.name, bytes);
         if !buffer.grow(bytes) {
-            return (Admitted(()), None);
+            return (Admitted(()), QueuedHit::Dropped);
         }
-        (Admitted(()), Some(Box::new(QueuedHit { hit, _buffer: buffer })))
+        (Admitted(()), QueuedHit::Kept { hit, _buffer: buffer })
+    }
+
+    /// Continues a queued hit. Its memory is released, because [`Self::finish_with_permit`] reserves its own.
+    pub(crate) fn resume(&self, queued: QueuedHit, key: &[u8]) -> Read {
+        match queued {
+            QueuedHit::Kept { hit, .. } => Read::Hit(hit),
+            QueuedHit::Dropped => self.begin_again(key),
+        }
+    }
+
+    /// Step 2 for a read whose value was dropped. It was counted and admitted before.
+    fn begin_again(&self, key: &[u8]) -> Read {
+        match self.calls.calls.groups.serve_again(self.name, key, self.mode.origin()) {
+            Some(hit) if hit.source != Source::Stale || self.mode != ReadMode::OnlyIfCached => Read::Hit(hit),
+            _ => Read::Miss(Admitted(())),
+        }
     }
 
     /// The answer to a read that has begun.
@@ -230,7 +241,7 @@ impl<'a> Reader<'a> {
         let again = || async {
             // The token may have been revoked during the wait, and the value may be newer than that.
             self.calls.allow(Verb::Get, self.name)?;
-            self.serve(key.clone(), deadline).await
+            self.finish(self.begin_again(&key), key.clone(), deadline).await
         };
         unsent.reserve_for(self.name, first?, |served| served.entry.value_bytes(), deadline, again).await
     }
@@ -254,25 +265,29 @@ impl<'a> Reader<'a> {
         }
     }
 
-    /// Gets a key of a key-value group or, on a miss, gives the caller its fill lock.
+    /// Steps 2 to 4 in a key-value group, where a miss gives the caller the key's fill lock.
     pub(super) async fn get_or_lock(
         &self,
         group: &Arc<Group>,
         key: Bytes,
         timing: Timing,
-    ) -> Result<GetOrLock, CallError> {
+        unsent: &UnsentResponses,
+    ) -> Result<(GetOrLock, Option<SendPermit>), CallError> {
         // A caller that may not fill the key would only block the others.
         self.calls.allow(Verb::Set, &group.settings().name)?;
-        // The group looks the key up and counts it itself, so step 2 is taken only if it could shed the read.
-        if self.calls.calls.shedder.is_active()
-            && group.held(&key).is_none()
-            && let Read::Hit(hit) = self.begin(&key, timing.timeout)?
-            && hit.entry.value().is_some()
-        {
-            return Ok(GetOrLock::Answer(hit.into()));
-        }
-        let key = Key::new(key, group.settings().max_key_bytes)?;
-        Ok(group.get_or_lock(key, timing.deadline()).await?)
+        let deadline = timing.deadline();
+        let read = self.begin(&key, timing.timeout)?;
+        let first = finish_or_lock(read, group, key.clone(), deadline).await?;
+        let again = || async {
+            self.calls.allow(Verb::Get, self.name)?;
+            self.calls.allow(Verb::Set, self.name)?;
+            finish_or_lock(self.begin_again(&key), group, key.clone(), deadline).await
+        };
+        let value_bytes = |result: &GetOrLock| match result {
+            GetOrLock::Answer(answer) => answer.entry.value_bytes(),
+            GetOrLock::Turn(_) => 0,
+        };
+        unsent.reserve_for(self.name, first, value_bytes, deadline, again).await
     }
 
     /// The length and the TTL of a value; `None` for a missing key. A key-value group leaves the value at its primary.
@@ -375,11 +390,27 @@ impl<'a> Reader<'a> {
     }
 }
 
+/// Step 3 of [`Reader::get_or_lock`].
+async fn finish_or_lock(
+    read: Read,
+    group: &Arc<Group>,
+    key: Bytes,
+    deadline: Instant,
+) -> Result<GetOrLock, CallError> {
+    match read {
+        Read::Hit(hit) => Ok(GetOrLock::Answer(hit.into())),
+        Read::Miss(_) => {
+            let key = Key::new(key, group.settings().max_key_bytes)?;
+            Ok(group.get_or_lock(key, deadline).await?)
+        }
+    }
+}
+
 #[cfg(test)]
 mod tests {
     use std::pin::pin;
 
-    use groupcache_group::group::{Answer, Source};
+    use groupcache_group::group::Answer;
     use groupcache_group::groups::Groups;
     use groupcache_group::leases::Leases;
     use groupcache_group::peer::NoPeers;

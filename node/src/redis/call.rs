@@ -17,11 +17,12 @@ use groupcache_group::value::Entry;
 use groupcache_member::cluster::MAX_KEYS;
 use groupcache_ports::deadlines;
 use groupcache_ports::outgoing::buffered::BufferReservation;
-use groupcache_ports::outgoing::{SendPermit, UnsentResponses};
+use groupcache_ports::outgoing::{SMALL_BYTES, SendPermit, UnsentResponses};
 use tokio::time::Instant;
 
 use crate::access::Caller;
 use crate::access::rules::Verb;
+use crate::calls::incoming::BudgetExhausted;
 use crate::calls::reads::{Admitted, ManyResults, Read, Reader};
 use crate::calls::writes::{self, Writer};
 use crate::calls::{CallError, CallerCalls};
@@ -283,10 +284,31 @@ impl Call {
         &self,
         keys: &[Bytes],
     ) -> Result<(Vec<Served>, usize, Vec<BufferReservation>), CallError> {
+        if let ([name], None) = (keys, &self.draft) {
+            let (group, key) = self.split_key(name)?;
+            let reader = Reader::open(self.calls(), &group)?;
+            let read = reader.begin(&key, None)?;
+            let answer = reader.finish(read, key, deadlines::deadline(None)).await?;
+            self.note_read(name, Some(&answer.entry));
+            let bytes = answer.entry.value_bytes();
+            return Ok((vec![answer], bytes, self.buffers_for(&group, bytes)?));
+        }
         let mut buffers = Vec::new();
         let answers = self.read(keys, |answer| answer, |buffer| buffers.push(buffer)).await?;
         let bytes = answers.iter().map(|answer| answer.entry.value_bytes()).sum();
         Ok((answers, bytes, buffers))
+    }
+
+    /// The memory for a value until its reply has a permit. A small one needs none.
+    pub(super) fn buffers_for(&self, group: &str, bytes: usize) -> Result<Vec<BufferReservation>, CallError> {
+        if bytes < SMALL_BYTES {
+            return Ok(Vec::new());
+        }
+        let mut buffer = self.connection.unsent.buffer_reservation(group, bytes);
+        if !buffer.grow(bytes) {
+            return Err(BudgetExhausted.into());
+        }
+        Ok(vec![buffer])
     }
 
     /// Like [`Self::answers`], but returns only the value lengths (`None` for missing keys), so their total is
@@ -304,13 +326,14 @@ impl Call {
         }
         // Once for the command, or one with many keys would always be shed.
         let admitted = Reader::open(self.calls(), &self.split_name(&keys[0])?.0)?.admit(None)?;
+        let deadline = deadlines::deadline(None);
         let mut lengths = Vec::with_capacity(keys.len());
         for names in keys.chunks(CONCURRENT_SUMMARIES) {
             if !lengths.is_empty() {
                 tokio::task::yield_now().await;
             }
             let summaries =
-                try_join_all(names.iter().map(|name| self.summarize(name, Some(admitted)))).await?;
+                try_join_all(names.iter().map(|name| self.summarize(name, Some(admitted), deadline))).await?;
             lengths.extend(summaries.into_iter().map(|summary| Some(summary?.bytes)));
         }
         Ok(lengths)
@@ -321,13 +344,14 @@ impl Call {
         if let Some(draft) = self.draft_for(&[Verb::Get])? {
             return Ok(Summary::of(&draft.answer().entry, draft.now));
         }
-        self.summarize(name, None).await
+        self.summarize(name, None, deadlines::deadline(None)).await
     }
 
     async fn summarize(
         &self,
         name: &Bytes,
         admitted: Option<Admitted>,
+        deadline: Instant,
     ) -> Result<Option<Summary>, CallError> {
         let (group, key) = self.split_key(name)?;
         let reader = Reader::open(self.calls(), &group)?;
@@ -335,7 +359,7 @@ impl Call {
             Some(admitted) => Read::Miss(admitted),
             None => reader.begin(&key, None)?,
         };
-        let summary = reader.summarize(read, key, deadlines::deadline(None)).await?;
+        let summary = reader.summarize(read, key, deadline).await?;
         self.note_presence(name, summary.is_some());
         Ok(summary)
     }

@@ -4,6 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use groupcache_proto::cache::batch_call::Wanted;
+use groupcache_proto::cache::cache_service_client::CacheServiceClient;
 use groupcache_proto::cache::load_token_service_client::LoadTokenServiceClient;
 use groupcache_proto::cache::stream_request::Call;
 use groupcache_proto::cache::{
@@ -13,20 +14,28 @@ use groupcache_proto::cache::{
 use groupcache_proto::cluster::Verb;
 use groupcache_proto::family::{self, group_cache_client::GroupCacheClient};
 use groupcache_ring::Version;
+use http::Uri;
+use hyper_util::client::legacy::Client;
+use hyper_util::rt::TokioExecutor;
+use serde_json::json;
+use tempfile::TempDir;
 use tonic::{Code, Request, Status};
 
+use crate::edit_settings::EditSettings;
 use crate::redis;
 use crate::session_stub::Stub;
 use crate::shedding::{CALLS, SHED, assert_sheds, overload};
-use crate::support::{Cluster, Source, apply, channel, client, get, http, metric, value};
-use crate::tokens::{OTHER, READER, authorized, rule, start_with_tokens};
-use crate::unread::start_with_memory;
+use crate::support::{Cluster, Source, apply, client, get, http, metric, set, value};
+use crate::tokens::{OTHER, READER, WRITER, authorized, rule, start_with_tokens, start_with_tokens_and};
+use crate::unread::{connect, over_http, start_with_memory};
 
-#[derive(Clone, Copy, Debug, PartialEq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Kind {
     /// With its method and further headers.
     Http(&'static str, &'static str),
+    Http2,
     Get,
+    GetIfCached,
     GetWithFillToken,
     GetMany,
     GetOrLoad,
@@ -35,14 +44,60 @@ enum Kind {
     Session,
     SessionGetMany,
     GoLibrary,
-    Redis(&'static str),
+    /// With its command, and the arguments after the key.
+    Redis(&'static str, &'static [&'static str]),
+    /// A GET after a WATCH, which needs a key-value group.
+    RedisWatched,
 }
 
-const KINDS: [Kind; 19] = [
+impl Kind {
+    fn has_one_key(self) -> bool {
+        !matches!(self, Kind::GetMany | Kind::StreamGetMany)
+    }
+}
+
+/// Where the values of the group come from.
+#[derive(Clone, Copy, Debug, PartialEq)]
+enum Values {
+    Loader,
+    Callers,
+    Writes,
+}
+
+impl Values {
+    const ALL: [Values; 3] = [Values::Loader, Values::Callers, Values::Writes];
+
+    async fn start(self, source: &Source) -> (Cluster, TempDir) {
+        let loader = match self {
+            Values::Loader => return start_with_tokens(source).await,
+            Values::Callers => "Caller",
+            Values::Writes => "None",
+        };
+        let group = json!({"name": "users", "loader": loader, "maxBytes": "16Mi"});
+        start_with_tokens_and(source, |configuration| {
+            configuration.edit(|settings| settings["groups"][0] = group);
+        })
+        .await
+    }
+
+    fn kinds(self) -> impl Iterator<Item = Kind> {
+        let watched = (self == Values::Writes).then_some(Kind::RedisWatched);
+        let kinds = KINDS.into_iter().chain(IF_CACHED).chain(watched);
+        // A key-value group has fill locks in place of load tokens.
+        kinds.filter(move |kind| {
+            self != Values::Writes || !matches!(*kind, Kind::GetOrLoad | HTTP_GET_OR_LOAD)
+        })
+    }
+}
+
+const HTTP_GET_OR_LOAD: Kind = Kind::Http("GET", "groupcache-load-ms: 1000\r\n");
+
+const KINDS: [Kind; 21] = [
     Kind::Http("GET", ""),
     Kind::Http("GET", "cache-control: max-age=5\r\n"),
-    Kind::Http("GET", "groupcache-load-ms: 1000\r\n"),
+    HTTP_GET_OR_LOAD,
     Kind::Http("HEAD", ""),
+    Kind::Http2,
     Kind::Get,
     Kind::GetWithFillToken,
     Kind::GetMany,
@@ -52,13 +107,17 @@ const KINDS: [Kind; 19] = [
     Kind::Session,
     Kind::SessionGetMany,
     Kind::GoLibrary,
-    Kind::Redis("GET"),
-    Kind::Redis("MGET"),
-    Kind::Redis("EXISTS"),
-    Kind::Redis("TTL"),
-    Kind::Redis("TYPE"),
-    Kind::Redis("STRLEN"),
+    Kind::Redis("GET", &[]),
+    Kind::Redis("MGET", &[]),
+    Kind::Redis("EXISTS", &[]),
+    Kind::Redis("TTL", &[]),
+    Kind::Redis("TYPE", &[]),
+    Kind::Redis("STRLEN", &[]),
+    Kind::Redis("GETRANGE", &["0", "1"]),
 ];
+
+/// The kinds that never load.
+const IF_CACHED: [Kind; 2] = [Kind::Http("GET", "cache-control: only-if-cached\r\n"), Kind::GetIfCached];
 
 #[derive(Clone, Copy, Debug, PartialEq)]
 enum Outcome {
@@ -79,7 +138,9 @@ impl Caller<'_> {
     async fn read(&self, kind: Kind, key: &str) -> Outcome {
         match kind {
             Kind::Http(method, headers) => self.over_http(method, headers, key).await,
-            Kind::Redis(command) => self.over_redis(command, key).await,
+            Kind::Http2 => self.over_http2(key).await,
+            Kind::Redis(command, arguments) => self.over_redis(command, key, arguments, false).await,
+            Kind::RedisWatched => self.over_redis("GET", key, &[], true).await,
             _ => match Box::pin(self.over_grpc(kind, key))
                 .await
                 .map_or_else(|status| status.code(), |()| Code::Ok)
@@ -87,8 +148,7 @@ impl Caller<'_> {
                 Code::Ok | Code::NotFound => Outcome::Answered,
                 Code::PermissionDenied => Outcome::Denied,
                 Code::ResourceExhausted => Outcome::Shed,
-                // tonic's client cancels a call at its timeout.
-                Code::DeadlineExceeded | Code::Cancelled => Outcome::Late,
+                Code::DeadlineExceeded => Outcome::Late,
                 code => panic!("{kind:?}: {code:?}"),
             },
         }
@@ -101,19 +161,31 @@ impl Caller<'_> {
         }
         let response =
             http(self.cluster.nodes[0].data, method, &format!("/v1/groups/users/keys/{key}"), &headers).await;
-        match response.split(' ').nth(1) {
-            Some("200" | "404") => Outcome::Answered,
-            Some("403") => Outcome::Denied,
-            Some("503") => Outcome::Shed,
-            Some("504") => Outcome::Late,
-            _ => panic!("{response}"),
+        if response.contains("problems/not-cached") {
+            return Outcome::Answered;
         }
+        outcome_of_status(response.split(' ').nth(1).unwrap())
     }
 
-    async fn over_redis(&self, command: &str, key: &str) -> Outcome {
+    async fn over_http2(&self, key: &str) -> Outcome {
+        let mut request = over_http(key);
+        let headers = request.headers_mut();
+        headers.insert("authorization", format!("Bearer {}", self.token).parse().unwrap());
+        if self.timeout_ms > 0 {
+            headers.insert("groupcache-timeout-ms", self.timeout_ms.into());
+        }
+        let (mut sender, _connection) = connect(self.cluster.nodes[0].data).await;
+        outcome_of_status(sender.send_request(request).await.unwrap().status().as_str())
+    }
+
+    async fn over_redis(&self, command: &str, key: &str, arguments: &[&str], is_watched: bool) -> Outcome {
+        let key = format!("users:{key}");
         let mut redis = redis::Client::connect(self.cluster, 0).await;
         redis.call(&format!("AUTH {}", self.token), "+OK\r\n").await;
-        redis.send(&[command, &format!("users:{key}")]).await;
+        if is_watched {
+            redis.call(&format!("WATCH {key}"), "+OK\r\n").await;
+        }
+        redis.send(&[&[command, &key], arguments].concat()).await;
         match redis.read_line().await {
             line if line.starts_with("-NOPERM") => Outcome::Denied,
             line if line.starts_with("-ERR the node is overloaded") => Outcome::Shed,
@@ -123,19 +195,26 @@ impl Caller<'_> {
     }
 
     async fn over_grpc(&self, kind: Kind, name: &str) -> Result<(), Status> {
-        let node = &self.cluster.nodes[0];
+        // With tonic's own channel, the client would enforce the deadline instead of the node.
+        let plain = Client::builder(TokioExecutor::new()).http2_only(true).build_http();
+        let origin: Uri = format!("http://{}", self.cluster.nodes[0].data).parse().unwrap();
+        let mut cache = CacheServiceClient::with_origin(plain.clone(), origin.clone());
         let key = Bytes::from(name.to_owned());
-        let one = GetRequest { fill_token_wanted: kind == Kind::GetWithFillToken, ..get(key.clone()) };
+        let one = GetRequest {
+            fill_token_wanted: kind == Kind::GetWithFillToken,
+            only_if_cached: kind == Kind::GetIfCached,
+            ..get(key.clone())
+        };
         let many = GetManyRequest { group: "users".into(), keys: vec![key.clone()] };
         match kind {
-            Kind::GetMany => first_result(client(node).await.get_many(self.request(many)).await?.get_ref()),
+            Kind::GetMany => first_result(cache.get_many(self.request(many)).await?.get_ref()),
             Kind::GetOrLoad => {
                 let request = self.request(GetOrLoadRequest { group: "users".into(), key, load_ms: 1000 });
-                LoadTokenServiceClient::new(channel(node.data).await).get_or_load(request).await.map(drop)
+                LoadTokenServiceClient::with_origin(plain, origin).get_or_load(request).await.map(drop)
             }
             Kind::GoLibrary => {
                 let request = self.request(family::GetRequest { group: "users".into(), key });
-                GroupCacheClient::new(channel(node.data).await).get(request).await.map(drop)
+                GroupCacheClient::with_origin(plain, origin).get(request).await.map(drop)
             }
             Kind::StreamGet => self.on_stream(Call::Get(one)).await,
             Kind::StreamGetMany => self.on_stream(Call::GetMany(many)).await,
@@ -143,7 +222,7 @@ impl Caller<'_> {
             Kind::SessionGetMany => {
                 self.in_session(Wanted::Keys(Keys { keys: many.keys, packed: false })).await
             }
-            _ => client(node).await.get(self.request(one)).await.map(drop),
+            _ => cache.get(self.request(one)).await.map(drop),
         }
     }
 
@@ -178,6 +257,16 @@ impl Caller<'_> {
     }
 }
 
+fn outcome_of_status(status: &str) -> Outcome {
+    match status {
+        "200" | "202" | "404" => Outcome::Answered,
+        "403" => Outcome::Denied,
+        "503" => Outcome::Shed,
+        "504" => Outcome::Late,
+        _ => panic!("HTTP status {status}"),
+    }
+}
+
 fn first_result(response: &GetManyResponse) -> Result<(), Status> {
     match &response.results[0].result {
         Some(key_result::Result::Failure(failure)) => Err(status_of(failure)),
@@ -200,7 +289,7 @@ async fn a_denied_read_is_counted_once_and_learns_nothing_of_an_overload() {
     overload(node, "users");
 
     let caller = Caller { cluster: &cluster, token: OTHER, timeout_ms: 0 };
-    for (kind, denied) in KINDS.into_iter().zip(1..) {
+    for (kind, denied) in Values::Loader.kinds().zip(1..) {
         assert_eq!(caller.read(kind, "k").await, Outcome::Denied, "{kind:?}");
         assert_eq!(metric(node, DENIED).await, denied, "{kind:?}");
     }
@@ -242,12 +331,97 @@ async fn in_an_overload_misses_are_shed_and_hits_of_one_key_are_not() {
             caller.read(kind, key).await == Outcome::Shed
         })
         .await;
-        if !matches!(kind, Kind::GetMany | Kind::StreamGetMany | Kind::Redis("MGET")) {
+        if kind.has_one_key() {
             for _ in 0..CALLS / 4 {
                 assert_eq!(caller.read(kind, "cached").await, Outcome::Answered);
             }
         }
     }
+}
+
+async fn store(cluster: &Cluster, key: &str, bytes: usize) {
+    client(&cluster.nodes[0]).await.set(authorized(WRITER, set(key, vec![b'v'; bytes]))).await.unwrap();
+}
+
+#[tokio::test]
+async fn in_every_kind_of_group_a_read_counts_once_and_only_a_value_is_a_hit() {
+    for values in Values::ALL {
+        let source = Source::start().await;
+        let (cluster, _tokens) = values.start(&source).await;
+        store(&cluster, "small", 1).await;
+        store(&cluster, "large", 10_000).await;
+        let group = cluster.nodes[0].groups().get("users").unwrap();
+        let caller = Caller { cluster: &cluster, token: WRITER, timeout_ms: 0 };
+        for (number, kind) in values.kinds().enumerate() {
+            for (key, hits) in [("small", 1), ("large", 1), (&format!("none-{number}"), 0)] {
+                let case = format!("{kind:?} of {key} with {values:?}");
+                let before = group.stats();
+                assert_eq!(caller.read(kind, key).await, Outcome::Answered, "{case}");
+                let after = group.stats();
+                // A lookup that may not load and finds nothing is no Get.
+                let is_get = hits == 1 || values == Values::Writes || !IF_CACHED.contains(&kind);
+                assert_eq!(after.gets - before.gets, u64::from(is_get), "{case}");
+                assert_eq!(after.main_hits - before.main_hits, hits, "{case}");
+            }
+        }
+    }
+}
+
+#[tokio::test]
+async fn in_every_kind_of_group_an_overload_sheds_misses_and_no_hit_of_one_key() {
+    for values in Values::ALL {
+        let source = Source::start().await;
+        let (cluster, _tokens) = values.start(&source).await;
+        store(&cluster, "cached", 1).await;
+        let node = &cluster.nodes[0];
+        overload(node, "users");
+
+        let caller = Caller { cluster: &cluster, token: WRITER, timeout_ms: 0 };
+        let mut shed = 0;
+        for (number, kind) in values.kinds().enumerate() {
+            let mut answered = 0;
+            while caller.read(kind, &format!("none-{number}-{answered}")).await != Outcome::Shed {
+                answered += 1;
+                assert!(answered < CALLS, "{kind:?} with {values:?} is not shed");
+            }
+            shed += 1;
+            if kind.has_one_key() {
+                for _ in 0..CALLS / 4 {
+                    assert_eq!(
+                        caller.read(kind, "cached").await,
+                        Outcome::Answered,
+                        "{kind:?} with {values:?}"
+                    );
+                }
+            }
+        }
+        assert_eq!(metric(node, SHED).await, shed, "{values:?}");
+    }
+}
+
+/// Most of them find no memory to keep their value while they wait, and look it up again.
+#[tokio::test]
+async fn hits_whose_values_are_dropped_while_they_wait_are_counted_once() {
+    const GETS: u64 = 50;
+    const BYTES: usize = 60_000;
+    let source = Source::start().await;
+    source.put("large", &"v".repeat(BYTES));
+    let cluster = start_with_memory(&source, 32 << 20).await;
+    let node = &cluster.nodes[0];
+    let group = node.groups().get("users").unwrap();
+    value(node, "large").await;
+
+    let mut session = Stub::open(node).await;
+    let calls: Vec<u64> = (0..GETS).map(|_| session.get("large")).collect();
+    for call in calls {
+        assert_eq!(session.value(call).await.len(), BYTES);
+    }
+    assert_eq!(group.stats().gets, 1 + GETS, "in a session");
+
+    let grpc = client(node).await;
+    let unary = (0..GETS).map(async |_| grpc.clone().get(get("large")).await.unwrap());
+    futures::future::join_all(unary).await;
+    assert_eq!(group.stats().gets, 1 + 2 * GETS, "in calls of their own");
 }
 
 #[tokio::test]
@@ -276,7 +450,7 @@ async fn a_read_whose_load_hangs_ends_at_its_deadline() {
     let source = Source::start().await;
     let (cluster, _tokens) = start_with_tokens(&source).await;
     let caller = Caller { cluster: &cluster, token: READER, timeout_ms: 50 };
-    for kind in KINDS.into_iter().filter(|kind| !matches!(kind, Kind::Redis(_))) {
+    for kind in KINDS.into_iter().filter(|kind| !matches!(kind, Kind::Redis(..))) {
         assert_eq!(caller.read(kind, "slow-1").await, Outcome::Late, "{kind:?}");
     }
     let failed_loads = cluster.nodes[0].groups().get("users").unwrap().stats().load_failures;

@@ -28,8 +28,8 @@ use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::hits::{endpoints_with, serve_at};
+use crate::streams::start_node;
 use crate::support::{Source, get, remove, value};
-use crate::unread::start_with_memory;
 
 const PREFACE: &[u8] = b"PRI * HTTP/2.0\r\n\r\nSM\r\n\r\n";
 
@@ -389,7 +389,7 @@ async fn deletes_run_although_their_client_closes_right_after_them() {
 #[tokio::test]
 async fn a_remove_whose_client_closes_right_after_it_runs_unless_it_is_incomplete() {
     let source = Source::start().await;
-    let cluster = start_with_memory(&source, 256 << 20).await;
+    let (cluster, _) = start_node(&source).await;
     let node = &cluster.nodes[0];
     for key in ["incomplete", "complete"] {
         source.put(key, "old");

@@ -25,10 +25,11 @@ use groupcache_ring::{Member, Version};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep, timeout};
 
+use crate::edit_settings::EditSettings;
 use crate::redis_commands::start_key_value;
-use crate::support::{Cluster, Source, config, http_put, start, users, value};
+use crate::support::{Cluster, Source, client, config, http_put, set, start, users, value};
 use crate::virtual_time;
 
 /// The size of a value that is too large for the stream of small calls.
@@ -357,6 +358,32 @@ async fn a_fetch_of_any_size_counts_once() {
             assert_eq!(group.stats().peer_gets - before.peer_gets, 1, "{key}");
             assert_eq!(group.stats().main_hits - before.main_hits, hits, "{key}");
         }
+    }
+}
+
+#[tokio::test]
+async fn a_fetch_of_a_stale_value_of_any_size_counts_once() {
+    let source = Source::start().await;
+    let mut configuration = users(source.address);
+    configuration.set_group("ttlSeconds", 1);
+    configuration.set_group("staleWhileRevalidateSeconds", 600);
+    let cluster = Cluster::start(1, configuration).await;
+    let group = cluster.nodes[0].groups().get("users").unwrap();
+    let peers = peers(long_idle_timeout());
+    for bytes in SIZES {
+        // Its refresh hangs, so the value stays stale.
+        let key = format!("slow-{bytes}");
+        client(&cluster.nodes[0]).await.set(set(&key, vec![0; bytes])).await.unwrap();
+    }
+    for bytes in SIZES {
+        let key = format!("slow-{bytes}");
+        while group.held(key.as_bytes()).is_some() {
+            sleep(Duration::from_millis(10)).await;
+        }
+        let before = group.stats();
+        assert_eq!(fetched_value(peers.ask(&cluster.members()[0], fetch_request(&key)).await).len(), bytes);
+        assert_eq!(group.stats().peer_gets - before.peer_gets, 1, "{key}");
+        assert_eq!(group.stats().stale_hits - before.stale_hits, 1, "{key}");
     }
 }
 

@@ -61,6 +61,14 @@ pub(crate) async fn start_without_snapshot() -> (Node, TempDir) {
 /// Starts a node with three tokens: `reader` allows Get in `users`, `writer` every call in `users`, and `other` Get in
 /// all groups.
 pub(crate) async fn start_with_tokens(source: &Source) -> (Cluster, TempDir) {
+    start_with_tokens_and(source, |_| ()).await
+}
+
+/// The same with a changed configuration.
+pub(crate) async fn start_with_tokens_and(
+    source: &Source,
+    change: impl FnOnce(&mut Configuration),
+) -> (Cluster, TempDir) {
     let (node, folder) = start_without_snapshot().await;
     let all_verbs = [Verb::Get, Verb::Set, Verb::Remove];
     let tokens = vec![
@@ -68,7 +76,9 @@ pub(crate) async fn start_with_tokens(source: &Source) -> (Cluster, TempDir) {
         rule("writer", &["users"], &all_verbs),
         rule("other", &[], &[Verb::Get]),
     ];
-    let cluster = Cluster { nodes: vec![node], configuration: with_rules(source, tokens) };
+    let mut configuration = with_rules(source, tokens);
+    change(&mut configuration);
+    let cluster = Cluster { nodes: vec![node], configuration };
     let answer = apply(&cluster.nodes[0], cluster.snapshot(Version::new(1, 1))).await;
     assert_eq!(answer.faults, Vec::<String>::new());
     cluster.wait_until_serving().await;

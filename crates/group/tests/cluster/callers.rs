@@ -47,7 +47,7 @@ pub(crate) fn long_deadline() -> Instant {
 
 /// Asserts that the statistics count exactly one result for every Get.
 pub(crate) fn assert_all_gets_ended(s: &Stats) {
-    let answers = s.main_hits + s.hot_hits + s.stale_hits + s.fetches + s.loaded + s.joined;
+    let answers = s.main_hits + s.hot_hits + s.stale_hits + s.missing + s.fetches + s.loaded + s.joined;
     let ends = answers + s.failed + s.not_ready + s.deadline_exceeded + s.abandoned;
     assert_eq!(s.gets + s.peer_gets, ends, "{s:?}");
 }

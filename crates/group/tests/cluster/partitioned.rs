@@ -167,6 +167,21 @@ async fn a_copy_that_arrives_after_a_write_is_not_kept() {
     assert_eq!(cluster.value(0, &key).await, None);
 }
 
+/// The first Gets at another node are fetches. Once the key is hot, they ask the primary for a copy.
+#[tokio::test(start_paused = true)]
+async fn a_missing_key_is_never_a_hit() {
+    let cluster = Cluster::key_value_cluster(3, owned(1)).await;
+    let key = cluster.key_owned_by(&[1]);
+    for at in [0, 1] {
+        for _ in 0..10 {
+            assert_eq!(cluster.value(at, &key).await, None);
+        }
+    }
+    let primary = cluster.group(1).stats();
+    assert_eq!((primary.gets, primary.peer_gets), (10, 10));
+    assert_eq!((primary.main_hits, primary.missing, primary.not_found), (0, 20, 20));
+}
+
 /// Rules L4 and L5.
 #[tokio::test(start_paused = true)]
 async fn entries_move_with_the_ring_and_are_found_all_the_time() {

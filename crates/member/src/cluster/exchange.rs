@@ -132,7 +132,7 @@ impl Exchange {
         let mut attempt = if fetch.on_large_stream { Attempt::Repeated } else { Attempt::First };
         let cached = match attempt {
             Attempt::First => self.server.groups.serve_cached(group, &fetch.key, Origin::Peer),
-            Attempt::Repeated => self.server.groups.serve_peer_again(group, &fetch.key),
+            Attempt::Repeated => self.server.groups.serve_again(group, &fetch.key, Origin::Peer),
         };
         if let Some(answer) = cached {
             let bytes = answer.entry.value_bytes();

@@ -18,6 +18,11 @@ pub struct StoredEntry {
 }
 
 impl StoredEntry {
+    /// The key.
+    pub fn key(&self) -> &Key {
+        &self.key
+    }
+
     /// The entry with its metadata.
     pub fn item(&self) -> Item {
         self.item.clone()

@@ -89,7 +89,7 @@ impl OpenCalls {
                             return options.lend(&key, &hit, id, 0);
                         }
                         let (admitted, queued) = reader.queue_hit(hit, &self.unsent);
-                        queued_hit = queued;
+                        queued_hit = Some(Box::new(queued));
                         Ok(admitted)
                     }
                     Ok(Read::Miss(admitted)) => Ok(admitted),

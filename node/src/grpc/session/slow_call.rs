@@ -109,7 +109,7 @@ impl SlowCall {
         match &self.missing {
             MissingKeys::Get(key) => {
                 let read = match queued_hit {
-                    Some(hit) => hit.into_read(),
+                    Some(hit) => reader.resume(*hit, key),
                     None => Read::Miss(self.admitted),
                 };
                 let (answer, permit) =

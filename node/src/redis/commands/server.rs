@@ -112,8 +112,8 @@ fn stats(server: &RedisServer, calls: CallerCalls<'_>) -> Vec<String> {
         let stats = group.stats();
         let cached = stats.main_hits + stats.hot_hits;
         if group.is_key_value() {
-            // Such a group counts every answer as a hit or a fetch, even that a key is missing.
-            hits += (cached + stats.fetches).saturating_sub(stats.not_found);
+            // A fetch can also find that a key is missing.
+            hits += (cached + stats.missing + stats.fetches).saturating_sub(stats.not_found);
             misses += stats.not_found;
         } else {
             hits += cached;

@@ -14,7 +14,6 @@ use groupcache_ports::deadlines;
 use groupcache_ports::outgoing::{SMALL_BYTES, SendPermit};
 
 use crate::access::rules::Verb;
-use crate::calls::incoming::BudgetExhausted;
 use crate::calls::reads::{Read, Reader};
 use crate::calls::writes::Writer;
 use crate::calls::{CallError, NewValue};
@@ -82,13 +81,7 @@ async fn get_watched(call: Call) -> CallResult {
 /// The result of a GET. Without a permit, a large value needs memory until it is sent.
 fn value_result(call: &Call, group: &str, answer: Served, permit: Option<SendPermit>) -> CallResult {
     let bytes = if permit.is_some() { 0 } else { answer.entry.value_bytes() };
-    let mut buffers = Vec::new();
-    if bytes >= SMALL_BYTES {
-        buffers.push(call.connection.unsent.buffer_reservation(group, bytes));
-        if !buffers[0].grow(bytes) {
-            return Err(BudgetExhausted.into());
-        }
-    }
+    let buffers = call.buffers_for(group, bytes)?;
     let copies = call.copies([(&call.words[1], &answer)]);
     Ok(CommandResult { reply: value(answer), bytes, buffers, permit, copies })
 }
