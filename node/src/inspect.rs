@@ -143,7 +143,7 @@ impl Inspector {
             name: settings.name.to_string(),
             gets: stats.gets,
             peer_gets: stats.peer_gets,
-            hits: stats.main_hits + stats.hot_hits + stats.stale_hits,
+            hits: stats.main_hits + stats.hot_hits + stats.stale_hits.saturating_sub(stats.stale_fetches),
             loads: stats.loads + stats.load_failures,
             load_failures: stats.load_failures + stats.loads_shed,
             remove_failures: stats.removes_partial,

@@ -90,6 +90,7 @@ macro_rules! counters {
 
 counters! {
     StaleHits => stale_hits: "Gets served an expired value by this node or the owner, during a refresh or because their load or fetch failed";
+    StaleFetches => stale_fetches: "Those of `stale_hits` whose value came from another node, which has counted them, too";
     Missing => missing: "Gets of a key-value group that this node answered, and whose key has no value";
     Fetches => fetches: "Gets served by a fetch that they started, from the key's owner or previous owner";
     Loaded => loaded: "Gets answered by a load that they started";

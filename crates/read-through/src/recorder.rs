@@ -55,6 +55,10 @@ impl Recorder {
         if matches!(&result, Ok(answer) if answer.entry.outcome == Outcome::NotFound) {
             self.counters.add(Count::NotFound);
         }
+        // Only the node that has a stale entry answers with `keep`.
+        if end == Count::StaleHits && matches!(&result, Ok(answer) if !answer.keep) {
+            self.counters.add(Count::StaleFetches);
+        }
         match &result {
             Ok(answer) if !answer.lacks_getter => get.end_with(end),
             _ => get.end_unanswered(end),

@@ -43,6 +43,21 @@ pub(crate) async fn fill_all_nodes(cluster: &Cluster, key: &Key) {
 }
 
 #[tokio::test(start_paused = true)]
+async fn a_stale_value_from_the_owner_is_told_apart_from_a_local_one() {
+    let cluster = Cluster::with_settings(3, stale(MINUTE, Duration::ZERO)).await;
+    let key = cluster.key_owned_by(&[1]);
+    get(&cluster, 1, &key).await;
+    advance_in_steps(MINUTE).await;
+    cluster.source.hold_answers(true);
+    assert_eq!(get(&cluster, 0, &key).await, (Source::Stale, 0));
+    let stale_counts = |at| {
+        let stats = cluster.group(at).stats();
+        (stats.stale_hits, stats.stale_fetches)
+    };
+    assert_eq!([0, 1].map(stale_counts), [(1, 1), (1, 0)]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn all_nodes_return_a_stale_value_immediately_and_only_the_owner_refreshes_it() {
     let cluster = Cluster::with_settings(3, stale(MINUTE, Duration::ZERO)).await;
     let key = cluster.key_owned_by(&[1]);

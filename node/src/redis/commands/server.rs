@@ -116,7 +116,7 @@ fn stats(server: &RedisServer, calls: CallerCalls<'_>) -> Vec<String> {
             hits += (cached + stats.missing + stats.fetches).saturating_sub(stats.not_found);
             misses += stats.not_found;
         } else {
-            hits += cached;
+            hits += cached + stats.stale_hits.saturating_sub(stats.stale_fetches);
             misses += stats.loaded;
         }
         evictions += stats.evictions;
