@@ -65,6 +65,8 @@ pub struct Outgoing {
     budget: Scheduler,
     /// For values that calls buffer until their response has a permit.
     buffered: BufferBudget,
+    /// For values that are fetched again, one for each [`buffered::Requester`].
+    refetches: [Scheduler; 2],
     /// For calls in progress.
     running: ByteBudget,
     connections: ConnectionBudget,
@@ -73,12 +75,14 @@ pub struct Outgoing {
 }
 
 impl Outgoing {
-    /// Creates three budgets of `bytes` each: for responses being sent, for buffered values and for calls in progress.
+    /// Creates budgets of `bytes` each: for responses being sent, for buffered values, for values that are fetched
+    /// again, and for calls in progress.
     #[must_use]
     pub fn new(bytes: u64) -> Self {
         Outgoing {
             budget: Scheduler::new(bytes),
             buffered: BufferBudget::new(bytes),
+            refetches: [Scheduler::new(bytes), Scheduler::new(bytes)],
             running: ByteBudget::new(bytes),
             connections: ConnectionBudget::unlimited(),
             share: bytes / SHARES,
@@ -108,6 +112,15 @@ impl Outgoing {
     #[must_use]
     pub fn rejected(&self) -> u64 {
         self.rejected.load(Ordering::Relaxed)
+    }
+
+    fn count_failure(&self, error: PermitError) {
+        self.rejected.fetch_add((error == PermitError::Overloaded).into(), Ordering::Relaxed);
+    }
+
+    /// Whether calls wait for the memory of responses.
+    fn is_under_pressure(&self) -> bool {
+        self.budget.has_waiting() || self.refetches.iter().any(Scheduler::has_waiting)
     }
 }
 
@@ -334,9 +347,7 @@ impl UnsentResponses {
             return Ok(None);
         }
         let Inner { share, outgoing, .. } = &*self.shared;
-        let count = |error: &PermitError| {
-            outgoing.rejected.fetch_add((*error == PermitError::Overloaded).into(), Ordering::Relaxed);
-        };
+        let count = |error: &PermitError| outgoing.count_failure(*error);
         // The calls of one connection are bounded already, so they may queue behind each other.
         let in_share = if if_late == IfLate::Wait { IfLate::Wait } else { IfLate::Reject };
         let share = share.reserve(group, bytes as u64, deadline, in_share).await.inspect_err(count)?;
@@ -356,7 +367,7 @@ impl UnsentResponses {
                 continue;
             }
             let outgoing = &self.shared.outgoing;
-            let is_under_pressure = outgoing.budget.has_waiting();
+            let is_under_pressure = outgoing.is_under_pressure();
             let is_exhausted = outgoing.is_call_budget_exhausted()
                 || outgoing.connections.is_low()
                 || outgoing.connections.is_congested();

@@ -22,7 +22,7 @@ use groupcache_group::value::Key;
 use groupcache_member::response_memory::ReservedBudget;
 use groupcache_ports::client_queue;
 use groupcache_ports::deadlines::Timing;
-use groupcache_ports::outgoing::buffered::BufferReservation;
+use groupcache_ports::outgoing::buffered::{BufferReservation, Refetch, Requester};
 use groupcache_ports::outgoing::{SendPermit, UnsentResponses};
 use http::HeaderMap;
 use tokio::time::{Instant, timeout_at};
@@ -200,16 +200,14 @@ impl<'a> Reader<'a> {
     pub(crate) fn resume(&self, queued: QueuedHit, key: &[u8]) -> Read {
         match queued {
             QueuedHit::Kept { hit, .. } => Read::Hit(hit),
-            QueuedHit::Dropped => self.begin_again(key),
+            QueuedHit::Dropped => self.cached_again(key).map_or(Read::Miss(Admitted(())), Read::Hit),
         }
     }
 
-    /// Step 2 for a read whose value was dropped. It was counted and admitted before.
-    fn begin_again(&self, key: &[u8]) -> Read {
-        match self.calls.calls.groups.serve_again(self.name, key, self.mode.origin()) {
-            Some(hit) if hit.source != Source::Stale || self.mode != ReadMode::OnlyIfCached => Read::Hit(hit),
-            _ => Read::Miss(Admitted(())),
-        }
+    /// The lookup of a read whose value was dropped. It was counted before.
+    fn cached_again(&self, key: &[u8]) -> Option<Served> {
+        let hit = self.calls.calls.groups.serve_again(self.name, key, self.mode.origin())?;
+        (hit.source != Source::Stale || self.mode != ReadMode::OnlyIfCached).then_some(hit)
     }
 
     /// The answer to a read that has begun.
@@ -238,12 +236,39 @@ impl<'a> Reader<'a> {
             Read::Miss(_) => self.serve(key.clone(), deadline).await,
         };
         traces::note_get(self.name, first.as_ref().ok());
-        let again = || async {
-            // The token may have been revoked during the wait, and the value may be newer than that.
-            self.calls.allow(Verb::Get, self.name)?;
-            self.finish(self.begin_again(&key), key.clone(), deadline).await
+        let first = first?;
+        match unsent.try_reserve(self.name, first.entry.value_bytes()) {
+            Some(permit) => Ok((first, permit)),
+            None => Box::pin(self.wait_for_permit(first, key, deadline, unsent)).await,
+        }
+    }
+
+    async fn wait_for_permit(
+        &self,
+        first: Served,
+        key: Bytes,
+        deadline: Instant,
+        unsent: &UnsentResponses,
+    ) -> Result<(Served, Option<SendPermit>), CallError> {
+        let was_hit = first.is_hit;
+        // The token may have been revoked during a wait, and the value may be newer than that.
+        let refetch = Refetch {
+            requester: Requester::Client,
+            cached: || {
+                self.calls.allow(Verb::Get, self.name)?;
+                Ok::<_, CallError>(self.cached_again(&key))
+            },
+            fetch: || async {
+                self.calls.allow(Verb::Get, self.name)?;
+                self.serve(key.clone(), deadline).await
+            },
         };
-        unsent.reserve_for(self.name, first?, |served| served.entry.value_bytes(), deadline, again).await
+        let value_bytes = |served: &Served| served.entry.value_bytes();
+        let (mut served, permit) =
+            unsent.reserve_or_refetch(self.name, first, value_bytes, deadline, refetch).await?;
+        // A read that has waited for a load is a miss, even if it finds that value in the cache later.
+        served.is_hit &= was_hit || served.source == Source::Stale;
+        Ok((served, permit))
     }
 
     /// Steps 2 to 4. `begun` is the result of step 2, if the fast path has taken it.
@@ -273,21 +298,37 @@ impl<'a> Reader<'a> {
         timing: Timing,
         unsent: &UnsentResponses,
     ) -> Result<(GetOrLock, Option<SendPermit>), CallError> {
-        // A caller that may not fill the key would only block the others.
-        self.calls.allow(Verb::Set, &group.settings().name)?;
-        let deadline = timing.deadline();
-        let read = self.begin(&key, timing.timeout)?;
-        let first = finish_or_lock(read, group, key.clone(), deadline).await?;
-        let again = || async {
+        let allow = || {
             self.calls.allow(Verb::Get, self.name)?;
-            self.calls.allow(Verb::Set, self.name)?;
-            finish_or_lock(self.begin_again(&key), group, key.clone(), deadline).await
+            // A caller that may not fill the key would only block the others.
+            self.calls.allow(Verb::Set, self.name)
+        };
+        allow()?;
+        let deadline = timing.deadline();
+        let fetch = || async {
+            let key = Key::new(key.clone(), group.settings().max_key_bytes)?;
+            Ok::<_, CallError>(group.get_or_lock(key, deadline).await?)
+        };
+        let first = match self.begin(&key, timing.timeout)? {
+            Read::Hit(hit) => GetOrLock::Answer(hit.into()),
+            Read::Miss(_) => fetch().await?,
+        };
+        let refetch = Refetch {
+            requester: Requester::Client,
+            cached: || {
+                allow()?;
+                Ok(self.cached_again(&key).map(|hit| GetOrLock::Answer(hit.into())))
+            },
+            fetch: || async {
+                allow()?;
+                fetch().await
+            },
         };
         let value_bytes = |result: &GetOrLock| match result {
             GetOrLock::Answer(answer) => answer.entry.value_bytes(),
             GetOrLock::Turn(_) => 0,
         };
-        unsent.reserve_for(self.name, first, value_bytes, deadline, again).await
+        unsent.reserve_or_refetch(self.name, first, value_bytes, deadline, refetch).await
     }
 
     /// The length and the TTL of a value; `None` for a missing key. A key-value group leaves the value at its primary.
@@ -387,22 +428,6 @@ impl<'a> Reader<'a> {
         call_result(
             Box::pin(timeout_at(deadline, group.serve_uncached(key, self.mode.origin(), deadline))).await,
         )
-    }
-}
-
-/// Step 3 of [`Reader::get_or_lock`].
-async fn finish_or_lock(
-    read: Read,
-    group: &Arc<Group>,
-    key: Bytes,
-    deadline: Instant,
-) -> Result<GetOrLock, CallError> {
-    match read {
-        Read::Hit(hit) => Ok(GetOrLock::Answer(hit.into())),
-        Read::Miss(_) => {
-            let key = Key::new(key, group.settings().max_key_bytes)?;
-            Ok(group.get_or_lock(key, deadline).await?)
-        }
     }
 }
 

@@ -6,6 +6,7 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::{Bytes, BytesMut};
+use futures::future::join_all;
 use futures::stream::FuturesUnordered;
 use futures::{StreamExt, stream};
 use groupcache_member::memory::Memory;
@@ -399,6 +400,31 @@ async fn an_incomplete_request_ends_at_its_deadline() {
 }
 
 /// Fails if applications may send messages as large as those of other nodes.
+/// Each value takes a node's whole budget for responses, so most are dropped while they wait, and fetched again.
+#[tokio::test]
+async fn nodes_that_send_each_others_large_values_do_not_wait_for_each_other() {
+    let source = Source::start().await;
+    let mut configuration = users(source.address);
+    configuration.set_group("maxBytes", "24Mi");
+    configuration.set_group("hotCachePercent", 0);
+    let cluster = Cluster::start_with(2, configuration, |mut config| {
+        config.member.memory = Memory::detect(Some(32 * LARGE as u64), 75);
+        config
+    })
+    .await;
+    let mut reads = Vec::new();
+    for number in 0..20 {
+        let owner = number % 2;
+        let key = cluster.key_of(owner, &format!("k{number}"));
+        source.put(&key, &"v".repeat(LARGE));
+        value(&cluster.nodes[owner], &key).await;
+        reads.push((&cluster.nodes[1 - owner], key));
+    }
+    for value in join_all(reads.iter().map(|(node, key)| value(node, key))).await {
+        assert_eq!(value.len(), LARGE);
+    }
+}
+
 #[tokio::test]
 async fn a_request_that_exceeds_the_largest_value_is_rejected_unread() {
     let source = Source::start().await;

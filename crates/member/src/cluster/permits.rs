@@ -8,6 +8,7 @@ use groupcache_group::peer::{Answer, Call, FetchOutcome, PeerError, Reply, Reque
 use groupcache_ring::Version;
 
 use crate::response_memory::value_bytes;
+use groupcache_ports::outgoing::buffered::{Refetch, Requester};
 use groupcache_ports::outgoing::{PermitError, SendPermit, UnsentResponses};
 
 /// When a client should retry a fetch that was rejected.
@@ -34,11 +35,21 @@ pub(super) async fn with_permit<A: Future<Output = Result<Reply, PeerError>>>(
 ) -> Result<(Reply, Option<SendPermit>), PeerError> {
     let version = reply.version;
     let again = || again().map_err(Failure::Call);
-    match unsent.reserve_for(&call.group, reply, value_bytes, call.deadline, again).await {
+    let permitted = if is_for_zone_replica(&call.request) {
+        let refetch = Refetch { requester: Requester::Peer, cached: || Ok(None), fetch: again };
+        Box::pin(unsent.reserve_or_refetch(&call.group, reply, value_bytes, call.deadline, refetch)).await
+    } else {
+        unsent.reserve_for(&call.group, reply, value_bytes, call.deadline, again).await
+    };
+    match permitted {
         Ok(permitted) => Ok(permitted),
         Err(Failure::Call(error)) => Err(error),
         Err(Failure::Permit(error)) => without_permit(call, version, error),
     }
+}
+
+fn is_for_zone_replica(request: &Request) -> bool {
+    matches!(request, Request::Fetch(fetch) if fetch.options.forward)
 }
 
 /// The reply to a call that got no permit. A rejected fetch is reported like a rejected load, which the caller passes

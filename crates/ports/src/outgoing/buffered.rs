@@ -1,5 +1,7 @@
 //! Memory accounting for values that wait for the rest of their call, or for a permit to be sent.
 
+use std::future::ready;
+
 use tokio::time::Instant;
 
 use crate::outgoing::buffer_budget::BufferBudget;
@@ -42,6 +44,27 @@ impl Drop for BufferReservation {
     }
 }
 
+/// Who has asked for a value that may be at another node. The fetch for a client can wait for a zone replica's own
+/// fetch, so the two must not wait for the same memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Requester {
+    /// An application.
+    Client,
+    /// A node that asks this one as a zone replica.
+    Peer,
+}
+
+/// How a call gets its value again.
+#[derive(Debug)]
+pub struct Refetch<C, F> {
+    /// Whose call it is.
+    pub requester: Requester,
+    /// Returns the value if this node has it.
+    pub cached: C,
+    /// Gets it otherwise.
+    pub fetch: F,
+}
+
 impl UnsentResponses {
     /// Creates a reservation for the values of one call to a group, which can grow to `max_bytes`.
     pub fn buffer_reservation(&self, group: &str, max_bytes: usize) -> BufferReservation {
@@ -65,7 +88,7 @@ impl UnsentResponses {
     }
 
     /// Waits for a permit to send a response. If there is no memory to hold the response meanwhile, drops it and calls
-    /// `again` once the permit is granted; most values are cached by then.
+    /// `again` once the permit is granted; most values are cached by then. `again` must not wait for another node.
     pub async fn reserve_for<T, A, E>(
         &self,
         group: &str,
@@ -95,16 +118,48 @@ impl UnsentResponses {
             }
         }
     }
+
+    /// Like [`Self::reserve_for`], for a value that may have to be fetched again. No permit is held during that fetch:
+    /// two nodes that fetch from each other would each hold the memory that their answer to the other needs.
+    pub async fn reserve_or_refetch<T, E, A>(
+        &self,
+        group: &str,
+        answer: T,
+        value_bytes: impl Fn(&T) -> usize,
+        deadline: Instant,
+        refetch: Refetch<impl Fn() -> Result<Option<T>, E>, impl FnOnce() -> A>,
+    ) -> Result<(T, Option<SendPermit>), E>
+    where
+        A: Future<Output = Result<T, E>>,
+        E: From<PermitError>,
+    {
+        let bytes = value_bytes(&answer);
+        let bytes_if_any = |answer: &Option<T>| answer.as_ref().map_or(0, &value_bytes);
+        let cached = || ready((refetch.cached)());
+        let (answer, permit) = self.reserve_for(group, Some(answer), bytes_if_any, deadline, cached).await?;
+        if let Some(answer) = answer {
+            return Ok((answer, permit));
+        }
+        drop(permit);
+        let outgoing = &self.shared.outgoing;
+        let group = GroupId::of(group);
+        let budget = &outgoing.refetches[refetch.requester as usize];
+        let reserved = budget.reserve(group, bytes as u64, deadline, IfLate::Reject).await;
+        let _reserved = reserved.inspect_err(|error| outgoing.count_failure(*error))?;
+        let answer = (refetch.fetch)().await?;
+        let permit = self.wait(group, value_bytes(&answer), deadline, IfLate::Wait).await?;
+        Ok((answer, permit))
+    }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::future::ready;
     use std::sync::Arc;
     use std::time::Duration;
 
     use bytes::Bytes;
     use futures::future::join_all;
+    use tokio::time::sleep;
 
     use super::*;
     use crate::outgoing::Outgoing;
@@ -146,5 +201,26 @@ mod tests {
         drop(first);
         assert_eq!(others.await, [true; 5]);
         assert_eq!((Arc::strong_count(&alive) - 1, outgoing.taken(), outgoing.held()), (0, 0, 0));
+    }
+
+    /// Catches: two nodes that each hold their memory while they wait for the other's answer.
+    #[tokio::test(start_paused = true)]
+    async fn nodes_that_fetch_values_again_from_each_other_do_not_deadlock() {
+        let nodes = [(); 2].map(|()| Outgoing::new(ALL as u64));
+        let deadline = Instant::now() + Duration::from_secs(30);
+        let get = async |at: usize| {
+            let fetch = async || {
+                sleep(Duration::from_millis(10)).await;
+                let _permit = UnsentResponses::new(&nodes[1 - at]).reserve("g", ALL, deadline).await?;
+                sleep(Duration::from_millis(10)).await;
+                Ok::<_, PermitError>(ALL)
+            };
+            let refetch = Refetch { requester: Requester::Client, cached: || Ok(None), fetch };
+            let unsent = UnsentResponses::new(&nodes[at]);
+            let _response = unsent.reserve_or_refetch("g", ALL, |bytes| *bytes, deadline, refetch).await?;
+            sleep(Duration::from_millis(10)).await;
+            Ok::<_, PermitError>(())
+        };
+        assert_eq!(join_all((0..12).map(|n| get(n % 2))).await, [Ok(()); 12]);
     }
 }
