@@ -177,7 +177,7 @@ impl ClusterServer {
     ) -> Result<(Reply, Option<SendPermit>), PeerError> {
         let reply = self.answer(caller, call.clone(), usize::MAX, attempt).await?;
         let again = || self.answer(caller, call.clone(), usize::MAX, Attempt::Repeated);
-        with_permit(unsent, call, reply, again).await
+        with_permit(unsent, call, reply, || self.fetch_again(call), again).await
     }
 
     /// Encodes a reply as a response message.

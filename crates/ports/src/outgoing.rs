@@ -117,11 +117,6 @@ impl Outgoing {
     fn count_failure(&self, error: PermitError) {
         self.rejected.fetch_add((error == PermitError::Overloaded).into(), Ordering::Relaxed);
     }
-
-    /// Whether calls wait for the memory of responses.
-    fn is_under_pressure(&self) -> bool {
-        self.budget.has_waiting() || self.refetches.iter().any(Scheduler::has_waiting)
-    }
 }
 
 /// Permission to send a response of this size. Its memory counts for the connection's share and for the whole budget,
@@ -367,7 +362,7 @@ impl UnsentResponses {
                 continue;
             }
             let outgoing = &self.shared.outgoing;
-            let is_under_pressure = outgoing.is_under_pressure();
+            let is_under_pressure = outgoing.budget.has_waiting();
             let is_exhausted = outgoing.is_call_budget_exhausted()
                 || outgoing.connections.is_low()
                 || outgoing.connections.is_congested();

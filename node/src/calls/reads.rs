@@ -7,9 +7,9 @@
 //!
 //! A read of several keys is admitted before its lookup, except in a Session, where it may be answered at once.
 //!
-//! The first two steps neither wait nor allocate. A read that continues in another task takes its [`Read`] along and opens a
-//! new reader there, so it is counted and admitted once, but its token is checked again. A value that was dropped for
-//! lack of memory is looked up again, which counts as another Get only if it is no longer cached.
+//! The first two steps neither wait nor allocate. A read that continues in another task takes its [`Read`] along and
+//! opens a new reader there, so it is counted and admitted once, but its token is checked again. A value that was
+//! dropped for lack of memory is looked up again, which counts as another Get only if it is not cached.
 
 use std::borrow::Borrow;
 use std::sync::Arc;
@@ -81,6 +81,10 @@ impl ReadMode {
     #[inline(always)]
     fn origin(self) -> Origin {
         if matches!(self, ReadMode::Peer) { Origin::Peer } else { Origin::Client }
+    }
+
+    fn requester(self) -> Requester {
+        if self == ReadMode::Peer { Requester::Peer } else { Requester::Client }
     }
 }
 
@@ -253,7 +257,7 @@ impl<'a> Reader<'a> {
         let was_hit = first.is_hit;
         // The token may have been revoked during a wait, and the value may be newer than that.
         let refetch = Refetch {
-            requester: Requester::Client,
+            requester: self.mode.requester(),
             cached: || {
                 self.calls.allow(Verb::Get, self.name)?;
                 Ok::<_, CallError>(self.cached_again(&key))
@@ -265,7 +269,7 @@ impl<'a> Reader<'a> {
         };
         let value_bytes = |served: &Served| served.entry.value_bytes();
         let (mut served, permit) =
-            unsent.reserve_or_refetch(self.name, first, value_bytes, deadline, refetch).await?;
+            unsent.reserve_for(self.name, first, value_bytes, deadline, refetch).await?;
         // A read that has waited for a load is a miss, even if it finds that value in the cache later.
         served.is_hit &= was_hit || served.source == Source::Stale;
         Ok((served, permit))
@@ -314,7 +318,7 @@ impl<'a> Reader<'a> {
             Read::Miss(_) => fetch().await?,
         };
         let refetch = Refetch {
-            requester: Requester::Client,
+            requester: self.mode.requester(),
             cached: || {
                 allow()?;
                 Ok(self.cached_again(&key).map(|hit| GetOrLock::Answer(hit.into())))
@@ -328,7 +332,7 @@ impl<'a> Reader<'a> {
             GetOrLock::Answer(answer) => answer.entry.value_bytes(),
             GetOrLock::Turn(_) => 0,
         };
-        unsent.reserve_or_refetch(self.name, first, value_bytes, deadline, refetch).await
+        unsent.reserve_for(self.name, first, value_bytes, deadline, refetch).await
     }
 
     /// The length and the TTL of a value; `None` for a missing key. A key-value group leaves the value at its primary.

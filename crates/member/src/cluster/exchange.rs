@@ -205,7 +205,9 @@ impl Exchange {
                 Ok(reply) if value_bytes(&reply) > max_bytes => return large_reply(&server.parked, reply),
                 // Most replies are small, and need no allocation for the wait below.
                 Ok(reply) if value_bytes(&reply) < SMALL_BYTES => Ok((reply, None)),
-                Ok(reply) => Box::pin(with_permit(&unsent, call, reply, again)).await,
+                Ok(reply) => {
+                    Box::pin(with_permit(&unsent, call, reply, || server.fetch_again(call), again)).await
+                }
                 Err(error) => Err(error),
             };
             let (reply, permit) = match answered {

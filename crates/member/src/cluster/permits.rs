@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures::TryFutureExt;
+use futures::{FutureExt, TryFutureExt};
 use groupcache_group::loader::LoadError;
 use groupcache_group::peer::{Answer, Call, FetchOutcome, PeerError, Reply, Request};
 use groupcache_ring::Version;
@@ -25,31 +25,28 @@ impl From<PermitError> for Failure {
     }
 }
 
-/// Acquires the permit to send the reply to a call. `again` repeats the call, if there was no memory to hold the reply
-/// meanwhile.
+/// Acquires the permit to send the reply to a call. If there was no memory to hold the reply meanwhile, `cached_fetch`
+/// looks up the value of a fetch, and `again` repeats the call.
 pub(super) async fn with_permit<A: Future<Output = Result<Reply, PeerError>>>(
     unsent: &UnsentResponses,
     call: &Call,
     reply: Reply,
+    cached_fetch: impl Fn() -> Option<Reply>,
     again: impl Fn() -> A,
 ) -> Result<(Reply, Option<SendPermit>), PeerError> {
     let version = reply.version;
     let again = || again().map_err(Failure::Call);
-    let permitted = if is_for_zone_replica(&call.request) {
-        let refetch = Refetch { requester: Requester::Peer, cached: || Ok(None), fetch: again };
-        Box::pin(unsent.reserve_or_refetch(&call.group, reply, value_bytes, call.deadline, refetch)).await
-    } else {
-        unsent.reserve_for(&call.group, reply, value_bytes, call.deadline, again).await
+    let cached = || match call.request {
+        Request::Fetch(_) => Ok(cached_fetch()),
+        // The other calls only read the cache.
+        _ => again().now_or_never().transpose(),
     };
-    match permitted {
+    let refetch = Refetch { requester: Requester::Peer, cached, fetch: again };
+    match unsent.reserve_for(&call.group, reply, value_bytes, call.deadline, refetch).await {
         Ok(permitted) => Ok(permitted),
         Err(Failure::Call(error)) => Err(error),
         Err(Failure::Permit(error)) => without_permit(call, version, error),
     }
-}
-
-fn is_for_zone_replica(request: &Request) -> bool {
-    matches!(request, Request::Fetch(fetch) if fetch.options.forward)
 }
 
 /// The reply to a call that got no permit. A rejected fetch is reported like a rejected load, which the caller passes

@@ -1,12 +1,17 @@
 //! Memory accounting for values that wait for the rest of their call, or for a permit to be sent.
 
-use std::future::ready;
+use std::pin::pin;
+use std::time::Duration;
 
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout};
 
 use crate::outgoing::buffer_budget::BufferBudget;
 use crate::outgoing::scheduler::{GroupId, IfLate};
 use crate::outgoing::{PermitError, SMALL_BYTES, SendPermit, UnsentResponses};
+
+/// How long memory is held for a value that is fetched again. A slow fetch may be waiting for a loader or a getter
+/// that reads another large value here.
+const MAX_REFETCH_HOLD: Duration = Duration::from_secs(1);
 
 /// A reservation for the values that one call buffers, released when dropped.
 #[derive(Debug)]
@@ -44,13 +49,12 @@ impl Drop for BufferReservation {
     }
 }
 
-/// Who has asked for a value that may be at another node. The fetch for a client can wait for a zone replica's own
-/// fetch, so the two must not wait for the same memory.
+/// Who has asked for a value. The fetches for clients wait for the answers to peers, so each has its own budget.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Requester {
     /// An application.
     Client,
-    /// A node that asks this one as a zone replica.
+    /// Another node, or a Go process.
     Peer,
 }
 
@@ -63,6 +67,13 @@ pub struct Refetch<C, F> {
     pub cached: C,
     /// Gets it otherwise.
     pub fetch: F,
+}
+
+/// What a call has when its turn comes.
+enum Permitted<T> {
+    Answer(T, Option<SendPermit>),
+    /// Its answer was dropped, and must be fetched again.
+    NotCached(SendPermit),
 }
 
 impl UnsentResponses {
@@ -87,41 +98,9 @@ impl UnsentResponses {
         self.wait(group, bytes, deadline, IfLate::Wait).await
     }
 
-    /// Waits for a permit to send a response. If there is no memory to hold the response meanwhile, drops it and calls
-    /// `again` once the permit is granted; most values are cached by then. `again` must not wait for another node.
-    pub async fn reserve_for<T, A, E>(
-        &self,
-        group: &str,
-        mut answer: T,
-        value_bytes: impl Fn(&T) -> usize,
-        deadline: Instant,
-        again: impl Fn() -> A,
-    ) -> Result<(T, Option<SendPermit>), E>
-    where
-        A: Future<Output = Result<T, E>>,
-        E: From<PermitError>,
-    {
-        loop {
-            let bytes = value_bytes(&answer);
-            if let Some(permit) = self.try_reserve(group, bytes) {
-                return Ok((answer, permit));
-            }
-            let mut buffer = self.buffer_reservation(group, bytes);
-            if buffer.grow(bytes) {
-                return Ok((answer, self.reserve(group, bytes, deadline).await?));
-            }
-            drop(answer);
-            let permit = self.reserve(group, bytes, deadline).await?;
-            answer = again().await?;
-            if value_bytes(&answer) <= bytes {
-                return Ok((answer, permit));
-            }
-        }
-    }
-
-    /// Like [`Self::reserve_for`], for a value that may have to be fetched again. No permit is held during that fetch:
-    /// two nodes that fetch from each other would each hold the memory that their answer to the other needs.
-    pub async fn reserve_or_refetch<T, E, A>(
+    /// Waits for a permit to send a response. If there is no memory to hold the response meanwhile, drops it and gets
+    /// it again when it has its turn; most values are cached by then.
+    pub async fn reserve_for<T, E, A>(
         &self,
         group: &str,
         answer: T,
@@ -133,29 +112,81 @@ impl UnsentResponses {
         A: Future<Output = Result<T, E>>,
         E: From<PermitError>,
     {
-        let bytes = value_bytes(&answer);
-        let bytes_if_any = |answer: &Option<T>| answer.as_ref().map_or(0, &value_bytes);
-        let cached = || ready((refetch.cached)());
-        let (answer, permit) = self.reserve_for(group, Some(answer), bytes_if_any, deadline, cached).await?;
-        if let Some(answer) = answer {
-            return Ok((answer, permit));
-        }
-        drop(permit);
+        let Refetch { requester, cached, fetch } = refetch;
+        let permit = match self.reserve_or_drop(group, answer, &value_bytes, deadline, &cached).await? {
+            Permitted::Answer(answer, permit) => return Ok((answer, permit)),
+            Permitted::NotCached(permit) => permit,
+        };
+        // Two nodes that fetch from each other would each hold the memory that their answer to the other needs.
+        let SendPermit { bytes, _share: share, _budget: budget } = permit;
+        drop(budget);
         let outgoing = &self.shared.outgoing;
-        let group = GroupId::of(group);
-        let budget = &outgoing.refetches[refetch.requester as usize];
-        let reserved = budget.reserve(group, bytes as u64, deadline, IfLate::Reject).await;
-        let _reserved = reserved.inspect_err(|error| outgoing.count_failure(*error))?;
-        let answer = (refetch.fetch)().await?;
-        let permit = self.wait(group, value_bytes(&answer), deadline, IfLate::Wait).await?;
-        Ok((answer, permit))
+        let id = GroupId::of(group);
+        let reserved =
+            outgoing.refetches[requester as usize].reserve(id, bytes as u64, deadline, IfLate::Reject).await;
+        let reserved = reserved.inspect_err(|error| outgoing.count_failure(*error))?;
+        let mut fetch = pin!(fetch());
+        let answer = match timeout(MAX_REFETCH_HOLD, &mut fetch).await {
+            Ok(Ok(answer)) if (SMALL_BYTES..=bytes).contains(&value_bytes(&answer)) => {
+                let budget = outgoing.budget.reserve(id, bytes as u64, deadline, IfLate::Wait).await?;
+                return Ok((answer, Some(SendPermit { bytes, _share: share, _budget: budget })));
+            }
+            Ok(result) => {
+                drop((share, reserved));
+                result?
+            }
+            Err(_) => {
+                drop((share, reserved));
+                fetch.await?
+            }
+        };
+        match self.reserve_or_drop(group, answer, &value_bytes, deadline, &cached).await? {
+            Permitted::Answer(answer, permit) => Ok((answer, permit)),
+            // A third attempt would only add load while memory is short.
+            Permitted::NotCached(_) => {
+                outgoing.count_failure(PermitError::Overloaded);
+                Err(PermitError::Overloaded.into())
+            }
+        }
+    }
+
+    /// Waits for a permit with the answer if there is memory for that, and otherwise looks it up again afterwards.
+    async fn reserve_or_drop<T, E: From<PermitError>>(
+        &self,
+        group: &str,
+        mut answer: T,
+        value_bytes: impl Fn(&T) -> usize,
+        deadline: Instant,
+        cached: impl Fn() -> Result<Option<T>, E>,
+    ) -> Result<Permitted<T>, E> {
+        loop {
+            let bytes = value_bytes(&answer);
+            if let Some(permit) = self.try_reserve(group, bytes) {
+                return Ok(Permitted::Answer(answer, permit));
+            }
+            let mut buffer = self.buffer_reservation(group, bytes);
+            if buffer.grow(bytes) {
+                return Ok(Permitted::Answer(answer, self.reserve(group, bytes, deadline).await?));
+            }
+            drop(answer);
+            let Some(permit) = self.reserve(group, bytes, deadline).await? else {
+                unreachable!("a response without a permit never waits");
+            };
+            match cached()? {
+                Some(found) if value_bytes(&found) <= bytes => {
+                    return Ok(Permitted::Answer(found, Some(permit)));
+                }
+                Some(larger) => answer = larger,
+                None => return Ok(Permitted::NotCached(permit)),
+            }
+        }
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::future::ready;
     use std::sync::Arc;
-    use std::time::Duration;
 
     use bytes::Bytes;
     use futures::future::join_all;
@@ -192,8 +223,9 @@ mod tests {
         // There is memory for two of these to wait.
         let mut others = join_all((0..5).map(|_| async {
             let unsent = UnsentResponses::new(&outgoing);
-            let again = || ready(Ok::<_, PermitError>(answer(&alive)));
-            let placed = unsent.reserve_for("g", answer(&alive), Bytes::len, deadline, again).await;
+            let fetch = || ready(Ok::<_, PermitError>(answer(&alive)));
+            let refetch = Refetch { requester: Requester::Client, cached: || Ok(None), fetch };
+            let placed = unsent.reserve_for("g", answer(&alive), Bytes::len, deadline, refetch).await;
             placed.is_ok()
         }));
         assert!(futures::poll!(&mut others).is_pending());
@@ -217,10 +249,34 @@ mod tests {
             };
             let refetch = Refetch { requester: Requester::Client, cached: || Ok(None), fetch };
             let unsent = UnsentResponses::new(&nodes[at]);
-            let _response = unsent.reserve_or_refetch("g", ALL, |bytes| *bytes, deadline, refetch).await?;
+            let _response = unsent.reserve_for("g", ALL, |bytes| *bytes, deadline, refetch).await?;
             sleep(Duration::from_millis(10)).await;
             Ok::<_, PermitError>(())
         };
+        let start = Instant::now();
         assert_eq!(join_all((0..12).map(|n| get(n % 2))).await, [Ok(()); 12]);
+        assert!(start.elapsed() < MAX_REFETCH_HOLD);
+    }
+
+    /// Catches: a Get that holds its memory while its getter waits for the same memory.
+    #[tokio::test(start_paused = true)]
+    async fn a_value_whose_load_reads_another_one_is_sent() {
+        let outgoing = Outgoing::new(ALL as u64);
+        let unsent = UnsentResponses::new(&outgoing);
+        let deadline = Instant::now() + Duration::from_secs(30);
+        let mut buffer = unsent.buffer_reservation("g", ALL);
+        assert!(buffer.grow(ALL));
+        let earlier = UnsentResponses::new(&outgoing).try_reserve("g", ALL);
+        let load = async || {
+            let fetch = || ready(Ok::<_, PermitError>(ALL));
+            let refetch = Refetch { requester: Requester::Client, cached: || Ok(None), fetch };
+            let (nested, _permit) = unsent.reserve_for("g", ALL, |bytes| *bytes, deadline, refetch).await?;
+            Ok::<_, PermitError>(nested)
+        };
+        let refetch = Refetch { requester: Requester::Client, cached: || Ok(None), fetch: load };
+        let mut outer = pin!(unsent.reserve_for("g", ALL, |bytes| *bytes, deadline, refetch));
+        assert!(futures::poll!(&mut outer).is_pending());
+        drop(earlier);
+        assert_eq!(outer.await.map(|(bytes, _)| bytes), Ok(ALL));
     }
 }
