@@ -11,7 +11,6 @@ use std::net::{IpAddr, Ipv4Addr, Ipv6Addr};
 use std::os::fd::AsFd;
 use std::path::{Path, PathBuf};
 use std::process::{self, Command};
-use std::sync::{Mutex, PoisonError};
 
 use anyhow::{Context, Result, ensure};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
@@ -20,6 +19,8 @@ use crate::program;
 
 /// The folder in which iproute2 keeps network namespaces.
 const NAMESPACES: &str = "/run/netns";
+/// The file that is locked while namespaces of dead runs are removed.
+const SWEEP_LOCK: &str = "/run/groupcache-e2e.lock";
 /// The first part of a namespace's name; the process's id follows.
 const PREFIX: &str = "gce2e";
 /// The bridge; the nodes' links are its ports.
@@ -241,14 +242,18 @@ pub fn inside(namespace: &str, program: impl AsRef<OsStr>) -> Command {
 
 /// Removes the namespaces of earlier runs that were killed, and kills the processes in them.
 fn sweep() -> Result<()> {
-    // Scenarios that start at the same time would each remove the same namespaces.
-    static SWEEPING: Mutex<()> = Mutex::new(());
-    let _guard = SWEEPING.lock().unwrap_or_else(PoisonError::into_inner);
+    // Scenarios that start at the same time, in any process, would each remove the same namespaces.
+    let lock = File::create(SWEEP_LOCK).with_context(|| format!("creating {SWEEP_LOCK}"))?;
+    lock.lock().with_context(|| format!("locking {SWEEP_LOCK}"))?;
     let entries = fs::read_dir(NAMESPACES).into_iter().flatten().flatten();
     for name in entries.filter_map(|entry| entry.file_name().into_string().ok()) {
         let Some(pid) = owner_pid(&name).filter(|pid| !Path::new(&format!("/proc/{pid}")).exists()) else {
             continue;
         };
+        // Its owner may have deleted it and exited since the folder was read.
+        if !namespace_path(&name).exists() {
+            continue;
+        }
         let pids = ip(["netns", "pids", &name])?;
         for pid in pids.split_whitespace() {
             // The process may have ended meanwhile.

@@ -1,13 +1,6 @@
 //! The name and the duration of a scenario, and the line that it prints at its end.
 
-use std::fs::File;
-use std::io::Write;
 use std::time::{Duration, Instant};
-
-use crate::settings;
-
-/// The file with the name and the duration of each scenario, which `cargo xtask test` adds up.
-const DURATIONS: &str = "seconds.txt";
 
 /// A running scenario. It measures the time from its creation.
 #[derive(Debug)]
@@ -26,17 +19,6 @@ impl Scenario {
     /// Prints the name, the summary and the duration of the scenario.
     pub fn end(self, summary: &str) {
         println!("\nscenario {}: {summary} [{:.1} s]", self.name, self.started.elapsed().as_secs_f64());
-    }
-}
-
-impl Drop for Scenario {
-    /// Records the duration, even if the scenario failed.
-    fn drop(&mut self) {
-        let Ok(folder) = settings::path("LOGS") else { return };
-        if let Ok(mut durations) = File::options().create(true).append(true).open(folder.join(DURATIONS)) {
-            // A scenario must not fail because of this file; only the total is too low then.
-            writeln!(durations, "{} {:.1}", self.name, self.started.elapsed().as_secs_f64()).ok();
-        }
     }
 }
 
