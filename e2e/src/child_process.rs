@@ -1,14 +1,14 @@
 //! A child process of a scenario. Its output goes to a log file, and it is killed when the scenario ends.
 
-use std::fs::{self, File};
+use std::fs;
 use std::io::{PipeReader, PipeWriter};
-use std::path::{Path, PathBuf};
 use std::process::{Command, ExitStatus, Stdio};
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use groupcache_launcher::process::Process;
 
+use crate::log::Log;
 use crate::program;
 use crate::settings;
 use crate::wait;
@@ -18,7 +18,7 @@ use crate::wait;
 pub struct ChildProcess {
     name: String,
     process: Process,
-    log: PathBuf,
+    log: Log,
 }
 
 impl ChildProcess {
@@ -46,8 +46,7 @@ impl ChildProcess {
     fn spawn(name: &str, command: &mut Command, stdout: Option<Stdio>) -> Result<Self> {
         let folder = settings::path("LOGS")?;
         fs::create_dir_all(&folder)?;
-        let log = folder.join(format!("{name}.log"));
-        let out = File::options().create(true).append(true).open(&log)?;
+        let (log, out) = Log::append(folder.join(format!("{name}.log")))?;
         command.stdout(stdout.unwrap_or(out.try_clone()?.into())).stderr(out);
         let process = Process::start(command).with_context(|| format!("could not start {name}"))?;
         Ok(Self { name: name.to_owned(), process, log })
@@ -56,7 +55,7 @@ impl ChildProcess {
     /// Its output so far.
     #[must_use]
     pub fn log_text(&self) -> String {
-        fs::read_to_string(&self.log).unwrap_or_default()
+        self.log.text()
     }
 
     /// Its process id.
@@ -65,9 +64,9 @@ impl ChildProcess {
         self.process.child.id()
     }
 
-    /// The path of its log.
+    /// Its log.
     #[must_use]
-    pub fn log(&self) -> &Path {
+    pub fn log(&self) -> &Log {
         &self.log
     }
 
@@ -85,7 +84,7 @@ impl ChildProcess {
     /// When the process has exited.
     pub fn signal(&mut self, signal: &str) -> Result<()> {
         if !self.is_running()? {
-            bail!("{} has already exited; its output is in {}", self.name, self.log.display());
+            bail!("{} has already exited; its output is in {}", self.name, self.log.path().display());
         }
         // The process has not been reaped yet, so its PID cannot have been reused.
         program::output(Command::new("kill").args(["-s", signal, &self.id().to_string()]), None)?;

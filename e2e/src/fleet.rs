@@ -1,7 +1,6 @@
 //! Tracks the current address of each cache node by watching the cluster's pods.
 
 use std::collections::BTreeMap;
-use std::fs::File;
 use std::io::{BufRead, BufReader};
 use std::net::{IpAddr, SocketAddr};
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -70,7 +69,7 @@ impl Fleet {
     pub fn follow(kubectl: &Kubectl, nodes: usize) -> Result<Self> {
         let label = format!("{LABEL}={NAME}");
         let watch = Watch::begin(kubectl, "pods", &["pods", "--selector", &label], LINE)?;
-        let lines = BufReader::new(File::open(watch.log()).context("opening the log of the watch")?);
+        let lines = BufReader::new(watch.log().open().context("opening the log of the watch")?);
         let shared = Arc::new(FleetState::default());
         let reader = Arc::clone(&shared);
         let follower = thread::spawn(move || reader.read_lines(lines));

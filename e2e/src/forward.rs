@@ -26,7 +26,7 @@ impl PortForward {
     /// # Errors
     /// When the pod is not there or not running.
     pub fn open(kubectl: &Kubectl, pod: &str, port: u16) -> Result<Self> {
-        let name = format!("{}-forward-{pod}-{port}-{}", kubectl.namespace(), unique());
+        let name = format!("{}-forward-{pod}-{port}", kubectl.namespace());
         let mut process = ChildProcess::start(
             &name,
             &mut kubectl.command(&["port-forward", &format!("pod/{pod}"), &format!(":{port}")]),
@@ -45,11 +45,6 @@ impl PortForward {
 fn local_address(line: &str) -> Option<String> {
     let address = line.strip_prefix("Forwarding from ")?.split_whitespace().next()?;
     address.starts_with("127.").then(|| address.to_owned())
-}
-
-fn unique() -> u128 {
-    let since = std::time::SystemTime::now().duration_since(std::time::UNIX_EPOCH);
-    since.map(|since| since.as_nanos()).unwrap_or_default()
 }
 
 #[cfg(test)]

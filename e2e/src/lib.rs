@@ -39,6 +39,7 @@ pub mod lease_stream;
 pub mod load;
 pub mod load_causes;
 pub mod loader;
+pub mod log;
 pub mod namespace;
 pub mod near_checker;
 pub mod node;

@@ -1,7 +1,5 @@
 //! Runs `kubectl get --watch`, and restarts it when it exits.
 
-use std::fs;
-use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread::{self, JoinHandle};
@@ -11,6 +9,7 @@ use anyhow::Result;
 
 use crate::child_process::ChildProcess;
 use crate::kubectl::Kubectl;
+use crate::log::Log;
 
 /// The time between two checks that kubectl runs, and before it is restarted.
 const PAUSE: Duration = Duration::from_millis(100);
@@ -18,7 +17,7 @@ const PAUSE: Duration = Duration::from_millis(100);
 /// A running watch, until it is dropped.
 #[derive(Debug)]
 pub struct Watch {
-    log: PathBuf,
+    log: Log,
     stopped: Arc<AtomicBool>,
     supervisor: Option<JoinHandle<()>>,
 }
@@ -34,7 +33,7 @@ impl Watch {
         let mut command = kubectl.command(&[&["get"], objects, &["--watch", "--output", &format]].concat());
         let name = format!("{}-{name}", kubectl.namespace());
         let mut process = ChildProcess::start(&name, &mut command)?;
-        let log = process.log().to_owned();
+        let log = process.log().clone();
         let stopped = Arc::new(AtomicBool::new(false));
         let supervisor_stopped = Arc::clone(&stopped);
         let supervisor = thread::spawn(move || {
@@ -53,7 +52,7 @@ impl Watch {
     /// The output so far, including errors of kubectl.
     #[must_use]
     pub fn log_text(&self) -> String {
-        fs::read_to_string(&self.log).unwrap_or_default()
+        self.log.text()
     }
 
     /// The numbers in the output, in order; an empty value counts as 0.
@@ -64,9 +63,9 @@ impl Watch {
         output.lines().filter_map(number).collect()
     }
 
-    /// The path of the log with the output.
+    /// The log with the output.
     #[must_use]
-    pub fn log(&self) -> &Path {
+    pub fn log(&self) -> &Log {
         &self.log
     }
 }

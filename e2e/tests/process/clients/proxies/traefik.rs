@@ -36,8 +36,6 @@ fn streams_that_traefik_cuts_cost_no_read_and_delay_no_remove() {
     let traefik = ChildProcess::start(NAME, &mut command).unwrap();
     wait::until("Traefik to listen", ANSWER_LIMIT, || Ok(TcpStream::connect(address)?)).unwrap();
 
-    // A repeated run appends to the same log.
-    let start = traefik.log_text().len();
-    let ended_streams = || traefik.log_text()[start..].matches("POST /groupcache.v1.SessionService").count();
+    let ended_streams = || traefik.log_text().matches("POST /groupcache.v1.SessionService").count();
     scenario.end(&run_through(NAME, &nodes, address, 1, ended_streams).unwrap());
 }
