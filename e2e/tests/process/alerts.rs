@@ -1,4 +1,4 @@
-//! Runs the tests of the alerts with promtool, and checks that each alert has a runbook.
+//! Every alert fires when it should, by its tests under promtool, and has a runbook.
 
 use std::process::Command;
 

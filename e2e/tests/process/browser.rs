@@ -1,4 +1,4 @@
-//! Opens a node's status page in Chromium: with and without a token, at desktop and phone widths.
+//! A node's status page works in Chromium: with and without a token, at desktop and phone widths, with markup in keys.
 
 use std::fs;
 use std::net::SocketAddr;

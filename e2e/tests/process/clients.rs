@@ -1,4 +1,9 @@
 //! The clients run one getter per cluster, whatever happens to the caller that runs it.
+//!
+//! 1,000 callers in 10 processes load one key, with each client of `drivers/README.md`. The getter fails, hangs, is
+//! canceled or is killed; after a kill, another takes over within 0.5 s.
+//!
+//! Guarantee: P4.
 
 mod cpu_quota;
 mod direct_writes;

@@ -1,4 +1,4 @@
-//! No call is lost when connections close, with clients and loaders in three languages and behind nginx.
+//! No call is lost when connections close, with clients and loaders in Go, Python and Java, and behind nginx.
 
 use std::fs;
 use std::net::SocketAddr;

@@ -1,4 +1,6 @@
 //! A node is partitioned from its peers, but not from clients. No read is stale, and every Get is answered.
+//!
+//! Guarantee: P2.
 
 use std::net::SocketAddr;
 use std::thread;

@@ -1,4 +1,4 @@
-//! `groupcache-node dev` runs a cluster from a file, applies changes of the file, and leaves no process behind.
+//! `groupcache-node dev` runs a cluster from a file, applies its changes, and exits gracefully with no process left.
 
 use std::fs;
 use std::net::{SocketAddr, TcpListener};

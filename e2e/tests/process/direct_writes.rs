@@ -1,4 +1,8 @@
 //! No removed value is read from zone copies, while writes go only to the replicas of their keys and nodes fail.
+//!
+//! Six nodes keep a copy in each of three zones. One is paused and one is killed, under direct writes and broadcasts.
+//!
+//! Guarantee: P1.
 
 use std::ops::Range;
 use std::process::Command;

@@ -1,4 +1,7 @@
-//! nginx and Express work as sources without any change for the cache, and so does `docs/existing-api.md`.
+//! nginx and Express work as sources without any change for the cache.
+//!
+//! This covers content types, paths, 304, gzip, refusals and `Retry-After`, and that no key leaves the URL's path. The
+//! commands in `docs/existing-api.md` and `docs/tags.md` work as documented.
 
 mod outages;
 pub(crate) mod servers;

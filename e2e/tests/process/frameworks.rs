@@ -1,4 +1,6 @@
-//! Frameworks with a Redis cache backend work with nodes in place of Redis.
+//! Django, Express, Keyv and Spring work with nodes in place of Redis.
+//!
+//! Random commands get the same replies as from redis-server.
 
 use std::fs;
 use std::net::SocketAddr;

@@ -1,6 +1,10 @@
 //! A second node joins one that has many entries, and then the first one stops. The entries survive both.
 //!
+//! 99% of the moved keys are kept, and no Get fails.
+//!
 //! `GROUPCACHE_E2E_KEYS` and `GROUPCACHE_E2E_VALUE_BYTES` set the size.
+//!
+//! Guarantee: P12.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};

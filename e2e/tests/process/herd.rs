@@ -1,4 +1,6 @@
 //! Request coalescing: a thousand callers request one missing key at three nodes, and the slow loader is called once.
+//!
+//! Guarantee: P4.
 
 mod ten_thousand;
 

@@ -1,6 +1,8 @@
 //! Nodes that use gossip with one seed manage their own membership.
 //!
 //! No Get returns a removed value through a kill, a partition and a rolling restart.
+//!
+//! Guarantees: P1, P2.
 
 use std::net::SocketAddr;
 use std::thread;

@@ -1,6 +1,9 @@
 //! Nodes that use gossip restart one at a time, and the next fault is injected as soon as all report ready.
 //!
-//! Gets and Sets continue, and no acknowledged value is lost.
+//! Gets and Sets continue, and no acknowledged value is lost. Three nodes can then lose one, and the last node keeps
+//! the values when the majority is lost.
+//!
+//! Guarantee: P3.
 
 mod five;
 

@@ -1,4 +1,6 @@
 //! Key-value groups on real processes: of concurrent callers, one deletes a key, and one fills it.
+//!
+//! Guarantee: P9.
 
 use std::fs;
 use std::net::SocketAddr;

@@ -1,6 +1,10 @@
-//! Clients write at all nodes through one failure after another. Their histories satisfy P9, and their last writes P3.
+//! Clients write at all nodes through pauses, kills and partitions. Their histories are linearizable.
+//!
+//! Other callers give up on writes and retry elsewhere, and every node returns their last acknowledged write or delete.
 //!
 //! The simulation checks far more interleavings. This adds the Redis port, HTTP, the real transport and gossip.
+//!
+//! Guarantees: P3, P9.
 
 use std::time::Duration;
 

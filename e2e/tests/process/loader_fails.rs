@@ -1,6 +1,8 @@
 //! A loader is down, slow, streams endlessly or aborts its response.
 //!
 //! Only Gets that need it are affected, and it soon recovers.
+//!
+//! Guarantee: P5.
 
 use std::net::SocketAddr;
 use std::time::{Duration, Instant};

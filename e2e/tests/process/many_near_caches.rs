@@ -1,4 +1,9 @@
-//! Thousands of clients hold leases and copies from three full nodes.
+//! 2,000 clients hold leases and copies from each of three full nodes.
+//!
+//! They borrow more copies than a node can record, and then only renew their leases. A node stays within its memory
+//! limit and uses under 0.1 cores, and a removal reaches every holder.
+//!
+//! Guarantees: P6, P13.
 
 use std::fs;
 use std::thread;

@@ -1,4 +1,6 @@
 //! Large values wait for a slow key, or for a client that does not read: the node stays within its memory limit.
+//!
+//! Guarantee: P6.
 
 mod calls;
 mod mixed;

@@ -1,5 +1,8 @@
-//! A full node under a limit that the kernel enforces: the size of its values shifts, and every port
-//! has idle, slow and waiting clients.
+//! The kernel does not kill a full node with up to 64 workers in a cgroup, and a Flush returns its memory.
+//!
+//! The size of its values shifts, and every port has thousands of idle, slow and waiting clients.
+//!
+//! Guarantee: P6.
 
 mod large_pages;
 mod long;

@@ -1,4 +1,8 @@
 //! The owner of cached keys is killed, or frozen, under load: the other nodes continue.
+//!
+//! Gets are delayed by milliseconds, and each key is still loaded once.
+//!
+//! Guarantees: P4, P5.
 
 use std::net::SocketAddr;
 use std::thread;

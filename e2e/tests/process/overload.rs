@@ -1,7 +1,11 @@
 //! Pooled HTTP and Redis callers, which reconnect at a timeout, offer nodes three times what their CPU quota can serve.
 //!
+//! No lease expires, no probe fails and no cached key is loaded. A quiet group is served, and the nodes recover.
+//!
 //! The benchmark in `tests/bench/overload` runs the nodes and the callers. It measures the capacity first, so the load
 //! follows the speed of the host and of the build.
+//!
+//! Guarantee: P10.
 
 use std::fs;
 use std::process::Command;

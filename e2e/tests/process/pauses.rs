@@ -1,4 +1,6 @@
 //! Nodes are paused or partitioned for longer than their leases. They lose only the keys that are removed meanwhile.
+//!
+//! Guarantee: P14.
 
 mod gossip;
 mod partitions;

@@ -1,4 +1,6 @@
 //! Runs the commands in `docs/postgres.md` on this machine, with a PostgreSQL in a temporary folder.
+//!
+//! They cache the rows of a database without a loader service.
 
 mod feed;
 

@@ -1,4 +1,6 @@
-//! The usual Redis clients work with a node: they connect, pipeline, and distinguish errors from missing keys.
+//! redis-cli and the usual Redis clients in four languages work with a node.
+//!
+//! They connect, pipeline, and distinguish errors from missing keys.
 
 use std::path::{Path, PathBuf};
 use std::process::Command;

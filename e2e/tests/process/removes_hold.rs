@@ -1,4 +1,6 @@
 //! No Get returns a removed value while nodes restart, freeze, are partitioned or are killed.
+//!
+//! Guarantees: P1, P2, P7.
 
 mod five;
 mod tags;

@@ -1,4 +1,8 @@
 //! Nodes restart one by one while clients write to every kind of group: no write waits for a lease to expire.
+//!
+//! No write fails or takes over 0.5 s, with static membership and with gossip.
+//!
+//! Guarantee: P1.
 
 use std::thread;
 use std::time::Duration;

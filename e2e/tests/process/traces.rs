@@ -1,4 +1,4 @@
-//! OpenTelemetry traces: from a caller through the nodes into the loader, and on to a collector.
+//! An OpenTelemetry trace goes from a caller through node, owner and loader, and no call waits for the collector.
 
 mod from_go;
 

@@ -1,4 +1,8 @@
 //! A rolling upgrade from the previous release to this one and back, under load and with every kind of group.
+//!
+//! Some groups are full. No read is stale, and no acknowledged write is lost.
+//!
+//! Guarantees: P1, P3.
 
 use std::path::Path;
 use std::thread;

@@ -1,4 +1,6 @@
 //! The API server is unresponsive for a minute under load. Nodes keep serving, and the operator continues afterwards.
+//!
+//! Guarantee: P8.
 
 use std::thread;
 use std::time::{Duration, Instant};

@@ -1,4 +1,9 @@
 //! Under the operator, nodes copy by the zones of their hosts, and write directly before and after a rollout.
+//!
+//! Four nodes run in two zones. No read is stale, each value crosses zones once, and writes are direct again within 2
+//! minutes.
+//!
+//! Guarantees: P1, P16.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,9 @@
 //! Three nodes with a full cache stay warm through planned changes.
+//!
+//! They are restarted at 80% and 100% full, also under a quota and under Zipf reads, and scaled, and a pod ends at
+//! short notice. No Get fails, and few keys are reloaded.
+//!
+//! Guarantees: P1, P12.
 
 use std::thread;
 use std::time::Instant;

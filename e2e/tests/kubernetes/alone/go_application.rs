@@ -1,6 +1,10 @@
 //! A Go application with its own getter and near caches runs in a pod while the nodes restart one by one.
 //!
+//! No call fails, and no read is stale.
+//!
 //! It is `client/go/internal/traffic`, built outside the checkout with the client from a Git repository.
+//!
+//! Guarantee: P13.
 
 use std::time::Duration;
 

@@ -1,7 +1,11 @@
 //! A cluster with every kind of group recovers by itself from a random series of crashes, back-offs, evictions, resizes
 //! and scalings.
 //!
+//! All nodes are ready within two minutes of the last of 30 faults.
+//!
 //! `GROUPCACHE_E2E_SEED` selects another series.
+//!
+//! Guarantee: P1.
 
 use std::process::Command;
 use std::thread::sleep;

@@ -1,4 +1,6 @@
-//! Request coalescing: a thousand callers request one missing key concurrently, and the loader is called once.
+//! A thousand callers request one missing key through the Service's name, and the loader is called once.
+//!
+//! Guarantee: P4.
 
 use anyhow::{Result, ensure};
 use groupcache_e2e::cachecluster::{CacheCluster, ClusterSpec};

@@ -1,4 +1,6 @@
 //! A kubelet is killed for a minute, and one of its pods is deleted meanwhile. No Get fails.
+//!
+//! Guarantee: P1.
 
 use std::thread;
 use std::time::{Duration, Instant};

@@ -1,4 +1,6 @@
 //! The ledger is deleted, then restored from an old copy, then its CacheCluster is recreated. Versions only increase.
+//!
+//! Guarantee: P1.
 
 use std::time::Instant;
 

@@ -1,4 +1,8 @@
-//! Redis clients use hot keys through one failure or membership change after another, and their histories satisfy P9.
+//! Redis clients use hot keys while the operator changes the membership, and their histories are linearizable.
+//!
+//! The cluster goes through a crash, a pause, a lost host, scaling and a rolling restart.
+//!
+//! Guarantee: P9.
 
 use std::ops::Range;
 use std::sync::mpsc;

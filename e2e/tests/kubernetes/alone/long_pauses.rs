@@ -1,4 +1,8 @@
 //! One, two and all of three nodes pause for a minute, while the kubelet probes them and the operator reacts.
+//!
+//! They keep their entries.
+//!
+//! Guarantee: P14.
 
 use std::thread;
 use std::time::Duration;

@@ -1,4 +1,6 @@
 //! One host is partitioned and reconnected, then another one is drained. Gets continue.
+//!
+//! Guarantees: P1, P2.
 
 use std::time::{Duration, Instant};
 

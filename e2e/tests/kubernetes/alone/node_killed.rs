@@ -1,4 +1,6 @@
 //! A node's process is killed while there is no operator. It restarts with the membership from its disk.
+//!
+//! Guarantee: P8.
 
 use std::process::Command;
 use std::time::{Duration, Instant};

@@ -1,4 +1,6 @@
 //! A new operator cannot start, and then no operator runs for a minute, under load. Gets and Removes continue.
+//!
+//! Guarantee: P8.
 
 use std::thread;
 use std::time::{Duration, Instant};

@@ -1,8 +1,10 @@
 //! The operator is killed during a rollout: after the first eviction, and while the ring settles.
 //!
-//! The rollout continues.
+//! The rollout completes, no Get fails, and versions only increase.
 //!
 //! With `GROUPCACHE_E2E_POINTS=10` it is killed ten times instead, each time as soon as the ledger has changed.
+//!
+//! Guarantee: P1.
 
 use std::time::{Duration, Instant};
 

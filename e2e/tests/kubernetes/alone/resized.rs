@@ -1,4 +1,8 @@
 //! A group with one copy of each entry survives a scale-down that is undone, and a pod that is resized in place.
+//!
+//! It loses no entry, and the node that drained keeps answering.
+//!
+//! Guarantee: P3.
 
 use std::time::Duration;
 

@@ -1,6 +1,8 @@
-//! Five nodes restart one by one under load: no Get fails, and few keys are reloaded.
+//! Five nodes restart one by one under load: no Get fails, and at most 5% of the keys are reloaded.
 //!
 //! With `GROUPCACHE_E2E_KEYS=1000000` there are that many keys instead of 10,000, each read once a minute.
+//!
+//! Guarantee: P1.
 
 use std::time::{Duration, Instant};
 

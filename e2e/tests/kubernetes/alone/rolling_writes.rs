@@ -1,4 +1,8 @@
 //! Nodes restart one by one while clients write to every kind of group: no write waits for a lease to expire.
+//!
+//! No write fails or takes over 0.5 s.
+//!
+//! Guarantee: P1.
 
 use anyhow::Result;
 use groupcache_e2e::cachecluster::{ADMIN_PORT, CacheCluster, ClusterSpec, NAME};

@@ -1,4 +1,8 @@
 //! Three nodes become six, then three again, under load: new nodes get their partitions, and few keys are reloaded.
+//!
+//! Each change reloads at most 5% of the keys.
+//!
+//! Guarantee: P1.
 
 use std::time::{Duration, Instant};
 

@@ -1,4 +1,6 @@
 //! The leader hangs while it writes the ledger. Its write arrives when another operator leads, and is rejected.
+//!
+//! Guarantee: P1.
 
 use std::net::IpAddr;
 use std::process::Command;

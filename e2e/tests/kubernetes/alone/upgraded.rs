@@ -1,6 +1,9 @@
 //! An upgrade from the previous release to this one and back, under load and with every kind of group.
 //!
-//! In each direction Helm replaces the operator, which then replaces the nodes.
+//! In each direction Helm replaces the operator, which then replaces the nodes. No read is stale, and no acknowledged
+//! write is lost.
+//!
+//! Guarantees: P1, P3.
 
 use std::time::Instant;
 

@@ -1,4 +1,8 @@
 //! Three revisions that cannot run, and a missing loader, under load: the status has the cause, healthy nodes serve.
+//!
+//! At most one node stops.
+//!
+//! Guarantee: P1.
 
 use std::thread;
 use std::time::{Duration, Instant};

@@ -1,4 +1,6 @@
 //! The nodes' certificate and then its certificate authority (CA) are rotated under load: no Get fails.
+//!
+//! Guarantee: P1.
 
 use std::time::{Duration, Instant};
 

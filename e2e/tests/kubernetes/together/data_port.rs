@@ -1,4 +1,6 @@
 //! TLS and tokens of the data port are turned on under load, before their Secrets exist; a token is replaced.
+//!
+//! Guarantee: P1.
 
 use std::process::Command;
 use std::time::{Duration, Instant};

@@ -1,4 +1,6 @@
-//! A cluster of one node stays available and warm through a rollout.
+//! A cluster of one node that is 80% full goes through a rollout. No Get fails, and at most 1% of the entries are lost.
+//!
+//! Guarantees: P1, P12.
 
 use anyhow::ensure;
 use groupcache_e2e::full_cache::FullCache;

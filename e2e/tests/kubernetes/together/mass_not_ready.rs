@@ -1,4 +1,6 @@
 //! All readiness probes fail for longer than a single node may be not ready: the ring keeps its members.
+//!
+//! Guarantee: P1.
 
 use std::thread;
 use std::time::{Duration, Instant};

@@ -1,4 +1,6 @@
 //! Runs the commands in `docs/your-own-loader.md` with its Python loader, as a new user would.
+//!
+//! Guarantee: P1.
 
 use std::fs;
 use std::process::Command;

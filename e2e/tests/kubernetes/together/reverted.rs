@@ -1,4 +1,4 @@
-//! A bad image reaches all pods of a cluster with a key-value group, and is reverted.
+//! A bad image reaches all pods of a cluster with a key-value group, and is reverted. The cluster recovers by itself.
 
 use std::time::Instant;
 

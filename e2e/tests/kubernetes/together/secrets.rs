@@ -1,4 +1,4 @@
-//! Databases are added to a running cluster and a login is replaced, under load and without a restart of a pod.
+//! PostgreSQL databases are added to a running cluster and a login is replaced. No pod restarts, and no load fails.
 
 use std::ffi::OsString;
 use std::net::SocketAddr;

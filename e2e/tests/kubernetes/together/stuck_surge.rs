@@ -1,4 +1,4 @@
-//! A surge pod with a bad image stays until the spec is fixed. Autoscalers and drains must work meanwhile.
+//! A surge pod with a bad image stays until the spec is fixed. It neither counts for autoscalers nor blocks a drain.
 
 use std::time::Duration;
 

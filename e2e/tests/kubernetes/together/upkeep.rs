@@ -1,4 +1,6 @@
 //! The operator creates, repairs and removes the objects around the pods, and changes nothing during a pause.
+//!
+//! This includes disruption budgets and quotas.
 
 use std::process::Command;
 use std::time::Duration;

@@ -1,4 +1,9 @@
 //! Nodes that use half of their CPU quota with direct writes survive the broadcasts of a rollout and of a crash.
+//!
+//! Twelve nodes serve a Go client with 3% Sets. 99% of the calls succeed, the restart reloads under 1% of the keys, and
+//! writes are direct again within 2 minutes.
+//!
+//! Guarantee: P12.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::mpsc;

@@ -1,4 +1,9 @@
 //! The check of direct writes and zone copies for ten minutes, with near caches and all that ends direct writes.
+//!
+//! A zone is paused, a Redis client tracks all keys, a node is rolled back, `zoneCopies` changes and a node is killed.
+//! No read is stale, and direct writes resume each time.
+//!
+//! Guarantees: P1, P13.
 
 use std::collections::HashSet;
 use std::sync::Arc;

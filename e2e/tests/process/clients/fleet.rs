@@ -1,4 +1,6 @@
 //! Near caches in a fleet: many processes keep the same keys, and die without closing their clients.
+//!
+//! Sixteen near caches share a small node, and a dead process delays only the Removes of its own copies.
 
 mod hundred;
 

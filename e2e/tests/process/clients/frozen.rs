@@ -1,4 +1,6 @@
 //! A frozen client delays the invalidation of what it may hold by one lease, once, and gets no node fenced.
+//!
+//! Guarantee: P13.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};

@@ -1,4 +1,8 @@
 //! No write of a Rust or Go client undoes a later one, while routes stall, lose replies and deliver late.
+//!
+//! The clients write to every kind of group, and their histories must pass the check of `tests/history`.
+//!
+//! Guarantees: P3, P9.
 
 mod long;
 

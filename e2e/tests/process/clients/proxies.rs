@@ -1,4 +1,4 @@
-//! Getters and near caches behind proxies with their default settings, which cut streams.
+//! Getters and near caches work behind nginx with its default settings, which cut streams.
 
 mod traefik;
 

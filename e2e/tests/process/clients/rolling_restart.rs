@@ -1,4 +1,8 @@
 //! No write of a Rust or Go client fails while the nodes shut down gracefully and restart, one at a time.
+//!
+//! It checks the histories of `late_writes`, with static membership and with gossip.
+//!
+//! Guarantees: P3, P9.
 
 use std::thread;
 

@@ -1,4 +1,6 @@
 //! No near cache returns a removed value while clients and nodes are killed, frozen, partitioned, restarted and scaled.
+//!
+//! Guarantee: P13.
 
 mod long;
 mod releases;

@@ -1,4 +1,4 @@
-//! Loaders behind nginx go down, lose their route or reject the node's credentials.
+//! Stale values outlast loaders behind nginx that go down, lose their route or reject the node's credentials.
 
 use std::process::Command;
 

@@ -1,4 +1,4 @@
-//! The `go_fleet` scenario with 100,000 Gets for each library.
+//! The `go_fleet` scenario with 100,000 Gets for each library, and with rolling restarts.
 
 use groupcache_e2e::go_fleet::{GoFleet, Library};
 use groupcache_e2e::scenario::{Scenario, format_count};

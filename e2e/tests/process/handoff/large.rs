@@ -1,4 +1,8 @@
-//! The same at full size. `cargo xtask bench --only handoff` measures the latency of hits meanwhile.
+//! The handoff with 5 million entries, and with 2 GiB.
+//!
+//! `cargo xtask bench --only handoff` measures the latency of hits meanwhile.
+//!
+//! Guarantee: P12.
 
 use crate::handoff::join_and_stop;
 

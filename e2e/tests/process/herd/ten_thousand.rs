@@ -1,4 +1,6 @@
-//! The herd scenario with ten thousand callers at five nodes.
+//! Ten thousand callers request one missing key at five nodes, and the loader is called once.
+//!
+//! Guarantee: P4.
 
 use groupcache_e2e::scenario::Scenario;
 

@@ -1,4 +1,6 @@
 //! The `joined_restarts` scenario with five nodes, two of which fail together.
+//!
+//! Guarantee: P3.
 
 use std::thread;
 

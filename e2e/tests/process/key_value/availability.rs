@@ -1,4 +1,4 @@
-//! A node that fails affects only its own keys, and the healthy nodes keep serving.
+//! A killed, paused or half-connected node delays only its own keys, and does not get healthy nodes fenced.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};

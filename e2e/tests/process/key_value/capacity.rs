@@ -1,4 +1,6 @@
 //! A key-value group with one copy uses the memory of all nodes, and keeps its entries through a rolling restart.
+//!
+//! Guarantee: P3.
 
 use std::thread;
 use std::time::Duration;

@@ -1,4 +1,8 @@
 //! The entries of key-value groups survive the operations and failures that the simulated operator does not have.
+//!
+//! These are a longer member list, a graceful stop, a freeze and the loss of a majority.
+//!
+//! Guarantee: P9.
 
 use std::thread;
 use std::time::Duration;

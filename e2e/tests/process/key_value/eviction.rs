@@ -1,6 +1,8 @@
-//! A full group evicts idle pages, and keeps the sessions and locks that are in use.
+//! A full group evicts idle pages, and keeps the sessions and locks in use, through a rolling restart and a crash.
 //!
 //! The simulation accepts the eviction of any entry that is not new.
+//!
+//! Guarantee: P12.
 
 use std::time::Duration;
 

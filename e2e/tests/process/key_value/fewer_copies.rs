@@ -1,4 +1,9 @@
 //! When memory is short, a second copy never displaces the only copy of another entry.
+//!
+//! A node of a group that is 73% full, or is full and forbids eviction, is killed or stopped, and four of five nodes
+//! run on one machine. No entry is lost, missing copies are reported and restored, and a refused write changes nothing.
+//!
+//! Guarantee: P9.
 
 use std::net::SocketAddr;
 use std::process::Command;

@@ -1,4 +1,6 @@
 //! The linearizability check for ten minutes in full groups: some evict all the time, and others forbid it.
+//!
+//! Guarantee: P9.
 
 use groupcache_e2e::key_value::{Copies, Fullness, Group};
 

@@ -1,4 +1,6 @@
-//! The linearizability check for ten minutes, with more kinds of fault, and with gossip.
+//! The linearizability check for ten minutes, also with gossip, a broken link, restarts and scaling.
+//!
+//! Guarantees: P3, P9.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
 //! Hundreds of clients with a hundred calls each: they wait for a slow key, or do not read their small responses.
+//!
+//! The node stays within its memory limit with about 50,000 such calls.
+//!
+//! Guarantee: P6.
 
 use std::io::{Read, Write};
 use std::net::{SocketAddr, TcpStream};

@@ -1,4 +1,8 @@
 //! A mix of values from 1 byte to 8 MiB, slow loads, slow readers and calls for many keys.
+//!
+//! The node stays within its memory limit for a minute at full load.
+//!
+//! Guarantee: P6.
 
 use std::io::Read;
 use std::net::SocketAddr;

@@ -1,4 +1,6 @@
-//! The same with a node whose allocator has pages of 64 KiB, as on arm64.
+//! The scenario `memory_limit` with a node whose allocator has pages of 64 KiB, as on arm64.
+//!
+//! Guarantee: P6.
 
 use groupcache_e2e::scenario::Scenario;
 use groupcache_e2e::settings;

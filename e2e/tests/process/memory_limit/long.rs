@@ -1,4 +1,8 @@
-//! The same with more sizes of values, down to 200 bytes, and with all kinds of clients for each size.
+//! The scenario `memory_limit` through seven turnovers of the cache.
+//!
+//! It has more sizes of values, down to 200 bytes, and all kinds of clients for each size.
+//!
+//! Guarantee: P6.
 
 use groupcache_e2e::http2;
 use groupcache_e2e::scenario::Scenario;

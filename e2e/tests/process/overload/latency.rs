@@ -1,4 +1,6 @@
-//! The overload on a network with latency, where SYN cookies let more clients connect than fit into the backlog.
+//! The overload with a round trip of 20 ms, where SYN cookies let more clients connect than fit into the backlog.
+//!
+//! Guarantee: P10.
 
 use crate::overload::run;
 

@@ -1,4 +1,6 @@
 //! Nodes keep their entries although gossip removes them from the membership meanwhile.
+//!
+//! Guarantee: P14.
 
 use std::time::Duration;
 

@@ -1,4 +1,6 @@
 //! Partitioned nodes keep their entries, with the default staleness bound.
+//!
+//! Guarantee: P14.
 
 use std::time::Duration;
 

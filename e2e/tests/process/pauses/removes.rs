@@ -1,4 +1,6 @@
 //! A node is paused under 1,000 Removes a second for 20 s. The cluster loses those keys, and no others.
+//!
+//! Guarantee: P14.
 
 use std::net::SocketAddr;
 use std::thread;

@@ -1,4 +1,6 @@
-//! Each of three zones is lost in turn. The other nodes keep their entries, and Removes succeed.
+//! Each of three zones is lost in turn, with 3 to 15 nodes. The others keep their entries, and Removes succeed.
+//!
+//! Guarantee: P14.
 
 use std::process::Command;
 use std::time::Duration;

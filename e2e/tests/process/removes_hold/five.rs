@@ -1,4 +1,6 @@
 //! The scenario `removes_hold` with five nodes, of which three are a majority.
+//!
+//! Guarantees: P1, P2, P7.
 
 use crate::removes_hold::check;
 

@@ -1,4 +1,6 @@
 //! The scenario `removes_hold` with removal by tag and by prefix.
+//!
+//! Guarantees: P1, P2, P7.
 
 use groupcache_e2e::counting::CountingSource;
 

@@ -1,4 +1,6 @@
 //! One trace from a client in Go through two nodes into a loader in Python, each with OpenTelemetry's own libraries.
+//!
+//! The client calls over HTTP and over gRPC.
 
 use groupcache_e2e::collector::{Collector, names};
 use groupcache_e2e::languages::{Language, Protocol};

@@ -1,4 +1,6 @@
 //! The upgrade and the rollback of nodes that use gossip.
+//!
+//! Guarantees: P1, P3.
 
 use groupcache_e2e::node::Discovery;
 

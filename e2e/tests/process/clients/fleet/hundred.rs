@@ -1,4 +1,4 @@
-//! A hundred processes keep the same keys.
+//! The near caches of a hundred processes keep the same keys from a small node.
 
 use crate::clients::fleet::share_keys;
 

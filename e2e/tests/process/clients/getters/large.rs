@@ -1,4 +1,4 @@
-//! A burst of nested getters that also exceeds the limits of a client.
+//! A burst of 12,000 nested getters, which also exceeds the limits of a client, does not deadlock.
 
 use crate::clients::getters::{BURST, load_nested, run};
 

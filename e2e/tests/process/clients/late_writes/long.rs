@@ -1,4 +1,6 @@
 //! The check for late writes for ten minutes, also with stalls that clients must detect and with failing nodes.
+//!
+//! Guarantees: P3, P9.
 
 use std::time::Duration;
 

@@ -1,4 +1,4 @@
-//! The clients behind Traefik, which ends every request after a minute.
+//! Getters and near caches work behind Traefik, which ends every request after a minute.
 
 use std::fs;
 use std::net::TcpStream;

@@ -1,4 +1,6 @@
-//! The check for stale reads from near caches for ten minutes, with more kinds of fault.
+//! The check for stale reads from near caches for ten minutes, also with pauses, gossip and scaling.
+//!
+//! Guarantee: P13.
 
 use std::time::Duration;
 

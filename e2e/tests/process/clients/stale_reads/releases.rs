@@ -1,4 +1,6 @@
 //! The check for stale reads from near caches while the nodes are rolled back to the previous release, and upgraded.
+//!
+//! Guarantee: P13.
 
 use std::time::Duration;
 

@@ -1,4 +1,8 @@
-//! One of twelve nodes fails, and the change feed keeps invalidating the rows of the others.
+//! One of twelve nodes is frozen or killed, and the change feed keeps invalidating the rows of the others.
+//!
+//! At most a quarter of the changed rows are invalidated late.
+//!
+//! Guarantees: P5, P11.
 
 use std::fmt::Write;
 use std::net::SocketAddr;

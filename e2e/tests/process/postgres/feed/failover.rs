@@ -1,6 +1,10 @@
 //! The primary server of a PostgreSQL 17 crashes, and its standby takes over its address.
 //!
+//! No change is lost, and no row stays cached that the standby lacks.
+//!
 //! `GROUPCACHE_E2E_CHANGES` overrides the default of 200,000 changes.
+//!
+//! Guarantee: P11.
 
 use anyhow::{Result, ensure};
 use groupcache_e2e::scenario::{Scenario, format_count};

@@ -1,4 +1,6 @@
-//! Rows that are not cached: 100 in one call, which is one query, and one by one.
+//! Reading 100 rows that are not cached is faster in one call, which is one query, than one by one.
+//!
+//! Guarantee: P11.
 
 use std::io::{BufRead, BufReader, Write};
 use std::net::TcpStream;

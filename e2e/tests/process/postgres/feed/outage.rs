@@ -1,4 +1,6 @@
-//! The database is down for half a minute, under load.
+//! The database is down for half a minute under load, and cached rows are still served.
+//!
+//! Guarantee: P11.
 
 use std::ops::Range;
 use std::time::{Duration, Instant};
