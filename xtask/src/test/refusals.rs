@@ -11,30 +11,54 @@ use groupcache_local_kubernetes::tools::distribution::Distribution;
 use groupcache_local_kubernetes::tools::run;
 use serde_json::{Value, json};
 
-/// Invalid values, each with the path in the object where it is put.
-fn invalid_values() -> Vec<(&'static str, Value)> {
+/// A value that makes a CacheCluster invalid.
+struct InvalidValue {
+    /// Where it is put in the object.
+    path: &'static str,
+    value: Value,
+    /// Parts of the API server's message.
+    message: &'static [&'static str],
+}
+
+fn invalid(path: &'static str, value: Value) -> InvalidValue {
+    InvalidValue { path, value, message: &[] }
+}
+
+impl InvalidValue {
+    fn reported_as(self, message: &'static [&'static str]) -> Self {
+        Self { message, ..self }
+    }
+}
+
+fn invalid_values() -> Vec<InvalidValue> {
     vec![
-        ("/spec/replicas", json!(300)),
-        ("/spec/replicas", json!("3")),
-        ("/spec/groups/0/ttlSeconds", json!(0)),
-        ("/spec/groups/0/name", json!("a b")),
-        ("/spec/groups/0/name", json!("n".repeat(64))),
-        ("/spec/groups/0/maxBytes", json!("64 MB")),
-        ("/spec/groups/0/maxBytes", json!(0)),
-        ("/spec/groups/0/maxBytes", json!("512Ki")),
-        ("/spec/groups/0/maxBytes", json!("1Gi")),
-        ("/spec/groups/0/maxBytes", json!("1.5Gi")),
-        ("/spec/groups/0/maxValueBytes", json!("9Mi")),
-        ("/spec/groups/0/maxValueBytes", json!(8_388_609)),
-        ("/spec/resources/limits/memory", json!(67_108_864)),
-        ("/spec/resources/requests", json!({"memory": "0.5Gi"})),
-        ("/spec/resources/requests", json!({"memory": 268_435_457})),
-        ("/spec/groups/0/abandonedLoads", json!("Never")),
-        ("/spec/groups/0/loaderName", json!("nobody")),
-        ("/spec/groups/0/negativeTtl", json!(1)),
-        ("/spec/groups/1", json!({"name": "users", "maxBytes": "1Mi"})),
-        ("/spec/loaders/0/grpc", json!({"target": "people:9000"})),
-        ("/spec/tls", json!({"peer": {"mode": "CaSecret"}})),
+        invalid("/spec/replicas", json!(300)),
+        invalid("/spec/replicas", json!("3")),
+        invalid("/spec/groups/0/ttlSeconds", json!(0)),
+        invalid("/spec/groups/0/name", json!("a b")),
+        invalid("/spec/groups/0/name", json!("n".repeat(64))),
+        invalid("/spec/groups/0/maxBytes", json!("64 MB")),
+        invalid("/spec/groups/0/maxBytes", json!(0)),
+        invalid("/spec/groups/0/maxBytes", json!("0")).reported_as(&["maxBytes", "must be greater than 0"]),
+        invalid("/spec/groups/0/maxBytes", json!("512Ki")),
+        invalid("/spec/groups/0/maxBytes", json!("1Gi"))
+            .reported_as(&["spec.groups", "must not be greater than memory.cachePercent"]),
+        invalid("/spec/groups/0/maxBytes", json!("1.5Gi")),
+        invalid("/spec/groups/0/maxValueBytes", json!("9Mi")),
+        invalid("/spec/groups/0/maxValueBytes", json!(8_388_609)),
+        invalid("/spec/resources/limits/memory", json!(67_108_864)),
+        invalid("/spec/resources/requests", json!({"memory": "0.5Gi"})),
+        invalid("/spec/resources/requests", json!({"memory": 268_435_457}))
+            .reported_as(&["spec.resources.requests", "requests must not be greater than limits"]),
+        invalid("/spec/groups/0/abandonedLoads", json!("Never")),
+        invalid("/spec/groups/0/loaderName", json!("nobody"))
+            .reported_as(&["loaderName", "must name an entry of loaders"]),
+        invalid("/spec/groups/0/negativeTtl", json!(1)),
+        invalid("/spec/groups/1", json!({"name": "users", "maxBytes": "1Mi"}))
+            .reported_as(&["spec.groups[1]", "Duplicate value"]),
+        invalid("/spec/loaders/0/grpc", json!({"target": "people:9000"}))
+            .reported_as(&["spec.loaders[0].grpc", "exactly one of grpc, http and sql must be set"]),
+        invalid("/spec/tls", json!({"peer": {"mode": "CaSecret"}})),
     ]
 }
 
@@ -61,10 +85,10 @@ fn object(path: &str, value: Value) -> Result<Value> {
 /// Submits each object as a dry run and to `groupcache-node dev --check`. The CacheCluster CRD must be installed.
 ///
 /// # Errors
-/// When one of the two accepts an object, or their messages differ.
+/// When one of the two accepts an object, their messages differ, or a message lacks its field or rule.
 pub(crate) fn run(server: &ApiServer, namespace: &str, node: &Path, progress: &Progress) -> Result<()> {
     progress.step("the API server and groupcache-node dev reject the same objects", || {
-        for (path, value) in invalid_values() {
+        for InvalidValue { path, value, message } in invalid_values() {
             let file = tempfile::Builder::new().suffix(".json").tempfile()?;
             fs::write(file.path(), object(path, value.clone())?.to_string())?;
             let apply =
@@ -79,6 +103,9 @@ pub(crate) fn run(server: &ApiServer, namespace: &str, node: &Path, progress: &P
                 bail!(
                     "{path} = {value}: groupcache-node says {error_line:?}, the API server {server_errors:?}"
                 );
+            }
+            if let Some(part) = message.iter().find(|part| !server_errors.contains(**part)) {
+                bail!("{path} = {value}: the API server does not say {part:?}: {server_errors}");
             }
             if error_lines.is_empty() {
                 bail!("{path} = {value}: groupcache-node reports no validation error: {node_errors}");

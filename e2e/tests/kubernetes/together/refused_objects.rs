@@ -1,4 +1,6 @@
 //! The API server rejects invalid CacheClusters, and its message names the field and the rule.
+//!
+//! The objects of `xtask/src/test/refusals.rs` are not repeated here.
 
 use anyhow::{Result, ensure};
 use groupcache_e2e::namespace::scenario;
@@ -14,30 +16,6 @@ struct InvalidObject {
 const LOADER: &str = "{name: names, grpc: {target: \"names:9000\"}}";
 
 const INVALID_OBJECTS: &[InvalidObject] = &[
-    InvalidObject {
-        violation: "a memory budget of zero",
-        name: "bad",
-        spec: "groups: [{name: g, maxBytes: \"0\", loaderName: names}], loaders: [LOADER]",
-        message: &["maxBytes", "must be greater than 0"],
-    },
-    InvalidObject {
-        violation: "a missing loader",
-        name: "bad",
-        spec: "groups: [{name: g, maxBytes: 16Mi, loaderName: other}], loaders: [LOADER]",
-        message: &["loaderName", "must name an entry of loaders"],
-    },
-    InvalidObject {
-        violation: "a group twice",
-        name: "bad",
-        spec: "groups: [{name: g, maxBytes: 16Mi, loaderName: names}, {name: g, maxBytes: 8Mi, loaderName: names}], loaders: [LOADER]",
-        message: &["spec.groups[1]", "Duplicate value"],
-    },
-    InvalidObject {
-        violation: "a loader of two kinds",
-        name: "bad",
-        spec: "groups: [], loaders: [{name: names, grpc: {target: \"names:9000\"}, http: {url: \"http://names/{key}\"}}]",
-        message: &["spec.loaders[0].grpc", "exactly one of grpc, http and sql must be set"],
-    },
     InvalidObject {
         violation: "an alias of two groups",
         name: "bad",
@@ -78,18 +56,6 @@ const INVALID_OBJECTS: &[InvalidObject] = &[
         message: &["metadata.name", "at most 40 characters"],
     },
     InvalidObject {
-        violation: "budgets above the memory limit",
-        name: "bad",
-        spec: "groups: [{name: g, maxBytes: 1Gi, loaderName: names}], loaders: [LOADER]",
-        message: &["spec.groups", "must not be greater than memory.cachePercent"],
-    },
-    InvalidObject {
-        violation: "a memory request above the limit",
-        name: "bad",
-        spec: "groups: [], loaders: [], resources: {requests: {memory: 129Mi}, limits: {memory: 128Mi}}",
-        message: &["spec.resources.requests", "requests must not be greater than limits"],
-    },
-    InvalidObject {
         violation: "a label with the operator's prefix",
         name: "bad",
         spec: "groups: [], loaders: [], podMetadata: {labels: {groupcache.dev/cluster: other}}",
@@ -104,7 +70,6 @@ fn invalid_objects_are_rejected_with_the_field_and_the_rule() {
         for object in INVALID_OBJECTS {
             let spec = object.spec.replace("LOADER", LOADER);
             let resources = "resources: {limits: {memory: 128Mi}}, ";
-            let resources = if spec.contains("resources:") { "" } else { resources };
             let yaml = format!(
                 "apiVersion: groupcache.dev/v1alpha1\nkind: CacheCluster\nmetadata: {{name: {}}}\n\
                  spec: {{{resources}{spec}}}\n",
