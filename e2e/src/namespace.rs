@@ -75,18 +75,18 @@ impl Drop for Namespace {
     }
 }
 
-/// Waits until the namespaces of earlier scenarios are deleted. Until then their pods take CPU time, and a node that
-/// gets none for long counts as unreachable.
+/// Waits until the pods of earlier scenarios are gone. Until then they take CPU time, and a node that gets none for
+/// long counts as unreachable. Their empty namespaces can stay for much longer.
 ///
 /// # Errors
 /// When they are not deleted in time.
 pub fn wait_until_alone(kubectl: &Kubectl) -> Result<()> {
     wait::until("the end of earlier scenarios", DELETION_LIMIT, || {
-        let namespaces = kubectl.run(&["get", "namespaces", "--output", "name"])?;
-        let own = format!("namespace/{}", kubectl.namespace());
-        let others: Vec<&str> =
-            namespaces.lines().filter(|name| name.starts_with("namespace/e2e-") && *name != own).collect();
-        ensure!(others.is_empty(), "{others:?}");
+        let format = "jsonpath={.items[*].metadata.namespace}";
+        let namespaces = kubectl.run(&["get", "pods", "--all-namespaces", "--output", format])?;
+        let is_other = |name: &&str| name.starts_with("e2e-") && *name != kubectl.namespace();
+        let others: Vec<&str> = namespaces.split_whitespace().filter(is_other).collect();
+        ensure!(others.is_empty(), "pods are left in {others:?}");
         Ok(())
     })
 }

@@ -16,7 +16,8 @@ const COLD: &str = "U+1F980";
 fn a_thousand_gets_of_a_cold_key_make_one_load() {
     scenario("herd", |kubectl| -> Result<String> {
         let loader = PodLoader::deploy(kubectl)?;
-        let cluster = CacheCluster::create(kubectl, &ClusterSpec::three_nodes(loader.target()))?;
+        let spec = ClusterSpec { drain_seconds: 1, ..ClusterSpec::three_nodes(loader.target()) };
+        let cluster = CacheCluster::create(kubectl, &spec)?;
         wait_until_alone(kubectl)?;
 
         let arguments = ["--group", "unicode", "--cold-key", COLD, "--concurrent", "1000"];

@@ -18,7 +18,8 @@ const KINDS: &str =
 fn children_are_deleted_with_their_cluster() {
     scenario("deletion", |kubectl| -> Result<String> {
         let loader = PodLoader::deploy(kubectl)?;
-        let spec = ClusterSpec { drain_seconds: 1, ..ClusterSpec::three_nodes(loader.target()) };
+        let spec =
+            ClusterSpec { drain_seconds: 1, bound_seconds: 2, ..ClusterSpec::three_nodes(loader.target()) };
         CacheCluster::create(kubectl, &spec)?;
         let label = format!("{LABEL}={NAME}");
         let children = kubectl.list(KINDS, &label)?.len();
