@@ -3,7 +3,10 @@
 The format of keys is a stable interface: a removal must find the keys that other processes and releases have written.
 """
 
+import itertools
+import math
 from collections import defaultdict
+from collections.abc import Callable
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Enum
@@ -13,6 +16,7 @@ from typing import Any, cast
 from uuid import UUID
 
 from groupcache._classes import fields_of, inherits, is_model, is_named_tuple
+from groupcache._equal_values import NumberTypes, equal_values
 from groupcache._errors import UnstableKeyError
 from groupcache._identities import class_identity
 
@@ -21,7 +25,10 @@ _COMPLETE_IN_KEY = frozenset([type(None), bool, int, float, str, bytes, Decimal,
 _EXACT_DAYS = 10_000
 
 
-def stable_form(value: object) -> str:
+def stable_form(value: object, respell: Callable[[object], str] | None = None) -> str:
+    """`respell` supplies the forms of the numbers and the times in the value."""
+    if respell and isinstance(value, int | float | Decimal | datetime | time):
+        return respell(value)
     if type(value) is int:
         return str(value)
     if isinstance(value, str):
@@ -47,19 +54,40 @@ def stable_form(value: object) -> str:
         case timedelta():
             return f"seconds({value.total_seconds()})"
         case list() | tuple():
-            return f"[{','.join(map(stable_form, value))}]"
+            return f"[{','.join([stable_form(item, respell) for item in value])}]"
         case set() | frozenset():
-            return f"set({','.join(sorted(map(stable_form, value)))})"
+            return f"set({','.join(sorted(stable_form(item, respell) for item in value))})"
         case dict():
             # The items of a subclass may hide a part of it, as those of Django's QueryDict do.
-            items = sorted(f"{stable_form(key)}:{stable_form(item)}" for key, item in dict.items(value))
+            items = sorted(
+                f"{stable_form(key, respell)}:{stable_form(item, respell)}" for key, item in dict.items(value)
+            )
             return f"{{{','.join(items)}}}"
     if is_numpy_number(value):
-        return stable_form(cast(Any, value).item())
+        return stable_form(cast(Any, value).item(), respell)
     fields = fields_of(value)
     if fields is None:
         raise UnstableKeyError(f"{type(value).__name__} has no form that is the same in every process")
-    return f"{type(value).__name__}{stable_form(fields)}"
+    return f"{type(value).__name__}{stable_form(fields, respell)}"
+
+
+def equal_forms(value: object, types: NumberTypes, limit: int) -> list[str] | None:
+    """Returns the forms of all values that are equal to this one, or None if there are more than `limit`."""
+    choices: list[list[str]] = []
+
+    def collect(scalar: object) -> str:
+        equal = equal_values(scalar, types)
+        choices.append([] if equal.examples else list(dict.fromkeys(map(stable_form, equal.listed))))
+        return ""
+
+    def form_with(chosen: tuple[str, ...]) -> str:
+        remaining = iter(chosen)
+        return stable_form(value, lambda _: next(remaining))
+
+    stable_form(value, collect)
+    if not 0 < math.prod(map(len, choices)) <= limit:
+        return None
+    return list(map(form_with, itertools.product(*choices)))
 
 
 def is_numpy_number(value: Any) -> bool:

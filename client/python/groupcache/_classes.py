@@ -1,5 +1,6 @@
 """Describes classes and annotations in a way that is the same in every process."""
 
+import contextlib
 import dataclasses
 import functools
 import inspect
@@ -65,6 +66,12 @@ def is_sqlalchemy_row(cls: type) -> bool:
     return hasattr(cls, "_sa_class_manager")
 
 
+def is_written_in_python(cls: type) -> bool:
+    heap_type = 1 << 9
+    immutable_type = 1 << 8
+    return cls.__flags__ & (heap_type | immutable_type) == heap_type
+
+
 def has_plain_dict(cls: type) -> bool:
     """The `__dict__` of a proxy is a property, which evaluates its target."""
     descriptor = next((vars(base)["__dict__"] for base in cls.__mro__ if "__dict__" in vars(base)), None)
@@ -90,6 +97,20 @@ def slots_of(cls: type) -> dict[str, types.MemberDescriptorType]:
         for name, member in vars(base).items()
         if type(member) is types.MemberDescriptorType
     }
+
+
+def dict_values(value: object) -> list[object]:
+    """Returns the attributes in the object's `__dict__`, without running any of its code."""
+    cls: type = type(value)
+    return list(object.__getattribute__(value, "__dict__").values()) if has_plain_dict(cls) else []
+
+
+def slot_values(value: object) -> list[object]:
+    found = []
+    for slot in slots_of(type(value)).values():  # type: ignore[arg-type]
+        with contextlib.suppress(AttributeError):
+            found.append(slot.__get__(value))
+    return found
 
 
 def signature_of(function: Any) -> inspect.Signature:
@@ -137,6 +158,7 @@ class Shape:
         self.classes: dict[type, str] = {}
         """All classes that the type names, with their fields."""
         self.has_fields = False
+        self.has_any = False
         self._enclosing: list[object] = []
         root = self._describe(annotation)
         self.text = ";".join([root, *sorted(self.classes.values())])
@@ -158,6 +180,7 @@ class Shape:
             return f"[{','.join(parts)}]"
         # BaseModel itself lacks the attributes of a model, and says nothing about the fields.
         if member is Any or not is_class(member) or (is_model(member) and member.__base__ is object):
+            self.has_any = True
             return "Any"
         if member not in self.classes:
             self.classes[member] = ""

@@ -3,17 +3,20 @@
 import functools
 import inspect
 import secrets
+import types
 import typing
 from collections.abc import Callable, Mapping
 from typing import Any, NamedTuple
 
 from groupcache._arguments import Details
 from groupcache._classes import is_class, module_name, signature_of
+from groupcache._equal_values import number_types
 from groupcache._errors import UnstableKeyError
 from groupcache._identities import Definition, class_identity
-from groupcache._keys import DerivedKey, KeyFunction, Parameters, Template
+from groupcache._keys import DerivedKey, KeyFunction, Parameters, Targets, Template, unless_rejected
 from groupcache._native import Request
 from groupcache._problems import Problems
+from groupcache._shifts import Shift, Shifts, shift_message
 from groupcache._values import batches, encode_key
 
 Definitions = dict[tuple[str, str], tuple[Definition, Problems]]
@@ -29,6 +32,7 @@ class Variant(NamedTuple):
 
 
 USUAL = Variant()
+_VARIADIC = (inspect.Parameter.VAR_POSITIONAL, inspect.Parameter.VAR_KEYWORD)
 
 
 class FunctionKeys:
@@ -54,16 +58,25 @@ class FunctionKeys:
             if declared is Any or type in (declared, typing.get_origin(declared)):
                 ignore = [*ignore, "cls"]
                 self._assumes_class_method = True
+
+        def type_of(name: str) -> object:
+            declared = resolve(names[name].annotation)
+            return types.GenericAlias(list, declared) if names[name].kind in _VARIADIC else declared
+
+        self._number_types = functools.cache(lambda name: number_types(type_of(name)))
         self._format: DerivedKey | Template | KeyFunction
         if key is None:
             kept = [name for name in names if name not in ignore]
-            self._format = DerivedKey(function, kept, lambda name: resolve(names[name].annotation))
+            self._format = DerivedKey(function, kept, type_of)
         else:
             self._format = key if isinstance(key, Template) else KeyFunction(key)
         self._derived = self._format if isinstance(self._format, DerivedKey) else None
         self.names = self._format.names
-        in_key = [parameter for name, parameter in names.items() if name in self.names]
-        self._key_parameters = Parameters(signature.replace(parameters=in_key))
+        ignored = [name for name in names if name not in self.names]
+        self._key_parameters = _without(signature, ignored)
+        # A removal may also have the ignored arguments, or those after `self`, for example.
+        self._with_ignored = [_without(signature, ignored[:count]) for count in range(len(ignored))]
+        self._shifts = Shifts(signature, self.names, type_of) if ignored and hasattr(function, "__wrapped__") else None
         # A call with this many arguments passes exactly those of the key, in their order.
         self._plain_count = len(names) if self.parameters.are_positional and not ignore else None
         is_method = bool(self._class_name and self._first) or self._first in ("self", "cls")
@@ -90,6 +103,9 @@ class FunctionKeys:
         derived = self._derived
         if derived and len(args) == self._plain_count and not kwargs and (key := derived.format_simple(args)):
             return key, USUAL
+        if self._shifts and self._shifts.of_call(args, kwargs) is Shift.LIKELY:
+            self._problems.report("argument", UnstableKeyError(shift_message(self._problems.function)))
+            return "", None
         arguments = self.parameters.bind(args, kwargs)
         variant = self._subclass(_class_of(arguments[self._first])) if self._hides_class else USUAL
         if derived is None:
@@ -116,6 +132,9 @@ class FunctionKeys:
         # It is never that of the shortcut, where a UUID has the key of its text.
         return key, Variant(f"{variant.text}({text}){respelled}", is_ambiguous)
 
+    def may_be_shifted(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> bool:
+        return self._shifts is not None and self._shifts.of_call(args, kwargs) is not Shift.NONE
+
     def key(self, /, *args: object, **kwargs: object) -> str:
         return self._format.format(self._bind(args, kwargs))
 
@@ -126,22 +145,38 @@ class FunctionKeys:
             self._problems.report("removal", TypeError(message))
             return self.removal_of_all()
         arguments = self._bind(args, kwargs)
-        # Unlike type(), __class__ sees through a proxy, such as Django's request.user.
-        if self._class_name and "self" in arguments and not self._has_method(arguments["self"].__class__):
-            message = f"{function}.remove needs the instance as its first argument, or it has to remove all results"
-            self._problems.report("removal", TypeError(message))
+        if mistake := self._mistake(arguments):
+            self._problems.report("removal", TypeError(f"{function}.remove has to remove all results: {mistake}"))
             return self.removal_of_all()
-        if self._derived and (mistyped := self._derived.mistyped(arguments)):
-            message = f"{function}.remove may remove nothing, because {mistyped[0]!r} does not have its declared type"
+        targets = self._format.targets(arguments, self._number_types)
+        if targets.may_miss:
+            message = (
+                f"{function}.remove misses the calls with equal arguments that are written differently, such as 7.5"
+                " and 7.50, or a time in another zone: write them the same way in key=, or start it with a fixed text"
+            )
             self._problems.report("removal", TypeError(message))
-        keys = self._derived.all_spellings(arguments) if self._derived else [self._format.format(arguments)]
-        if len(keys) == 1:
-            return [Request.Remove(encode_key(keys[0]), None)]
-        return [Request.RemoveMany(batch) for batch in batches(map(encode_key, keys))]
+        return _requests([targets, *self._targets_with_ignored(args, kwargs)])
 
     def removal_of_all(self) -> list[Request]:
         prefix = encode_key(self._format.prefix)
         return [Request.RemovePrefixes([prefix]) if prefix else Request.Flush()]
+
+    def _mistake(self, arguments: Mapping[str, Any]) -> str | None:
+        # Unlike type(), __class__ sees through a proxy, such as Django's request.user.
+        if self._class_name and "self" in self.names and not self._has_method(arguments["self"].__class__):
+            return "it needs the instance as its first argument"
+        if self._derived and (mistyped := self._derived.mistyped(arguments)):
+            return f"{mistyped[0]!r} does not have its declared type"
+        return None
+
+    def _targets_with_ignored(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> list[Targets]:
+        """With defaults, the arguments of a call can pass for those of the key. Then both readings are removed."""
+        found = []
+        for parameters in self._with_ignored:
+            with unless_rejected():
+                if parameters.accepts(args, kwargs) and not self._mistake(arguments := parameters.bind(args, kwargs)):
+                    found.append(self._format.targets(arguments, self._number_types))
+        return found
 
     def _bind(self, args: tuple[Any, ...], kwargs: dict[str, Any]) -> Mapping[str, Any]:
         try:
@@ -164,6 +199,20 @@ class FunctionKeys:
         if identity == f"{module_name(self._function.__module__)}:{self._class_name}":
             return USUAL
         return Variant(f"{identity};", is_ambiguous=True)
+
+
+def _without(signature: inspect.Signature, names: list[str]) -> Parameters:
+    kept = [parameter for name, parameter in signature.parameters.items() if name not in names]
+    return Parameters(signature.replace(parameters=kept))
+
+
+def _requests(targets: list[Targets]) -> list[Request]:
+    keys = list(dict.fromkeys(encode_key(key) for each in targets for key in each.keys))
+    prefixes = dict.fromkeys(encode_key(prefix) for each in targets for prefix in each.prefixes)
+    by_prefix: list[Request] = [Request.RemovePrefixes(batch) for batch in batches(prefixes)]
+    if len(keys) == 1:
+        return [Request.Remove(keys[0], None), *by_prefix]
+    return [*map(Request.RemoveMany, batches(keys)), *by_prefix]
 
 
 def _class_of(value: Any) -> Any:

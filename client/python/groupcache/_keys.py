@@ -1,23 +1,35 @@
-"""Derives keys and tags from the arguments of a cached function."""
+"""Derives keys and tags from the arguments of a cached function.
 
+Take `find(user_id: int)`, which is called with `42`, with `"42"` and with `"042"`:
+
+* These are *spellings* of one argument. A removal with any of them must reach all three calls.
+* A *form* is the text of a spelling in a key: `find(42)` and `find("42")`. A removal lists the usual forms. It cannot
+  think of every rare one, so the call with `"042"` also gets the key `find(42)`.
+* A *variant* tells the calls with one key apart, so that `42` and `"042"` still have their own results. It is in the
+  entry's content type.
+"""
+
+import contextlib
 import functools
 import hashlib
 import inspect
 import itertools
 import re
 import string
-from collections.abc import Callable, Iterable, Mapping, Sequence
+from collections.abc import Callable, Iterable, Iterator, Mapping, Sequence
 from datetime import date, time
 from decimal import Decimal
 from enum import Enum
 from json.encoder import encode_basestring
 from pathlib import PurePath
-from typing import Any
+from typing import Any, NamedTuple
 from uuid import UUID
 
-from groupcache._arguments import is_numpy_number, stable_form
+from groupcache._arguments import equal_forms, is_numpy_number, stable_form
 from groupcache._classes import module_name, signature_of
+from groupcache._equal_values import NumberTypes, equal_values, number_types_in
 from groupcache._errors import UnstableKeyError
+from groupcache._signals import raised_by_signal_handler
 from groupcache._spellings import declared_scalar, spellings
 from groupcache._values import encode_key
 
@@ -26,7 +38,22 @@ _MAX_ARGUMENT_CHARACTERS = 200
 _LONG_NUMBER = 10 ** (_MAX_ARGUMENT_CHARACTERS - 1)
 # A removal lists every combination of spellings. Later parameters have only that of their declared type.
 _MAX_SPELLED_PARAMETERS = 4
+# Each key of a removal is work for the nodes. Beyond this number, it names a prefix.
+_MAX_LISTED_KEYS = 64
+_HASHED = "sha256:"
 _POSITIONAL = (inspect.Parameter.POSITIONAL_ONLY, inspect.Parameter.POSITIONAL_OR_KEYWORD)
+_UNDECLARED: NumberTypes = frozenset([object])
+
+NumberTypesOf = Callable[[str], NumberTypes]
+
+
+class Targets(NamedTuple):
+    """What a removal names to reach all calls with equal arguments."""
+
+    keys: list[str]
+    prefixes: list[str]
+    may_miss: bool = False
+    """Whether there are other keys, which have no common prefix."""
 
 
 class Parameters:
@@ -110,15 +137,29 @@ class DerivedKey:
             parts.append(form)
         return self._join(parts), respelled
 
-    def all_spellings(self, arguments: Mapping[str, Any]) -> list[str]:
-        """Returns the keys of all calls that mean these arguments."""
-        given = [self._form(name, arguments[name]) for name in self.names]
-        forms = [self._usual_forms(at, arguments[name]) or [given[at]] for at, name in enumerate(self.names)]
-        return list(dict.fromkeys(map(self._join, [given, *itertools.product(*forms)])))
+    def targets(self, arguments: Mapping[str, Any], types_of: NumberTypesOf) -> Targets:
+        given = self._join(self._form(name, arguments[name]) for name in self.names)
+        starts = _combine(self._all_forms(at, arguments[name], types_of(name)) for at, name in enumerate(self.names))
+        if len(starts[0]) == len(self.names):
+            return Targets([given, *map(self._join, starts)], [])
+        texts = ("".join(f"{form}," for form in start) for start in starts)
+        short = [text for text in texts if len(text) <= _MAX_ARGUMENT_CHARACTERS]
+        return Targets([], [self.prefix + text for text in [*short, _HASHED]])
 
     def mistyped(self, arguments: Mapping[str, Any]) -> list[str]:
         """Returns the parameters whose arguments are no spelling of their declared type."""
         return [name for at, name in enumerate(self.names) if not spellings(self._declared[at], arguments[name])]
+
+    def _all_forms(self, position: int, value: object, types: NumberTypes) -> list[str] | None:
+        declared = self._declared[position]
+        # A call with another type of number has the key of the declared one.
+        types = frozenset([declared]) if declared else number_types_in(value, types)
+        forms: list[str] = []
+        for spelling in spellings(declared, value)[: None if position < _MAX_SPELLED_PARAMETERS else 1]:
+            if (equal := equal_forms(spelling, types, _MAX_LISTED_KEYS)) is None:
+                return None
+            forms += equal
+        return list(dict.fromkeys(forms))
 
     def _usual_forms(self, position: int, value: object) -> list[str]:
         usual = spellings(self._declared[position], value)
@@ -138,7 +179,7 @@ class DerivedKey:
     def _join(self, parts: Iterable[str]) -> str:
         text = ",".join(parts)
         if len(text) > _MAX_ARGUMENT_CHARACTERS:
-            text = f"sha256:{hashlib.sha256(encode_key(text)).hexdigest()}"
+            text = _HASHED + hashlib.sha256(encode_key(text)).hexdigest()
         return f"{self.prefix}{text})"
 
 
@@ -148,7 +189,7 @@ class Template:
     def __init__(self, text: str) -> None:
         self._text = text
         self._formatter = string.Formatter()
-        parts = list(self._formatter.parse(text))
+        parts = self._parts = list(self._formatter.parse(text))
         self._fields = [field for _, field, _, _ in parts if field is not None]
         self.names = [re.split(r"[.\[]", field)[0] for field in self._fields]
         self.prefix = parts[0][0] if parts else ""
@@ -159,6 +200,26 @@ class Template:
             if type(value) not in (str, int):
                 self._check(field, value)
         return self._text.format_map(arguments)
+
+    def targets(self, arguments: Mapping[str, Any], types_of: NumberTypesOf) -> Targets:
+        given = self.format(arguments)
+        pieces: list[list[str] | None] = []
+        for literal, field, spec, conversion in self._parts:
+            pieces.append([literal])
+            if field is not None:
+                value = self._formatter.get_field(field, (), arguments)[0]
+                types = types_of(field) if field in arguments else _UNDECLARED
+                write = functools.partial(self._write, conversion, (spec or "").format_map(arguments))
+                texts, is_complete = _equal_texts(write, value, types)
+                pieces.append(list(texts) if is_complete else None)
+        starts = _combine(pieces)
+        joined = list(map("".join, starts))
+        if len(starts[0]) == len(pieces):
+            return Targets([given, *joined], [])
+        return Targets([], joined) if all(joined) else Targets([given], [], may_miss=True)
+
+    def _write(self, conversion: str | None, spec: str, value: object) -> str:
+        return format(self._formatter.convert_field(value, conversion), spec)
 
     def _check(self, field: str, value: object) -> None:
         if isinstance(value, Enum):
@@ -194,6 +255,62 @@ class KeyFunction:
         if not isinstance(key, str):
             raise UnstableKeyError(f"the key function must return a string, not {type(key).__name__}")
         return key
+
+    def targets(self, arguments: Mapping[str, Any], types_of: NumberTypesOf) -> Targets:
+        keys = [self.format(arguments)]
+        choices = []
+        may_miss = False
+        for name in self.names:
+            write = functools.partial(self._format_with, arguments, name)
+            values, is_complete = _equal_texts(write, arguments[name], types_of(name))
+            choices.append(values.values())
+            may_miss |= not is_complete
+        combinations = itertools.product(*choices)
+        for combination in itertools.islice(combinations, 1, _MAX_LISTED_KEYS):
+            with unless_rejected():
+                keys.append(self.format(dict(zip(self.names, combination, strict=True))))
+        return Targets(keys, [], may_miss or next(combinations, None) is not None)
+
+    def _format_with(self, arguments: Mapping[str, Any], name: str, value: object) -> str:
+        return self.format({**arguments, name: value})
+
+
+def _equal_texts(write: Callable[[object], str], value: object, types: NumberTypes) -> tuple[dict[str, object], bool]:
+    """Returns the texts of the equal values, each with one of those, and whether there are no others."""
+    # isinstance would evaluate a lazy object.
+    if not issubclass(type(value), int | float | Decimal | date | time):
+        return {write(value): value}, True
+    equal = equal_values(value, types)
+    texts: dict[str, object] = {}
+    for other in equal.listed:
+        with unless_rejected():
+            texts.setdefault(write(other), other)
+    of_examples = set()
+    for other in equal.examples:
+        with unless_rejected():
+            of_examples.add(write(other))
+    # A text that is the same for the examples does not depend on how the value is written.
+    return texts, len(of_examples) <= 1 and of_examples <= texts.keys()
+
+
+@contextlib.contextmanager
+def unless_rejected() -> Iterator[None]:
+    """If a value cannot be written as a key, then no call with it has been cached."""
+    try:
+        yield
+    except Exception as error:
+        if raised_by_signal_handler(error):
+            raise
+
+
+def _combine(parts: Iterable[list[str] | None]) -> list[tuple[str, ...]]:
+    """Returns the combinations of as many of the first parts as can be listed."""
+    starts: list[tuple[str, ...]] = [()]
+    for texts in parts:
+        if texts is None or len(starts) * len(texts) > _MAX_LISTED_KEYS:
+            break
+        starts = [(*start, text) for start in starts for text in texts]
+    return starts
 
 
 def _stable_name(function: Callable[..., Any]) -> str:

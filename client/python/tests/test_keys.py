@@ -18,6 +18,7 @@ from django.utils.functional import SimpleLazyObject
 from hypothesis import given, settings, strategies
 
 from groupcache import Client, UnstableKeyError
+from groupcache._keys import DerivedKey
 from groupcache.testing import fake_cluster
 from samples import SEEDED, Box, Level, similar_arguments, state_of
 
@@ -201,8 +202,11 @@ def test_a_removal_with_many_arguments_reaches_every_spelling(strict: Client) ->
 def test_a_removal_with_another_type_is_reported(
     faked: Client, strict: Client, caplog: pytest.LogCaptureFixture
 ) -> None:
-    counting(faked, int).remove(Box(42))
-    assert "may remove nothing" in caplog.text
+    find = counting(faked, int)
+    assert find(42) == 0
+    find.remove(Box(42))
+    assert find(42) == 1
+    assert "has to remove all results" in caplog.text
     with pytest.raises(TypeError, match="'value' does not have its declared type"):
         counting(strict, int).remove(Box(42))
 
@@ -291,3 +295,21 @@ def test_a_key_function_takes_parameters_by_name(either: Client) -> None:
         either.cached("users", key=lambda typo: typo)(find.__wrapped__)
     with pytest.raises(UnstableKeyError, match="must return a string"):
         either.cached("users", key=lambda site: site)(find.__wrapped__)(None, "ada")
+
+
+@SEEDED
+@given(
+    strategies.lists(
+        strategies.tuples(
+            strategies.sampled_from([Any, int, str, UUID, float]),
+            strategies.sampled_from([0, -1, 10**198, 10**199, -(10**199), 10**200, "1", '"ü\n', "x" * 199, ID, True]),
+        ),
+        max_size=3,
+    )
+)
+def test_the_shortcut_for_simple_arguments_gives_the_usual_key(parameters: list[tuple[object, object]]) -> None:
+    arguments = {str(position): value for position, (_, value) in enumerate(parameters)}
+    derived = DerivedKey(counting, list(arguments), lambda name: parameters[int(name)][0])
+    simple = derived.format_simple(list(arguments.values()))
+    assert simple in (None, derived.format(arguments))
+    assert simple or not all(declared is type(value) for declared, value in parameters)
