@@ -7,6 +7,7 @@ from weakref import WeakKeyDictionary
 
 from django.db.backends.base.base import BaseDatabaseWrapper
 
+from groupcache._hooks import observer
 from groupcache._statements import only_reads
 
 # asgiref carries context variables between a coroutine and the thread of its queries.
@@ -25,6 +26,11 @@ class Watcher:
         self._record_use()
 
     def __call__(self, execute: Callable[..., object], sql: object, *others: object) -> object:
+        self._record_statement(sql)
+        return execute(sql, *others)
+
+    @observer
+    def _record_statement(self, sql: object) -> None:
         connection = self._connection
         self._record_use()
         if connection.vendor == "postgresql":
@@ -33,7 +39,6 @@ class Watcher:
                 self._written_in = None if block is None or only_reads(sql) else block
             if isinstance(sql, str) and sql.lstrip()[:3].lower() == "set":
                 _isolation_levels.pop(connection.connection, None)
-        return execute(sql, *others)
 
     def record_write(self) -> None:
         self._written_in = outermost_block(self._connection)

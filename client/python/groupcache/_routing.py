@@ -3,16 +3,20 @@
 import functools
 import importlib
 import sys
-from collections.abc import Callable, Iterable
+from collections.abc import Iterable
 from dataclasses import replace
-from typing import Protocol
+from typing import TYPE_CHECKING, Protocol
 from weakref import WeakKeyDictionary
 
 from groupcache._backend import BackendSlot
+from groupcache._calls import logger
 from groupcache._fake import FakeBackend, FakeCluster
 from groupcache._handle import Handle
-from groupcache._sources import Sources
+from groupcache._sources import OtherSessions, Sources
 from groupcache._values import T
+
+if TYPE_CHECKING:
+    from groupcache._writes import Invalidation
 
 # By test, and by the slot of the client.
 _test_caches: WeakKeyDictionary[object, dict[BackendSlot, BackendSlot]] = WeakKeyDictionary()
@@ -21,7 +25,11 @@ _test_caches: WeakKeyDictionary[object, dict[BackendSlot, BackendSlot]] = WeakKe
 class Sessions(Protocol):
     def can_read(self, arguments: Iterable[object]) -> bool: ...
 
-    def repeat_after_commit(self, send: Callable[[], None]) -> None: ...
+    def has_changes(self) -> bool: ...
+
+    def other_sessions(self, sources: Sources, arguments: Iterable[object]) -> OtherSessions: ...
+
+    def repeat_after_commit(self, invalidation: "Invalidation") -> None: ...
 
 
 def sqlalchemy_sessions() -> Sessions | None:
@@ -31,7 +39,8 @@ def sqlalchemy_sessions() -> Sessions | None:
 
 @functools.cache
 def _follow_sqlalchemy() -> Sessions | None:
-    if importlib.import_module("sqlalchemy").__version__.startswith("1."):
+    if importlib.import_module("sqlalchemy").__version__.startswith(("1.0", "1.1", "1.2", "1.3")):
+        logger.warning("the transactions of SQLAlchemy before 1.4 are not followed: uncommitted rows can be cached")
         return None
     return importlib.import_module("groupcache._sqlalchemy_sessions")
 

@@ -1,11 +1,23 @@
 """Records what the running getters have read, to decide whether other callers may get their results."""
 
+import enum
 import time
 from collections.abc import Callable, Hashable
 from contextvars import ContextVar
+from typing import Any
 
 # Outermost first. What a nested getter reads is also part of the results around it.
 running: ContextVar[tuple["Sources", ...]] = ContextVar("groupcache_sources", default=())
+
+
+class OtherSessions(enum.Enum):
+    """The database sessions that a run has used, but that are not in its arguments."""
+
+    NONE = enum.auto()
+    CLOSED = enum.auto()
+    """Their transactions have ended with the run."""
+    OPEN = enum.auto()
+    """They may be the caller's, such as a global one."""
 
 
 class Sources:
@@ -20,6 +32,10 @@ class Sources:
         self.rows: set[Hashable] = set()
         self.write_checks: set[Callable[[], bool]] = set()
         """For each transaction that it has used: whether that has uncommitted writes."""
+        self.transactions: set[Any] = set()
+        """Those of SQLAlchemy's connections in which it has run statements."""
+        self.passed_on: set[object] = set()
+        """The sessions and connections that it has passed to cached functions. None stands for an unknown one."""
 
     def __enter__(self) -> "Sources":
         self._outer = running.get()

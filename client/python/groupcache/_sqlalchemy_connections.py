@@ -4,9 +4,11 @@ import time
 from dataclasses import dataclass
 from weakref import WeakKeyDictionary
 
-from sqlalchemy import Connection, Engine, event
+from sqlalchemy import event
+from sqlalchemy.engine import Connection, Engine
 
 from groupcache import _sources
+from groupcache._hooks import observer
 from groupcache._statements import is_control, only_reads
 
 
@@ -53,6 +55,7 @@ def _isolation_level(connection: Connection) -> str:
 
 @event.listens_for(Engine, "begin")
 @event.listens_for(Engine, "begin_twophase")
+@observer
 def _begin(connection: Connection, *_: object) -> None:
     _transactions[connection] = ConnectionTransaction()
 
@@ -61,16 +64,24 @@ def _begin(connection: Connection, *_: object) -> None:
 @event.listens_for(Engine, "commit_twophase")
 @event.listens_for(Engine, "rollback")
 @event.listens_for(Engine, "rollback_twophase")
+@observer
 def _end(connection: Connection, *_: object) -> None:
     transaction_of(connection).has_ended = True
 
 
 @event.listens_for(Engine, "after_cursor_execute")
-def _executed(connection: Connection, _cursor: object, statement: str, *_: object) -> None:
+@observer
+def _executed(connection: Connection, _cursor: object, statement: object, *_: object) -> None:
     if is_control(statement):
         return
     transaction = transaction_of(connection)
+    for sources in _sources.current():
+        sources.transactions.add(transaction)
+    had_written = transaction.has_written
+    # It stays so if the driver fails to answer.
+    transaction.has_written = True
     level = _isolation_level(connection)
+    transaction.has_written = had_written
     if level == "AUTOCOMMIT":
         return
     if transaction.first_read is None:

@@ -11,9 +11,9 @@ _FROM_TABLE = re.compile(r"\bfrom\s+[\w.]+(?![\w.]|\s*\()")
 _CALL = re.compile(r"\w\s*\(")
 
 
-def is_control(statement: str) -> bool:
-    """Returns whether it touches no data."""
-    return _CONTROL.fullmatch(statement) is not None
+def is_control(statement: object) -> bool:
+    """Returns whether it touches no data. Drivers also accept bytes, and objects of their own."""
+    return isinstance(statement, str) and _CONTROL.fullmatch(statement) is not None
 
 
 def only_reads(statement: object) -> bool:

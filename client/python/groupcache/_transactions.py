@@ -10,7 +10,8 @@ class Transactions(ABC):
     """Tells the client whether its caller is in a transaction.
 
     There, a getter may see uncommitted rows or an old snapshot, so its result is neither cached nor shared. Sets and
-    removals wait for the commit, because another caller could load the old row until then.
+    removals wait for the commit, because another caller could load the old row until then. The removals of functions,
+    tags and prefixes are also sent at once, because they may belong to a change that is already committed.
     """
 
     defers_invalidations = True

@@ -1,16 +1,57 @@
 """Sends writes, at once or after the caller's transaction has committed."""
 
-from collections.abc import Iterable, Iterator
-from dataclasses import replace
+import enum
+import time
+from collections.abc import Callable, Iterable, Iterator
+from contextlib import contextmanager
+from dataclasses import dataclass, replace
 from functools import partial
 from typing import Any
 
 from groupcache import _calls
-from groupcache._errors import CacheError
+from groupcache._backend import BackendSlot
+from groupcache._errors import CacheError, DeadlineExceededError, UnavailableError
 from groupcache._handle import Handle
 from groupcache._native import Request
 from groupcache._routing import for_test, sqlalchemy_sessions
 from groupcache._values import Key, T, batches, encode_key, to_list
+
+# In an outage, each removal would hold up its transaction for a whole timeout.
+_OUTAGE_PAUSE_SECONDS = 30
+
+
+@dataclass(frozen=True, eq=False)
+class Invalidation:
+    """A removal of values that can be loaded again, so that it does no harm to repeat it. A call sends it."""
+
+    handle: Handle[Any]
+    request: Request
+
+    def __call__(self) -> None:
+        send(self.handle, self.request)
+
+
+class _Timing(enum.Enum):
+    NOW = enum.auto()
+    AFTER_COMMIT = enum.auto()
+    IN_TEST = enum.auto()
+
+
+def merged(invalidations: Iterable[Invalidation]) -> list[Invalidation]:
+    """Joins the removals of each group's keys, and drops repeated ones."""
+    keys: dict[tuple[BackendSlot, str], tuple[Handle[Any], dict[bytes, None]]] = {}
+    others: dict[tuple[BackendSlot, str, str], Invalidation] = {}
+    for invalidation in invalidations:
+        handle = invalidation.handle
+        request = invalidation.request
+        if isinstance(request, Request.Remove | Request.RemoveMany):
+            named = [request.key] if isinstance(request, Request.Remove) else request.keys
+            keys.setdefault((handle.slot, handle.group), (handle, {}))[1].update(dict.fromkeys(named))
+        else:
+            content = [type(request), getattr(request, "tags", None), getattr(request, "prefixes", None)]
+            others[handle.slot, handle.group, repr(content)] = invalidation
+    joined = [Invalidation(handle, request) for handle, named in keys.values() for request in key_removals(named)]
+    return [*joined, *others.values()]
 
 
 def key_removals(keys: Iterable[Key]) -> list[Request]:
@@ -52,42 +93,80 @@ async def send_async(handle: Handle[T], request: Request) -> Any:
 
 
 def send_after_commit(handle: Handle[T], requests: list[Request]) -> None:
-    if not _defer(handle, requests):
+    if _defer(handle, requests, _sender) is _Timing.NOW:
         for request in requests:
             send(handle, request)
 
 
 async def send_after_commit_async(handle: Handle[T], requests: list[Request]) -> None:
-    if handle.transactions is None or not await handle.transactions.call_from_coroutine(
-        partial(_defer, handle, requests)
-    ):
+    if await _defer_async(handle, requests, _sender) is _Timing.NOW:
         for request in requests:
             await send_async(handle, request)
 
 
 def invalidate(handle: Handle[T], requests: list[Request]) -> None:
-    """Sends removals of values that can be loaded again, so that it does no harm to repeat them."""
-    send_after_commit(_repeat_after_commit(handle, requests), requests)
+    """Sends removals at once, because their change may already be committed, and again after a commit."""
+    timing = _defer(_repeat_after_commit(handle, requests), requests, Invalidation)
+    if _is_due(handle, timing):
+        with _first_attempt(handle, timing):
+            for request in requests:
+                send(handle, request)
 
 
 async def invalidate_async(handle: Handle[T], requests: list[Request]) -> None:
-    await send_after_commit_async(_repeat_after_commit(handle, requests), requests)
+    timing = await _defer_async(_repeat_after_commit(handle, requests), requests, Invalidation)
+    if _is_due(handle, timing):
+        with _first_attempt(handle, timing):
+            for request in requests:
+                await send_async(handle, request)
+
+
+def _is_due(handle: Handle[T], timing: _Timing) -> bool:
+    if timing is _Timing.AFTER_COMMIT:
+        return time.monotonic() >= handle.slot.paused_until
+    return timing is _Timing.NOW
+
+
+@contextmanager
+def _first_attempt(handle: Handle[T], timing: _Timing) -> Iterator[None]:
+    """If another attempt follows the commit, a failure must not roll the transaction back."""
+    try:
+        yield
+    except CacheError as error:
+        if timing is _Timing.NOW:
+            raise
+        _calls.logger.warning("a removal has failed, and is sent again only if the transaction commits: %s", error)
+        if isinstance(error, UnavailableError | DeadlineExceededError):
+            handle.slot.paused_until = time.monotonic() + _OUTAGE_PAUSE_SECONDS
 
 
 def _repeat_after_commit(handle: Handle[T], requests: list[Request]) -> Handle[T]:
-    """Returns the handle for sending them the first time."""
+    """Returns the handle with the transactions that must repeat them too."""
     if sessions := sqlalchemy_sessions():
         for request in requests:
-            sessions.repeat_after_commit(partial(send, handle, request))
+            sessions.repeat_after_commit(Invalidation(handle, request))
     if handle.transactions is None or handle.transactions.defers_invalidations:
         return handle
     return replace(handle, transactions=None)
 
 
-def _defer(handle: Handle[T], requests: list[Request]) -> bool:
+Sender = Callable[[Handle[Any], Request], Callable[[], None]]
+
+
+def _sender(handle: Handle[Any], request: Request) -> Callable[[], None]:
+    return partial(send, handle, request)
+
+
+async def _defer_async(handle: Handle[T], requests: list[Request], sender: Sender) -> _Timing:
+    if handle.transactions is None:
+        return _Timing.NOW
+    return await handle.transactions.call_from_coroutine(partial(_defer, handle, requests, sender))
+
+
+def _defer(handle: Handle[T], requests: list[Request], sender: Sender) -> _Timing:
     transactions = handle.transactions
     if transactions is None:
-        return False
+        return _Timing.NOW
     is_active = transactions.is_active()
     if (test := transactions.current_test()) is not None:
         # No commit will come, and no other caller can load the old row meanwhile.
@@ -99,9 +178,9 @@ def _defer(handle: Handle[T], requests: list[Request]) -> bool:
             else:
                 send(fake, request)
         if fake is handle and not is_active:
-            return True
+            return _Timing.IN_TEST
     elif not is_active:
-        return False
+        return _Timing.NOW
     for request in requests:
-        transactions.on_commit(partial(send, handle, request))
-    return True
+        transactions.on_commit(sender(handle, request))
+    return _Timing.AFTER_COMMIT if test is None else _Timing.IN_TEST

@@ -15,6 +15,7 @@ from groupcache._django_connections import is_in_transaction, outermost_block, t
 from groupcache._errors import CacheError, UnavailableError
 from groupcache._transactions import Transactions
 from groupcache._values import T
+from groupcache._writes import Invalidation
 
 __all__ = ["DjangoTransactions"]
 
@@ -111,3 +112,7 @@ def _on_commit_first(connection: BaseDatabaseWrapper, send: Callable[[], None]) 
     connection.on_commit(write)
     callbacks.insert(position, callbacks.pop())
     connection.on_commit(write.raise_error)
+    if isinstance(send, Invalidation):
+        # Its change may come from outside of a savepoint that is rolled back.
+        for savepoints, *_ in callbacks[position], callbacks[-1]:
+            savepoints.clear()

@@ -117,6 +117,37 @@ def test_a_removal_waits_for_the_commit(name: Name) -> None:
 
 
 @only_postgres
+def test_a_removal_outlasts_the_rollback_of_another_database(name: Name) -> None:
+    assert name.read() == "old"
+    with transaction.atomic("default"):
+        name.write("new")
+        name.remove()
+        transaction.set_rollback(True, "default")
+    assert name.read() == "new"
+
+
+@only_postgres
+def test_a_removal_outlasts_the_rollback_of_its_savepoint(name: Name) -> None:
+    with transaction.atomic(name.alias):
+        name.write("new")
+        with transaction.atomic(name.alias):
+            name.remove()
+            transaction.set_rollback(True, name.alias)
+        assert in_another_request(name.read) == "old"
+    assert name.read() == "new"
+
+
+def test_an_outage_neither_fails_a_transaction_nor_delays_each_of_its_removals(client: Client) -> None:
+    with fake_cluster(client) as fake, transaction.atomic():
+        fake.available = False
+        for tag in "abc":
+            client.group("users").remove_tags(tag)
+        fake.available = True
+    stats = client.stats().groups["users"]
+    assert (stats.errors, stats.writes) == (1, 4)
+
+
+@only_postgres
 def test_a_removal_precedes_earlier_callbacks_that_read_or_raise(name: Name) -> None:
     seen = [name.read()]
 
