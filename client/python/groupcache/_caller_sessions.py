@@ -5,7 +5,7 @@ import sys
 from collections.abc import Iterable
 from typing import Any
 
-from groupcache._classes import has_plain_dict, inherits
+from groupcache._classes import dict_values, inherits, slot_values
 
 _ORM = "sqlalchemy.orm"
 _ASYNCIO = "sqlalchemy.ext.asyncio"
@@ -16,12 +16,15 @@ def find_sessions(arguments: Iterable[object]) -> list[Any]:
     if _ORM not in sys.modules:
         return []
     found = []
+    # Entries name sessions by their positions, so these come last, where release 0.5 has none.
+    in_slots: list[Any] = []
     for argument in arguments:
         if (session := _as_session(argument)) is not None:
             found.append(session)
-        elif has_plain_dict(type(argument)):
-            found += map(_as_session, list(object.__getattribute__(argument, "__dict__").values()))
-    return [session for session in found if session is not None]
+        else:
+            found += map(_as_session, dict_values(argument))
+            in_slots += map(_as_session, slot_values(argument))
+    return [session for session in found + in_slots if session is not None]
 
 
 def _as_session(value: Any) -> Any:

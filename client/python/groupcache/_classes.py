@@ -72,6 +72,7 @@ def is_written_in_python(cls: type) -> bool:
     return cls.__flags__ & (heap_type | immutable_type) == heap_type
 
 
+@functools.lru_cache(maxsize=1024)
 def has_plain_dict(cls: type) -> bool:
     """The `__dict__` of a proxy is a property, which evaluates its target."""
     descriptor = next((vars(base)["__dict__"] for base in cls.__mro__ if "__dict__" in vars(base)), None)

@@ -117,6 +117,7 @@ class Json(Generic[T]):
             raise CodecError(f"{value_type} has no JSON form: {_REMEDY}") from error
         self._serializer = adapter.serializer
         self._validator = adapter.validator
+        self._schema = adapter.core_schema
 
     def encode(self, value: T, /) -> bytes:
         try:

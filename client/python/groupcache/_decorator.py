@@ -12,20 +12,23 @@ from typing import Any, Concatenate, ParamSpec, Protocol, TypeVar, overload
 from groupcache._caller_sessions import find_sessions
 from groupcache._classes import is_class, resolve, signature_of
 from groupcache._codecs import Codec
-from groupcache._entries import OtherVariant, Returned, VariantEntries
+from groupcache._entries import OtherVariant, Returned, Rows, Uncommitted, VariantEntries
 from groupcache._function_calls import call, call_async
 from groupcache._function_keys import Definitions, FunctionKeys, Variant
 from groupcache._handle import Handle
 from groupcache._keys import Template
 from groupcache._problems import Problems
 from groupcache._result_codecs import ResultCodec, choose_codec
-from groupcache._typed import Reader
+from groupcache._routing import sqlalchemy_sessions
+from groupcache._sources import OtherSessions, Sources
 from groupcache._values import Loaded, T, encode_key
 from groupcache._writes import invalidate, invalidate_async
 
 # Most functions have one variant. Others are made again when they are needed.
 _KEPT_VARIANTS = 128
-_WRAPPERS = frozenset([Returned, Reader, OtherVariant])
+# The first of them can hold an entry of release 0.5 that lacks the result's state.
+_MAX_SECOND_KEYS = 2
+_WRAPPERS = frozenset([Returned, Rows, OtherVariant, Uncommitted])
 _UNUSABLE = object()
 
 P = ParamSpec("P")
@@ -142,23 +145,31 @@ class _Cached:
         return holders if self._options.session is None else [self._options.session(), *holders]
 
     def loaded(
-        self, args: tuple[Any, ...], kwargs: dict[str, Any], holders: Iterable[object], value: object
+        self, args: tuple[Any, ...], kwargs: dict[str, Any], holders: Iterable[object], sources: Sources, value: object
     ) -> Loaded[Returned]:
         tags = self._options.tags
-        returned = Returned(value, find_sessions(holders))
+        followed = sqlalchemy_sessions()
+        others = followed.other_sessions(sources, holders) if followed else OtherSessions.NONE
+        returned = Returned(value, find_sessions(holders), others, self.keys.may_be_shifted(args, kwargs))
         if callable(tags):
             return Loaded(returned, self._options.ttl, tags(value))
         arguments = self.keys.parameters.bind(args, kwargs)
         return Loaded(returned, self._options.ttl, [tag.format(arguments) for tag in tags])
 
+    def count_direct_run(self, unusable: object) -> None:
+        if type(unusable) is Uncommitted:
+            self.handle.stats.bypasses += 1
+            self.handle.stats.getter_calls += 1
+        else:
+            self.handle.stats.uncacheable += 1
 
-def _unwrap(result: object, holders: Iterable[object]) -> Any:
+
+def _unwrap(result: object, sessions: Sequence[Any]) -> Any:
     if type(result) is Returned:
         return result.value
-    if type(result) is Reader:
-        sessions = find_sessions(holders)
-        return result.attach(sessions) if len(sessions) >= result.sessions_needed else _UNUSABLE
-    return _UNUSABLE if type(result) is OtherVariant else result
+    if type(result) is Rows and result.reader.can_attach(sessions):
+        return result.reader.attach(sessions)
+    return _UNUSABLE if type(result) in _WRAPPERS else result
 
 
 def _wrap_blocking(cached: _Cached, function: Callable[..., Any]) -> Callable[..., Any]:
@@ -172,18 +183,25 @@ def _wrap_blocking(cached: _Cached, function: Callable[..., Any]) -> Callable[..
         holders = cached.session_holders(args, kwargs) if cached.may_have_sessions else ()
 
         def load() -> Loaded[Returned]:
-            return cached.loaded(args, kwargs, holders, function(*args, **kwargs))
+            with Sources(cached.handle.group, []) as sources:
+                value = function(*args, **kwargs)
+            return cached.loaded(args, kwargs, holders, sources, value)
 
+        result = None
         if variant is not None:
             handle = cached.handle_of(variant)
             result = call(handle, encode_key(key), load, holders)
             if type(result) not in _WRAPPERS:
                 return result
-            if type(result) is OtherVariant:
-                result = call(handle, result.second_key(key), load, holders)
-            if (value := _unwrap(result, holders)) is not _UNUSABLE:
+            for _ in range(_MAX_SECOND_KEYS):
+                if type(result) is OtherVariant:
+                    result = call(handle, result.second_key(key), load, holders)
+            sessions = find_sessions(holders) if type(result) is Rows else []
+            if type(result) is Rows and not result.reader.uses_all(sessions):
+                result = call(handle, result.key_for(key, sessions), load, holders)
+            if (value := _unwrap(result, sessions)) is not _UNUSABLE:
                 return value
-        cached.handle.stats.uncacheable += 1
+        cached.count_direct_run(result)
         return function(*args, **kwargs)
 
     def remove(*args: object, **kwargs: object) -> None:
@@ -207,18 +225,25 @@ def _wrap_coroutine(cached: _Cached, function: Callable[..., Any]) -> Callable[.
         holders = cached.session_holders(args, kwargs) if cached.may_have_sessions else ()
 
         async def load() -> Loaded[Returned]:
-            return cached.loaded(args, kwargs, holders, await function(*args, **kwargs))
+            with Sources(cached.handle.group, []) as sources:
+                value = await function(*args, **kwargs)
+            return cached.loaded(args, kwargs, holders, sources, value)
 
+        result = None
         if variant is not None:
             handle = cached.handle_of(variant)
             result = await call_async(handle, encode_key(key), load, holders)
             if type(result) not in _WRAPPERS:
                 return result
-            if type(result) is OtherVariant:
-                result = await call_async(handle, result.second_key(key), load, holders)
-            if (value := _unwrap(result, holders)) is not _UNUSABLE:
+            for _ in range(_MAX_SECOND_KEYS):
+                if type(result) is OtherVariant:
+                    result = await call_async(handle, result.second_key(key), load, holders)
+            sessions = find_sessions(holders) if type(result) is Rows else []
+            if type(result) is Rows and not result.reader.uses_all(sessions):
+                result = await call_async(handle, result.key_for(key, sessions), load, holders)
+            if (value := _unwrap(result, sessions)) is not _UNUSABLE:
                 return value
-        cached.handle.stats.uncacheable += 1
+        cached.count_direct_run(result)
         return await function(*args, **kwargs)
 
     async def remove(*args: object, **kwargs: object) -> None:

@@ -5,9 +5,12 @@ import sys
 from abc import ABC, abstractmethod
 from collections import Counter, OrderedDict, defaultdict, deque
 from collections.abc import Callable
+from datetime import date, datetime, time, timedelta
+from decimal import Decimal
 from enum import Flag
 from types import SimpleNamespace
 from typing import Any
+from uuid import UUID
 
 from groupcache._classes import Shape, slots_of
 from groupcache._errors import CodecError
@@ -20,6 +23,14 @@ IMMUTABLE_BASES: dict[type, Callable[[Any], object]] = {
     float: float.__float__,
     bytes: lambda value: bytes(memoryview(value)),
     tuple: lambda value: tuple(tuple.__iter__(value)),
+}
+# Each returns the class and the arguments for the `__new__` of the base. A datetime is also a date, so it comes first.
+SCALAR_BASES: dict[type, Callable[[Any], Any]] = {
+    datetime: lambda value: datetime.__reduce_ex__(value, 4),
+    time: lambda value: time.__reduce_ex__(value, 4),
+    date: date.__reduce__,
+    timedelta: timedelta.__reduce__,
+    Decimal: Decimal.__reduce__,
 }
 _set = object.__setattr__
 _FACTORIES: list[Any] = [None, list, dict, set, int, float, str, bool, Counter]
@@ -157,15 +168,30 @@ class Row(Attributes, ABC):
     def session_of(self, value: Any) -> Any: ...
 
     @abstractmethod
-    def find(self, session: Any, arguments: Any) -> Any:
+    def identity(self, arguments: list[Any]) -> Any:
+        """Returns the key of a saved row in a session. `create` takes it in place of the arguments."""
+
+    @abstractmethod
+    def find(self, session: Any, identity: Any) -> Any:
         """Returns the object that the session already has for this row, or None."""
 
     @abstractmethod
-    def finish(self, value: Any, state: list[Any]) -> None:
+    def has_any(self, session: Any, rows: list[Any]) -> bool:
+        """Returns whether the session already has an object for any of these rows, which may be of other classes."""
+
+    @abstractmethod
+    def add_all(self, session: Any, rows: list[Any]) -> None: ...
+
+    @abstractmethod
+    def fill_columns(self, value: Any, attributes: dict[str, Any]) -> bool:
+        """Returns whether a new object needs `finish`."""
+
+    @abstractmethod
+    def finish(self, value: Any, attributes: dict[str, Any]) -> None:
         """Sets the relationships of a new object, once all rows have their columns."""
 
     @abstractmethod
-    def complete(self, value: Any, state: list[Any]) -> None:
+    def complete(self, value: Any, attributes: dict[str, Any]) -> None:
         """Sets only what the object has not loaded, as a query does."""
 
 
@@ -195,6 +221,30 @@ class ImmutableSubclass(Attributes):
 
     def create(self, arguments: Any) -> Any:
         return self._base.__new__(self.cls, arguments)
+
+
+class ScalarSubclass(Attributes):
+    """A subclass of one of SCALAR_BASES that is written in Python."""
+
+    def __init__(self, cls: Any) -> None:
+        super().__init__(cls)
+        self._base: Any = next(base for base in SCALAR_BASES if issubclass(cls, base))
+
+    def arguments(self, value: Any) -> Any:
+        return SCALAR_BASES[self._base](value)[1]
+
+    def create(self, arguments: Any) -> Any:
+        return self._base.__new__(self.cls, *arguments)
+
+
+class NativeUuid(Layout):
+    """The UUID of an extension module, such as asyncpg's."""
+
+    def arguments(self, value: Any) -> Any:
+        return str(UUID(int=value.int))
+
+    def create(self, arguments: Any) -> Any:
+        return self.cls(arguments)
 
 
 class Numpy(Layout):

@@ -9,12 +9,18 @@ from typing import Any, Protocol
 from groupcache import _classes, _framing
 from groupcache._classes import Shape
 from groupcache._codecs import Bytes, Codec, Json, Text
+from groupcache._copying import has_own_state
 from groupcache._errors import CodecError
 from groupcache._fields import has_fields_of
+from groupcache._schemas import only_restores
 from groupcache._signals import raised_by_signal_handler
 from groupcache._typed import Reader, Registry, Writer
 
 _TIME_WITH_OFFSET = re.compile(rb':\d\d(\.\d+)?[+-]\d\d:\d\d"')
+
+
+class StateMissing:
+    """Takes the place of plain JSON that release 0.5 has stored for a class that would compute its state again."""
 
 
 class ResultCodec(Protocol):
@@ -24,7 +30,7 @@ class ResultCodec(Protocol):
     def encode(self, value: Any, sessions: Sequence[Any]) -> bytes: ...
 
     def decode(self, data: bytes) -> Any:
-        """Returns the value, or a Reader if it has rows that belong in the caller's sessions."""
+        """Returns the value, StateMissing, or a Reader if it has rows that may belong in the caller's sessions."""
 
     def decode_foreign(self, data: bytes) -> Any:
         """Decodes an entry of unknown shape: from a `set`, another language or release 0.4."""
@@ -61,7 +67,7 @@ class GivenCodec:
 
 
 class ExactJson:
-    """Stores plain JSON if that changes nothing, which is the fastest to read, and otherwise JSON with type tags."""
+    """Stores JSON with type tags, or the faster plain JSON if reading that changes nothing and computes nothing."""
 
     def __init__(self, value_type: object, *, has_other_readers: bool, has_version: bool) -> None:
         self._json = _json_of(value_type)
@@ -69,6 +75,10 @@ class ExactJson:
         self._prefix = _framing.VERSIONED if has_version and not has_other_readers else b""
         shape = Shape(value_type)
         self.shape = shape.text
+        if any(has_own_state(cls) and not _is_row(cls) for cls in shape.classes):
+            # Release 0.5 ignores __getstate__, so it has its own entries.
+            self.shape += ";getstate"
+        self._may_be_plain = only_restores(self._json._schema)
         self._registry = Registry(shape.classes)
         self._has_classes = any(cls.__module__ != "builtins" for cls in shape.classes)
         self._has_times = not shape.classes.keys().isdisjoint([datetime, time])
@@ -79,11 +89,12 @@ class ExactJson:
         writer = Writer(self._registry, sessions)
         typed = writer.write(value)
         has_rows = any(map(_is_row, writer.classes))
+        may_be_plain = self._may_be_plain and not has_rows
         plain = None
         try:
-            if self._has_other_readers or not has_rows:
+            if self._has_other_readers or may_be_plain:
                 plain = self._json.encode(value)
-                if not has_rows and Writer(self._registry).write(self._json.decode(plain)) == typed:
+                if may_be_plain and Writer(self._registry).write(self._json.decode(plain)) == typed:
                     return self._prefix + plain
         except Exception as error:
             if raised_by_signal_handler(error):
@@ -95,13 +106,15 @@ class ExactJson:
         return _framing.TYPED + typed
 
     def decode(self, data: bytes) -> Any:
-        if data[0] < _framing.LOWEST_PREFIX and data[-1] > _framing.HIGHEST_WHITESPACE:
+        if self._may_be_plain and data[0] < _framing.LOWEST_PREFIX and data[-1] > _framing.HIGHEST_WHITESPACE:
             return self._json.decode(data)
         typed = _framing.typed_part(data)
         if typed is None:
+            if not self._may_be_plain:
+                return StateMissing()
             return self._json.decode(data.removeprefix(self._prefix))
         reader = Reader(self._registry, typed)
-        return reader if reader.sessions_needed else reader.value
+        return reader if reader.has_saved_rows else reader.value
 
     def decode_foreign(self, data: bytes) -> Any:
         if not self._reads_foreign or (self._has_times and _TIME_WITH_OFFSET.search(data)):

@@ -1,14 +1,15 @@
 """How rows of SQLAlchemy and SQLModel are taken apart, made again and added to the caller's session."""
 
-from collections.abc import Sequence
+from collections.abc import Iterator
 from typing import Any
 
 from sqlalchemy.ext.mutable import Mutable
-from sqlalchemy.orm import class_mapper, make_transient_to_detached
+from sqlalchemy.orm import class_mapper
 from sqlalchemy.orm.attributes import instance_state, set_committed_value
 from sqlalchemy.orm.collections import collection_adapter
 from sqlalchemy.orm.util import LoaderCriteriaOption
 
+from groupcache import _sources
 from groupcache._errors import CodecError
 from groupcache._layouts import Row
 
@@ -21,6 +22,9 @@ class SqlAlchemyRow(Row):
     def __init__(self, cls: Any) -> None:
         super().__init__(cls)
         self._mapper = class_mapper(cls)
+        self._manager = self._mapper.class_manager
+        self._identity_class = self._mapper.identity_key_from_primary_key(())[0]
+        self._read_columns()
 
     def shape(self) -> str:
         columns = self._mapper.column_attrs
@@ -38,19 +42,51 @@ class SqlAlchemyRow(Row):
             return None
         if state.key is None or state.modified or state.was_deleted:
             raise CodecError(f"it contains a {name} with unsaved changes")
-        has_criteria = any(isinstance(option, LoaderCriteriaOption) for option in state.load_options)
-        if has_criteria and state.session and not state.unloaded.isdisjoint(self._mapper.relationships.keys()):
-            raise CodecError(f"the relationships of {name} would load without their with_loader_criteria: load them")
+        if state.session and (filtered := _filtered_later(state)):
+            raise CodecError(
+                f"{name}.{min(filtered)} could load without its and_() or with_loader_criteria: load it, and close the"
+                " session or use expire_on_commit=False"
+            )
         return (state.identity_token, *state.key[1])
 
+    def identity(self, arguments: list[Any]) -> Any:
+        return (self._identity_class, tuple(arguments[1:]), arguments[0])
+
     def create(self, arguments: Any) -> Any:
-        row = self._mapper.class_manager.new_instance()
+        row = self._manager.new_instance()
         if arguments is not None:
-            instance_state(row).key = self._identity(arguments)
+            state = instance_state(row)
+            state.key = arguments
+            state.identity_token = arguments[2]
         return row
 
-    def find(self, session: Any, arguments: Any) -> Any:
-        return session.identity_map.get(self._identity(arguments))
+    def find(self, session: Any, identity: Any) -> Any:
+        return session.identity_map.get(identity)
+
+    def has_any(self, session: Any, rows: list[Any]) -> bool:
+        # A running getter must also learn of the rows that the session lacks.
+        if not session.identity_map and not _sources.running.get():
+            return False
+        return any(session.identity_map.get(instance_state(row).key) is not None for row in rows)
+
+    def add_all(self, session: Any, rows: list[Any]) -> None:
+        """Adds them as a query does, because Session.add takes longer than loading a row."""
+        events = session.dispatch
+        needs_add = is_observed = bool(events.before_attach or events.after_attach or events.detached_to_persistent)
+        # This begins one.
+        needs_add |= not session.in_transaction()
+        session_id = session.hash_key
+        register = session.identity_map._add_unpresent
+        for row in rows:
+            state = instance_state(row)
+            if state.session_id is not None:
+                continue
+            if needs_add or state.modified:
+                session.add(row)
+                needs_add = is_observed
+            else:
+                state.session_id = session_id
+                register(state, state.key)
 
     def attributes(self, value: Any) -> dict[str, Any]:
         found = {}
@@ -63,40 +99,75 @@ class SqlAlchemyRow(Row):
                 found[name] = _untracked(item)
         return found
 
-    def fill(self, value: Any, state: list[Any]) -> None:
-        relationships = self._mapper.relationships.keys()
-        super().fill(value, [{name: item for name, item in state[0].items() if name not in relationships}])
-
-    def finish(self, value: Any, state: list[Any]) -> None:
-        self.complete(value, state)
+    def fill_columns(self, value: Any, attributes: dict[str, Any]) -> bool:
+        if self._mapper.column_attrs is not self._column_attrs:
+            self._read_columns()
+        names = attributes.keys()
+        if names == self._columns:
+            value.__dict__.update(attributes)
+            return bool(self._manager.dispatch.load)
+        others = names - self._columns - self._slots.keys()
+        relationships = others.intersection(self._mapper.relationships.keys()) if others else others
+        self.fill(value, [{name: item for name, item in attributes.items() if name not in relationships}])
         row = instance_state(value)
-        if (identity := row.key) is not None:
-            # This marks the missing columns as expired, but accepts only a row without an identity.
-            row.key = None
-            make_transient_to_detached(value)
-            row.key = identity
-            row.identity_token = identity[2]
+        if row.key is not None:
+            row.expired_attributes = self._columns - names
+        return bool(relationships or self._manager.dispatch.load)
+
+    def finish(self, value: Any, attributes: dict[str, Any]) -> None:
+        row = instance_state(value)
+        relationships = self._mapper.relationships
+        for name, item in attributes.items():
+            if name not in self._columns and name in relationships:
+                set_committed_value(value, name, item)
+        if not self._manager.dispatch.load:
+            return
         # As after Session.merge, this runs reconstructors, and tracks changes in mutable columns.
         row.manager.dispatch.load(row, None)
         # The function may have changed what a reconstructor sets.
-        row.dict.update(self._unmapped(state[0]))
+        row.dict.update(self._unmapped(attributes))
 
-    def complete(self, value: Any, state: list[Any]) -> None:
+    def complete(self, value: Any, attributes: dict[str, Any]) -> None:
         row = instance_state(value)
-        missing = {name: item for name, item in state[0].items() if name not in row.dict and name in self._mapper.attrs}
+        mapped = self._mapper.attrs
+        missing = {name: item for name, item in attributes.items() if name not in row.dict and name in mapped}
         for name, item in missing.items():
             set_committed_value(value, name, item)
         if missing and row.session:
             row.manager.dispatch.refresh(row, None, list(missing))
-        for name, item in self._unmapped(state[0]).items():
+        for name, item in self._unmapped(attributes).items():
             row.dict.setdefault(name, item)
 
     def _unmapped(self, attributes: dict[str, Any]) -> dict[str, Any]:
         mapped = self._mapper.attrs
         return {name: item for name, item in attributes.items() if name not in mapped and name not in self._slots}
 
-    def _identity(self, arguments: Sequence[Any]) -> Any:
-        return self._mapper.identity_key_from_primary_key(tuple(arguments[1:]), arguments[0])
+    def _read_columns(self) -> None:
+        """A mapper can get more of them later."""
+        self._column_attrs = self._mapper.column_attrs
+        self._columns = set(self._column_attrs.keys())
+
+
+def _filtered_later(state: Any) -> set[str]:
+    """Returns the relationships that the original would load with a filter, which a hit does not have."""
+    relationships = set(state.mapper.relationships.keys()) if state.load_options else set()
+    filtered: set[str] = set()
+    for option in state.load_options:
+        for names, is_kept in _filters(option, relationships):
+            filtered |= names if is_kept and state.session.expire_on_commit else names & state.unloaded
+    return filtered
+
+
+def _filters(option: Any, relationships: set[str]) -> Iterator[tuple[set[str], bool]]:
+    """Yields the relationships of each filter, and whether it still applies after they have expired."""
+    if isinstance(option, LoaderCriteriaOption):
+        yield relationships, True
+    # The second name is that of SQLAlchemy 1.4.
+    for load in getattr(option, "context", None) or getattr(option, "_to_bind", ()):
+        if getattr(load, "_extra_criteria", None):
+            path = [part.key for part in getattr(load.path, "path", load.path) if hasattr(part, "key")]
+            is_kept = dict(load.strategy or ()).get("lazy") not in ("selectin", "subquery")
+            yield relationships.intersection(path[-1:]), is_kept
 
 
 def _untracked(item: Any) -> Any:

@@ -11,13 +11,15 @@
 import dataclasses
 import hashlib
 import json
-from collections.abc import Collection, Sequence
+from collections.abc import Callable, Collection, Sequence
 from enum import Enum
 from typing import Any, cast
+from uuid import UUID
 
 from pydantic_core import from_json
 
 from groupcache import _classes, _layouts
+from groupcache._copying import with_copy_methods
 from groupcache._errors import CodecError
 from groupcache._layouts import Layout, Row
 from groupcache._scalars import SCALARS
@@ -78,6 +80,13 @@ class Registry:
             raise CodecError("it contains a Row of a query: return row._asdict()")
         if hasattr(cls, "__del__"):
             raise CodecError(f"it contains a {cls.__name__}, which has a finalizer")
+        if issubclass(cls, tuple(_layouts.SCALAR_BASES)) and _extends_only_in_python(cls):
+            return _layouts.ScalarSubclass(cls)
+        if issubclass(cls, UUID) and not _has_only_attributes(cls):
+            return _layouts.NativeUuid(cls)
+        return with_copy_methods(self._layout_of_attributes(cls))
+
+    def _layout_of_attributes(self, cls: type) -> Layout:
         if issubclass(cls, tuple(_layouts.IMMUTABLE_BASES)):
             return _layouts.ImmutableSubclass(cls)
         if _has_only_attributes(cls):
@@ -85,7 +94,7 @@ class Registry:
                 return _layouts.Model(cls)
             if dataclasses.is_dataclass(cls) or _classes.is_model(cls):
                 return _layouts.Attributes(cls)
-            if cls in self._declared and cls.__module__ != "builtins":
+            if issubclass(cls, UUID) or (cls in self._declared and cls.__module__ != "builtins"):
                 return _layouts.PlainObject(cls)
         raise CodecError(f"it contains a {cls.__name__}")
 
@@ -97,6 +106,10 @@ def _has_only_attributes(cls: type) -> bool:
     except TypeError:
         return False
     return True
+
+
+def _extends_only_in_python(cls: type) -> bool:
+    return all(_classes.is_written_in_python(base) or base in _layouts.SCALAR_BASES for base in cls.__mro__[:-1])
 
 
 class Writer:
@@ -154,16 +167,6 @@ def _parse(data: bytes) -> Any:
         return json.loads(data)
 
 
-@dataclasses.dataclass(slots=True)
-class _ReadRow:
-    layout: Row
-    value: Any
-    session_position: int | None
-    arguments: Any
-    state: list[Any]
-    is_new: bool
-
-
 class Reader:
     """Decodes one value."""
 
@@ -172,25 +175,30 @@ class Reader:
         self._data = data
         self._sessions = sessions
         self._objects: list[object] = []
-        self._rows: list[_ReadRow] = []
+        # By the position of their session, with the layout of any of them.
+        self._rows: dict[int | None, tuple[Row, list[Any]]] = {}
+        self._last_steps: list[tuple[Callable[[Any, dict[str, Any]], None], Any, dict[str, Any]]] = []
         self.value = self._values([_parse(data)])[0]
-        self.sessions_needed = 0
-        for row in self._rows:
-            if row.is_new:
-                row.layout.finish(row.value, row.state)
-            else:
-                row.layout.complete(row.value, row.state)
-            if row.session_position is not None:
-                self.sessions_needed = max(self.sessions_needed, row.session_position + 1)
+        for step, row, attributes in self._last_steps:
+            step(row, attributes)
+        self.has_saved_rows = bool(self._rows)
+        self._rows.pop(None, None)
+
+    def can_attach(self, sessions: Sequence[Any]) -> bool:
+        """Returns whether the caller has a separate session for each that the rows were in."""
+        known = [sessions[position] for position in self._rows if position is not None and position < len(sessions)]
+        return len(set(map(id, known))) == len(self._rows)
+
+    def uses_all(self, sessions: Sequence[Any]) -> bool:
+        return len(set(map(id, sessions))) == len(self._rows) and self.can_attach(sessions)
 
     def attach(self, sessions: Sequence[Any]) -> Any:
         """Returns the value with its rows in the caller's sessions, whose own objects take precedence."""
-        rows = [(row, sessions[row.session_position]) for row in self._rows if row.session_position is not None]
-        if not self._sessions and any(row.layout.find(session, row.arguments) is not None for row, session in rows):
+        groups = [(sessions[position], *found) for position, found in self._rows.items() if position is not None]
+        if not self._sessions and any(layout.has_any(session, rows) for session, layout, rows in groups):
             return Reader(self._registry, self._data, sessions).attach(sessions)
-        for row, session in rows:
-            if row.layout.session_of(row.value) is None:
-                session.add(row.value)
+        for session, layout, rows in groups:
+            layout.add_all(session, rows)
         return self.value
 
     def _values(self, nodes: list[Any]) -> list[Any]:
@@ -220,12 +228,20 @@ class Reader:
         return value
 
     def _row(self, layout: Row, node: list[Any]) -> Any:
-        position, arguments = self._values(node[1:3])
-        known = layout.find(self._sessions[position], arguments) if self._sessions and position is not None else None
-        value = layout.create(arguments) if known is None else known
+        _, position, arguments, attributes = node
+        identity = None if arguments is None else layout.identity(self._values(arguments[1:]))
+        known = layout.find(self._sessions[position], identity) if self._sessions and position is not None else None
+        value = layout.create(identity) if known is None else known
         self._objects.append(value)
-        state = self._values(node[3:])
-        if known is None:
-            layout.fill(value, state)
-        self._rows.append(_ReadRow(layout, value, position, arguments, state, is_new=known is None))
+        for name, item in attributes.items():
+            if type(item) is list:
+                attributes[name] = self._tagged(item)
+        if known is not None:
+            self._last_steps.append((layout.complete, value, attributes))
+        elif layout.fill_columns(value, attributes):
+            self._last_steps.append((layout.finish, value, attributes))
+        if identity is not None:
+            if position not in self._rows:
+                self._rows[position] = (layout, [])
+            self._rows[position][1].append(value)
         return value

@@ -5,14 +5,17 @@ import contextvars
 from collections.abc import Callable, Iterator
 from pathlib import Path
 from typing import Any
+from uuid import UUID
 
 import pytest
-from sqlalchemy import Connection, Engine, NullPool, create_engine, select, update
+from psycopg import sql
+from sqlalchemy import Connection, Engine, NullPool, create_engine, select, text, update
 from sqlalchemy.ext.asyncio import AsyncSession, create_async_engine
 from sqlalchemy.orm import DeclarativeBase, Mapped, Session, mapped_column
 
 from cluster import TIMEOUT, Cluster
 from groupcache import Client
+from groupcache._routing import _follow_sqlalchemy
 from groupcache.sqlalchemy import SQLAlchemyTransactions
 from groupcache.testing import fake_cluster
 
@@ -135,6 +138,45 @@ def test_a_removal_finds_a_session_that_began_in_another_context(roles: Roles) -
     assert roles.read_elsewhere() == "new"
 
 
+@pytest.mark.parametrize("removes_first", [False, True])
+def test_a_removal_holds_if_its_context_never_calls_the_session(roles: Roles, removes_first: bool) -> None:
+    with Session(roles.engine) as session:
+        # FastAPI runs each blocking dependency, and its end, in a copy of the context.
+        account = contextvars.copy_context().run(session.get_one, Account, 1)
+        steps = [lambda: setattr(account, "role", "new"), roles.find.remove]
+        for step in reversed(steps) if removes_first else steps:
+            contextvars.copy_context().run(step)
+        assert roles.read_elsewhere() == "old"
+        contextvars.copy_context().run(session.commit)
+    assert roles.read_elsewhere() == "new"
+
+
+@pytest.mark.parametrize("engine", ["sqlite"], indirect=True)
+@pytest.mark.parametrize(("is_shared", "repeated"), [(False, 0), (True, 2)])
+def test_only_a_shared_session_repeats_the_removals_of_others_and_joins_them(
+    faked: Client, engine: Engine, is_shared: bool, repeated: int
+) -> None:
+    find = faked.cached("users", key="{number}")(lambda number: number)
+    with Session(engine) as session:
+        if is_shared:
+            contextvars.copy_context().run(session.begin)
+        assign(session)
+        for number in range(5):
+            contextvars.Context().run(find.remove, number)
+            contextvars.Context().run(faked.group("users").remove_tags, "tag")
+        session.commit()
+    assert faked.stats().groups["users"].writes == 10 + repeated
+
+
+@pytest.mark.parametrize(("version", "is_followed"), [("1.3.24", False), ("1.4.54", True)])
+def test_old_versions_are_followed_or_reported(
+    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, version: str, is_followed: bool
+) -> None:
+    monkeypatch.setattr("sqlalchemy.__version__", version)
+    assert (_follow_sqlalchemy.__wrapped__() is not None) == is_followed
+    assert ("not followed" in caplog.text) != is_followed
+
+
 def test_a_removal_after_the_commit_outlasts_the_rollback_of_the_next_transaction(roles: Roles) -> None:
     assert roles.read_elsewhere() == "old"
     with Session(roles.engine) as session:
@@ -231,3 +273,33 @@ def test_async_sessions(cache: Client, engine: Engine) -> None:
             assert await read_elsewhere() == "new"
 
     asyncio.run(main())
+
+
+@pytest.mark.parametrize("engine", ["postgres"], indirect=True)
+@pytest.mark.parametrize(
+    "statement", [sql.SQL("UPDATE accounts SET role = 'new'"), b"UPDATE accounts SET role = 'new'"]
+)
+def test_a_statement_that_is_no_string_runs_and_counts_as_a_write(roles: Roles, statement: Any) -> None:
+    with Session(roles.engine) as session:
+        session.connection().exec_driver_sql(statement)
+        assert roles.read(session) == "new"
+    assert roles.read_elsewhere() == "old"
+
+
+@pytest.mark.parametrize("engine", ["sqlite"], indirect=True)
+def test_a_hook_that_fails_only_prevents_caching(roles: Roles, monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setattr("groupcache._sqlalchemy_connections._isolation_level", lambda _: 1 / 0)
+    assert [roles.read_elsewhere(), roles.read_elsewhere(), roles.loads] == ["old", "old", 2]
+
+
+def test_the_uuids_of_asyncpg_are_cached(faked: Client, postgres: str) -> None:
+    async_engine = create_async_engine(f"postgresql+asyncpg://postgres@/?host={postgres}", poolclass=NullPool)
+
+    @faked.cached("users")
+    async def find() -> list[UUID]:
+        async with async_engine.connect() as connection:
+            return list(await connection.scalars(text("SELECT gen_random_uuid()")))
+
+    (original,), (hit,) = asyncio.run(find()), asyncio.run(find())
+    assert hit == original
+    assert type(hit) is type(original) is not UUID

@@ -1,6 +1,7 @@
 """Rows of SQLAlchemy and SQLModel behave after a hit as they do after a query."""
 
 import asyncio
+import sys
 import uuid
 from collections.abc import Callable, Iterator
 from dataclasses import dataclass
@@ -219,6 +220,74 @@ def test_a_row_whose_lazy_loads_are_filtered_is_not_cached(faked: Client, engine
     find = warmed(faked, engine, lambda session: session.get(Team, 1, options=[criteria]))
     with Session(engine) as session:
         assert [member.id for member in find(session).members] == [2]
+
+
+FILTERED = Team.members.and_(Member.id > 1)
+
+
+@pytest.mark.parametrize("expires", [False, True])
+@pytest.mark.parametrize(
+    ("options", "is_cached_if_expiring", "is_cached_otherwise"),
+    [
+        ([orm.lazyload(FILTERED)], False, False),
+        ([orm.joinedload(FILTERED)], False, True),
+        ([selectinload(FILTERED)], True, True),
+        (
+            [orm.with_loader_criteria(Member, Member.id > 1), selectinload(Team.members).joinedload(Member.team)],
+            False,
+            True,
+        ),
+    ],
+)
+def test_a_filtered_relationship_has_the_members_of_the_query_also_after_a_commit(
+    faked: Client, engine: Engine, options: Any, is_cached_if_expiring: bool, is_cached_otherwise: bool, expires: bool
+) -> None:
+    def members(query: Any) -> list[int]:
+        with Session(engine, expire_on_commit=expires) as session:
+            team = query(session)
+            before = len(team.members)
+            session.commit()
+            return [before, len(team.members)]
+
+    find = faked.cached("users", key="rows")(lambda session: session.get(Team, 1, options=options))
+    assert members(find) == members(find) == members(find.__wrapped__)
+    assert faked.stats().groups["users"].hits == (is_cached_if_expiring if expires else is_cached_otherwise)
+
+
+def test_the_listeners_of_a_session_see_each_row_of_a_hit(faked: Client, engine: Engine) -> None:
+    find = warmed(faked, engine, lambda session: list(session.scalars(select(Member))))
+    attached: list[object] = []
+    with Session(engine) as session:
+        event.listen(session, "after_attach", lambda _, row: attached.append(row))
+        assert find(session) == attached
+
+
+def test_each_row_of_a_list_can_be_changed_and_expires(faked: Client, engine: Engine) -> None:
+    find = warmed(faked, engine, lambda session: list(session.scalars(select(Member).order_by(Member.id))))
+    with Session(engine) as session:
+        first, last = find(session)
+        assert session.get_one(Member, 2) is last
+        last.team_id = 7
+        session.commit()
+        assert inspect(last).expired
+        assert (first.team.id, last.team_id, faked.stats().groups["users"].hits) == (1, 7, 1)
+
+
+def test_a_row_of_a_hit_takes_few_calls(faked: Client, engine: Engine) -> None:
+    """Unlike CPU time, their number does not depend on the host."""
+    count = 200
+    with Session(engine) as session, session.begin():
+        session.add_all(Member(id=number, team_id=1) for number in range(3, count + 1))
+    find = warmed(faked, engine, lambda session: list(session.scalars(select(Member))))
+    events: list[str] = []
+    with Session(engine) as session:
+        sys.setprofile(lambda _frame, kind, _argument: events.append(kind))
+        try:
+            rows = find(session)
+        finally:
+            sys.setprofile(None)
+    assert len(rows) == count
+    assert events.count("call") < 15 * count
 
 
 def test_an_async_session_of_a_repository_gets_the_rows(either: Client, engine: Engine) -> None:
