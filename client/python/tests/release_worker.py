@@ -1,11 +1,14 @@
-"""An application that runs with this release or the previous one. It evaluates one expression per line of input."""
+"""An application that runs with this release or an earlier one. It evaluates one expression per line of input."""
 
 import os
 import sys
 from dataclasses import dataclass, field, make_dataclass
 from datetime import datetime
+from decimal import Decimal
 from typing import Any
 from zoneinfo import ZoneInfo
+
+from sqlalchemy import Column, Integer, String, create_engine, orm
 
 from cluster import connect
 from groupcache import Pickle
@@ -78,6 +81,67 @@ class Users(Repository):
 class Orders(Repository):
     pass
 
+
+@cache.cached("users")
+def price(amount: Decimal, is_net: bool = True) -> str:
+    return source["text"]
+
+
+@dataclass
+class Token:
+    text: str
+
+    def __post_init__(self) -> None:
+        self.made_for = source["text"]
+
+
+@cache.cached("users")
+def token() -> Token:
+    return Token(source["text"])
+
+
+@dataclass
+class Name:
+    text: str
+    known_hash: int = 0
+
+    def __getstate__(self) -> dict[str, Any]:
+        return {"text": self.text}
+
+
+@cache.cached("users")
+def name() -> Name:
+    return Name(source["text"], known_hash=os.getpid())
+
+
+class Base(orm.DeclarativeBase):
+    pass
+
+
+class Note(Base):
+    __tablename__ = "notes"
+    id = Column(Integer, primary_key=True)
+    text = Column(String)
+
+
+engine = create_engine("sqlite://")
+Base.metadata.create_all(engine)
+
+
+@cache.cached("users", ignore=["session"])
+def find_notes(session: orm.Session) -> list[Note]:
+    session.query(Note).delete()
+    session.add_all(Note(id=number, text=source["text"]) for number in range(2))
+    session.commit()
+    return session.query(Note).all()
+
+
+def notes() -> list[object]:
+    with orm.Session(engine) as session:
+        return [(note.id, note.text, note in session) for note in find_notes(session)]
+
+
+vars(notes)["remove"] = find_notes.remove
 
 if __name__ == "__main__":
     for line in sys.stdin:
