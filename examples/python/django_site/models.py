@@ -28,7 +28,9 @@ def find_profile(user_id: int) -> Profile | None:
     return None if user is None else Profile(user.name)
 
 
-@receiver([post_save, post_delete], sender=User)
-def remove_profile(instance: User, **_: object) -> None:
-    # In a transaction, this takes effect after the commit.
-    find_profile.remove(instance.pk)
+@receiver([post_save, post_delete])
+def remove_profile(instance: models.Model, **_: object) -> None:
+    # `sender=User` would miss proxy models and subclasses.
+    if isinstance(instance, User):
+        # In a transaction, this is repeated after the commit.
+        find_profile.remove(instance.pk)
