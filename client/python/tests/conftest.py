@@ -24,10 +24,22 @@ Python = Callable[..., subprocess.Popen[str]]
 
 
 @pytest.fixture(scope="session")
-def cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
+def starting_cluster(tmp_path_factory: pytest.TempPathFactory) -> Iterator[Cluster]:
     with Cluster(tmp_path_factory.mktemp("cluster"), 3) as cluster:
-        cluster.wait_until_caching()
         yield cluster
+
+
+@pytest.fixture(scope="session", autouse=True)
+def start_early(request: pytest.FixtureRequest) -> None:
+    """New nodes cache nothing for some seconds, in which the first tests can run."""
+    if any("starting_cluster" in getattr(test, "fixturenames", ()) for test in request.session.items):
+        request.getfixturevalue("starting_cluster")
+
+
+@pytest.fixture(scope="session")
+def cluster(starting_cluster: Cluster) -> Cluster:
+    starting_cluster.wait_until_caching()
+    return starting_cluster
 
 
 @pytest.fixture(scope="session")
