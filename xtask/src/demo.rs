@@ -10,19 +10,17 @@ mod results;
 mod steps;
 mod target;
 
-use std::path::PathBuf;
-
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use groupcache_local_kubernetes::output::Output;
 use groupcache_local_kubernetes::progress::Progress;
+use groupcache_local_kubernetes::tools::cargo::Profile;
 use groupcache_local_kubernetes::tools::interrupt::Interrupt;
 use groupcache_local_kubernetes::tools::{self, cargo};
 
 use crate::demo::local::LocalNodes;
 use crate::demo::results::Results;
 use crate::demo::target::Choice;
-use crate::test::compiled::{Compiled, TEST_FEATURES};
 
 /// The binaries that the local demo runs, each after its package.
 const BINARIES: [(&str, &str); 2] =
@@ -71,15 +69,16 @@ pub(crate) fn run(command: &DemoCommand, progress: &Progress) -> Result<()> {
     if command.kubernetes || command.context.is_some() || command.nodes.is_some() {
         return kubernetes::run(choice, command.release, command.output, progress);
     }
-    let interrupt = Interrupt::listen()?;
     if command.postgres {
         // Before the build, which takes minutes.
         tools::ensure_postgres(progress)?;
     }
+    let profile = if command.release { Profile::Release } else { Profile::Dev };
     let title = "building the node and groupcachectl";
-    let binaries = progress.step(title, || build(command.release, &interrupt))?;
+    let binaries = progress.step(title, || cargo::local_programs(&BINARIES, profile))?;
     let [node, groupcachectl] = binaries.as_slice() else { bail!("cargo did not report two binaries") };
-    interrupt.check()?;
+    // From here on, a signal lets the demo stop its processes.
+    Interrupt::listen()?;
     if command.postgres {
         let results = postgres::run(node, groupcachectl, progress)?;
         match command.output {
@@ -94,21 +93,6 @@ pub(crate) fn run(command: &DemoCommand, progress: &Progress) -> Result<()> {
     print_results(&results, command.output, debug_build_warning(command.release), || {
         local::next_commands(node)
     })
-}
-
-/// Builds [`BINARIES`] and returns their paths.
-fn build(optimised: bool, interrupt: &Interrupt) -> Result<Vec<PathBuf>> {
-    if optimised {
-        return cargo::local_programs(&BINARIES, true);
-    }
-    // Without `--package`, cargo selects the same features as for the tests, which then reuse this build.
-    let mut command = cargo::command();
-    command.args(["build", TEST_FEATURES]);
-    for (_, binary) in BINARIES {
-        command.args(["--bin", binary]);
-    }
-    let compiled = Compiled::run(&mut command, interrupt)?;
-    BINARIES.iter().map(|(_, binary)| compiled.program(binary).cloned()).collect()
 }
 
 /// Warns that results from debug builds do not reflect the cache's performance.

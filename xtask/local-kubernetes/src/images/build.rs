@@ -10,7 +10,7 @@ use crate::cluster::Cluster;
 use crate::images::archive::{self, Archive, Content, ImageRef};
 use crate::images::libraries;
 use crate::progress::Progress;
-use crate::tools::cargo;
+use crate::tools::cargo::{self, Profile};
 use crate::tools::run;
 
 /// The maximum size of an image. It contains one static binary, and pods should start quickly. Only tests
@@ -101,7 +101,7 @@ pub fn build_and_import(cluster: &Cluster, progress: &Progress) -> Result<Images
 /// When a build fails.
 pub fn quick_archives(progress: &Progress) -> Result<BTreeMap<&'static str, Archive>> {
     let names = IMAGES.map(|definition| (definition.package, definition.program));
-    let paths = progress.step("building the binaries", || cargo::local_programs(&names, false))?;
+    let paths = progress.step("building the binaries", || cargo::local_programs(&names, Profile::Test))?;
     let programs = names.into_iter().map(|(_, program)| program).zip(paths).collect();
     pack(&IMAGES, &programs, progress)
 }

@@ -1,6 +1,7 @@
 //! Runs cargo in this workspace.
 
 use std::env;
+use std::ffi::OsStr;
 use std::path::PathBuf;
 use std::process::Command;
 
@@ -15,7 +16,12 @@ const XTASK_VARIABLES: [&str; 4] = ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_BIN_
 
 /// A command for the cargo that started xtask, in the workspace root.
 pub fn command() -> Command {
-    let mut command = Command::new(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()));
+    in_workspace(env::var_os("CARGO").unwrap_or_else(|| "cargo".into()))
+}
+
+/// A command for a program that runs cargo, in the workspace root.
+pub fn in_workspace(program: impl AsRef<OsStr>) -> Command {
+    let mut command = Command::new(program);
     command.current_dir(host::workspace());
     // Some build scripts run again when one of these variables changes. Crates would then be compiled again each time a
     // developer switches between `cargo test` and `cargo xtask`.
@@ -27,21 +33,34 @@ pub fn command() -> Command {
     command
 }
 
+/// A profile of `Cargo.toml`.
+#[derive(Clone, Copy, Debug)]
+pub enum Profile {
+    /// Not optimized, and the quickest to build.
+    Dev,
+    /// Optimized enough for a cluster under load.
+    Test,
+    /// What users install.
+    Release,
+}
+
 /// Builds binaries for the host, each given as a package name and a binary name. Returns their paths.
 ///
 /// # Errors
 /// When a binary does not build.
-pub fn local_programs(programs: &[(&str, &str)], optimised: bool) -> Result<Vec<PathBuf>> {
+pub fn local_programs(programs: &[(&str, &str)], profile: Profile) -> Result<Vec<PathBuf>> {
+    let (name, folder) = match profile {
+        Profile::Dev => ("dev", "debug"),
+        Profile::Test => ("test", "debug"),
+        Profile::Release => ("release", "release"),
+    };
     let mut command = command();
-    command.args(["build", "--locked"]);
-    if optimised {
-        command.arg("--release");
-    }
+    command.args(["build", "--locked", "--profile", name]);
     for (package, program) in programs {
         command.args(["--package", package, "--bin", program]);
     }
     run::inherit_output(&mut command)?;
-    let folder = target_folder()?.join(if optimised { "release" } else { "debug" });
+    let folder = target_folder()?.join(folder);
     Ok(programs.iter().map(|(_, program)| folder.join(program)).collect())
 }
 

@@ -75,7 +75,7 @@ impl Release {
         fs::copy(host::workspace().join(CARGO_CONFIG), sources.join(CARGO_CONFIG))?;
 
         let mut command = cargo::command();
-        command.current_dir(&sources).arg("build").args(AS_IN_THE_TESTS);
+        command.current_dir(&sources).args(["build", "--profile=test"]).args(AS_IN_THE_TESTS);
         // Compiled crates are shared, but the binaries go elsewhere, so that they do not replace the current ones.
         command.env("CARGO_BUILD_BUILD_DIR", &shared).env("CARGO_TARGET_DIR", sources.join("target"));
         // Cargo keeps the output of each wrapper apart. Without one that does nothing, it would mistake the release's
@@ -102,10 +102,11 @@ impl Release {
 fn with_profiles_of(current: &str, release: &str) -> String {
     const TABLE: &str = "\n[";
     let is_profile = |table: &&str| table.starts_with("profile.");
-    let is_for_own_crate = |table: &&str| table.starts_with("profile.dev.package.groupcache-");
     let mut tables: Vec<&str> = release.split(TABLE).filter(|table| !is_profile(table)).collect();
-    tables.extend(current.split(TABLE).filter(|table| is_profile(table) && !is_for_own_crate(table)));
-    tables.join(TABLE)
+    tables.extend(current.split(TABLE).filter(is_profile));
+    let manifest = tables.join(TABLE);
+    let is_for_own_crate = |line: &str| line.starts_with("groupcache-") && line.contains(".opt-level =");
+    manifest.split_inclusive('\n').filter(|line| !is_for_own_crate(line)).collect()
 }
 
 #[cfg(test)]
@@ -115,12 +116,12 @@ mod tests {
     #[test]
     fn a_release_gets_the_current_profiles_of_third_party_crates() {
         let release = "[workspace]\nold = 1\n[profile.dev.package.h2]\nopt-level = 3";
-        let current = "[workspace]\n[profile.dev.package.groupcache-ring]\nopt-level = 2\n\
-                       [profile.dev.package.tokio]\nopt-level = 1";
+        let current =
+            "[workspace]\n[profile.test.package]\ngroupcache-ring.opt-level = 2\ntokio.opt-level = 1";
 
         assert_eq!(
             with_profiles_of(current, release),
-            "[workspace]\nold = 1\n[profile.dev.package.tokio]\nopt-level = 1"
+            "[workspace]\nold = 1\n[profile.test.package]\ntokio.opt-level = 1"
         );
     }
 }
