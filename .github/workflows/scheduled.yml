@@ -9,9 +9,29 @@ permissions:
   contents: read
 
 jobs:
-  all:
+  part:
     runs-on: ubuntu-24.04
-    timeout-minutes: 360
+    timeout-minutes: 180
+    strategy:
+      fail-fast: false
+      matrix:
+        part:
+          - workspace
+          - model
+          - simulation
+          - transport
+          - process
+          - process-clients
+          - process-key-value
+          - process-linearizable
+          - process-load
+          - process-faults
+          - process-integrations
+          - kubernetes
+          - kubernetes-faults
+          - kubernetes-rollouts
+          - package-libraries
+          - package-images
     # The system tests need Debian and root, and create network namespaces, cgroups and mounts.
     container:
       image: buildpack-deps:bookworm
@@ -27,10 +47,13 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with:
           cache-directories: ~/.cache/groupcache
-      - run: cargo xtask test --all --keep-going
+          key: ${{ matrix.part }}
+      - run: cargo xtask test --keep-going "--part=$PART"
+        env:
+          PART: ${{ matrix.part }}
       - uses: actions/upload-artifact@v4
         if: failure()
-        with: { name: test-logs, path: target/test-logs }
+        with: { name: "test-logs-${{ matrix.part }}", path: target/test-logs }
 
   kind-demo:
     # The runner comes with Docker, kind, kubectl and Helm.

@@ -1,6 +1,5 @@
 //! `cargo xtask test`: runs the tests in tiers. `--ci` adds the system tests, and `--all` the long tests too.
 
-mod batch;
 pub(crate) mod build;
 mod chart;
 mod checks;
@@ -13,8 +12,9 @@ mod go_client;
 mod instructions;
 mod kubernetes;
 mod load_tokens;
-mod minutes;
+mod nextest;
 mod packaged;
+mod part;
 mod process;
 mod python_client;
 mod rbac;
@@ -24,8 +24,9 @@ mod release;
 mod repeat;
 mod report;
 mod rust;
-mod scenario_list;
+mod scenario_files;
 mod scenarios;
+mod schedule;
 mod server;
 mod simulation;
 mod tier;
@@ -39,8 +40,9 @@ use clap::Args;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::interrupt::Interrupt;
 
+use crate::test::part::Part;
 use crate::test::repeat::Repeat;
-use crate::test::report::{Outcome, Row};
+use crate::test::schedule::Schedule;
 use crate::test::tier::{Level, Tier};
 use crate::test::world::World;
 
@@ -59,6 +61,9 @@ pub(crate) struct TestCommand {
     /// Run every tier, and the long tests: more seeds and every scenario, with release binaries
     #[arg(long)]
     all: bool,
+    /// Run one part of what --all adds to --ci
+    #[arg(long, value_enum, conflicts_with_all = ["tiers", "system", "ci", "all"])]
+    part: Option<Part>,
     /// Continue with the next tier after a failure
     #[arg(long)]
     keep_going: bool,
@@ -83,6 +88,7 @@ fn run_tier(tier: Tier, world: &mut World<'_>) -> Result<()> {
         Tier::Simulation => simulation::run(world),
         Tier::Checks => checks::run(world),
         Tier::Services => rust::services(world),
+        Tier::Tooling => rust::tooling(world),
         Tier::Schedules => rust::schedules(world),
         Tier::Transport => simulation::transport(world),
         Tier::Instructions => instructions::run(world),
@@ -107,72 +113,37 @@ pub(crate) fn run(command: &TestCommand, progress: &Progress) -> Result<()> {
         TestCommand { system: true, .. } => Level::System,
         _ => Level::Quick,
     };
-    let tiers = Tier::selected(&command.tiers, level);
+    let named = match command.part {
+        Some(part) => part.tiers(),
+        None => &command.tiers,
+    };
+    let tiers = Tier::selected(named, level);
     ensure!(
         !command.repeat.is_wanted() || tiers.iter().all(|tier| tier.has_named_tests()),
-        "only the tiers unit, services, schedules, model, process and kubernetes can be repeated: name one of them"
+        "only the tiers unit, services, tooling, schedules, model, process and kubernetes can be repeated: name one of them"
     );
     let interrupt = Interrupt::listen()?;
     let lints = tiers.iter().any(|tier| tier.level() != Level::Quick);
     let mut world = World::new(progress, interrupt.clone(), command, lints)?;
-    let rows = run_tiers(&tiers, command.keep_going, |tier| {
-        interrupt.check()?;
-        progress.step(&format!("tier {}", tier.name()), || run_tier(tier, &mut world))
-    });
+    let started = Instant::now();
+    let schedule = Schedule::new(run_tier, command.keep_going);
+    let rows = if level == Level::Ci {
+        schedule.run_overlapped(&tiers, &mut world)
+    } else {
+        schedule.run_in_order(&tiers, &mut world)
+    };
     // Also runs after a failure or an interrupt, so that no test cluster is left behind.
     let cleaned = if command.keep { Ok(()) } else { world.clean_up() };
     print!("{}", report::steps(&progress.step_times()));
-    print!("{}", report::table(&rows));
-    if !command.all {
-        let added = rows.iter().map(|row| (row.tier.name(), row.tier.added_by_all()));
-        print!("{}", report::added_by_all(added));
-    }
-    if level == Level::Quick && command.tiers.is_empty() {
+    print!("{}", report::table(&rows, started.elapsed()));
+    if level == Level::Quick && named.is_empty() {
         println!(
             "\nCI also runs the tiers of `cargo xtask test --system`, which needs root and installs more tools."
         );
     }
-    print!("{}", report::flaky(&world.flaky));
     cleaned?;
     match report::failures(&rows) {
         None => Ok(()),
         Some(text) => bail!("{text}"),
-    }
-}
-
-fn run_tiers(tiers: &[Tier], keep_going: bool, mut run: impl FnMut(Tier) -> Result<()>) -> Vec<Row> {
-    let mut rows: Vec<Row> = Vec::new();
-    for tier in tiers {
-        let failed_before = rows.iter().any(|row| matches!(row.outcome, Outcome::Failed(_)));
-        let started = Instant::now();
-        let outcome = if failed_before && !keep_going {
-            Outcome::DidNotRun
-        } else {
-            match run(*tier) {
-                Ok(()) => Outcome::Passed,
-                Err(error) => Outcome::Failed(error),
-            }
-        };
-        rows.push(Row { tier: *tier, elapsed: started.elapsed(), outcome });
-    }
-    rows
-}
-
-#[cfg(test)]
-mod tests {
-    use anyhow::anyhow;
-
-    use super::*;
-
-    fn outcomes(keep_going: bool) -> Vec<&'static str> {
-        let fails = |tier| if tier == Tier::Unit { Err(anyhow!("red")) } else { Ok(()) };
-        let rows = run_tiers(&[Tier::Checks, Tier::Unit, Tier::Docs], keep_going, fails);
-        rows.iter().map(|row| row.outcome.name()).collect()
-    }
-
-    #[test]
-    fn after_a_failure_the_next_tiers_run_only_with_keep_going() {
-        assert_eq!(outcomes(false), ["passed", "FAILED", "did not run"]);
-        assert_eq!(outcomes(true), ["passed", "FAILED", "passed"]);
     }
 }

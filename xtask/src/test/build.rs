@@ -1,7 +1,6 @@
-//! The tier `build`: compiles everything for CI, and meanwhile installs its tools.
+//! The tier `build`: compiles what the tests in real time need, and meanwhile installs the tools of CI.
 //!
-//! Downloads leave the cores idle, and so does the end of each cargo command. Side by side they keep both busy. No test
-//! starts before all of this has ended, because the load would disturb those that run in real time.
+//! Downloads leave the cores idle, and so does the end of each cargo command. Side by side they keep both busy.
 
 use std::{panic, thread};
 
@@ -14,20 +13,15 @@ use groupcache_local_kubernetes::tools::{self, host};
 
 use crate::test::compiled::Build;
 use crate::test::world::World;
-use crate::test::{checks, clients, compatibility, instructions, process, scenario_list};
+use crate::test::{checks, clients, compatibility, nextest, part, process, scenario_files};
 
 /// # Errors
 /// When something does not compile, or a tool cannot be installed.
 pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     host::require_root_on_linux()?;
     let progress = world.progress.in_background();
-    let interrupt = world.interrupt.clone();
     thread::scope(|scope| {
-        let background = scope.spawn(|| {
-            install_tools(&progress)?;
-            // Cargo locks each profile by itself, so this release build does not wait for the others.
-            instructions::build_optimized(&interrupt, &progress).map(drop)
-        });
+        let background = scope.spawn(|| install_tools(&progress));
         let compiled = compile(world);
         let wait = || background.join().unwrap_or_else(|payload| panic::resume_unwind(payload));
         compiled.and(world.progress.step("waiting for the background", wait))
@@ -35,11 +29,10 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
 }
 
 fn compile(world: &mut World<'_>) -> Result<()> {
-    for build in Build::ALL {
-        world.compiled(build)?;
+    for build in [Build::Unit, Build::Main, Build::Postgres] {
+        nextest::list_binaries(build, world)?;
     }
-    PREVIOUS.ensure_built(&["groupcache-node"], world.progress)?;
-    compatibility::rust::document_previous_release(world).map(drop)
+    PREVIOUS.ensure_built(&["groupcache-node"], world.progress).map(drop)
 }
 
 /// Installs the tools of CI. Each tier also installs what it lacks, so a tool that is missing here only costs time.
@@ -47,10 +40,11 @@ fn compile(world: &mut World<'_>) -> Result<()> {
 /// # Errors
 /// When a tool cannot be installed.
 pub(crate) fn install_tools(progress: &Progress) -> Result<()> {
-    let scenarios = scenario_list::scenarios("process")?;
-    let runs_in_ci =
-        |module: &str| scenarios.iter().any(|scenario| scenario.always && scenario.name.starts_with(module));
+    let mut scenarios = scenario_files::read("process")?;
+    scenarios.retain(|file| part::runs_in_ci(&file.module));
+    let runs_in_ci = |module: &str| scenarios.iter().any(|file| file.module.starts_with(module));
     progress.step("installing the tools of CI", || {
+        nextest::install(progress)?;
         checks::install_tools(progress)?;
         compatibility::install_tools(progress)?;
         tools::ensure_valgrind(progress)?;

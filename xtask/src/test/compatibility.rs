@@ -3,7 +3,7 @@
 mod crates;
 mod exports;
 mod facts;
-pub(crate) mod rust;
+mod rust;
 mod rustdoc;
 mod signature;
 #[cfg(test)]

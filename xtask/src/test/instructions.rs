@@ -4,12 +4,10 @@
 //! Unlike timings, instruction counts do not depend on system load. Valgrind counts two runs of different length, and
 //! their difference excludes startup and shutdown.
 
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::interrupt::Interrupt;
 use groupcache_local_kubernetes::tools::{self, cargo, run};
 
 use crate::test::compiled::{Build, Compiled};
@@ -28,9 +26,12 @@ struct Way {
     expected: u64,
 }
 
-/// `Group::get`, in a release build. The first 100,000 hits in 30 seconds cost more, because more are recorded.
+/// `Group::get`, compiled with the tests. The first 100,000 hits in 30 seconds cost more, because more are recorded.
 const IN_THE_PROCESS: Way =
     Way { name: "a hit in process", arguments: &[], runs: [110_000, 210_000], expected: 820 };
+
+/// The same in a release build, which takes minutes to compile, and so is counted only with `--all`.
+const OPTIMIZED: Way = Way { name: "an optimized hit in process", expected: 820, ..IN_THE_PROCESS };
 
 /// Gets over a node's protocols, through an in-memory connection. These use the debug binary compiled with the tests,
 /// because an optimized node takes minutes to build, so the counts are only comparable with each other.
@@ -52,25 +53,24 @@ const TOLERANCE_PERCENT: u64 = 5;
 /// Counts the instructions of a Get for each way.
 ///
 /// # Errors
-/// When a count differs from the expected one, in either direction.
+/// When a count differs from the expected one, in either direction, or Valgrind cannot be installed.
 pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     if !cfg!(target_arch = "x86_64") {
         world.progress.say("skipping the instruction counts: the expected counts are known only for x86-64");
         return Ok(());
     }
-    if let Err(missing) = tools::ensure_valgrind(world.progress) {
-        world.progress.say(&format!("skipping the instruction counts: {missing:#}"));
-        return Ok(());
-    }
-    let optimised = build_optimized(&world.interrupt, world.progress)?;
+    tools::ensure_valgrind(world.progress)?;
     let tested = world.compiled(Build::Main)?;
-    let mut ways = vec![(optimised.program("hits")?, IN_THE_PROCESS)];
+    let mut ways = vec![(tested.program("hits")?.clone(), IN_THE_PROCESS)];
     for way in OVER_PROTOCOLS {
-        ways.push((tested.program("gets-by-port")?, way));
+        ways.push((tested.program("gets-by-port")?.clone(), way));
+    }
+    if world.all {
+        ways.push((build_optimized(world)?, OPTIMIZED));
     }
     let mut changed = Vec::new();
     for (program, Way { name, arguments, runs, expected }) in ways {
-        let [few, many] = runs.map(|gets| instructions(program, arguments, gets));
+        let [few, many] = runs.map(|gets| instructions(&program, arguments, gets));
         let counted = (many? - few?) / (runs[1] - runs[0]);
         let result = format!("{name} takes {counted} instructions; {expected} are expected");
         world.progress.say(&result);
@@ -87,10 +87,12 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
 }
 
 /// Builds the binary that makes hits in its own process.
-pub(crate) fn build_optimized(interrupt: &Interrupt, progress: &Progress) -> Result<Compiled> {
+fn build_optimized(world: &World<'_>) -> Result<PathBuf> {
     let mut command = cargo::command();
     command.args(["build", "--release", "--package", "groupcache-group", "--example", "hits"]);
-    progress.step("compiling an optimized group", || Compiled::run(&mut command, interrupt))
+    let title = "compiling an optimized group";
+    let compiled = world.progress.step(title, || Compiled::run(&mut command, &world.interrupt))?;
+    compiled.program("hits").cloned()
 }
 
 fn instructions(program: &Path, arguments: &[&str], gets: u64) -> Result<u64> {

@@ -2,7 +2,6 @@
 
 use std::fs;
 use std::path::Path;
-use std::time::Instant;
 
 use anyhow::{Context, Result};
 use groupcache_local_kubernetes::cluster::Cluster;
@@ -13,9 +12,10 @@ use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{self, previous_release};
 
 use crate::test::compiled::Build;
+use crate::test::part::Part;
 use crate::test::scenarios::Scenarios;
 use crate::test::world::{self, World};
-use crate::test::{go_client, minutes, rbac, registry, release};
+use crate::test::{go_client, rbac, registry, release};
 
 /// Installs the operator and runs the scenarios. Each prints its result in one line.
 ///
@@ -26,8 +26,9 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     let mut scenarios = Scenarios::find("kubernetes", world)?;
     let with_three_hosts = scenarios.split_off("alone::zones")?;
     if !scenarios.is_empty() {
-        // With `--only`, only the selected scenarios run.
-        let full_run = world.all && world.only.is_none();
+        // Such a run also tests the operator's installation, and uses all of its permissions.
+        let full_run =
+            world.all && world.only.is_none() && matches!(world.part, None | Some(Part::Kubernetes));
         run_in_cluster(world, scenarios, full_run)?;
     }
     if let Some(scenarios) = with_three_hosts {
@@ -50,7 +51,7 @@ fn run_in_cluster(world: &mut World<'_>, mut scenarios: Scenarios, full_run: boo
     scenarios.set("GROUPCACHECTL", groupcachectl);
     scenarios.set("KUBECTL_GROUPCACHE", world.compiled(Build::Main)?.program("kubectl-groupcache")?);
     scenarios.set("XTASK", &world.xtask);
-    let needs_python = full_run || world.only.is_some();
+    let needs_python = world.all || world.only.is_some();
     let (cluster, images) = world.cluster_with_images()?;
     if needs_python {
         scenarios.set("PYTHON_IMAGE", python::load(cluster, progress)?.to_string());
@@ -81,12 +82,9 @@ fn run_in_cluster(world: &mut World<'_>, mut scenarios: Scenarios, full_run: boo
         scenarios.logs().display(),
         cluster.logs().display()
     );
-    let started = Instant::now();
-    let result = scenarios.run(world);
-    print!("{}", minutes::table(scenarios.logs(), started.elapsed()));
-    let result = result.context(logs);
+    let result = scenarios.run(world).context(logs);
     // Permissions are checked even after a failure, because a missing one may be the cause. Unused permissions are
-    // reported only if all scenarios have run.
+    // reported only if all scenarios of a full run have passed.
     let all_passed = full_run && result.is_ok();
     let cluster = world.cluster()?;
     let permissions =

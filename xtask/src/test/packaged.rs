@@ -20,8 +20,8 @@ use crate::test::{clients, python_client};
 use crate::{package, publish};
 
 const ARCHITECTURES: [Architecture; 2] = [Architecture::Amd64, Architecture::Arm64];
-/// The names of the checks, for `--only`.
-const CHECKS: [&str; 5] = ["crates", "minimum_rust", "python", "binaries", "install"];
+/// The names of the checks, for `--only` and `--part`.
+pub(super) const CHECKS: [&str; 5] = ["crates", "minimum_rust", "python", "binaries", "install"];
 
 /// Runs the selected checks.
 ///
@@ -30,7 +30,10 @@ const CHECKS: [&str; 5] = ["crates", "minimum_rust", "python", "binaries", "inst
 pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     let progress = world.progress;
     let only = world.only.clone();
-    let is_selected = |name: &str| only.as_ref().is_none_or(|word| name.contains(word));
+    let part = world.part;
+    let is_selected = |name: &str| {
+        only.as_ref().is_none_or(|word| name.contains(word)) && part.is_none_or(|part| part.has(name))
+    };
     ensure!(CHECKS.into_iter().any(is_selected), "--only matches none of {}", CHECKS.join(", "));
     if is_selected("crates") {
         progress.step("packaging and building the public crates", || check_crates(world))?;

@@ -1,7 +1,6 @@
 //! The result of a test run: tables of the steps and the tiers, and a list of the failures.
 
 use std::fmt::Write;
-use std::path::PathBuf;
 use std::time::Duration;
 
 use anyhow::Error;
@@ -48,8 +47,8 @@ pub(crate) fn steps(steps: &[StepTime]) -> String {
     text
 }
 
-/// The table of the tiers.
-pub(crate) fn table(rows: &[Row]) -> String {
+/// The table of the tiers. The total can be less than their sum, because some run at the same time.
+pub(crate) fn table(rows: &[Row], total: Duration) -> String {
     let mut text = String::from("\ntier         minutes  result\n");
     let mut line = |name: &str, elapsed: Duration, outcome: &str| {
         // Writing to a string cannot fail.
@@ -58,39 +57,7 @@ pub(crate) fn table(rows: &[Row]) -> String {
     for row in rows {
         line(&row.tier.name(), row.elapsed, row.outcome.name());
     }
-    line(
-        "all",
-        rows.iter().map(|row| row.elapsed).sum(),
-        if failures(rows).is_none() { "passed" } else { "FAILED" },
-    );
-    text
-}
-
-/// The lines below the table that describe what `--all` would add; empty if it adds nothing to these tiers.
-pub(crate) fn added_by_all(tiers: impl Iterator<Item = (String, String)>) -> String {
-    let mut text = String::new();
-    for (tier, added) in tiers.filter(|(_, added)| !added.is_empty()) {
-        if text.is_empty() {
-            text.push_str("\n--all would add\n");
-        }
-        // Writing to a string cannot fail.
-        writeln!(text, "{tier:<12} {added}").ok();
-    }
-    text
-}
-
-/// The last lines of a run, which name the scenarios that failed and then passed; empty if there are none.
-pub(crate) fn flaky(scenarios: &[(String, PathBuf)]) -> String {
-    let mut text = String::new();
-    for (name, output) in scenarios {
-        // Writing to a string cannot fail.
-        writeln!(
-            text,
-            "\nFLAKY: {name} failed, and passed on a retry. Output of the first run: {}",
-            output.display()
-        )
-        .ok();
-    }
+    line("all", total, if failures(rows).is_none() { "passed" } else { "FAILED" });
     text
 }
 
@@ -128,23 +95,6 @@ mod tests {
     }
 
     #[test]
-    fn a_flaky_scenario_is_named_with_its_first_output() {
-        let text = flaky(&[("drain::sigterm".to_owned(), "logs/together.txt".into())]);
-
-        assert!(text.contains("drain::sigterm failed") && text.contains("logs/together.txt"), "{text}");
-        assert_eq!(flaky(&[]), "");
-    }
-
-    #[test]
-    fn tiers_to_which_all_adds_nothing_are_left_out() {
-        let tiers =
-            [("unit", ""), ("docs", "pages")].map(|(tier, added)| (tier.to_owned(), added.to_owned()));
-
-        assert_eq!(added_by_all(tiers.into_iter()), "\n--all would add\ndocs         pages\n");
-        assert_eq!(added_by_all([("unit".to_owned(), String::new())].into_iter()), "");
-    }
-
-    #[test]
     fn only_long_steps_are_listed() {
         let step = |title: &str, seconds| StepTime {
             title: title.to_owned(),
@@ -166,7 +116,7 @@ mod tests {
         ];
 
         assert_eq!(
-            table(&rows),
+            table(&rows, Duration::from_secs(180)),
             "\ntier         minutes  result\n\
              unit             1.5  passed\n\
              docs             1.5  FAILED\n\

@@ -1,156 +1,86 @@
-//! The tiers that consist of ordinary Rust tests: `unit`, `docs`, `services`, `schedules` and `model`.
+//! The tiers that consist of ordinary Rust tests: `unit`, `docs`, `services`, `tooling`, `schedules` and `model`.
 
-use std::fs::File;
-use std::path::Path;
-use std::sync::{Mutex, mpsc};
-use std::{io, thread};
+use std::process::Command;
 
 use anyhow::{Result, ensure};
 use cargo_metadata::MetadataCommand;
-use groupcache_local_kubernetes::tools::interrupt::Interrupt;
-use groupcache_local_kubernetes::tools::{self, cargo, conda, host, pgbouncer};
+use groupcache_local_kubernetes::tools::{self, cargo, conda, host, pgbouncer, run};
 use groupcache_postgres_server::client::PROGRAMS_VARIABLE;
 use groupcache_postgres_server::pooler;
 
-use crate::test::batch::Batch;
-use crate::test::compiled::{self, Build, TestProgram};
-use crate::test::scenarios::fresh_logs;
+use crate::test::compiled::{self, Build};
+use crate::test::nextest;
 use crate::test::world::World;
 
-/// Files in `tests/` whose tests mostly wait for sockets and timers, so that more of them run in parallel than there
-/// are cores. With 16, two cores were so busy that nodes timed out.
-const WAITING: [&str; 3] = ["node", "spread", "cluster"];
-const WAITING_THREADS: &str = "8";
-/// Test binaries that run at the same time.
-const WORKERS: usize = 2;
-/// The directory of the model checker. It shares no code with the cache, so only its own changes can affect the result.
-const MODEL: &str = "model";
-/// The modules of tests that run under many thread interleavings, in a separate binary.
-const SCHEDULES: &str = "schedules";
 /// The conda-forge package that `--all` tests besides Debian's.
 const RECENT_POSTGRES: &str = "postgresql=18";
 /// The modules of tests that run only with `--all`.
 const LONG: &str = "long::";
-/// Files in `tests/` that have tiers of their own.
-const SCENARIOS: [&str; 2] = ["process", "kubernetes"];
+/// The tests of [`Build::Main`] that have tiers of their own, besides those of the default members.
+const OTHER_TIERS: &str = "package(=groupcache-model) | binary_id(=groupcache-e2e::process) | binary_id(=groupcache-e2e::kubernetes)";
 
-/// Runs the tests of the default members.
+/// Runs the tests of the default members. The default tiers by themselves need nothing but Rust, so they use
+/// `cargo test`.
 pub(crate) fn unit(world: &mut World<'_>) -> Result<()> {
-    let compiled = world.compiled(Build::Unit)?;
-    run("unit", compiled.tests.iter(), "", world)
+    if world.lints || world.repeat.is_wanted() {
+        return run_tests(Build::Unit, "all()", world);
+    }
+    world.compiled(Build::Unit)?;
+    if let Some(word) = &world.only {
+        let list = run::output(cargo_test(world).arg("--list"))?;
+        ensure!(list.contains(": test\n"), "no test of tier unit has {word:?} in its name");
+    }
+    // As many as in `.config/nextest.toml`, which has the reason.
+    world.run(cargo_test(world).arg("--test-threads=8"))
 }
 
-/// Runs the tests with PostgreSQL, and all tests that belong to no other tier. With `--all`, the former run again
-/// with recent versions of PostgreSQL and PgBouncer.
+fn cargo_test(world: &World<'_>) -> Command {
+    let mut command = cargo::command();
+    command.args(["test", "--locked", "--no-fail-fast", "--tests", "--"]).args(&world.only);
+    if !world.all {
+        command.args(["--skip", LONG]);
+    }
+    command
+}
+
+/// Runs the tests with PostgreSQL. With `--all`, they run again with recent versions of PostgreSQL and PgBouncer.
 pub(crate) fn services(world: &mut World<'_>) -> Result<()> {
     tools::ensure_test_tools(world.progress)?;
-    let unit = world.compiled(Build::Unit)?;
-    let main = world.compiled(Build::Main)?;
-    let postgres = world.compiled(Build::Postgres)?;
-    let has_another_tier = |program: &TestProgram| {
-        unit.tests.iter().any(|other| other.folder == program.folder && other.name == program.name)
-            || SCENARIOS.contains(&program.name.as_str())
-            || program.folder.ends_with(MODEL)
-    };
-    let others = main.tests.iter().filter(|program| !has_another_tier(program));
-    run("services", postgres.tests.iter().chain(others), "", world)?;
+    run_tests(Build::Postgres, "all()", world)?;
     if !world.all {
         return Ok(());
     }
-    let variables = [
-        (PROGRAMS_VARIABLE.to_owned(), conda::ensure(RECENT_POSTGRES, world.progress)?.into()),
-        (pooler::PROGRAM_VARIABLE.to_owned(), pgbouncer::ensure_recent(world.progress)?.into()),
-    ];
-    let mut batches = batches(postgres.tests.iter(), "", world)?;
-    batches.iter_mut().for_each(|batch| batch.variables = &variables);
-    run_batches("services-recent", &batches, world)
+    let mut recent = nextest::command(Build::Postgres, "all()", world)?;
+    recent.env(PROGRAMS_VARIABLE, conda::ensure(RECENT_POSTGRES, world.progress)?);
+    recent.env(pooler::PROGRAM_VARIABLE, pgbouncer::ensure_recent(world.progress)?);
+    nextest::run(&mut recent, world)
+}
+
+/// Runs all tests that belong to no other tier.
+pub(crate) fn tooling(world: &mut World<'_>) -> Result<()> {
+    tools::ensure_test_tools(world.progress)?;
+    let metadata = MetadataCommand::new().current_dir(host::workspace()).no_deps().exec()?;
+    let mut filterset = format!("all() - ({OTHER_TIERS})");
+    for package in metadata.workspace_default_packages() {
+        filterset.push_str(&format!(" - package(={})", package.name));
+    }
+    run_tests(Build::Main, &filterset, world)
 }
 
 /// Runs the tests that explore thread interleavings.
 pub(crate) fn schedules(world: &mut World<'_>) -> Result<()> {
-    let compiled = world.compiled(Build::Schedules)?;
-    run(SCHEDULES, compiled.tests.iter(), SCHEDULES, world)
+    run_tests(Build::Schedules, "test(schedules)", world)
 }
 
 /// Runs the model checker.
 pub(crate) fn model(world: &mut World<'_>) -> Result<()> {
-    let compiled = world.compiled(Build::Main)?;
-    run(MODEL, compiled.tests.iter().filter(|program| program.folder.ends_with(MODEL)), "", world)
+    run_tests(Build::Model, "all()", world)
 }
 
-/// Runs the tests whose names contain `module` and the `--only` filter, and continues after a failure.
-fn run<'a>(
-    tier: &str,
-    programs: impl Iterator<Item = &'a TestProgram>,
-    module: &str,
-    world: &World<'_>,
-) -> Result<()> {
-    let batches = batches(programs, module, world)?;
-    let word = world.only.as_deref().unwrap_or_default();
-    ensure!(!batches.is_empty(), "no test of tier {tier} has {word:?} in its name");
-    run_batches(tier, &batches, world)
-}
-
-fn batches<'a>(
-    programs: impl Iterator<Item = &'a TestProgram>,
-    module: &str,
-    world: &World<'_>,
-) -> Result<Vec<Batch<'a>>> {
-    let word = world.only.as_deref().unwrap_or_default();
-    let mut batches = Vec::new();
-    for program in programs {
-        let mut names = program.names(&[module, word])?;
-        names.retain(|name| world.all || !name.contains(LONG));
-        batches.push(batch(program, names));
-    }
-    batches.retain(|batch| !batch.tests.is_empty());
-    Ok(batches)
-}
-
-fn run_batches(name: &str, batches: &[Batch<'_>], world: &World<'_>) -> Result<()> {
-    let logs = fresh_logs(name)?;
-    if world.repeat.is_wanted() {
-        return world.repeat.run(batches, &logs, &world.interrupt);
-    }
-    run_once(batches, &logs, &world.interrupt)
-}
-
-/// The tests of a binary, with the number of threads that suits them.
-fn batch(program: &TestProgram, tests: Vec<String>) -> Batch<'_> {
-    let threads =
-        if WAITING.contains(&program.name.as_str()) { &["--test-threads", WAITING_THREADS][..] } else { &[] };
-    let arguments = threads.iter().map(ToString::to_string).collect();
-    // Two crates can have test files of the same name.
-    let name = format!("{}-{}", program.folder.file_name().unwrap_or_default().display(), program.name);
-    Batch { name, program, tests, arguments, variables: &[] }
-}
-
-/// Runs [`WORKERS`] batches at a time, and prints the output of each when it ends.
-fn run_once(batches: &[Batch<'_>], logs: &Path, interrupt: &Interrupt) -> Result<()> {
-    let mut queue: Vec<&Batch<'_>> = batches.iter().collect();
-    // The batches that mostly wait take longest, so they start first.
-    queue.sort_by_key(|batch| WAITING.iter().rev().position(|name| *name == batch.program.name));
-    let queue = Mutex::new(queue);
-    let (results, finished) = mpsc::channel();
-    let next = || queue.lock().ok()?.pop().filter(|_| interrupt.check().is_ok());
-    let mut failed = Vec::new();
-    thread::scope(|scope| -> Result<()> {
-        for results in vec![results; WORKERS] {
-            scope.spawn(move || {
-                while let Some(batch) = next() {
-                    results.send((batch, batch.run(logs, false, interrupt))).ok();
-                }
-            });
-        }
-        for (batch, failures) in finished {
-            eprintln!("\ntests of {} in {}", batch.program.name, batch.program.folder.display());
-            io::copy(&mut File::open(batch.output(logs))?, &mut io::stdout())?;
-            failed.extend(failures.unwrap_or_else(|error| vec![format!("{error:#}")]));
-        }
-        interrupt.check()
-    })?;
-    ensure!(failed.is_empty(), "these tests failed; their output is above: {}", failed.join(", "));
-    Ok(())
+fn run_tests(build: Build, filterset: &str, world: &mut World<'_>) -> Result<()> {
+    let filterset = if world.all { filterset.to_owned() } else { format!("({filterset}) - test({LONG})") };
+    let mut command = nextest::command(build, &filterset, world)?;
+    nextest::run(&mut command, world)
 }
 
 /// Runs the doc tests. With `--all`, also builds the documentation, without warnings.

@@ -1,28 +1,26 @@
-//! Runs a tier's scenarios: in parallel if they mostly wait, otherwise sequentially.
+//! Selects the scenarios of a tier, and runs them with their environment.
 
 use std::ffi::OsString;
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use anyhow::{Context, Result, bail, ensure};
+use anyhow::{Context, Result, bail};
 use groupcache_local_kubernetes::tools::cargo;
 
-use crate::test::batch::Batch;
-use crate::test::compiled::{Build, TestProgram};
-use crate::test::scenario_list::{self, Kind, Scenario};
+use crate::test::compiled::Build;
+use crate::test::nextest;
+use crate::test::part::{self, Part};
+use crate::test::scenario_files::{self, ScenarioFile};
 use crate::test::world::World;
 
 /// The prefix of the environment variables that scenarios read.
 const VARIABLE_PREFIX: &str = "GROUPCACHE_E2E_";
 
-/// How many scenarios that mostly wait run at a time.
-const PARALLEL: u8 = 3;
-
 /// The scenarios of one tier that are to run, and their environment.
 #[derive(Debug)]
 pub(crate) struct Scenarios {
     tier: &'static str,
-    selected: Vec<Scenario>,
+    modules: Vec<String>,
     logs: PathBuf,
     variables: Vec<(String, OsString)>,
 }
@@ -34,14 +32,19 @@ impl Scenarios {
     /// # Errors
     /// When no scenario matches: a misspelled name must not look like success.
     pub(crate) fn find(tier: &'static str, world: &World<'_>) -> Result<Self> {
-        let selected = select(scenario_list::scenarios(tier)?, world.only.as_deref(), world.all);
-        if selected.is_empty() {
+        let mut modules = Vec::new();
+        for file in scenario_files::read(tier)? {
+            if is_selected(&file, world.only.as_deref(), world.part, world.all) {
+                modules.push(file.module);
+            }
+        }
+        if modules.is_empty() {
             let word = world.only.as_deref().unwrap_or_default();
             bail!(
                 "no scenario of tier {tier} has {word:?} in its name; the scenarios are the files of e2e/tests/{tier}"
             );
         }
-        Ok(Self { tier, selected, logs: fresh_logs(tier)?, variables: Vec::new() })
+        Ok(Self { tier, modules, logs: fresh_logs(tier)?, variables: Vec::new() })
     }
 
     /// The directory of the scenarios' logs.
@@ -49,13 +52,13 @@ impl Scenarios {
         &self.logs
     }
 
-    /// Whether a scenario of this module is to run.
+    /// Whether a scenario of this module, or of one below it, is to run.
     pub(crate) fn has(&self, module: &str) -> bool {
-        self.selected.iter().any(|scenario| scenario.name.starts_with(module))
+        self.modules.iter().any(|selected| selected.starts_with(module))
     }
 
     pub(crate) fn is_empty(&self) -> bool {
-        self.selected.is_empty()
+        self.modules.is_empty()
     }
 
     /// Takes out the scenarios of this module, for a run of their own. `None` if none is selected.
@@ -66,9 +69,9 @@ impl Scenarios {
         if !self.has(module) {
             return Ok(None);
         }
-        let selected = self.selected.extract_if(.., |scenario| scenario.name.starts_with(module)).collect();
+        let modules = self.modules.extract_if(.., |selected| selected.starts_with(module)).collect();
         let logs = fresh_logs(&format!("{}-{}", self.tier, module.replace("::", "-")))?;
-        Ok(Some(Self { tier: self.tier, selected, logs, variables: Vec::new() }))
+        Ok(Some(Self { tier: self.tier, modules, logs, variables: Vec::new() }))
     }
 
     /// Sets an environment variable for the scenarios. The name gets the prefix `GROUPCACHE_E2E_`.
@@ -76,93 +79,46 @@ impl Scenarios {
         self.variables.push((format!("{VARIABLE_PREFIX}{name}"), value.into()));
     }
 
-    /// Runs the scenarios. The sequential ones run even if a parallel one failed, so that one run shows every failure.
+    /// Runs the scenarios.
     ///
     /// # Errors
     /// When a scenario fails.
     pub(crate) fn run(&self, world: &mut World<'_>) -> Result<()> {
-        let compiled = world.compiled(Build::Main)?;
-        let program = compiled.test(self.tier)?;
-        let [together, alone] =
-            [("together", true, PARALLEL), ("alone", false, 1)].map(|group| self.batch(program, group));
+        let mut command = nextest::command(Build::Main, &self.filterset()?, world)?;
+        command.arg("--profile=scenarios");
         if world.repeat.is_wanted() {
-            let batches: Vec<Batch<'_>> = [together, alone].into_iter().flatten().collect();
-            return world.repeat.run(&batches, &self.logs, &world.interrupt);
+            // The next round would overwrite the logs of the failure.
+            command.arg("--fail-fast");
         }
-        let together = together.map_or(Ok(()), |batch| self.run_batch(&batch, world));
-        world.interrupt.check()?;
-        let alone = alone.map_or(Ok(()), |batch| self.run_batch(&batch, world));
-        together.and(alone)
+        command.env(format!("{VARIABLE_PREFIX}LOGS"), &self.logs).envs(self.variables.iter().cloned());
+        nextest::run(&mut command, world)
     }
 
-    /// The scenarios that mostly wait, or those that do not; `None` if there are none.
-    fn batch<'a>(
-        &'a self,
-        program: &'a TestProgram,
-        (name, waits, threads): (&str, bool, u8),
-    ) -> Option<Batch<'a>> {
-        let matching = self.selected.iter().filter(|scenario| scenario.waits == waits);
-        let tests: Vec<String> = matching.map(|scenario| scenario.name.clone()).collect();
-        let arguments = ["--nocapture", "--test-threads", &threads.to_string()].map(str::to_owned).into();
-        (!tests.is_empty()).then(|| Batch {
-            name: name.to_owned(),
-            program,
-            tests,
-            arguments,
-            variables: &self.variables,
-        })
-    }
-
-    /// Runs scenarios, retrying failed ones once.
-    fn run_batch(&self, batch: &Batch<'_>, world: &mut World<'_>) -> Result<()> {
-        for scenario in self.selected.iter().filter(|scenario| batch.tests.contains(&scenario.name)) {
-            world.progress.say(&format!("{}: {}", scenario.name, scenario.proves));
+    /// Excludes the other files, so that a test which is in no known module runs instead of being forgotten.
+    fn filterset(&self) -> Result<String> {
+        let mut filterset = format!("binary_id(=groupcache-e2e::{})", self.tier);
+        let mut others: Vec<String> =
+            scenario_files::read(self.tier)?.into_iter().map(|file| file.module).collect();
+        others.retain(|module| !self.modules.contains(module));
+        if !others.is_empty() {
+            filterset.push_str(&format!(" - test(/^({})::[^:]+$/)", others.join("|")));
         }
-        let title = format!("the scenarios that run {}", batch.name);
-        let failed = world.progress.step(&title, || batch.run(&self.logs, true, &world.interrupt))?;
-        let flaky = retry(failed, &self.selected, |tests| {
-            world.progress.say(&format!("retrying failed scenarios: {}", tests.join(", ")));
-            let again = Batch { tests: tests.to_vec(), ..batch.clone() };
-            again.run(&self.logs.join("second"), true, &world.interrupt)
-        })?;
-        let output = batch.output(&self.logs);
-        world.flaky.extend(flaky.into_iter().map(|test| (test, output.clone())));
-        Ok(())
+        Ok(filterset)
     }
 }
 
-/// Retries failed scenarios once and returns the flaky ones, which then passed. If a scenario that tests a guarantee
-/// failed, the run fails without a retry.
-fn retry(
-    failed: Vec<String>,
-    scenarios: &[Scenario],
-    run: impl FnOnce(&[String]) -> Result<Vec<String>>,
-) -> Result<Vec<String>> {
-    let is_final = |name: &String| {
-        scenarios.iter().any(|scenario| scenario.name == *name && scenario.kind == Kind::Guarantee)
-    };
-    if failed.iter().any(is_final) {
-        bail!("failed scenarios: {}", failed.join(", "));
+fn is_selected(file: &ScenarioFile, only: Option<&str>, part: Option<Part>, all: bool) -> bool {
+    if only.is_some_and(|word| !file.has_test_with(word)) {
+        return false;
     }
-    let failed_twice = if failed.is_empty() { Vec::new() } else { run(&failed)? };
-    ensure!(failed_twice.is_empty(), "scenarios that failed twice: {}", failed_twice.join(", "));
-    Ok(failed)
-}
-
-/// The scenarios whose name contains the word. Without a word, all scenarios or the CI subset.
-fn select(mut scenarios: Vec<Scenario>, only: Option<&str>, all: bool) -> Vec<Scenario> {
-    scenarios.retain(|scenario| match only {
-        Some(word) => scenario.name.contains(word),
-        None => all || scenario.always,
-    });
-    scenarios
+    match part {
+        Some(part) => part.has(&file.module),
+        None => all || only.is_some() || part::runs_in_ci(&file.module),
+    }
 }
 
 /// An empty directory for the logs of a run.
-///
-/// # Errors
-/// When the directory of an earlier run cannot be removed.
-pub(crate) fn fresh_logs(name: &str) -> Result<PathBuf> {
+fn fresh_logs(name: &str) -> Result<PathBuf> {
     let folder = cargo::target_folder()?.join("test-logs").join(name);
     if folder.exists() {
         fs::remove_dir_all(&folder)?;
@@ -175,65 +131,20 @@ pub(crate) fn fresh_logs(name: &str) -> Result<PathBuf> {
 mod tests {
     use super::*;
 
-    fn scenario(name: &str, always: bool, kind: Kind) -> Scenario {
-        Scenario { name: name.into(), always, waits: true, kind, proves: "" }
+    fn herds(only: Option<&str>, part: Option<Part>, all: bool) -> Vec<String> {
+        let mut files = scenario_files::read("process").unwrap();
+        files.retain(|file| file.module.starts_with("herd") && is_selected(file, only, part, all));
+        let mut modules: Vec<String> = files.into_iter().map(|file| file.module).collect();
+        modules.sort();
+        modules
     }
 
     #[test]
-    fn a_word_also_selects_scenarios_that_otherwise_need_all() {
-        let names = |only, all| {
-            let scenarios = [("herd::cold", true), ("scale::grows", false)];
-            let scenarios = scenarios.map(|(name, always)| scenario(name, always, Kind::Guarantee));
-            select(scenarios.to_vec(), only, all)
-                .into_iter()
-                .map(|scenario| scenario.name)
-                .collect::<Vec<_>>()
-        };
-        assert_eq!(names(None, false), ["herd::cold"]);
-        assert_eq!(names(None, true), ["herd::cold", "scale::grows"]);
-        assert_eq!(names(Some("scale"), false), ["scale::grows"]);
-        assert!(names(Some("none"), true).is_empty());
-    }
-
-    /// Retries the scenarios in the first list; those in the second fail again. Returns the flaky ones and whether a
-    /// retry happened.
-    fn retried(failed: &[&str], again: &[&str]) -> (Result<Vec<String>>, bool) {
-        let owned = |names: &[&str]| names.iter().map(ToString::to_string).collect::<Vec<_>>();
-        let scenarios = [
-            scenario("herd::cold", true, Kind::Guarantee),
-            scenario("drain::sigterm", true, Kind::Behavior),
-            scenario("dev::runs", true, Kind::Behavior),
-        ];
-        let mut ran = false;
-        let result = retry(owned(failed), &scenarios, |tests| {
-            assert_eq!(tests, failed);
-            ran = true;
-            Ok(owned(again))
-        });
-        (result, ran)
-    }
-
-    #[test]
-    fn a_failed_scenario_runs_once_more_and_is_reported_if_it_passes() {
-        let (flaky, ran) = retried(&["drain::sigterm", "dev::runs"], &[]);
-
-        assert!(ran);
-        assert_eq!(flaky.unwrap(), ["drain::sigterm", "dev::runs"]);
-        assert!(!retried(&[], &[]).1);
-    }
-
-    #[test]
-    fn a_scenario_that_fails_twice_fails_the_run() {
-        let (result, _) = retried(&["drain::sigterm", "dev::runs"], &["dev::runs"]);
-
-        assert_eq!(result.unwrap_err().to_string(), "scenarios that failed twice: dev::runs");
-    }
-
-    /// Catches: a rarely violated guarantee being dismissed as a flaky test.
-    #[test]
-    fn a_scenario_that_tests_a_guarantee_is_never_retried() {
-        let (result, ran) = retried(&["drain::sigterm", "herd::cold"], &[]);
-
-        assert!(result.is_err() && !ran);
+    fn a_long_scenario_runs_with_all_in_its_part_and_by_name() {
+        assert_eq!(herds(None, None, false), ["herd"]);
+        assert_eq!(herds(None, None, true), ["herd", "herd::ten_thousand"]);
+        assert_eq!(herds(None, Some(Part::ProcessLoad), true), ["herd::ten_thousand"]);
+        assert_eq!(herds(Some("herd::ten_"), None, false), ["herd::ten_thousand"]);
+        assert!(herds(Some("misspelled"), None, true).is_empty());
     }
 }

@@ -7,6 +7,7 @@ use anyhow::{Context, Result};
 
 use crate::sim;
 use crate::test::compiled::Build;
+use crate::test::nextest;
 use crate::test::world::World;
 
 /// The number of seeds without `--all`. Most bugs show up in the first few.
@@ -36,8 +37,8 @@ const KINDS: [(Option<&str>, u64); 9] = [
 /// When a guarantee was violated, or a disabled rule went unnoticed. The simulation prints the command that reproduces
 /// the failure.
 pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
-    // The build with the real transport can do everything, but takes longer.
-    let build = if world.has_compiled(Build::Transport) { Build::Transport } else { Build::Simulation };
+    // The build with the real transport can do everything, but takes longer. The system tiers need it anyway.
+    let build = if world.lints { Build::Transport } else { Build::Simulation };
     let program = program(world, build)?;
     for (kind, seeds) in KINDS {
         world
@@ -57,9 +58,8 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
 /// # Errors
 /// When a test fails, or a guarantee was violated.
 pub(crate) fn transport(world: &mut World<'_>) -> Result<()> {
-    for tests in &world.compiled(Build::Transport)?.tests {
-        world.run(&mut tests.command())?;
-    }
+    let mut tests = nextest::command(Build::Transport, "all()", world)?;
+    nextest::run(&mut tests, world)?;
     let program = program(world, Build::Transport)?;
     let mut command = Command::new(&program);
     command.arg(sim::WIRE).args(limit(world, WIRE_SEEDS));

@@ -1,9 +1,6 @@
 //! The tiers of tests, and which of them each level of `cargo xtask test` runs.
 
 use clap::ValueEnum;
-use groupcache_local_kubernetes::tools::distribution::Distribution;
-
-use crate::test::scenario_list;
 
 /// How much a run covers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -44,8 +41,10 @@ pub(crate) enum Tier {
     Checks,
     /// The Rust and Go APIs and the .proto files, compared with the previous release (--system)
     Compatibility,
-    /// Tests with PostgreSQL, and those of xtask, the examples, benchmarks and test tools (--system)
+    /// Tests with PostgreSQL (--system)
     Services,
+    /// The tests of xtask, the examples, the benchmarks and the test tools (--system)
+    Tooling,
     /// The cache under thousands of thread interleavings (--system)
     Schedules,
     /// The simulation over the node's real transport, and the simulation's own tests (--system)
@@ -90,31 +89,10 @@ impl Tier {
         }
     }
 
-    /// Describes what `--all` adds to this tier; empty if it adds nothing.
-    pub(crate) fn added_by_all(self) -> String {
-        match self {
-            Self::Unit => "long tests".to_owned(),
-            Self::Docs => "a build of the API documentation".to_owned(),
-            Self::Simulation => "200 seeds, and a run with each rule disabled".to_owned(),
-            Self::Services => "long tests, PostgreSQL 18 and a recent PgBouncer".to_owned(),
-            Self::Transport => {
-                "10 seeds, and 1,000 each for near caches, direct writes and late writes".to_owned()
-            }
-            Self::Process => scenario_list::added_by_all("process"),
-            Self::Chart => format!("Kubernetes {}", Distribution::Source.version()),
-            Self::Kubernetes => format!(
-                "Kubernetes {}, operator upgrades, a registry, unused permissions, {}",
-                Distribution::Source.version(),
-                scenario_list::added_by_all("kubernetes")
-            ),
-            _ => String::new(),
-        }
-    }
-
     /// Whether the tier consists of named tests, which can be selected and repeated.
     pub(crate) fn has_named_tests(self) -> bool {
-        use Tier::{Kubernetes, Model, Process, Schedules, Services, Unit};
-        matches!(self, Unit | Services | Schedules | Model | Process | Kubernetes)
+        use Tier::{Kubernetes, Model, Process, Schedules, Services, Tooling, Unit};
+        matches!(self, Unit | Services | Tooling | Schedules | Model | Process | Kubernetes)
     }
 }
 

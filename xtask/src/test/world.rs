@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::env;
 use std::path::PathBuf;
 use std::process::Command;
-use std::rc::Rc;
+use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use groupcache_local_kubernetes::cluster::Cluster;
@@ -16,6 +16,7 @@ use groupcache_local_kubernetes::tools::{cargo, host};
 
 use crate::test::TestCommand;
 use crate::test::compiled::{Build, Compiled};
+use crate::test::part::Part;
 use crate::test::repeat::Repeat;
 
 /// The name of the test cluster, which is separate from the demo's cluster.
@@ -33,10 +34,10 @@ pub(crate) struct World<'a> {
     pub(crate) binaries: Option<PathBuf>,
     /// Whether to repeat the tests of a tier, to find flaky tests.
     pub(crate) repeat: Repeat,
-    /// The scenarios that failed and then passed, each with the file of the first run's output.
-    pub(crate) flaky: Vec<(String, PathBuf)>,
     /// Also run the long tests, with release binaries.
     pub(crate) all: bool,
+    /// Of those, run only this part.
+    pub(crate) part: Option<Part>,
     /// Whether builds run the lints. The quick tiers by themselves do not, so that they need no clippy.
     pub(crate) lints: bool,
     /// Whether rustc is the version pinned in the Dockerfile. Warnings and changed instruction counts fail the run only
@@ -44,7 +45,9 @@ pub(crate) struct World<'a> {
     pub(crate) is_pinned_compiler: bool,
     /// The path of the xtask binary. It is read at startup, because building the tests replaces the file.
     pub(crate) xtask: PathBuf,
-    compiled: BTreeMap<Build, Rc<Compiled>>,
+    /// For each build, the file in which cargo-nextest has listed its test binaries.
+    pub(crate) test_binaries: BTreeMap<Build, PathBuf>,
+    compiled: BTreeMap<Build, Arc<Compiled>>,
     hosts: u8,
     cluster: Option<Cluster>,
     images: Option<Images>,
@@ -73,17 +76,40 @@ impl<'a> World<'a> {
             interrupt,
             only: command.only.clone(),
             binaries: command.binaries.clone(),
-            all: command.all,
+            all: command.all || command.part.is_some(),
+            part: command.part,
             lints,
             repeat: command.repeat.clone(),
-            flaky: Vec::new(),
             xtask: env::current_exe().context("reading the path of the xtask binary")?,
+            test_binaries: BTreeMap::new(),
             compiled: BTreeMap::new(),
             hosts: HOSTS,
             cluster: None,
             images: None,
             started_cluster: false,
         })
+    }
+
+    /// The same options and finished builds, for tiers that run in another thread and need no cluster.
+    pub(crate) fn in_background<'b>(&self, progress: &'b Progress) -> World<'b> {
+        World {
+            progress,
+            interrupt: self.interrupt.clone(),
+            only: self.only.clone(),
+            binaries: self.binaries.clone(),
+            repeat: self.repeat.clone(),
+            all: self.all,
+            part: self.part,
+            lints: self.lints,
+            is_pinned_compiler: self.is_pinned_compiler,
+            xtask: self.xtask.clone(),
+            test_binaries: self.test_binaries.clone(),
+            compiled: self.compiled.clone(),
+            hosts: HOSTS,
+            cluster: None,
+            images: None,
+            started_cluster: false,
+        }
     }
 
     /// Runs a command and shows its output, until it exits or the user interrupts it.
@@ -98,20 +124,15 @@ impl<'a> World<'a> {
     ///
     /// # Errors
     /// When something does not compile.
-    pub(crate) fn compiled(&mut self, build: Build) -> Result<Rc<Compiled>> {
+    pub(crate) fn compiled(&mut self, build: Build) -> Result<Arc<Compiled>> {
         if let Some(compiled) = self.compiled.get(&build) {
-            return Ok(Rc::clone(compiled));
+            return Ok(Arc::clone(compiled));
         }
         let title = format!("compiling {}", build.name());
         let compiled =
-            Rc::new(self.progress.step(&title, || Compiled::build(build, self.lints, &self.interrupt))?);
-        self.compiled.insert(build, Rc::clone(&compiled));
+            Arc::new(self.progress.step(&title, || Compiled::build(build, self.lints, &self.interrupt))?);
+        self.compiled.insert(build, Arc::clone(&compiled));
         Ok(compiled)
-    }
-
-    /// Whether this run has finished a build.
-    pub(crate) fn has_compiled(&self, build: Build) -> bool {
-        self.compiled.contains_key(&build)
     }
 
     /// The paths of the images' binaries, by name: those compiled with the tests, or with `--all` the static, optimized

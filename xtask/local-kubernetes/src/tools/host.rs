@@ -1,9 +1,12 @@
 //! Finds executables and directories on this machine, and checks that it can run a local cluster.
 
-use std::env;
 use std::path::{Path, PathBuf};
+use std::process::Command;
+use std::{env, fs};
 
 use anyhow::{Context, Result, bail};
+
+use crate::tools::run;
 
 /// The advice for machines that cannot run a local cluster.
 pub const ALTERNATIVES: &str = "A local cluster needs root on a Debian-like Linux, because it creates network namespaces, cgroups and mounts.\n\
@@ -27,8 +30,19 @@ pub fn require_root_on_linux() -> Result<()> {
     Ok(())
 }
 
+/// From now on, this thread and the threads and processes that it starts run only when nothing else needs the CPU.
+///
+/// # Errors
+/// When this is not Linux, or `chrt` is missing.
+pub fn use_only_idle_cpu() -> Result<()> {
+    let thread = fs::read_link("/proc/thread-self").context("reading the id of this thread")?;
+    let id = thread.file_name().context("/proc/thread-self names no thread")?;
+    run::output(Command::new("chrt").args(["--idle", "--pid", "0"]).arg(id)).map(drop)
+}
+
 /// The path of an executable: an absolute path as given, any other name on PATH or in the system's directories.
-pub(crate) fn find_program(name: &str) -> Option<PathBuf> {
+#[must_use]
+pub fn find_program(name: &str) -> Option<PathBuf> {
     if name.starts_with('/') {
         return Some(PathBuf::from(name)).filter(|path| path.exists());
     }

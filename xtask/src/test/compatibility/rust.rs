@@ -11,7 +11,7 @@ use groupcache_local_kubernetes::tools::{host, run};
 use crate::test::compatibility::crates::Crates;
 use crate::test::compatibility::exports::Scope;
 use crate::test::compatibility::{facts, rustdoc};
-use crate::test::compiled::{self, Compiled, MAIN_PACKAGES, TEST_FEATURES};
+use crate::test::compiled::{self, BUILD, Compiled, MAIN_PACKAGES, TEST_FEATURES};
 use crate::test::world::World;
 
 const SCOPE: Scope = Scope {
@@ -54,7 +54,7 @@ pub(super) fn check(world: &World<'_>) -> Result<()> {
 
     let folder = tempfile::tempdir()?;
     let mut build = compiled::cargo_command(world.lints);
-    build.arg("build").args(MAIN_PACKAGES.split(' ')).arg(TEST_FEATURES).args(EXAMPLES);
+    build.args(BUILD.split(' ')).args(MAIN_PACKAGES.split(' ')).arg(TEST_FEATURES).args(EXAMPLES);
     let compiled = Compiled::run(&mut build, &world.interrupt)?;
     rustdoc::write(host::workspace(), &PACKAGES, &compiled, folder.path())?;
     let comparison = facts::compare(&previous, &Crates::read(folder.path())?, &SCOPE)?;
@@ -71,7 +71,7 @@ pub(super) fn check(world: &World<'_>) -> Result<()> {
 ///
 /// # Errors
 /// When the release does not build.
-pub(crate) fn document_previous_release(world: &World<'_>) -> Result<PathBuf> {
+fn document_previous_release(world: &World<'_>) -> Result<PathBuf> {
     let compiler = run::output(Command::new("rustdoc").arg("--version"))?;
     let inputs = [PREVIOUS.commit, &compiler, &rustdoc::FLAGS.concat(), &PACKAGES.concat()];
     let version = cached_build::fingerprint(&[], &inputs)?;
