@@ -25,6 +25,8 @@ pub mod delivery;
 pub mod exemption;
 pub mod host;
 pub mod node;
+pub mod outgoing;
+pub mod peer_get;
 pub mod peers;
 pub mod server;
 

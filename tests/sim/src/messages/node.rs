@@ -18,6 +18,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::loader::SourceLoader;
 use crate::messages::delivery::{Delivery, Reply, Request};
+use crate::messages::outgoing::OutgoingCalls;
 use crate::messages::peers::{MessagePeers, PeerCall};
 use crate::network::Pod;
 use crate::plan::GROUP;
@@ -46,6 +47,8 @@ pub struct Node {
     pub delivery: Arc<Mutex<Delivery>>,
     /// The fetches that it is answering, by call.
     pub serving: Mutex<BTreeMap<u64, AbortHandle>>,
+    /// The fetches and peeks that it has sent.
+    pub outgoing: Arc<OutgoingCalls>,
     announcements: mpsc::Sender<(usize, Version)>,
 }
 
@@ -65,6 +68,7 @@ impl Node {
         leases.set_bounds(shared.plan.staleness(), shared.plan.staleness());
         let peers =
             MessagePeers::new(shared.clone(), delivery.clone(), me, clock.clone(), announcements.clone());
+        let outgoing = peers.outgoing();
         let groups = Arc::new(Groups::new(Arc::new(peers), leases));
         let loader: Arc<dyn Loader> = if shared.plan.is_key_value {
             Arc::new(NoLoader)
@@ -80,7 +84,8 @@ impl Node {
         let shared = shared.clone();
         let delivery = delivery.clone();
         let pod = pod.clone();
-        let node = Arc::new(Node { me, pod, groups, clock, shared, delivery, serving, announcements });
+        let node =
+            Arc::new(Node { me, pod, groups, clock, shared, delivery, serving, outgoing, announcements });
         // K4: a process starts with the last view of its pod.
         let last = node.pod.disk.lock().clone();
         if let Some(snapshot) = last {

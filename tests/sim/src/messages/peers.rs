@@ -1,5 +1,6 @@
 //! Calls to other nodes over the simulated links, with the same results as over the real transport.
 
+use std::slice;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -8,12 +9,14 @@ use groupcache_group::clock::Clock;
 use groupcache_group::handoff::{Page, PageRequest};
 use groupcache_group::peer::{self, Answer, Ask, Call, FetchManyRequest, FetchRequest, PeerError, Peers};
 use groupcache_group::value::Key;
+use groupcache_group::view::Place;
 use groupcache_ring::{Member, Version};
 use parking_lot::Mutex;
 use tokio::sync::mpsc;
 use tokio::time::{Instant, timeout_at};
 
 use crate::messages::delivery::{Delivery, Reply, Request, Sent};
+use crate::messages::outgoing::{Forwarding, OutgoingCalls};
 use crate::shared::{Shared, node_of};
 
 /// The timeouts for an owner's first keepalive and for each later one.
@@ -64,6 +67,7 @@ pub struct MessagePeers {
     me: usize,
     clock: Clock,
     announcements: mpsc::Sender<(usize, Version)>,
+    outgoing: Arc<OutgoingCalls>,
 }
 
 impl MessagePeers {
@@ -76,7 +80,13 @@ impl MessagePeers {
         clock: Clock,
         announcements: mpsc::Sender<(usize, Version)>,
     ) -> Self {
-        MessagePeers { shared, delivery, me, clock, announcements }
+        MessagePeers { shared, delivery, me, clock, announcements, outgoing: Arc::default() }
+    }
+
+    /// The record of its fetches and peeks.
+    #[must_use]
+    pub fn outgoing(&self) -> Arc<OutgoingCalls> {
+        self.outgoing.clone()
     }
 
     /// Sends a call and waits for the answer. A peer that is asked for a key must send keepalives.
@@ -124,6 +134,19 @@ impl MessagePeers {
         }
     }
 
+    /// K6: checks that this peer is the replica in this node's zone. A zone replica thus never asks another one.
+    fn check_zone_replica(&self, peer: &Member, key: &Key, version: Version) {
+        let mut checker = self.shared.checker.lock();
+        let Some(view) = checker.reasons().view_of(self.me, version) else { return };
+        if view.zone_replica(key.as_bytes()) != Some(Place::Peer(peer)) {
+            let what = format!(
+                "n{} asks {} to forward {key:?}, but that is not its zone replica",
+                self.me, peer.name
+            );
+            checker.report_violation(self.shared.now(), "K6", what);
+        }
+    }
+
     /// Records that a peer could not be reached for these keys, which justifies a load.
     fn record_failure(&self, peer: &Member, keys: &[Key], error: &PeerError) {
         if matches!(error, PeerError::Unreachable(_) | PeerError::Refused(_)) {
@@ -136,10 +159,31 @@ impl MessagePeers {
     }
 
     async fn fetch(&self, peer: &Member, key: &Key, call: Call) -> Result<peer::Reply, PeerError> {
-        if !matches!(&call.request, peer::Request::Fetch(request) if request.options.forward) {
+        let forwarding = Forwarding::of(&call);
+        if forwarding == Forwarding::Never {
             self.check_fetch(peer, key, call.version);
+        } else {
+            self.check_zone_replica(peer, key, call.version);
         }
+        let _open = self.outgoing.open(slice::from_ref(key), forwarding);
         self.send(peer, call).await
+    }
+
+    /// Sends a peek, and records the keys that it finds.
+    async fn peek(&self, peer: &Member, keys: Vec<Key>, call: Call) -> Result<peer::Reply, PeerError> {
+        let _open = self.outgoing.open(&keys, Forwarding::Never);
+        let reply = self.send(peer, call).await?;
+        let entries = match &reply.answer {
+            Answer::Peek(entry) => slice::from_ref(entry),
+            Answer::PeekMany(entries) => &entries[..],
+            _ => &[],
+        };
+        for (key, entry) in keys.iter().zip(entries) {
+            if entry.is_some() {
+                self.outgoing.record_peek_hit(key);
+            }
+        }
+        Ok(reply)
     }
 
     /// Sends a message for each key. Returns the answers up to the first key without one.
@@ -182,6 +226,10 @@ impl Peers for MessagePeers {
                 peer::Request::FetchMany(request) => {
                     (request.keys.clone(), self.fetch_many(peer, request, &call).await)
                 }
+                peer::Request::Peek(request) => {
+                    return self.peek(peer, vec![request.key.clone()], call).await;
+                }
+                peer::Request::PeekMany(request) => return self.peek(peer, request.keys.clone(), call).await,
                 _ => return self.send(peer, call).await,
             };
             reply.inspect_err(|error| self.record_failure(peer, &keys, error))

@@ -3,18 +3,18 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_group::group::Source;
 use groupcache_group::handoff;
 use groupcache_group::peer::{self, Answer, Call, FetchOutcome, FetchRequest, PeerError};
 use groupcache_group::value::Key;
-use groupcache_group::view::Place;
 use groupcache_ring::Version;
 use tokio::time::{Instant, sleep_until};
 
 use crate::messages::delivery::{Body, Reply, Request, Sent};
 use crate::messages::node::Node;
+use crate::messages::outgoing::Forwarding;
+use crate::messages::peer_get::PeerGet;
 use crate::network::PushAck;
-use crate::shared::{Shared, name};
+use crate::shared::name;
 
 /// A pending fetch sends its first keepalive after the first interval, and further ones at the second.
 const FIRST_KEEPALIVE: Duration = Duration::from_millis(50);
@@ -66,10 +66,10 @@ async fn answer(
                 node.catch_up(caller, version, Instant::now() + CATCH_UP).await;
             }
             let key = fetched_key(&call);
-            let forward = matches!(&call.request, peer::Request::Fetch(request) if request.options.forward);
+            let forwarding = Forwarding::of(&call);
             let answer = node.groups.answer(asker, call, usize::MAX);
             let mut content = match key {
-                Some(key) => fetch(&node, &key, forward, Box::pin(answer), || send(Reply::Pending)).await,
+                Some(key) => fetch(&node, &key, forwarding, Box::pin(answer), || send(Reply::Pending)).await,
                 None => answer.await,
             };
             if let Ok(peer::Reply { answer: Answer::Purge(ack), .. }) = &mut content {
@@ -109,21 +109,18 @@ fn fetched_key(call: &Call) -> Option<Key> {
     if let peer::Request::Fetch(FetchRequest { key, .. }) = &call.request { Some(key.clone()) } else { None }
 }
 
-/// Waits for the answer to a fetch, and sends keepalives meanwhile. `forward`: it asks a zone replica.
+/// Waits for the answer to a fetch, and sends keepalives meanwhile.
 async fn fetch(
     node: &Node,
     key: &Key,
-    forward: bool,
+    forwarding: Forwarding,
     mut answer: impl Future<Output = Result<peer::Reply, PeerError>> + Unpin,
     send_pending: impl Fn(),
 ) -> Result<peer::Reply, PeerError> {
-    // Such a fetch justifies no load.
-    let _get = (!forward).then(|| PeerGet::begin(node, key));
+    let mut get = PeerGet::begin(node, key, forwarding);
     // In a key-value group a node asks other nodes instead of loading, and they answer immediately.
     let has_loader = !node.shared.plan.is_key_value;
     let mut next_keepalive = Instant::now() + FIRST_KEEPALIVE;
-    let mut idle = 0;
-    let owner_before = foreign_owner(node, key);
     loop {
         tokio::select! {
             biased;
@@ -131,7 +128,7 @@ async fn fetch(
                 if let Ok(peer::Reply { answer: Answer::Fetch(FetchOutcome::Found(found)), .. }) = &answer
                     && has_loader
                 {
-                    check_source(node, key, found.source, owner_before);
+                    get.check_source(found.source);
                 }
                 return answer;
             }
@@ -140,64 +137,10 @@ async fn fetch(
                 // A process that was frozen until now has had no chance to start its load.
                 let was_frozen = next_keepalive.elapsed() > TIMER_PRECISION;
                 next_keepalive = Instant::now() + NEXT_KEEPALIVE;
-                if has_loader && !forward && !was_frozen {
-                    idle = check_progress(node, key, idle);
+                if has_loader && !was_frozen {
+                    get.check_progress();
                 }
             }
         }
     }
-}
-
-/// A key that a peer waits for. The checker counts it until it is dropped.
-struct PeerGet {
-    shared: Arc<Shared>,
-    node: usize,
-    key: usize,
-}
-
-impl PeerGet {
-    fn begin(node: &Node, key: &Key) -> Self {
-        let get = PeerGet { shared: node.shared.clone(), node: node.me, key: node.shared.key_index(key) };
-        get.shared.checker.lock().reasons().begin_peer_get(get.node, get.key);
-        get
-    }
-}
-
-impl Drop for PeerGet {
-    fn drop(&mut self) {
-        let now = self.shared.now();
-        self.shared.checker.lock().reasons().end_peer_get(now, self.node, self.key);
-    }
-}
-
-/// The current view's version if another node owns the key in it; `None` if this node or no node does.
-fn foreign_owner(node: &Node, key: &Key) -> Option<Version> {
-    let view = node.groups.view()?;
-    matches!(view.owner(key.as_bytes()), Some(Place::Peer(_))).then(|| view.version())
-}
-
-/// K6: checks that a peer was served from the main cache or by a load. An owner may also peek at previous owners.
-fn check_source(node: &Node, key: &Key, source: Source, owner_before: Option<Version>) {
-    let further =
-        source == Source::Peer && owner_before.is_some() && owner_before == foreign_owner(node, key);
-    // With zone copies, other replicas forward and peek, too.
-    if source == Source::Hot || (further && node.shared.plan.zones == 0) {
-        let what = format!("n{} answered a peer's {key:?} from {source:?}", node.me);
-        node.shared.checker.lock().report_violation(node.shared.now(), "K6", what);
-    }
-}
-
-/// Checks that a peer's Get is waiting for a load at this node, as nodes could otherwise deadlock. There is a short gap
-/// between two loads, so only two consecutive checks without a load are a violation. Returns the number of consecutive
-/// such checks.
-fn check_progress(node: &Node, key: &Key, idle: u32) -> u32 {
-    if node.shared.database.lock().is_loading(node.shared.key_index(key), node.me) {
-        return 0;
-    }
-    if idle > 0 {
-        let flights = node.group().map_or(0, |group| group.sizes().flights);
-        let what = format!("n{} waits for {key:?} and loads nothing ({flights} flights)", node.me);
-        node.shared.checker.lock().report_violation(node.shared.now(), "deadlock", what);
-    }
-    idle + 1
 }

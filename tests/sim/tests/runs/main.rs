@@ -5,6 +5,7 @@ mod healing;
 mod near;
 mod wire;
 mod writes;
+mod zones;
 
 use groupcache_group::simulation::Rule;
 use groupcache_sim::world::{Options, Outcome};

@@ -1,0 +1,95 @@
+//! Records the fetches and peeks of one process, by key. They show what a peer's Get waits for at that process.
+
+use std::collections::HashMap;
+
+use groupcache_group::peer::{Call, Request};
+use groupcache_group::value::Key;
+use groupcache_ring::Version;
+use parking_lot::Mutex;
+
+/// The fetches and peeks that a process has sent.
+#[derive(Debug, Default)]
+pub struct OutgoingCalls {
+    keys: Mutex<HashMap<Key, KeyCalls>>,
+}
+
+#[derive(Debug, Default)]
+struct KeyCalls {
+    open: Vec<Forwarding>,
+    peek_hits: u64,
+}
+
+/// Whether the receiver of a call may forward it.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Forwarding {
+    /// It must answer by itself.
+    Never,
+    /// It is the sender's zone replica in the membership with this version.
+    AsZoneReplica(Version),
+}
+
+impl Forwarding {
+    /// What this call allows.
+    #[must_use]
+    pub fn of(call: &Call) -> Self {
+        match &call.request {
+            Request::Fetch(fetch) if fetch.options.forward => Forwarding::AsZoneReplica(call.version),
+            _ => Forwarding::Never,
+        }
+    }
+}
+
+impl OutgoingCalls {
+    /// Records a call. It is open until the guard is dropped.
+    #[must_use]
+    pub fn open<'a>(&'a self, keys: &'a [Key], forwarding: Forwarding) -> OpenCall<'a> {
+        for key in keys {
+            self.keys.lock().entry(key.clone()).or_default().open.push(forwarding);
+        }
+        OpenCall { calls: self, keys, forwarding }
+    }
+
+    /// True if a call for the key is open for which a Get that was sent under `version` can wait without a cycle.
+    ///
+    /// A node that has just become the zone replica may still wait for the previous one. The versions decrease along
+    /// such a chain, so it ends.
+    #[must_use]
+    pub fn has_call_to_wait_for(&self, key: &Key, version: Version) -> bool {
+        let ends = |forwarding: &Forwarding| match forwarding {
+            Forwarding::Never => true,
+            Forwarding::AsZoneReplica(sent_under) => *sent_under < version,
+        };
+        self.keys.lock().get(key).is_some_and(|calls| calls.open.iter().any(ends))
+    }
+
+    /// Records that a peek has returned an entry.
+    pub fn record_peek_hit(&self, key: &Key) {
+        self.keys.lock().entry(key.clone()).or_default().peek_hits += 1;
+    }
+
+    /// The number of peeks that have returned an entry for the key.
+    #[must_use]
+    pub fn peek_hits(&self, key: &Key) -> u64 {
+        self.keys.lock().get(key).map_or(0, |calls| calls.peek_hits)
+    }
+}
+
+/// A call that waits for its answer.
+#[derive(Debug)]
+pub struct OpenCall<'a> {
+    calls: &'a OutgoingCalls,
+    keys: &'a [Key],
+    forwarding: Forwarding,
+}
+
+impl Drop for OpenCall<'_> {
+    fn drop(&mut self) {
+        for key in self.keys {
+            if let Some(calls) = self.calls.keys.lock().get_mut(key)
+                && let Some(at) = calls.open.iter().position(|open| *open == self.forwarding)
+            {
+                calls.open.swap_remove(at);
+            }
+        }
+    }
+}

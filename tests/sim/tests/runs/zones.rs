@@ -1,0 +1,34 @@
+//! The checker detects forwarded requests and deadlocks in clusters with zones.
+
+use groupcache_group::simulation::Rule;
+use groupcache_sim::checker::Violation;
+use groupcache_sim::messages;
+use groupcache_sim::plan::Plan;
+use groupcache_sim::world::Options;
+
+/// With a mutation, one of these seeds must show the violation. The first usually does.
+const SEEDS: std::ops::Range<u64> = 9..20;
+
+/// True if a run with zones and without this rule has such a violation.
+fn is_detected(rule: Rule, is_expected: fn(&Violation) -> bool) -> bool {
+    let options = Options { rule_off: Some(rule), keep_journal: false };
+    for seed in SEEDS {
+        let has_zones = Plan::of(seed).with_direct_writes().zones > 0;
+        if has_zones && messages::run_direct(seed, &options).violations.iter().any(is_expected) {
+            return true;
+        }
+    }
+    false
+}
+
+#[test]
+fn a_stand_in_that_forwards_a_request_violates_k6() {
+    assert!(is_detected(Rule::ForwardOnce, |violation| violation.guarantee == "K6"));
+}
+
+#[test]
+fn a_zone_replica_that_waits_for_its_own_flight_is_a_deadlock() {
+    assert!(is_detected(Rule::TwoTables, |violation| {
+        violation.guarantee == "deadlock" && violation.what.contains("zone replica")
+    }));
+}
