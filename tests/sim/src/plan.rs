@@ -179,6 +179,12 @@ impl Plan {
         }
     }
 
+    /// True if the group has the Caller loader.
+    #[must_use]
+    pub fn has_getters(&self) -> bool {
+        self.near.is_some_and(|near| near.has_getters)
+    }
+
     /// The zone of a slot.
     #[must_use]
     pub fn zone(&self, slot: usize) -> String {

@@ -26,6 +26,7 @@ use crate::world::{self, Options, Outcome};
 pub mod apply;
 pub mod client;
 pub mod connection;
+mod getter;
 pub mod links;
 pub mod near;
 pub mod ports;

@@ -10,9 +10,11 @@ use groupcache_group::group::Source;
 use groupcache_group::selector::Selector;
 use groupcache_group::value::{Key, Outcome};
 use groupcache_proto::cache::cache_service_client::CacheServiceClient;
+use groupcache_proto::cache::load_token_service_client::LoadTokenServiceClient;
 use groupcache_proto::cache::{
-    self, FlushRequest, GetManyRequest, GetRequest, GetResponse, KeyResult, RemoveManyRequest,
-    RemoveMatchingRequest, RemoveRequest, SetRequest, get_response, key_result,
+    self, CompleteLoadRequest, FlushRequest, GetManyRequest, GetOrLoadRequest, GetRequest, GetResponse,
+    KeyResult, NotFound, RemoveManyRequest, RemoveMatchingRequest, RemoveRequest, SetRequest,
+    complete_load_request, get_or_load_response, get_response, key_result,
 };
 use http::Uri;
 use parking_lot::Mutex;
@@ -25,10 +27,17 @@ use crate::plan::GROUP;
 use crate::shared::{Shared, name};
 use crate::tags;
 use crate::wire::connection::{self, Connection};
+use crate::wire::getter;
 use crate::wire::ports::DATA_PORT;
 
 /// A call without a response is abandoned this long after its deadline, which is enough for the checker to report it.
 const GIVE_UP: Duration = Duration::from_secs(1);
+
+/// How long a caller may hold a load token, in milliseconds.
+const LOAD_TIME: u64 = 1000;
+
+/// The origin of all requests. The connection determines the node.
+const ORIGIN: &str = "http://node";
 
 /// The connections that all applications share, by node.
 type Connections = Arc<Mutex<BTreeMap<usize, Connection>>>;
@@ -57,8 +66,12 @@ struct Application {
 }
 
 impl Application {
-    /// An existing connection to the node, or a new one.
     async fn connect(&self, deadline: Instant) -> Result<CacheServiceClient<Connection>, Failure> {
+        Ok(CacheServiceClient::with_origin(self.connection(deadline).await?, Uri::from_static(ORIGIN)))
+    }
+
+    /// An existing connection to the node, or a new one.
+    async fn connection(&self, deadline: Instant) -> Result<Connection, Failure> {
         let existing =
             self.connections.lock().get(&self.node).filter(|connection| !connection.is_closed()).cloned();
         let connection = match existing {
@@ -73,7 +86,39 @@ impl Application {
                 new
             }
         };
-        Ok(CacheServiceClient::with_origin(connection, Uri::from_static("http://node")))
+        Ok(connection)
+    }
+
+    /// Gets a key, and loads it if the node answers with a load token. A plain Get would leave a missing key uncached.
+    async fn get_or_load(&self, key: &Key, deadline: Instant) -> GetResult {
+        let connection = self.connection(deadline).await?;
+        let mut client = LoadTokenServiceClient::with_origin(connection, Uri::from_static(ORIGIN));
+        let get = GetOrLoadRequest { group: GROUP.to_owned(), key: key.to_bytes(), load_ms: LOAD_TIME };
+        let token = match with_timeout(client.get_or_load(request(get, deadline)), deadline).await?.result {
+            Some(get_or_load_response::Result::Response(response)) => return get_result(&response),
+            Some(get_or_load_response::Result::Load(load)) => load.token,
+            None => return Err(failure(&Status::internal("neither a response nor a load token"))),
+        };
+        let value = getter::read(&self.shared, self.shared.key_index(key));
+        let outcome = match value.clone() {
+            Some(value) => complete_load_request::Outcome::Value(value),
+            None => complete_load_request::Outcome::NotFound(NotFound {}),
+        };
+        let result = CompleteLoadRequest {
+            group: GROUP.to_owned(),
+            key: key.to_bytes(),
+            token,
+            outcome: Some(outcome),
+            tags: self.tags(key),
+            ..Default::default()
+        };
+        with_timeout(client.complete_load(request(result, deadline)), deadline).await?;
+        let outcome = value.map_or(Outcome::NotFound, Outcome::Value);
+        Ok(GetAnswer { outcome, source: Source::Loader, may_be_stale: false })
+    }
+
+    fn tags(&self, key: &Key) -> Vec<String> {
+        tags::metadata(&self.shared.plan, self.shared.key_index(key)).tags().map(str::to_owned).collect()
     }
 
     async fn get(&self, keys: &[Key], deadline: Instant) -> Result<Vec<GetResult>, Failure> {
@@ -92,6 +137,11 @@ impl Application {
 
 impl Client for Application {
     async fn get(&self, keys: Vec<Key>, deadline: Instant) -> Vec<GetResult> {
+        if let [key] = &keys[..]
+            && self.shared.plan.has_getters()
+        {
+            return vec![self.get_or_load(key, deadline).await];
+        }
         self.get(&keys, deadline).await.unwrap_or_else(|failure| vec![Err(failure); keys.len()])
     }
 
@@ -119,8 +169,7 @@ impl Client for Application {
     async fn set(&self, key: Key, value: Bytes, deadline: Instant) -> Result<(), Failure> {
         let group = GROUP.to_owned();
         let mut client = self.connect(deadline).await?;
-        let metadata = tags::metadata(&self.shared.plan, self.shared.key_index(&key));
-        let tags = metadata.tags().map(str::to_owned).collect();
+        let tags = self.tags(&key);
         let set = SetRequest { group, key: key.to_bytes(), value, tags, ..Default::default() };
         with_timeout(client.set(request(set, deadline)), deadline).await.map(drop)
     }

@@ -164,7 +164,7 @@ fn install(groups: &Arc<Groups>, peers: &Arc<TonicPeers>, shared: &Arc<Shared>, 
         let configured = checked.groups.into_iter().filter_map(|(group, settings)| {
             let settings = settings?;
             let make = || {
-                if shared.plan.near.is_some_and(|near| near.has_getters) {
+                if shared.plan.has_getters() {
                     return Arc::new(CallerLoader::default()) as Arc<dyn Loader>;
                 }
                 let source = Box::new(SourceLoader::new(Arc::clone(&shared), slot));

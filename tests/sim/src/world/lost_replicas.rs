@@ -43,10 +43,6 @@ pub(super) fn run<N: Network>(world: &mut World<N>) -> bool {
         if !world.run_for(wait, false) {
             return false;
         }
-        // These Gets have no getter, and the checker would take their misses for deleted keys.
-        if operation == Operation::Get && world.shared.plan.near.is_some_and(|near| near.has_getters) {
-            continue;
-        }
         for key in (0..world.shared.plan.keys).rev().take(KEYS) {
             world.call(CallSpec {
                 operation,

@@ -38,5 +38,6 @@ fn near_caches_return_no_removed_value_with_direct_writes() {
         assert!(outcome.violations.is_empty(), "seed {seed}: {:?}", outcome.violations);
         let stats = outcome.stats;
         assert!(stats.near_hits > 300 && stats.direct > 0 && stats.broadcast > 0, "{stats}");
+        assert!(stats.answered > 0, "seed {seed}: no scripted Get was checked: {stats}");
     }
 }

@@ -17,6 +17,7 @@ use crate::plan::{GROUP, OPERATOR};
 use crate::rng::SeededRng;
 use crate::shared::Shared;
 use crate::tags;
+use crate::wire::getter;
 use crate::wire::near::host::{ClientHost, Resolver};
 
 /// Enough that nothing is evicted.
@@ -111,14 +112,8 @@ async fn get(
 /// The getter, which only a group with the Caller loader uses.
 async fn load(shared: Arc<Shared>, name: Bytes, time: Duration) -> Result<Loaded, Infallible> {
     let key = shared.keys.iter().position(|key| key.to_bytes() == name).expect("a key of the call");
-    let counter = shared.database.lock().newest(key, |_| true).unwrap_or(0);
-    shared.note("a client loads", OPERATOR, key as u64, counter);
-    shared.checker.lock().stats.getter_loads += 1;
+    let value = getter::read(&shared, key);
     sleep(time).await;
-    let loaded = if shared.plan.is_absent(counter) {
-        Loaded::not_found()
-    } else {
-        Loaded::value(counter.to_le_bytes().to_vec())
-    };
+    let loaded = value.map_or_else(Loaded::not_found, Loaded::value);
     Ok(loaded.with_tags(tags::metadata(&shared.plan, key).tags()))
 }

@@ -1,0 +1,14 @@
+//! How an application reads the database for a group with the Caller loader.
+
+use bytes::Bytes;
+
+use crate::plan::OPERATOR;
+use crate::shared::Shared;
+
+/// The current value of a key; `None` if it is deleted.
+pub(super) fn read(shared: &Shared, key: usize) -> Option<Bytes> {
+    let counter = shared.database.lock().newest(key, |_| true).unwrap_or(0);
+    shared.note("a client loads", OPERATOR, key as u64, counter);
+    shared.checker.lock().stats.getter_loads += 1;
+    if shared.plan.is_absent(counter) { None } else { Some(Bytes::copy_from_slice(&counter.to_le_bytes())) }
+}
