@@ -78,12 +78,7 @@ impl Nodes {
     /// # Errors
     /// When one does not get ready; the error names its log.
     pub fn start(scenario: &str, count: usize, loader: SocketAddr) -> Result<Self> {
-        let configuration = json!({
-            "groups": [{"name": "unicode", "loader": "names", "maxBytes": "16Mi", "ttl": "1h", "negativeTtl": "1m"}],
-            "loaders": [{"name": "names", "grpc": {"target": loader.to_string()}}],
-            "stalenessBound": BOUND, "purgeTimeout": "1s",
-        });
-        Self::start_with(scenario, count, &configuration)
+        Self::start_with(scenario, count, &unicode_configuration(loader))
     }
 
     /// Like [`Nodes::start`], with other groups and loaders.
@@ -331,6 +326,16 @@ impl Nodes {
             Some(ChildProcess::start(&format!("{}-node-{}", self.scenario, node.name), &mut command)?);
         Ok(())
     }
+}
+
+/// A configuration with the group `unicode`, which has this gRPC loader.
+#[must_use]
+pub fn unicode_configuration(loader: SocketAddr) -> Value {
+    json!({
+        "groups": [{"name": "unicode", "loader": "names", "maxBytes": "16Mi", "ttl": "1h", "negativeTtl": "1m"}],
+        "loaders": [{"name": "names", "grpc": {"target": loader.to_string()}}],
+        "stalenessBound": BOUND, "purgeTimeout": "1s",
+    })
 }
 
 /// The node binary under test.
