@@ -29,7 +29,7 @@ pub enum Language {
     Go,
     /// `client/python/`. A getter runs in the task of its call, so the call does not end before it.
     Python,
-    /// `client/go/` of the previous release, whose driver lacks the newer commands.
+    /// `client/go/` of release 0.3, the first that had it. Its driver lacks the newer commands.
     PreviousGo,
 }
 

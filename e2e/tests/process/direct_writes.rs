@@ -34,7 +34,7 @@ pub(crate) const LIMIT: Duration = Duration::from_secs(240);
 /// Longer than a write waits for a silent replica, but seldom long enough to change the membership.
 const PAUSE: Duration = Duration::from_secs(2);
 
-/// The group of the checker, and one for near caches. The previous release does not know `zoneCopies`.
+/// The group of the checker, and one for near caches.
 pub(crate) fn configuration(source: &CountingSource, has_zone_copies: bool) -> Value {
     let mut groups = [
         json!({"name": GROUP, "loaderName": "source", "maxBytes": "16Mi"}),

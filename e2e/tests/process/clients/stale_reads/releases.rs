@@ -13,8 +13,8 @@ const ROLL_BACK: Disruption = Disruption::Replace("PREVIOUS_RELEASE_NODE");
 const UPGRADE: Disruption = Disruption::Replace("GROUPCACHE_NODE");
 const PAUSE: Disruption = Disruption::Node(Fault::Pause(LONG));
 
-/// Catches: a client that does not work with older nodes, or resumes their leases; a node that resumes without proof
-/// from older voters.
+/// Catches: a client that does not work with nodes of the previous release; a lease or a proof that one of the two
+/// releases misunderstands, so that a client or a node resumes with removed values.
 #[test]
 fn near_caches_return_no_removed_value_through_a_rollback_and_an_upgrade() {
     // Each column is a node. The last one is paused first, while both of the others are older.
