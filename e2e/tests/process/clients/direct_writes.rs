@@ -40,7 +40,7 @@ enum Disruption {
     Kill,
     /// A rolling restart sets `zoneCopies`.
     ZoneCopies(bool),
-    /// One node runs the previous release for a while. It needs a file without `zoneCopies`.
+    /// One node runs the previous release for a while.
     RollBack,
 }
 
