@@ -1,6 +1,7 @@
 //! The tier `clients`: tests the Go and Python clients, lints and runs what applications in other languages start
 //! from, and lints the tests of Redis clients.
 
+use std::ffi::OsString;
 use std::fs;
 use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
@@ -32,6 +33,7 @@ pub(crate) fn install_tools(progress: &Progress) -> Result<()> {
         conda::ensure(package, progress)?;
     }
     python::ensure_test_libraries(progress)?;
+    tools::ensure_java(progress)?;
     grpc_examples::ensure_built(progress).map(drop)
 }
 
@@ -44,24 +46,33 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     let node = node(world)?;
     tools::ensure_test_tools(progress)?;
     let examples = Examples { root: grpc_examples::ensure_built(progress)? };
+    let python_path = python_client::assemble(world)?;
+    // The tests run in real time and leave much of the CPU idle, which is enough for the compiler and the linters.
+    let background = progress.in_background();
+    thread::scope(|scope| {
+        let linting = scope.spawn(|| {
+            host::use_only_idle_cpu()?;
+            background.step("compiling the tests of the Go client", go_client::compile_tests)?;
+            lint_all(&examples, &node, &background)
+        });
+        let tested = test_all(&examples, &python_path, &node, progress);
+        let wait = || linting.join().unwrap_or_else(|payload| panic::resume_unwind(payload));
+        tested.and(progress.step("waiting for the linters", wait))
+    })
+}
+
+fn test_all(examples: &Examples, python_path: &OsString, node: &Path, progress: &Progress) -> Result<()> {
     for language in LANGUAGES {
         let title = format!("the client and the loader in {EXAMPLES}/{language}");
-        progress.step(&title, || check_example(&examples, language, &node))?;
+        progress.step(&title, || check_example(examples, language, node))?;
     }
-    progress.step("the OpenAPI description", || check_openapi(&examples, &node))?;
+    progress.step("the OpenAPI description", || check_openapi(examples, node))?;
     progress.step("the examples for load tokens", || {
-        load_tokens::check(&node, &examples.folder("node"), progress)
+        load_tokens::check(node, &examples.folder("node"), progress)
     })?;
-    progress.step("Go programs with the client from a Git repository", || check_go_programs(&node))?;
-    let python_path = python_client::assemble(world)?;
-    progress.step("the tests of the Python client", || python_client::test(&python_path, &node))?;
-    // Downloads and the tests both spend much of their time waiting.
-    thread::scope(|scope| {
-        let tests = scope.spawn(|| go_client::test(&node));
-        let linted = lint_all(&examples, &node, progress);
-        let wait = || tests.join().unwrap_or_else(|payload| panic::resume_unwind(payload));
-        progress.step("the tests of the Go client", wait).and(linted)
-    })
+    progress.step("Go programs with the client from a Git repository", || check_go_programs(node))?;
+    progress.step("the tests of the Python client", || python_client::test(python_path, node))?;
+    progress.step("the tests of the Go client", || go_client::test(node))
 }
 
 /// The binary of the node that clients are tested with.

@@ -17,20 +17,26 @@ pub(super) const BENCHMARKS: &str = "tests/bench";
 
 /// Runs the module's tests with the race detector.
 pub(super) fn test(node: &Path) -> Result<()> {
-    let mut go = go::command(&go_module::folder())?;
-    // Only the race detector needs cgo. It has all dependencies compiled again, which is faster without inlining, debug
-    // information and a second run of vet. The parallel tests mostly wait.
-    go.env("CGO_ENABLED", "1").env("GROUPCACHE_NODE", node);
-    go.args([
-        "test",
-        "-race",
-        "-gcflags=all=-l -dwarf=false",
-        "-vet=off",
+    // The parallel tests mostly wait.
+    run::inherit_output(test_command()?.env("GROUPCACHE_NODE", node).args([
         "-count=1",
         "-parallel=8",
         "./...",
-    ]);
-    run::inherit_output(&mut go)
+    ]))
+}
+
+/// Fills Go's build cache for [`test()`].
+pub(super) fn compile_tests() -> Result<()> {
+    // `true` takes the place of each test binary.
+    run::output(test_command()?.args(["-exec=true", "./..."])).map(drop)
+}
+
+fn test_command() -> Result<Command> {
+    let mut go = go::command(&go_module::folder())?;
+    // Only the race detector needs cgo. It has all dependencies compiled again, which is faster without inlining, debug
+    // information and a second run of vet.
+    go.env("CGO_ENABLED", "1").args(["test", "-race", "-gcflags=all=-l -dwarf=false", "-vet=off"]);
+    Ok(go)
 }
 
 /// Lints the client, and the benchmarks that share its dependencies.
