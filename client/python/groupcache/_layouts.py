@@ -4,7 +4,8 @@ import contextlib
 import sys
 from abc import ABC, abstractmethod
 from collections import Counter, OrderedDict, defaultdict, deque
-from collections.abc import Callable
+from collections.abc import Callable, Sequence
+from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta
 from decimal import Decimal
 from enum import Flag
@@ -159,6 +160,22 @@ class Model(Layout):
         _set(value, "__pydantic_private__", state[2])
 
 
+@dataclass(frozen=True, slots=True)
+class Reading:
+    """What the rows of one value share while it is read."""
+
+    convert: Callable[[list[Any]], Any]
+    """Reads a node that has a tag."""
+    objects: list[object]
+    """Each row is appended before its attributes are read."""
+    sessions: Sequence[Any]
+    """If there are any, their own objects take the place of new ones."""
+    saved_rows: defaultdict[int | None, list[Any]]
+    """Their states, by the position of their session."""
+    last_steps: list[tuple[Callable[[Any, dict[str, Any]], None], Any, dict[str, Any]]]
+    """Each is called with its row and the attributes, once all rows have their columns."""
+
+
 class Row(Attributes, ABC):
     """An object that can belong to a session, which has at most one for each primary key."""
 
@@ -168,31 +185,15 @@ class Row(Attributes, ABC):
     def session_of(self, value: Any) -> Any: ...
 
     @abstractmethod
-    def identity(self, arguments: list[Any]) -> Any:
-        """Returns the key of a saved row in a session. `create` takes it in place of the arguments."""
+    def reader(self, reading: Reading) -> Callable[[list[Any]], Any]:
+        """Returns a function from a node to its row. It runs once per row, so it must be faster than a query."""
 
     @abstractmethod
-    def find(self, session: Any, identity: Any) -> Any:
-        """Returns the object that the session already has for this row, or None."""
-
-    @abstractmethod
-    def has_any(self, session: Any, rows: list[Any]) -> bool:
+    def has_any(self, session: Any, states: list[Any]) -> bool:
         """Returns whether the session already has an object for any of these rows, which may be of other classes."""
 
     @abstractmethod
-    def add_all(self, session: Any, rows: list[Any]) -> None: ...
-
-    @abstractmethod
-    def fill_columns(self, value: Any, attributes: dict[str, Any]) -> bool:
-        """Returns whether a new object needs `finish`."""
-
-    @abstractmethod
-    def finish(self, value: Any, attributes: dict[str, Any]) -> None:
-        """Sets the relationships of a new object, once all rows have their columns."""
-
-    @abstractmethod
-    def complete(self, value: Any, attributes: dict[str, Any]) -> None:
-        """Sets only what the object has not loaded, as a query does."""
+    def add_all(self, session: Any, states: list[Any]) -> None: ...
 
 
 class PlainObject(Attributes):

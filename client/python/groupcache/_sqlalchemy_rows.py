@@ -1,6 +1,6 @@
 """How rows of SQLAlchemy and SQLModel are taken apart, made again and added to the caller's session."""
 
-from collections.abc import Iterator
+from collections.abc import Callable, Iterator
 from typing import Any
 
 from sqlalchemy.ext.mutable import Mutable
@@ -11,7 +11,7 @@ from sqlalchemy.orm.util import LoaderCriteriaOption
 
 from groupcache import _sources
 from groupcache._errors import CodecError
-from groupcache._layouts import Row
+from groupcache._layouts import Reading, Row
 
 _INTERNAL = ("_sa_", "_AssociationProxy_")
 
@@ -22,9 +22,6 @@ class SqlAlchemyRow(Row):
     def __init__(self, cls: Any) -> None:
         super().__init__(cls)
         self._mapper = class_mapper(cls)
-        self._manager = self._mapper.class_manager
-        self._identity_class = self._mapper.identity_key_from_primary_key(())[0]
-        self._read_columns()
 
     def shape(self) -> str:
         columns = self._mapper.column_attrs
@@ -49,27 +46,71 @@ class SqlAlchemyRow(Row):
             )
         return (state.identity_token, *state.key[1])
 
-    def identity(self, arguments: list[Any]) -> Any:
-        return (self._identity_class, tuple(arguments[1:]), arguments[0])
+    def reader(self, reading: Reading) -> Callable[[list[Any]], Any]:
+        new_instance = self._mapper.class_manager.new_instance
+        has_listeners = bool(self._mapper.class_manager.dispatch.load)
+        identity_class = self._mapper.identity_key_from_primary_key(())[0]
+        columns = set(self._mapper.column_attrs.keys())
+        relationships = set(self._mapper.relationships.keys())
+        convert = reading.convert
+        sessions = reading.sessions
+        objects = reading.objects
+        saved_rows = reading.saved_rows
 
-    def create(self, arguments: Any) -> Any:
-        row = self._manager.new_instance()
-        if arguments is not None:
-            state = instance_state(row)
-            state.key = arguments
-            state.identity_token = arguments[2]
-        return row
+        def read(node: list[Any]) -> Any:
+            _, position, key, attributes = node
+            known = None
+            if key is not None:
+                # The most common key is one number or string, without an identity token.
+                if len(key) == 3 and key[1] is None and type(key[2]) is not list:
+                    key = (identity_class, (key[2],), None)
+                else:
+                    token, *parts = convert(key)
+                    key = (identity_class, tuple(parts), token)
+                if sessions and position is not None:
+                    known = sessions[position].identity_map.get(key)
+            row = new_instance() if known is None else known
+            objects.append(row)
+            for name, item in attributes.items():
+                if type(item) is list:
+                    attributes[name] = convert(item)
+            if known is not None:
+                reading.last_steps.append((self._complete, row, attributes))
+            elif attributes.keys() == columns and not has_listeners:
+                row.__dict__.update(attributes)
+            else:
+                self.fill(row, [{name: item for name, item in attributes.items() if name not in relationships}])
+                if key is not None:
+                    instance_state(row).expired_attributes = columns - attributes.keys()
+                if has_listeners or not relationships.isdisjoint(attributes):
+                    reading.last_steps.append((finish, row, attributes))
+            if key is not None:
+                state = instance_state(row)
+                state.key = key
+                if key[2] is not None:
+                    state.identity_token = key[2]
+                saved_rows[position].append(state)
+            return row
 
-    def find(self, session: Any, identity: Any) -> Any:
-        return session.identity_map.get(identity)
+        def finish(row: Any, attributes: dict[str, Any]) -> None:
+            for name in relationships.intersection(attributes):
+                set_committed_value(row, name, attributes[name])
+            if has_listeners:
+                # As after Session.merge, this runs reconstructors, and tracks changes in mutable columns.
+                state = instance_state(row)
+                state.manager.dispatch.load(state, None)
+                # The function may have changed what a reconstructor sets.
+                state.dict.update(self._unmapped(attributes))
 
-    def has_any(self, session: Any, rows: list[Any]) -> bool:
+        return read
+
+    def has_any(self, session: Any, states: list[Any]) -> bool:
         # A running getter must also learn of the rows that the session lacks.
         if not session.identity_map and not _sources.running.get():
             return False
-        return any(session.identity_map.get(instance_state(row).key) is not None for row in rows)
+        return any(session.identity_map.get(state.key) is not None for state in states)
 
-    def add_all(self, session: Any, rows: list[Any]) -> None:
+    def add_all(self, session: Any, states: list[Any]) -> None:
         """Adds them as a query does, because Session.add takes longer than loading a row."""
         events = session.dispatch
         needs_add = is_observed = bool(events.before_attach or events.after_attach or events.detached_to_persistent)
@@ -77,12 +118,11 @@ class SqlAlchemyRow(Row):
         needs_add |= not session.in_transaction()
         session_id = session.hash_key
         register = session.identity_map._add_unpresent
-        for row in rows:
-            state = instance_state(row)
+        for state in states:
             if state.session_id is not None:
                 continue
             if needs_add or state.modified:
-                session.add(row)
+                session.add(state.obj())
                 needs_add = is_observed
             else:
                 state.session_id = session_id
@@ -99,35 +139,8 @@ class SqlAlchemyRow(Row):
                 found[name] = _untracked(item)
         return found
 
-    def fill_columns(self, value: Any, attributes: dict[str, Any]) -> bool:
-        if self._mapper.column_attrs is not self._column_attrs:
-            self._read_columns()
-        names = attributes.keys()
-        if names == self._columns:
-            value.__dict__.update(attributes)
-            return bool(self._manager.dispatch.load)
-        others = names - self._columns - self._slots.keys()
-        relationships = others.intersection(self._mapper.relationships.keys()) if others else others
-        self.fill(value, [{name: item for name, item in attributes.items() if name not in relationships}])
-        row = instance_state(value)
-        if row.key is not None:
-            row.expired_attributes = self._columns - names
-        return bool(relationships or self._manager.dispatch.load)
-
-    def finish(self, value: Any, attributes: dict[str, Any]) -> None:
-        row = instance_state(value)
-        relationships = self._mapper.relationships
-        for name, item in attributes.items():
-            if name not in self._columns and name in relationships:
-                set_committed_value(value, name, item)
-        if not self._manager.dispatch.load:
-            return
-        # As after Session.merge, this runs reconstructors, and tracks changes in mutable columns.
-        row.manager.dispatch.load(row, None)
-        # The function may have changed what a reconstructor sets.
-        row.dict.update(self._unmapped(attributes))
-
-    def complete(self, value: Any, attributes: dict[str, Any]) -> None:
+    def _complete(self, value: Any, attributes: dict[str, Any]) -> None:
+        """Sets only what the object has not loaded, as a query does."""
         row = instance_state(value)
         mapped = self._mapper.attrs
         missing = {name: item for name, item in attributes.items() if name not in row.dict and name in mapped}
@@ -141,11 +154,6 @@ class SqlAlchemyRow(Row):
     def _unmapped(self, attributes: dict[str, Any]) -> dict[str, Any]:
         mapped = self._mapper.attrs
         return {name: item for name, item in attributes.items() if name not in mapped and name not in self._slots}
-
-    def _read_columns(self) -> None:
-        """A mapper can get more of them later."""
-        self._column_attrs = self._mapper.column_attrs
-        self._columns = set(self._column_attrs.keys())
 
 
 def _filtered_later(state: Any) -> set[str]:

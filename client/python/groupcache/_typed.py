@@ -11,7 +11,9 @@
 import dataclasses
 import hashlib
 import json
+from collections import defaultdict
 from collections.abc import Callable, Collection, Sequence
+from datetime import datetime
 from enum import Enum
 from typing import Any, cast
 from uuid import UUID
@@ -21,11 +23,13 @@ from pydantic_core import from_json
 from groupcache import _classes, _layouts
 from groupcache._copying import with_copy_methods
 from groupcache._errors import CodecError
-from groupcache._layouts import Layout, Row
+from groupcache._layouts import Layout, Reading, Row
 from groupcache._scalars import SCALARS
 
 _PLAIN = frozenset([type(None), bool, int, float, str])
 _MAKERS = {cls.__name__: scalar.make for cls, scalar in SCALARS.items()}
+# Most rows have a time, and this saves a call.
+_FROM_TEXT: dict[str, Callable[[str], Any]] = _MAKERS | {"datetime": datetime.fromisoformat}
 _ENCODER = json.JSONEncoder(ensure_ascii=False, check_circular=False, separators=(",", ":"))
 
 
@@ -175,14 +179,17 @@ class Reader:
         self._data = data
         self._sessions = sessions
         self._objects: list[object] = []
-        # By the position of their session, with the layout of any of them.
-        self._rows: dict[int | None, tuple[Row, list[Any]]] = {}
+        self._rows: defaultdict[int | None, list[Any]] = defaultdict(list)
+        self._row_readers: dict[str, Callable[[list[Any]], Any]] = {}
         self._last_steps: list[tuple[Callable[[Any, dict[str, Any]], None], Any, dict[str, Any]]] = []
         self.value = self._values([_parse(data)])[0]
         for step, row, attributes in self._last_steps:
             step(row, attributes)
         self.has_saved_rows = bool(self._rows)
         self._rows.pop(None, None)
+        # They refer to this object, and a cycle would keep the rows until the next garbage collection.
+        self._row_readers.clear()
+        self._last_steps.clear()
 
     def can_attach(self, sessions: Sequence[Any]) -> bool:
         """Returns whether the caller has a separate session for each that the rows were in."""
@@ -194,11 +201,11 @@ class Reader:
 
     def attach(self, sessions: Sequence[Any]) -> Any:
         """Returns the value with its rows in the caller's sessions, whose own objects take precedence."""
-        groups = [(sessions[position], *found) for position, found in self._rows.items() if position is not None]
-        if not self._sessions and any(layout.has_any(session, rows) for session, layout, rows in groups):
+        groups = [(sessions[position], rows) for position, rows in self._rows.items() if position is not None]
+        if not self._sessions and any(self._row_layout.has_any(session, rows) for session, rows in groups):
             return Reader(self._registry, self._data, sessions).attach(sessions)
-        for session, layout, rows in groups:
-            layout.add_all(session, rows)
+        for session, rows in groups:
+            self._row_layout.add_all(session, rows)
         return self.value
 
     def _values(self, nodes: list[Any]) -> list[Any]:
@@ -214,34 +221,24 @@ class Reader:
 
     def _tagged(self, node: list[Any]) -> Any:
         tag = node[0]
-        if make := _MAKERS.get(tag):
-            return make(node[1]) if len(node) == 2 and type(node[1]) is str else make(*self._values(node[1:]))
+        if tag in self._row_readers:
+            return self._row_readers[tag](node)
+        if tag in _MAKERS:
+            if len(node) == 2 and type(node[1]) is str:
+                return _FROM_TEXT[tag](node[1])
+            return _MAKERS[tag](*self._values(node[1:]))
         if tag == "ref":
             return self._objects[node[1]]
         layout = self._registry.layout(tag)
         # isinstance is slow for an abstract class.
         if layout.is_row:
-            return self._row(cast(Row, layout), node)
+            self._row_layout = cast(Row, layout)
+            reading = Reading(self._tagged, self._objects, self._sessions, self._rows, self._last_steps)
+            self._row_readers[tag] = self._row_layout.reader(reading)
+            return self._row_readers[tag](node)
         value = layout.create(self._tagged(node[1]) if type(node[1]) is list else node[1])
         self._objects.append(value)
-        layout.fill(value, self._values(node[2:]))
-        return value
-
-    def _row(self, layout: Row, node: list[Any]) -> Any:
-        _, position, arguments, attributes = node
-        identity = None if arguments is None else layout.identity(self._values(arguments[1:]))
-        known = layout.find(self._sessions[position], identity) if self._sessions and position is not None else None
-        value = layout.create(identity) if known is None else known
-        self._objects.append(value)
-        for name, item in attributes.items():
-            if type(item) is list:
-                attributes[name] = self._tagged(item)
-        if known is not None:
-            self._last_steps.append((layout.complete, value, attributes))
-        elif layout.fill_columns(value, attributes):
-            self._last_steps.append((layout.finish, value, attributes))
-        if identity is not None:
-            if position not in self._rows:
-                self._rows[position] = (layout, [])
-            self._rows[position][1].append(value)
+        # In place, so that each part is freed once it is read, which saves garbage collections.
+        del node[:2]
+        layout.fill(value, self._values(node))
         return value

@@ -287,7 +287,7 @@ def test_a_row_of_a_hit_takes_few_calls(faked: Client, engine: Engine) -> None:
         finally:
             sys.setprofile(None)
     assert len(rows) == count
-    assert events.count("call") < 15 * count
+    assert events.count("call") < 8 * count
 
 
 def test_an_async_session_of_a_repository_gets_the_rows(either: Client, engine: Engine) -> None:
