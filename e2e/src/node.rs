@@ -200,6 +200,22 @@ impl Nodes {
         Self::launch_all(binary, &["--memory-limit", MEMORY_LIMIT], scenario, nodes, configuration, discovery)
     }
 
+    /// Like [`Nodes::start_binary`], with each node in a zone of its own.
+    ///
+    /// # Errors
+    /// When one does not get ready; the error names its log.
+    pub fn start_binary_in_zones(
+        binary: &Path,
+        hosts: &[LanHost],
+        scenario: &str,
+        configuration: &Value,
+        discovery: Discovery,
+    ) -> Result<Self> {
+        let in_zone = |host: &LanHost| Node { zone: Some(format!("zone-{}", host.name)), ..Node::at(host) };
+        let nodes = hosts.iter().map(in_zone).collect();
+        Self::launch_all(binary, &["--memory-limit", MEMORY_LIMIT], scenario, nodes, configuration, discovery)
+    }
+
     /// Like [`Nodes::start_with`], with each node at its own loopback addresses: data, cluster and admin.
     ///
     /// # Errors

@@ -9,6 +9,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
+use groupcache_e2e::caller::Address;
 use groupcache_e2e::checker::{Check, Workload};
 use groupcache_e2e::counting::CountingSource;
 use groupcache_e2e::entries::Entries;
@@ -30,16 +31,21 @@ const LOAD: Workload =
     Workload { keys: 8, removers: 1, readers: 2, burst: 1, pause: Duration::from_millis(5), token: None };
 /// Long enough for a load to overlap Removes.
 const LOAD_TIME: Duration = Duration::from_millis(5);
-/// The Owned and the Replicated read-through group in which the checker looks for stale reads.
-const READ_THROUGH_GROUPS: [&str; 2] = ["counters", "replicated-counters"];
+/// With longer pauses, to leave CPU time for the other checks.
+const ZONED_LOAD: Workload = Workload { pause: Duration::from_millis(50), ..LOAD };
+/// The groups in which the checker looks for stale reads: Owned, Replicated, and with zone copies. Only nodes that use
+/// gossip have zone replicas; the others only peek at each other.
+const READ_THROUGH_GROUPS: [(&str, Workload); 3] =
+    [("counters", LOAD), ("replicated-counters", LOAD), ("zoned-counters", ZONED_LOAD)];
 
 fn configuration(counters: &CountingSource, keys: &CountingSource) -> Value {
     json!({
         "resources": {"limits": {"memory": "512Mi"}},
         "groups": [
             {"name": "unicode", "loaderName": "keys", "maxBytes": "16Mi"},
-            {"name": READ_THROUGH_GROUPS[0], "loaderName": "counters", "maxBytes": "16Mi"},
-            {"name": READ_THROUGH_GROUPS[1], "loaderName": "counters", "mode": "Replicated", "maxBytes": "16Mi"},
+            {"name": READ_THROUGH_GROUPS[0].0, "loaderName": "counters", "maxBytes": "16Mi"},
+            {"name": READ_THROUGH_GROUPS[1].0, "loaderName": "counters", "mode": "Replicated", "maxBytes": "16Mi"},
+            {"name": READ_THROUGH_GROUPS[2].0, "loaderName": "counters", "zoneCopies": "Enabled", "maxBytes": "8Mi"},
             {"name": GROUPS[0], "loader": "None", "maxBytes": "16Mi"},
             {"name": GROUPS[1], "loader": "None", "copies": 2, "maxBytes": "16Mi"},
             {"name": GROUPS[2], "mode": "Replicated", "maxBytes": "16Mi"},
@@ -59,8 +65,8 @@ fn wait_for_all(nodes: &Nodes) -> Result<()> {
     nodes.wait_serving()
 }
 
-/// Restarts one node after another with this binary, under continuous writes, and then reads all entries.
-fn roll_out(binary: &Path, nodes: &mut Nodes, entries: &mut Entries, when: &str) -> Result<()> {
+/// Restarts one node after another with this binary, under continuous writes.
+fn roll_out(binary: &Path, nodes: &mut Nodes, entries: &mut Entries) -> Result<()> {
     let data = data_ports(&nodes.nodes);
     let restart_all = || {
         for node in 0..NODES {
@@ -70,8 +76,26 @@ fn roll_out(binary: &Path, nodes: &mut Nodes, entries: &mut Entries, when: &str)
         }
         Ok(())
     };
-    background::during(|is_over| entries.write_until(&data, is_over), restart_all)?;
-    entries.ensure_readable(&data, when)
+    background::during(|is_over| entries.write_until(&data, is_over), restart_all).map(drop)
+}
+
+/// Looks for stale reads in the read-through groups, from before the steps until after them. Returns a summary.
+fn with_checks(
+    source: &CountingSource,
+    data: &[Address],
+    steps: impl FnOnce() -> Result<()>,
+) -> Result<String> {
+    let checks = READ_THROUGH_GROUPS.map(|(group, load)| (group, Check::begin(source, data, group, load)));
+    let wait_for_removes = || checks.iter().try_for_each(|(_, check)| check.wait_for_removes().map(drop));
+    wait_for_removes()?;
+    steps()?;
+    wait_for_removes()?;
+    let mut summaries = Vec::new();
+    for (group, verdict) in checks.map(|(group, check)| (group, check.end())) {
+        verdict.ensure_none_stale().context(group)?;
+        summaries.push(format!("{group}: {}", verdict.summary()));
+    }
+    Ok(summaries.join("; "))
 }
 
 fn upgrade_and_roll_back(name: &str, discovery: Discovery) -> Result<String> {
@@ -83,38 +107,34 @@ fn upgrade_and_roll_back(name: &str, discovery: Discovery) -> Result<String> {
     let keys = CountingSource::start_at(lan.clients.address, Duration::ZERO)?;
     let mut configuration = configuration(&counters, &keys);
     configuration["groups"].as_array_mut().context("a list of groups")?.extend(FullGroups::configurations());
-    let mut nodes = Nodes::start_binary(&previous, &lan.nodes, name, &configuration, discovery)?;
+    let mut nodes = Nodes::start_binary_in_zones(&previous, &lan.nodes, name, &configuration, discovery)?;
     wait_for_all(&nodes)?;
     let data = data_ports(&nodes.nodes);
     let mut entries = Entries::of_groups(&GROUPS);
     entries.write_batch(&data)?;
     let mut full = FullGroups::fill(&nodes)?;
     let callers = load::start_process(&format!("{name}-load"), &nodes.addresses(), &load::FEW_CALLERS)?;
-    let checks = READ_THROUGH_GROUPS.map(|group| Check::begin(&counters, &data, group, LOAD));
 
-    let mut roll_out_to = |binary: &Path, full: &mut FullGroups, when: &str| {
-        background::during(
-            |is_over| full.write_until(is_over),
-            || roll_out(binary, &mut nodes, &mut entries, when),
-        )?;
-        full.ensure_intact(when)
+    let mut roll_out_to = |binary: &Path, full: &mut FullGroups, when: &str| -> Result<String> {
+        let restart_all = || roll_out(binary, &mut nodes, &mut entries);
+        let steps = || background::during(|is_over| full.write_until(is_over), restart_all);
+        let summary = with_checks(&counters, &data, steps)?;
+        // These read one key after another, which takes minutes while the checks use all CPU time.
+        entries.ensure_readable(&data, when)?;
+        full.ensure_intact(when)?;
+        Ok(summary)
     };
-    roll_out_to(&current, &mut full, "after the upgrade")?;
+    let upgrade = roll_out_to(&current, &mut full, "after the upgrade")?;
     full.ensure_ordered_eviction()?;
-    roll_out_to(&previous, &mut full, "after the rollback")?;
+    let rollback = roll_out_to(&previous, &mut full, "after the rollback")?;
 
     let report = load::stop_process(callers)?;
-    let [owned, replicated] = checks.map(Check::end);
     report.ensure_no_errors("during the upgrade and the rollback")?;
-    owned.ensure_none_stale()?;
-    replicated.ensure_none_stale()?;
     Ok(format!(
         "{NODES} nodes upgraded from the previous release and rolled back: {}; all {} key-value entries are kept; \
-         Owned: {}; Replicated: {}",
+         in the upgrade, {upgrade}; in the rollback, {rollback}",
         report.summary(),
-        entries.count(),
-        owned.summary(),
-        replicated.summary()
+        entries.count()
     ))
 }
 
