@@ -29,6 +29,7 @@ jobs:
           - process-integrations
           - kubernetes
           - kubernetes-faults
+          - kubernetes-handoff
           - kubernetes-rollouts
           - package-libraries
           - package-images

@@ -33,7 +33,9 @@ pub(crate) enum Part {
     Kubernetes,
     /// Kubernetes scenarios: crashes, pauses and lost hosts
     KubernetesFaults,
-    /// Kubernetes scenarios: rollouts, scaling and upgrades
+    /// Kubernetes scenarios: entries that survive restarts and scaling
+    KubernetesHandoff,
+    /// Kubernetes scenarios: calls during rollouts and upgrades, and zones
     KubernetesRollouts,
     /// The crates, the minimum Rust version and the Python package
     PackageLibraries,
@@ -57,7 +59,10 @@ impl Part {
             | Self::ProcessLoad
             | Self::ProcessFaults
             | Self::ProcessIntegrations => &[Tier::Process],
-            Self::Kubernetes | Self::KubernetesFaults | Self::KubernetesRollouts => &[Tier::Kubernetes],
+            Self::Kubernetes
+            | Self::KubernetesFaults
+            | Self::KubernetesHandoff
+            | Self::KubernetesRollouts => &[Tier::Kubernetes],
             Self::PackageLibraries | Self::PackageImages => &[Tier::Package],
         }
     }
@@ -80,6 +85,7 @@ impl Part {
             Self::ProcessIntegrations => INTEGRATIONS,
             Self::Kubernetes => OPERATOR,
             Self::KubernetesFaults => KUBERNETES_FAULTS,
+            Self::KubernetesHandoff => &["alone::full_cache", "alone::rolling_restart", "alone::scale"],
             Self::KubernetesRollouts => ROLLOUTS,
             Self::PackageLibraries => &["crates", "minimum_rust", "python"],
             Self::PackageImages => &["binaries", "install"],
@@ -177,12 +183,9 @@ const KUBERNETES_FAULTS: &[&str] = &[
 
 const ROLLOUTS: &[&str] = &[
     "alone::direct_writes",
-    "alone::full_cache",
     "alone::go_application",
     "alone::resized",
-    "alone::rolling_restart",
     "alone::rolling_writes",
-    "alone::scale",
     "alone::upgraded",
     "alone::wrong_image",
     "alone::zones",
