@@ -4,7 +4,7 @@ use std::fs::{self, File};
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{cargo, conda, host};
 
@@ -24,7 +24,9 @@ pub(crate) fn install(progress: &Progress) -> Result<PathBuf> {
     {
         return Ok(own);
     }
-    Ok(conda::ensure(PACKAGE, progress)?.join(PROGRAM))
+    let folder = conda::ensure(PACKAGE, progress)
+        .context("these tests need cargo-nextest, in PATH or from conda-forge")?;
+    Ok(folder.join(PROGRAM))
 }
 
 /// Compiles a build, and writes the list of its test binaries into a file. With that list, cargo-nextest does not call

@@ -86,10 +86,6 @@ impl Scenarios {
     pub(crate) fn run(&self, world: &mut World<'_>) -> Result<()> {
         let mut command = nextest::command(Build::Main, &self.filterset()?, world)?;
         command.arg("--profile=scenarios");
-        if world.repeat.is_wanted() {
-            // The next round would overwrite the logs of the failure.
-            command.arg("--fail-fast");
-        }
         command.env(format!("{VARIABLE_PREFIX}LOGS"), &self.logs).envs(self.variables.iter().cloned());
         nextest::run(&mut command, world)
     }
