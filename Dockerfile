@@ -7,7 +7,7 @@
 ARG RUST=1.95
 
 FROM rust:${RUST}-slim-bookworm AS build
-# The cargo profile. `dev` compiles faster, and the demo uses it.
+# The cargo profile. `dev` and `test` compile faster, and the demo uses `test`.
 ARG PROFILE=release
 # jemalloc is built with make.
 RUN apt-get update && apt-get install --yes --no-install-recommends make
@@ -22,7 +22,7 @@ RUN target="$(rustc -vV | sed -n 's/^host: //p')" \
         --package groupcache-examples --bin unicode-loader \
         --package groupcache-client --bin groupcachectl \
     && mkdir /programs \
-    && if [ "$PROFILE" = dev ]; then cd "target/$target/debug"; else cd "target/$target/$PROFILE"; fi \
+    && case "$PROFILE" in dev | test) cd "target/$target/debug" ;; *) cd "target/$target/$PROFILE" ;; esac \
     && cp groupcache-node groupcache-operator unicode-loader groupcachectl /programs/
 
 FROM scratch AS groupcache-operator

@@ -128,7 +128,7 @@ impl Target {
             && let Some(cluster) = name.strip_prefix("kind-")
             && kind::availability() == Availability::Available
         {
-            return docker::into_kind(cluster, if is_debug { "dev" } else { "release" }, progress);
+            return docker::into_kind(cluster, if is_debug { "test" } else { "release" }, progress);
         }
         let archives = if is_debug {
             build::quick_archives(progress)?

@@ -95,7 +95,7 @@ fn build(architecture: Architecture, profile: &str, progress: &Progress) -> Resu
         command.args(["--package", definition.package, "--bin", definition.program]);
     }
     progress.step(&format!("building for {}", architecture.name()), || run::inherit_output(&mut command))?;
-    let folder = if profile == "dev" { "debug" } else { profile };
+    let folder = if matches!(profile, "dev" | "test") { "debug" } else { profile };
     Ok(cargo::target_folder()?.join(architecture.target()).join(folder))
 }
 

@@ -136,7 +136,7 @@ pub(crate) fn install_tools(
 /// Builds a node whose allocator has the page size of arm64, which works on any kernel.
 fn build_large_page_node(world: &World<'_>) -> Result<PathBuf> {
     let mut command = cargo::command();
-    command.args(["build", "--package=groupcache-node", "--bin=groupcache-node"]);
+    command.args(["build", "--profile=test", "--package=groupcache-node", "--bin=groupcache-node"]);
     // In the usual directory, it would replace the node of the other scenarios.
     command.arg("--target-dir").arg(cargo::target_folder()?.join("large-pages"));
     command.env("JEMALLOC_SYS_WITH_LG_PAGE", "16");
