@@ -48,7 +48,9 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with:
           cache-directories: ~/.cache/groupcache
-          key: ${{ matrix.part }}
+          # A cache for each part would exceed the repository's quota.
+          shared-key: long-tests
+          save-if: ${{ matrix.part == 'kubernetes' }}
       - run: cargo xtask test --keep-going "--part=$PART"
         env:
           PART: ${{ matrix.part }}
