@@ -85,8 +85,8 @@ impl Build {
         match self {
             Self::Unit => "--tests".to_owned(),
             Self::Main => format!("--tests {MAIN_PACKAGES}"),
-            Self::Postgres => format!("{MAIN_PACKAGES} --test postgres"),
-            Self::Simulation | Self::Transport => format!("{WIRE_PACKAGES} --test runs"),
+            Self::Postgres => format!("{MAIN_PACKAGES} --test postgres {TEST_FEATURES}"),
+            Self::Simulation | Self::Transport => format!("{WIRE_PACKAGES} --test runs {TEST_FEATURES}"),
             Self::Schedules => {
                 "--lib --package groupcache-read-through --package groupcache-store --features shuttle".to_owned()
             }
