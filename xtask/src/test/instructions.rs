@@ -28,7 +28,7 @@ struct Way {
 
 /// `Group::get`, compiled with the tests. The first 100,000 hits in 30 seconds cost more, because more are recorded.
 const IN_THE_PROCESS: Way =
-    Way { name: "a hit in process", arguments: &[], runs: [110_000, 210_000], expected: 820 };
+    Way { name: "a hit in process", arguments: &[], runs: [110_000, 210_000], expected: 2_550 };
 
 /// The same in a release build, which takes minutes to compile, and so is counted only with `--all`.
 const OPTIMIZED: Way = Way { name: "an optimized hit in process", expected: 820, ..IN_THE_PROCESS };
@@ -36,14 +36,14 @@ const OPTIMIZED: Way = Way { name: "an optimized hit in process", expected: 820,
 /// Gets over a node's protocols, through an in-memory connection. These use the debug binary compiled with the tests,
 /// because an optimized node takes minutes to build, so the counts are only comparable with each other.
 const OVER_PROTOCOLS: [Way; 8] = [
-    Way { name: "a hit over HTTP", arguments: &["http", "hit"], runs: RUNS, expected: 44_200 },
-    Way { name: "a hit over gRPC", arguments: &["grpc", "hit"], runs: RUNS, expected: 195_600 },
-    Way { name: "a hit over Session", arguments: &["session", "hit"], runs: RUNS, expected: 145_300 },
-    Way { name: "a hit over Redis", arguments: &["redis", "hit"], runs: RUNS, expected: 50_600 },
-    Way { name: "a miss over HTTP", arguments: &["http", "miss"], runs: RUNS, expected: 186_800 },
-    Way { name: "a miss over gRPC", arguments: &["grpc", "miss"], runs: RUNS, expected: 435_900 },
-    Way { name: "a miss over Session", arguments: &["session", "miss"], runs: RUNS, expected: 326_500 },
-    Way { name: "a miss over Redis", arguments: &["redis", "miss"], runs: RUNS, expected: 196_700 },
+    Way { name: "a hit over HTTP", arguments: &["http", "hit"], runs: RUNS, expected: 43_300 },
+    Way { name: "a hit over gRPC", arguments: &["grpc", "hit"], runs: RUNS, expected: 187_600 },
+    Way { name: "a hit over Session", arguments: &["session", "hit"], runs: RUNS, expected: 141_500 },
+    Way { name: "a hit over Redis", arguments: &["redis", "hit"], runs: RUNS, expected: 49_800 },
+    Way { name: "a miss over HTTP", arguments: &["http", "miss"], runs: RUNS, expected: 181_700 },
+    Way { name: "a miss over gRPC", arguments: &["grpc", "miss"], runs: RUNS, expected: 420_900 },
+    Way { name: "a miss over Session", arguments: &["session", "miss"], runs: RUNS, expected: 316_500 },
+    Way { name: "a miss over Redis", arguments: &["redis", "miss"], runs: RUNS, expected: 190_600 },
 ];
 
 const RUNS: [u64; 2] = [100, 1_100];
