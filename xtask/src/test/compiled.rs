@@ -71,11 +71,11 @@ impl Build {
     /// The cargo arguments.
     fn arguments(self) -> String {
         match self {
-            Self::Unit => format!("{BUILD} --keep-going --tests"),
+            Self::Unit => format!("{BUILD} --keep-going {}", self.tests()),
             Self::Simulation => format!("{BUILD} --workspace --bin sim {TEST_FEATURES}"),
             Self::Main => format!("{BUILD} --keep-going --all-targets {MAIN_PACKAGES}"),
-            Self::Postgres => format!("{BUILD} {MAIN_PACKAGES} --test postgres {TEST_FEATURES}"),
-            Self::Transport => format!("{BUILD} {WIRE_PACKAGES} --bin sim --test runs {TEST_FEATURES}"),
+            Self::Postgres => format!("{BUILD} {}", self.tests()),
+            Self::Transport => format!("{BUILD} {} --bin sim", self.tests()),
             Self::Schedules | Self::Model => format!("test --no-run {}", self.tests()),
         }
     }
