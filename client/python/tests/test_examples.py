@@ -12,6 +12,30 @@ from cluster import TIMEOUT, Cluster, free_port, wait_until
 from conftest import EXAMPLES, Python
 from groupcache import Client
 
+GUNICORN_HOOKS = """
+import os
+import signal
+
+# A new worker has the master's signal handlers at first, and would lose a SIGTERM that arrives then.
+os.register_at_fork(
+    before=lambda: signal.pthread_sigmask(signal.SIG_BLOCK, [signal.SIGTERM]),
+    after_in_parent=lambda: signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM]),
+)
+
+
+def post_worker_init(worker):
+    signal.pthread_sigmask(signal.SIG_UNBLOCK, [signal.SIGTERM])
+
+
+# The master uses the cache too, so every worker inherits its connections and a copy.
+def pre_fork(server, worker):
+    from django.db import connections
+    from django_site.models import find_profile
+
+    find_profile(1)
+    connections.close_all()
+"""
+
 
 def request(port: int, method: str, body: object = None) -> object:
     """Returns the JSON of a 200, and otherwise the status."""
@@ -55,14 +79,7 @@ def test_fastapi_under_uvicorn(python: Python, cache: Client) -> None:
 
 def test_django_under_gunicorn_with_recycled_workers(python: Python, cache: Client, tmp_path: Path) -> None:
     assert python("-m", "django", "migrate", "--run-syncdb", "--settings=django_site.settings").wait() == 0
-    # The master uses the cache too, so every worker inherits its connections and a copy.
-    (tmp_path / "gunicorn.conf.py").write_text(
-        "def pre_fork(server, worker):\n"
-        "    from django.db import connections\n"
-        "    from django_site.models import find_profile\n"
-        "    find_profile(1)\n"
-        "    connections.close_all()\n"
-    )
+    (tmp_path / "gunicorn.conf.py").write_text(GUNICORN_HOOKS)
     port = free_port()
     flags = [f"--bind=127.0.0.1:{port}", "--preload", "--workers=3", "--max-requests=20", "--no-control-socket"]
     check_server(python("-m", "gunicorn", "django_site.wsgi", *flags), port)
