@@ -1,0 +1,44 @@
+// The entry point: a cache's addresses and settings, and its groups.
+
+import { Cluster } from "./cluster.js";
+import { GetSlots } from "./get-slots.js";
+import { GroupApi } from "./group-api.js";
+import { Group } from "./group.js";
+import { checkText } from "./keys.js";
+import { type ClientOptions, type Timeouts, timeoutsOf } from "./options.js";
+import { Report } from "./report.js";
+
+/** Create one and share it. It connects at its first call, and does not keep an idle process alive. */
+export class Client {
+  readonly #options: ClientOptions;
+  readonly #timeouts: Timeouts;
+  readonly #cluster: Cluster;
+  readonly #slots: GetSlots;
+  readonly #groups = new Map<string, Group>();
+
+  /** `address` is `host:port`, or several in an array or separated by commas. */
+  constructor(address: string | readonly string[], options: ClientOptions = {}) {
+    const addresses = Array.isArray(address) ? address.join() : (address as string);
+    checkText("the address", addresses);
+    this.#options = options;
+    this.#timeouts = timeoutsOf(options);
+    this.#slots = new GetSlots(this.#timeouts.nodeTimeoutMs);
+    this.#cluster = new Cluster(addresses.split(","), options, this.#timeouts.nodeTimeoutMs);
+  }
+
+  group(name: string): Group {
+    let group = this.#groups.get(name);
+    if (group === undefined) {
+      checkText("the name of a group", name);
+      const api = new GroupApi(name, this.#cluster, this.#slots, this.#timeouts);
+      const report = new Report(name, this.#options.onWarning ?? emitWarning);
+      group = new Group(api, report, this.#options.fallback ?? true);
+      this.#groups.set(name, group);
+    }
+    return group;
+  }
+}
+
+function emitWarning(message: string): void {
+  process.emitWarning(message, "GroupcacheWarning");
+}

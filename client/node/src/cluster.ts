@@ -1,0 +1,111 @@
+// Spreads requests over the nodes, and resends them if a node fails.
+//
+// Every request of this client is safe to resend, and to arrive late: a Get changes nothing, a removal only causes a
+// load, and a token is valid once and only until its key is removed. That is why the client never sends a PUT.
+
+import { Address, parseAddress } from "./address.js";
+import type { Endpoint } from "./endpoint.js";
+import { CacheError, messageOf } from "./errors.js";
+import { errorOf, problemOf, type Request, type Response } from "./messages.js";
+import type { ClientOptions } from "./options.js";
+import { Transport } from "./transport.js";
+
+/** Enough for a connection that was closed while idle and a node that is down, and bounds the wait in an outage. */
+const MAX_ATTEMPTS = 3;
+
+interface Attempts {
+  /** The node to try first. */
+  preferred?: Endpoint;
+  /** For all attempts together, on the clock of `performance.now`. */
+  deadline?: number;
+}
+
+export interface Reply {
+  response: Response;
+  endpoint: Endpoint;
+}
+
+export class Cluster {
+  readonly #addresses: Address[];
+  #turn = Math.floor(Math.random() * 1000);
+
+  constructor(addresses: readonly string[], options: ClientOptions, nodeTimeoutMs: number) {
+    const transport = new Transport(options);
+    const urls = addresses.map((address) => parseAddress(address.trim(), options.tls !== undefined));
+    this.#addresses = urls.map((url) => new Address(url, transport, nodeTimeoutMs));
+  }
+
+  /** Throws a CacheError with the code `unavailable` if no node answers. */
+  async send(request: Request, { preferred, deadline = Infinity }: Attempts = {}): Promise<Reply> {
+    const tried = new Set<Endpoint>();
+    let failure: string | undefined;
+    for (let attempt = 0; attempt < MAX_ATTEMPTS && performance.now() < deadline; attempt++) {
+      const endpoint = attempt === 0 && preferred?.isHealthy ? preferred : await this.#choose(tried);
+      if (endpoint === undefined) {
+        break;
+      }
+      tried.add(endpoint);
+      try {
+        const timeoutMs = Math.max(1, Math.min(request.timeoutMs, deadline - performance.now()));
+        const response = await endpoint.send({ ...request, timeoutMs });
+        if (!isFailureOfNode(response)) {
+          return { response, endpoint };
+        }
+        failure = `${endpoint.name}: ${errorOf(response).message}`;
+      } catch (error) {
+        failure = `${endpoint.name}: ${messageOf(error)}`;
+      }
+      endpoint.avoid();
+    }
+    throw new CacheError("unavailable", failure ?? this.#whyNoAttempt());
+  }
+
+  async #choose(tried: Set<Endpoint>): Promise<Endpoint | undefined> {
+    const hasHealthy = this.#endpoints().some((endpoint) => endpoint.isHealthy);
+    const lookups = this.#addresses.map((address) => address.refresh(!hasHealthy));
+    if (!hasHealthy) {
+      await this.#waitForLookups(lookups);
+    }
+    const usable = [];
+    for (const endpoint of this.#endpoints()) {
+      if (endpoint.isHung) {
+        endpoint.probe();
+      } else {
+        usable.push(endpoint);
+      }
+    }
+    const untried = usable.filter((endpoint) => !tried.has(endpoint));
+    const healthy = untried.filter((endpoint) => endpoint.isHealthy);
+    const best = [healthy, untried, usable].find((endpoints) => endpoints.length > 0);
+    return best?.[this.#turn++ % best.length];
+  }
+
+  /** Waits until one lookup has found a healthy node, or all have ended. */
+  async #waitForLookups(lookups: (Promise<void> | undefined)[]): Promise<void> {
+    await new Promise<void>((resolve) => {
+      const checks = lookups.map(async (lookup) => {
+        await lookup;
+        if (this.#endpoints().some((endpoint) => endpoint.isHealthy)) {
+          resolve();
+        }
+      });
+      void Promise.all(checks).then(() => resolve());
+    });
+  }
+
+  #endpoints(): Endpoint[] {
+    return this.#addresses.flatMap((address) => address.endpoints);
+  }
+
+  #whyNoAttempt(): string {
+    if (this.#endpoints().length === 0) {
+      return this.#addresses.map((address) => address.failure).join("; ");
+    }
+    return "no node has answered in time";
+  }
+}
+
+/** True if another node may do better. It would not for an overloaded cache or a failed load. */
+function isFailureOfNode(response: Response): boolean {
+  return response.status >= 500 && ["not-ready", ""].includes(problemOf(response).type);
+}

@@ -1,0 +1,105 @@
+// One node as the client sees it: its requests, and whether it answers.
+
+import type { Request, Response } from "./messages.js";
+import type { Exchange, Target, Transport } from "./transport.js";
+
+/** The node timeout is counted in ticks, so that a blocked event loop, which misses them, does not blame the node. */
+const TICKS = 8;
+/** For this long after a failure, other nodes are preferred. */
+const AVOID_MS = 5000;
+
+export class Endpoint {
+  readonly #target: Target;
+  readonly #transport: Transport;
+  readonly #timeoutMs: number;
+  readonly #exchanges = new Set<Exchange>();
+  #ticker: NodeJS.Timeout | undefined;
+  #silentTicks = 0;
+  #isProbing = false;
+  #isHung = false;
+  #failedAt = -Infinity;
+
+  constructor(target: Target, transport: Transport, timeoutMs: number) {
+    this.#target = target;
+    this.#transport = transport;
+    this.#timeoutMs = timeoutMs;
+  }
+
+  get name(): string {
+    return `${this.#target.url.host} (${this.#target.ip})`;
+  }
+
+  /** True from the node timeout until the next response. */
+  get isHung(): boolean {
+    return this.#isHung;
+  }
+
+  get isHealthy(): boolean {
+    return !this.#isHung && performance.now() - this.#failedAt >= AVOID_MS;
+  }
+
+  avoid(): void {
+    this.#failedAt = performance.now();
+  }
+
+  async send(request: Request): Promise<Response> {
+    const exchange = this.#transport.send(this.#target, request);
+    this.#exchanges.add(exchange);
+    this.#ticker ??= setInterval(() => this.#tick(), this.#timeoutMs / TICKS).unref();
+    try {
+      const response = await exchange.response;
+      this.#heard();
+      return response;
+    } finally {
+      this.#exchanges.delete(exchange);
+    }
+  }
+
+  /** A Get that waits for a load is silent too. A node that works answers this unknown path at once. */
+  probe(): void {
+    if (this.#isProbing) {
+      return;
+    }
+    this.#isProbing = true;
+    const request = { purpose: "probe", method: "GET", path: "/", timeoutMs: this.#timeoutMs } as const;
+    const { response } = this.#transport.send(this.#target, request);
+    response.then(
+      () => {
+        this.#isProbing = false;
+        this.#heard();
+      },
+      (error: NodeJS.ErrnoException) => {
+        this.#isProbing = false;
+        // A node that shuts down refuses connections, but still answers the requests that it has.
+        if (error.code === "ECONNREFUSED") {
+          this.#heard();
+          this.avoid();
+        }
+      },
+    );
+  }
+
+  #heard(): void {
+    this.#silentTicks = 0;
+    this.#isHung = false;
+  }
+
+  #tick(): void {
+    if (this.#exchanges.size === 0) {
+      clearInterval(this.#ticker);
+      this.#ticker = undefined;
+      this.#silentTicks = 0;
+      return;
+    }
+    this.#silentTicks++;
+    if (this.#silentTicks >= TICKS) {
+      this.#isHung = true;
+      this.#silentTicks = 0;
+      for (const exchange of this.#exchanges) {
+        exchange.fail(new Error(`no answer for ${this.#timeoutMs} ms`));
+      }
+    } else if (this.#silentTicks >= 2) {
+      this.probe();
+    }
+  }
+}

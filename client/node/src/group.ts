@@ -1,0 +1,157 @@
+// The calls of an application for one group.
+
+import { abortable } from "./abort.js";
+import { isUnavailable } from "./errors.js";
+import { Format } from "./format.js";
+import type { GroupApi } from "./group-api.js";
+import { checkText } from "./keys.js";
+import { type CallOptions, checkValueOptions, type ValueOptions, type WrapOptions } from "./options.js";
+import { Reader } from "./reader.js";
+import type { Report, Stats } from "./report.js";
+import { checkList, fitsHeader, tagHeaders, TAGS_PER_HEADER } from "./tags.js";
+import { Wrapped } from "./wrapped.js";
+
+/** A function whose results are cached. */
+export interface CachedFunction<A extends unknown[], T> {
+  (...args: A): Promise<T>;
+  /** Invalidates the result for these arguments. */
+  remove(...args: A): Promise<void>;
+  /** Invalidates all results of the function. */
+  removeAll(): Promise<void>;
+  /** The key of the result for these arguments. */
+  key(...args: A): string;
+  /** The same function, whose calls and removals end when the signal is aborted. */
+  withSignal(signal: AbortSignal | undefined): CachedFunction<A, T>;
+}
+
+/** A group with `loader: Caller`. */
+export class Group {
+  readonly #api: GroupApi;
+  readonly #report: Report;
+  readonly #reader: Reader;
+
+  /** @internal */
+  constructor(api: GroupApi, report: Report, hasFallback: boolean) {
+    this.#api = api;
+    this.#report = report;
+    this.#reader = new Reader(api, report, hasFallback);
+  }
+
+  /** Returns the key's value. On a miss, one caller of all processes runs `load`, which must read the source itself. */
+  async getOrLoad<T>(
+    key: string,
+    load: () => T | PromiseLike<T>,
+    options: ValueOptions<T> & CallOptions = {},
+  ): Promise<T> {
+    checkText("a key", key);
+    checkFunction(load);
+    checkValueOptions(options);
+    const { signal } = options;
+    const read = { subject: "getOrLoad", key, format: new Format(options), load: () => load(), signal };
+    return abortable(signal, () => this.#reader.read(read));
+  }
+
+  /** Caches the results of `load` by its arguments. `name` starts their keys, and must be unique in the group. */
+  wrap<A extends unknown[], T>(
+    name: string,
+    load: (...args: A) => T | PromiseLike<T>,
+    options: WrapOptions<NoInfer<A>, T> = {},
+  ): CachedFunction<A, T> {
+    checkFunction(load);
+    checkValueOptions(options);
+    return this.#cachedFunction(new Wrapped(name, load, options), undefined);
+  }
+
+  /**
+   * Invalidates the key and caches the value, unless another caller has meanwhile begun to load it from the source.
+   * It takes a load token for that, because a PUT without a reply could still undo a later write.
+   */
+  async set<T>(key: string, value: T, options: ValueOptions<T> & CallOptions = {}): Promise<void> {
+    checkText("a key", key);
+    checkValueOptions(options);
+    await abortable(options.signal, () => this.#set(key, value, options));
+  }
+
+  /** Once this has succeeded, no call gets the key's old value. Call it after the source has changed. */
+  async remove(key: string, { signal }: CallOptions = {}): Promise<void> {
+    checkText("a key", key);
+    await abortable(signal, () => this.#api.remove("keys", key));
+  }
+
+  /** Invalidates the values that have any of these tags. */
+  async removeTags(tags: readonly string[], { signal }: CallOptions = {}): Promise<void> {
+    checkList("tags", tags);
+    await abortable(signal, () => this.#removeTags(tags));
+  }
+
+  /** Invalidates the keys that start with the prefix. */
+  async removePrefix(prefix: string, { signal }: CallOptions = {}): Promise<void> {
+    checkText("a prefix", prefix);
+    await abortable(signal, () => this.#api.remove("prefixes", prefix));
+  }
+
+  stats(): Stats {
+    return { ...this.#report.stats };
+  }
+
+  #cachedFunction<A extends unknown[], T>(
+    wrapped: Wrapped<A, T>,
+    signal: AbortSignal | undefined,
+  ): CachedFunction<A, T> {
+    const call = (...args: A) => abortable(signal, async () => this.#reader.read(wrapped.read(args, signal)));
+    return Object.assign(call, {
+      remove: async (...args: A) => this.remove(wrapped.keyOf(args).key, { signal }),
+      removeAll: () => this.removePrefix(wrapped.prefix, { signal }),
+      key: (...args: A) => wrapped.keyOf(args).key,
+      withSignal: (other: AbortSignal | undefined) => this.#cachedFunction(wrapped, other),
+    });
+  }
+
+  async #set<T>(key: string, value: T, options: ValueOptions<T> & CallOptions): Promise<void> {
+    const encoded = new Format(options).encode(value);
+    await this.#api.remove("keys", key);
+    if (encoded.outcome === "uncacheable") {
+      this.#report.uncacheable("set", encoded.reason);
+      return;
+    }
+    let answer;
+    try {
+      answer = await this.#api.get(key, this.#api.timeouts.nodeTimeoutMs);
+    } catch (error) {
+      if (!isUnavailable(error)) {
+        throw error;
+      }
+      this.#report.lostResult("set", error.message);
+      return;
+    }
+    if (answer.kind !== "token") {
+      return;
+    }
+    // After an abort, the application may have written the key again before this token was issued.
+    if (options.signal?.aborted) {
+      await answer.token.decline();
+      return;
+    }
+    const delivery = await answer.token.complete(encoded.entry);
+    if (delivery.outcome === "lost") {
+      this.#report.lostResult("set", delivery.reason);
+    }
+  }
+
+  async #removeTags(tags: readonly string[]): Promise<void> {
+    const forHeaders = tags.filter(fitsHeader);
+    const forPaths = tags.filter((tag) => !fitsHeader(tag));
+    while (forHeaders.length > 0) {
+      await this.#api.remove("tags", undefined, tagHeaders(forHeaders.splice(0, TAGS_PER_HEADER)));
+    }
+    for (const tag of forPaths) {
+      await this.#api.remove("tags", tag);
+    }
+  }
+}
+
+function checkFunction(load: unknown): void {
+  if (typeof load !== "function") {
+    throw new TypeError("pass a function that reads the source, not its result or a promise");
+  }
+}

@@ -1,0 +1,7 @@
+// The public interface of the package. See docs/node.md.
+
+export { Client } from "./client.js";
+export { CacheError, type ErrorCode } from "./errors.js";
+export type { CachedFunction, Group } from "./group.js";
+export type { CallOptions, ClientOptions, Codec, TlsOptions, ValueOptions, WrapOptions } from "./options.js";
+export type { Stats } from "./report.js";

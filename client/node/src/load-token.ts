@@ -1,0 +1,102 @@
+// Holds a load token: renews it while the load runs, and returns it with the result.
+
+import type { Cluster, Reply } from "./cluster.js";
+import type { Endpoint } from "./endpoint.js";
+import { messageOf } from "./errors.js";
+import type { NewEntry } from "./format.js";
+import { errorOf, type Response } from "./messages.js";
+
+/** A token survives the loss of two renewals in a row. */
+const RENEWALS_PER_PERIOD = 4;
+/** The node passes no more of an error message on. */
+const MAX_MESSAGE_LENGTH = 1024;
+
+const EXPIRED =
+  "its token had expired, because the load took longer than the group's loadTimeoutMilliseconds or the client's " +
+  "loadTimeoutMs, the event loop was blocked for about renewMs, or a node has stopped";
+
+export type Delivery = { outcome: "accepted" } | { outcome: "lost"; reason: string };
+
+export class LoadToken {
+  readonly #cluster: Cluster;
+  readonly #path: string;
+  readonly #token: string;
+  /** Any other node would have to forward the token to this one. */
+  readonly #issuer: Endpoint;
+  readonly #timeoutMs: number;
+  readonly #renewals: NodeJS.Timeout | undefined;
+
+  constructor(cluster: Cluster, path: string, { response, endpoint }: Reply, timeoutMs: number) {
+    this.#cluster = cluster;
+    this.#path = path;
+    this.#token = String(response.headers["groupcache-load-token"]);
+    this.#issuer = endpoint;
+    this.#timeoutMs = timeoutMs;
+    // Without this header, as from a node of 0.5, the token lasts for the whole load.
+    const periodMs = Number(response.headers["groupcache-renew-ms"]);
+    if (periodMs > 0) {
+      const expiry = performance.now() + Number(response.headers["groupcache-load-ms"]);
+      this.#renewals = setInterval(() => void this.#renew(periodMs, expiry), periodMs / RENEWALS_PER_PERIOD).unref();
+    }
+  }
+
+  async complete(entry: NewEntry): Promise<Delivery> {
+    let reason;
+    try {
+      const response = await this.#post("loaded", this.#timeoutMs, entry.headers, entry.body);
+      if (response.status === 204) {
+        return { outcome: "accepted" };
+      }
+      if (response.status === 409) {
+        return { outcome: "lost", reason: EXPIRED };
+      }
+      reason = errorOf(response).message;
+    } catch (error) {
+      return { outcome: "lost", reason: messageOf(error) };
+    } finally {
+      clearInterval(this.#renewals);
+    }
+    // The node has rejected the request, so others still wait for the token.
+    await this.fail(reason);
+    return { outcome: "lost", reason };
+  }
+
+  /** Releases all waiting callers at once. Passing the token on would make them fail one after the other. */
+  async fail(message: string): Promise<void> {
+    await this.#giveUp("failed", Buffer.from(message.slice(0, MAX_MESSAGE_LENGTH)));
+  }
+
+  /** Passes the load to the next caller. */
+  async decline(): Promise<void> {
+    await this.#giveUp("declined");
+  }
+
+  async #giveUp(operation: string, body?: Uint8Array): Promise<void> {
+    clearInterval(this.#renewals);
+    try {
+      await this.#post(operation, this.#timeoutMs, {}, body);
+    } catch {
+      // The token expires instead.
+    }
+  }
+
+  async #renew(periodMs: number, expiry: number): Promise<void> {
+    try {
+      if (performance.now() > expiry || (await this.#post("renew", periodMs)).status === 409) {
+        clearInterval(this.#renewals);
+      }
+    } catch {
+      // The next renewal may still be in time.
+    }
+  }
+
+  async #post(operation: string, timeoutMs: number, more = {}, body?: Uint8Array): Promise<Response> {
+    const headers = { ...more, "groupcache-load-token": this.#token, "groupcache-operation": operation };
+    const deadline = performance.now() + timeoutMs;
+    const reply = await this.#cluster.send(
+      { purpose: "token", method: "POST", path: this.#path, headers, body, timeoutMs },
+      { preferred: this.#issuer, deadline },
+    );
+    return reply.response;
+  }
+}

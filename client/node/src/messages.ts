@@ -1,0 +1,65 @@
+// The requests and responses of the HTTP API, and what an error response means.
+
+import type { IncomingHttpHeaders } from "node:http";
+
+import { CacheError } from "./errors.js";
+
+/**
+ * Each purpose has its own connections. Otherwise Gets that wait for a load could take the connection that its result
+ * needs, and so could removals that wait for an unreachable node.
+ */
+export type Purpose = "get" | "token" | "removal" | "probe";
+
+export interface Request {
+  purpose: Purpose;
+  method: "GET" | "POST" | "DELETE";
+  path: string;
+  headers?: Record<string, string>;
+  body?: Uint8Array;
+  /** For each attempt. */
+  timeoutMs: number;
+}
+
+export interface Response {
+  status: number;
+  headers: IncomingHttpHeaders;
+  body: Buffer;
+}
+
+interface Problem {
+  /** The end of the problem's type, or "" if the response is not from a node. */
+  type: string;
+  detail: string;
+}
+
+const PROBLEM_TYPES = "https://groupcache.dev/problems/";
+
+export function pathOf(group: string, collection: "keys" | "tags" | "prefixes", name?: string): string {
+  const path = `/v1/groups/${encodeURIComponent(group)}/${collection}`;
+  return name === undefined ? path : `${path}/${encodeURIComponent(name)}`;
+}
+
+export function problemOf(response: Response): Problem {
+  try {
+    const { type, detail } = JSON.parse(response.body.toString()) as Problem;
+    if (type.startsWith(PROBLEM_TYPES)) {
+      return { type: type.slice(PROBLEM_TYPES.length), detail };
+    }
+  } catch {
+    // A proxy has answered, or the response has no body.
+  }
+  return { type: "", detail: response.status === 431 ? "the key or the tags are too long" : "without an explanation" };
+}
+
+export function errorOf(response: Response): CacheError {
+  const { status } = response;
+  const { type, detail } = problemOf(response);
+  const message = `the cache answered ${status}: ${detail}`;
+  if (status >= 500 || status === 408 || status === 429) {
+    return new CacheError("unavailable", message);
+  }
+  if (status === 401 || status === 403) {
+    return new CacheError("not-allowed", message);
+  }
+  return new CacheError(type === "unknown-group" ? type : "invalid", message);
+}

@@ -1,0 +1,98 @@
+// The options of a client and of its calls, with their defaults.
+
+export interface ClientOptions {
+  /** Enables TLS, as an address with `https://` does. */
+  tls?: TlsOptions;
+  /** The bearer token. */
+  token?: string;
+  /** A file with the bearer token, which is read again every 5 s. */
+  tokenFile?: string;
+  /** Whether reads run their function if the cache is unavailable, instead of failing. Default: true. */
+  fallback?: boolean;
+  /** The longest time that a load may take, and that a call waits for that of another. Default: 60,000. */
+  loadTimeoutMs?: number;
+  /** The longest time that a write may take, with its retries. Default: 10,000. */
+  writeTimeoutMs?: number;
+  /** A node that answers nothing for this long, not even a probe, is given up. Default: 2,000. */
+  nodeTimeoutMs?: number;
+  /** If this process dies or blocks its event loop, its loads pass to others within this time. Default: 2,000. */
+  renewMs?: number;
+  /** Receives each warning once. Default: `process.emitWarning`. */
+  onWarning?: (message: string) => void;
+}
+
+export interface TlsOptions {
+  /** The certificates to trust, in PEM. Default: those of Node.js. */
+  ca?: string | Uint8Array;
+  /** The name that the certificate must cover. Default: the host of the address. */
+  serverName?: string;
+}
+
+export interface CallOptions {
+  /** Ends the call with the signal's reason. A load or a write that has started continues. */
+  signal?: AbortSignal;
+}
+
+/** Converts values to bytes and back. A value is cached only if it comes back deeply equal. */
+export interface Codec<T> {
+  /** A media type without parameters, such as `application/json`. */
+  contentType: string;
+  encode(value: T): Uint8Array;
+  /** Must throw unless the bytes are a valid `T`. */
+  decode(bytes: Uint8Array): T;
+}
+
+export interface ValueOptions<T> {
+  /** Shortens the group's TTL. */
+  ttlMs?: number;
+  /** Tags for `removeTags`. */
+  tags?: readonly string[] | ((value: T) => readonly string[]);
+  /** Entries of another version are misses, but removals reach all versions. Change it with the value's type. */
+  version?: number;
+  /** Replaces the default encoding. */
+  codec?: Codec<T>;
+}
+
+export interface WrapOptions<A extends unknown[], T> extends Omit<ValueOptions<T>, "tags"> {
+  /** Tags for `removeTags`. */
+  tags?: readonly string[] | ((value: T, ...args: A) => readonly string[]);
+  /** Returns the values that identify a result. Default: all arguments. */
+  key?: (...args: A) => readonly unknown[];
+}
+
+export interface Timeouts {
+  loadTimeoutMs: number;
+  writeTimeoutMs: number;
+  nodeTimeoutMs: number;
+  renewMs: number;
+}
+
+/** A day. Timers overflow at 25 days, and then fire at once. */
+const MAX_TIMEOUT_MS = 86_400_000;
+
+export function timeoutsOf(options: ClientOptions): Timeouts {
+  const timeouts = {
+    loadTimeoutMs: options.loadTimeoutMs ?? 60_000,
+    writeTimeoutMs: options.writeTimeoutMs ?? 10_000,
+    nodeTimeoutMs: options.nodeTimeoutMs ?? 2_000,
+    renewMs: options.renewMs ?? 2_000,
+  };
+  for (const [name, value] of Object.entries(timeouts)) {
+    checkInteger(name, value, 1, MAX_TIMEOUT_MS);
+  }
+  return timeouts;
+}
+
+export function checkValueOptions<T>(options: Omit<ValueOptions<T>, "tags">): void {
+  checkInteger("ttlMs", options.ttlMs ?? 0, 0, Number.MAX_SAFE_INTEGER);
+  checkInteger("version", options.version ?? 0, 0, Number.MAX_SAFE_INTEGER);
+  if (options.codec !== undefined && !/^[\w.+-]{1,64}\/[\w.+-]{1,64}$/.test(options.codec.contentType)) {
+    throw new TypeError("the contentType of a codec must be a media type without parameters, such as text/plain");
+  }
+}
+
+function checkInteger(name: string, value: number, least: number, most: number): void {
+  if (!Number.isInteger(value) || value < least || value > most) {
+    throw new TypeError(`${name} must be an integer from ${least} to ${most}, but is ${String(value)}`);
+  }
+}

@@ -1,0 +1,169 @@
+// The steps of a read: ask the cache, run one caller's function if necessary, and share its result.
+
+import { AsyncResource } from "node:async_hooks";
+
+import { Batches } from "./batches.js";
+import { isUnavailable, messageOf } from "./errors.js";
+import type { Entry, Format } from "./format.js";
+import type { Answer, GroupApi } from "./group-api.js";
+import type { LoadToken } from "./load-token.js";
+import type { Report } from "./report.js";
+
+/** Two builds that cannot decode each other's entries replace them only this often. */
+const MIN_AGE_TO_REPLACE_SECONDS = 10;
+
+export interface Read<T> {
+  /** What warnings call it. */
+  subject: string;
+  key: string;
+  format: Format<T>;
+  load: () => T | PromiseLike<T>;
+  signal: AbortSignal | undefined;
+}
+
+interface Call extends Read<unknown> {
+  /** The function runs with the AsyncLocalStorage of its own caller, not with that of the batch. */
+  context: AsyncResource;
+  resolve(value: unknown): void;
+  reject(error: unknown): void;
+}
+
+export class Reader {
+  readonly #api: GroupApi;
+  readonly #report: Report;
+  readonly #hasFallback: boolean;
+  readonly #batches = new Batches<Call>((calls) => this.#serveOrReject(calls));
+  /** The keys whose undecodable entries are being removed. */
+  readonly #replacing = new Set<string>();
+
+  constructor(api: GroupApi, report: Report, hasFallback: boolean) {
+    this.#api = api;
+    this.#report = report;
+    this.#hasFallback = hasFallback;
+  }
+
+  read<T>(read: Read<T>): Promise<T> {
+    return new Promise((resolve, reject) => {
+      const call = { ...(read as Read<unknown>), context: new AsyncResource("groupcache"), resolve, reject };
+      this.#batches.add(`${read.format.contentType}\n${read.key}`, call);
+    });
+  }
+
+  async #serveOrReject(calls: Call[]): Promise<void> {
+    try {
+      await this.#serve(calls);
+    } catch (error) {
+      calls.forEach((call) => call.reject(error));
+    }
+  }
+
+  async #serve(calls: Call[]): Promise<void> {
+    const first = calls.find(isWaiting);
+    if (first === undefined) {
+      return;
+    }
+    // An abort does not cancel the Get: a token that is already on its way would hold up the other processes.
+    const answer = await this.#ask(first.key);
+    const missed = calls.filter((call) => isWaiting(call) && !this.#answerFromCache(call, answer));
+    const token = answer.kind === "token" ? answer.token : undefined;
+    const [loader, ...others] = missed;
+    if (loader === undefined) {
+      await token?.decline();
+      return;
+    }
+    const entry = await loader.context.runInAsyncScope(() => this.#load(loader, token));
+    for (const call of others.filter(isWaiting)) {
+      // An exception may be about its own caller, such as an abort, and an uncacheable value cannot be copied.
+      if (entry === undefined || this.#answer(call, entry) !== undefined) {
+        this.#report.stats.directLoads++;
+        call.resolve(call.context.runInAsyncScope(async () => call.load()));
+      }
+    }
+  }
+
+  async #ask(key: string): Promise<Answer> {
+    try {
+      return await this.#api.get(key, this.#api.timeouts.loadTimeoutMs);
+    } catch (error) {
+      if (!isUnavailable(error)) {
+        throw error;
+      }
+      this.#report.unavailable(error.message);
+      if (!this.#hasFallback) {
+        throw error;
+      }
+      return { kind: "no value" };
+    }
+  }
+
+  /** Returns whether the call has its value. */
+  #answerFromCache(call: Call, answer: Answer): boolean {
+    if (answer.kind !== "entry") {
+      return false;
+    }
+    const failure = this.#answer(call, answer.entry);
+    if (failure === undefined) {
+      return true;
+    }
+    this.#report.undecodable(call.subject, failure);
+    if (answer.ageSeconds >= MIN_AGE_TO_REPLACE_SECONDS) {
+      void this.#replace(call.key);
+    }
+    return false;
+  }
+
+  /** Gives the call its own copy of the value, or returns why the entry cannot be decoded. */
+  #answer(call: Call, entry: Entry): string | undefined {
+    try {
+      call.resolve(call.context.runInAsyncScope(() => call.format.decode(entry)));
+      this.#report.stats.hits++;
+      return undefined;
+    } catch (error) {
+      return messageOf(error);
+    }
+  }
+
+  async #replace(key: string): Promise<void> {
+    if (this.#replacing.has(key)) {
+      return;
+    }
+    this.#replacing.add(key);
+    try {
+      await this.#api.remove("keys", key);
+    } catch {
+      // The next read tries again.
+    }
+    this.#replacing.delete(key);
+  }
+
+  /** Runs the call's function and settles the call. Returns the entry if others can share it. */
+  async #load(call: Call, token: LoadToken | undefined): Promise<Entry | undefined> {
+    this.#report.stats[token === undefined ? "directLoads" : "loads"]++;
+    let value;
+    try {
+      value = await call.load();
+    } catch (error) {
+      // The function has probably failed because its own caller has left, so the next one may well succeed.
+      await (isWaiting(call) ? token?.fail(messageOf(error)) : token?.decline());
+      call.reject(error);
+      return undefined;
+    }
+    const encoded = call.format.encode(value);
+    if (encoded.outcome === "uncacheable") {
+      this.#report.uncacheable(call.subject, encoded.reason);
+      await token?.fail(`the result cannot be cached: ${encoded.reason}`);
+      call.resolve(value);
+      return undefined;
+    }
+    const delivery = await token?.complete(encoded.entry);
+    if (delivery?.outcome === "lost") {
+      this.#report.lostResult(call.subject, delivery.reason);
+    }
+    call.resolve(value);
+    return encoded.entry;
+  }
+}
+
+function isWaiting(call: Call): boolean {
+  return call.signal?.aborted !== true;
+}

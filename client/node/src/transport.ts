@@ -1,0 +1,98 @@
+// Sends one HTTP request to one IP address, on pooled connections.
+
+import * as http from "node:http";
+import * as https from "node:https";
+import { createSecureContext } from "node:tls";
+
+import { BearerToken } from "./bearer-token.js";
+import type { Purpose, Request, Response } from "./messages.js";
+import type { ClientOptions } from "./options.js";
+
+/** Per node and purpose. Further requests wait for a connection, except for Gets: see get-slots.ts. */
+const MAX_CONNECTIONS = 64;
+/** Below the 10 s after which a node that drains closes an idle connection. */
+const IDLE_MS = 5000;
+
+/** One of the client's addresses, with one of the IP addresses of its host. */
+export interface Target {
+  url: URL;
+  ip: string;
+}
+
+/** A request that is under way. */
+export interface Exchange {
+  response: Promise<Response>;
+  fail(error: Error): void;
+}
+
+export class Transport {
+  readonly #token: BearerToken;
+  readonly #tls: https.AgentOptions = {};
+  readonly #agents = new Map<string, http.Agent>();
+
+  constructor(options: ClientOptions) {
+    this.#token = new BearerToken(options);
+    if (options.tls?.ca !== undefined) {
+      const ca = Buffer.from(options.tls.ca);
+      if (!ca.includes("-----BEGIN ")) {
+        throw new TypeError("tls.ca must be the text of certificates in PEM, not the name of a file");
+      }
+      this.#tls.secureContext = createSecureContext({ ca });
+    }
+    if (options.tls?.serverName !== undefined) {
+      this.#tls.servername = options.tls.serverName;
+    }
+  }
+
+  send({ url, ip }: Target, request: Request): Exchange {
+    const isSecure = url.protocol === "https:";
+    const outgoing = (isSecure ? https : http).request({
+      agent: this.#agent(isSecure, request.purpose),
+      host: ip,
+      port: url.port,
+      method: request.method,
+      path: request.path,
+      // Node.js also takes the name for TLS from the host header.
+      headers: { ...request.headers, ...this.#token.headers(), host: url.host },
+    });
+    if (request.purpose === "probe") {
+      outgoing.on("socket", (socket) => socket.unref());
+    }
+    let fail: Exchange["fail"] = () => {};
+    const response = new Promise<Response>((resolve, reject) => {
+      // A request that waits for a connection reports its destruction only when it gets one.
+      fail = (error) => {
+        reject(error);
+        outgoing.destroy();
+      };
+      outgoing.on("error", reject);
+      outgoing.on("response", (incoming) => void read(incoming).then(resolve, reject));
+    });
+    const timer = setTimeout(() => fail(new Error("timed out")), request.timeoutMs).unref();
+    outgoing.end(request.body);
+    return { response: response.finally(() => clearTimeout(timer)), fail };
+  }
+
+  #agent(isSecure: boolean, purpose: Purpose): http.Agent {
+    const id = `${isSecure} ${purpose}`;
+    let agent = this.#agents.get(id);
+    if (agent === undefined) {
+      const maxSockets = purpose === "get" ? Infinity : MAX_CONNECTIONS;
+      const options = { keepAlive: true, timeout: IDLE_MS, maxSockets, maxFreeSockets: MAX_CONNECTIONS };
+      agent = isSecure ? new https.Agent({ ...options, ...this.#tls }) : new http.Agent(options);
+      this.#agents.set(id, agent);
+    }
+    return agent;
+  }
+}
+
+function read(incoming: http.IncomingMessage): Promise<Response> {
+  return new Promise((resolve, reject) => {
+    const chunks: Buffer[] = [];
+    incoming.on("data", (chunk: Buffer) => chunks.push(chunk));
+    incoming.on("error", reject);
+    incoming.on("end", () => {
+      resolve({ status: incoming.statusCode ?? 0, headers: incoming.headers, body: Buffer.concat(chunks) });
+    });
+  });
+}

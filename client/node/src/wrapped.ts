@@ -1,0 +1,61 @@
+// Turns the calls of a wrapped function into reads.
+
+import { decode, encode } from "./encoding.js";
+import { Format } from "./format.js";
+import { checkFunctionName, type FunctionKey, functionKey, functionPrefix } from "./keys.js";
+import type { WrapOptions } from "./options.js";
+import type { Read } from "./reader.js";
+
+export class Wrapped<A extends unknown[], T> {
+  readonly #name: string;
+  readonly #load: (...args: A) => T | PromiseLike<T>;
+  readonly #options: WrapOptions<A, T>;
+
+  constructor(name: string, load: (...args: A) => T | PromiseLike<T>, options: WrapOptions<A, T>) {
+    checkFunctionName(name);
+    this.#name = name;
+    this.#load = load;
+    this.#options = options;
+  }
+
+  get prefix(): string {
+    return functionPrefix(this.#name);
+  }
+
+  keyOf(args: A): FunctionKey {
+    if (this.#options.key !== undefined) {
+      const parts = this.#options.key(...args);
+      if (!Array.isArray(parts)) {
+        throw new TypeError(`the option key of ${this.#name} must return an array`);
+      }
+      return functionKey(this.#name, parts);
+    }
+    // With a default value or `ids.map(cached)`, one result would have several keys, and `remove` would miss some.
+    if (args.slice(this.#load.length).some((argument) => argument !== undefined)) {
+      throw new TypeError(
+        `${this.#name} got ${args.length} arguments, but declares ${this.#load.length} without a default value; ` +
+          "pass no others, or say with the option key which values identify a result",
+      );
+    }
+    return functionKey(this.#name, args);
+  }
+
+  read(given: A, signal: AbortSignal | undefined): Read<T> {
+    const { key, variant } = this.keyOf(given);
+    // The function runs later than its call, when the caller may have changed an argument.
+    const needsCopy = this.#options.key === undefined && given.some((argument) => typeof argument === "object");
+    const args = needsCopy ? (decode(encode(given)) as A) : given;
+    const format = new Format<T>({ ...this.#options, tags: (value) => this.#tagsOf(value, args, variant) }, variant);
+    return { subject: this.#name, key, format, load: () => this.#load.apply(undefined, args), signal };
+  }
+
+  /** Throws if the result must not be cached. */
+  #tagsOf(value: T, args: A, variant: string): readonly string[] {
+    // Such arguments cannot be copied, because they need not be plain data.
+    if (this.#options.key !== undefined && this.keyOf(args).variant !== variant) {
+      throw new TypeError("an argument was changed during the call");
+    }
+    const { tags = [] } = this.#options;
+    return typeof tags === "function" ? tags(value, ...args) : tags;
+  }
+}

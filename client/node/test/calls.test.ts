@@ -1,0 +1,238 @@
+// Concurrent reads, writes and aborts in one process.
+
+import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
+import { test } from "node:test";
+
+import { GetSlots } from "../dist/esm/get-slots.js";
+import { problem, Proxy, type Request } from "./proxy.js";
+import { connect } from "./ring.js";
+import { ring } from "./shared-ring.js";
+import { HeldLoad, mustNotRun, times, waitUntil } from "./waiting.js";
+
+test("concurrent calls share a request", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  const { group } = connect(proxy.address);
+  assert.deepEqual(new Set(await times(100, (index) => group.getOrLoad("shared", () => index))), new Set([0]));
+  assert.equal(proxy.gets().length, 1);
+  assert.deepEqual([group.stats().loads, group.stats().hits], [1, 99]);
+});
+
+test("a call after another client's remove does not share a hit that is under way", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  const { group } = connect(proxy.address);
+  await group.set("under way", "old");
+  const held = new HeldLoad<void>();
+  proxy.handle = async (request) => {
+    proxy.handle = (later) => proxy.forward(later);
+    const response = await proxy.forward(request);
+    await held.load();
+    return response;
+  };
+  const earlier = group.getOrLoad("under way", mustNotRun);
+  await held.started();
+  await connect(ring.address(1)).group.remove("under way");
+  const later = group.getOrLoad("under way", () => "new");
+  held.finish();
+  assert.deepEqual([await earlier, await later], ["old", "new"]);
+});
+
+test("removals reach only what they name", async () => {
+  const { group, warnings } = connect(ring.addresses);
+  let state = "old";
+  const user = group.wrap("user", (id: number) => ({ id, state }), { tags: (_, id) => [`équipe 😀 ${id}`] });
+  const users = group.wrap("users", () => ({ state }), { tags: ["lists"] });
+  async function states(): Promise<string> {
+    const values = await Promise.all([user(1), user(2), user(3), users()]);
+    return values.map((value) => value.state).join();
+  }
+  await states();
+  state = "key";
+  await user.remove(1);
+  assert.equal(await states(), "key,old,old,old");
+  state = "tag";
+  const others = Array.from({ length: 100 }, (_, index) => String(index).padEnd(255, "x"));
+  await group.removeTags(["équipe 😀 1,lists", ...others, "équipe 😀 2"]);
+  assert.equal(await states(), "key,tag,old,old");
+  state = "all";
+  await user.removeAll();
+  assert.equal(await states(), "all,all,all,old");
+  assert.deepEqual(warnings, []);
+});
+
+test("a value whose tags cannot be sent is not cached", async () => {
+  const { group } = connect(ring.addresses);
+  const many = Array.from({ length: 1025 }, (_, index) => String(index));
+  const lists = [["a,b"], [" a"], ["a\nb"], [""], ["é".repeat(128)], many, [1], "tag", mustNotRun] as string[][];
+  for (const [index, tags] of lists.entries()) {
+    assert.equal(await group.getOrLoad(`bad tags ${index}`, () => "first", { tags }), "first");
+    assert.equal(await group.getOrLoad(`bad tags ${index}`, () => "second"), "second");
+  }
+  assert.equal(group.stats().uncacheable, lists.length);
+});
+
+test("set replaces a value, with its tags and TTL", async () => {
+  const { group } = connect(ring.addresses);
+  await group.set("set", "first");
+  await group.set("set", "second", { tags: ["of set"] });
+  assert.equal(await group.getOrLoad("set", mustNotRun), "second");
+  await group.removeTags(["of set"]);
+  assert.equal(await group.getOrLoad("set", () => "loaded"), "loaded");
+  await group.set("set", /cannot be kept/);
+  assert.equal(await group.getOrLoad("set", () => "loaded again"), "loaded again");
+  await group.set("set", "brief", { ttlMs: 50 });
+  await waitUntil(async () => (await group.getOrLoad("set", () => "expired")) === "expired");
+});
+
+test("no request of a set undoes a later write, however late it arrives", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  const { group } = connect(proxy.address);
+  const late: Request[] = [];
+  proxy.handle = async (request) => {
+    if (request.body.length === 0) {
+      return proxy.forward(request);
+    }
+    late.push(request);
+    return "cut";
+  };
+  await group.set("late", "old");
+  assert.equal(group.stats().lostResults, 1);
+  const direct = connect(ring.address(1)).group;
+  await direct.set("late", "new");
+  assert.ok(late.length > 0);
+  for (const request of late) {
+    await proxy.forward(request);
+  }
+  assert.equal(await direct.getOrLoad("late", mustNotRun), "new");
+});
+
+test("an aborted set does not undo a later remove", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  const held = new HeldLoad<void>();
+  let isTokenReturned = false;
+  proxy.handle = async (request) => {
+    if (request.method === "GET") {
+      await held.load();
+    }
+    const response = await proxy.forward(request);
+    isTokenReturned ||= request.method === "POST";
+    return response;
+  };
+  const controller = new AbortController();
+  const set = connect(proxy.address).group.set("aborted set", "old", { signal: controller.signal });
+  await held.started();
+  controller.abort();
+  await assert.rejects(set, { name: "AbortError" });
+  const direct = connect(ring.address(1)).group;
+  await direct.remove("aborted set");
+  held.finish();
+  await waitUntil(() => isTokenReturned);
+  assert.equal(await direct.getOrLoad("aborted set", () => "new"), "new");
+});
+
+test("an exception reaches only its own caller", async () => {
+  const holder = connect(ring.address(0)).group;
+  const held = new HeldLoad<string>();
+  const failing = holder.getOrLoad("exception", held.load);
+  const sameBatch = holder.getOrLoad("exception", () => "own");
+  await held.started();
+  const elsewhere = connect(ring.address(1), { fallback: false }).group.getOrLoad("exception", () => "own");
+  const error = new RangeError("the source has failed");
+  held.fail(error);
+  await assert.rejects(failing, (thrown) => thrown === error);
+  assert.deepEqual([await sameBatch, await elsewhere], ["own", "own"]);
+});
+
+test("an abort ends one call, and its load still serves the others", async () => {
+  const { group } = connect(ring.addresses);
+  const held = new HeldLoad<string>();
+  const cached = group.wrap("aborted", held.load);
+  const controller = new AbortController();
+  const aborted = cached.withSignal(controller.signal)();
+  const other = cached();
+  await held.started();
+  controller.abort("the reason");
+  await assert.rejects(aborted, (reason) => reason === "the reason");
+  await assert.rejects(group.getOrLoad("never", mustNotRun, { signal: controller.signal }), /the reason/);
+  await assert.rejects(cached.withSignal(controller.signal).remove(), /the reason/);
+  held.finish("value");
+  assert.deepEqual([await other, await cached(), held.runs], ["value", "value", 1]);
+});
+
+test("a token that arrives after its caller has left is declined", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  const controller = new AbortController();
+  proxy.handle = (request) => {
+    controller.abort();
+    return proxy.forward(request);
+  };
+  const call = connect(proxy.address).group.getOrLoad("left", mustNotRun, { signal: controller.signal });
+  await assert.rejects(call, { name: "AbortError" });
+  await waitUntil(() => proxy.requests.some((request) => request.headers["groupcache-operation"] === "declined"));
+});
+
+test("a function runs in the asynchronous context of its own caller", async () => {
+  const { group } = connect(ring.addresses);
+  const storage = new AsyncLocalStorage<number>();
+  const contexts: unknown[] = [];
+  function load(): RegExp {
+    contexts.push(storage.getStore());
+    return /not shared, because it is not cacheable/;
+  }
+  await times(3, (index) => storage.run(index, () => group.getOrLoad("context", load)));
+  assert.deepEqual(contexts, [0, 1, 2]);
+});
+
+test("waiting Gets hold up neither results nor the reads of a loader", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  const { group } = connect(proxy.address);
+  const held = new HeldLoad<void>();
+  const keys = 100;
+  async function load(index: number): Promise<number> {
+    await held.load();
+    return index + (await group.getOrLoad("nested", () => 1));
+  }
+  const holders = times(keys, (index) => group.getOrLoad(`pool ${index}`, () => load(index)));
+  await waitUntil(() => held.runs === keys);
+  const waiters = times(keys, (index) => group.getOrLoad(`pool ${index}`, mustNotRun));
+  await waitUntil(() => proxy.gets().length >= 2 * keys);
+  held.finish();
+  assert.deepEqual(await waiters, await holders);
+  assert.equal(group.stats().directLoads, 0);
+});
+
+test("the Gets that have a connection are bounded, and the queue is refused if it stalls", async () => {
+  const slots = new GetSlots(50);
+  const held = new HeldLoad<void>();
+  let refused = 0;
+  const gets = times(1000, () => slots.run(held.load).catch(() => refused++));
+  await waitUntil(() => held.runs + refused === 1000);
+  assert.ok(held.runs >= 700 && held.runs <= 764, `${held.runs} Gets were sent`);
+  held.finish();
+  await gets;
+  await times(1000, () => slots.run(held.load));
+});
+
+test("a Get that times out at the node is repeated, until the load timeout", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  proxy.handle = async (request) => (proxy.gets().length < 3 ? problem(504, "deadline") : proxy.forward(request));
+  const { group } = connect(proxy.address, { fallback: false });
+  assert.equal(await group.getOrLoad("repeated", () => 1), 1);
+
+  const endless = new HeldLoad<string>();
+  void group.getOrLoad("endless", endless.load);
+  await endless.started();
+  const hasty = connect(ring.address(1), { loadTimeoutMs: 100 }).group;
+  assert.equal(await hasty.getOrLoad("endless", () => "direct"), "direct");
+});
+
+test("a load that outlasts the group's timeout is returned, with a warning", async () => {
+  const { group, warnings } = connect(ring.addresses, {}, "impatient");
+  const held = new HeldLoad<string>();
+  const slow = group.getOrLoad("slow", held.load);
+  await held.started();
+  assert.equal(await group.getOrLoad("slow", () => "own"), "own");
+  held.finish("slow");
+  assert.equal(await slow, "slow");
+  assert.match(String(warnings), /loadTimeoutMilliseconds/);
+});

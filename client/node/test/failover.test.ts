@@ -1,0 +1,131 @@
+// Calls while nodes fail, and while the whole cache is down.
+
+import assert from "node:assert/strict";
+import dns from "node:dns/promises";
+import { test } from "node:test";
+
+import { never, problem, Proxy } from "./proxy.js";
+import { connect, DATA_PORT } from "./ring.js";
+import { ring } from "./shared-ring.js";
+import { HeldLoad, mustNotRun, times, waitUntil } from "./waiting.js";
+
+/** An address of the ring's subnet at which nothing listens. */
+const UNUSED_IP = ring.address(0).replace(/\d+:\d+$/, "99");
+const UNUSED = `${UNUSED_IP}:${DATA_PORT}`;
+
+test("calls go to another node if one refuses, cuts or is not ready", async (t) => {
+  const cutting = await Proxy.start(t, ring.address(0));
+  cutting.handle = async () => "cut";
+  const starting = await Proxy.start(t, ring.address(0));
+  starting.handle = async () => problem(503, "not-ready");
+  for (const bad of [UNUSED, cutting.address, starting.address]) {
+    const { group, warnings } = connect([bad, ring.address(1)], { fallback: false });
+    await times(4, (index) => group.getOrLoad(`${bad} ${index}`, () => index));
+    assert.deepEqual(await times(4, (index) => group.getOrLoad(`${bad} ${index}`, mustNotRun)), [0, 1, 2, 3]);
+    const writer = connect([bad, ring.address(1)]).group;
+    await times(4, (index) => writer.remove(`${bad} ${index}`));
+    assert.equal(await group.getOrLoad(`${bad} 0`, () => "removed"), "removed");
+    assert.deepEqual(warnings, []);
+  }
+  assert.ok(cutting.requests.length > 0 && starting.requests.length > 0);
+});
+
+test("a hung node gets only probes until it answers again", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  proxy.handle = never;
+  const { group, warnings } = connect(proxy.address, { nodeTimeoutMs: 500 });
+  assert.equal(await group.getOrLoad("hung", () => "direct"), "direct");
+  assert.match(String(warnings), /no answer for 500 ms/);
+  assert.equal(await group.getOrLoad("hung again", () => "direct"), "direct");
+  assert.ok(proxy.gets().every((get) => get.path.endsWith("/hung")));
+
+  await connect(ring.address(0)).group.set("hung", "cached");
+  proxy.handle = (request) => proxy.forward(request);
+  await waitUntil(async () => (await group.getOrLoad("hung", () => "direct")) === "cached");
+});
+
+test("a Get at a hung node moves to another", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  proxy.handle = never;
+  await connect(ring.address(1)).group.set("moved", "cached");
+  // On a busy host, the other node can look hung too.
+  await waitUntil(async () => {
+    const before = proxy.gets().length;
+    const { group } = connect([proxy.address, ring.address(1)], { nodeTimeoutMs: 500 });
+    return (await group.getOrLoad("moved", () => "direct")) === "cached" && proxy.gets().length > before;
+  });
+});
+
+test("a node that answers probes is not given up during a long wait", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  const held = new HeldLoad<string>();
+  const holder = connect(ring.address(1)).group.getOrLoad("long wait", held.load);
+  await held.started();
+  // Answered in this process, so that a busy host delays the probes and the client's clock alike.
+  proxy.handle = async (request) => (request.path === "/" ? problem(404, "path") : proxy.forward(request));
+  const waiter = connect(proxy.address, { nodeTimeoutMs: 800 }).group.getOrLoad("long wait", mustNotRun);
+  await waitUntil(() => proxy.requests.filter((request) => request.path === "/").length > 8);
+  held.finish("value");
+  assert.deepEqual([await holder, await waiter], ["value", "value"]);
+});
+
+test("without a cache, reads run their function and writes fail", async () => {
+  const { group, warnings } = connect(UNUSED, { writeTimeoutMs: 200 });
+  assert.deepEqual(await times(3, (index) => group.getOrLoad("down", () => index)), [0, 0, 0]);
+  assert.equal(await group.getOrLoad("down", () => "again"), "again");
+  assert.deepEqual([group.stats().directLoads, group.stats().unavailable, warnings.length], [2, 2, 1]);
+  assert.match(String(warnings), /ECONNREFUSED/);
+  await assert.rejects(group.remove("down"), { name: "CacheError", code: "unavailable" });
+  await assert.rejects(group.set("down", 1), { code: "unavailable" });
+  const strict = connect(UNUSED, { fallback: false }).group;
+  await assert.rejects(strict.getOrLoad("down", mustNotRun), { code: "unavailable" });
+});
+
+test("a call does not share a direct load that has started", async () => {
+  const { group } = connect(UNUSED);
+  const held = new HeldLoad<string>();
+  const earlier = group.getOrLoad("direct", held.load);
+  await held.started();
+  const later = group.getOrLoad("direct", () => "new");
+  held.finish("old");
+  assert.deepEqual([await earlier, await later], ["old", "new"]);
+});
+
+test("a removal that has not reached all nodes is repeated", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  proxy.handle = async (request) => (proxy.requests.length < 3 ? problem(503, "partial") : proxy.forward(request));
+  await connect(proxy.address).group.remove("partial");
+  assert.equal(proxy.requests.length, 3);
+});
+
+test("a result that a proxy rejects releases the other callers", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  proxy.handle = async (request) =>
+    request.headers["groupcache-operation"] === "loaded" ? problem(413, "value-too-large") : proxy.forward(request);
+  const { group, warnings } = connect(proxy.address);
+  assert.equal(await group.getOrLoad("rejected", () => "value"), "value");
+  assert.equal(proxy.requests.at(-1)?.headers["groupcache-operation"], "failed");
+  assert.match(String(warnings), /413/);
+});
+
+test("reads continue while DNS does not answer", async (t) => {
+  t.mock.method(dns, "lookup", never);
+  const { group, warnings } = connect("cache.test:1", { nodeTimeoutMs: 50 });
+  assert.equal(await group.getOrLoad("no DNS", () => "direct"), "direct");
+  assert.match(String(warnings), /DNS for cache.test/);
+});
+
+test("the addresses of a headless Service are followed, and outlive a killed node", async (t) => {
+  await connect(ring.addresses).group.set("service", "cached");
+  let ips = [UNUSED_IP];
+  t.mock.method(dns, "lookup", async () => ips.map((address) => ({ address, family: 4 })));
+  const { group } = connect(`cache.test:${DATA_PORT}`);
+  assert.equal(await group.getOrLoad("service", () => "direct"), "direct");
+  ips = ring.ips;
+  await waitUntil(async () => (await group.getOrLoad("service", () => "direct")) === "cached");
+
+  const before = group.stats().unavailable;
+  await ring.kill(0);
+  assert.deepEqual(await times(6, (index) => group.getOrLoad(`killed ${index}`, () => index)), [0, 1, 2, 3, 4, 5]);
+  assert.equal(group.stats().unavailable, before);
+});

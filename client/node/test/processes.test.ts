@@ -1,0 +1,108 @@
+// The two promises, with two application processes and three nodes: one load, and a removal that holds.
+
+import assert from "node:assert/strict";
+import { writeFileSync } from "node:fs";
+import { join } from "node:path";
+import { describe, test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
+
+import { Application } from "./application-process.js";
+import { Proxy } from "./proxy.js";
+import { connect, scratchFolder } from "./ring.js";
+import { ring } from "./shared-ring.js";
+import { HeldLoad, mustNotRun, times, waitUntil } from "./waiting.js";
+
+test("100 callers cause one load", async (t) => {
+  const proxies = await times(2, (index) => Proxy.start(t, ring.address(index)));
+  const applications = proxies.map((proxy) => new Application(t, [proxy.address]));
+  const held = new HeldLoad<string>();
+  applications.forEach((application) => (application.source = held.load));
+  const values = Promise.all(applications.map((application) => times(50, () => application.read("cold"))));
+  await waitUntil(() => held.runs > 0 && proxies.every((proxy) => proxy.gets().length > 0));
+  held.finish("value");
+  assert.deepEqual((await values).flat(), Array(100).fill("value"));
+  assert.equal(held.runs, 1);
+});
+
+test("no old value returns after a removal, and the new one is cached", async (t) => {
+  const reader = new Application(t, ring.addresses);
+  const writer = new Application(t, ring.addresses);
+  writer.source = mustNotRun;
+  for (const removal of ["key", "tag", "all"] as const) {
+    for (let round = 0; round < 20; round++) {
+      const key = `${removal} ${round}`;
+      const slow = new HeldLoad<string>();
+      reader.source = slow.load;
+      const earlier = reader.read(key);
+      await slow.started();
+      await writer.remove(key, removal);
+      reader.source = () => "new";
+      const later = reader.read(key);
+      // The old load ends after the new one, or while the later call waits. Nodes learn its tags only when it ends.
+      if (removal === "key" && round % 4 === 0) {
+        await later;
+      }
+      slow.finish("old");
+      assert.deepEqual([await earlier, await later, await writer.read(key)], ["old", "new", "new"], key);
+    }
+  }
+});
+
+// These mostly wait.
+describe("a load token", { concurrency: true }, () => {
+  test("is kept by a load that takes longer than renewMs", async (t) => {
+    const renewMs = 4000;
+    const holder = new Application(t, ring.addresses, { renewMs });
+    const waiter = new Application(t, ring.addresses, { renewMs });
+    const held = new HeldLoad<string>();
+    holder.source = held.load;
+    const first = holder.read("slow");
+    await held.started();
+    const second = waiter.read("slow");
+    await sleep(renewMs + 500);
+    held.finish("value");
+    assert.deepEqual([await first, await second], ["value", "value"]);
+  });
+
+  test("passes on when its holder is killed", async (t) => {
+    const holder = new Application(t, ring.addresses, { renewMs: 2000 });
+    const waiter = new Application(t, ring.addresses);
+    const held = new HeldLoad<string>();
+    holder.source = held.load;
+    void holder.read("killed");
+    await held.started();
+    const next = waiter.read("killed");
+    holder.kill();
+    await waitUntil(async () => (await waiter.stats()).loads === 1);
+    assert.equal(await next, "killed");
+  });
+
+  test("passes on when its holder blocks the event loop, whose result is then not cached", async (t) => {
+    const holder = new Application(t, ring.addresses, { renewMs: 2000 });
+    const waiter = new Application(t, ring.addresses);
+    const held = new HeldLoad<string>();
+    holder.source = held.load;
+    const blocked = holder.read("blocked");
+    await held.started();
+    const file = join(scratchFolder(), "continue");
+    holder.blockEventLoop(file);
+    assert.equal(await waiter.read("blocked"), "blocked");
+    assert.equal((await waiter.stats()).loads, 1);
+    writeFileSync(file, "");
+    held.finish("late");
+    assert.deepEqual([await blocked, await holder.read("blocked")], ["late", "blocked"]);
+    assert.equal((await holder.stats()).lostResults, 1);
+  });
+
+  test("is not renewed at a node that does not offer that", async (t) => {
+    const proxy = await Proxy.start(t, ring.address(0));
+    proxy.handle = (request) => {
+      delete request.headers["groupcache-renew-ms"];
+      return proxy.forward(request);
+    };
+    const { group } = connect(proxy.address, { renewMs: 100 });
+    await group.getOrLoad("release 0.5", () => sleep(300, "value"));
+    assert.equal(await group.getOrLoad("release 0.5", mustNotRun), "value");
+    assert.equal(proxy.requests.filter((request) => request.method === "POST").length, 1);
+  });
+});

@@ -1,0 +1,9 @@
+// Runs all tests in one process. Each file also runs by itself.
+
+import "./values.test.js";
+import "./calls.test.js";
+import "./processes.test.js";
+import "./security.test.js";
+import "./install.test.js";
+// The last, because it kills a node.
+import "./failover.test.js";
