@@ -9,7 +9,7 @@ import { before, test } from "node:test";
 import { fileURLToPath } from "node:url";
 import { promisify } from "node:util";
 
-import { scratchFolder } from "./ring.js";
+import { PATIENT, scratchFolder } from "./ring.js";
 import { ring } from "./shared-ring.js";
 
 const PACKAGE = fileURLToPath(new URL("..", import.meta.url));
@@ -44,7 +44,8 @@ before(async () => {
 
 test("the first example of the page runs as an ES module and as CommonJS, and its process exits", async () => {
   const page = readFileSync(join(PACKAGE, "../../docs/node.md"), "utf8");
-  const example = page.match(/```js\n(.*?)```/s)?.[1]?.replace("127.0.0.1:8080", ring.address(0)) ?? "";
+  const settings = `"${ring.address(0)}", ${JSON.stringify(PATIENT)}`;
+  const example = page.match(/```js\n(.*?)```/s)?.[1]?.replace('"127.0.0.1:8080"', settings) ?? "";
   const expected = [...example.matchAll(/console\.log.*\/\/ (\w+)/g)].map((match) => `${match[1]}\n`).join("");
   assert.notEqual(expected, "");
   writeFileSync(join(application, "example.mjs"), example);
