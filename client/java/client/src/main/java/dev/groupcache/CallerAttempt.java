@@ -1,0 +1,53 @@
+// A load attempt in the hands of the application.
+package dev.groupcache;
+
+import dev.groupcache.internal.Attempt;
+import dev.groupcache.internal.Failure;
+import java.util.concurrent.CompletableFuture;
+
+final class CallerAttempt<V> implements LoadAttempt<V> {
+    private final Handle<V> handle;
+    private final Attempt attempt;
+
+    CallerAttempt(Handle<V> handle, Attempt attempt) {
+        this.handle = handle;
+        this.attempt = attempt;
+    }
+
+    @Override
+    public LoadOutcome complete(Loaded<V> result) {
+        try {
+            return EncodedResult.of(handle, result).end(attempt);
+        } catch (RuntimeException | Error e) {
+            fail(e);
+            throw e;
+        }
+    }
+
+    @Override
+    public void fail(Throwable error) {
+        EncodedResult.of(error).end(attempt);
+    }
+
+    @Override
+    public void decline() {
+        attempt.decline(Failure.DECLINED);
+    }
+
+    @Override
+    public LoadOutcome outcomeFor(SourceView view) {
+        return attempt.hasEnded()
+                ? LoadOutcome.NOT_NEEDED
+                : EncodedResult.outcomeOf(attempt, attempt.check(view.began()));
+    }
+
+    @Override
+    public CompletableFuture<Void> answered() {
+        return attempt.readResult().thenRunAsync(() -> {}, handle.engine().threads());
+    }
+
+    @Override
+    public boolean isDirect() {
+        return attempt.isDirect();
+    }
+}

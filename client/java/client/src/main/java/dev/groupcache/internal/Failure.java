@@ -1,0 +1,91 @@
+// Why a call failed, and whether it may be repeated.
+package dev.groupcache.internal;
+
+import groupcache.v1.Cache;
+import io.grpc.Status;
+import io.grpc.Status.Code;
+
+/** The reason is empty unless a node has reported the failure. */
+public record Failure(Code code, String reason, String message, long retryAfterMillis, Stage stage) {
+    public static final String BUSY = "BUSY";
+    public static final String LOADER_FAILED = "LOADER_FAILED";
+    public static final String NO_ROOM = "NO_ROOM";
+    public static final String NOT_READY = "NOT_READY";
+
+    public static final Failure CLOSED = local(Code.CANCELLED, "the client is closed");
+    public static final Failure DECLINED = local(Code.CANCELLED, "the caller has declined to load the key");
+    public static final Failure REJECTED = local(Code.RESOURCE_EXHAUSTED, "the executor has rejected the getter");
+    static final Failure CANCELED = local(Code.CANCELLED, "the call was canceled");
+    static final Failure TIMED_OUT = local(Code.DEADLINE_EXCEEDED, "the call timed out");
+    /** The call picks another connection, which does not count as a retry. */
+    static final Failure RETIRED = unsent("the connection is closing");
+
+    static final Failure NO_NODE_RESPONDS = unsent("no node responds");
+
+    /** Where a call ended. */
+    public enum Stage {
+        /** At a node, or on the way to it or back. */
+        SENT,
+        /** Before it left this process, or before the node started it. */
+        UNSENT,
+        /** With a stream that had worked, as when a proxy ends it. */
+        CUT,
+        /** In this process, for a cause that concerns only this caller. */
+        LOCAL
+    }
+
+    private static Failure local(Code code, String message) {
+        return new Failure(code, "", message, 0, Stage.LOCAL);
+    }
+
+    static Failure unsent(String message) {
+        return new Failure(Code.UNAVAILABLE, "", message, 0, Stage.UNSENT);
+    }
+
+    static Failure unreachable(String address, String why) {
+        return new Failure(Code.UNAVAILABLE, "", address + ": " + why, 0, Stage.SENT);
+    }
+
+    public static Failure of(Cache.Failure failure) {
+        Code code = Status.fromCodeValue(failure.getCode()).getCode();
+        return new Failure(code, failure.getReason(), failure.getMessage(), failure.getRetryAfterMs(), Stage.SENT);
+    }
+
+    /** Whether the nodes are unreachable, not ready or too old. */
+    public boolean meansNoNodeCanServe() {
+        return isUnavailable() || (code == Code.UNIMPLEMENTED && !is(LOADER_FAILED));
+    }
+
+    Failure at(Stage other) {
+        return new Failure(code, reason, message, retryAfterMillis, other);
+    }
+
+    Failure withHint(String hint) {
+        return new Failure(code, reason, message + " (" + hint + ")", retryAfterMillis, stage);
+    }
+
+    boolean is(String expectedReason) {
+        return reason.equals(expectedReason);
+    }
+
+    /** Whether another node may succeed. All nodes would call the same loader. */
+    boolean isUnavailable() {
+        return code == Code.UNAVAILABLE && !is(LOADER_FAILED) && stage != Stage.LOCAL;
+    }
+
+    /** A status without a reason may come from a proxy that has forwarded the write. */
+    boolean mayHaveApplied() {
+        if (stage == Stage.UNSENT || code == Code.UNIMPLEMENTED || code == Code.OUT_OF_RANGE) {
+            return false;
+        }
+        return reason.isEmpty() || is("PARTIAL") || is("DEADLINE");
+    }
+
+    /** Whether a write has got no reply, so that it may still arrive. */
+    boolean mayBeOnItsWay() {
+        return switch (code) {
+            case UNAVAILABLE, DEADLINE_EXCEEDED, CANCELLED, INTERNAL, UNKNOWN -> reason.isEmpty();
+            default -> false;
+        };
+    }
+}

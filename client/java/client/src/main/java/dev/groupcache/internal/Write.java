@@ -1,0 +1,220 @@
+// Sends a write so that it takes effect at most once, and never after a later one.
+package dev.groupcache.internal;
+
+import com.google.protobuf.ByteString;
+import groupcache.v1.Cache;
+import groupcache.v1.Cache.AttemptResult;
+import groupcache.v1.Cache.NodeTime;
+import java.util.List;
+
+/** A1 to A4 are the rules in docs/design/resent-writes.md. */
+final class Write extends Operation<WriteResult> {
+    // How long the first attempt of a small write is valid. A large one gets as much again for each MiB.
+    private static final long LIFETIME = Loop.millis(1000);
+    private static final int BYTES_PER_LIFETIME = 1 << 20;
+    private static final int MAX_BUSY_RETRIES = 3;
+
+    private final Pool pool;
+    private final AbandonedWrites abandoned;
+    private WriteRequest request;
+    // How long the next attempt is valid.
+    private long lifetime;
+    // The latest expiry of the attempts that ended without a reply.
+    private long unanswered = System.nanoTime();
+    // The last failure after which the write may have been applied.
+    private Failure doubt;
+    // Whether an attempt without a reply went to a node that does not let it expire.
+    private boolean mayNeverExpire;
+    // The result, while it is held back for A3.
+    private WriteResult held;
+    private Sender sender;
+
+    Write(Pool pool, AbandonedWrites abandoned, WriteRequest request, long timeout) {
+        super(pool.shared.loop, timeout);
+        this.pool = pool;
+        this.abandoned = abandoned;
+        this.request = request;
+        this.lifetime = LIFETIME * (1 + request.message().getSerializedSize() / BYTES_PER_LIFETIME);
+    }
+
+    void start() {
+        List<ByteString> keys = request.keys();
+        Route route = Route.ANY;
+        if (keys.size() == 1) {
+            route = new Route(Route.Kind.WRITE, Xxh64.hash(keys.get(0).toStringUtf8()), "");
+            pool.shared.hotKeys.recordWrite(
+                    route.keyHash(), pool.table().connections.size());
+        }
+        sender = new Sender(route);
+        // A4.
+        runAt(abandoned.expiry(keys), sender::dispatch);
+    }
+
+    @Override
+    void interrupt(Failure failure) {
+        if (isDone()) {
+            return;
+        }
+        if (sender != null) {
+            sender.stop(failure);
+        }
+        if (Loop.until(unanswered) > 0) {
+            abandoned.add(request.keys(), unanswered);
+        }
+        result().complete(held == null ? new WriteResult(null, failure, doubt != null) : held);
+    }
+
+    private void finish(WriteResult outcome) {
+        // Only a read-through group accepts a second attempt, and a late invalidation does no harm there.
+        if (outcome.failure() == null && request.isRemoval()) {
+            result().complete(outcome);
+            return;
+        }
+        // A3: return only when no attempt can be applied any more.
+        held = outcome;
+        runAt(unanswered, () -> result().complete(outcome));
+    }
+
+    private void runAt(long time, Runnable task) {
+        if (Loop.until(time) > 0) {
+            loop.after(Loop.until(time), task);
+        } else {
+            task.run();
+        }
+    }
+
+    /** Sends the attempts. */
+    private final class Sender extends RoutedCall implements Slots.Waiter {
+        private Connection connection;
+        private int refusals;
+        // Of the attempt on its way. Without one, cancelCall is null.
+        private Runnable cancelCall;
+        private long expiry;
+        private boolean expires;
+
+        Sender(Route route) {
+            super(Write.this.pool, Write.this, route);
+        }
+
+        @Override
+        void sendOn(Connection picked) {
+            connection = picked;
+            picked.writes.acquire(this);
+        }
+
+        @Override
+        public void admit() {
+            expiry = Loop.earlier(System.nanoTime() + lifetime, deadline);
+            List<NodeTime> expiries = connection.clocks.reachedBy(expiry);
+            // A node that has not told its time may be of a release that ignores attempts.
+            expires = !expiries.isEmpty();
+            if (doubt != null && !expires && !request.isRemoval()) {
+                connection.writes.release();
+                giveUp(doubt);
+                return;
+            }
+            Cache.Attempt attempt = Cache.Attempt.newBuilder()
+                    .addAllExpiries(expiries)
+                    .setMayHaveApplied(doubt != null)
+                    .build();
+            cancelCall = connection.call(
+                    connection.writes, request.method(), request.with(attempt), deadline, this::onReply);
+        }
+
+        @Override
+        public void reject() {
+            retry(connection, Failure.RETIRED);
+        }
+
+        @Override
+        void giveUp(Failure failure) {
+            finish(new WriteResult(null, doubt == null ? failure : doubt, doubt != null));
+        }
+
+        @Override
+        boolean isWorthWaitingForConnection() {
+            return pool.isWorthWaiting(false);
+        }
+
+        @Override
+        boolean backsOff(Failure failure) {
+            if (!failure.is(Failure.BUSY)) {
+                return false;
+            }
+            refusals++;
+            return refusals <= MAX_BUSY_RETRIES && pool.shared.busyRetries.recordFailure();
+        }
+
+        @Override
+        boolean failsOver(Failure failure) {
+            return switch (request.method()) {
+                case UPDATE -> failure.isUnavailable() && doubt == null;
+                case SET -> failure.isUnavailable() && !mayNeverExpire;
+                default -> failure.isUnavailable();
+            };
+        }
+
+        void stop(Failure failure) {
+            if (cancelCall != null) {
+                recordDoubt(failure, true);
+                cancelCall.run();
+            } else if (connection != null) {
+                connection.writes.leaveQueue(this);
+            }
+        }
+
+        private void onReply(Link.Reply reply) {
+            cancelCall = null;
+            if (isDone()) {
+                return;
+            }
+            if (reply.failure() != null) {
+                onFailure(reply.failure());
+                return;
+            }
+            AttemptResult result = request.resultIn(reply.response());
+            if (result.hasTime()) {
+                connection.clocks.record(result.getTime());
+            }
+            switch (result.getOutcome()) {
+                case ATTEMPT_OUTCOME_APPLIED, ATTEMPT_OUTCOME_UNSPECIFIED -> {
+                    recordSuccess();
+                    finish(new WriteResult(reply.response(), null, false));
+                }
+                case ATTEMPT_OUTCOME_EXPIRED -> sendAgain(result);
+                default -> finish(new WriteResult(null, doubt == null ? Failure.TIMED_OUT : doubt, true));
+            }
+        }
+
+        /** A1. It stays with this connection if it can, which now knows the time of its node. */
+        private void sendAgain(AttemptResult expired) {
+            request = request.remainingAfter(expired);
+            lifetime = Math.min(2 * lifetime, Loop.until(deadline));
+            if (connection.isRetired()) {
+                dispatch();
+            } else {
+                sendOn(connection);
+            }
+        }
+
+        private void onFailure(Failure failure) {
+            if (failure.mayHaveApplied()) {
+                recordDoubt(failure, failure.mayBeOnItsWay());
+            }
+            if (failure.isUnavailable() && failure.reason().isEmpty()) {
+                // The retry must not pick this connection, although its stream may not have failed yet.
+                connection.retire();
+            }
+            retry(connection, failure);
+        }
+
+        private void recordDoubt(Failure failure, boolean mayBeOnItsWay) {
+            doubt = failure;
+            if (mayBeOnItsWay && expires) {
+                unanswered = Loop.later(unanswered, expiry);
+            } else if (mayBeOnItsWay) {
+                mayNeverExpire = true;
+            }
+        }
+    }
+}

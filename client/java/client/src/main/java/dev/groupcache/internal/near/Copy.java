@@ -1,0 +1,71 @@
+// A value, or a "not found", that a node has lent.
+package dev.groupcache.internal.near;
+
+import com.google.protobuf.ByteString;
+import groupcache.v1.Lending.Loan;
+import java.util.List;
+
+/** No invalidation scans a cache. Instead each hit checks its own copy. */
+public final class Copy {
+    // This object, its keys and arrays, and its share of Caffeine's structures.
+    private static final int OVERHEAD_BYTES = 256;
+    private static final int TAG_OVERHEAD_BYTES = 48;
+
+    private final ByteString key;
+    private final byte[] value;
+    private final List<String> tags;
+    private final Moment expires;
+    private final long sequence;
+    private final Validity lease;
+    private final Tombstones purges;
+    // The sequence of the last purge that is known not to cover it.
+    private volatile long checked;
+
+    Copy(ByteString key, byte[] value, Loan loan, Moment sent, Validity lease, Tombstones purges) {
+        this.key = key;
+        this.value = value;
+        this.tags = List.copyOf(loan.getTagsList());
+        this.expires = loan.getTtlMs() == 0 ? null : sent.plusMillis(loan.getTtlMs());
+        this.sequence = loan.getSequence();
+        this.lease = lease;
+        this.purges = purges;
+        this.checked = sequence;
+    }
+
+    /** Null if the key does not exist. The array must not be modified. */
+    public byte[] value() {
+        return value;
+    }
+
+    /** The lease comes first: a renewal follows the invalidations that the later checks must see. */
+    boolean isValid(Moment now) {
+        if (!lease.holdsAt(now) || sequence < lease.recalledBelow || (expires != null && !now.isBefore(expires))) {
+            return false;
+        }
+        long since = checked;
+        long latest = purges.latest();
+        if (since >= latest) {
+            return true;
+        }
+        if (purges.cover(key, tags, since)) {
+            return false;
+        }
+        checked = latest;
+        return true;
+    }
+
+    void markUsed() {
+        // Writing each time would make the cores contend for the cache line.
+        if (!lease.used) {
+            lease.used = true;
+        }
+    }
+
+    int weight() {
+        int bytes = OVERHEAD_BYTES + 2 * key.size() + (value == null ? 0 : value.length);
+        for (String tag : tags) {
+            bytes += TAG_OVERHEAD_BYTES + tag.length();
+        }
+        return bytes;
+    }
+}

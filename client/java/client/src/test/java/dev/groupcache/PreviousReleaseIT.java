@@ -1,0 +1,16 @@
+// The contract with nodes of release 0.5, which cannot check views.
+package dev.groupcache;
+
+import dev.groupcache.nodes.TestCluster;
+
+class PreviousReleaseIT extends NodeContract {
+    @Override
+    TestCluster startCluster() {
+        return TestCluster.startPreviousRelease(NODES, GROUPS);
+    }
+
+    @Override
+    LoadOutcome refusalOfViews() {
+        return LoadOutcome.VIEW_UNSUPPORTED;
+    }
+}
