@@ -6,6 +6,7 @@ pub mod catalogue;
 pub mod checker;
 mod coordinator;
 pub mod direct;
+pub mod earlier_views;
 mod explain;
 pub mod finding;
 pub mod key_value;
