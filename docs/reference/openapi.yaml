@@ -35,6 +35,10 @@ paths:
             Offers to load a missing key within this many milliseconds, in a group with the Caller loader. See
             docs/load-tokens.md.
           schema: { type: integer, format: int64, minimum: 1 }
+        - name: groupcache-renew-ms
+          in: header
+          description: With groupcache-load-ms, asks for a token that also expires if it is not renewed for this long
+          schema: { type: integer, format: int64, minimum: 1 }
         - { name: If-Modified-Since, in: header, description: Compared with the source's date, schema: { type: string } }
         - { name: Range, in: header, description: One byte range, schema: { type: string } }
         - { name: If-Range, in: header, description: The ETag for which Range applies, schema: { type: string } }
@@ -55,6 +59,9 @@ paths:
               description: Milliseconds until the token expires
               required: true
               schema: { type: integer, format: int64, minimum: 0 }
+            groupcache-renew-ms:
+              description: The token must be renewed within this many milliseconds, each time
+              schema: { type: integer, format: int64, minimum: 1 }
         "304":
           description: The value matches If-None-Match, or is not newer than If-Modified-Since
           headers:
@@ -147,8 +154,8 @@ paths:
           description: >-
             `swap` stores the body and returns the previous value, `add` increments by the body, `take` removes and
             returns the value, and `expire` sets the TTL. With a load token, `loaded`, `not-found` and `failed` give the
-            result to the waiting callers, and `declined` passes the load to one of them.
-          schema: { type: string, enum: [swap, add, take, expire, loaded, not-found, failed, declined] }
+            result to the waiting callers, `declined` passes the load to one of them, and `renew` keeps the token valid.
+          schema: { type: string, enum: [swap, add, take, expire, loaded, not-found, failed, declined, renew] }
       requestBody:
         description: The value for `swap` and `loaded`, a decimal integer for `add`, or the message for `failed`
         content: { application/octet-stream: {}, "*/*": {} }

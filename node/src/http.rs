@@ -103,18 +103,18 @@ async fn get(
     let begun = head.extensions.remove();
     let connection = Connection::of(&head.extensions);
     let mut reader = Reader::open(calls.of(head.extensions.get().copied()), group)?;
-    let mut load_time = None;
+    let mut lifetime = None;
     if is_only_if_cached(&head.headers) {
         reader = reader.with_mode(ReadMode::OnlyIfCached);
     } else if head.method == Method::GET {
-        load_time = load_tokens::offered_time(&head.headers)?;
+        lifetime = load_tokens::wanted_lifetime(&head.headers)?;
     }
-    let (answer, permit) = if let Some(load_time) = load_time {
-        let get = LoadingGet { key: key.clone(), load_time, timing };
+    let (answer, permit) = if let Some(lifetime) = lifetime {
+        let get = LoadingGet { key: key.clone(), lifetime, timing };
         match Box::pin(get_or_load(reader, begun, get, &connection)).await? {
             AnswerOrToken::Answer(answered) => answered,
-            AnswerOrToken::Token { token, expires_in } => {
-                return Ok(load_tokens::token_response(&token, expires_in));
+            AnswerOrToken::Token { token, lifetime } => {
+                return Ok(load_tokens::token_response(&token, lifetime));
             }
         }
     } else {

@@ -7,11 +7,13 @@
 //! Internal: shared between this project's crates, with no stable API.
 
 use std::future::ready;
+use std::sync::{Arc, Weak};
 
 use futures::future::BoxFuture;
 use futures::{FutureExt, Stream, StreamExt};
 use groupcache_store::metadata::Metadata;
 use groupcache_store::value::Key;
+use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::caller::offers::SharedOffers;
@@ -22,15 +24,17 @@ use crate::loader::{
 mod attempts;
 mod events;
 mod health;
+mod history;
 mod load;
 mod offers;
 mod tokens;
 
 pub use attempts::{AttemptEvents, Attempts, Getter, GetterCall, GetterRequest};
 pub use events::{AttemptStatus, GetterResult};
+pub use history::{PurgeHistory, WantedKey};
 pub use load::{GetterLoad, LoadProgress};
 pub use offers::Offer;
-pub use tokens::{CompletedLoad, IssuedToken, LoadTokens, TokenError, TokenId};
+pub use tokens::{IssuedToken, LoadTokens, TokenAction, TokenError, TokenId, TokenRequest};
 
 /// The gRPC code, NOT_FOUND, of a load that no caller has taken. A getter's failure must have another code.
 pub const NO_GETTER: i32 = 5;
@@ -43,9 +47,16 @@ const MAX_KEYS: usize = 1024;
 pub struct CallerLoader {
     offers: SharedOffers,
     tokens: LoadTokens,
+    /// Weak, because the group owns its loader.
+    history: Arc<Mutex<Option<Weak<dyn PurgeHistory>>>>,
 }
 
 impl CallerLoader {
+    /// Connects the loader to the group whose loads it runs.
+    pub fn set_history(&self, history: Weak<dyn PurgeHistory>) {
+        *self.history.lock() = Some(history);
+    }
+
     /// Offers a getter for these keys.
     #[must_use]
     pub fn offer(&self, getter: &Getter, keys: Vec<Key>) -> Offer {
@@ -79,16 +90,18 @@ impl CallerLoader {
     /// Has getters load the keys. The first attempts start before this returns. The getters are told the `deadline`,
     /// but the caller has to enforce it.
     #[must_use]
-    pub fn ask(&self, keys: Vec<Key>, deadline: Instant) -> GetterLoad {
+    pub fn ask(&self, keys: Vec<WantedKey>, deadline: Instant) -> GetterLoad {
         GetterLoad::start(&self.offers, keys, deadline)
     }
 
-    /// Like [`Self::ask`], with only the results.
+    /// Like [`Self::ask`], for a load of this node's group, and with only the results.
     fn results(
         &self,
         keys: Vec<Key>,
         deadline: Instant,
     ) -> impl Stream<Item = (usize, Result<SourceAnswer, SourceError>)> + use<> {
+        let history = self.history.lock().as_ref().and_then(Weak::upgrade);
+        let keys = keys.into_iter().map(|key| WantedKey::new(key, history.as_deref())).collect();
         self.ask(keys, deadline).filter_map(|(index, progress)| match progress {
             LoadProgress::Finished(result) => ready(Some((index, answer_of(result)))),
             LoadProgress::Status(_) => ready(None),

@@ -7,6 +7,9 @@ use std::sync::Arc;
 
 use tokio::time::Instant;
 
+/// The rates of two clocks may differ by this fraction.
+pub(crate) const DRIFT_SHARE: u32 = 64;
+
 /// A clock for TTLs, purge windows and leases.
 ///
 /// When a host resumes from suspend, the process must see that its lease has expired, so a node supplies a clock that

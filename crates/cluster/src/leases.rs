@@ -21,7 +21,7 @@ use groupcache_ring::Version;
 use parking_lot::Mutex;
 use tokio::time::{Instant, timeout_at};
 
-use crate::clock::Clock;
+use crate::clock::{Clock, DRIFT_SHARE};
 use crate::direct::{DirectTiming, PlacementId, RestrictionReport};
 use crate::expiry::after;
 use crate::leases::clock_pause::ClockReadings;
@@ -363,7 +363,7 @@ impl Leases {
     pub fn check_clock(&self, voter: &str, uptime: Duration, sent: Instant, expire: impl FnOnce()) {
         let sent = sent.saturating_duration_since(self.started_at);
         let now = self.uptime();
-        let least = self.bound() / voter::DRIFT_SHARE;
+        let least = self.bound() / DRIFT_SHARE;
         if self.clocks.lock().detect_pause(voter, uptime, (sent, now), least) {
             let mut lease_holder = self.lease_holder.lock();
             lease_holder.expire();

@@ -14,7 +14,7 @@ use groupcache_store::value::Entry;
 use thiserror::Error;
 use tokio::time::Instant;
 
-use crate::caller::{CompletedLoad, TokenError};
+use crate::caller::{TokenError, TokenRequest};
 use crate::handoff::{Page, PageRequest};
 use crate::named::GroupName;
 
@@ -226,11 +226,11 @@ pub trait Peers: Send + Sync + 'static {
         Box::pin(std::future::ready(Err(PeerError::Refused(why.into()))))
     }
 
-    /// Gives the result for a load token to `peer`, which has issued it.
-    fn complete_load<'a>(
+    /// Gives the result or the renewal for a load token to `peer`, which has issued it.
+    fn forward_token<'a>(
         &'a self,
         peer: &'a Member,
-        call: Call<CompletedLoad>,
+        call: Call<TokenRequest>,
     ) -> BoxFuture<'a, Result<(), TokenError>> {
         let _ = (peer, call);
         Box::pin(std::future::ready(Err(TokenError::IssuerUnreachable)))

@@ -5,8 +5,9 @@
 use std::time::Duration;
 
 pub use groupcache_cluster::caller::{
-    AttemptEvents, AttemptStatus, Attempts, CallerLoader, CompletedLoad, Getter, GetterCall, GetterLoad,
-    GetterRequest, GetterResult, IssuedToken, LoadProgress, NO_GETTER, Offer, TokenError, TokenId,
+    AttemptEvents, AttemptStatus, Attempts, CallerLoader, Getter, GetterCall, GetterLoad, GetterRequest,
+    GetterResult, IssuedToken, LoadProgress, NO_GETTER, Offer, TokenAction, TokenError, TokenId,
+    TokenRequest, WantedKey,
 };
 
 use crate::group::Group;

@@ -8,7 +8,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
-use groupcache_group::caller::{CompletedLoad, TokenError};
+use groupcache_group::caller::{TokenError, TokenRequest};
 use groupcache_group::clock::Clock;
 use groupcache_group::handoff::{Page, PageRequest};
 use groupcache_group::peer::{
@@ -315,13 +315,13 @@ impl Peers for TonicPeers {
         Box::pin(async move { relay::fetch_or_relay(&to, request).await })
     }
 
-    fn complete_load<'a>(
+    fn forward_token<'a>(
         &'a self,
         peer: &'a Member,
-        call: Call<CompletedLoad>,
+        call: Call<TokenRequest>,
     ) -> BoxFuture<'a, Result<(), TokenError>> {
         let (to, load) = self.target(peer, call);
-        Box::pin(async move { relay::complete_load(&to, load).await })
+        Box::pin(async move { relay::forward_token(&to, load).await })
     }
 
     fn timeout_extension(&self, peer: &Member) -> Duration {

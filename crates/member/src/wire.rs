@@ -7,6 +7,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_group::caller::WantedKey;
 use groupcache_group::metadata::Item;
 use groupcache_group::named::GroupRef;
 use groupcache_group::peer::{Ask, PeerError, Reply, Request};
@@ -273,6 +274,12 @@ fn after_millis(now: Instant, ms: u64) -> Instant {
 #[must_use]
 pub fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)
+}
+
+/// The age that a getter's view may have now, rounded down.
+#[must_use]
+pub fn max_view_age_ms(wanted: &WantedKey) -> Option<u64> {
+    wanted.max_view_age().map(millis)
 }
 
 #[cfg(test)]

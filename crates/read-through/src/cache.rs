@@ -152,6 +152,7 @@ impl LocalCache {
                 cut_off: false,
                 policies: Policies::default(),
                 restriction: None,
+                since: now,
             }),
             update_lock: Mutex::new(()),
             adopted: watch::Sender::new(Version::PROVISIONAL),
@@ -294,7 +295,8 @@ impl LocalCache {
         let _guard = self.update_lock.lock();
         let state = self.state.load_full();
         if !state.is_suspended() {
-            return;
+            // The entries need nothing, but `since` must not be older than the lease.
+            return self.replace(state, |state| state);
         }
         // A group that has served stale copies stops caching first, so that nothing is cached during the next step.
         self.replace(state, |state| GroupState { cut_off: false, ..state });
@@ -401,7 +403,8 @@ impl LocalCache {
         let state = self.state.load_full();
         let settings = Arc::new(Settings { max_bytes, ..Settings::clone(&state.settings) });
         state.caches.set_limits(settings.limits(false));
-        self.replace(state, |state| GroupState { settings, ..state });
+        // This keeps `since`: the memory pool changes budgets often, and no Remove depends on them.
+        self.state.store(Arc::new(GroupState { settings, ..GroupState::clone(&state) }));
     }
 
     /// Empties a group that was removed from the configuration, and stops caching. Its memory is freed immediately,
@@ -418,7 +421,7 @@ impl LocalCache {
 
     /// Replaces the state. Freeing a full cache is slow, so it runs on a blocking thread if there is a runtime.
     fn replace(&self, former: Arc<GroupState>, change: impl FnOnce(GroupState) -> GroupState) {
-        let new = change(GroupState::clone(&former));
+        let new = change(GroupState { since: self.leases.clock().now(), ..GroupState::clone(&former) });
         let replaces_caches = !Arc::ptr_eq(&former.caches, &new.caches);
         self.state.store(Arc::new(new));
         if replaces_caches

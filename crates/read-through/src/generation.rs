@@ -123,6 +123,8 @@ struct StripePurges {
     all_purged: u64,
     /// Keys without a record count as purged at this generation: that of the newest record that was dropped.
     floor: u64,
+    /// The latest end of a lag among the records that were dropped.
+    floor_lag: Instant,
     /// The window and lag that apply to every key here.
     open: OpenUntil,
     /// The last purges of single keys, at most [`MAX_RECORDS`] beside those that Sets wait for.
@@ -182,6 +184,7 @@ impl Generations {
                 count: 0,
                 all_purged: 0,
                 floor: 0,
+                floor_lag: now,
                 open: OpenUntil::from(now, effect),
                 records: Vec::new(),
             };
@@ -204,6 +207,13 @@ impl Generations {
             in_lag: open(|open| open.lag),
             checkpoint: Checkpoint::default(),
         }
+    }
+
+    /// From this time on, the source has had the change that caused the key's last purge.
+    pub(crate) fn lag_end(&self, hash: u64) -> Instant {
+        let purges = self.stripe(hash).lock();
+        let record = purges.records.iter().find(|record| record.hash == hash);
+        record.map_or(purges.floor_lag, |record| record.open.lag).max(purges.open.lag)
     }
 
     /// Runs `keep` if the key was not purged since `generation` and `version` is not outdated. No purge of the key can
@@ -406,6 +416,7 @@ impl StripePurges {
         }
         let dropped = self.records.swap_remove(at);
         self.floor = self.floor.max(dropped.purged);
+        self.floor_lag = self.floor_lag.max(dropped.open.lag);
         if is_open {
             self.open.extend(dropped.open);
         }

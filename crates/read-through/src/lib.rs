@@ -30,6 +30,7 @@ mod getters;
 mod grant_policy;
 mod handoff;
 mod handoff_source;
+mod history;
 mod insert_meter;
 mod inspect;
 mod lending;

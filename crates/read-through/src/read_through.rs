@@ -34,6 +34,7 @@ use crate::get::Gets;
 use crate::handoff::Handoff;
 use crate::handoff::throttle::Throttle;
 use crate::handoff_source::HandoffSource;
+use crate::history::connect_getters;
 use crate::insert_meter::InsertMeter;
 use crate::lending::borrower::Borrower;
 use crate::lending::lender::Lender;
@@ -72,6 +73,7 @@ impl ReadThrough {
         leases: Arc<Leases>,
     ) -> Arc<Self> {
         let cache = LocalCache::new(settings, loader, peers, leases);
+        connect_getters(&cache);
         Arc::new(ReadThrough {
             gets: Gets::new(cache.clone()),
             removes: Removes::new(cache.clone()),
@@ -223,6 +225,7 @@ impl ReadThrough {
     pub fn configure(&self, settings: Settings, loader: Arc<dyn Loader>) {
         let is_shorter = Ttls::of(&settings).any_shorter_than(Ttls::of(&self.settings()));
         self.cache.configure(settings, loader);
+        connect_getters(&self.cache);
         if is_shorter {
             ttl_change::cap_entries(self.cache.clone());
         }

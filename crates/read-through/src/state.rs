@@ -57,6 +57,8 @@ pub(crate) struct GroupState {
     pub(crate) policies: Policies,
     /// Set while direct writes may skip this node for the keys of other replicas (D2).
     pub(crate) restriction: Option<Arc<ReplicaSet>>,
+    /// The last change of this state or start of a lease. Removes may have skipped this node before it.
+    pub(crate) since: Instant,
 }
 
 /// The time at which keys are looked up.

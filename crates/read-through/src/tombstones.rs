@@ -55,7 +55,12 @@ impl Tombstone {
 
     /// True if a source with this lag that was asked at `start`, after the purge, may have returned the old value.
     pub(crate) fn is_in_lag(self, start: Timestamp, lag: Duration) -> bool {
-        !self.is_after(start) && start < self.at.after(lag)
+        !self.is_after(start) && start < self.lag_end(lag)
+    }
+
+    /// When a source with this lag no longer returns the value from before the purge.
+    pub(crate) fn lag_end(self, lag: Duration) -> Timestamp {
+        self.at.after(lag)
     }
 }
 

@@ -6,9 +6,9 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join, maybe_done};
-use groupcache_group::caller::{self, CallerLoader, CompletedLoad, TokenError};
+use groupcache_group::caller::{self, CallerLoader, TokenAction, TokenError, TokenRequest};
 use groupcache_group::group::{GetError, Group, Served};
-use groupcache_group::loader::{LoadError, SourceAnswer};
+use groupcache_group::loader::LoadError;
 use groupcache_group::peer::Call;
 use groupcache_group::value::Key;
 use groupcache_ports::connection::Connection;
@@ -31,15 +31,23 @@ mod token;
 /// A Get whose caller offers to load the key.
 pub(crate) struct LoadingGet {
     pub(crate) key: Bytes,
-    /// How long the caller wants to hold a token.
-    pub(crate) load_time: Duration,
+    pub(crate) lifetime: TokenLifetime,
     pub(crate) timing: Timing,
+}
+
+/// How long a token is valid.
+#[derive(Clone, Copy)]
+pub(crate) struct TokenLifetime {
+    /// The limit, with or without renewals.
+    pub(crate) total: Duration,
+    /// If set, it also expires this long after it was issued or last renewed.
+    pub(crate) renew_within: Option<Duration>,
 }
 
 /// The result of a [`LoadingGet`].
 pub(crate) enum AnswerOrToken<A = (Served, Option<SendPermit>)> {
     Answer(A),
-    Token { token: String, expires_in: Duration },
+    Token { token: String, lifetime: TokenLifetime },
 }
 
 /// Gets a key, or a token with which the caller has to load it.
@@ -56,8 +64,8 @@ pub(crate) async fn get_or_load(
         let wait = Box::pin(miss.wait(connection.unsent.budget()));
         match connection.waiting.run(wait).await.map_err(|_| too_many_waiters())?? {
             AnswerOrToken::Answer(loaded) => read = Read::Hit(loaded),
-            AnswerOrToken::Token { token, expires_in } => {
-                return Ok(AnswerOrToken::Token { token, expires_in });
+            AnswerOrToken::Token { token, lifetime } => {
+                return Ok(AnswerOrToken::Token { token, lifetime });
             }
         }
     }
@@ -151,13 +159,15 @@ impl<'a> TokenMiss<'a> {
         let view = self.calls.calls.groups().view().ok_or(GetError::NotReady)?;
         let token = Token::random(view.me());
         let now = Instant::now();
-        let expires_in = self.request.load_time.min(attempt.deadline.saturating_duration_since(now));
-        let hold = attempt.hold(self.loader.tokens().issue(token.id, self.key), now + expires_in);
+        let mut lifetime = self.request.lifetime;
+        lifetime.total = lifetime.total.min(attempt.deadline.saturating_duration_since(now));
+        let result = self.loader.tokens().issue(token.id, self.key).result(lifetime.renew_within);
+        let hold = attempt.hold(result, now + lifetime.total);
         tokio::spawn(async move {
             join(hold, get).await;
             drop(charge);
         });
-        Ok(AnswerOrToken::Token { token: token.encode(), expires_in })
+        Ok(AnswerOrToken::Token { token: token.encode(), lifetime })
     }
 }
 
@@ -173,8 +183,8 @@ fn issues_no_tokens(group: &str) -> CallError {
     CallError::Invalid(format!("the group {group} issues no load tokens: use a group with loader: Caller"))
 }
 
-/// A token that its holder returns, after all checks that do not need the result.
-pub(crate) struct Completion<'a> {
+/// A token that its holder returns or renews, after all checks that do not need the result.
+pub(crate) struct HeldToken<'a> {
     calls: CallerCalls<'a>,
     group: Arc<str>,
     loader: CallerLoader,
@@ -182,7 +192,7 @@ pub(crate) struct Completion<'a> {
     token: Token,
 }
 
-impl<'a> Completion<'a> {
+impl<'a> HeldToken<'a> {
     pub(crate) fn new(
         calls: CallerCalls<'a>,
         name: &str,
@@ -192,7 +202,7 @@ impl<'a> Completion<'a> {
         calls.allow(Verb::Set, name)?;
         let group = calls.group(name)?;
         let settings = group.settings();
-        Ok(Completion {
+        Ok(HeldToken {
             calls,
             group: Arc::clone(&settings.name),
             loader: caller::loader_of(&group).ok_or_else(|| issues_no_tokens(name))?,
@@ -201,21 +211,17 @@ impl<'a> Completion<'a> {
         })
     }
 
-    /// Gives the result to the node that has issued the token; `None` declines.
-    pub(crate) async fn send(
-        self,
-        answer: Option<Result<SourceAnswer, LoadError>>,
-        deadline: Instant,
-    ) -> Result<(), CallError> {
-        let Completion { calls, group, loader, key, token } = self;
+    /// Gives the result or the renewal to the node that has issued the token.
+    pub(crate) async fn send(self, action: TokenAction, deadline: Instant) -> Result<(), CallError> {
+        let HeldToken { calls, group, loader, key, token } = self;
         let groups = calls.calls.groups();
         let view = groups.view().ok_or(GetError::NotReady)?;
-        let request = CompletedLoad { token: token.id, key, answer };
+        let request = TokenRequest { token: token.id, key, action };
         if token.issuer == view.me() {
-            return Ok(loader.tokens().redeem(request).await?);
+            return Ok(loader.tokens().handle(request).await?);
         }
         let issuer = view.member(&token.issuer).ok_or(TokenError::Expired)?;
         let call = Call { group: group.into(), version: view.version(), deadline, request };
-        Ok(groups.peers().complete_load(issuer, call).await?)
+        Ok(groups.peers().forward_token(issuer, call).await?)
     }
 }

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use futures::stream;
-use groupcache_group::caller::{CompletedLoad, TokenError};
+use groupcache_group::caller::{TokenError, TokenRequest};
 use groupcache_group::clock::Clock;
 use groupcache_group::handoff::{Page, PageRequest};
 use groupcache_group::peer::{
@@ -189,12 +189,12 @@ impl Peers for NodesAndGoProcesses {
         })
     }
 
-    fn complete_load<'a>(
+    fn forward_token<'a>(
         &'a self,
         peer: &'a Member,
-        call: Call<CompletedLoad>,
+        call: Call<TokenRequest>,
     ) -> BoxFuture<'a, Result<(), TokenError>> {
-        self.nodes.complete_load(peer, call)
+        self.nodes.forward_token(peer, call)
     }
 
     fn timeout_extension(&self, peer: &Member) -> Duration {

@@ -3,6 +3,7 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use groupcache_group::caller::TokenAction;
 use groupcache_group::loader::{LoadError, Loaded, SourceAnswer};
 use groupcache_group::value::Outcome;
 use groupcache_member::wire::millis;
@@ -14,7 +15,7 @@ use groupcache_proto::cache::{self as wire, complete_load_request, get_or_load_r
 use tonic::{Request, Response, Status};
 
 use crate::calls::getter_results::{check_length, load_error, source_answer};
-use crate::calls::load_tokens::{self, AnswerOrToken, Completion, LoadingGet};
+use crate::calls::load_tokens::{self, AnswerOrToken, HeldToken, LoadingGet, TokenLifetime};
 use crate::calls::reads::Reader;
 use crate::calls::responses::{get_response, status};
 use crate::calls::{CallError, Calls};
@@ -35,7 +36,7 @@ impl LoadTokenService for LoadTokenServer {
         let timing = Timing::of(request.extensions());
         let calls = self.0.of(caller_of(&request));
         let connection = Connection::of(request.extensions());
-        let wire::GetOrLoadRequest { group, mut key, load_ms } = request.into_inner();
+        let wire::GetOrLoadRequest { group, mut key, load_ms, renew_ms } = request.into_inner();
         if load_ms == 0 {
             let advice = "set load_ms to the longest time that a load takes, such as 2000";
             return Err(status(&CallError::Invalid(advice.to_owned())));
@@ -43,13 +44,15 @@ impl LoadTokenService for LoadTokenServer {
         let reader = Reader::open(calls, &group).map_err(|error| status(&error))?;
         // The key points into the message's buffer, and the call may wait a long time.
         key = Bytes::copy_from_slice(&key);
-        let get = LoadingGet { key, load_time: Duration::from_millis(load_ms), timing };
+        let renew_within = (renew_ms > 0).then(|| Duration::from_millis(renew_ms));
+        let lifetime = TokenLifetime { total: Duration::from_millis(load_ms), renew_within };
+        let get = LoadingGet { key, lifetime, timing };
         let (result, permit) = match load_tokens::get_or_load(reader, None, get, &connection).await {
             Ok(AnswerOrToken::Answer((answer, permit))) => {
                 (get_or_load_response::Result::Response(get_response(&answer, self.0.now())), permit)
             }
-            Ok(AnswerOrToken::Token { token, expires_in }) => {
-                let token = wire::LoadToken { token, expires_in_ms: millis(expires_in) };
+            Ok(AnswerOrToken::Token { token, lifetime }) => {
+                let token = wire::LoadToken { token, expires_in_ms: millis(lifetime.total), renew_ms };
                 (get_or_load_response::Result::Load(token), None)
             }
             Err(error) => return Err(status(&error)),
@@ -64,12 +67,23 @@ impl LoadTokenService for LoadTokenServer {
         let deadline = deadline_of(&request);
         let calls = self.0.of(caller_of(&request));
         let mut request = request.into_inner();
-        let completion =
-            Completion::new(calls, &request.group, request.key.clone(), request.token.as_bytes())
-                .map_err(|error| status(&error))?;
+        let token = HeldToken::new(calls, &request.group, request.key.clone(), request.token.as_bytes())
+            .map_err(|error| status(&error))?;
         let answer = request.outcome.take().map(|outcome| answer_of(outcome, &request));
-        completion.send(answer, deadline).await.map_err(|error| status(&error))?;
+        token.send(TokenAction::Complete(answer), deadline).await.map_err(|error| status(&error))?;
         Ok(Response::new(wire::CompleteLoadResponse {}))
+    }
+
+    async fn renew_load(
+        &self,
+        request: Request<wire::RenewLoadRequest>,
+    ) -> Result<Response<wire::RenewLoadResponse>, Status> {
+        let deadline = deadline_of(&request);
+        let calls = self.0.of(caller_of(&request));
+        let wire::RenewLoadRequest { group, key, token } = request.into_inner();
+        let token = HeldToken::new(calls, &group, key, token.as_bytes()).map_err(|error| status(&error))?;
+        token.send(TokenAction::Renew, deadline).await.map_err(|error| status(&error))?;
+        Ok(Response::new(wire::RenewLoadResponse {}))
     }
 }
 

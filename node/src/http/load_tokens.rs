@@ -1,4 +1,4 @@
-//! The headers of loads with a token, and the POST that returns their results.
+//! The headers of loads with a token, and the POST that returns or renews it.
 //!
 //! A result is never a PUT: a node or a proxy that ignored the token would turn it into a Set, which can undo a Remove.
 
@@ -7,6 +7,7 @@ use std::time::Duration;
 use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
+use groupcache_group::caller::TokenAction;
 use groupcache_group::loader::{Loaded, SourceAnswer};
 use groupcache_group::value::Outcome;
 use groupcache_member::configuration::MAX_VALUE_BYTES;
@@ -18,7 +19,7 @@ use tokio::time::Instant;
 use tonic::Code;
 
 use crate::calls::getter_results::failed;
-use crate::calls::load_tokens::Completion;
+use crate::calls::load_tokens::{HeldToken, TokenLifetime};
 use crate::calls::{CallError, Calls};
 use crate::http::problem::new_response;
 use crate::http::request::{PutOptions, number, put_options};
@@ -27,6 +28,9 @@ use crate::http::write::{OPERATION_HEADER, no_content};
 
 /// In a GET, how long the caller needs to load the key. With a token, how long that is valid.
 const LOAD_TIME: HeaderName = HeaderName::from_static("groupcache-load-ms");
+
+/// In a GET, asks for a token that expires unless it is renewed this often. With a token, confirms that.
+const RENEWAL_TIME: HeaderName = HeaderName::from_static("groupcache-renew-ms");
 
 const TOKEN: HeaderName = HeaderName::from_static("groupcache-load-token");
 
@@ -37,24 +41,35 @@ enum ResultKind {
     NotFound,
     Failed,
     Declined,
+    StillLoading,
 }
 
-/// The time for which the caller offers to load the key, if it does.
-pub(super) fn offered_time(headers: &HeaderMap) -> Result<Option<Duration>, CallError> {
-    const FORM: &str = "the longest time that a load takes, in milliseconds, such as 2000";
-    match number(headers, &LOAD_TIME, FORM)? {
-        Some(0) => Err(CallError::Invalid(format!("invalid {LOAD_TIME} \"0\": use {FORM}"))),
+/// The lifetime of the token with which the caller offers to load the key, if it does.
+pub(super) fn wanted_lifetime(headers: &HeaderMap) -> Result<Option<TokenLifetime>, CallError> {
+    const LOAD_FORM: &str = "the longest time that a load takes, in milliseconds, such as 2000";
+    const RENEWAL_FORM: &str = "the longest time between two renewals, in milliseconds, such as 2000";
+    let Some(total) = positive_time(headers, &LOAD_TIME, LOAD_FORM)? else { return Ok(None) };
+    let renew_within = positive_time(headers, &RENEWAL_TIME, RENEWAL_FORM)?;
+    Ok(Some(TokenLifetime { total, renew_within }))
+}
+
+fn positive_time(headers: &HeaderMap, name: &HeaderName, form: &str) -> Result<Option<Duration>, CallError> {
+    match number(headers, name, form)? {
+        Some(0) => Err(CallError::Invalid(format!("invalid {name} \"0\": use {form}"))),
         time => Ok(time.map(Duration::from_millis)),
     }
 }
 
 /// The response that asks the caller to load the key.
-pub(super) fn token_response(token: &str, expires_in: Duration) -> Response {
+pub(super) fn token_response(token: &str, lifetime: TokenLifetime) -> Response {
     let mut response: Response = new_response(StatusCode::ACCEPTED, Bytes::new());
     let headers = response.headers_mut();
     // Base64 is always a valid value.
     headers.extend(HeaderValue::from_str(token).map(|token| (TOKEN, token)));
-    headers.insert(LOAD_TIME, millis(expires_in).into());
+    headers.insert(LOAD_TIME, millis(lifetime.total).into());
+    if let Some(period) = lifetime.renew_within {
+        headers.insert(RENEWAL_TIME, millis(period).into());
+    }
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response
 }
@@ -70,11 +85,12 @@ fn result_kind(headers: &HeaderMap) -> Option<ResultKind> {
         b"not-found" => Some(ResultKind::NotFound),
         b"failed" => Some(ResultKind::Failed),
         b"declined" => Some(ResultKind::Declined),
+        b"renew" => Some(ResultKind::StillLoading),
         _ => None,
     }
 }
 
-/// Answers the request that returns a token.
+/// Answers the request that returns or renews a token.
 pub(super) async fn complete(
     calls: &Calls,
     group: &str,
@@ -83,7 +99,7 @@ pub(super) async fn complete(
     request: Request<Body>,
 ) -> Result<Response, CallError> {
     let (head, mut body) = request.into_parts();
-    let (completion, kind, options) = match parse(calls, group, key, &head) {
+    let (token, kind, options) = match parse(calls, group, key, &head) {
         Ok(parsed) => parsed,
         Err(error) => {
             value::drain(&head, &mut body, deadline).await;
@@ -93,13 +109,16 @@ pub(super) async fn complete(
     let mut reservation = calls.incoming().reservation();
     // As with any loader, the waiters also get a value that is too large for the group to cache.
     let body = value::read(&head, body, MAX_VALUE_BYTES as usize, &mut reservation, deadline).await?;
-    let answer = match kind {
-        ResultKind::Loaded => Some(Ok(source_answer(Outcome::Value(body), options))),
-        ResultKind::NotFound => Some(Ok(source_answer(Outcome::NotFound, options))),
-        ResultKind::Failed => Some(Err(failed(Code::Unknown, &String::from_utf8_lossy(&body)))),
-        ResultKind::Declined => None,
+    let action = match kind {
+        ResultKind::Loaded => TokenAction::Complete(Some(Ok(source_answer(Outcome::Value(body), options)))),
+        ResultKind::NotFound => TokenAction::Complete(Some(Ok(source_answer(Outcome::NotFound, options)))),
+        ResultKind::Failed => {
+            TokenAction::Complete(Some(Err(failed(Code::Unknown, &String::from_utf8_lossy(&body)))))
+        }
+        ResultKind::Declined => TokenAction::Complete(None),
+        ResultKind::StillLoading => TokenAction::Renew,
     };
-    completion.send(answer, deadline).await?;
+    token.send(action, deadline).await?;
     Ok(no_content())
 }
 
@@ -108,13 +127,13 @@ fn parse<'a>(
     group: &str,
     key: Bytes,
     head: &Parts,
-) -> Result<(Completion<'a>, ResultKind, PutOptions), CallError> {
+) -> Result<(HeldToken<'a>, ResultKind, PutOptions), CallError> {
     let headers = &head.headers;
     let (&Method::POST, Some(token), Some(kind)) = (&head.method, headers.get(TOKEN), result_kind(headers))
     else {
         return Err(CallError::Invalid(format!(
-            "the result of a load is a POST with the headers {TOKEN} and {OPERATION_HEADER}: loaded, not-found, failed \
-             or declined"
+            "the result of a load is a POST with the headers {TOKEN} and {OPERATION_HEADER}: loaded, not-found, failed, \
+             declined or renew"
         )));
     };
     let options = put_options(headers)?;
@@ -123,8 +142,8 @@ fn parse<'a>(
             "the result of a load cannot have conditions such as if-match".to_owned(),
         ));
     }
-    let completion = Completion::new(calls.of(head.extensions.get().copied()), group, key, token.as_bytes())?;
-    Ok((completion, kind, options))
+    let token = HeldToken::new(calls.of(head.extensions.get().copied()), group, key, token.as_bytes())?;
+    Ok((token, kind, options))
 }
 
 fn source_answer(outcome: Outcome, PutOptions { ttl, metadata, write }: PutOptions) -> SourceAnswer {

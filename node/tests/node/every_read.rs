@@ -209,7 +209,8 @@ impl Caller<'_> {
         match kind {
             Kind::GetMany => first_result(cache.get_many(self.request(many)).await?.get_ref()),
             Kind::GetOrLoad => {
-                let request = self.request(GetOrLoadRequest { group: "users".into(), key, load_ms: 1000 });
+                let request =
+                    self.request(GetOrLoadRequest { group: "users".into(), key, load_ms: 1000, renew_ms: 0 });
                 LoadTokenServiceClient::with_origin(plain, origin).get_or_load(request).await.map(drop)
             }
             Kind::GoLibrary => {

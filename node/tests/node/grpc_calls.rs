@@ -77,12 +77,12 @@ fn requests(service: &str, method: &str, get: &wire::GetRequest) -> Vec<(Subject
             wire::GetRequest { fill_token_wanted: true, ..get.clone() }.encode_to_vec(),
         ],
         ("CacheService", "GetMany" | "Set" | "Remove" | "RemoveMany" | "RemoveMatching" | "Fill")
-        | ("LoadTokenService", "CompleteLoad")
+        | ("LoadTokenService", "CompleteLoad" | "RenewLoad")
         | ("InspectService", "Explain")
         | ("GroupCache", "Get")
         | ("GalaxyCache", "GetFromPeer" | "PeekPeer") => vec![plain],
         ("LoadTokenService", "GetOrLoad") => {
-            vec![wire::GetOrLoadRequest { group, key, load_ms: 1 }.encode_to_vec()]
+            vec![wire::GetOrLoadRequest { group, key, load_ms: 1, renew_ms: 0 }.encode_to_vec()]
         }
         ("CacheService", "Flush") => vec![wire::FlushRequest { group, attempt: None }.encode_to_vec()],
         ("CacheService", "Update") => {

@@ -6,7 +6,8 @@ use futures::future::{join_all, select_all};
 use groupcache_node::node::Node;
 use groupcache_proto::cache::load_token_service_client::LoadTokenServiceClient;
 use groupcache_proto::cache::{
-    CompleteLoadRequest, GetOrLoadRequest, GetResponse, complete_load_request, get_or_load_response,
+    CompleteLoadRequest, GetOrLoadRequest, GetResponse, RenewLoadRequest, complete_load_request,
+    get_or_load_response,
 };
 use groupcache_proto::cluster::{Access, Verb};
 use groupcache_ring::Version;
@@ -84,6 +85,7 @@ async fn tokens_are_issued_and_returned_through_any_node() {
         };
         thirty_callers_share_one_token(&caller("herd"), &cluster).await;
         a_token_passes_on_when_it_expires_or_is_declined(&caller("passed")).await;
+        a_token_passes_on_when_it_is_not_renewed(&caller("renewed"), &caller("other")).await;
         a_failure_is_shared_and_not_found_is_cached(&caller("failing")).await;
         one_caller_refreshes_a_stale_value(&caller("stale")).await;
         a_wrong_request_leaves_the_token_valid(&caller("right"), &caller("wrong")).await;
@@ -116,6 +118,22 @@ async fn a_token_passes_on_when_it_expires_or_is_declined(caller: &Caller<'_>) {
     caller.load(&token, "", "third").await;
     assert_response(&caller.complete(&token, "loaded", "", "again").await, 409, "token-lapsed");
     assert_response(&caller.get(OFFER).await, 200, "third");
+}
+
+async fn a_token_passes_on_when_it_is_not_renewed(caller: &Caller<'_>, other: &Caller<'_>) {
+    assert_response(
+        &caller.get(&format!("{OFFER}groupcache-renew-ms: 0\r\n")).await,
+        400,
+        "groupcache-renew-ms",
+    );
+    let silent = caller.get(&format!("{OFFER}groupcache-renew-ms: 100\r\n")).await;
+    assert_response(&silent, 202, "groupcache-renew-ms: 100");
+    let token = token_of(&caller.get(&format!("{OFFER}groupcache-renew-ms: 20000\r\n")).await);
+    assert_response(&caller.complete(&token_of(&silent), "renew", "", "").await, 409, "token-lapsed");
+    assert_response(&other.complete(&token, "renew", "", "").await, 400, "token-foreign");
+    assert_response(&caller.complete(&token, "renew", "", "").await, 204, "");
+    caller.load(&token, "", "second").await;
+    assert_response(&caller.get(OFFER).await, 200, "second");
 }
 
 async fn a_failure_is_shared_and_not_found_is_cached(caller: &Caller<'_>) {
@@ -173,10 +191,18 @@ async fn a_large_value_is_loaded_over_grpc(caller: &Caller<'_>) {
     let large = "v".repeat(500_000);
     let mut reads = LoadTokenServiceClient::new(channel(caller.reads.data).await);
     let mut returns = LoadTokenServiceClient::new(channel(caller.returns.data).await);
-    let get = GetOrLoadRequest { group: "users".into(), key: caller.key.clone().into(), load_ms: 60_000 };
+    let get = GetOrLoadRequest {
+        group: "users".into(),
+        key: caller.key.clone().into(),
+        load_ms: 60_000,
+        renew_ms: 20_000,
+    };
     let miss = reads.get_or_load(get.clone()).await.unwrap().into_inner().result;
     let Some(get_or_load_response::Result::Load(load)) = miss else { panic!("{miss:?}") };
     assert!(load.expires_in_ms <= 25_000, "the load timeout limits it");
+    assert_eq!(load.renew_ms, 20_000);
+    let renewal = RenewLoadRequest { group: "users".into(), key: get.key.clone(), token: load.token.clone() };
+    returns.renew_load(renewal.clone()).await.unwrap();
     let result = CompleteLoadRequest {
         group: "users".into(),
         key: get.key.clone(),
@@ -187,6 +213,7 @@ async fn a_large_value_is_loaded_over_grpc(caller: &Caller<'_>) {
     };
     returns.complete_load(result.clone()).await.unwrap();
     assert_eq!(returns.complete_load(result).await.unwrap_err().code(), Code::FailedPrecondition);
+    assert_eq!(returns.renew_load(renewal).await.unwrap_err().code(), Code::FailedPrecondition);
     let hit = reads.get_or_load(get).await.unwrap().into_inner().result;
     let Some(get_or_load_response::Result::Response(hit)) = hit else { panic!("{hit:?}") };
     assert!(text(&hit) == large && hit.source_version == Some(7));

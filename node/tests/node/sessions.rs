@@ -74,6 +74,7 @@ async fn callers_load_in_the_same_way_at_the_owner_and_at_another_node() {
     for node in [0, 1] {
         let route = Route { cluster: &cluster, node };
         a_result_keeps_its_metadata(route).await;
+        an_attempt_allows_views_back_to_the_last_remove(route).await;
         a_thousand_callers_share_one_getter_and_its_failure(route).await;
         a_load_passes_on_when_its_caller_leaves(route).await;
         a_caller_without_a_getter_shares_a_load_or_misses(route).await;
@@ -84,6 +85,24 @@ async fn callers_load_in_the_same_way_at_the_owner_and_at_another_node() {
     }
     a_load_passes_between_nodes(&cluster).await;
     assert_eq!(cluster.nodes[1].groups().get("users").unwrap().stats().loads, 0, "only the owner loads");
+}
+
+async fn an_attempt_allows_views_back_to_the_last_remove(route: Route<'_>) {
+    let key = route.key("viewed");
+    let mut stub = route.stub().await;
+    let changed = Instant::now();
+    client(&route.cluster.nodes[0]).await.remove(remove(&key)).await.unwrap();
+    loop {
+        let call = stub.get_or_load(&key);
+        let attempt = stub.load().await.attempts.remove(0);
+        let allowed = Duration::from_millis(attempt.max_view_age_ms.unwrap());
+        assert!(allowed <= changed.elapsed() && changed.elapsed() < TIMEOUT);
+        stub.send(result(attempt.id, Outcome::Declined(NoArguments {})));
+        stub.failure(call).await;
+        if allowed >= Duration::from_millis(50) {
+            return;
+        }
+    }
 }
 
 async fn a_result_keeps_its_metadata(route: Route<'_>) {

@@ -4345,6 +4345,9 @@ pub struct RelayedLoad {
     /// The rest of the load timeout, in milliseconds.
     #[prost(uint64, tag = "3")]
     pub timeout_ms: u64,
+    /// For each key, as in groupcache.v1.LoadAttempt. Empty from release 0.5.
+    #[prost(uint64, repeated, tag = "4")]
+    pub max_view_ages_ms: ::prost::alloc::vec::Vec<u64>,
 }
 /// RelayedStatus tells the owner whether it should also ask other callers.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
@@ -4385,6 +4388,22 @@ pub struct CompleteLoadRequest {
 /// CompleteLoadResponse means that the token was valid.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CompleteLoadResponse {}
+/// RenewLoadRequest is a renewal from an application that may Set keys of the group.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewLoadRequest {
+    #[prost(message, optional, tag = "1")]
+    pub caller: ::core::option::Option<Caller>,
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    #[prost(bytes = "bytes", tag = "3")]
+    pub key: ::prost::bytes::Bytes,
+    /// The random part of the token.
+    #[prost(bytes = "bytes", tag = "4")]
+    pub token_id: ::prost::bytes::Bytes,
+}
+/// RenewLoadResponse means that the token is valid.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewLoadResponse {}
 /// AttemptStatus is the state of the best getter that is loading a key.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
 #[repr(i32)]
@@ -4564,6 +4583,33 @@ pub mod relay_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// RenewLoad forwards the renewal of a load token, and fails like CompleteLoad. Release 0.5 lacks it.
+        pub async fn renew_load(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RenewLoadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RenewLoadResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/groupcache.cluster.v1.RelayService/RenewLoad",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(
+                    GrpcMethod::new("groupcache.cluster.v1.RelayService", "RenewLoad"),
+                );
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -4598,6 +4644,14 @@ pub mod relay_service_server {
             request: tonic::Request<super::CompleteLoadRequest>,
         ) -> std::result::Result<
             tonic::Response<super::CompleteLoadResponse>,
+            tonic::Status,
+        >;
+        /// RenewLoad forwards the renewal of a load token, and fails like CompleteLoad. Release 0.5 lacks it.
+        async fn renew_load(
+            &self,
+            request: tonic::Request<super::RenewLoadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RenewLoadResponse>,
             tonic::Status,
         >;
     }
@@ -4756,6 +4810,51 @@ pub mod relay_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CompleteLoadSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/groupcache.cluster.v1.RelayService/RenewLoad" => {
+                    #[allow(non_camel_case_types)]
+                    struct RenewLoadSvc<T: RelayService>(pub Arc<T>);
+                    impl<
+                        T: RelayService,
+                    > tonic::server::UnaryService<super::RenewLoadRequest>
+                    for RenewLoadSvc<T> {
+                        type Response = super::RenewLoadResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RenewLoadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as RelayService>::renew_load(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RenewLoadSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

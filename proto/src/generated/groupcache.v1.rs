@@ -2077,8 +2077,8 @@ pub struct SessionResponse {
     #[prost(uint64, repeated, tag = "7")]
     pub ready_attempts: ::prost::alloc::vec::Vec<u64>,
 }
-/// GetterRequest asks a call to run its getter. The getter must read its source after this request has arrived;
-/// otherwise it could bring back a removed value.
+/// GetterRequest asks a call to run its getter. The getter must read its source after this request has arrived, or
+/// within LoadAttempt.max_view_age_ms before that; otherwise it could bring back a removed value.
 ///
 /// A request never arrives in a later message than the last answer of its call. If a call is answered while its getter
 /// runs, it has hit a value that is stale or about to expire, and the load is a refresh. Return the answer at once, let
@@ -2113,6 +2113,11 @@ pub struct LoadAttempt {
     /// One of the call's keys.
     #[prost(bytes = "bytes", tag = "2")]
     pub key: ::prost::bytes::Bytes,
+    /// Nothing has invalidated the key for this many milliseconds. A getter that reads from an earlier view of its source,
+    /// such as a transaction's, may return a result if that view was at most this old when the request arrived, by a
+    /// monotonic clock. Otherwise it must decline. Absent: a node of release 0.5 is involved, and no such view will do.
+    #[prost(uint64, optional, tag = "3")]
+    pub max_view_age_ms: ::core::option::Option<u64>,
 }
 /// GetterResult ends one attempt, or carries a part of its value. Each key has its own result, and they may be in
 /// different messages. Results for unknown or superseded attempts are ignored.
@@ -2517,6 +2522,10 @@ pub struct GetOrLoadRequest {
     /// How many milliseconds the caller needs at most to load the key; not 0. After that, the next caller gets a token.
     #[prost(uint64, tag = "3")]
     pub load_ms: u64,
+    /// Asks for a token that also expires if it is not renewed for this many milliseconds, so that the load of a dead
+    /// caller passes on soon. 0: it needs no renewals.
+    #[prost(uint64, tag = "4")]
+    pub renew_ms: u64,
 }
 /// GetOrLoadResponse is the result for the key, or the request to load it.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2545,6 +2554,9 @@ pub struct LoadToken {
     /// Milliseconds until it expires: `load_ms`, or the rest of the group's load timeout if that is shorter.
     #[prost(uint64, tag = "2")]
     pub expires_in_ms: u64,
+    /// GetOrLoadRequest.renew_ms, or 0 from release 0.5. Renewals never extend `expires_in_ms`.
+    #[prost(uint64, tag = "3")]
+    pub renew_ms: u64,
 }
 /// CompleteLoadRequest ends an attempt. The fields from `outcome` on are as in GetterResult.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -2587,6 +2599,22 @@ pub mod complete_load_request {
 /// result is not cached, and only the callers that were waiting before that get it.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct CompleteLoadResponse {}
+/// RenewLoadRequest says that the holder of a token is still loading.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewLoadRequest {
+    /// The name of the group, or one of its aliases.
+    #[prost(string, tag = "1")]
+    pub group: ::prost::alloc::string::String,
+    /// The key that the token is for.
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    /// LoadToken.token.
+    #[prost(string, tag = "3")]
+    pub token: ::prost::alloc::string::String,
+}
+/// RenewLoadResponse means that the token is valid.
+#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct RenewLoadResponse {}
 /// Generated client implementations.
 pub mod load_token_service_client {
     #![allow(
@@ -2736,6 +2764,32 @@ pub mod load_token_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
+        /// RenewLoad keeps a token with `renew_ms` valid for that much longer, through any node. It requires the right to Set,
+        /// fails like CompleteLoad, and is safe to repeat. Release 0.5 lacks it.
+        pub async fn renew_load(
+            &mut self,
+            request: impl tonic::IntoRequest<super::RenewLoadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RenewLoadResponse>,
+            tonic::Status,
+        > {
+            self.inner
+                .ready()
+                .await
+                .map_err(|e| {
+                    tonic::Status::unknown(
+                        format!("Service was not ready: {}", e.into()),
+                    )
+                })?;
+            let codec = tonic_prost::ProstCodec::default();
+            let path = http::uri::PathAndQuery::from_static(
+                "/groupcache.v1.LoadTokenService/RenewLoad",
+            );
+            let mut req = request.into_request();
+            req.extensions_mut()
+                .insert(GrpcMethod::new("groupcache.v1.LoadTokenService", "RenewLoad"));
+            self.inner.unary(req, path, codec).await
+        }
     }
 }
 /// Generated server implementations.
@@ -2769,6 +2823,15 @@ pub mod load_token_service_server {
             request: tonic::Request<super::CompleteLoadRequest>,
         ) -> std::result::Result<
             tonic::Response<super::CompleteLoadResponse>,
+            tonic::Status,
+        >;
+        /// RenewLoad keeps a token with `renew_ms` valid for that much longer, through any node. It requires the right to Set,
+        /// fails like CompleteLoad, and is safe to repeat. Release 0.5 lacks it.
+        async fn renew_load(
+            &self,
+            request: tonic::Request<super::RenewLoadRequest>,
+        ) -> std::result::Result<
+            tonic::Response<super::RenewLoadResponse>,
             tonic::Status,
         >;
     }
@@ -2926,6 +2989,51 @@ pub mod load_token_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = CompleteLoadSvc(inner);
+                        let codec = tonic_prost::ProstCodec::default();
+                        let mut grpc = tonic::server::Grpc::new(codec)
+                            .apply_compression_config(
+                                accept_compression_encodings,
+                                send_compression_encodings,
+                            )
+                            .apply_max_message_size_config(
+                                max_decoding_message_size,
+                                max_encoding_message_size,
+                            );
+                        let res = grpc.unary(method, req).await;
+                        Ok(res)
+                    };
+                    Box::pin(fut)
+                }
+                "/groupcache.v1.LoadTokenService/RenewLoad" => {
+                    #[allow(non_camel_case_types)]
+                    struct RenewLoadSvc<T: LoadTokenService>(pub Arc<T>);
+                    impl<
+                        T: LoadTokenService,
+                    > tonic::server::UnaryService<super::RenewLoadRequest>
+                    for RenewLoadSvc<T> {
+                        type Response = super::RenewLoadResponse;
+                        type Future = BoxFuture<
+                            tonic::Response<Self::Response>,
+                            tonic::Status,
+                        >;
+                        fn call(
+                            &mut self,
+                            request: tonic::Request<super::RenewLoadRequest>,
+                        ) -> Self::Future {
+                            let inner = Arc::clone(&self.0);
+                            let fut = async move {
+                                <T as LoadTokenService>::renew_load(&inner, request).await
+                            };
+                            Box::pin(fut)
+                        }
+                    }
+                    let accept_compression_encodings = self.accept_compression_encodings;
+                    let send_compression_encodings = self.send_compression_encodings;
+                    let max_decoding_message_size = self.max_decoding_message_size;
+                    let max_encoding_message_size = self.max_encoding_message_size;
+                    let inner = self.inner.clone();
+                    let fut = async move {
+                        let method = RenewLoadSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

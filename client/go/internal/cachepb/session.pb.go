@@ -318,8 +318,8 @@ func (x *SessionResponse) GetReadyAttempts() []uint64 {
 	return nil
 }
 
-// GetterRequest asks a call to run its getter. The getter must read its source after this request has arrived;
-// otherwise it could bring back a removed value.
+// GetterRequest asks a call to run its getter. The getter must read its source after this request has arrived, or
+// within LoadAttempt.max_view_age_ms before that; otherwise it could bring back a removed value.
 //
 // A request never arrives in a later message than the last answer of its call. If a call is answered while its getter
 // runs, it has hit a value that is stale or about to expire, and the load is a refresh. Return the answer at once, let
@@ -408,7 +408,11 @@ type LoadAttempt struct {
 	// Unique on this stream, and never 0.
 	Id uint64 `protobuf:"varint,1,opt,name=id,proto3" json:"id,omitempty"`
 	// One of the call's keys.
-	Key           []byte `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	Key []byte `protobuf:"bytes,2,opt,name=key,proto3" json:"key,omitempty"`
+	// Nothing has invalidated the key for this many milliseconds. A getter that reads from an earlier view of its source,
+	// such as a transaction's, may return a result if that view was at most this old when the request arrived, by a
+	// monotonic clock. Otherwise it must decline. Absent: a node of release 0.5 is involved, and no such view will do.
+	MaxViewAgeMs  *uint64 `protobuf:"varint,3,opt,name=max_view_age_ms,json=maxViewAgeMs,proto3,oneof" json:"max_view_age_ms,omitempty"`
 	unknownFields protoimpl.UnknownFields
 	sizeCache     protoimpl.SizeCache
 }
@@ -455,6 +459,13 @@ func (x *LoadAttempt) GetKey() []byte {
 		return x.Key
 	}
 	return nil
+}
+
+func (x *LoadAttempt) GetMaxViewAgeMs() uint64 {
+	if x != nil && x.MaxViewAgeMs != nil {
+		return *x.MaxViewAgeMs
+	}
+	return 0
 }
 
 // GetterResult ends one attempt, or carries a part of its value. Each key has its own result, and they may be in
@@ -754,10 +765,12 @@ const file_groupcache_goclient_session_proto_rawDesc = "" +
 	"\battempts\x18\x02 \x03(\v2 .groupcache.goclient.LoadAttemptR\battempts\x12\x1d\n" +
 	"\n" +
 	"timeout_ms\x18\x03 \x01(\x04R\ttimeoutMs\x120\n" +
-	"\x14announce_above_bytes\x18\x04 \x01(\rR\x12announceAboveBytes\"/\n" +
+	"\x14announce_above_bytes\x18\x04 \x01(\rR\x12announceAboveBytes\"o\n" +
 	"\vLoadAttempt\x12\x0e\n" +
 	"\x02id\x18\x01 \x01(\x04R\x02id\x12\x10\n" +
-	"\x03key\x18\x02 \x01(\fR\x03key\"\xec\x03\n" +
+	"\x03key\x18\x02 \x01(\fR\x03key\x12*\n" +
+	"\x0fmax_view_age_ms\x18\x03 \x01(\x04H\x00R\fmaxViewAgeMs\x88\x01\x01B\x12\n" +
+	"\x10_max_view_age_ms\"\xec\x03\n" +
 	"\fGetterResult\x12\x1d\n" +
 	"\n" +
 	"attempt_id\x18\x01 \x01(\x04R\tattemptId\x12\x16\n" +
@@ -840,6 +853,7 @@ func file_groupcache_goclient_session_proto_init() {
 	}
 	file_groupcache_goclient_cache_proto_init()
 	file_groupcache_goclient_lending_proto_init()
+	file_groupcache_goclient_session_proto_msgTypes[4].OneofWrappers = []any{}
 	file_groupcache_goclient_session_proto_msgTypes[5].OneofWrappers = []any{
 		(*GetterResult_Value)(nil),
 		(*GetterResult_NotFound)(nil),

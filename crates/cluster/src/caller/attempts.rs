@@ -4,12 +4,12 @@ use std::collections::{BTreeMap, HashSet};
 use std::sync::Arc;
 use std::task::{Context, Waker};
 
-use groupcache_store::value::Key;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
 use crate::caller::events::{AttemptStatus, GetterResult, KeyEvents, LoadEvent};
 use crate::caller::health::{GetterHealth, Verdict};
+use crate::caller::history::WantedKey;
 use crate::loader::LoadError;
 
 /// A call that has a getter.
@@ -39,7 +39,7 @@ pub struct GetterRequest {
     /// The id of the call.
     pub call: u64,
     /// The id and the key of each attempt. The keys are distinct.
-    pub attempts: Vec<(u64, Key)>,
+    pub attempts: Vec<(u64, WantedKey)>,
     /// When the load times out.
     pub deadline: Instant,
 }
@@ -76,7 +76,7 @@ struct AttemptTable {
 #[derive(Debug)]
 struct Attempt {
     call: GetterCall,
-    key: Key,
+    wanted: WantedKey,
     started: Instant,
     deadline: Instant,
     is_abandoned: bool,
@@ -175,10 +175,11 @@ impl AttemptTable {
     fn new_requests(&mut self) -> Vec<GetterRequest> {
         let mut requests = Vec::<GetterRequest>::new();
         let mut keys = HashSet::new();
-        for (id, Attempt { call: GetterCall { id: call, .. }, key, deadline, .. }) in
+        for (id, Attempt { call: GetterCall { id: call, .. }, wanted, deadline, .. }) in
             self.open.range(self.last_reported + 1..)
         {
-            let attempt = (*id, key.clone());
+            let attempt = (*id, wanted.clone());
+            let key = &wanted.key;
             match requests.last_mut() {
                 Some(request) if request.call == *call && !keys.contains(key.as_bytes()) => {
                     request.attempts.push(attempt);
@@ -313,18 +314,18 @@ impl Getter {
     pub(super) fn start(
         &self,
         offer: u64,
-        keys: Vec<(Key, KeyEvents)>,
+        keys: Vec<(WantedKey, KeyEvents)>,
         deadline: Instant,
     ) -> Vec<(usize, OpenAttempt)> {
         let mut attempts = Vec::with_capacity(keys.len());
         let started = Instant::now();
         let mut table = self.table.lock();
         let is_ejected = table.is_ejected(&self.call.group);
-        for (key, events) in keys {
+        for (wanted, events) in keys {
             table.last_id += 1;
             let id = table.last_id;
             let call = self.call.clone();
-            let attempt = Attempt { call, key, started, deadline, is_abandoned: false, offer, events };
+            let attempt = Attempt { call, wanted, started, deadline, is_abandoned: false, offer, events };
             let status = attempt.status(is_ejected);
             attempts.push((attempt.events.index, OpenAttempt { table: self.table.clone(), id, status }));
             if table.is_closed {

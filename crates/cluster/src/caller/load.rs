@@ -6,11 +6,11 @@ use std::task::{Context, Poll};
 
 use futures::channel::mpsc;
 use futures::{Stream, StreamExt};
-use groupcache_store::value::Key;
 use tokio::time::Instant;
 
 use crate::caller::attempts::{Getter, OpenAttempt};
 use crate::caller::events::{AttemptStatus, GetterResult, KeyEvents, LoadEvent};
+use crate::caller::history::WantedKey;
 use crate::caller::offers::{Offers, Rank, SharedOffers};
 
 /// An attempt that is abandoned or ejected gets one backup. More would multiply the load on a source that is just slow.
@@ -35,7 +35,7 @@ struct Assignment {
 /// A key that has no final result yet.
 #[derive(Debug)]
 struct KeyLoad {
-    key: Key,
+    wanted: WantedKey,
     running: Vec<Assignment>,
     /// The error of an attempt that was not active. It counts only if no other attempt has a result.
     failure: Option<GetterResult>,
@@ -90,7 +90,7 @@ impl KeyLoad {
 
     /// Drops an attempt. Its getter is not asked for the key again.
     fn dismiss(&mut self, position: usize, offers: &mut Offers) {
-        offers.withdraw(&self.key, self.running.remove(position).offer);
+        offers.withdraw(&self.wanted.key, self.running.remove(position).offer);
     }
 
     fn add(&mut self, assignment: Assignment, offers: &mut Offers) {
@@ -104,9 +104,9 @@ impl KeyLoad {
 
     /// Cancels the attempts that still run.
     fn end(self, load: u64, offers: &mut Offers) {
-        offers.unregister_load(&self.key, load);
+        offers.unregister_load(&self.wanted.key, load);
         for assignment in self.running {
-            offers.release(&self.key, assignment.offer);
+            offers.release(&self.wanted.key, assignment.offer);
         }
     }
 }
@@ -126,10 +126,15 @@ pub struct GetterLoad {
 }
 
 impl GetterLoad {
-    pub(super) fn start(shared: &SharedOffers, keys: Vec<Key>, deadline: Instant) -> Self {
+    pub(super) fn start(shared: &SharedOffers, keys: Vec<WantedKey>, deadline: Instant) -> Self {
         let count = keys.len();
-        let keys = keys.into_iter().map(|key| {
-            Some(KeyLoad { key, running: Vec::new(), failure: None, reported_status: AttemptStatus::Active })
+        let keys = keys.into_iter().map(|wanted| {
+            Some(KeyLoad {
+                wanted,
+                running: Vec::new(),
+                failure: None,
+                reported_status: AttemptStatus::Active,
+            })
         });
         let (sender, events) = mpsc::unbounded();
         let mut offers = shared.lock();
@@ -177,14 +182,14 @@ impl GetterLoad {
         wanted_rank: fn(&KeyLoad) -> Option<Rank>,
         offers: &mut Offers,
     ) {
-        let mut by_offer = BTreeMap::<u64, (Getter, Vec<(Key, KeyEvents)>)>::new();
+        let mut by_offer = BTreeMap::<u64, (Getter, Vec<(WantedKey, KeyEvents)>)>::new();
         for index in indexes {
             if let Some(load) = &self.keys[index]
                 && let Some(rank) = wanted_rank(load)
-                && let Some((offer, getter)) = offers.acquire(&load.key, rank)
+                && let Some((offer, getter)) = offers.acquire(&load.wanted.key, rank)
             {
                 let (_, keys) = by_offer.entry(offer).or_insert((getter, Vec::new()));
-                keys.push((load.key.clone(), KeyEvents { load: self.sender.clone(), index }));
+                keys.push((load.wanted.clone(), KeyEvents { load: self.sender.clone(), index }));
             }
         }
         for (offer, (getter, keys)) in by_offer {
@@ -208,7 +213,7 @@ impl GetterLoad {
             self.progress.push_back((index, LoadProgress::Status(status)));
         }
         let on_join = load.wanted_rank().map(|_| KeyEvents { load: self.sender.clone(), index });
-        offers.register_load(&load.key, self.id, on_join);
+        offers.register_load(&load.wanted.key, self.id, on_join);
     }
 
     fn finish(&mut self, index: usize, result: Option<GetterResult>, offers: &mut Offers) {

@@ -15,7 +15,7 @@ fn key(name: &'static str) -> Key {
 }
 
 fn start(loader: &CallerLoader, name: &'static str) -> GetterLoad {
-    loader.ask(vec![key(name)], Instant::now() + TIMEOUT)
+    loader.ask(vec![WantedKey::with_max_view_age(key(name), None)], Instant::now() + TIMEOUT)
 }
 
 #[derive(Debug, PartialEq)]

@@ -2,19 +2,22 @@
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::channel::oneshot;
 use groupcache_store::value::Key;
 use parking_lot::Mutex;
 use thiserror::Error;
+use tokio::time::{Instant, timeout_at};
 
 use crate::caller::events::GetterResult;
+use crate::expiry::after;
 use crate::loader::{LoadError, SourceAnswer};
 
 /// The random part of a token.
 pub type TokenId = [u8; 16];
 
-/// Why the result for a token is not accepted.
+/// Why the result or the renewal for a token is not accepted.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Error)]
 pub enum TokenError {
     /// Its attempt has ended.
@@ -23,20 +26,29 @@ pub enum TokenError {
     /// It is malformed, or for another key.
     #[error("this is not a load token for this key; send the token as the Get returned it")]
     Foreign,
-    /// The result could not be forwarded.
+    /// The request could not be forwarded.
     #[error("the node that issued the load token did not answer; the result may not have been cached")]
     IssuerUnreachable,
 }
 
-/// The result that the holder of a token returns.
+/// What the holder of a token sends.
 #[derive(Debug)]
-pub struct CompletedLoad {
+pub struct TokenRequest {
     /// The token.
     pub token: TokenId,
-    /// The key that the caller has loaded.
+    /// The key that the caller loads.
     pub key: Key,
-    /// `None` if the caller declines.
-    pub answer: Option<Result<SourceAnswer, LoadError>>,
+    /// What is to happen with the token.
+    pub action: TokenAction,
+}
+
+/// What a holder can do with its token.
+#[derive(Debug)]
+pub enum TokenAction {
+    /// End it with a result; `None` declines.
+    Complete(Option<Result<SourceAnswer, LoadError>>),
+    /// Keep it valid.
+    Renew,
 }
 
 /// The valid tokens. Cheap to clone; clones share them.
@@ -46,6 +58,7 @@ pub struct LoadTokens(Arc<Mutex<BTreeMap<TokenId, OpenToken>>>);
 #[derive(Debug)]
 struct OpenToken {
     key: Key,
+    renewed: Instant,
     result: oneshot::Sender<GetterResult>,
 }
 
@@ -54,20 +67,39 @@ impl LoadTokens {
     #[must_use]
     pub fn issue(&self, id: TokenId, key: Key) -> IssuedToken {
         let (sender, result) = oneshot::channel();
-        self.0.lock().insert(id, OpenToken { key, result: sender });
+        self.0.lock().insert(id, OpenToken { key, renewed: Instant::now(), result: sender });
         IssuedToken { tokens: self.clone(), id, result }
     }
 
-    /// Ends a token with its result; `None` declines. It returns when the owner's load has taken the result, so that
-    /// the request's memory covers the value until then.
+    /// Ends or renews a token.
     ///
     /// # Errors
     /// If the token is not valid for this key.
-    pub async fn redeem(
+    pub async fn handle(&self, TokenRequest { token, key, action }: TokenRequest) -> Result<(), TokenError> {
+        match action {
+            TokenAction::Complete(answer) => self.redeem(token, &key, answer).await,
+            TokenAction::Renew => self.renew(token, &key),
+        }
+    }
+
+    fn renew(&self, id: TokenId, key: &Key) -> Result<(), TokenError> {
+        let mut tokens = self.0.lock();
+        let token = tokens.get_mut(&id).ok_or(TokenError::Expired)?;
+        if token.key != *key {
+            return Err(TokenError::Foreign);
+        }
+        token.renewed = Instant::now();
+        Ok(())
+    }
+
+    /// Returns when the owner's load has taken the result, so that the request's memory covers the value until then.
+    async fn redeem(
         &self,
-        CompletedLoad { token, key, answer }: CompletedLoad,
+        id: TokenId,
+        key: &Key,
+        answer: Option<Result<SourceAnswer, LoadError>>,
     ) -> Result<(), TokenError> {
-        let token = self.take(token, &key)?;
+        let token = self.take(id, key)?;
         let Some(answer) = answer else { return Ok(()) };
         let (in_use, released) = oneshot::channel::<()>();
         let result = GetterResult { answer, reservation: Some(Box::new(in_use)) };
@@ -83,6 +115,19 @@ impl LoadTokens {
         }
         tokens.remove(&id).ok_or(TokenError::Expired)
     }
+
+    /// Ends a token that was not renewed for `period`. Returns when to check again, if it is still valid.
+    ///
+    /// It is checked and removed under one lock, so a renewal that has succeeded always counts.
+    fn expire_if_due(&self, id: TokenId, period: Duration) -> Option<Instant> {
+        let mut tokens = self.0.lock();
+        let due = after(tokens.get(&id)?.renewed, period);
+        if Instant::now() < due {
+            return Some(due);
+        }
+        tokens.remove(&id);
+        None
+    }
 }
 
 /// The issuer's side of a token.
@@ -94,8 +139,13 @@ pub struct IssuedToken {
 }
 
 impl IssuedToken {
-    /// Waits until the token is redeemed.
-    pub async fn result(mut self) -> Option<GetterResult> {
+    /// Waits until the token is redeemed, or was not renewed for the time `renew_within`.
+    pub async fn result(mut self, renew_within: Option<Duration>) -> Option<GetterResult> {
+        while let Some(due) = renew_within.and_then(|period| self.tokens.expire_if_due(self.id, period)) {
+            if let Ok(result) = timeout_at(due, &mut self.result).await {
+                return result.ok();
+            }
+        }
         (&mut self.result).await.ok()
     }
 }
@@ -103,5 +153,33 @@ impl IssuedToken {
 impl Drop for IssuedToken {
     fn drop(&mut self) {
         self.tokens.0.lock().remove(&self.id);
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use tokio::time::sleep;
+
+    use super::*;
+
+    const PERIOD: Duration = Duration::from_secs(2);
+    const ID: TokenId = [7; 16];
+
+    fn request(action: TokenAction) -> TokenRequest {
+        TokenRequest { token: ID, key: Key::new("key", 100).unwrap(), action }
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn a_token_expires_one_period_after_its_last_renewal() {
+        let tokens = LoadTokens::default();
+        let issued = Instant::now();
+        let result = tokio::spawn(tokens.issue(ID, request(TokenAction::Renew).key).result(Some(PERIOD)));
+        for _ in 0..20 {
+            sleep(PERIOD / 2).await;
+            assert_eq!(tokens.handle(request(TokenAction::Renew)).await, Ok(()));
+        }
+        assert!(result.await.unwrap().is_none());
+        assert_eq!(issued.elapsed(), PERIOD * 11);
+        assert_eq!(tokens.handle(request(TokenAction::Renew)).await, Err(TokenError::Expired));
     }
 }

@@ -8,6 +8,7 @@ use std::time::Duration;
 use groupcache_ring::Version;
 use tokio::time::Instant;
 
+use crate::clock::DRIFT_SHARE;
 use crate::expiry::after;
 use crate::peer::{HeartbeatOutcome, Process, RemoveId};
 use crate::rules;
@@ -18,9 +19,6 @@ use crate::view::View;
 /// coordinator does not fence a node forever. A Remove needs one bound and a window; the rest allows for slow
 /// responses.
 const FENCE_BOUNDS: u32 = 3;
-
-/// Clock rates may differ by 1/64, so this node assumes that its renewals last that much longer.
-pub(super) const DRIFT_SHARE: u32 = 64;
 
 /// The most Removes that may fence one node at a time. Further Removes get no fence, and fail.
 const MAX_FENCES: usize = 4096;

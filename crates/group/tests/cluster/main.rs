@@ -10,6 +10,7 @@ mod callers;
 mod direct;
 mod direct_failures;
 mod distance;
+mod earlier_views;
 mod edits;
 mod expiry;
 mod failover;

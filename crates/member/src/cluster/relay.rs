@@ -6,7 +6,7 @@ use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::{Stream, StreamExt};
-use groupcache_group::caller::{self, Attempts, GetterCall, Offer, TokenError};
+use groupcache_group::caller::{self, Attempts, GetterCall, Offer, TokenAction, TokenError, TokenRequest};
 use groupcache_group::peer::{self, Call};
 use groupcache_ports::connection::Connection;
 use groupcache_proto::cluster::relay_service_server::RelayService;
@@ -17,7 +17,7 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::cluster::many::answer_fetch_many;
 use crate::cluster::{Answers, ClusterServer};
 use crate::wire::relay::{
-    completed_from_wire, load_to_wire, result_from_wire, status_from_wire, token_error_to_wire,
+    load_to_wire, result_from_wire, status_from_wire, token_error_to_wire, token_request_from_wire,
 };
 
 #[tonic::async_trait]
@@ -51,11 +51,28 @@ impl RelayService for ClusterServer {
     ) -> Result<Response<wire::CompleteLoadResponse>, Status> {
         let request = request.into_inner();
         self.check_caller(request.caller.as_ref())?;
-        let loader = self.groups.get(&request.group).and_then(|group| caller::loader_of(&group));
-        let loader = loader.ok_or_else(|| token_error_to_wire(TokenError::Expired))?;
-        loader.tokens().redeem(completed_from_wire(request)?).await.map_err(token_error_to_wire)?;
+        let action = TokenAction::Complete(request.result.and_then(result_from_wire));
+        let token = token_request_from_wire(&request.token_id, request.key, action)?;
+        handle_token(self, &request.group, token).await?;
         Ok(Response::new(wire::CompleteLoadResponse {}))
     }
+
+    async fn renew_load(
+        &self,
+        request: Request<wire::RenewLoadRequest>,
+    ) -> Result<Response<wire::RenewLoadResponse>, Status> {
+        let request = request.into_inner();
+        self.check_caller(request.caller.as_ref())?;
+        let token = token_request_from_wire(&request.token_id, request.key, TokenAction::Renew)?;
+        handle_token(self, &request.group, token).await?;
+        Ok(Response::new(wire::RenewLoadResponse {}))
+    }
+}
+
+async fn handle_token(server: &ClusterServer, group: &str, request: TokenRequest) -> Result<(), Status> {
+    let loader = server.groups.get(group).and_then(|group| caller::loader_of(&group));
+    let loader = loader.ok_or_else(|| token_error_to_wire(TokenError::Expired))?;
+    loader.tokens().handle(request).await.map_err(token_error_to_wire)
 }
 
 /// Offers the sender as a getter, unless the group has another loader here.

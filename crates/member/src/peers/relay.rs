@@ -5,16 +5,17 @@ use std::time::Duration;
 
 use futures::StreamExt;
 use futures::channel::mpsc;
-use groupcache_group::caller::{CompletedLoad, TokenError};
+use groupcache_group::caller::{TokenAction, TokenError, TokenRequest};
 use groupcache_group::peer::{Answer, FetchOutcome, FetchRequest, PeerError, RelayRequest, Reply};
 use groupcache_proto::cluster::{self as wire, relay_request};
 use tokio::time::{Instant, timeout_at};
+use tonic::Status;
 
 use crate::peers::relay::stream::{FetchParts, RelayStream};
 use crate::peers::target::Target;
 use crate::peers::{MARGIN, acquire, fetch};
 use crate::wire::RequestMessage;
-use crate::wire::relay::{completed_to_wire, token_error_from_wire};
+use crate::wire::relay::{result_to_wire, token_error_from_wire};
 
 pub(super) mod permits;
 mod stream;
@@ -94,12 +95,33 @@ async fn read_outcomes(to: &Target<'_>, parts: &mut FetchParts) -> Result<Vec<Fe
     }
 }
 
-/// Forwards a result to the node that has issued its token. It takes no permit: the relays that hold them wait for it.
-pub(super) async fn complete_load(to: &Target<'_>, load: CompletedLoad) -> Result<(), TokenError> {
-    let request = completed_to_wire(to.local.caller(to.peer, to.version), &to.group, load);
-    match timeout_at(to.deadline, to.link.relay.clone().complete_load(request)).await {
-        Ok(Ok(_)) => Ok(()),
+/// Forwards a result or a renewal to the node that has issued its token. It takes no permit: the relays that hold them
+/// wait for it.
+pub(super) async fn forward_token(to: &Target<'_>, request: TokenRequest) -> Result<(), TokenError> {
+    match timeout_at(to.deadline, send_token(to, request)).await {
+        Ok(Ok(())) => Ok(()),
         Ok(Err(status)) => Err(token_error_from_wire(&status)),
         Err(_) => Err(TokenError::IssuerUnreachable),
     }
+}
+
+async fn send_token(
+    to: &Target<'_>,
+    TokenRequest { token, key, action }: TokenRequest,
+) -> Result<(), Status> {
+    let caller = Some(to.local.caller(to.peer, to.version));
+    let group = to.group.to_string();
+    let key = key.to_bytes();
+    let token_id = token.to_vec().into();
+    let mut client = to.link.relay.clone();
+    match action {
+        TokenAction::Complete(answer) => {
+            let result = Some(result_to_wire(0, answer));
+            client.complete_load(wire::CompleteLoadRequest { caller, group, key, token_id, result }).await?;
+        }
+        TokenAction::Renew => {
+            client.renew_load(wire::RenewLoadRequest { caller, group, key, token_id }).await?;
+        }
+    }
+    Ok(())
 }

@@ -1,28 +1,41 @@
 //! The messages for loads that a node relays between the owner and its own clients.
 
-use groupcache_group::caller::{AttemptStatus, CompletedLoad, GetterRequest, TokenError};
+use std::time::Duration;
+
+use bytes::Bytes;
+use groupcache_group::caller::{
+    AttemptStatus, GetterRequest, TokenAction, TokenError, TokenRequest, WantedKey,
+};
 use groupcache_group::group::{Served, Source};
 use groupcache_group::loader::{LoadError, Loaded, SourceAnswer};
 use groupcache_group::metadata::Item;
 use groupcache_group::peer::FetchOutcome;
-use groupcache_group::value::{Entry, Key};
+use groupcache_group::value::Entry;
 use groupcache_proto::cluster as wire;
 use tokio::time::Instant;
 use tonic::{Code, Status};
 
 use crate::wire::fetches::{fetched, response};
 use crate::wire::handoff::keys;
-use crate::wire::{after_millis, millis};
+use crate::wire::{after_millis, max_view_age_ms, millis};
 
 pub(crate) fn load_to_wire(request: &GetterRequest) -> wire::RelayedLoad {
-    let (attempt_ids, keys) = request.attempts.iter().map(|(id, key)| (*id, key.to_bytes())).unzip();
     let timeout_ms = millis(request.deadline.saturating_duration_since(Instant::now()));
-    wire::RelayedLoad { attempt_ids, keys, timeout_ms }
+    let mut load = wire::RelayedLoad { timeout_ms, ..wire::RelayedLoad::default() };
+    for (id, wanted) in &request.attempts {
+        load.attempt_ids.push(*id);
+        load.keys.push(wanted.key.to_bytes());
+        load.max_view_ages_ms.push(max_view_age_ms(wanted).unwrap_or(0));
+    }
+    load
 }
 
 /// The keys and the deadline of a load.
-pub(crate) fn load_from_wire(load: &wire::RelayedLoad) -> Result<(Vec<Key>, Instant), Status> {
-    Ok((keys(load.keys.clone())?, after_millis(Instant::now(), load.timeout_ms)))
+pub(crate) fn load_from_wire(load: &wire::RelayedLoad) -> Result<(Vec<WantedKey>, Instant), Status> {
+    let mut ages = load.max_view_ages_ms.iter().copied().map(Duration::from_millis);
+    let wanted =
+        keys(load.keys.clone())?.into_iter().map(|key| WantedKey::with_max_view_age(key, ages.next()));
+    Ok((wanted.collect(), after_millis(Instant::now(), load.timeout_ms)))
 }
 
 pub(crate) fn status_to_wire(attempt_id: u64, status: AttemptStatus) -> wire::RelayedStatus {
@@ -79,25 +92,15 @@ pub(crate) fn result_from_wire(relayed: wire::RelayedResult) -> Option<Result<So
     }
 }
 
-pub(crate) fn completed_to_wire(
-    caller: wire::Caller,
-    group: &str,
-    load: CompletedLoad,
-) -> wire::CompleteLoadRequest {
-    wire::CompleteLoadRequest {
-        caller: Some(caller),
-        group: group.to_owned(),
-        key: load.key.to_bytes(),
-        token_id: load.token.to_vec().into(),
-        result: Some(result_to_wire(0, load.answer)),
-    }
-}
-
-pub(crate) fn completed_from_wire(request: wire::CompleteLoadRequest) -> Result<CompletedLoad, Status> {
-    let (Ok(token), Some(key)) = (request.token_id[..].try_into(), keys(vec![request.key])?.pop()) else {
+pub(crate) fn token_request_from_wire(
+    token_id: &[u8],
+    key: Bytes,
+    action: TokenAction,
+) -> Result<TokenRequest, Status> {
+    let (Ok(token), Some(key)) = (token_id.try_into(), keys(vec![key])?.pop()) else {
         return Err(token_error_to_wire(TokenError::Foreign));
     };
-    Ok(CompletedLoad { token, key, answer: request.result.and_then(result_from_wire) })
+    Ok(TokenRequest { token, key, action })
 }
 
 pub(crate) fn token_error_to_wire(error: TokenError) -> Status {

@@ -1,10 +1,10 @@
-//! The node's stand-in for a caller without a stream: it offers a getter, and holds the one attempt that it accepts.
+//! Acts for a caller without a stream: offers a getter, and holds the one attempt that it accepts.
 
 use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use groupcache_group::caller::{Attempts, CallerLoader, GetterCall, IssuedToken, Offer};
+use groupcache_group::caller::{Attempts, CallerLoader, GetterCall, GetterResult, Offer};
 use groupcache_group::value::Key;
 use tokio::time::{Instant, sleep_until};
 
@@ -43,12 +43,12 @@ pub(super) struct TokenAttempt {
 
 impl TokenAttempt {
     /// Gives the token's result to the load, unless the token expires or the load ends first.
-    pub(super) async fn hold(self, token: IssuedToken, expiry: Instant) {
+    pub(super) async fn hold(self, result: impl Future<Output = Option<GetterResult>>, expiry: Instant) {
         let canceled =
             poll_fn(|cx| if has_open(&self.attempts, cx) { Poll::Pending } else { Poll::Ready(()) });
         let result = tokio::select! {
             biased;
-            result = token.result() => result,
+            result = result => result,
             () = canceled => None,
             () = sleep_until(expiry) => None,
         };

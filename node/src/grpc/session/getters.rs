@@ -8,7 +8,7 @@ use bytes::Bytes;
 use groupcache_group::caller::{Attempts, GetterRequest, GetterResult};
 use groupcache_group::loader::Loaded;
 use groupcache_group::value::Outcome;
-use groupcache_member::wire::millis;
+use groupcache_member::wire::{max_view_age_ms, millis};
 use groupcache_process::log_limiter::LogLimiter;
 use groupcache_proto::cache::{self as wire, getter_result};
 use tokio::time::Instant;
@@ -117,8 +117,11 @@ impl Getters {
 }
 
 fn request_to_wire(request: &GetterRequest) -> wire::GetterRequest {
-    let attempts =
-        request.attempts.iter().map(|(id, key)| wire::LoadAttempt { id: *id, key: key.to_bytes() });
+    let attempts = request.attempts.iter().map(|(id, wanted)| wire::LoadAttempt {
+        id: *id,
+        key: wanted.key.to_bytes(),
+        max_view_age_ms: max_view_age_ms(wanted),
+    });
     wire::GetterRequest {
         call_id: request.call,
         announce_above_bytes: (UNANNOUNCED_BYTES / attempts.len()).max(MIN_UNANNOUNCED_BYTES) as u32,

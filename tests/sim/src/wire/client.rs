@@ -93,7 +93,12 @@ impl Application {
     async fn get_or_load(&self, key: &Key, deadline: Instant) -> GetResult {
         let connection = self.connection(deadline).await?;
         let mut client = LoadTokenServiceClient::with_origin(connection, Uri::from_static(ORIGIN));
-        let get = GetOrLoadRequest { group: GROUP.to_owned(), key: key.to_bytes(), load_ms: LOAD_TIME };
+        let get = GetOrLoadRequest {
+            group: GROUP.to_owned(),
+            key: key.to_bytes(),
+            load_ms: LOAD_TIME,
+            renew_ms: 0,
+        };
         let token = match with_timeout(client.get_or_load(request(get, deadline)), deadline).await?.result {
             Some(get_or_load_response::Result::Response(response)) => return get_result(&response),
             Some(get_or_load_response::Result::Load(load)) => load.token,
