@@ -1,0 +1,61 @@
+// Whether a call waits for the cache on its own thread.
+package dev.groupcache.spring;
+
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.CompletionException;
+import java.util.concurrent.Executor;
+import java.util.function.Supplier;
+import org.springframework.util.ReflectionUtils;
+
+/**
+ * The steps of a call are written once, with futures. A blocking call gets only futures that are complete, so all its
+ * steps run on its own thread, with its transaction and its thread-local variables.
+ */
+final class Execution {
+    static final Execution BLOCKING = new Execution(null);
+
+    private final Executor executor;
+
+    /** Steps continue on the executor, because the application's code must not block the client's few threads. */
+    Execution(Executor executor) {
+        this.executor = executor;
+    }
+
+    static CompletableFuture<Void> done() {
+        return CompletableFuture.completedFuture(null);
+    }
+
+    <T> CompletableFuture<T> call(Supplier<T> blocking, Supplier<CompletableFuture<T>> async) {
+        try {
+            return executor == null ? CompletableFuture.completedFuture(blocking.get()) : resume(async.get());
+        } catch (RuntimeException e) {
+            return CompletableFuture.failedFuture(e);
+        }
+    }
+
+    /** An interrupt does not end the wait, because an eviction has to take effect before its method returns. */
+    <T> CompletableFuture<T> resume(CompletableFuture<T> future) {
+        if (future.isDone()) {
+            return future;
+        }
+        if (executor != null) {
+            return future.whenCompleteAsync((value, error) -> {}, executor);
+        }
+        future.handle((value, error) -> null).join();
+        return future;
+    }
+
+    /** Returns the result of a step, or throws what the step threw. */
+    static <T> T result(CompletableFuture<T> step) {
+        try {
+            return step.join();
+        } catch (CompletionException e) {
+            ReflectionUtils.rethrowRuntimeException(e.getCause());
+            throw e;
+        }
+    }
+
+    static Throwable cause(Throwable error) {
+        return error instanceof CompletionException && error.getCause() != null ? error.getCause() : error;
+    }
+}

@@ -1,0 +1,167 @@
+// One named cache, for applications that call it by hand.
+package dev.groupcache.spring;
+
+import java.util.Optional;
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
+import org.springframework.cache.Cache;
+import org.springframework.core.ResolvableType;
+
+/**
+ * One named cache. The annotations and {@link #get(Object, Callable)} load a key once, and never undo an eviction. A
+ * {@link #get(Object)} followed by a {@link #put} can do neither.
+ *
+ * <p>In a transaction, evictions are sent when it ends, and a put evicts.
+ */
+public final class GroupcacheCache implements Cache {
+    private static final Consumer<RuntimeException> THROW = error -> {
+        throw error;
+    };
+
+    private final String name;
+    private final CacheStore store;
+    private final Scopes scopes;
+    private final Execution async;
+
+    GroupcacheCache(String name, CacheStore store, Scopes scopes, Execution async) {
+        this.name = name;
+        this.store = store;
+        this.scopes = scopes;
+        this.async = async;
+    }
+
+    CacheStore store() {
+        return store;
+    }
+
+    @Override
+    public String getName() {
+        return name;
+    }
+
+    @Override
+    public Object getNativeCache() {
+        return this;
+    }
+
+    @Override
+    public ValueWrapper get(Object key) {
+        return Execution.result(read(key, scopes.current()).find(Execution.BLOCKING))
+                .orElse(null);
+    }
+
+    @Override
+    public <T> T get(Object key, Class<T> type) {
+        ValueWrapper hit = get(key);
+        Object value = hit == null ? null : hit.get();
+        if (value != null && type != null && !type.isInstance(value)) {
+            throw new IllegalStateException(
+                    "The cached value is a " + value.getClass().getName() + ", not a " + type.getName());
+        }
+        return cast(value);
+    }
+
+    @Override
+    public <T> T get(Object key, Callable<T> loader) {
+        Read read = read(key, scopes.current());
+        Optional<ValueWrapper> hit = Execution.result(read.findOrAwait(Execution.BLOCKING));
+        if (hit.isPresent()) {
+            return cast(hit.get().get());
+        }
+        try {
+            T value = read.within(EnclosingLoads.current()).around(loader::call);
+            Execution.result(read.store(value, Execution.BLOCKING));
+            return value;
+        } catch (Exception e) {
+            throw new ValueRetrievalException(key, loader, e);
+        } finally {
+            read.release(Execution.BLOCKING);
+        }
+    }
+
+    @Override
+    public CompletableFuture<?> retrieve(Object key) {
+        return read(key, scopes.current()).find(async).thenApply(hit -> hit.orElse(null));
+    }
+
+    @Override
+    public <T> CompletableFuture<T> retrieve(Object key, Supplier<CompletableFuture<T>> loader) {
+        Scope scope = scopes.current();
+        Read read = read(key, scope);
+        EnclosingLoads enclosing = EnclosingLoads.current();
+        CompletableFuture<T> result = read.findOrAwait(scope.lookups(async)).thenCompose(hit -> {
+            if (hit.isPresent()) {
+                return CompletableFuture.completedFuture(cast(hit.get().get()));
+            }
+            CompletableFuture<T> loading = read.within(enclosing).around(loader::get);
+            return loading.thenCompose(value -> read.store(value, async).thenApply(stored -> value));
+        });
+        // The copy takes a cancellation, which would otherwise skip the release.
+        return result.exceptionallyCompose(error -> read.release(async).thenCompose(released -> result))
+                .copy();
+    }
+
+    @Override
+    public void put(Object key, Object value) {
+        Scope scope = scopes.current();
+        if (scope.transaction() == null) {
+            Execution.result(set(key, value, ResolvableType.NONE, THROW, Execution.BLOCKING));
+        } else {
+            evict(key);
+        }
+    }
+
+    /** A value that cannot be cached still has to displace the old one. */
+    CompletableFuture<Void> set(
+            Object key, Object value, ResolvableType type, Consumer<RuntimeException> onError, Execution execution) {
+        Optional<String> encodedKey = store.encodeKey(key);
+        Optional<Entry.Encoded> encoded = store.encodeValue(value, type);
+        if (encodedKey.isEmpty() || encoded.isEmpty()) {
+            return Eviction.ofKey(store, key, onError).send(execution);
+        }
+        return Eviction.reported(execution.resume(store.set(encodedKey.get(), encoded.get())), onError);
+    }
+
+    @Override
+    public void evict(Object key) {
+        Execution.result(scopes.current().evict(Eviction.ofKey(store, key, THROW), Execution.BLOCKING));
+    }
+
+    @Override
+    public void clear() {
+        Execution.result(scopes.current().evict(Eviction.ofAll(store, THROW), Execution.BLOCKING));
+    }
+
+    /** Evicts at once, and again when a transaction ends. It returns false, for "not known". */
+    @Override
+    public boolean evictIfPresent(Object key) {
+        evictNowAndAtEnd(Eviction.ofKey(store, key, THROW));
+        return false;
+    }
+
+    /** Clears at once, and again when a transaction ends. It returns false, for "not known". */
+    @Override
+    public boolean invalidate() {
+        evictNowAndAtEnd(Eviction.ofAll(store, THROW));
+        return false;
+    }
+
+    private void evictNowAndAtEnd(Eviction eviction) {
+        Transaction transaction = scopes.current().transaction();
+        if (transaction != null) {
+            transaction.defer(eviction);
+        }
+        Execution.result(eviction.send(Execution.BLOCKING));
+    }
+
+    private Read read(Object key, Scope scope) {
+        return new Read(store, key, scope, EnclosingLoads.current(), ReturnType.ANY);
+    }
+
+    @SuppressWarnings("unchecked")
+    private static <T> T cast(Object value) {
+        return (T) value;
+    }
+}

@@ -1,0 +1,79 @@
+// Creates caches by name.
+package dev.groupcache.spring;
+
+import dev.groupcache.Group;
+import dev.groupcache.GroupcacheClient;
+import java.util.ArrayList;
+import java.util.Collection;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.Consumer;
+import org.springframework.cache.CacheManager;
+
+/** Creates each cache at its first use. A cache is a key prefix in a group, which has to be declared. */
+public final class GroupcacheCacheManager implements CacheManager {
+    private final GroupcacheClient client;
+    private final GroupcacheProperties properties;
+    private final EntryCodec codec;
+    private final Scopes scopes;
+    private final Execution async;
+    private final Map<String, Group<Entry>> groups = new ConcurrentHashMap<>();
+    private final Map<String, GroupcacheCache> caches = new ConcurrentHashMap<>();
+    private final List<Consumer<GroupcacheCache>> observers = new ArrayList<>();
+
+    GroupcacheCacheManager(
+            GroupcacheClient client,
+            GroupcacheProperties properties,
+            EntryCodec codec,
+            Scopes scopes,
+            Execution async) {
+        this.client = client;
+        this.properties = properties;
+        this.codec = codec;
+        this.scopes = scopes;
+        this.async = async;
+        // A wrong name of a group fails the start, not a request.
+        properties.groups().forEach(this::group);
+    }
+
+    @Override
+    public GroupcacheCache getCache(String name) {
+        GroupcacheCache cache = caches.get(name);
+        return cache == null ? create(name) : cache;
+    }
+
+    /** The caches that this process has used, and those in {@code spring.cache.cache-names}. */
+    @Override
+    public Collection<String> getCacheNames() {
+        return List.copyOf(caches.keySet());
+    }
+
+    /** Calls the observer for each cache, now and when one is created. */
+    synchronized void observe(Consumer<GroupcacheCache> observer) {
+        observers.add(observer);
+        caches.values().forEach(observer);
+    }
+
+    private synchronized GroupcacheCache create(String name) {
+        GroupcacheCache existing = caches.get(name);
+        if (existing != null) {
+            return existing;
+        }
+        CacheStore store = new CacheStore(name, group(properties.groupOf(name)), codec, properties.ttlOf(name));
+        GroupcacheCache cache = new GroupcacheCache(name, store, scopes, async);
+        caches.put(name, cache);
+        observers.forEach(observer -> observer.accept(cache));
+        return cache;
+    }
+
+    private Group<Entry> group(String name) {
+        return groups.computeIfAbsent(name, this::open);
+    }
+
+    private Group<Entry> open(String name) {
+        return client.group(name, codec)
+                .withFallback()
+                .withNearCache(properties.nearCacheSize().toBytes());
+    }
+}

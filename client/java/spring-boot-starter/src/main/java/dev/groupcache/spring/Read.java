@@ -1,0 +1,175 @@
+// One call's lookup of one key in one cache and, after a miss, the way of its result into that cache.
+package dev.groupcache.spring;
+
+import dev.groupcache.LoadAttempt;
+import dev.groupcache.LoadOutcome;
+import dev.groupcache.Lookup;
+import dev.groupcache.SourceView;
+import java.util.List;
+import java.util.Optional;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.TimeUnit;
+import org.springframework.cache.Cache.ValueWrapper;
+import org.springframework.cache.support.SimpleValueWrapper;
+
+/** A result is stored through a load attempt or offered with its view, never set, so it cannot undo an eviction. */
+final class Read {
+    /** A load ends a round trip after its attempt, unless its node hangs. */
+    private static final int LOAD_END_MILLIS = 2_000;
+
+    /** An offer can take as long as another caller's load, which is not worth waiting for. */
+    private static final int OFFER_MILLIS = 250;
+
+    private final CacheStore store;
+    private final String key;
+    private final Scope scope;
+    private final EnclosingLoads enclosing;
+    private final ReturnType type;
+
+    private volatile LoadAttempt<Entry> attempt;
+    private volatile SourceView offerView;
+    private volatile boolean closed;
+
+    Read(CacheStore store, Object key, Scope scope, EnclosingLoads enclosing, ReturnType type) {
+        this.store = store;
+        this.key = store.encodeKey(key).orElse(null);
+        this.scope = scope;
+        this.enclosing = enclosing;
+        this.type = type;
+    }
+
+    /** After a miss, other callers may be waiting for this one, so it must store, release or close. */
+    CompletableFuture<Optional<ValueWrapper>> findOrAwait(Execution execution) {
+        if (bypasses() || !scope.mayWait() || scope.hasUnknownAge()) {
+            return find(execution);
+        }
+        return store.lookup(key, enclosing.depth(), execution)
+                .thenApply(lookup -> counted(lookup.flatMap(this::accept)));
+    }
+
+    /** Never waits for a load, and starts none. */
+    CompletableFuture<Optional<ValueWrapper>> find(Execution execution) {
+        if (bypasses()) {
+            return CompletableFuture.completedFuture(counted(Optional.empty()));
+        }
+        return store.peek(key, execution).thenApply(entry -> {
+            Optional<ValueWrapper> hit = entry.flatMap(this::usable);
+            if (hit.isEmpty()) {
+                offerView = scope.kind() == Scope.Kind.NONE ? SourceView.begin() : scope.view();
+            }
+            return counted(hit);
+        });
+    }
+
+    /** Adds this key if this call is loading it. */
+    EnclosingLoads within(EnclosingLoads outer) {
+        return attempt == null ? outer : outer.with(store, key);
+    }
+
+    CompletableFuture<Void> store(Object value, Execution execution) {
+        if (attempt != null) {
+            Optional<Entry.Encoded> encoded = store.encodeValue(value, type.value());
+            if (encoded.isEmpty()) {
+                return release(execution);
+            }
+            store.complete(attempt, encoded.get(), scope.view());
+            return awaitEnd(attempt.answered(), LOAD_END_MILLIS, execution);
+        }
+        if (scope.kind() == Scope.Kind.ENDING) {
+            return Execution.done();
+        }
+        if (scope.hasUnknownAge()) {
+            store.counts().notCached("it was read in a transaction or persistence context of unknown age");
+            return Execution.done();
+        }
+        if (offerView == null) {
+            return Execution.done();
+        }
+        return store.encodeValue(value, type.value())
+                .map(encoded -> offer(encoded, execution))
+                .orElseGet(Execution::done);
+    }
+
+    /** Unless a result was stored, each waiting caller now runs its own method. */
+    CompletableFuture<Void> release(Execution execution) {
+        if (attempt == null || !store.release(attempt)) {
+            return Execution.done();
+        }
+        return awaitEnd(attempt.answered(), LOAD_END_MILLIS, execution);
+    }
+
+    /** For a call that was canceled, even during its lookup. The next waiting caller loads the key. */
+    void close() {
+        closed = true;
+        if (attempt != null) {
+            attempt.decline();
+        }
+    }
+
+    private boolean bypasses() {
+        return key == null || scope.hasEvicted(store, key) || enclosing.includes(store, key);
+    }
+
+    private CompletableFuture<Void> offer(Entry.Encoded value, Execution execution) {
+        if (scope.transaction() != null) {
+            scope.transaction().offerAfterCommit(store, key, value, offerView);
+            return Execution.done();
+        }
+        CompletableFuture<Void> offered = store.offer(key, value, offerView);
+        return scope.mayWait() ? awaitEnd(offered, OFFER_MILLIS, execution) : Execution.done();
+    }
+
+    /** Otherwise the caller's next read could miss its result, or join the load that it has released. */
+    private static CompletableFuture<Void> awaitEnd(CompletableFuture<Void> load, int millis, Execution execution) {
+        CompletableFuture<Void> ended = load.exceptionally(error -> null);
+        return execution.resume(ended.completeOnTimeout(null, millis, TimeUnit.MILLISECONDS));
+    }
+
+    private Optional<ValueWrapper> accept(Lookup<Entry> lookup) {
+        if (lookup instanceof Lookup.Found<Entry> found) {
+            return usable(found.value());
+        }
+        if (lookup instanceof Lookup.Load<Entry> load) {
+            begin(load.attempt());
+        } else {
+            store.counts().notCached("its group does not have 'loader: Caller'");
+        }
+        return Optional.empty();
+    }
+
+    private void begin(LoadAttempt<Entry> given) {
+        LoadOutcome outcome = scope.view() == null ? LoadOutcome.SENT : given.outcomeFor(scope.view());
+        if (outcome != LoadOutcome.SENT) {
+            store.record(outcome);
+            given.decline();
+            return;
+        }
+        // Each side writes its field before it reads the other's, so at least one of them declines.
+        attempt = given;
+        if (closed) {
+            given.decline();
+        }
+    }
+
+    private Optional<ValueWrapper> usable(Entry entry) {
+        if (!(entry instanceof Entry.Decoded decoded)) {
+            return Optional.empty();
+        }
+        Object value = type.convert(decoded.value());
+        if (type.accepts(value)) {
+            return Optional.of(new SimpleValueWrapper(value));
+        }
+        store.counts().warnOnce("an entry is removed, because it is not a " + type.value(), null);
+        store.remove(List.of(key));
+        return Optional.empty();
+    }
+
+    private Optional<ValueWrapper> counted(Optional<ValueWrapper> hit) {
+        if (hit.isPresent()) {
+            store.counts().hits.increment();
+        } else {
+            store.counts().misses.increment();
+        }
+        return hit;
+    }
+}

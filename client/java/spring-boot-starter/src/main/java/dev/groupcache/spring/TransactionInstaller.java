@@ -1,0 +1,44 @@
+// Listens to the application's transaction managers, and moves the cache advice outside the transaction advice.
+package dev.groupcache.spring;
+
+import org.springframework.aop.Advisor;
+import org.springframework.aop.framework.Advised;
+import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.transaction.ConfigurableTransactionManager;
+import org.springframework.transaction.PlatformTransactionManager;
+import org.springframework.transaction.interceptor.TransactionInterceptor;
+
+final class TransactionInstaller implements BeanPostProcessor {
+    private final ObjectProvider<Scopes> scopes;
+
+    TransactionInstaller(ObjectProvider<Scopes> scopes) {
+        this.scopes = scopes;
+    }
+
+    @Override
+    public Object postProcessAfterInitialization(Object bean, String name) {
+        if (bean instanceof PlatformTransactionManager && bean instanceof ConfigurableTransactionManager manager) {
+            manager.addListener(scopes.getObject().listener());
+        }
+        if (bean instanceof Advised proxy && !proxy.isFrozen()) {
+            moveCacheOutward(proxy);
+        }
+        return bean;
+    }
+
+    /**
+     * Outside, a call can wait for another's load, and a hit takes no connection. Only neighbors change places, because
+     * any other advice may be an access check, which a hit must not skip.
+     */
+    private static void moveCacheOutward(Advised proxy) {
+        Advisor[] advisors = proxy.getAdvisors();
+        for (int i = 1; i < advisors.length; i++) {
+            if (advisors[i].getAdvice() instanceof GroupcacheInterceptor
+                    && advisors[i - 1].getAdvice() instanceof TransactionInterceptor) {
+                proxy.removeAdvisor(i);
+                proxy.addAdvisor(i - 1, advisors[i]);
+            }
+        }
+    }
+}
