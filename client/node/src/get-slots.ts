@@ -4,8 +4,10 @@ import { CacheError } from "./errors.js";
 
 /** The Gets that are sent at a time. A burst of more waits here, instead of opening a connection for each. */
 const SLOTS = 64;
-/** After this time, a Get probably waits for a load, and passes its slot on. */
-const SLOT_MS = 100;
+/** If no Get has ended for this long, they probably wait for loads, and pass their slots on. */
+const CHECK_MS = 100;
+/** While others end, the cache may just be slow, and more Gets would make it slower. A Get then waits this long. */
+const MAX_SLOT_MS = 1000;
 /** How many may do that. With the slots, it stays below the usual limit of 1,024 open files. */
 const MAX_WAITING = 700;
 
@@ -18,6 +20,7 @@ export class GetSlots {
   readonly #timeoutMs: number;
   #free = SLOTS;
   #waiting = 0;
+  #ended = 0;
   /** A Set keeps its order, and removes its first item without moving the others. */
   readonly #queue = new Set<Queued>();
   #stall: NodeJS.Timeout | undefined;
@@ -34,24 +37,43 @@ export class GetSlots {
       await new Promise<void>((start, refuse) => this.#enqueue({ start, refuse }));
     }
     let hasSlot = true;
+    let ended = this.#ended;
+    let heldMs = 0;
     const timer = setTimeout(() => {
-      if (this.#waiting < MAX_WAITING) {
+      heldMs += CHECK_MS;
+      const isWaiting = ended === this.#ended || heldMs >= MAX_SLOT_MS;
+      ended = this.#ended;
+      if (isWaiting && this.#waiting < MAX_WAITING) {
         this.#waiting++;
         hasSlot = false;
         this.#release();
       } else {
         timer.refresh();
       }
-    }, SLOT_MS);
+    }, CHECK_MS);
     try {
       return await get();
     } finally {
       clearTimeout(timer);
+      this.#ended++;
       if (hasSlot) {
         this.#release();
       } else {
         this.#waiting--;
       }
+    }
+  }
+
+  /**
+   * A result never waits for a slot, but takes one from the Gets. Otherwise a burst of misses would collect tokens
+   * faster than it returns them, and they would expire.
+   */
+  async runResult<T>(send: () => Promise<T>): Promise<T> {
+    this.#free--;
+    try {
+      return await send();
+    } finally {
+      this.#release();
     }
   }
 
@@ -61,7 +83,7 @@ export class GetSlots {
   }
 
   #refuseIfFull(): void {
-    // Otherwise the event loop was blocked, and the queue is about to move.
+    // Otherwise the queue is behind results or a blocked event loop, and will move again.
     if (this.#waiting < MAX_WAITING && this.#queue.size > 0) {
       this.#stall?.refresh();
       return;
@@ -74,7 +96,7 @@ export class GetSlots {
 
   #release(): void {
     const [next] = this.#queue;
-    if (next === undefined) {
+    if (next === undefined || this.#free < 0) {
       this.#free++;
       return;
     }

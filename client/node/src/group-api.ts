@@ -75,7 +75,7 @@ export class GroupApi {
       const reply = await this.#cluster.send(request);
       const { response } = reply;
       if (response.status === 202 && "groupcache-load-token" in response.headers) {
-        return { kind: "token", token: new LoadToken(this.#cluster, path, reply, writeTimeoutMs) };
+        return { kind: "token", token: new LoadToken(this.#cluster, this.#slots, path, reply, writeTimeoutMs) };
       }
       const isStillLoading = response.status === 504 && problemOf(response).type === "deadline";
       if (!isStillLoading || performance.now() >= end) {

@@ -4,9 +4,10 @@ import type { Cluster, Reply } from "./cluster.js";
 import type { Endpoint } from "./endpoint.js";
 import { messageOf } from "./errors.js";
 import type { NewEntry } from "./format.js";
+import type { GetSlots } from "./get-slots.js";
 import { errorOf, type Response } from "./messages.js";
 
-/** A token survives the loss of two renewals in a row. */
+/** So a token survives a delay of three quarters of its period. */
 const RENEWALS_PER_PERIOD = 4;
 /** The node passes no more of an error message on. */
 const MAX_MESSAGE_LENGTH = 1024;
@@ -19,15 +20,18 @@ export type Delivery = { outcome: "accepted" } | { outcome: "lost"; reason: stri
 
 export class LoadToken {
   readonly #cluster: Cluster;
+  readonly #slots: GetSlots;
   readonly #path: string;
   readonly #token: string;
   /** Any other node would have to forward the token to this one. */
   readonly #issuer: Endpoint;
   readonly #timeoutMs: number;
   readonly #renewals: NodeJS.Timeout | undefined;
+  #isRenewing = false;
 
-  constructor(cluster: Cluster, path: string, { response, endpoint }: Reply, timeoutMs: number) {
+  constructor(cluster: Cluster, slots: GetSlots, path: string, { response, endpoint }: Reply, timeoutMs: number) {
     this.#cluster = cluster;
+    this.#slots = slots;
     this.#path = path;
     this.#token = String(response.headers["groupcache-load-token"]);
     this.#issuer = endpoint;
@@ -43,7 +47,7 @@ export class LoadToken {
   async complete(entry: NewEntry): Promise<Delivery> {
     let reason;
     try {
-      const response = await this.#post("loaded", this.#timeoutMs, entry.headers, entry.body);
+      const response = await this.#return("loaded", entry.headers, entry.body);
       if (response.status === 204) {
         return { outcome: "accepted" };
       }
@@ -74,13 +78,18 @@ export class LoadToken {
   async #giveUp(operation: string, body?: Uint8Array): Promise<void> {
     clearInterval(this.#renewals);
     try {
-      await this.#post(operation, this.#timeoutMs, {}, body);
+      await this.#return(operation, {}, body);
     } catch {
       // The token expires instead.
     }
   }
 
   async #renew(periodMs: number, expiry: number): Promise<void> {
+    // Overlapping renewals would multiply the work of a node that is already slow.
+    if (this.#isRenewing) {
+      return;
+    }
+    this.#isRenewing = true;
     try {
       if (performance.now() > expiry || (await this.#post("renew", periodMs)).status === 409) {
         clearInterval(this.#renewals);
@@ -88,13 +97,25 @@ export class LoadToken {
     } catch {
       // The next renewal may still be in time.
     }
+    this.#isRenewing = false;
+  }
+
+  #return(operation: string, headers: Record<string, string>, body?: Uint8Array): Promise<Response> {
+    return this.#slots.runResult(() => this.#post(operation, this.#timeoutMs, headers, body));
   }
 
   async #post(operation: string, timeoutMs: number, more = {}, body?: Uint8Array): Promise<Response> {
     const headers = { ...more, "groupcache-load-token": this.#token, "groupcache-operation": operation };
     const deadline = performance.now() + timeoutMs;
     const reply = await this.#cluster.send(
-      { purpose: "token", method: "POST", path: this.#path, headers, body, timeoutMs },
+      {
+        purpose: operation === "renew" ? "renewal" : "result",
+        method: "POST",
+        path: this.#path,
+        headers,
+        body,
+        timeoutMs,
+      },
       { preferred: this.#issuer, deadline },
     );
     return reply.response;

@@ -6,9 +6,9 @@ import { CacheError } from "./errors.js";
 
 /**
  * Each purpose has its own connections. Otherwise Gets that wait for a load could take the connection that its result
- * needs, and so could removals that wait for an unreachable node.
+ * needs, and so could renewals, or removals that wait for an unreachable node.
  */
-export type Purpose = "get" | "token" | "removal" | "probe";
+export type Purpose = "get" | "result" | "renewal" | "removal" | "probe";
 
 export interface Request {
   purpose: Purpose;

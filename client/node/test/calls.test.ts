@@ -6,10 +6,10 @@ import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 
 import { GetSlots } from "../dist/esm/get-slots.js";
-import { problem, Proxy, type Request } from "./proxy.js";
+import { never, problem, Proxy, type Request } from "./proxy.js";
 import { connect } from "./ring.js";
 import { ring } from "./shared-ring.js";
-import { HeldLoad, mustNotRun, times, waitUntil } from "./waiting.js";
+import { HeldLoad, mustNotRun, TIMEOUT_MS, times, waitUntil } from "./waiting.js";
 
 test("concurrent calls share a request", async (t) => {
   const proxy = await Proxy.start(t, ring.address(0));
@@ -212,6 +212,40 @@ test("the Gets that have a connection are bounded, and the queue is refused if i
   held.finish();
   await gets;
   await times(1000, () => slots.run(held.load));
+});
+
+test("results go ahead of Gets, so that a burst does not collect more tokens than it can return", async () => {
+  const slots = new GetSlots(TIMEOUT_MS);
+  const first = new HeldLoad<void>();
+  const rest = new HeldLoad<void>();
+  const get = new HeldLoad<void>();
+  const firstResults = times(30, () => slots.runResult(first.load));
+  const otherResults = times(70, () => slots.runResult(rest.load));
+  const queued = slots.run(get.load);
+  assert.equal(first.runs + rest.runs, 100);
+  first.finish();
+  await firstResults;
+  assert.equal(get.runs, 0);
+  rest.finish();
+  get.finish();
+  await Promise.all([otherResults, queued]);
+});
+
+test("a token has one renewal under way at a time", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  let renewals = 0;
+  proxy.handle = async (request) => {
+    if (request.headers["groupcache-operation"] === "renew") {
+      renewals++;
+      return never();
+    }
+    const response = await proxy.forward(request);
+    return { ...response, headers: { ...response.headers, "groupcache-renew-ms": "200" } };
+  };
+  const start = performance.now();
+  await connect(proxy.address).group.getOrLoad("renewals", () => waitUntil(() => renewals >= 4));
+  // Each of the first three had to time out.
+  assert.ok(performance.now() - start >= 3 * 200);
 });
 
 test("a Get that times out at the node is repeated, until the load timeout", async (t) => {

@@ -31,6 +31,10 @@ const STARTING = { intervalMs: 500, timeoutMs: 180_000 };
 /** With these, a busy host does not look like a failure. */
 export const PATIENT = { nodeTimeoutMs: TIMEOUT_MS, renewMs: TIMEOUT_MS, writeTimeoutMs: TIMEOUT_MS };
 
+// A signal would otherwise end the process without the handlers that stop its nodes.
+process.on("SIGTERM", () => process.exit(1));
+process.on("SIGINT", () => process.exit(1));
+
 export interface Connected {
   group: Group;
   warnings: string[];
