@@ -1,8 +1,9 @@
 //! The HTTP loader: sends GET to a URL with the key, and treats the response as a shared cache does (RFC 9111).
 //!
-//! `metadata` selects the headers that are kept with a value, `status` classifies the responses that have none, and
-//! `request_log` serves `explain`.
+//! `metadata` selects the headers that are kept with a value, `status` classifies the responses that have none, `etags`
+//! chooses what If-None-Match says, and `request_log` serves `explain`.
 
+mod etags;
 mod metadata;
 mod request_log;
 mod status;
@@ -34,6 +35,7 @@ use crate::loaders::credentials::{Credentials, redact_secrets};
 use crate::loaders::dialer::Dialer;
 use crate::loaders::failure::{Failure, INVALID_ARGUMENT, UNAVAILABLE, UNKNOWN, failure};
 use crate::loaders::freshness::{self, Freshness};
+use crate::loaders::http::etags::{Condition, EtagForms};
 use crate::loaders::http::request_log::RequestLog;
 use crate::loaders::pool::{Pool, SendError};
 use crate::loaders::resolver::Resolver;
@@ -66,6 +68,7 @@ pub struct HttpLoader {
     budget: GroupBudget,
     requests: RequestLog,
     tags: TagHeaders,
+    etags: EtagForms,
     /// The connections, or the reason why there can be none.
     pub(crate) pool: Result<Arc<Pool>, String>,
 }
@@ -97,7 +100,8 @@ impl HttpLoader {
         let name = settings.name.clone();
         let requests = RequestLog::new();
         let tags = TagHeaders::new(settings.tag_headers.as_deref());
-        HttpLoader { name, template, cache_limits, credentials, budget, requests, tags, pool }
+        let etags = EtagForms::default();
+        HttpLoader { name, template, cache_limits, credentials, budget, requests, tags, etags, pool }
     }
 
     /// Loads a key. `cached` belongs to the value that a 304 would confirm.
@@ -132,10 +136,16 @@ impl HttpLoader {
             let host = url.host().unwrap_or_default().to_owned();
             [KeyValue::new("http.request.method", "GET"), KeyValue::new("server.address", host)]
         });
-        let result =
-            pool.send_by(route, || self::request(&url, headers.clone(), &cached, request.deadline)).await;
+        let condition = cached.etag().map(|etag| self.etags.condition(etag));
+        let etag = condition.as_ref().map(Condition::etag);
+        let result = pool
+            .send_by(route, || self::request(&url, headers.clone(), &cached, etag, request.deadline))
+            .await;
         let (response, connection) = result.map_err(|error| self.send_failure(&error))?;
         record(Some(response.status()));
+        if let Some(condition) = &condition {
+            condition.record(response.status(), response.headers());
+        }
         trace::note(|| [KeyValue::new("http.response.status_code", i64::from(response.status().as_u16()))]);
         let answer = self.read_response(response, &url, &headers, &cached).await;
         pool.keep(connection).await;
@@ -264,14 +274,20 @@ impl Source for HttpLoader {
     }
 }
 
-fn request(url: &Uri, headers: HeaderMap, cached: &Metadata, deadline: Instant) -> Request<Full<Bytes>> {
+fn request(
+    url: &Uri,
+    headers: HeaderMap,
+    cached: &Metadata,
+    etag: Option<&str>,
+    deadline: Instant,
+) -> Request<Full<Bytes>> {
     let mut request = Request::new(Full::default());
     *request.uri_mut() = url.path_and_query().cloned().map(Uri::from).unwrap_or_default();
     let left = deadline.saturating_duration_since(Instant::now()).as_millis();
     *request.headers_mut() = headers;
     let headers = request.headers_mut();
-    let date = cached.last_modified().filter(|_| cached.etag().is_none());
-    for (name, validator) in [(IF_NONE_MATCH, cached.etag()), (IF_MODIFIED_SINCE, date)] {
+    let date = cached.last_modified().filter(|_| etag.is_none());
+    for (name, validator) in [(IF_NONE_MATCH, etag), (IF_MODIFIED_SINCE, date)] {
         if let Some(validator) = validator.and_then(|validator| HeaderValue::from_str(validator).ok()) {
             headers.insert(name, validator);
         }

@@ -163,3 +163,68 @@ async fn a_page_with_too_many_tags_is_returned_and_one_with_a_huge_head_fails_al
     }
     assert!(!get(&guard, 1).await.unwrap().metadata.has_invalid_tags());
 }
+
+/// A server whose application has the version `tag` and compares validators as text, behind a filter that turns that
+/// ETag into `issued`. Returns whether each of three revalidations got a 304.
+async fn revalidations(tag: &'static str, issued: &'static str) -> [bool; 3] {
+    let server = serve(move |request| {
+        let is_current = request.headers().get(IF_NONE_MATCH).is_some_and(|sent| sent == tag);
+        Some(Reply::page(if is_current { 304 } else { 200 }).with_header(&format!("etag: {issued}")))
+    });
+    let guard = loader(Protocol::Http, &[server.await], &patient());
+    let mut cached = Metadata::default();
+    cached.set_etag(issued).unwrap();
+    let mut confirmed = [false; 3];
+    for (key, is_confirmed) in confirmed.iter_mut().enumerate() {
+        let answer = guard.load_with_metadata(request_for(key), cached.clone()).await.unwrap();
+        *is_confirmed = answer.outcome.is_none();
+    }
+    confirmed
+}
+
+fn request_for(key: usize) -> LoadRequest {
+    let key = Key::new(key.to_string(), 100).unwrap();
+    LoadRequest { group: "users".into(), key, deadline: Instant::now() + MINUTE }
+}
+
+#[tokio::test]
+async fn an_etag_that_compression_has_changed_costs_one_transfer() {
+    for (tag, issued) in [
+        (r#""1-a""#, r#""1-a-gzip""#),
+        (r#""1""#, r#""1-br""#),
+        (r#""1""#, r#""1-zstd""#),
+        (r#""1""#, r#""1--gzip""#),
+        (r#""1""#, r#""1;gzip""#),
+        (r#""1""#, r#""1"-gzip"#),
+        (r#"W/"1""#, r#"W/"1-gzip""#),
+        (r#""1""#, r#"W/"1""#),
+    ] {
+        assert_eq!(revalidations(tag, issued).await, [false, true, true], "{issued}");
+        assert_eq!(revalidations(issued, issued).await, [true; 3], "{issued}");
+    }
+}
+
+/// The suffix is a part of this source's own ETags, and the value that has changed has the ETag without it.
+#[tokio::test]
+async fn a_changed_value_is_not_confirmed_by_a_shortened_etag() {
+    assert_eq!(revalidations_of_changed(r#""1-gzip""#, r#""1""#).await, 0);
+    assert_eq!(revalidations_of_changed(r#""1-gzip""#, r#""2-gzip""#).await, 0);
+}
+
+/// How many of twenty revalidations of `cached` get a 304 from a correct server whose ETag is `current`.
+async fn revalidations_of_changed(cached: &str, current: &'static str) -> usize {
+    let server = serve(move |request| {
+        let sent = request.headers()[IF_NONE_MATCH].to_str().unwrap();
+        let is_current = sent.split(',').any(|tag| tag.trim() == current);
+        Some(Reply::page(if is_current { 304 } else { 200 }).with_header(&format!("etag: {current}")))
+    });
+    let guard = loader(Protocol::Http, &[server.await], &patient());
+    let mut metadata = Metadata::default();
+    metadata.set_etag(cached).unwrap();
+    let mut confirmed = 0;
+    for key in 0..20 {
+        let answer = guard.load_with_metadata(request_for(key), metadata.clone()).await.unwrap();
+        confirmed += usize::from(answer.outcome.is_none());
+    }
+    confirmed
+}
