@@ -51,6 +51,7 @@ pub struct BreakerOpen {
 pub struct Breaker {
     settings: BreakerSettings,
     name: String,
+    jitter: f64,
     state: Mutex<BreakerState>,
 }
 
@@ -86,6 +87,8 @@ pub struct Ticket<'a> {
     breaker: &'a Breaker,
     key: &'a Key,
     phase_number: u64,
+    /// How many loads were sent before it since the breaker closed.
+    earlier: u64,
     verdict: Verdict,
 }
 
@@ -97,6 +100,7 @@ impl Breaker {
         Breaker {
             settings,
             name,
+            jitter: JITTER,
             state: Mutex::new(BreakerState {
                 phase,
                 open_time: Duration::ZERO,
@@ -104,6 +108,12 @@ impl Breaker {
                 failed_probe: None,
             }),
         }
+    }
+
+    /// The same breaker with exact open times, for tests that must be repeatable.
+    #[cfg(test)]
+    pub(crate) fn without_jitter(self) -> Self {
+        Breaker { jitter: 0.0, ..self }
     }
 
     /// The current state.
@@ -138,10 +148,21 @@ impl Breaker {
             state.phase_number += 1;
             state.phase = Phase::HalfOpen { is_trying: true };
         }
-        Ok(Ticket { breaker: self, key, phase_number: state.phase_number, verdict: Verdict::Unknown })
+        let earlier = match &mut state.phase {
+            Phase::Closed(window) => window.count_sent(),
+            Phase::Open { .. } | Phase::HalfOpen { .. } => 0,
+        };
+        Ok(Ticket {
+            breaker: self,
+            key,
+            phase_number: state.phase_number,
+            earlier,
+            verdict: Verdict::Unknown,
+        })
     }
 
-    fn record(&self, key: &Key, phase_number: u64, verdict: Verdict) {
+    fn record(&self, ticket: &Ticket<'_>) {
+        let Ticket { key, phase_number, earlier, verdict, .. } = *ticket;
         let mut state = self.state.lock();
         if state.phase_number != phase_number {
             return;
@@ -149,10 +170,12 @@ impl Breaker {
         let is_repeated_probe = state.failed_probe.as_ref().is_some_and(|probe| probe.key == *key);
         let must_open = match (&mut state.phase, verdict) {
             (Phase::Closed(window), _) => {
+                // Quick failures overtake slow answers, and would at first seem to be the majority.
+                let overtaken = earlier.saturating_sub(window.ended);
                 window.add(verdict);
                 // After an outage its failures may outlast the earlier answers in the window.
                 matches!(verdict, Verdict::SourceFailed(_))
-                    && window.has_failed(self.settings.failure_percent)
+                    && window.has_failed(self.settings.failure_percent, overtaken)
             }
             (_, Verdict::Answered | Verdict::KeyRefused) => {
                 state.phase_number += 1;
@@ -176,7 +199,7 @@ impl Breaker {
         if must_open {
             let was_closed = matches!(state.phase, Phase::Closed(_));
             state.open_time = state.next_open_time().min(self.settings.open);
-            let pause = state.open_time.mul_f64(rand::random_range(1.0..1.0 + JITTER));
+            let pause = state.open_time.mul_f64(1.0 + self.jitter * rand::random::<f64>());
             state.phase_number += 1;
             state.phase = Phase::Open { until: Instant::now() + pause };
             drop(state);
@@ -222,7 +245,7 @@ impl Ticket<'_> {
 
 impl Drop for Ticket<'_> {
     fn drop(&mut self) {
-        self.breaker.record(self.key, self.phase_number, self.verdict);
+        self.breaker.record(self);
     }
 }
 
@@ -235,6 +258,9 @@ struct Window {
     /// The timeouts since the last answer, however old. They lower the limit of concurrent loads, so a source that
     /// hangs may get fewer than [`MIN_LOADS`] within the window.
     timeouts_in_a_row: u32,
+    /// All loads since the breaker closed.
+    sent: u64,
+    ended: u64,
 }
 
 #[derive(Clone, Copy, Debug, Default)]
@@ -247,7 +273,20 @@ struct Slot {
 impl Window {
     fn new(length: Duration) -> Self {
         let slot_length = (length / SLOTS as u32).max(Duration::from_millis(1));
-        Window { start: Instant::now(), slot_length, slots: [Slot::default(); SLOTS], timeouts_in_a_row: 0 }
+        Window {
+            start: Instant::now(),
+            slot_length,
+            slots: [Slot::default(); SLOTS],
+            timeouts_in_a_row: 0,
+            sent: 0,
+            ended: 0,
+        }
+    }
+
+    /// Returns how many loads were sent before this one.
+    fn count_sent(&mut self) -> u64 {
+        self.sent += 1;
+        self.sent - 1
     }
 
     fn current_slot(&self) -> u128 {
@@ -255,6 +294,7 @@ impl Window {
     }
 
     fn add(&mut self, verdict: Verdict) {
+        self.ended += 1;
         let number = self.current_slot();
         let slot = &mut self.slots[(number % SLOTS as u128) as usize];
         if slot.number != number {
@@ -273,7 +313,8 @@ impl Window {
         }
     }
 
-    fn has_failed(&self, percent: u32) -> bool {
+    /// The `overtaken` loads are still in flight, and count as not failed.
+    fn has_failed(&self, percent: u32, overtaken: u64) -> bool {
         if self.slots.iter().all(|slot| slot.failed == 0) {
             return false;
         }
@@ -285,7 +326,7 @@ impl Window {
             failed += u64::from(slot.failed);
         }
         let has_enough_loads = total >= u64::from(MIN_LOADS) || self.timeouts_in_a_row >= MIN_LOADS;
-        has_enough_loads && failed * 100 >= total * u64::from(percent)
+        has_enough_loads && failed * 100 >= (total + overtaken) * u64::from(percent)
     }
 }
 
@@ -340,6 +381,17 @@ mod tests {
         let BreakerOpen { retry_after: after } = breaker.start_load(&new_key()).expect_err("it is open");
         assert!(after.is_some_and(|after| is_about(after, INITIAL_OPEN_TIME)), "{after:?}");
         assert_eq!(breaker.check(&new_key()).expect_err("it is open").retry_after, after);
+    }
+
+    #[tokio::test(start_paused = true)]
+    async fn quick_failures_are_weighed_against_earlier_loads_in_flight() {
+        let breaker = breaker();
+        let keys: Vec<_> = (0..30).map(|_| new_key()).collect();
+        let _slow: Vec<_> = keys.iter().map(|key| breaker.start_load(key).expect("closed")).collect();
+        finish_loads(&breaker, FAILED, 29);
+        assert_eq!(breaker.circuit(), Circuit::Closed);
+        finish_loads(&breaker, FAILED, 1);
+        assert_eq!(breaker.circuit(), Circuit::Open);
     }
 
     #[tokio::test(start_paused = true)]

@@ -130,6 +130,12 @@ impl Guard {
         Guard { queue: LoadQueue::new(settings, permits.clone()), permits, ..self }
     }
 
+    /// See [`Breaker::without_jitter`].
+    #[cfg(test)]
+    pub(crate) fn without_jitter(self) -> Self {
+        Guard { breaker: self.breaker.without_jitter(), ..self }
+    }
+
     /// The number of loads in flight.
     #[must_use]
     pub fn in_flight(&self) -> u64 {
@@ -410,9 +416,10 @@ impl Guard {
             return CallEnd::Inconclusive;
         }
         match failure.verdict.cause() {
-            Some(Cause::Timeout | Cause::Overloaded) => CallEnd::Lost,
+            Some(Cause::Timeout) => CallEnd::Lost,
             // Proxies and databases report their own timeouts as errors.
             Some(_) if Instant::now() + self.timeout / 2 > deadline => CallEnd::Lost,
+            Some(Cause::Overloaded) => CallEnd::Refused,
             _ => CallEnd::Inconclusive,
         }
     }

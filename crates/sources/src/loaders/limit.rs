@@ -6,11 +6,17 @@
 //!
 //! A source that hangs for a moment looks the same as an overloaded one. So when it answers in time again, the limit
 //! returns at once to the concurrency that the source has handled before.
+//!
+//! A refused call counts as lost only if `refusals` finds that a lower limit helps.
+
+mod refusals;
 
 use std::ops::RangeInclusive;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU32, Ordering};
 use std::time::Duration;
+
+use crate::loaders::limit::refusals::Refusals;
 
 /// Losses are counted in windows of this many calls, in the order of sending. In the order of their ends, the timeouts
 /// of a few slow keys would come in a row after each burst.
@@ -49,8 +55,10 @@ const FALL_WEIGHT: f64 = 0.25;
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum CallEnd {
     Answered,
-    /// It has timed out, or the source has refused it because of an overload.
+    /// It has timed out.
     Lost,
+    /// The source has refused it, and asks for fewer calls.
+    Refused,
     /// Its callers have left.
     Canceled,
     /// It says nothing about the capacity of the source.
@@ -81,6 +89,7 @@ pub(crate) struct AdaptiveLimit {
     baseline: f64,
     /// The average number of calls in flight while the limit held none back.
     usual_concurrency: f64,
+    refusals: Refusals,
 }
 
 impl AdaptiveLimit {
@@ -96,11 +105,13 @@ impl AdaptiveLimit {
             average: 0.0,
             baseline: 0.0,
             usual_concurrency: 0.0,
+            refusals: Refusals::new(),
         }
     }
 
     pub(crate) fn get(&self) -> usize {
-        self.limit as usize
+        let limit = self.refusals.trial_limit().map_or(self.limit, |trial| self.limit.min(trial as f64));
+        limit.max(self.min) as usize
     }
 
     /// Records that a call is sent. `in_flight` includes it.
@@ -110,15 +121,22 @@ impl AdaptiveLimit {
             self.window_losses = Arc::default();
         }
         self.window_calls += 1;
+        self.refusals.record_sent();
         SentCall { window_losses: Arc::clone(&self.window_losses), in_flight, answers_before: self.answers }
     }
 
     /// Records the end of a call. `took` excludes the delays of this node.
     pub(crate) fn end_call(&mut self, call: &SentCall, end: CallEnd, took: Duration, in_flight: usize) {
         let latency = took.div_duration_f64(self.timeout).min(1.0);
+        if matches!(end, CallEnd::Answered | CallEnd::Refused)
+            && let Some(too_high) = self.refusals.record_end(call.in_flight, end == CallEnd::Refused)
+        {
+            self.limit = self.limit.min(too_high as f64);
+        }
         match end {
             CallEnd::Answered => self.record_answer(call, latency, in_flight),
             CallEnd::Lost => self.record_loss(call),
+            CallEnd::Refused => self.record_refusal(call, in_flight),
             // With `abandonedLoads: Cancel`, callers may leave before any load times out.
             CallEnd::Canceled if self.is_overdue(latency) => self.record_loss(call),
             CallEnd::Canceled | CallEnd::Inconclusive => {}
@@ -143,10 +161,18 @@ impl AdaptiveLimit {
         }
     }
 
+    fn record_refusal(&mut self, call: &SentCall, in_flight: usize) {
+        self.refusals.consider_trial(self.limit as usize, in_flight);
+        let Some(floor) = self.refusals.floor() else { return };
+        let floor = self.limit.min(floor as f64);
+        self.record_loss(call);
+        self.limit = self.limit.max(floor);
+    }
+
     fn record_answer(&mut self, call: &SentCall, latency: f64, in_flight: usize) {
         self.answers += 1;
         self.average += (latency - self.average) * AVERAGE_WEIGHT;
-        let is_limiting = self.limit < self.max && in_flight.max(call.in_flight) * 2 >= self.get();
+        let is_limiting = self.limit < self.max && in_flight.max(call.in_flight) * 2 >= self.limit as usize;
         if is_limiting {
             self.update_baseline(call, latency);
             self.steer(call, latency);
@@ -172,7 +198,7 @@ impl AdaptiveLimit {
     fn steer(&mut self, call: &SentCall, latency: f64) {
         let allowed_wait = ((1.0 - self.baseline) * TARGET).max(f64::EPSILON);
         let headroom = 1.0 - (latency - self.baseline) / allowed_wait;
-        let has_recovered = headroom > 0.0 && call.in_flight <= self.get();
+        let has_recovered = headroom > 0.0 && call.in_flight <= self.limit as usize;
         if has_recovered && self.limit < self.usual_concurrency {
             // Only once, because the source may have lost capacity.
             self.limit = std::mem::take(&mut self.usual_concurrency);

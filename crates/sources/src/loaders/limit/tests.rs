@@ -13,11 +13,14 @@ use tokio::time::{Instant, sleep, sleep_until};
 
 use super::*;
 use crate::loaders::breaker::Circuit;
+use crate::loaders::failure::{RESOURCE_EXHAUSTED, failure};
 use crate::loaders::guard::Guard;
 use crate::loaders::guard::tests::settings;
+use crate::loaders::limit::tests::refusals::Gate;
 use crate::loaders::metrics::LoadMetrics;
 
 mod comparison;
+mod refusals;
 
 /// Also the loader's timeout.
 const SECOND: Duration = Duration::from_secs(1);
@@ -31,13 +34,14 @@ const FIRST_SLOW_KEY: u64 = 1 << 63;
 /// The milliseconds of work for a key, given a pseudorandom number below 100.
 type Cost = fn(u64) -> u64;
 
-/// A source that finishes all that it is asked, in order.
+/// A source that finishes all that it accepts, in order.
 struct SimulatedSource {
     /// When each worker is free; empty if all loads run in parallel.
     workers: Vec<Instant>,
     cost: Cost,
     /// It starts no load before this.
     hangs_until: Instant,
+    gate: Gate,
     asked: Vec<u64>,
     answered: usize,
 }
@@ -48,20 +52,24 @@ impl SimulatedSource {
             workers: vec![Instant::now(); workers],
             cost,
             hangs_until: Instant::now(),
+            gate: Gate::new(),
             asked: Vec::new(),
             answered: 0,
         }
     }
 
-    /// Returns when the load ends.
-    fn accept(&mut self, key: u64) -> Instant {
+    /// Returns when the load ends, unless it is refused.
+    fn accept(&mut self, key: u64) -> Option<Instant> {
         self.asked.push(key);
         let millis = if key >= FIRST_SLOW_KEY { HANGS } else { (self.cost)(xxh64(&key.to_le_bytes()) % 100) };
         let cost = Duration::from_millis(millis);
         let start = Instant::now().max(self.hangs_until);
-        let Some(free) = self.workers.iter_mut().min() else { return start + cost };
+        if !self.gate.admits(key, start + cost) {
+            return None;
+        }
+        let Some(free) = self.workers.iter_mut().min() else { return Some(start + cost) };
         *free = start.max(*free) + cost;
-        *free
+        Some(*free)
     }
 }
 
@@ -141,14 +149,18 @@ fn guard(limit: Limit, source: Arc<Mutex<SimulatedSource>>) -> Arc<Guard> {
         let source = Arc::clone(&source);
         async move {
             let key = String::from_utf8_lossy(request.key.as_bytes()).parse().unwrap();
-            let end = source.lock().accept(key);
+            let Some(end) = source.lock().accept(key) else {
+                sleep(Duration::from_millis(2)).await;
+                return Err(failure("source", RESOURCE_EXHAUSTED, "too many requests").error);
+            };
             sleep_until(end).await;
             source.lock().answered += 1;
             Ok(Loaded::value("v"))
         }
     });
     let settings = LoaderSettings { queue_timeout: None, ..settings(MAX_LIMIT as usize, 4096, 1) };
-    let guard = Guard::new(Box::new(loader), &Arc::from("g"), &settings, &LoadMetrics::default());
+    let guard =
+        Guard::new(Box::new(loader), &Arc::from("g"), &settings, &LoadMetrics::default()).without_jitter();
     Arc::new(match limit {
         Limit::Adaptive => guard,
         Limit::Fixed => guard.with_fixed_limit(&settings),
@@ -202,7 +214,7 @@ async fn a_parallel_source_warms_the_cache_as_fast_as_with_a_fixed_limit() {
         let mut fixed = vec![start; MAX_LIMIT as usize];
         let mut source = SimulatedSource::new(0, cost);
         for key in 0..KEYS {
-            *fixed.iter_mut().min().unwrap() += SECOND.min(source.accept(key) - start);
+            *fixed.iter_mut().min().unwrap() += SECOND.min(source.accept(key).unwrap() - start);
         }
         let expected = *fixed.iter().max().unwrap() - start;
         let nodes = Nodes::one_with_parallel_source(cost);

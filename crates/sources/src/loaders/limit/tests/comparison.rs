@@ -7,7 +7,7 @@ use rand::{RngExt, SeedableRng};
 
 use super::*;
 
-const SEEDS: Range<u64> = 0..2;
+pub(super) const SEEDS: Range<u64> = 0..2;
 const DEADLINE: Duration = Duration::from_secs(2);
 
 const MIXED: Cost = |random| if random < 14 { 600 } else { 200 };
@@ -22,19 +22,19 @@ const PARALLEL_SOURCES: [(&str, Cost); 5] = [
 ];
 
 /// Callers of new keys, who arrive independently of each other.
-struct Callers {
-    nodes: Nodes,
+pub(super) struct Callers {
+    pub(super) nodes: Nodes,
     random: Mutex<StdRng>,
 }
 
 impl Callers {
-    fn new(seed: u64, limit: Limit, count: usize, source: SimulatedSource) -> Self {
+    pub(super) fn new(seed: u64, limit: Limit, count: usize, source: SimulatedSource) -> Self {
         let nodes = Nodes::with_limit(limit, count, source, AbandonedLoads::Finish);
         nodes.next_key.store(seed << 32, Ordering::Relaxed);
         Callers { nodes, random: Mutex::new(StdRng::seed_from_u64(seed)) }
     }
 
-    async fn arrive(&self, per_second: u32, time: Duration) -> Vec<JoinHandle<bool>> {
+    pub(super) async fn arrive(&self, per_second: u32, time: Duration) -> Vec<JoinHandle<bool>> {
         let mut next = Instant::now();
         let end = next + time;
         let mut gets = Vec::new();
@@ -47,7 +47,7 @@ impl Callers {
         gets
     }
 
-    async fn served(&self, per_second: u32, time: Duration) -> usize {
+    pub(super) async fn served(&self, per_second: u32, time: Duration) -> usize {
         let results = join_all(self.arrive(per_second, time).await).await;
         results.iter().filter(|result| matches!(result, Ok(true))).count()
     }
@@ -158,7 +158,6 @@ async fn a_small_source_serves_nearly_its_capacity_and_works_little_in_vain() {
             let (asked, answered) = callers.nodes.take_counts();
             in_vain += (asked - answered) / SEEDS.count();
         }
-        // The margins cover the circuit breaker's jitter, which is not seeded.
         assert!(served * 100 >= served_before * 95, "case {case}: {served} served");
         assert!(in_vain * 100 <= in_vain_before * 110, "case {case}: {in_vain} in vain");
     }
