@@ -121,10 +121,15 @@ impl Connection {
         !self.client.is_closed() && self.unfinished.load(Ordering::Relaxed) == 0
     }
 
-    /// False behind a pooler that shares its backends. Such a pooler has to make up the process ID for cancel requests.
-    pub(crate) async fn has_own_session(&self) -> Result<bool, Error> {
+    /// The process ID of the backend that runs this connection's next transaction.
+    pub(crate) async fn backend(&self) -> Result<i32, Error> {
         let rows = self.query(Limits::CATALOG, "select pg_backend_pid()", &[]).await?;
-        let backend: i32 = rows.first().map_or(Ok(0), |row| row.try_get(0))?;
+        Ok(rows.first().map_or(Ok(0), |row| row.try_get(0))?)
+    }
+
+    /// False behind a pooler in any mode, which has to make up the process ID for cancel requests.
+    pub(crate) async fn has_own_session(&self) -> Result<bool, Error> {
+        let backend = self.backend().await?;
         // The driver reveals the ID only in this message, after its length and code.
         let request = cancel_request(&self.client.cancel_token()).await?;
         Ok(request.get(8..12) == Some(&backend.to_be_bytes()))

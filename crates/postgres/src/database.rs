@@ -62,6 +62,12 @@ impl Database {
         self.pool.share_with(pools);
     }
 
+    /// Why the pool is smaller or slower than configured, if it is.
+    #[must_use]
+    pub fn restriction(&self) -> Option<String> {
+        self.pool.restriction()
+    }
+
     /// Waits until other loads leave a connection free.
     pub async fn reserve(&self) -> Turn {
         Turn { _permit: self.pool.turns.permit().await }
@@ -165,8 +171,9 @@ impl Database {
         let _turn = self.reserve().await;
         let inspection = async {
             let lease = self.pool.lease().await?;
+            self.pool.review_limits(&lease).await;
             let of_query = findings(lease.connection(), trimmed(query), expected).await?;
-            Ok(self.pool.excess().into_iter().chain(of_query).collect())
+            Ok(self.pool.excess(expected.followed.is_some()).into_iter().chain(of_query).collect())
         };
         let late = |_| Error::Unavailable(format!("no answer within {} s", INSPECTION_TIMEOUT.as_secs()));
         timeout(INSPECTION_TIMEOUT, inspection).await.map_err(late)?

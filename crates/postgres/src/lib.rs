@@ -4,7 +4,8 @@
 //! `docs/reference/rust-api.md`).
 //!
 //! * [`database`]: loads keys through a bounded `pool` of connections. `search` runs the statements of one load.
-//!   `prepared` keeps them in the session, unless a pooler shares that. `share` sizes the pool.
+//!   `prepared` keeps them in the session, unless a pooler shares that. `share` sizes the pool, and `pooling`
+//!   finds out a pooler's mode.
 //! * [`query`]: wraps the user's query in a statement that returns each row as bytes.
 //! * [`inspection`]: asks the server what a query reads, and compares that with the change feed.
 //! * [`row_result`]: the result for each key.
@@ -21,6 +22,7 @@ pub mod feed;
 pub mod identity;
 pub mod inspection;
 mod pool;
+mod pooling;
 mod prepared;
 pub mod query;
 pub mod replay;

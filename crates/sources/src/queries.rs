@@ -148,8 +148,15 @@ impl Subject {
         verdict: Arc<Mutex<Verdict>>,
         metric: gauge::Gauge,
     ) {
+        let mut logged = None;
         loop {
             let result = connections.inspect(&self.query, &self.expected).await;
+            if let Some(restriction) = connections.restriction()
+                && logged.as_ref() != Some(&restriction)
+            {
+                tracing::warn!(group = &*group, database = self.database.name, "{restriction}");
+                logged = Some(restriction);
+            }
             let pause = if result.is_ok() { INTERVAL } else { RETRY_INTERVAL };
             match result {
                 Ok(mut findings) => {

@@ -4,6 +4,7 @@
 #![allow(clippy::unwrap_used, reason = "a test should stop at the first unexpected result")]
 
 mod connecting;
+mod connection_limits;
 mod fed_cluster;
 mod feed_outages;
 mod feed_random;

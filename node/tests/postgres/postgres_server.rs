@@ -1,6 +1,7 @@
 //! A real PostgreSQL in a temporary directory, and loaders that query it.
 
 use std::fs;
+use std::net::SocketAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -118,11 +119,11 @@ pub(crate) struct Local {
 
 impl Local {
     pub(crate) fn new(server: &Postgres, user: &str) -> Self {
-        Local {
-            address: server.process.client.address.to_string(),
-            user: user.to_owned(),
-            limit: ConnectionLimit::new(8),
-        }
+        Local::at(server.process.client.address, user)
+    }
+
+    pub(crate) fn at(address: SocketAddr, user: &str) -> Self {
+        Local { address: address.to_string(), user: user.to_owned(), limit: ConnectionLimit::new(8) }
     }
 }
 

@@ -1,4 +1,4 @@
-//! Runs a PgBouncer in transaction mode in front of a server.
+//! Runs a PgBouncer in front of a server.
 
 use std::env;
 use std::fs::{self, File};
@@ -21,6 +21,15 @@ pub const PROGRAM_VARIABLE: &str = "GROUPCACHE_TEST_PGBOUNCER";
 /// Debian installs the binary outside the PATH of most users.
 const DEBIAN: &str = "/usr/sbin/pgbouncer";
 
+/// For how long a client keeps a backend.
+#[derive(Clone, Copy, Debug)]
+pub enum Mode {
+    /// Until it disconnects. This is PgBouncer's default.
+    Session,
+    /// Until its transaction ends.
+    Transaction,
+}
+
 /// A running PgBouncer. Dropping it stops it.
 #[derive(Debug)]
 pub struct Pooler {
@@ -36,11 +45,23 @@ impl Pooler {
     /// # Errors
     /// When PgBouncer is not installed, or does not start.
     pub fn start(server: &Client, address: SocketAddr, backends: usize) -> Result<Self> {
+        Self::start_in(Mode::Transaction, server, address, backends)
+    }
+
+    /// Like [`Pooler::start`], in any mode.
+    ///
+    /// # Errors
+    /// When PgBouncer is not installed, or does not start.
+    pub fn start_in(mode: Mode, server: &Client, address: SocketAddr, backends: usize) -> Result<Self> {
+        let mode = match mode {
+            Mode::Session => "session",
+            Mode::Transaction => "transaction",
+        };
         let folder = tempfile::Builder::new().prefix("groupcache-pgbouncer-").tempdir()?;
         chown_to_server_user(folder.path())?;
         let settings = format!(
             "[databases]\n* = host={} port={}\n[pgbouncer]\nlisten_addr = {}\nlisten_port = {}\n\
-             unix_socket_dir =\nauth_type = trust\nauth_file = users\npool_mode = transaction\n\
+             unix_socket_dir =\nauth_type = trust\nauth_file = users\npool_mode = {mode}\n\
              default_pool_size = {backends}\nserver_round_robin = 1\n",
             server.address.ip(),
             server.address.port(),

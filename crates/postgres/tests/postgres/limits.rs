@@ -7,11 +7,12 @@ use futures::future::join_all;
 use groupcache_postgres::connection::{Connection, Limits};
 use groupcache_postgres::database::Database;
 use groupcache_postgres::error::Error;
+use groupcache_postgres::inspection::Expectations;
 use groupcache_postgres::query::Query;
 use tokio::task::JoinSet;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::support::{LIMIT, Postgres, load, value};
+use crate::support::{LIMIT, Postgres, load, server_at, value};
 
 const TABLES: &str =
     "create table users as select 1 as id, 'Ada' as name; create table orders as table users";
@@ -186,5 +187,24 @@ async fn the_pools_of_a_cluster_share_half_of_the_servers_connections() {
             assert_eq!(loaded, value("Ada"));
         }
         server.wait_for(BACKENDS, size).await;
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn a_limit_that_the_pools_can_exhaust_is_reported_without_a_new_connection() {
+    let server = Postgres::start(&format!("{TABLES}; create role shop login; grant select on users to shop"));
+    let database = Database::new(server_at(server.process.client.address, "shop", 1));
+    database.share_with(3);
+    let query = "select id as key, name from users where id = any($1)";
+    for (change, expected) in [
+        ("role shop connection limit 4", None),
+        ("role shop connection limit 3", Some("may open 3 connections, and their role has 3")),
+        ("database postgres connection limit 2", Some("may open 3 connections, and the database has 2")),
+    ] {
+        server.run(&format!("alter {change}"));
+        let findings = database.inspect(query, &Expectations::default()).await.unwrap();
+        let found = findings.iter().find(|finding| finding.contains("connections"));
+        assert_eq!(found.is_some(), expected.is_some(), "{findings:?}");
+        assert!(findings.concat().contains(expected.unwrap_or_default()), "{findings:?}");
     }
 }

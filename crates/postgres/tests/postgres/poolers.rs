@@ -1,14 +1,15 @@
-//! Loads through PgBouncer in transaction mode, which gives each transaction to another backend, and without it.
+//! Loads through PgBouncer which may give each transaction to another backend, and without it.
 
 use std::time::Duration;
 
 use futures::future::join_all;
 use groupcache_launcher::ports::free_port;
 use groupcache_postgres::database::Database;
+use groupcache_postgres::inspection::Expectations;
 use groupcache_postgres::query::Query;
 use groupcache_postgres::row_result::RowResult;
 use groupcache_postgres_server::client::USER;
-use groupcache_postgres_server::pooler::Pooler;
+use groupcache_postgres_server::pooler::{Mode, Pooler};
 
 use crate::support::{LIMIT, Postgres, load, server_at, value};
 
@@ -88,5 +89,21 @@ async fn without_a_pooler_a_query_is_prepared_once_and_follows_migrations() {
     ] {
         server.run(&format!("alter table users {migration}"));
         assert_eq!(load(&database, &users, &[key]).await, value(expected), "{migration}");
+    }
+}
+
+/// With a single backend in session mode, the second connection of the test for the mode has to wait.
+#[tokio::test(flavor = "multi_thread")]
+async fn pools_that_can_exhaust_a_pooler_are_reported_only_in_session_mode() {
+    let server = Postgres::start(TABLES);
+    let query = "select id as key, v from users where id = any($1)";
+    for (mode, is_reported) in [(Mode::Session, true), (Mode::Transaction, false)] {
+        for backends in [1, 2, 20] {
+            let pooler = Pooler::start_in(mode, &server.process.client, free_port(), backends).unwrap();
+            let database = Database::new(server_at(pooler.client.address, USER, 10));
+            database.share_with(3);
+            let findings = database.inspect(query, &Expectations::default()).await.unwrap().concat();
+            assert_eq!(findings.contains("session mode"), is_reported, "{mode:?}, {backends}: {findings}");
+        }
     }
 }
