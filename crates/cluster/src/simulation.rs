@@ -160,6 +160,10 @@ pub enum Rule {
     AwaitSuspended,
     /// R8: a round skips an absent member only if its renewals have expired.
     SkipOnlyExpired,
+    /// A hit on a zone copy that is due for a refresh reaches the owner.
+    RefreshZoneCopies,
+    /// A peek does not bring back a value that the source has withdrawn.
+    KeepWithdrawn,
 }
 
 /// A flight that calls the loader. The checkers use it to decide which Gets could have joined it.

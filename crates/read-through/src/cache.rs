@@ -54,6 +54,7 @@ use crate::state::{CacheKind, GroupState, LookupTime};
 use crate::sync::Mutex;
 use crate::tombstones::{Tombstone, Tombstones};
 use crate::ttl::Ttls;
+use crate::withdrawals::Withdrawals;
 
 /// From this size on, a second copy of a value costs more than a lookup.
 const SHARED_VALUE_BYTES: usize = 256 << 10;
@@ -112,6 +113,7 @@ pub(crate) struct LocalCache {
     pub(crate) predictor: Predictor,
     pub(crate) insert_meter: InsertMeter,
     marks: Marks,
+    pub(crate) withdrawals: Withdrawals,
     pub(crate) grant_policy: GrantPolicy,
     freed: FreedEntries,
     pub(crate) peers: Arc<dyn Peers>,
@@ -162,6 +164,7 @@ impl LocalCache {
             predictor: Predictor::new(now),
             insert_meter: InsertMeter::default(),
             marks: Marks::default(),
+            withdrawals: Withdrawals::default(),
             grant_policy: GrantPolicy::default(),
             freed: FreedEntries::default(),
             peers,
@@ -628,8 +631,8 @@ impl LocalCache {
         }
     }
 
-    /// Records that the source has replaced a key's value with something that is not cached, so that a zone replica's
-    /// copy does not bring the value back.
+    /// Records that the source has replaced a key's value with "no such key" or something that is not cached, so that
+    /// a zone replica's copy does not bring the value back.
     pub(crate) fn note_withdrawn(&self, hash: u64, now: Instant) {
         if self.state.load().has_zone_copies() {
             self.recent_loads.note(hash, now);

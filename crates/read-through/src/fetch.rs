@@ -72,13 +72,22 @@ impl Fetches {
         } else {
             Coverage::None
         };
+        let is_zone_replica = state.is_zone_replica(&request.key);
         let policy = match coverage {
+            Coverage::Always if joinable && (is_zone_replica || origin == Origin::Peer) => {
+                JoinPolicy::ToOwner
+            }
             Coverage::Always if joinable => JoinPolicy::Shared,
             Coverage::Grant(end) => JoinPolicy::Until(end),
             Coverage::Always | Coverage::None => JoinPolicy::Exclusive,
         };
+        // A Get that takes its getter to the owner for an early refresh must not end at the zone copy.
+        let carries_refresh = is_zone_replica
+            && state.settings.early_refresh_percent > 0
+            && state.getters.is_offered(&request.key);
+        let older = carries_refresh.then_some(now);
         let (waiter, miss) =
-            join_or_start(&self.cache, &self.cache.fetch_flights, request, policy, origin, None)?;
+            join_or_start(&self.cache, &self.cache.fetch_flights, request, policy, origin, older)?;
         Ok((waiter, miss.map(|miss| Miss { coverage, ..miss })))
     }
 

@@ -63,6 +63,8 @@ struct Flight<T> {
     checkpoint: Timestamp,
     /// See [`JoinPolicy::UntilSent`].
     until_sent: bool,
+    /// See [`JoinPolicy::ToOwner`].
+    is_to_owner: bool,
     /// See [`JoinPolicy::Until`].
     joinable_until: Timestamp,
     /// The flight that must finish before this one is sent; it may live longer than this one.
@@ -90,6 +92,9 @@ pub enum JoinPolicy {
     Shared,
     /// The same, and the flight that it starts can be joined until its grant ends at this time (D2).
     Until(Timestamp),
+    /// Like `Shared`, but only a fetch that was started with this policy, and so asks no zone replica (K6). One from an
+    /// earlier membership may be waiting for the very peer that this node is answering.
+    ToOwner,
     /// None, and no later Get may join this one (K2).
     Exclusive,
     /// A flight that is not sent yet. Only one such flight of a key is sent at a time. So the answer is never older
@@ -237,6 +242,7 @@ impl<T> Flight<T> {
             generation: start.generation,
             checkpoint: start.checkpoint.at,
             until_sent: policy == JoinPolicy::UntilSent,
+            is_to_owner: policy == JoinPolicy::ToOwner,
             joinable_until: if let JoinPolicy::Until(end) = policy { end } else { Timestamp::NEVER },
             predecessor,
             result,
@@ -256,7 +262,8 @@ impl<T> Flight<T> {
     fn can_join(&self, policy: JoinPolicy, start: PurgeState) -> bool {
         match policy {
             JoinPolicy::Exclusive => false,
-            JoinPolicy::Shared | JoinPolicy::Until(_) => {
+            JoinPolicy::ToOwner if !self.is_to_owner => false,
+            JoinPolicy::Shared | JoinPolicy::Until(_) | JoinPolicy::ToOwner => {
                 self.generation >= start.last_purge && start.checkpoint.at < self.joinable_until
             }
             JoinPolicy::UntilSent => !self.sent.load(Ordering::Relaxed),

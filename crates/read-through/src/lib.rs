@@ -58,6 +58,7 @@ mod sync;
 mod tombstones;
 mod ttl;
 mod ttl_change;
+mod withdrawals;
 
 pub use generation::TooManyChanges;
 pub use handoff::throttle::Throttle;

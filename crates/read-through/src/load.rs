@@ -405,7 +405,7 @@ impl Loads {
             Some(NotCached::Overtaken)
         };
         let kept = not_kept.is_none();
-        if forgettable || oversize || entry.is_expired(now) {
+        if entry.outcome == Outcome::NotFound || oversize || entry.is_expired(now) {
             self.cache.note_withdrawn(hash, now);
         }
         // A source that lags may return something older than the current entry, for instance an earlier value than one

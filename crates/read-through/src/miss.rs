@@ -171,6 +171,9 @@ pub(crate) fn answer_rejected(
 /// Ends a miss. All Gets that wait for its flight get the outcome, or a stale entry in place of a failure.
 pub(crate) fn finish_miss(cache: &LocalCache, miss: Miss, mut outcome: FlightOutcome) {
     let Miss { request, flight, stale, .. } = miss;
+    if let Some(cached) = &stale {
+        note_if_withdrawn(cache, request.hash, cached, &outcome);
+    }
     if let FlightOutcome::Failed(failed) = &outcome {
         let now = cache.leases.clock().now();
         if failed.status.is_about_key {
@@ -180,6 +183,25 @@ pub(crate) fn finish_miss(cache: &LocalCache, miss: Miss, mut outcome: FlightOut
         }
     }
     flight.finish(outcome);
+}
+
+/// Records it if a refresh has found that a value which other zones may have copied is gone, or may not be cached.
+fn note_if_withdrawn(cache: &LocalCache, hash: u64, cached: &FoundEntry, outcome: &FlightOutcome) {
+    let is_withdrawn = match outcome {
+        FlightOutcome::Answered(answer) => answer.entry.outcome == Outcome::NotFound || !answer.keep,
+        FlightOutcome::Failed(failed) => failed.status.is_about_key,
+        FlightOutcome::NoGetter => false,
+    };
+    let state = cache.state.load();
+    if !is_withdrawn || !state.has_zone_copies() || cached.entry.item().value().is_none() {
+        return;
+    }
+    let now = cache.leases.clock().now();
+    if cached.is_fresh(now) {
+        // A copy of an earlier value may have a longer TTL than this one.
+        let time = state.settings.ttl.unwrap_or(cached.time_left(now));
+        cache.withdrawals.note(hash, after(now, time), &cache.leases);
+    }
 }
 
 /// Drops the value of a key that the source no longer gives out, as if it had answered "no such key".

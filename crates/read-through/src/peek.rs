@@ -14,6 +14,7 @@ use groupcache_cluster::answer::{GetError, Origin, ServeError, Served, Source};
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::peer::{PeekManyRequest, PeekRequest, PeerError};
 use groupcache_cluster::rules;
+use groupcache_cluster::simulation::{Rule, is_off};
 use groupcache_cluster::stats::Count;
 use groupcache_cluster::view::{Place, View};
 use groupcache_ring::{Member, Version};
@@ -187,17 +188,18 @@ impl Peeks {
         let mut unanswered = Vec::new();
         for miss in misses {
             let request = &miss.request;
-            let may_peek = if self.cache.recent_loads.is_noted(request.hash, now) {
-                false
-            } else if miss.flight.is_joinable_when_sent() {
-                rules::may_peek(request.purge_state.in_window)
-            } else {
-                // The peek counts as sending it, or a later Get could join and be answered with an older entry.
-                state.has_zone_copies()
-                    && !miss.flight.is_queued()
-                    && miss.flight.mark_sent(false)
-                    && !self.may_outdate_grant(&state, &miss)
-            };
+            let may_peek =
+                if self.cache.recent_loads.is_noted(request.hash, now) && !is_off(Rule::KeepWithdrawn) {
+                    false
+                } else if miss.flight.is_joinable_when_sent() {
+                    rules::may_peek(request.purge_state.in_window)
+                } else {
+                    // The peek counts as sending it, or a later Get could join and be answered with an older entry.
+                    state.has_zone_copies()
+                        && !miss.flight.is_queued()
+                        && miss.flight.mark_sent(false)
+                        && !self.may_outdate_grant(&state, &miss)
+                };
             match view.filter(|view| may_peek && (state.has_zone_copies() || is_mine(view, &request.key))) {
                 Some(view) => {
                     let mut owners = possible_holders(&state, view, &miss, now);
@@ -308,6 +310,8 @@ impl Peeks {
                 && !entry.is_expired(now)
                 && self.cache.fits(entry.value_bytes())
                 && !asked.is_outdated_by(self.cache.tombstone_of(&request.key, entry))
+                && (!self.cache.withdrawals.rejects(request.hash, entry.expires, &self.cache.leases)
+                    || is_off(Rule::KeepWithdrawn))
         };
         let entry = entry.map(|entry| Ttls::of(&self.cache.settings()).cap(&entry, now).into_owned());
         let Some(mut entry) = entry.filter(is_usable) else { return Some(peek) };

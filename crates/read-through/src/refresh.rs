@@ -3,12 +3,16 @@
 //! Each entry has at most one refresh at a time. A refresh from the source is an ordinary load, with the same
 //! generation check, and Gets may join it. A refresh from the owner is a separate fetch without fallback: a node never
 //! calls the loader to refresh a key that it does not own, even if the owner is gone.
+//!
+//! The owner sees no hits on a zone copy. So a copy that is due is fetched again: the first fetch starts the owner's
+//! early refresh, and a later one brings the result.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_cluster::answer::{Origin, Served, Source};
 use groupcache_cluster::expiry::after;
+use groupcache_cluster::simulation::{Rule, is_off};
 use groupcache_cluster::stats::Count;
 use groupcache_store::value::Key;
 use tokio::sync::Semaphore;
@@ -20,7 +24,7 @@ use crate::fetch::context::{FETCH_MARGIN, FetchContext};
 use crate::flight::{JoinPolicy, Waiter};
 use crate::flight_outcome::FlightOutcome;
 use crate::load::Loads;
-use crate::miss::{Miss, join_or_start, key_request};
+use crate::miss::{join_or_start, key_request};
 use crate::owners::is_mine;
 use crate::stale::{FoundEntry, stale_while_revalidate};
 use crate::state::GroupState;
@@ -35,6 +39,10 @@ const SOURCE_RETRY_PAUSE: Duration = Duration::from_secs(1);
 /// The delay before the owner is asked again if it had nothing newer. It is short, because asking costs no load.
 const OWNER_RETRY_PAUSE: Duration = Duration::from_millis(100);
 
+/// A zone replica asks again after this fraction of its copy's remaining time. It thus reaches the owner early in that
+/// node's time for a refresh, without fetching the value at a fixed rate while the source fails.
+const ZONE_RETRY_SHARE: u32 = 4;
+
 /// Whether an expired entry is served during its refresh.
 pub(crate) fn may_serve_stale(state: &GroupState, key: &Key, found: &FoundEntry, now: Instant) -> bool {
     let is_mine = state.view().is_some_and(|view| is_mine(view, key));
@@ -44,6 +52,18 @@ pub(crate) fn may_serve_stale(state: &GroupState, key: &Key, found: &FoundEntry,
     let usable = is_mine || ((!main || state.is_zone_replica(key)) && !state.getters.is_offered(key));
     let limit = stale_while_revalidate(&state.settings, &found.entry.metadata());
     usable && found.entry.freshness.is_stale_within(limit, now)
+}
+
+/// True if the entry is this zone's copy of another node's key.
+fn is_zone_copy(state: &GroupState, key: &Key, found: &FoundEntry) -> bool {
+    found.source == Source::Main
+        && state.is_zone_replica(key)
+        && state.view().is_some_and(|view| !is_mine(view, key))
+        && !is_off(Rule::RefreshZoneCopies)
+}
+
+fn zone_retry_pause(copy: &FoundEntry, now: Instant) -> Duration {
+    OWNER_RETRY_PAUSE.max(copy.time_left(now) / ZONE_RETRY_SHARE)
 }
 
 /// Serves the entries that the fast path skips, and refreshes them.
@@ -71,15 +91,17 @@ impl Refreshes {
         if found.is_fresh(now) {
             if found.source == Source::Main && state.view().is_some_and(|view| is_mine(view, key)) {
                 self.refresh(key, &found, now);
-            } else {
+            } else if !is_zone_copy(&state, key, &found) {
                 // Another node refreshes this entry. Until it expires, its hits are answered on the fast path.
-                let time_left = found
-                    .entry
-                    .freshness
-                    .expires()
-                    .unless_never()
-                    .map(|at| at.saturating_duration_since(now));
-                state.cache_of(&found).claim_refresh(&found.entry, time_left.unwrap_or_default(), now);
+                state.cache_of(&found).claim_refresh(&found.entry, found.time_left(now), now);
+            } else if state.getters.loader().is_none() {
+                self.refresh(key, &found, now);
+            } else if origin == Origin::Client
+                && state.getters.is_offered(key)
+                && state.caches.main.claim_refresh(&found.entry, zone_retry_pause(&found, now), now)
+            {
+                // The getter is on offer only until this Get returns, so the Get itself goes to the owner.
+                return None;
             }
             return Some(found.answer(now));
         }
@@ -118,6 +140,7 @@ impl Refreshes {
             self.cache.count(Count::Refreshes);
         }
         let refreshes = self.clone();
+        let key = key.clone();
         let found = found.clone();
         tokio::spawn(async move {
             let result = waiter.wait(deadline).await;
@@ -130,7 +153,9 @@ impl Refreshes {
             if failed && started_here {
                 refreshes.cache.count(Count::RefreshFailures);
             }
-            refreshes.postpone_refresh(&found, pause, refreshes.cache.leases.clock().now());
+            let now = refreshes.cache.leases.clock().now();
+            refreshes.postpone_refresh(&found, pause, now);
+            refreshes.postpone_zone_refresh(&key, now);
             drop(permit);
         });
     }
@@ -138,6 +163,18 @@ impl Refreshes {
     /// Lets the next refresh of the entry start only after a pause.
     fn postpone_refresh(&self, found: &FoundEntry, pause: Duration, now: Instant) {
         self.cache.state.load().cache_of(found).postpone_refresh(&found.entry, pause, now);
+    }
+
+    /// Sets when the owner is asked again, if the zone copy is still an old one. It is looked up anew, because the
+    /// fetch may have replaced it with the same value.
+    fn postpone_zone_refresh(&self, key: &Key, now: Instant) {
+        let state = self.cache.state.load();
+        let Some(copy) = state.find(key.as_bytes(), Origin::Peer, now) else { return };
+        let age = now.saturating_duration_since(copy.entry.freshness.loaded().instant());
+        // No early refresh begins in the first half of a TTL.
+        if copy.is_fresh(now) && age >= copy.time_left(now) && is_zone_copy(&state, key, &copy) {
+            self.postpone_refresh(&copy, zone_retry_pause(&copy, now), now);
+        }
     }
 
     /// Starts the refresh's flight, or joins a load; `None` if that is not possible now.
@@ -175,12 +212,14 @@ impl Refreshes {
             Origin::Client,
             older,
         );
-        let (waiter, miss) = joined.ok()?;
-        // A stale answer instead of the error would hide the failure.
-        let misses = miss.into_iter().map(|miss| Miss { stale: None, ..miss }).collect();
+        let (waiter, mut miss) = joined.ok()?;
+        if let Some(miss) = &mut miss {
+            // A stale answer instead of the error would hide the failure.
+            miss.stale.take_if(|cached| !cached.is_fresh(now));
+        }
         let mut context = FetchContext::new(&state, view, true);
         context.refresh = true;
-        self.fetches.spawn_fetches(misses, &context);
+        self.fetches.spawn_fetches(Vec::from_iter(miss), &context);
         Some(waiter)
     }
 }

@@ -23,6 +23,12 @@ impl FoundEntry {
         !self.entry.freshness.is_expired(now)
     }
 
+    /// The time until the entry expires; zero if it never does.
+    pub(crate) fn time_left(&self, now: Instant) -> Duration {
+        let expires = self.entry.freshness.expires().unless_never();
+        expires.map_or(Duration::ZERO, |at| at.saturating_duration_since(now))
+    }
+
     /// True if the entry is stale, and may be served because the source has failed.
     pub(crate) fn may_replace_error(&self, settings: &Settings, now: Instant) -> bool {
         self.entry.freshness.is_stale_within(stale_if_error(settings, &self.entry.metadata()), now)

@@ -10,7 +10,9 @@ use groupcache_group::groups::Groups;
 use groupcache_group::handoff::{self, Page, PageRequest};
 use groupcache_group::leases::{DEFAULT_BOUND, Leases, heartbeats};
 use groupcache_group::loader::{Loader, NoLoader};
-use groupcache_group::peer::{Answer, Call, KeyValueAnswer, PeerError, Peers, Process, Reply, Request};
+use groupcache_group::peer::{
+    Answer, Call, FetchOutcome, KeyValueAnswer, PeerError, Peers, Process, RelayRequest, Reply, Request,
+};
 use groupcache_group::view::View;
 use groupcache_ring::Member;
 
@@ -112,6 +114,20 @@ impl Peers for NetworkPeers {
                 reply.log = None;
             }
             answer
+        })
+    }
+
+    /// The peer gets no getter, so it needs a source of its own.
+    fn relay<'a>(
+        &'a self,
+        peer: &'a Member,
+        call: Call<RelayRequest>,
+    ) -> BoxFuture<'a, Result<Vec<FetchOutcome>, PeerError>> {
+        Box::pin(async move {
+            self.deliver(Message::Relay, &peer.name).await?;
+            let Call { group, version, deadline, request } = call;
+            let fetch = Call { group, version, deadline, request: request.fetch };
+            Ok((self as &dyn Peers).ask(peer, fetch).await?.answer)
         })
     }
 

@@ -32,6 +32,8 @@ pub(crate) enum Message {
     FetchReply,
     FetchMany,
     FetchManyReply,
+    /// A fetch with a getter.
+    Relay,
     Purge,
     Store,
     Peek,
@@ -47,9 +49,10 @@ pub(crate) enum Message {
 }
 
 /// All kinds but the replies.
-const REQUESTS: [Message; 10] = [
+const REQUESTS: [Message; 11] = [
     Message::Fetch,
     Message::FetchMany,
+    Message::Relay,
     Message::Purge,
     Message::Store,
     Message::Peek,

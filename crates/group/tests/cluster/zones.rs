@@ -1,15 +1,18 @@
 //! Zone copies: reads stay in their zone, and a lost node or zone costs the source little.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use futures::future::join_all;
+use groupcache_group::caller::{Attempts, CallerLoader, GetterCall};
 use groupcache_group::group::{Policies, Settings, Source};
-use groupcache_group::value::Key;
+use groupcache_group::value::{Key, Outcome};
+use groupcache_ring::State;
 use groupcache_ring::zones::ZonedRing;
-use tokio::time::sleep;
+use tokio::time::{sleep, timeout};
 
 use crate::direct;
-use crate::network::{Cluster, Message, key, settings};
+use crate::network::{Cluster, GROUP, Message, key, settings};
 use crate::source::{Response, counter};
 
 const NODES: usize = 12;
@@ -17,14 +20,19 @@ const NODES: usize = 12;
 /// Node `n` is in zone `n % 3`, so each zone has a voter.
 async fn start(zone_copies: bool, settings: Settings) -> Cluster {
     let mut cluster = Cluster::with_settings(NODES, settings).await;
+    assign_zones(&mut cluster, zone_copies).await;
+    direct::enable(&cluster).await;
+    cluster
+}
+
+async fn assign_zones(cluster: &mut Cluster, zone_copies: bool) {
     let mut members = cluster.members.clone();
     for (at, member) in members.iter_mut().enumerate() {
         member.zone = format!("z{}", at % 3);
         cluster.group(at).set_policies(Policies::default().with_zone_copies(zone_copies));
     }
     cluster.adopt(2, members);
-    direct::enable(&cluster).await;
-    cluster
+    cluster.wait_until_serving().await;
 }
 
 fn keys() -> Vec<Key> {
@@ -182,4 +190,118 @@ async fn a_zone_copy_does_not_bring_back_what_the_source_has_withdrawn() {
     cluster.get(0, &key).await.unwrap();
     sleep(Duration::from_millis(100)).await;
     cluster.get(0, &key).await.unwrap_err();
+}
+
+fn early_refresh(ttl: Duration, early_refresh_percent: u32) -> Settings {
+    Settings { ttl: Some(ttl), early_refresh_percent, ..settings() }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_key_that_is_read_only_at_its_zone_replica_is_refreshed_early() {
+    const TTLS: u32 = 5;
+    let ttl = Duration::from_secs(20);
+    for percent in [10, 50] {
+        let cluster = start(true, early_refresh(ttl, percent)).await;
+        let key = key_through_zone_replica(&cluster);
+        cluster.get(0, &key).await.unwrap();
+        // A copy that is made later is due at another time than the owner's entry.
+        sleep(ttl / 3).await;
+        cluster.get(1, &key).await.unwrap();
+        for _ in 0..TTLS * 100 {
+            sleep(ttl / 100).await;
+            assert_eq!(cluster.get(1, &key).await.unwrap().source, Source::Main, "{percent}");
+        }
+        let loads = cluster.source.loads();
+        assert!(loads <= TTLS as usize * 5 / 2, "{loads} loads");
+        assert!(cluster.network.count(Message::Fetch, "n0") <= loads * 4);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_zone_replica_rarely_asks_an_owner_whose_refreshes_fail() {
+    let ttl = Duration::from_secs(100);
+    let cluster = start(true, early_refresh(ttl, 50)).await;
+    let key = key_through_zone_replica(&cluster);
+    cluster.get(1, &key).await.unwrap();
+    cluster.source.respond_with(Response::Failure);
+    for _ in 0..890 {
+        sleep(ttl / 1000).await;
+        cluster.get(1, &key).await.unwrap();
+    }
+    let fetches = cluster.network.count(Message::Fetch, "n0");
+    assert!((4..30).contains(&fetches), "{fetches} fetches");
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_get_with_a_getter_takes_it_to_the_owner_when_the_zone_copy_is_due() {
+    let ttl = Duration::from_secs(100);
+    let cluster = start(true, early_refresh(ttl, 50)).await;
+    let key = key_through_zone_replica(&cluster);
+    cluster.get(1, &key).await.unwrap();
+    let loader = CallerLoader::default();
+    cluster.group(1).configure(early_refresh(ttl, 50), Arc::new(loader.clone()));
+    let attempts = Attempts::default();
+    let getter = attempts.getter(GetterCall::only(GROUP.into()));
+    let relays = || cluster.network.count(Message::Relay, "n0");
+
+    let offer = loader.offer(&getter, vec![key.clone()]);
+    cluster.get(1, &key).await.unwrap();
+    drop(offer);
+    sleep(ttl * 6 / 10).await;
+    cluster.get(1, &key).await.unwrap();
+    assert_eq!(relays(), 0);
+
+    let _offer = loader.offer(&getter, vec![key.clone()]);
+    for _ in 0..3 {
+        cluster.get(1, &key).await.unwrap();
+    }
+    assert_eq!(relays(), 1);
+    cluster.source.wait_for_loads(2).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_deleted_row_stays_gone_for_as_long_as_another_zone_has_a_copy() {
+    let ttl = Duration::from_secs(600);
+    for negative_ttl in [None, Some(Duration::from_secs(1))] {
+        let cluster = start(true, Settings { negative_ttl, ..early_refresh(ttl, 50) }).await;
+        let key = key_through_zone_replica(&cluster);
+        cluster.get(1, &key).await.unwrap();
+        sleep(ttl * 55 / 100).await;
+        cluster.source.respond_with(Response::NotFound);
+        cluster.get(0, &key).await.unwrap();
+        for pause in [2, 90, 90] {
+            sleep(Duration::from_secs(pause)).await;
+            assert!(cluster.group(1).held(key.as_bytes()).is_some());
+            assert_eq!(cluster.get(0, &key).await.unwrap().entry.outcome, Outcome::NotFound);
+        }
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn k6_two_nodes_that_take_turns_as_the_zone_replica_do_not_wait_for_each_other() {
+    let mut cluster = Cluster::start(NODES).await;
+    assign_zones(&mut cluster, true).await;
+    let mut members = cluster.members.clone();
+    let key = cluster.key_owned_by(&[0, 4, 7]);
+    cluster.network.hold(Message::Fetch, "n0");
+    cluster.network.hold(Message::Fetch, "n4");
+    let mut gets = Vec::new();
+    for (sequence, reader, asked, state) in [(3, 7, "n4", State::Draining), (4, 4, "n7", State::Active)] {
+        gets.push(cluster.spawn_get(reader, &key));
+        cluster.network.wait_for_messages(Message::Fetch, asked, 1).await;
+        sleep(Duration::from_millis(10)).await;
+        members[4].state = state;
+        cluster.adopt(sequence, members.clone());
+        cluster.wait_until_serving().await;
+    }
+    cluster.network.release(Message::Fetch, "n4");
+    cluster.network.release(Message::Fetch, "n0");
+    for get in gets {
+        timeout(Duration::from_secs(1), get)
+            .await
+            .expect("the fetches wait for each other")
+            .unwrap()
+            .unwrap();
+    }
+    assert_eq!(cluster.source.loads(), 1);
 }
