@@ -16,6 +16,7 @@ use tokio::time::Instant;
 
 use crate::cache::LocalCache;
 use crate::owners::is_mine;
+use crate::remove::batches::Purpose;
 use crate::remove::broadcast::Broadcasts;
 use crate::remove::direct::{DirectRound, KeyOutcome, Route};
 use crate::remove::permits::{Permits, task_failed_error};
@@ -41,13 +42,6 @@ pub(crate) mod set_purge;
 /// The purges of a Set at the nodes, and its wait for the clients that have copies.
 pub(crate) type PurgedForSet = (SetPurge, BoxFuture<'static, Result<(), RemoveError>>);
 
-/// Which nodes the purges of a Set go to.
-#[derive(Clone, Copy, PartialEq, Eq)]
-pub(crate) enum Reach {
-    ReplicasIfPossible,
-    AllMembers,
-}
-
 /// The Removes, Sets and Flushes that this node coordinates.
 pub(crate) struct Removes {
     pub(crate) cache: Arc<LocalCache>,
@@ -72,7 +66,7 @@ impl Removes {
         deadline: Instant,
     ) -> Result<(), RemoveError> {
         self.cache.count(Count::BroadcastsSelector);
-        self.broadcasts.run(what, None, deadline).await
+        self.broadcasts.run(what, None, Purpose::Remove, deadline).await
     }
 
     pub(crate) async fn remove_keys(
@@ -82,23 +76,33 @@ impl Removes {
         deadline: Instant,
     ) -> Result<(), RemoveError> {
         let Some(route) = Route::of(&self.cache, source_version) else {
-            return self.broadcasts.remove_keys(keys, source_version, Windows::Open, deadline).await;
+            return self
+                .broadcasts
+                .remove_keys(keys, source_version, Windows::Open, Purpose::Remove, deadline)
+                .await;
         };
-        let keys: Arc<[Key]> = keys.into();
-        let what = PurgeTarget::Keys(keys.clone());
-        let task = trace::spawn(self.clone().remove_directly(route, keys, deadline));
-        let mut round = task.await.unwrap_or_else(|_| Err(task_failed_error(&self.cache)))?;
-        let result = round.wait_for_clients().await;
-        // A broadcast counts its callers itself.
-        if round.outcome() == KeyOutcome::Done {
-            self.cache.recorder.count_remove(&what, &result);
-        }
-        result
+        let removes = self.clone();
+        let (mut caller, _waiting) = oneshot::channel::<()>();
+        let task = trace::spawn(async move {
+            let keys: Arc<[Key]> = keys.into();
+            let result = match removes.remove_directly(route, keys.clone(), deadline).await {
+                // No permit limits this wait, so it ends with its caller. The invalidations are on their way.
+                Ok(mut round) => tokio::select! {
+                    biased;
+                    result = round.wait_for_clients() => result,
+                    () = caller.closed() => Ok(()),
+                },
+                Err(error) => Err(error),
+            };
+            removes.cache.recorder.count_remove(&PurgeTarget::Keys(keys), &result);
+            result
+        });
+        task.await.unwrap_or_else(|_| Err(task_failed_error(&self.cache)))
     }
 
     /// Purges the replicas of the keys, and all members for the keys for which that is not enough.
     async fn remove_directly(
-        self: Arc<Self>,
+        &self,
         route: Route,
         keys: Arc<[Key]>,
         deadline: Instant,
@@ -112,13 +116,28 @@ impl Removes {
         // Only replicas answer peers, and none has the old value any more. Without windows, a hot key that changes
         // often keeps its copies (D8).
         if round.outcome() == KeyOutcome::Marked {
-            self.broadcasts.remove_keys(round.remaining_keys(), None, Windows::Omit, deadline).await?;
+            self.fall_back(round.remaining_keys(), Windows::Omit, deadline).await?;
             if route.is_valid(&self.cache) {
                 return Ok(round);
             }
         }
-        self.broadcasts.remove_keys(round.remaining_keys(), None, Windows::Open, deadline).await?;
+        self.fall_back(round.remaining_keys(), Windows::Open, deadline).await?;
         Ok(round)
+    }
+
+    async fn fall_back(
+        &self,
+        keys: Vec<Key>,
+        windows: Windows,
+        deadline: Instant,
+    ) -> Result<(), RemoveError> {
+        self.broadcasts.remove_keys(keys, None, windows, Purpose::Fallback, deadline).await
+    }
+
+    /// Removes the value of a direct Set from all members, because direct writes have ended before it was stored.
+    pub(crate) async fn undo_set(&self, key: Key, deadline: Instant) -> Result<(), RemoveError> {
+        self.cache.count(Count::BroadcastsUnstable);
+        self.fall_back(vec![key], Windows::Open, deadline).await
     }
 
     /// Purges the key of a Set.
@@ -126,14 +145,9 @@ impl Removes {
         self: &Arc<Self>,
         key: Key,
         source_version: Option<u64>,
-        reach: Reach,
         deadline: Instant,
     ) -> Result<PurgedForSet, RemoveError> {
-        let route = match reach {
-            Reach::ReplicasIfPossible => Route::of(&self.cache, source_version),
-            Reach::AllMembers => None,
-        };
-        let task = match route {
+        let task = match Route::of(&self.cache, source_version) {
             Some(route) => trace::spawn(self.clone().purge_replicas_for_set(route, key, deadline)),
             None => trace::spawn(self.clone().broadcast_for_set(key, source_version, deadline)),
         };
@@ -160,6 +174,10 @@ impl Removes {
             };
             return Ok((purge, Box::pin(async move { round.wait_for_clients().await })));
         }
+        if round.outcome() == KeyOutcome::Done {
+            // The key has a new owner, which the round has not reached.
+            self.cache.count(Count::BroadcastsUnstable);
+        }
         let (purge, clients) = Box::pin(self.broadcast_for_set(key, None, deadline)).await?;
         Ok((SetPurge { was_delayed: true, ..purge }, clients))
     }
@@ -172,7 +190,8 @@ impl Removes {
     ) -> Result<PurgedForSet, RemoveError> {
         if source_version.is_none() && self.may_batch_set(&key) {
             let (sender, purged) = oneshot::channel();
-            let result = self.broadcasts.join_batch(vec![key], Windows::Open, Some(sender), deadline);
+            let result =
+                self.broadcasts.join_batch(vec![key], Windows::Open, Purpose::Set, Some(sender), deadline);
             let cache = self.cache.clone();
             let end =
                 Box::pin(async move { result.await.unwrap_or_else(|_| Err(task_failed_error(&cache))) });

@@ -24,8 +24,11 @@ use tokio::time::{Instant, timeout_at};
 use crate::cache::LocalCache;
 use crate::generation::Generation;
 use crate::purge;
+use crate::remove::Removes;
 use crate::remove::set_purge::SetPurge;
-use crate::remove::{Reach, Removes};
+
+/// How often a Set starts over because the owner has refused its value after a direct purge.
+const MAX_REPEATS: usize = 3;
 
 /// When a Set was called, and its key's generation at that time.
 #[derive(Clone, Copy)]
@@ -57,31 +60,37 @@ pub(crate) async fn set(
     if deadlines.has_attempt_expired(called.time) {
         return Err(RemoveError::NotReady.into());
     }
-    let mut reach = Reach::ReplicasIfPossible;
+    let mut repeats = 0;
     loop {
-        let (purge, clients) =
-            removes.purge_for_set(key.clone(), entry.source_version, reach, deadlines.call).await?;
+        let (mut purge, clients) =
+            removes.purge_for_set(key.clone(), entry.source_version, deadlines.call).await?;
+        purge.was_delayed |= repeats > 0;
         // The value comes first, because a slow client would make it late.
-        let stored = store(&removes.cache, &purge, &key, &entry, called, deadlines).await;
-        if purge.is_direct() && !matches!(stored, Ok(Stored::NeedsBroadcast)) {
-            removes.cache.count(Count::DirectWrites);
-        }
-        match stored {
-            Ok(Stored::NeedsBroadcast) => {
-                removes.cache.count(Count::BroadcastsHotKey);
-                reach = Reach::AllMembers;
+        let result = match store(&removes.cache, &purge, &key, &entry, called, deadlines).await {
+            // The key has been marked, or a burst of writes has displaced the record of its purge. The next direct
+            // round tells which: only a mark makes it broadcast.
+            Ok(Stored::Refused(_)) if repeats < MAX_REPEATS => {
+                repeats += 1;
                 continue;
             }
             // Storing the value once more could undo a later Set.
             Ok(Stored::OrSuperseded) if purge.is_outdated(&removes.cache) => {
-                Box::pin(removes.remove_keys(vec![key.clone()], None, deadlines.call)).await?;
+                Box::pin(removes.undo_set(key.clone(), deadlines.call)).await?;
                 removes.cache.count(Count::SetsNotStored);
+                return Ok(clients.await?);
             }
-            Ok(Stored::OnlyInvalidated) => removes.cache.count(Count::SetsNotStored),
-            Ok(Stored::OrSuperseded) | Err(_) => {}
+            Ok(Stored::OrSuperseded) => Ok(()),
+            Ok(Stored::OnlyInvalidated) => {
+                removes.cache.count(Count::SetsNotStored);
+                Ok(())
+            }
+            Ok(Stored::Refused(error)) | Err(error) => Err(error),
+        };
+        if purge.is_direct() {
+            removes.cache.count(Count::DirectWrites);
         }
         clients.await?;
-        return stored.map(drop);
+        return result;
     }
 }
 
@@ -92,7 +101,7 @@ enum Stored {
     /// The old value is gone, and the next Get loads the key.
     OnlyInvalidated,
     /// The owner has refused it after a direct purge.
-    NeedsBroadcast,
+    Refused(SetError),
 }
 
 /// Stores the entry on the key's owner, after the purges.
@@ -122,7 +131,7 @@ async fn store(
     if now >= after(called.time, cache.settings().purge_timeout) {
         let has_peers = view.in_effect().members.len() > 1;
         if has_peers && !purge.was_delayed {
-            return not_stored(view.me(), "this node took longer than the purge timeout; set it again");
+            return Err(not_stored(view.me(), "this node took longer than the purge timeout; set it again"));
         }
         // 0 stands for an outdated version, which is reported below.
         let is_only_purge =
@@ -143,7 +152,7 @@ async fn store(
         return if purge.was_delayed {
             Ok(Stored::OnlyInvalidated)
         } else {
-            not_stored(name, "it was not purged")
+            Err(not_stored(name, "it was not purged"))
         };
     };
     // A purge returns 0 if the version is outdated.
@@ -165,12 +174,12 @@ async fn store(
         Ok(_) => Ok(Stored::OrSuperseded),
         // An owner that has stopped would have dropped the value anyway.
         Err(_) if cache.leases.released_by(name).is_some() => Ok(Stored::OnlyInvalidated),
-        Err(PeerError::Refused(_)) if is_direct => Ok(Stored::NeedsBroadcast),
-        Err(error) => not_stored(name, &error.to_string()),
+        Err(PeerError::Refused(reason)) if is_direct => Ok(Stored::Refused(not_stored(name, &reason))),
+        Err(error) => Err(not_stored(name, &error.to_string())),
     }
 }
 
-fn not_stored(node: &str, reason: &str) -> Result<Stored, SetError> {
+fn not_stored(node: &str, reason: &str) -> SetError {
     let reason = format!("the key is purged, the value is not stored: {reason}");
-    Err(RemoveError::Partial(vec![NodeFailure { node: node.to_owned(), reason }]).into())
+    RemoveError::Partial(vec![NodeFailure { node: node.to_owned(), reason }]).into()
 }

@@ -51,11 +51,22 @@ pub(super) struct Batch {
     pub(super) callers: Vec<Caller>,
 }
 
+/// What a broadcast is for.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum Purpose {
+    /// It is a whole Remove, and is counted as one.
+    Remove,
+    /// It completes a direct write, which counts its own result.
+    Fallback,
+    /// A value follows.
+    Set,
+}
+
 /// One Remove or Set in a batch.
 pub(super) struct Caller {
     /// The positions of its keys in the batch.
     pub(super) keys: Range<usize>,
-    pub(super) is_set: bool,
+    pub(super) purpose: Purpose,
     /// For a Set, until the nodes are purged.
     pub(super) set: Option<oneshot::Sender<SetPurge>>,
     pub(super) result: oneshot::Sender<Result<(), RemoveError>>,

@@ -13,7 +13,7 @@ use tokio::sync::{oneshot, watch};
 use tokio::time::Instant;
 
 use crate::cache::LocalCache;
-use crate::remove::batches::{Admission, Batch, Batches, Caller};
+use crate::remove::batches::{Admission, Batch, Batches, Caller, Purpose};
 use crate::remove::clients::HeldKeys;
 use crate::remove::permits::{Permits, task_failed_error};
 use crate::remove::removal::Removal;
@@ -46,13 +46,15 @@ impl Broadcasts {
         keys: Vec<Key>,
         source_version: Option<u64>,
         windows: Windows,
+        purpose: Purpose,
         deadline: Instant,
     ) -> Result<(), RemoveError> {
         // A purge has one version, and belongs to one trace.
         if source_version.is_some() || !trace::Headers::current().parent.is_empty() {
-            return Box::pin(self.run(PurgeTarget::Keys(keys.into()), source_version, deadline)).await;
+            return Box::pin(self.run(PurgeTarget::Keys(keys.into()), source_version, purpose, deadline))
+                .await;
         }
-        let result = self.join_batch(keys, windows, None, deadline);
+        let result = self.join_batch(keys, windows, purpose, None, deadline);
         result.await.unwrap_or_else(|_| Err(task_failed_error(&self.cache)))
     }
 
@@ -61,11 +63,12 @@ impl Broadcasts {
         self: &Arc<Self>,
         keys: Vec<Key>,
         windows: Windows,
+        purpose: Purpose,
         set: Option<oneshot::Sender<SetPurge>>,
         deadline: Instant,
     ) -> oneshot::Receiver<Result<(), RemoveError>> {
         let (sender, result) = oneshot::channel();
-        let caller = Caller { keys: 0..keys.len(), is_set: set.is_some(), set, result: sender };
+        let caller = Caller { keys: 0..keys.len(), purpose, set, result: sender };
         match self.batches.add(Batch { keys, windows, deadline, callers: vec![caller] }) {
             Admission::Joined => {}
             Admission::Open => drop(tokio::spawn(self.clone().run_batch(None))),
@@ -82,7 +85,7 @@ impl Broadcasts {
         let Some(Batch { keys, windows, deadline, mut callers }) = batch else { return self.batches.end() };
         let what = PurgeTarget::Keys(keys.into());
         let mut sets = KeyPositions::NONE;
-        for caller in callers.iter().filter(|caller| caller.is_set) {
+        for caller in callers.iter().filter(|caller| caller.purpose == Purpose::Set) {
             sets.insert(caller.keys.start);
         }
         let result = match self.new_removal(Rounds::of_batch(what.clone(), sets, windows), deadline) {
@@ -100,7 +103,7 @@ impl Broadcasts {
                     }
                     None => purged,
                 };
-                for _ in callers.iter().filter(|caller| !caller.is_set) {
+                for _ in callers.iter().filter(|caller| caller.purpose == Purpose::Remove) {
                     self.cache.recorder.count_remove(&what, &result);
                 }
                 result
@@ -123,7 +126,7 @@ impl Broadcasts {
         loop {
             let keys = held.borrow_and_update().anywhere();
             for caller in callers.extract_if(.., |caller| !caller.keys.clone().any(|at| keys.contains(at))) {
-                if !caller.is_set {
+                if caller.purpose == Purpose::Remove {
                     self.cache.recorder.count_remove(what, &Ok(()));
                 }
                 let _ = caller.result.send(Ok(()));
@@ -163,6 +166,7 @@ impl Broadcasts {
         self: &Arc<Self>,
         what: PurgeTarget,
         source_version: Option<u64>,
+        purpose: Purpose,
         deadline: Instant,
     ) -> Result<(), RemoveError> {
         let mut removal = self.new_removal(Rounds::new(what.clone(), source_version, false), deadline)?;
@@ -171,7 +175,9 @@ impl Broadcasts {
         let task = trace::spawn(async move {
             let purged = removes.coordinate(&mut removal, deadline).await;
             let result = finish(&mut removal, purged, caller.closed()).await;
-            removes.cache.recorder.count_remove(&what, &result);
+            if purpose == Purpose::Remove {
+                removes.cache.recorder.count_remove(&what, &result);
+            }
             result
         });
         task.await.unwrap_or_else(|_| Err(task_failed_error(&self.cache)))
