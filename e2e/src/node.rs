@@ -284,6 +284,17 @@ impl Nodes {
         self.nodes.iter().try_for_each(|node| node.wait_serving(true))
     }
 
+    /// The command that declares a node of a gossip cluster gone.
+    ///
+    /// # Errors
+    /// When the path of the binary is not set.
+    pub fn forget_command(&self, name: &str) -> Result<Command> {
+        let mut command = Command::new(current_binary()?);
+        command.args(["forget", name, "--join", &self.nodes[0].peer_address().to_string()]);
+        command.arg("--key-file").arg(self.folder.path().join("key"));
+        Ok(command)
+    }
+
     /// Sends SIGTERM to a node and waits until it exits.
     ///
     /// # Errors

@@ -1,4 +1,4 @@
-//! `groupcache-node forget`: lets a `--join` ring continue after most of its voters are gone for good.
+//! `groupcache-node forget`: lets a `--join` ring continue without nodes that are gone for good.
 
 use std::path::PathBuf;
 
@@ -11,8 +11,8 @@ use crate::start::file_text;
 /// The flags of the command.
 #[derive(Clone, Debug, clap::Args)]
 pub struct ForgetArgs {
-    /// All members that do not respond. Make sure that they have terminated: if they are only cut off, they continue
-    /// as a second ring, which Removes do not reach.
+    /// All members that do not respond, or former members that crashed. Make sure that they have terminated: members
+    /// that are only cut off continue as a second ring, which Removes do not reach.
     #[arg(required = true, value_name = "NAME", value_delimiter = ',')]
     names: Vec<String>,
 

@@ -6,6 +6,7 @@ use std::net::IpAddr;
 use std::sync::Arc;
 use std::time::Duration;
 
+use groupcache_group::direct::DirectWrites;
 use groupcache_group::explanation::HotKey;
 use groupcache_group::group::Group;
 use groupcache_group::value::Key;
@@ -106,6 +107,7 @@ impl Inspector {
                 .map(|member| wire::Member {
                     name: member.name.clone(),
                     state: member.state.as_str().to_owned(),
+                    zone: member.zone.clone(),
                 })
                 .collect(),
             serves_copies: self.calls.groups().leases().serves_now(),
@@ -115,6 +117,8 @@ impl Inspector {
             voters: view.as_ref().map(|view| view.snapshot().voters().to_vec()).unwrap_or_default(),
             zone: self.zone(me),
             machine: self.machine(me),
+            direct_writes: direct_writes_to_wire(self.calls.groups().direct_writes()).into(),
+            departed: self.calls.groups().leases().departed().names(),
         }
     }
 
@@ -151,6 +155,13 @@ impl Inspector {
             bytes: sizes.bytes(),
             max_bytes: settings.max_bytes,
             loader,
+            broadcast_setting: self
+                .calls
+                .groups()
+                .broadcast_setting(&settings.name)
+                .unwrap_or_default()
+                .to_owned(),
+            zone_copies: self.calls.groups().has_zone_copies(&settings.name),
             feeds: self.program.feeds.states_of(&settings.name).into_iter().map(feed).collect(),
             last_failed_remove: group.last_failed_remove().map(|failed| wire::FailedRemove {
                 age_ms: self.age_ms(failed.at),
@@ -208,6 +219,19 @@ impl Inspector {
 
     fn age_ms(&self, at: Instant) -> u64 {
         millis(self.calls.now().saturating_duration_since(at))
+    }
+}
+
+fn direct_writes_to_wire(state: DirectWrites) -> wire::DirectWrites {
+    match state {
+        DirectWrites::Irrelevant => wire::DirectWrites::Unspecified,
+        DirectWrites::Allowed => wire::DirectWrites::Allowed,
+        DirectWrites::StaticMembers => wire::DirectWrites::StaticMembers,
+        DirectWrites::GoProcesses => wire::DirectWrites::GoProcesses,
+        DirectWrites::Disabled => wire::DirectWrites::Disabled,
+        DirectWrites::Tracking => wire::DirectWrites::Tracking,
+        DirectWrites::Settling => wire::DirectWrites::Settling,
+        DirectWrites::AwaitingVoters => wire::DirectWrites::AwaitingVoters,
     }
 }
 

@@ -22,6 +22,8 @@ mod status;
 mod terminal;
 mod top;
 mod voters;
+mod writes;
+mod zones;
 
 pub(crate) async fn run(shared: &SharedArgs, command: &InspectCommand) -> anyhow::Result<Outcome> {
     let fanout = Fanout::new(shared).await?;
@@ -30,7 +32,8 @@ pub(crate) async fn run(shared: &SharedArgs, command: &InspectCommand) -> anyhow
         InspectCommand::Status | InspectCommand::Check => {
             let (nodes, of_replicas) =
                 tokio::join!(NodeResponses::statuses(&fanout), replicas::checks(&fanout));
-            let checks = [shared.found.checks.clone(), checks::of(&nodes), of_replicas].concat();
+            let of_zones = zones::checks(&fanout, &nodes.answers).await;
+            let checks = [shared.found.checks.clone(), checks::of(&nodes), of_zones, of_replicas].concat();
             Ok(match command {
                 InspectCommand::Check => check_list::print(&checks, output)?,
                 _ => status::print(&nodes, &checks, output)?,

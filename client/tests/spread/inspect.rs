@@ -23,8 +23,9 @@ struct Prepared {
 #[tonic::async_trait]
 impl InspectService for Prepared {
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
-        let members =
-            ["a", "b", "c"].map(|name| Member { name: name.into(), state: "Active".into() }).to_vec();
+        let members = ["a", "b", "c"]
+            .map(|name| Member { name: name.into(), state: "Active".into(), zone: String::new() })
+            .to_vec();
         let node = self.name.into();
         let groups = self.groups.clone();
         Ok(Response::new(StatusResponse { node, members, groups, serves_copies: true, ..Default::default() }))

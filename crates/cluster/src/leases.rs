@@ -25,6 +25,7 @@ use crate::clock::Clock;
 use crate::direct::{DirectTiming, PlacementId, RestrictionReport};
 use crate::expiry::after;
 use crate::leases::clock_pause::ClockReadings;
+use crate::leases::departed::DepartedNodes;
 use crate::leases::lease_holder::{Acquired, HeartbeatPlan, LeaseHolder};
 use crate::leases::other_lists::OtherLists;
 use crate::leases::purge_log::PurgeLog;
@@ -39,6 +40,7 @@ use crate::rules;
 use crate::view::View;
 
 mod clock_pause;
+pub mod departed;
 pub mod lease_holder;
 pub mod other_lists;
 mod purge_log;
@@ -494,6 +496,12 @@ impl Leases {
         let mut purge_log = self.purge_log.lock();
         purge_log.forget_absent(now);
         restrictions.forget_absent(now, |process| purge_log.has_reader(process));
+    }
+
+    /// As a voter: the former members that could still return with their entries.
+    #[must_use]
+    pub fn departed(&self) -> DepartedNodes<'_> {
+        DepartedNodes(&self.purge_log)
     }
 
     /// As a voter: the memory of the logged purges.

@@ -30,6 +30,27 @@ pub struct Tracked {
     _counted: Arc<()>,
 }
 
+/// Whether a node may write directly, or the main reason why not.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum DirectWrites {
+    /// It has no read-through group or is no member, or every member is a replica of every key.
+    Irrelevant,
+    /// It may, in the groups whose settings allow it.
+    Allowed,
+    /// Its member list is static.
+    StaticMembers,
+    /// Go processes share the ring.
+    GoProcesses,
+    /// The settings of all groups rule them out.
+    Disabled,
+    /// One of its clients tracks keys.
+    Tracking,
+    /// It is not restricted yet, because of a recent change or a handoff.
+    Settling,
+    /// It is restricted, but the voters wait for another node.
+    AwaitingVoters,
+}
+
 /// The restriction of a node's read-through groups.
 #[derive(Default)]
 pub(crate) struct Restrictor {
@@ -77,6 +98,35 @@ impl Restrictor {
         matches!(self.state.lock().phase, Phase::Lifting(_))
     }
 
+    fn is_tracked(&self) -> bool {
+        Arc::strong_count(&self.trackers) > 1
+    }
+
+    pub(crate) fn describe(
+        &self,
+        leases: &Leases,
+        view: &View,
+        groups: &[&Arc<ReadThrough>],
+    ) -> DirectWrites {
+        if groups.is_empty() || view.my_state().is_none() || is_small_cluster(view) {
+            DirectWrites::Irrelevant
+        } else if view.fleet().is_some() {
+            DirectWrites::GoProcesses
+        } else if leases.direct_timing().is_none() {
+            DirectWrites::StaticMembers
+        } else if groups.iter().all(|group| group.replication() == Replication::Everywhere) {
+            DirectWrites::Disabled
+        } else if self.is_tracked() {
+            DirectWrites::Tracking
+        } else if leases.allows_direct_writes(leases.clock().now()) {
+            DirectWrites::Allowed
+        } else if matches!(leases.restriction().restriction, Restriction::Active(_)) {
+            DirectWrites::AwaitingVoters
+        } else {
+            DirectWrites::Settling
+        }
+    }
+
     /// Applies the restriction to a new group. Other nodes may still write directly to an earlier one of its name.
     pub(crate) fn add(&self, group: &ReadThrough) {
         let mut state = self.state.lock();
@@ -94,8 +144,7 @@ impl Restrictor {
     pub(crate) fn advance(&self, leases: &Leases, view: &Arc<View>, groups: &[&Arc<ReadThrough>]) {
         let Some(timing) = leases.direct_timing() else { return };
         let mut state = self.state.lock();
-        let is_tracked = Arc::strong_count(&self.trackers) > 1;
-        let wanted = if is_tracked { None } else { wanted_placement(view, groups) };
+        let wanted = if self.is_tracked() { None } else { wanted_placement(view, groups) };
         let stable = state.observe(view, wanted, timing.stable_after, leases.clock().now());
         state.phase = match (std::mem::take(&mut state.phase), stable) {
             (Phase::Unrestricted, Some(placement)) if may_begin(leases, view, groups) => {
@@ -114,7 +163,7 @@ impl Restrictor {
                 let is_lifted = leases.lift_restriction();
                 for group in groups {
                     // Until the end, tracking clients miss direct writes. One may have begun since the check above.
-                    if Arc::strong_count(&self.trackers) > 1 {
+                    if self.is_tracked() {
                         group.flush_listeners();
                     }
                     if is_lifted {

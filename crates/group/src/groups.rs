@@ -23,7 +23,7 @@ use parking_lot::Mutex;
 use tokio::sync::broadcast::Receiver;
 use tokio::time::Instant;
 
-use crate::direct::{Restrictor, Tracked};
+use crate::direct::{DirectWrites, Restrictor, Tracked};
 use crate::group::{Answer, Group, Origin, Policies, Served, Settings};
 use crate::pool::Pool;
 use crate::roles::Roles;
@@ -206,6 +206,32 @@ impl Groups {
         let mut groups = table.all.values().filter_map(|group| group.kind.read_through());
         self.leases.direct_timing().is_some()
             && groups.any(|group| group.replication() != Replication::Everywhere)
+    }
+
+    /// Whether this node may write directly, or why not.
+    #[must_use]
+    pub fn direct_writes(&self) -> DirectWrites {
+        let table = self.table.load();
+        let Some(view) = &table.view else { return DirectWrites::Irrelevant };
+        let groups: Vec<_> = table.all.values().filter_map(|group| group.kind.read_through()).collect();
+        self.restrictor.describe(&self.leases, view, &groups)
+    }
+
+    /// The setting because of which all writes of this read-through group go to all members, if there is one.
+    #[must_use]
+    pub fn broadcast_setting(&self, name: &str) -> Option<&'static str> {
+        self.table.load().all.get(name)?.kind.read_through()?.broadcast_setting()
+    }
+
+    /// True if this group keeps a copy in each zone.
+    #[must_use]
+    pub fn has_zone_copies(&self, name: &str) -> bool {
+        let table = self.table.load();
+        table
+            .all
+            .get(name)
+            .and_then(|group| group.kind.read_through())
+            .is_some_and(|group| group.has_zone_copies())
     }
 
     /// Begins or ends this node's restriction, as far as that is due.

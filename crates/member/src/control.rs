@@ -12,8 +12,8 @@ use groupcache_group::groups::Groups;
 use groupcache_group::handoff;
 use groupcache_process::readiness::Condition;
 use groupcache_proto::cluster::{
-    ApplyOutcome, ApplyRequest, ApplyResponse, Caller, DeclareGoneRequest, Feature, FollowRequest,
-    FollowResponse, ListReport, SignedSnapshot,
+    ApplyOutcome, ApplyRequest, ApplyResponse, Caller, DeclareGoneRequest, DeclareGoneResponse, Feature,
+    FollowRequest, FollowResponse, ListReport, SignedSnapshot,
 };
 use groupcache_proto::convert;
 use groupcache_ring::{Member, Version};
@@ -332,8 +332,19 @@ impl Control for NodeControl {
         self.leader.as_ref().map(|leader| leader.handle_follow(request))
     }
 
-    fn declare_gone(&self, request: &DeclareGoneRequest) -> Result<(), DeclarationError> {
-        self.leader.as_ref().ok_or(DeclarationError::NoRing)?.declare_gone(request)
+    fn declare_gone(&self, request: &DeclareGoneRequest) -> Result<DeclareGoneResponse, DeclarationError> {
+        let leader = self.leader.as_ref().ok_or(DeclarationError::NoRing)?;
+        if !request.names.is_empty() {
+            leader.declare_gone(request)?;
+        }
+        let departed = self.groups.leases().departed();
+        let response = DeclareGoneResponse { departed: departed.names() };
+        if !request.dry_run {
+            for name in request.names.iter().chain(&request.former_members) {
+                departed.forget(name);
+            }
+        }
+        Ok(response)
     }
 
     fn compare_lists(&self, report: &ListReport) -> Option<ListReport> {

@@ -245,6 +245,12 @@ impl ReadThrough {
         self.cache.state.load().replication()
     }
 
+    /// The setting because of which all writes of the group go to all members, if there is one.
+    #[must_use]
+    pub fn broadcast_setting(&self) -> Option<&'static str> {
+        self.cache.state.load().broadcast_setting()
+    }
+
     /// From now on, caches the keys of other replicas only under grants (D2); with `None`, any key again.
     pub fn set_restriction(&self, replicas: Option<ReplicaSet>) {
         self.cache.set_restriction(replicas.map(Arc::new));

@@ -113,14 +113,25 @@ impl GroupState {
         })
     }
 
-    pub(crate) fn replication(&self) -> Replication {
+    /// The setting because of which all writes of the group go to all members, if there is one.
+    pub(crate) fn broadcast_setting(&self) -> Option<&'static str> {
         // A partitioned node that serves stale copies needs any key, and a future owner must know of recent purges
         // if the source lags.
-        if self.policies.always_broadcast
-            || self.settings.is_replicated()
-            || self.settings.on_quorum_loss == QuorumLoss::ServeStale
-            || !self.settings.source_lag.is_zero()
-        {
+        if self.policies.always_broadcast {
+            Some("invalidation.directWrites: Disabled")
+        } else if self.settings.is_replicated() {
+            Some("mode: Replicated")
+        } else if self.settings.on_quorum_loss == QuorumLoss::ServeStale {
+            Some("onQuorumLoss: ServeStale")
+        } else if !self.settings.source_lag.is_zero() {
+            Some("sourceLagSeconds")
+        } else {
+            None
+        }
+    }
+
+    pub(crate) fn replication(&self) -> Replication {
+        if self.broadcast_setting().is_some() {
             Replication::Everywhere
         } else if self.policies.zone_copies {
             Replication::Zones

@@ -10,6 +10,7 @@ mod dev;
 mod direct_writes;
 mod drain;
 mod existing_api;
+mod forget;
 mod frameworks;
 mod garbage;
 mod go_fleet;

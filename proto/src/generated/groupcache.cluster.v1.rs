@@ -3889,10 +3889,17 @@ pub struct DeclareGoneRequest {
     /// True: the node only checks whether it would accept the request.
     #[prost(bool, tag = "2")]
     pub dry_run: bool,
+    /// Nodes that have terminated and are no longer members. Direct writes stop waiting for them.
+    #[prost(string, repeated, tag = "3")]
+    pub former_members: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// DeclareGoneResponse accepts the request.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct DeclareGoneResponse {}
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct DeclareGoneResponse {
+    /// The former members for which this node kept purge logs when the request arrived. Empty before release 0.6.
+    #[prost(string, repeated, tag = "1")]
+    pub departed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+}
 /// Generated client implementations.
 pub mod members_service_client {
     #![allow(

@@ -47,6 +47,12 @@ pub struct StatusResponse {
     /// The machine that it runs on. Empty: unknown.
     #[prost(string, tag = "14")]
     pub machine: ::prost::alloc::string::String,
+    /// Whether it may send a write to only the replicas of its key.
+    #[prost(enumeration = "DirectWrites", tag = "15")]
+    pub direct_writes: i32,
+    /// As a voter: the former members that did not stop gracefully. Direct writes wait for them for 10 minutes.
+    #[prost(string, repeated, tag = "16")]
+    pub departed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
 }
 /// Member is a node in a membership.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -56,6 +62,9 @@ pub struct Member {
     /// Joining, Active or Draining.
     #[prost(string, tag = "2")]
     pub state: ::prost::alloc::string::String,
+    /// The zone in which the ring places it. Empty: none, or the release is older than 0.6.
+    #[prost(string, tag = "3")]
+    pub zone: ::prost::alloc::string::String,
 }
 /// GroupStatus is the state of a group at one node.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -97,6 +106,12 @@ pub struct GroupStatus {
     /// The change feeds that invalidate its entries.
     #[prost(message, repeated, tag = "13")]
     pub feeds: ::prost::alloc::vec::Vec<FeedStatus>,
+    /// The setting because of which all of its writes go to all members, such as `mode: Replicated`. Empty: none.
+    #[prost(string, tag = "14")]
+    pub broadcast_setting: ::prost::alloc::string::String,
+    /// True if it keeps a copy of each key in every zone that reads it.
+    #[prost(bool, tag = "15")]
+    pub zone_copies: bool,
 }
 /// FeedStatus is the state of a change feed at one node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -369,6 +384,59 @@ pub struct GroupUsage {
     pub keys: u64,
     #[prost(uint64, tag = "4")]
     pub max_keys: u64,
+}
+/// DirectWrites says whether a node may write directly in read-through groups, or the main reason why it broadcasts.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]
+#[repr(i32)]
+pub enum DirectWrites {
+    /// It has no such group or is no member, there are at most three members, or the release is older than 0.6.
+    Unspecified = 0,
+    /// It may, except in groups with a `broadcast_setting`.
+    Allowed = 1,
+    /// It runs with --members.
+    StaticMembers = 2,
+    /// Go processes share the ring.
+    GoProcesses = 3,
+    /// Every group has a `broadcast_setting`.
+    Disabled = 4,
+    /// One of its Redis clients tracks keys.
+    Tracking = 5,
+    /// It has just started, the members or groups have just changed, tracking has just ended, or a handoff is running.
+    Settling = 6,
+    /// It is ready, but the voters wait for another node.
+    AwaitingVoters = 7,
+}
+impl DirectWrites {
+    /// String value of the enum field names used in the ProtoBuf definition.
+    ///
+    /// The values are not transformed in any way and thus are considered stable
+    /// (if the ProtoBuf definition does not change) and safe for programmatic use.
+    pub fn as_str_name(&self) -> &'static str {
+        match self {
+            Self::Unspecified => "DIRECT_WRITES_UNSPECIFIED",
+            Self::Allowed => "DIRECT_WRITES_ALLOWED",
+            Self::StaticMembers => "DIRECT_WRITES_STATIC_MEMBERS",
+            Self::GoProcesses => "DIRECT_WRITES_GO_PROCESSES",
+            Self::Disabled => "DIRECT_WRITES_DISABLED",
+            Self::Tracking => "DIRECT_WRITES_TRACKING",
+            Self::Settling => "DIRECT_WRITES_SETTLING",
+            Self::AwaitingVoters => "DIRECT_WRITES_AWAITING_VOTERS",
+        }
+    }
+    /// Creates an enum from field names used in the ProtoBuf definition.
+    pub fn from_str_name(value: &str) -> ::core::option::Option<Self> {
+        match value {
+            "DIRECT_WRITES_UNSPECIFIED" => Some(Self::Unspecified),
+            "DIRECT_WRITES_ALLOWED" => Some(Self::Allowed),
+            "DIRECT_WRITES_STATIC_MEMBERS" => Some(Self::StaticMembers),
+            "DIRECT_WRITES_GO_PROCESSES" => Some(Self::GoProcesses),
+            "DIRECT_WRITES_DISABLED" => Some(Self::Disabled),
+            "DIRECT_WRITES_TRACKING" => Some(Self::Tracking),
+            "DIRECT_WRITES_SETTLING" => Some(Self::Settling),
+            "DIRECT_WRITES_AWAITING_VOTERS" => Some(Self::AwaitingVoters),
+            _ => None,
+        }
+    }
 }
 /// Redundancy says whether all entries have as many replicas as configured, or why not.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, Hash, PartialOrd, Ord, ::prost::Enumeration)]

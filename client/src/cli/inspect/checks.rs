@@ -10,7 +10,7 @@ use crate::cli::check_list::Check;
 use crate::cli::check_list::Verdict::{Failed, Warning};
 use crate::cli::inspect::responses::NodeResponses;
 use crate::cli::inspect::stats::totals;
-use crate::cli::inspect::voters;
+use crate::cli::inspect::{voters, writes};
 use crate::cli::screen::{millis, size, time};
 
 /// Failed Removes older than this are not reported.
@@ -62,6 +62,7 @@ pub(super) fn of(nodes: &NodeResponses<StatusResponse>) -> Vec<Check> {
     ));
     checks.extend(of_ring(&nodes.answers, silent_count));
     checks.extend(voters::checks(&nodes.answers));
+    checks.extend(writes::check(&nodes.answers));
     checks.extend(of_groups(&nodes.answers));
     checks.extend(of_queries(&nodes.answers));
     checks.extend(of_feeds(&nodes.answers));
@@ -319,7 +320,7 @@ mod tests {
     fn can_lose_one(states: &[&str], answering: usize, silent: usize) -> bool {
         let mut members = Vec::new();
         for (index, state) in states.iter().enumerate() {
-            members.push(Member { name: index.to_string(), state: (*state).to_owned() });
+            members.push(Member { name: index.to_string(), state: (*state).to_owned(), zone: String::new() });
         }
         let mut nodes = Vec::new();
         for member in &members[..answering] {
@@ -346,7 +347,8 @@ mod tests {
     #[test]
     fn a_ring_with_fewer_voters_for_its_zones_tolerates_fewer_failures() {
         let names = ["0", "1", "2", "3", "4"].map(str::to_owned);
-        let members = names.clone().map(|name| Member { name, state: "Active".to_owned() });
+        let members =
+            names.clone().map(|name| Member { name, state: "Active".to_owned(), zone: String::new() });
         let node = StatusResponse {
             node: "0".to_owned(),
             members: members.into(),

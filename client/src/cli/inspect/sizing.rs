@@ -13,12 +13,16 @@ use crate::cli::inspect::responses::NodeResponses;
 use crate::cli::output::{Outcome, Output};
 use crate::cli::screen::{Screen, size};
 
-pub(super) async fn sizing(fanout: &Fanout<'_>, output: Output) -> anyhow::Result<Outcome> {
+pub(super) async fn predictions(fanout: &Fanout<'_>) -> NodeResponses<PredictResponse> {
     let replies = fanout.ask(PredictRequest {}, async |channel, request| {
         SizingServiceClient::new(channel).predict(request).await
     });
-    let (replies, statuses) = tokio::join!(replies, NodeResponses::statuses(fanout));
-    let nodes = NodeResponses::new(replies, |answer| &answer.node).require_any()?;
+    NodeResponses::new(replies.await, |answer| &answer.node)
+}
+
+pub(super) async fn sizing(fanout: &Fanout<'_>, output: Output) -> anyhow::Result<Outcome> {
+    let (nodes, statuses) = tokio::join!(predictions(fanout), NodeResponses::statuses(fanout));
+    let nodes = nodes.require_any()?;
     let groups = summed(&nodes.answers);
     if output == Output::Json {
         let groups: Value = groups.iter().map(as_json).collect();
@@ -40,7 +44,7 @@ pub(super) async fn sizing(fanout: &Fanout<'_>, output: Output) -> anyhow::Resul
 }
 
 /// Sums each group over the nodes, so that a node's weight is its number of Gets.
-fn summed(nodes: &[PredictResponse]) -> Vec<GroupPrediction> {
+pub(super) fn summed(nodes: &[PredictResponse]) -> Vec<GroupPrediction> {
     let mut sums = BTreeMap::<&str, GroupPrediction>::new();
     for group in nodes.iter().flat_map(|node| &node.groups) {
         let Some(sum) = sums.get_mut(group.name.as_str()) else {

@@ -9,6 +9,7 @@ use serde_json::{Value, json};
 use crate::cli::check_list::{Check, Verdict};
 use crate::cli::inspect::responses::NodeResponses;
 use crate::cli::inspect::stats::{Stats, totals};
+use crate::cli::inspect::writes;
 use crate::cli::output::{Outcome, Output};
 use crate::cli::screen::{Screen, amount, millis, size, time};
 
@@ -27,6 +28,7 @@ pub(super) fn print(
             "problems": problems,
             "nodes": nodes.answers.iter().map(node_json).collect::<Value>(),
             "groups": groups.iter().map(|group| group.as_json("")).collect::<Value>(),
+            "broadcasting_groups": writes::broadcasting_groups(&nodes.answers),
             "unanswered": nodes.failures_json(),
         });
         writeln!(stdout(), "{report}")?;
@@ -40,10 +42,11 @@ pub(super) fn print(
     if !nodes.answers.is_empty() {
         screen.space();
         screen.table(
-            ["NODE", "STATE", ">MEMORY", ">LIMIT", ">VERSION", "RELEASE", ">UP"],
+            ["NODE", "STATE", ">MEMORY", ">LIMIT", ">VERSION", "RELEASE", ">UP", "ZONE"],
             nodes.answers.iter().map(node_row),
         );
         show_groups(&mut screen, groups);
+        show_broadcasting_groups(&mut screen, &nodes.answers);
     }
     screen.print()?;
     Ok(nodes.outcome())
@@ -68,6 +71,17 @@ fn show_groups(screen: &mut Screen, mut groups: Vec<Stats>) {
             groups.iter().filter_map(loader_row).take(SHOWN_GROUPS),
         );
     }
+}
+
+fn show_broadcasting_groups(screen: &mut Screen, nodes: &[StatusResponse]) {
+    let groups = writes::broadcasting_groups(nodes);
+    if groups.is_empty() {
+        return;
+    }
+    screen.space();
+    let rows =
+        groups.into_iter().take(SHOWN_GROUPS).map(|(name, setting)| [name.to_owned(), setting.to_owned()]);
+    screen.table(["GROUP", "ALWAYS BROADCASTS BECAUSE OF"], rows);
 }
 
 fn group_row(group: &Stats) -> [String; 8] {
@@ -101,7 +115,7 @@ fn state(node: &StatusResponse) -> &str {
     node.members.iter().find(|member| member.name == node.node).map_or("no member", |member| &member.state)
 }
 
-fn node_row(node: &StatusResponse) -> [String; 7] {
+fn node_row(node: &StatusResponse) -> [String; 8] {
     let [memory, limit] = [node.memory_bytes, node.memory_limit_bytes].map(size);
     [
         node.node.clone(),
@@ -111,6 +125,7 @@ fn node_row(node: &StatusResponse) -> [String; 7] {
         node.version.clone(),
         node.release.clone(),
         millis(node.uptime_ms),
+        if node.zone.is_empty() { "-".to_owned() } else { node.zone.clone() },
     ]
 }
 
@@ -118,6 +133,8 @@ fn node_json(node: &StatusResponse) -> Value {
     json!({
         "node": node.node,
         "state": state(node),
+        "zone": node.zone,
+        "direct_writes": writes::code(node),
         "ready": node.not_ready.is_empty(),
         "serves_copies": node.serves_copies,
         "version": node.version,

@@ -159,6 +159,11 @@ impl PurgeLog {
         self.readers.get(process.node).is_some_and(|reader| reader.boot == process.boot)
     }
 
+    /// The readers that the view does not list.
+    pub(super) fn unlisted(&self) -> Vec<String> {
+        self.readers.iter().filter(|(_, reader)| !reader.is_listed).map(|(name, _)| name.clone()).collect()
+    }
+
     /// True if the cursor is in the node's present log.
     pub(super) fn has_log(&self, node: &str, cursor: LogCursor) -> bool {
         self.readers.get(node).is_some_and(|reader| reader.log == cursor.log)

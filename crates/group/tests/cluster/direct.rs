@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use futures::future::join_all;
-use groupcache_group::direct::DirectTiming;
+use groupcache_group::direct::{DirectTiming, DirectWrites};
 use groupcache_group::group::{NearCache, Policies, SetError, Settings, Source};
 use groupcache_group::peer::PurgeTarget;
 use groupcache_group::value::Key;
@@ -12,7 +12,7 @@ use groupcache_ring::State;
 use tokio::time::{Instant, sleep};
 
 use crate::near_cache::Client;
-use crate::network::{Cluster, Message, WINDOW, default_deadline, key, settings, view};
+use crate::network::{Cluster, GROUP, Message, WINDOW, default_deadline, key, settings, view};
 use crate::source::counter;
 
 pub(crate) const TIMING: DirectTiming =
@@ -299,6 +299,66 @@ async fn d3_all_nodes_agree_if_direct_writes_end_before_the_value_of_a_set_arriv
     };
     tokio::join!(set(&cluster, 0, &key, 7), copy).0.unwrap();
     assert_eq!(read(&cluster, 4, &key).await, read(&cluster, 1, &key).await);
+    let stats = cluster.group(0).stats();
+    assert_eq!((stats.sets, stats.removes), (1, 0));
+    assert_eq!((stats.direct_writes, stats.broadcasts_unstable), (0, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_set_in_a_burst_of_writes_is_not_broadcast() {
+    let cluster = start(5).await;
+    let burst = PurgeTarget::Keys((0..100_000).map(|number| key(&format!("other-{number}"))).collect());
+    let key = cluster.key_owned_by(&[1, 2]);
+    cluster.network.hold(Message::Store, "n1");
+    let displace = async {
+        cluster.network.wait_for_messages(Message::Store, "n1", 1).await;
+        // After this Remove, the owner no longer keeps the key's record for the Set.
+        change(&cluster, 1, &key).await;
+        cluster.group(1).purge(&burst, WINDOW, None, false);
+        cluster.network.release(Message::Store, "n1");
+    };
+    tokio::join!(set(&cluster, 0, &key, 7), displace).0.unwrap();
+    assert_eq!(cluster.network.count(Message::Purge, "n4"), 0);
+    let stats = cluster.group(0).stats();
+    assert_eq!((stats.sets, stats.direct_writes, stats.broadcasts_hot_key), (1, 1, 0));
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_direct_remove_that_gets_no_turn_counts_as_failed() {
+    const CALLS: usize = 1_500;
+    let cluster = start(5).await;
+    let key = cluster.key_owned_by(&[1, 2]);
+    let group = cluster.group(0);
+    cluster.network.hold(Message::Purge, "n1");
+    let running = join_all((0..CALLS).map(|_| cluster.remove(0, &key)));
+    let late = async {
+        sleep(WINDOW / 10).await;
+        let result = group.remove(vec![key.clone()], None, Instant::now() + WINDOW / 10).await;
+        cluster.network.release(Message::Purge, "n1");
+        result
+    };
+    let error = tokio::join!(running, late).1.unwrap_err();
+    assert!(error.to_string().contains("already running"), "{error}");
+    assert_eq!((group.stats().removes, group.stats().removes_partial), (CALLS as u64, 1));
+}
+
+#[tokio::test(start_paused = true)]
+async fn d8_a_remove_whose_broadcast_is_repeated_counts_once() {
+    let cluster = start(6).await;
+    let key = cluster.key_owned_by(&[1, 2]);
+    make_hot(&cluster, 4, &key).await;
+    cluster.network.hold(Message::Purge, "n5");
+    let end_direct_writes = async {
+        cluster.network.wait_for_messages(Message::Purge, "n5", 1).await;
+        let tracked = cluster.nodes[0].track();
+        wait_for_direct_writes(&cluster, 0..1, false).await;
+        cluster.network.release(Message::Purge, "n5");
+        tracked
+    };
+    tokio::join!(cluster.remove(0, &key), end_direct_writes).0.unwrap();
+    assert_eq!(cluster.network.count(Message::Purge, "n5"), 2);
+    let stats = cluster.group(0).stats();
+    assert_eq!((stats.removes, stats.broadcasts_hot_key, stats.broadcasts_unstable), (1, 1, 0));
 }
 
 #[tokio::test(start_paused = true)]
@@ -338,6 +398,53 @@ async fn d6_direct_writes_wait_for_a_removed_node_as_long_as_it_could_keep_its_e
     sleep(Duration::from_secs(590)).await;
     assert!(!cluster.nodes[0].allows_direct_writes());
     wait_for_direct_writes(&cluster, 0..4, true).await;
+}
+
+#[tokio::test(start_paused = true)]
+async fn d6_direct_writes_resume_once_a_removed_node_is_forgotten_and_it_returns_empty() {
+    let mut cluster = start(5).await;
+    let all_members = cluster.members.clone();
+    let key = cluster.key_owned_by(&[4]);
+    read(&cluster, 4, &key).await;
+    cluster.network.isolate("n4");
+    let removed = cluster.nodes.pop().unwrap();
+    cluster.adopt(2, all_members[..4].to_vec());
+    sleep(TIMING.stable_after * 3).await;
+    assert_eq!(cluster.nodes[0].direct_writes(), DirectWrites::AwaitingVoters);
+    for voter in &cluster.nodes[..3] {
+        assert_eq!(voter.leases().departed().names(), ["n4"]);
+        voter.leases().departed().forget("n4");
+    }
+    wait_for_direct_writes(&cluster, 0..4, true).await;
+    change(&cluster, 0, &key).await;
+    assert_eq!(cluster.group(0).stats().direct_writes, 1);
+
+    cluster.nodes.push(removed);
+    cluster.network.rejoin("n4");
+    cluster.adopt(3, all_members);
+    cluster.wait_until_serving().await;
+    assert_eq!(read(&cluster, 4, &key).await, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_node_says_why_it_broadcasts() {
+    let cluster = Cluster::start(5).await;
+    let state = |at: usize| cluster.nodes[at].direct_writes();
+    assert_eq!(state(0), DirectWrites::StaticMembers);
+    cluster.nodes[0].leases().enable_direct_writes(TIMING);
+    assert_eq!(state(0), DirectWrites::Settling);
+    enable(&cluster).await;
+    assert_eq!(state(0), DirectWrites::Allowed);
+
+    let _tracked = cluster.nodes[4].track();
+    wait_for_direct_writes(&cluster, 0..5, false).await;
+    assert_eq!([state(0), state(4)], [DirectWrites::AwaitingVoters, DirectWrites::Tracking]);
+
+    assert_eq!(cluster.nodes[0].broadcast_setting(GROUP), None);
+    cluster.group(0).set_policies(Policies::default().with_always_broadcast(true));
+    assert_eq!(state(0), DirectWrites::Disabled);
+    assert_eq!(cluster.nodes[0].broadcast_setting(GROUP), Some("invalidation.directWrites: Disabled"));
+    assert_eq!(Cluster::start(3).await.nodes[0].direct_writes(), DirectWrites::Irrelevant);
 }
 
 #[tokio::test(start_paused = true)]

@@ -2,8 +2,8 @@
 
 use futures::future::{BoxFuture, ready};
 use groupcache_proto::cluster::{
-    ApplyRequest, ApplyResponse, Caller, DeclareGoneRequest, FollowRequest, FollowResponse, ListReport,
-    SignedSnapshot,
+    ApplyRequest, ApplyResponse, Caller, DeclareGoneRequest, DeclareGoneResponse, FollowRequest,
+    FollowResponse, ListReport, SignedSnapshot,
 };
 use groupcache_ring::Version;
 use tokio::time::Instant;
@@ -37,7 +37,7 @@ pub trait Control: Send + Sync + 'static {
     ///
     /// # Errors
     /// If that contradicts what this node sees.
-    fn declare_gone(&self, request: &DeclareGoneRequest) -> Result<(), DeclarationError> {
+    fn declare_gone(&self, request: &DeclareGoneRequest) -> Result<DeclareGoneResponse, DeclarationError> {
         let _ = request;
         Err(DeclarationError::NoRing)
     }

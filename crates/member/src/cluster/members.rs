@@ -23,7 +23,7 @@ impl MembersService for ClusterServer {
         request: Request<DeclareGoneRequest>,
     ) -> Result<Response<DeclareGoneResponse>, Status> {
         match self.control.declare_gone(request.get_ref()) {
-            Ok(()) => Ok(Response::new(DeclareGoneResponse {})),
+            Ok(response) => Ok(Response::new(response)),
             Err(refusal) => Err(Status::failed_precondition(refusal.to_string())),
         }
     }

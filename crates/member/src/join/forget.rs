@@ -27,7 +27,7 @@ const CHECK_INTERVAL: Duration = Duration::from_millis(500);
 /// A ring that has lost most of its members keeps them for a minute, and the change must then settle.
 const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 
-/// Declares the members with these names gone. Returns the membership with which the ring continues.
+/// Declares these members or former members gone. Returns the membership with which the ring continues.
 ///
 /// # Errors
 /// If one of them responds, another member does not, or the ring does not recover.
@@ -35,22 +35,25 @@ pub async fn forget(join: &Join, names: &[String]) -> anyhow::Result<Snapshot> {
     let credentials = node_credentials(&Authority::of_shared_key(&join.key)?)?;
     let dialer = secured::dialer(Some(&Reloader::new(credentials)));
     let ring = find_ring(&join.addresses, &dialer).await?;
-    for name in names {
-        let mut earlier = ring.previous_memberships().iter().flat_map(|previous| &previous.members);
-        let is_known = ring.member(name).is_some() || earlier.any(|member| member.name == *name);
-        ensure!(
-            is_known,
-            "{name:?} is not a member: it is misspelled, or the ring already continues without it"
-        );
-    }
+    let (names, former_members): (Vec<String>, Vec<String>) =
+        names.iter().cloned().partition(|name| is_in_effect(&ring, name));
     let (gone, others): (Vec<&Member>, Vec<&Member>) =
         ring.members().iter().partition(|member| names.contains(&member.name));
     // This host may reach both sides of a partition.
     try_join_all(gone.iter().map(|member| ensure_silent(member, &dialer))).await?;
     let survivor = others.first().context("no member would be left")?;
-    for dry_run in [true, false] {
-        let request = DeclareGoneRequest { names: names.to_vec(), dry_run };
-        try_join_all(others.iter().map(|member| declare(member, request.clone(), &dialer))).await?;
+    let mut request = DeclareGoneRequest { names, former_members, dry_run: true };
+    let departed = declare_to_all(&others, &request, &dialer).await?;
+    for name in &request.former_members {
+        ensure!(
+            departed.contains(name),
+            "{name:?} is not a member: it is misspelled, or the ring no longer waits for it"
+        );
+    }
+    request.dry_run = false;
+    declare_to_all(&others, &request, &dialer).await?;
+    if request.names.is_empty() {
+        return Ok(ring);
     }
 
     let deadline = Instant::now() + RECOVERY_TIMEOUT;
@@ -67,6 +70,12 @@ pub async fn forget(join: &Join, names: &[String]) -> anyhow::Result<Snapshot> {
         "the members were declared gone, but the ring has not recovered yet: see /readyz of {}",
         survivor.name
     )
+}
+
+/// True if a membership in effect lists the name.
+fn is_in_effect(ring: &Snapshot, name: &str) -> bool {
+    let mut earlier = ring.previous_memberships().iter().flat_map(|previous| &previous.members);
+    ring.member(name).is_some() || earlier.any(|member| member.name == name)
 }
 
 /// The newest membership at these addresses.
@@ -103,13 +112,27 @@ async fn ensure_silent(member: &Member, dialer: &Dialer) -> anyhow::Result<()> {
     Ok(())
 }
 
-async fn declare(member: &Member, request: DeclareGoneRequest, dialer: &Dialer) -> anyhow::Result<()> {
+/// Returns the former members that any of these members has waited for.
+async fn declare_to_all(
+    members: &[&Member],
+    request: &DeclareGoneRequest,
+    dialer: &Dialer,
+) -> anyhow::Result<Vec<String>> {
+    let calls = members.iter().map(|member| declare(member, request.clone(), dialer));
+    Ok(try_join_all(calls).await?.concat())
+}
+
+async fn declare(
+    member: &Member,
+    request: DeclareGoneRequest,
+    dialer: &Dialer,
+) -> anyhow::Result<Vec<String>> {
     let mut client = MembersServiceClient::new(connect(&member.address, dialer));
-    let Err(error) = call(client.declare_gone(request)).await else { return Ok(()) };
     let name = &member.name;
-    match error {
-        PeerError::Refused(reason) => bail!("{name} does not agree: {reason}"),
-        error => bail!("{name} does not respond ({error}): restore the network to it, or name it too"),
+    match call(client.declare_gone(request)).await {
+        Ok(response) => Ok(response.departed),
+        Err(PeerError::Refused(reason)) => bail!("{name} does not agree: {reason}"),
+        Err(error) => bail!("{name} does not respond ({error}): restore the network to it, or name it too"),
     }
 }
 

@@ -20,7 +20,8 @@ async fn without_quorum() -> Network {
 }
 
 fn declare(network: &Network, gone: Range<u16>, dry_run: bool) -> Result<(), DeclarationError> {
-    let request = DeclareGoneRequest { names: gone.map(|port| format!("n{port:03}")).collect(), dry_run };
+    let names = gone.map(|port| format!("n{port:03}")).collect();
+    let request = DeclareGoneRequest { names, dry_run, former_members: Vec::new() };
     (4..7).try_for_each(|port| network.leader(port).declare_gone(&request))
 }
 
