@@ -13,7 +13,7 @@ use tokio::sync::Notify;
 use tokio::time::Instant;
 
 use crate::cancellation::Cancellation;
-use crate::checker::{Floor, RECOVERY_TIME, WriteRecord};
+use crate::checker::{Floor, RECOVERY_TIME, RecordedAnswer, WriteRecord};
 use crate::shared::Shared;
 use crate::workload::{CallSpec, Operation};
 
@@ -229,6 +229,10 @@ impl Call {
         };
         self.shared.note("got", node, get.key as u64, value);
         let mut checker = self.shared.checker.lock();
+        if let Some(answers) = &mut checker.answers {
+            let is_found = answer.outcome != Outcome::NotFound;
+            answers.push(RecordedAnswer { node, key: get.key, source: answer.source, is_found });
+        }
         if answer.may_be_stale {
             checker.count_exempt_get(value, get.floor);
         } else {

@@ -70,6 +70,19 @@ pub struct Floor {
     called_at: u64,
 }
 
+/// What a node has answered to a Get.
+#[derive(Clone, Copy, Debug)]
+pub struct RecordedAnswer {
+    /// The slot of the node.
+    pub node: usize,
+    /// The index of the key.
+    pub key: usize,
+    /// Where the node found the answer.
+    pub source: Source,
+    /// False for "no such key".
+    pub is_found: bool,
+}
+
 /// The checker of one run.
 #[derive(Debug)]
 pub struct Checker {
@@ -95,6 +108,8 @@ pub struct Checker {
     reasons: Reasons,
     /// The writes to a key-value group.
     pub registers: Registers,
+    /// The answers of a read-through group, while a scripted phase records them.
+    pub answers: Option<Vec<RecordedAnswer>>,
     /// The stats of the run.
     pub stats: RunStats,
     /// The first violations.
@@ -119,6 +134,7 @@ impl Checker {
             now: 0,
             reasons: Reasons::new(plan),
             registers: Registers::new(plan.keys),
+            answers: None,
             stats: RunStats { seeds: 1, ..RunStats::default() },
             violations: Vec::new(),
         }

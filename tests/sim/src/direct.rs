@@ -19,6 +19,8 @@ pub const DIRECT_RULES: &[(Rule, &str)] = &[
     (Rule::PurgeReplicas, "a direct write purges only the owner"),
     (Rule::WidenOnMark, "the write of a marked key is not broadcast"),
     (Rule::WithholdUnrestricted, "an unrestricted node gets a lease during direct writes"),
+    (Rule::RefreshZoneCopies, "hits on a zone copy start no early refresh"),
+    (Rule::KeepWithdrawn, "a zone copy brings back a deleted key"),
 ];
 
 /// Nodes notice changes at such intervals, and so not all at once.
@@ -45,7 +47,7 @@ async fn follow_schedule(shared: Arc<Shared>, groups: Arc<Groups>, slot: usize) 
     let near_cache = if plan.near.is_some() { NearCache::Leased } else { NearCache::Unleased };
     loop {
         let now = shared.now() + slot as u64 * 150;
-        let zone_copies = plan.zones > 0 && now % ZONE_PERIOD < ZONE_COPIES_FOR;
+        let zone_copies = plan.has_zone_refreshes || (plan.zones > 0 && now % ZONE_PERIOD < ZONE_COPIES_FOR);
         groups.set_policies([(
             GROUP,
             Policies::default().with_near_cache(near_cache).with_zone_copies(zone_copies),

@@ -64,11 +64,17 @@ pub fn run_with_absence(seed: u64, options: &Options) -> Outcome {
     world::run_planned::<MessageNetwork>(Plan::with_absence(seed), options)
 }
 
-/// Runs one seed on the message network, with direct writes. Every fourth has the long absence of a node.
+/// Runs one seed on the message network, with direct writes. Every fourth has the long absence of a node, and as
+/// many have early refreshes of zone copies.
 #[must_use]
 pub fn run_direct(seed: u64, options: &Options) -> Outcome {
-    let plan = if seed.is_multiple_of(4) { Plan::with_absence(seed) } else { Plan::of(seed) };
-    world::run_planned::<MessageNetwork>(plan.with_direct_writes(), options)
+    let plan = match seed % 4 {
+        0 => Plan::with_absence(seed).with_direct_writes(),
+        // These seeds are even, so their values have no validator that would hide a deletion.
+        2 => Plan::of(seed).with_direct_writes().with_zone_refreshes(),
+        _ => Plan::of(seed).with_direct_writes(),
+    };
+    world::run_planned::<MessageNetwork>(plan, options)
 }
 
 /// Runs one seed on the message network.

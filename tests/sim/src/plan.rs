@@ -93,6 +93,8 @@ pub struct Plan {
     pub direct: Option<DirectTiming>,
     /// The number of zones; 0 if the nodes have none.
     pub zones: usize,
+    /// Whether zone copies stay on, and the run begins with early refreshes of keys that are read in one zone.
+    pub has_zone_refreshes: bool,
 }
 
 impl Plan {
@@ -130,6 +132,7 @@ impl Plan {
             full: None,
             direct: None,
             zones: 0,
+            has_zone_refreshes: false,
         }
     }
 
@@ -175,6 +178,21 @@ impl Plan {
             between_faults: self.between_faults * 2,
             steady_time: self.steady_time.max(5000),
             serve_stale: false,
+            ..self
+        }
+    }
+
+    /// This plan with zone copies and early refreshes. A refresh has time for several loads, and "no such key" expires
+    /// long before the copies of the deleted value.
+    #[must_use]
+    pub fn with_zone_refreshes(self) -> Self {
+        Plan {
+            has_zone_refreshes: true,
+            zones: self.zones.max(2),
+            ttl: Some(6000),
+            early_refresh_percent: 50,
+            negative_ttl: Some(500),
+            deletes: 3,
             ..self
         }
     }

@@ -23,6 +23,7 @@ use crate::workload::{CallSpec, Operation, Workload};
 pub mod absence;
 mod faults;
 mod lost_replicas;
+mod zone_refreshes;
 
 /// The time between two checks of all nodes, in milliseconds.
 const CHECK_INTERVAL: u64 = 50;
@@ -160,6 +161,9 @@ impl<N: Network> World<N> {
             return;
         }
         self.steady_after = STEADY_AFTER_FAULT;
+        if self.shared.plan.has_zone_refreshes && !zone_refreshes::run(self) {
+            return;
+        }
         if !self.run_for(steady_time, false) {
             return;
         }

@@ -4,7 +4,6 @@ use std::collections::HashMap;
 
 use groupcache_group::peer::{Call, Request};
 use groupcache_group::value::Key;
-use groupcache_ring::Version;
 use parking_lot::Mutex;
 
 /// The fetches and peeks that a process has sent.
@@ -24,8 +23,8 @@ struct KeyCalls {
 pub enum Forwarding {
     /// It must answer by itself.
     Never,
-    /// It is the sender's zone replica in the membership with this version.
-    AsZoneReplica(Version),
+    /// It is the sender's zone replica.
+    AsZoneReplica,
 }
 
 impl Forwarding {
@@ -33,7 +32,7 @@ impl Forwarding {
     #[must_use]
     pub fn of(call: &Call) -> Self {
         match &call.request {
-            Request::Fetch(fetch) if fetch.options.forward => Forwarding::AsZoneReplica(call.version),
+            Request::Fetch(fetch) if fetch.options.forward => Forwarding::AsZoneReplica,
             _ => Forwarding::Never,
         }
     }
@@ -49,17 +48,10 @@ impl OutgoingCalls {
         OpenCall { calls: self, keys, forwarding }
     }
 
-    /// True if a call for the key is open for which a Get that was sent under `version` can wait without a cycle.
-    ///
-    /// A node that has just become the zone replica may still wait for the previous one. The versions decrease along
-    /// such a chain, so it ends.
+    /// True if a call for the key is open for which a peer's Get can wait without a cycle: one that is not forwarded.
     #[must_use]
-    pub fn has_call_to_wait_for(&self, key: &Key, version: Version) -> bool {
-        let ends = |forwarding: &Forwarding| match forwarding {
-            Forwarding::Never => true,
-            Forwarding::AsZoneReplica(sent_under) => *sent_under < version,
-        };
-        self.keys.lock().get(key).is_some_and(|calls| calls.open.iter().any(ends))
+    pub fn has_call_to_wait_for(&self, key: &Key) -> bool {
+        self.keys.lock().get(key).is_some_and(|calls| calls.open.contains(&Forwarding::Never))
     }
 
     /// Records that a peek has returned an entry.

@@ -13,8 +13,8 @@ use crate::messages::outgoing::Forwarding;
 enum Role {
     /// It is asked as the owner or a stand-in, and loads a missing key.
     Owner,
-    /// It is asked as the zone replica under this version, and fetches a missing key.
-    ZoneReplica(Version),
+    /// It is asked as the zone replica, and fetches a missing key.
+    ZoneReplica,
     /// It is asked as the zone replica, but is not by its own view. It may do neither.
     OtherNode,
 }
@@ -41,8 +41,8 @@ impl<'a> PeerGet<'a> {
         let index = node.shared.key_index(key);
         let role = match forwarding {
             Forwarding::Never => Role::Owner,
-            Forwarding::AsZoneReplica(version) if is_zone_replica(node, key) => Role::ZoneReplica(version),
-            Forwarding::AsZoneReplica(_) => Role::OtherNode,
+            Forwarding::AsZoneReplica if is_zone_replica(node, key) => Role::ZoneReplica,
+            Forwarding::AsZoneReplica => Role::OtherNode,
         };
         // Only such a Get justifies a load.
         if role == Role::Owner {
@@ -58,7 +58,7 @@ impl<'a> PeerGet<'a> {
         let PeerGet { node, key, .. } = *self;
         let origin = match source {
             Source::Hot => "a hot copy",
-            Source::Peer if matches!(self.role, Role::ZoneReplica(_)) => return,
+            Source::Peer if self.role == Role::ZoneReplica => return,
             Source::Peer if node.outgoing.peek_hits(key) == self.peek_hits_before => "a fetch of its own",
             Source::Peer if !self.may_peek() => "a peek, but does not own it",
             _ => return,
@@ -79,15 +79,12 @@ impl<'a> PeerGet<'a> {
     pub fn check_progress(&mut self) {
         let PeerGet { node, key, .. } = *self;
         let is_loading = node.shared.database.lock().is_loading(self.index, node.me);
-        let is_fetching = match self.role {
-            Role::ZoneReplica(version) => node.outgoing.has_call_to_wait_for(key, version),
-            Role::Owner | Role::OtherNode => false,
-        };
+        let is_fetching = self.role == Role::ZoneReplica && node.outgoing.has_call_to_wait_for(key);
         let is_idle = !is_loading && !is_fetching;
         if is_idle && self.was_idle {
             let flights = node.group().map_or(0, |group| group.sizes().flights);
             let state = match self.role {
-                Role::ZoneReplica(_) => "as its zone replica, and neither asks an owner nor loads",
+                Role::ZoneReplica => "as its zone replica, and neither asks an owner nor loads",
                 Role::Owner | Role::OtherNode => "and loads nothing",
             };
             self.report("deadlock", format!("n{} waits for {key:?} {state} ({flights} flights)", node.me));
