@@ -10,9 +10,9 @@ use std::pin::pin;
 use std::time::Duration;
 
 use axum::BoxError;
-use bytes::{Bytes, BytesMut};
+use bytes::BytesMut;
 use futures::FutureExt;
-use http::{Extensions, Response};
+use http::Extensions;
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::AsyncWriteExt;
@@ -26,7 +26,7 @@ use crate::poll_on_wake::poll_on_wake;
 use crate::preface::{PeekedStream, Protocol};
 use crate::refusal;
 use crate::serving::{
-    ConnectionService, Handler, Hits, MAX_HEAD_BYTES, PlainMiss, Served, with_connection_close,
+    ConnectionService, Handler, Hits, MAX_HEAD_BYTES, MissOutcome, PlainMiss, Served, with_connection_close,
 };
 use crate::spare_buffers::SpareBuffers;
 
@@ -158,7 +158,7 @@ async fn serve_plain(
         let extensions = match handler {
             Handler::Router(extensions) => extensions,
             Handler::Miss(miss) => match wait_for_miss(stream, bytes, served, miss).await? {
-                Ok(response) => {
+                MissOutcome::Response(response) => {
                     stream.consume(bytes);
                     let is_last = served.connection.ending.is_cancelled();
                     responses.add_built(&with_connection_close(response, is_last));
@@ -168,7 +168,7 @@ async fn serve_plain(
                     }
                     continue;
                 }
-                Err(extensions) => extensions,
+                MissOutcome::Router(extensions) => extensions,
             },
         };
         if !Box::pin(hyper_fallback::answer(stream, bytes, extensions, service.clone())).await? {
@@ -185,9 +185,11 @@ async fn wait_for_miss(
     bytes: usize,
     served: &Served,
     miss: PlainMiss,
-) -> io::Result<Result<Response<Bytes>, Extensions>> {
+) -> io::Result<MissOutcome> {
     // Without memory for the call, the router refuses it.
-    let Some(_call) = served.connection.unsent.begin_call() else { return Ok(Err(Extensions::new())) };
+    let Some(_call) = served.connection.unsent.begin_call() else {
+        return Ok(MissOutcome::Router(Extensions::new()));
+    };
     served.last_use.touch();
     let is_pipelined = stream.peeked().len() > bytes;
     tokio::select! {

@@ -43,9 +43,17 @@ const IDLE_IN_SHORTAGE: Duration = Duration::from_secs(10);
 /// Such a connection checks at most this often whether it is idle, however many others are refused.
 const IDLE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 
-/// A miss that bypasses hyper and the router. It ends with a small response, or with the extensions from which the
-/// router answers its request.
-pub type PlainMiss = BoxFuture<'static, Result<Response<Bytes>, Extensions>>;
+/// A miss that bypasses hyper and the router.
+pub type PlainMiss = BoxFuture<'static, MissOutcome>;
+
+/// How a [`PlainMiss`] ends.
+#[derive(Debug)]
+pub enum MissOutcome {
+    /// With a small response.
+    Response(Response<Bytes>),
+    /// With the extensions from which the router answers its request.
+    Router(Extensions),
+}
 
 /// What answers a plain request that is not a small hit.
 pub enum Handler {

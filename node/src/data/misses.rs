@@ -4,7 +4,8 @@ use bytes::Bytes;
 use groupcache_ports::deadlines::Timing;
 use groupcache_ports::http1_messages::PlainRequest;
 use groupcache_ports::outgoing::SMALL_BYTES;
-use http::{Extensions, HeaderMap, Response};
+use groupcache_ports::serving::MissOutcome;
+use http::{Extensions, HeaderMap};
 
 use crate::access::Caller;
 use crate::calls::Calls;
@@ -36,7 +37,7 @@ pub(super) struct UsualMiss {
 
 impl UsualMiss {
     /// Returns a small response, or the extensions from which the router sends a large one.
-    pub(super) async fn respond(self) -> Result<Response<Bytes>, Extensions> {
+    pub(super) async fn respond(self) -> MissOutcome {
         let answer = match Reader::open(self.calls.of(self.caller), &self.group) {
             Ok(reader) => {
                 reader.finish(Read::Miss(self.admitted), self.key.clone(), self.timing.deadline()).await
@@ -45,17 +46,17 @@ impl UsualMiss {
         };
         let answer = match answer {
             Ok(answer) => answer,
-            Err(error) => return Ok(error_response_in_memory(&error)),
+            Err(error) => return MissOutcome::Response(error_response_in_memory(&error)),
         };
         if answer.entry.value_bytes() >= SMALL_BYTES {
             let mut extensions = Extensions::new();
             extensions.insert(Read::Hit(answer));
             extensions.insert(self.timing);
-            return Err(extensions);
+            return MissOutcome::Router(extensions);
         }
         let mut response = KeyResponse::new(&answer, self.calls.now(), &self.headers).build();
         response.headers_mut().extend(owner_headers::of(self.calls.groups(), &self.key, &answer));
-        Ok(response)
+        MissOutcome::Response(response)
     }
 }
 
