@@ -10,7 +10,6 @@ use groupcache_group::group::{GetError, Update};
 use groupcache_group::primary::{Decided, Program};
 use groupcache_group::value::Entry;
 use groupcache_ports::connection_budget::{ConnectionBudget, Purpose};
-use groupcache_ports::deadlines;
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
@@ -71,10 +70,10 @@ pub(super) async fn run(
     work: impl Fn(&Call) -> CallResult + Send + Sync + 'static,
 ) -> CallResult {
     let server = &call.connection.server;
-    let deadline = deadlines::deadline(None);
     let work = Arc::new(work);
     let run_slowly = |draft| {
         let call = Call { draft, may_block: true, ..call.clone() };
+        let deadline = call.deadline;
         let work = Arc::clone(&work);
         server.slow_runs.run(move || work(&call), deadline)
     };
@@ -106,7 +105,8 @@ pub(super) async fn run(
             }
         };
         let sent = Instant::now();
-        let attempt = match writes::update(&group, key.clone(), program.take(), decide, deadline).await? {
+        let attempt = match writes::update(&group, key.clone(), program.take(), decide, call.deadline).await?
+        {
             Decided::Here(attempt) => attempt,
             Decided::AtPrimary(output) => return Ok(call.read_output(&name, &output, sent)?.result),
         };

@@ -62,6 +62,8 @@ pub(super) struct Call {
     pub(super) draft: Option<Arc<Draft>>,
     /// True if the command runs on a thread for blocking work, where it may take long.
     pub(super) may_block: bool,
+    /// When all of its waits end.
+    pub(super) deadline: Instant,
     /// The name of the command and its arguments.
     pub(super) words: Words,
 }
@@ -132,6 +134,11 @@ pub(super) fn later(result: impl Future<Output = CallResult> + Send + 'static) -
     Either::Right(Box::pin(result))
 }
 
+/// The deadline of what starts now. Redis clients state no timeout, so it is the longest.
+pub(super) fn new_deadline() -> Instant {
+    deadlines::deadline(None)
+}
+
 /// The keys of one group, with their positions in the command.
 type GroupKeys<'k> = (Cow<'k, str>, Vec<usize>, Vec<&'k [u8]>);
 
@@ -192,7 +199,7 @@ impl Call {
         let program = self.program(&name.0, Task::Command(program::slices(&self.words)));
         let own = self.announce_writes(&name.0, std::slice::from_ref(&name.1));
         let sent = Instant::now();
-        let updated = match writes::update(&group, key, program, decide, deadlines::deadline(None)).await? {
+        let updated = match writes::update(&group, key, program, decide, self.deadline).await? {
             Decided::Here(updated) => updated,
             Decided::AtPrimary(output) => self.read_output(&name, &output, sent)?,
         };
@@ -242,9 +249,8 @@ impl Call {
         }
         let (group, key) = self.split_key(&self.words[1])?;
         let own = self.announce_writes(&group, std::slice::from_ref(&key));
-        let deadline = deadlines::deadline(None);
         let result = Writer::new(self.calls(), &group)
-            .apply(key, &operation, Metadata::NONE, returning, deadline)
+            .apply(key, &operation, Metadata::NONE, returning, self.deadline)
             .await;
         if let Err(CallError::Add(_)) = result {
             self.note_presence(&self.words[1], true);
@@ -288,7 +294,7 @@ impl Call {
             let (group, key) = self.split_key(name)?;
             let reader = Reader::open(self.calls(), &group)?;
             let read = reader.begin(&key, None)?;
-            let answer = reader.finish(read, key, deadlines::deadline(None)).await?;
+            let answer = reader.finish(read, key, self.deadline).await?;
             self.note_read(name, Some(&answer.entry));
             let bytes = answer.entry.value_bytes();
             return Ok((vec![answer], bytes, self.buffers_for(&group, bytes)?));
@@ -326,14 +332,13 @@ impl Call {
         }
         // Once for the command, or one with many keys would always be shed.
         let admitted = Reader::open(self.calls(), &self.split_name(&keys[0])?.0)?.admit(None)?;
-        let deadline = deadlines::deadline(None);
         let mut lengths = Vec::with_capacity(keys.len());
         for names in keys.chunks(CONCURRENT_SUMMARIES) {
             if !lengths.is_empty() {
                 tokio::task::yield_now().await;
             }
             let summaries =
-                try_join_all(names.iter().map(|name| self.summarize(name, Some(admitted), deadline))).await?;
+                try_join_all(names.iter().map(|name| self.summarize(name, Some(admitted)))).await?;
             lengths.extend(summaries.into_iter().map(|summary| Some(summary?.bytes)));
         }
         Ok(lengths)
@@ -344,14 +349,13 @@ impl Call {
         if let Some(draft) = self.draft_for(&[Verb::Get])? {
             return Ok(Summary::of(&draft.answer().entry, draft.now));
         }
-        self.summarize(name, None, deadlines::deadline(None)).await
+        self.summarize(name, None).await
     }
 
     async fn summarize(
         &self,
         name: &Bytes,
         admitted: Option<Admitted>,
-        deadline: Instant,
     ) -> Result<Option<Summary>, CallError> {
         let (group, key) = self.split_key(name)?;
         let reader = Reader::open(self.calls(), &group)?;
@@ -359,7 +363,7 @@ impl Call {
             Some(admitted) => Read::Miss(admitted),
             None => reader.begin(&key, None)?,
         };
-        let summary = reader.summarize(read, key, deadline).await?;
+        let summary = reader.summarize(read, key, self.deadline).await?;
         self.note_presence(name, summary.is_some());
         Ok(summary)
     }
@@ -376,7 +380,6 @@ impl Call {
             return Ok(names.iter().map(|_| see(draft.answer())).collect());
         }
         let calls = self.calls();
-        let deadline = deadlines::deadline(None);
         let mut seen = Vec::with_capacity(names.len());
         let mut places = Vec::with_capacity(names.len());
         for (group, at, keys) in self.by_group(names)? {
@@ -393,7 +396,7 @@ impl Call {
                 }
                 let rest = &keys[done..keys.len().min(done + MAX_KEYS)];
                 let ManyResults { results, buffer, .. } =
-                    reader.collect_many(admitted, rest, deadline, &self.connection.unsent).await?;
+                    reader.collect_many(admitted, rest, self.deadline, &self.connection.unsent).await?;
                 for result in
                     results.into_iter().take_while(|result| !matches!(result, Err(CallError::TooLarge)))
                 {

@@ -8,7 +8,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::Either;
-use groupcache_ports::deadlines;
 use groupcache_ports::outgoing::{SMALL_BYTES, SendPermit, UnsentResponses};
 use groupcache_ports::poll_on_wake::poll_on_wake;
 use groupcache_ports::spare_buffers::SpareBuffers;
@@ -18,7 +17,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::calls::incoming::BudgetExhausted;
 use crate::redis::RedisServer;
-use crate::redis::call::{Call, CallResult, CommandResult, Connection};
+use crate::redis::call::{Call, CallResult, CommandResult, Connection, new_deadline};
 use crate::redis::client::Client;
 use crate::redis::commands::{Action, Command, RunTransaction};
 use crate::redis::input::Input;
@@ -260,6 +259,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             watch: self.client.transactions.watch.clone(),
             draft: None,
             may_block: false,
+            deadline: new_deadline(),
             words,
         }
     }
@@ -306,7 +306,8 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             {
                 // Later answers may have taken the memory. They are dropped, and read again, too.
                 self.work.queue.drop_large_values();
-                result = match run(&Call { is_concurrent: false, ..call }) {
+                // Its first deadline may have passed while the client was reading earlier replies.
+                result = match run(&Call { is_concurrent: false, deadline: new_deadline(), ..call }) {
                     Either::Left(result) => result,
                     Either::Right(result) => self.work.meanwhile(result).await,
                 };
@@ -321,7 +322,8 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         let CommandResult { mut reply, bytes, buffers, mut permit, copies } =
             result.unwrap_or_else(|failure| Reply::from(failure).into());
         if bytes >= SMALL_BYTES {
-            let deadline = deadlines::deadline(None);
+            // Not that of the command, which has ended and may have waited for earlier replies since.
+            let deadline = new_deadline();
             // Boxed, because every connection would otherwise have space for this wait.
             let reserved = Box::pin(self.connection.unsent.reserve_buffered(&buffers, bytes, deadline));
             match self.work.meanwhile(reserved).await {

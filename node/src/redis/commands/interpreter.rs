@@ -15,7 +15,7 @@ use tokio::time::Instant;
 use crate::access::Access;
 use crate::calls::Calls;
 use crate::redis::RedisServer;
-use crate::redis::call::{Call, CommandResult, Connection};
+use crate::redis::call::{Call, CommandResult, Connection, new_deadline};
 use crate::redis::commands::{Command, transactions};
 use crate::redis::draft::Draft;
 use crate::redis::program::{self, Code, Output, Task};
@@ -53,6 +53,7 @@ impl CommandInterpreter {
             watch: None,
             draft: Some(draft),
             may_block: false,
+            deadline: new_deadline(),
             words: Words::default(),
         }
     }

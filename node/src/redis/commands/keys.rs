@@ -6,7 +6,6 @@ use bytes::Bytes;
 use groupcache_group::group::Update;
 use groupcache_group::operation::value_of;
 use groupcache_member::cluster::MAX_KEYS;
-use groupcache_ports::deadlines;
 
 use crate::access::rules::Verb;
 use crate::calls::writes::Writer;
@@ -59,12 +58,11 @@ async fn remove(call: Call) -> CallResult {
         return Ok(Reply::Integer(existed.into()).into());
     }
     let mut removed = 0;
-    let deadline = deadlines::deadline(None);
     for (group, _, keys) in call.by_group(&call.words[1..])? {
         for chunk in keys.chunks(MAX_KEYS) {
             let keys: Vec<_> = chunk.iter().map(|key| Bytes::copy_from_slice(key)).collect();
             let own = call.announce_writes(&group, &keys);
-            removed += Writer::new(call.calls(), &group).remove_and_count(keys, deadline).await?;
+            removed += Writer::new(call.calls(), &group).remove_and_count(keys, call.deadline).await?;
             own.confirm();
         }
     }

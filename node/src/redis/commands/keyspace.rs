@@ -5,7 +5,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::future::try_join_all;
 use groupcache_group::group::{GetError, Group};
-use groupcache_ports::deadlines;
 
 use crate::calls::CallError;
 use crate::calls::writes::Writer;
@@ -73,7 +72,7 @@ async fn flush(call: Call, groups: Vec<Arc<Group>>) -> CallResult {
         Writer::new(call.calls(), &group.settings().name).flushable()?;
     }
     for group in groups {
-        Writer::new(call.calls(), &group.settings().name).flush(deadlines::deadline(None)).await?;
+        Writer::new(call.calls(), &group.settings().name).flush(call.deadline).await?;
     }
     Ok(Reply::OK.into())
 }

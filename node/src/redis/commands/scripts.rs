@@ -7,7 +7,6 @@ use bytes::Bytes;
 use futures::future::Either;
 use groupcache_group::primary::Program;
 use groupcache_lua::{Abort, Limits, Value};
-use groupcache_ports::deadlines;
 
 use crate::calls::incoming::BudgetExhausted;
 use crate::redis::atomic;
@@ -87,11 +86,7 @@ async fn manage(call: Call) -> CallResult {
                     .map_err(|abort| Reply::error(format!("ERR {abort}")))?;
                 Ok(Reply::Bulk(scripts.insert(&script)).into())
             };
-            return if is_quick {
-                load()
-            } else {
-                server.slow_runs.run(load, deadlines::deadline(None)).await
-            };
+            return if is_quick { load() } else { server.slow_runs.run(load, call.deadline).await };
         }
         [exists, hashes @ ..] if is(exists, "exists") && !hashes.is_empty() => Reply::Array(
             hashes.iter().map(|hash| Reply::Integer(server.scripts.get(hash).is_some().into())).collect(),

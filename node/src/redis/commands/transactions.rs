@@ -14,7 +14,6 @@ use futures::future::Either;
 use groupcache_group::group::Update;
 use groupcache_group::primary::{Decided, Program};
 use groupcache_group::value::Entry;
-use groupcache_ports::deadlines;
 
 use crate::calls::CallError;
 use crate::calls::incoming::BudgetExhausted;
@@ -72,7 +71,7 @@ async fn read(call: &Call, name: &Bytes) -> Result<Watched, CallError> {
     let (group, key) = Writer::new(call.calls(), &group).updatable(key)?;
     let read = |present: Option<&Entry>| (Update::Keep, KeyState::of(present));
     let invalid = || CallError::Invalid("the key's primary has sent an invalid result".to_owned());
-    let state = match writes::update(&group, key, program, read, deadlines::deadline(None)).await? {
+    let state = match writes::update(&group, key, program, read, call.deadline).await? {
         Decided::Here(state) => state,
         Decided::AtPrimary(output) => program::decode(&output).ok_or_else(invalid)?,
     };

@@ -5,7 +5,6 @@ use groupcache_group::group::{Expiry, Update};
 use groupcache_group::operation::{Action, AddError, Condition, value_of};
 use groupcache_group::primary::{Former, Returning};
 use groupcache_group::value::Entry;
-use groupcache_ports::deadlines;
 
 use crate::access::rules::Verb;
 use crate::calls::CallError;
@@ -72,7 +71,7 @@ pub(super) async fn after_failed_set(call: &Call, name: &Bytes, error: CallError
             return draft.update(|_| (Update::Remove, ()));
         }
         let (group, key) = call.split_key(name)?;
-        Writer::new(call.calls(), &group).remove_outdated(key, None, deadlines::deadline(None)).await
+        Writer::new(call.calls(), &group).remove_outdated(key, None, call.deadline).await
     };
     // Boxed, so that this rare case does not enlarge the future of every SET.
     Failure::Refused(Reply::error(match Box::pin(remove).await {

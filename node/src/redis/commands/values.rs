@@ -10,14 +10,13 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use groupcache_group::group::{Expiry, Served, Update};
 use groupcache_group::operation::{Condition, value_of};
 use groupcache_group::value::Outcome;
-use groupcache_ports::deadlines;
 use groupcache_ports::outgoing::{SMALL_BYTES, SendPermit};
 
 use crate::access::rules::Verb;
 use crate::calls::reads::{Read, Reader};
 use crate::calls::writes::Writer;
 use crate::calls::{CallError, NewValue};
-use crate::redis::call::{Call, CallResult, CommandResult, Running, later};
+use crate::redis::call::{Call, CallResult, CommandResult, Running, later, new_deadline};
 use crate::redis::commands::expiry::{ExpiryFormat, parse_integer};
 use crate::redis::commands::updates::{after_failed_set, set_if};
 use crate::redis::commands::{Command, MANY};
@@ -60,11 +59,10 @@ fn begin_get(call: &Call) -> Result<Running, CallError> {
 
 async fn finish_get(call: Call, group: String, key: Bytes, read: Read) -> CallResult {
     let reader = Reader::open(call.calls(), &group)?;
-    let deadline = deadlines::deadline(None);
     let (answer, permit) = if call.is_concurrent {
-        (reader.finish(read, key, deadline).await?, None)
+        (reader.finish(read, key, call.deadline).await?, None)
     } else {
-        reader.finish_with_permit(read, key, deadline, &call.connection.unsent).await?
+        reader.finish_with_permit(read, key, call.deadline, &call.connection.unsent).await?
     };
     value_result(&call, &group, answer, permit)
 }
@@ -184,9 +182,15 @@ async fn set_many(call: Call) -> CallResult {
     let mut positions: Vec<_> = (1..call.words.len()).step_by(2).rev().collect();
     positions.retain(|at| seen.insert(call.group_key(&call.words[*at]).ok()));
     drop(seen);
-    let stores = stream::iter(positions).map(|at| store(&call, &call.words[at], &call.words[at + 1], None));
+    let stores = stream::iter(positions).map(|at| store_one_of_many(&call, at));
     stores.buffered(CONCURRENT_SETS).try_for_each(|_| ready(Ok(()))).await?;
     Ok(Reply::OK.into())
+}
+
+/// Each key has its own deadline, because a long MSET may take longer than one.
+async fn store_one_of_many(call: &Call, at: usize) -> CallResult {
+    let call = Call { deadline: new_deadline(), ..call.clone() };
+    store(&call, &call.words[at], &call.words[at + 1], None).await
 }
 
 async fn store(call: &Call, name: &Bytes, value: &Bytes, ttl: Option<Duration>) -> CallResult {
@@ -197,10 +201,7 @@ async fn store(call: &Call, name: &Bytes, value: &Bytes, ttl: Option<Duration>) 
             let key = Bytes::copy_from_slice(key);
             let own = call.announce_writes(&group, std::slice::from_ref(&key));
             let value = NewValue { ttl, ..detach(value).into() };
-            Writer::new(call.calls(), &group)
-                .set(key, value, deadlines::deadline(None))
-                .await
-                .map(|()| own.confirm())
+            Writer::new(call.calls(), &group).set(key, value, call.deadline).await.map(|()| own.confirm())
         }
     };
     match stored {
