@@ -51,7 +51,7 @@ pub(super) struct Connection {
 pub(super) struct Call {
     pub(super) connection: Arc<Connection>,
     pub(super) caller: Option<Caller>,
-    /// True if the client uses client-side caching, and so is notified when its copies expire.
+    /// True if the client may cache what this command reads, and so is notified when that changes or expires.
     pub(super) tracks: bool,
     /// True if other commands of the client run at the same time. Their replies may come first, so this command holds
     /// no permit that one of them may need.

@@ -39,6 +39,11 @@ impl Client {
         }
     }
 
+    /// True if the client may cache what its current command reads.
+    pub(super) fn caches_reads(&self) -> bool {
+        self.tracking.as_ref().is_some_and(|tracking| tracking.selection.is_cached())
+    }
+
     /// Checks that the client has sent a token that is still valid, if it must.
     ///
     /// # Errors

@@ -154,7 +154,12 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             return Ok(Some(words));
         }
         self.work.transaction_bytes = self.client.transactions.bytes;
-        self.work.input.next(self.work.in_use(), self.work.queue.is_empty())
+        let is_in_transaction = self.client.transactions.is_open();
+        let words = self.work.input.next(self.work.in_use(), self.work.queue.is_empty())?;
+        if let (Some(tracking), Some(words)) = (&mut self.client.tracking, &words) {
+            tracking.selection.note_command(&words[0], is_in_transaction);
+        }
+        Ok(words)
     }
 
     /// Starts a command, unless it must wait.
@@ -194,7 +199,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         if keys.as_ref().is_some_and(|keys| queue.blocks(keys, is_write)) {
             return self.postpone(call.words);
         }
-        if let Some(tracking) = self.client.tracking.as_ref().filter(|_| !is_write) {
+        if let Some(tracking) = self.client.tracking.as_ref().filter(|_| call.tracks && !is_write) {
             tracking.note_reads(&call.tracked_names(command.keys.of(&call.words)));
         }
         let mut running = run(&call);
@@ -254,7 +259,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         Call {
             connection: Arc::clone(&self.connection),
             caller: self.client.caller,
-            tracks: self.client.tracking.is_some(),
+            tracks: self.client.caches_reads(),
             is_concurrent: !self.work.queue.is_empty(),
             watch: self.client.transactions.watch.clone(),
             draft: None,
@@ -264,7 +269,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         }
     }
 
-    /// Applies the client's SELECT and CLIENT TRACKING to later commands.
+    /// Applies the client's SELECT, CLIENT TRACKING and CLIENT CACHING to later commands.
     async fn follow_client(&mut self) {
         let Connection { server, unsent, .. } = &*self.connection;
         if let Some(tracking) = &mut self.client.tracking {

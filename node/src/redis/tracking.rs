@@ -5,6 +5,7 @@
 mod invalidation;
 mod keys;
 mod own_writes;
+mod selection;
 mod subscriber;
 
 use std::collections::{HashMap, VecDeque};
@@ -33,9 +34,11 @@ use crate::redis::reply::Reply;
 use crate::redis::tracking::invalidation::Invalidation;
 use crate::redis::tracking::keys::{Readers, TrackedKeys, UntrackedKey};
 use crate::redis::tracking::own_writes::OwnWrite;
+use crate::redis::tracking::selection::{Mode, Selection};
 use crate::redis::tracking::subscriber::{Interest, Subscriber, names_of};
 
 pub(super) use keys::TrackedName;
+pub(super) use selection::Caching;
 
 /// Maximum number of purges queued for repetition. Further ones are merged into one for all keys of their group.
 const MAX_PURGES: usize = 1024;
@@ -289,6 +292,7 @@ pub(super) struct Tracking {
     reader: Readers,
     follows_prefixes: bool,
     is_noloop: bool,
+    pub(super) selection: Selection,
     wake: Arc<Notify>,
     listening: Option<Listening>,
     /// Set once the client may have keys of a read-through group, whose direct writes would skip this node.
@@ -304,7 +308,7 @@ impl Tracking {
         caller: Option<Caller>,
         options: &[Bytes],
     ) -> Result<Self, String> {
-        let Options { interest, is_noloop } = parse_options(options)?;
+        let Options { interest, mode, is_noloop } = parse_options(options)?;
         let follows_prefixes = matches!(interest, Interest::Prefixes(_));
         let mut state = tracker.state.lock();
         // The bit that the fewest other clients have.
@@ -329,6 +333,7 @@ impl Tracking {
             reader,
             follows_prefixes,
             is_noloop,
+            selection: Selection::new(mode),
             wake,
             listening: None,
             tracked: OnceLock::new(),
@@ -336,12 +341,13 @@ impl Tracking {
         })
     }
 
-    /// Subscribes to the writes that would otherwise reach only the nodes that hold their keys.
+    /// Subscribes to the writes that would otherwise reach only the nodes that hold their keys. That makes
+    /// writes more expensive, so with OPTIN it waits for the first CLIENT CACHING YES.
     pub(super) async fn listen(&mut self, groups: &Groups) {
         if self.follows_prefixes {
             self.tracked.get_or_init(|| groups.track());
         }
-        if self.listening.is_none() {
+        if self.listening.is_none() && self.selection.is_cached() {
             self.listening = Some(groups.roles().listen().await);
         }
     }
@@ -358,8 +364,8 @@ impl Tracking {
         self.is_noloop.then_some(self.id)
     }
 
-    /// Notes the keys that the client is about to read. Must be called before they are looked up, so that no Remove in
-    /// between is missed.
+    /// Notes the keys that the client is about to read and may cache. Must be called before they are looked up, so
+    /// that no Remove in between is missed.
     pub(super) fn note_reads(&self, keys: &[TrackedName]) {
         let groups = self.tracker.calls.groups();
         if self.tracked.get().is_none()
@@ -456,12 +462,15 @@ impl Drop for Tracking {
 /// The options of CLIENT TRACKING ON.
 struct Options {
     interest: Interest,
+    mode: Mode,
     is_noloop: bool,
 }
 
 fn parse_options(mut options: &[Bytes]) -> Result<Options, String> {
     let mut all = false;
     let mut is_noloop = false;
+    let mut opts_in = false;
+    let mut opts_out = false;
     let mut prefixes = Vec::new();
     while let Some((option, rest)) = options.split_first() {
         options = match (&*option.to_ascii_uppercase(), rest) {
@@ -473,8 +482,14 @@ fn parse_options(mut options: &[Bytes]) -> Result<Options, String> {
                 is_noloop = true;
                 rest
             }
-            // Ignored: a client is also notified of keys that it does not cache.
-            (b"OPTIN" | b"OPTOUT", rest) => rest,
+            (b"OPTIN", rest) => {
+                opts_in = true;
+                rest
+            }
+            (b"OPTOUT", rest) => {
+                opts_out = true;
+                rest
+            }
             (b"PREFIX", [prefix, rest @ ..]) => {
                 prefixes.push(Bytes::copy_from_slice(prefix));
                 rest
@@ -493,7 +508,14 @@ fn parse_options(mut options: &[Bytes]) -> Result<Options, String> {
     if prefixes.is_empty() {
         prefixes.push(Bytes::new());
     }
-    Ok(Options { interest: if all { Interest::Prefixes(prefixes) } else { Interest::Reads }, is_noloop })
+    let mode = match (all, opts_in, opts_out) {
+        (false, true, false) => Mode::OptIn,
+        (false, false, true) => Mode::OptOut,
+        // Also for options that contradict each other: one invalidation too many is harmless.
+        _ => Mode::All,
+    };
+    let interest = if all { Interest::Prefixes(prefixes) } else { Interest::Reads };
+    Ok(Options { interest, mode, is_noloop })
 }
 
 #[cfg(test)]

@@ -39,6 +39,11 @@ struct Transaction {
 const UNQUEUED_COMMANDS: [&str; 7] = ["exec", "discard", "multi", "watch", "quit", "reset", "hello"];
 
 impl Transactions {
+    /// True between MULTI and EXEC.
+    pub(super) fn is_open(&self) -> bool {
+        self.open.is_some()
+    }
+
     /// True while the commands of a transaction run.
     pub(super) fn are_executing(&self) -> bool {
         !self.executing.is_empty()

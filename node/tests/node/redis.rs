@@ -23,10 +23,15 @@ impl Client {
 
     /// Connects a client with tracking enabled.
     pub(crate) async fn connect_tracking(cluster: &Cluster, node: usize) -> Self {
+        Client::connect_tracking_with(cluster, node, "").await
+    }
+
+    /// The same with options of CLIENT TRACKING.
+    pub(crate) async fn connect_tracking_with(cluster: &Cluster, node: usize, options: &str) -> Self {
         let mut client = Client::connect(cluster, node).await;
         client.call("HELLO 3", "%7\r\n").await;
         while !client.read_line().await.starts_with("*0") {}
-        client.call("CLIENT TRACKING ON", "+OK\r\n").await;
+        client.call(&format!("CLIENT TRACKING ON {options}"), "+OK\r\n").await;
         client
     }
 

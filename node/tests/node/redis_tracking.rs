@@ -1,11 +1,13 @@
 //! Client-side caching over one shared connection, with the commands that rueidis sends.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use tokio::time::timeout;
 
 use crate::edit_settings::EditSettings;
 use crate::redis::Client;
+use crate::redis_commands::start_key_value;
 use crate::support::{Cluster, Source, http, users};
 
 /// The replies before that of EXEC.
@@ -77,4 +79,69 @@ async fn a_removal_by_tag_does_not_affect_the_clients_of_another_group() {
     }
     reader.expect(&invalidation("users:a")).await;
     follower.expect(&invalidation("users:a")).await;
+}
+
+/// The options of CLIENT TRACKING, commands that are separated by commas, and the keys that are then tracked.
+const SELECTIONS: [(&str, &str, &str); 14] = [
+    ("OPTIN", "GET a, MGET b c, MULTI, PTTL d, GET d, EXEC", ""),
+    ("OPTIN", "GET a, CLIENT CACHING YES, GET b, GET c", "b"),
+    ("OPTIN", "CLIENT CACHING yes, CLIENT ID, MGET a b, GET c", "ab"),
+    ("OPTIN", "CLIENT CACHING YES, PING, GET a, CLIENT CACHING NO, GET b", ""),
+    ("OPTIN", "CLIENT CACHING YES, MULTI, PTTL a, GET a, EXEC, GET b", "a"),
+    ("OPTIN", "CLIENT CACHING YES, MULTI, GET a, GET b, EXEC, GET c", "ab"),
+    ("OPTIN", "MULTI, GET a, CLIENT CACHING YES, GET b, GET c, EXEC, GET d", "bc"),
+    ("OPTIN", "DEL other, CLIENT CACHING YES, GET a", "a"),
+    ("OPTOUT", "GET a, CLIENT CACHING NO, GET b, GET c, CLIENT CACHING YES, GET d", "acd"),
+    ("OPTOUT", "CLIENT CACHING NO, MULTI, PTTL a, GET a, EXEC, ECHO x, MULTI, PTTL b, GET b, EXEC", "b"),
+    (
+        "OPTOUT",
+        "MULTI, GET a, CLIENT CACHING NO, EXEC, GET b, CLIENT CACHING NO, MULTI, DISCARD, GET c",
+        "abc",
+    ),
+    ("", "CLIENT CACHING NO, GET a", "a"),
+    ("OPTIN OPTOUT", "GET a, CLIENT CACHING NO, GET b", "ab"),
+    ("BCAST OPTIN", "PING", "abcd"),
+];
+
+/// Runs the commands of each selection, and compares the keys whose changes the client then learns of.
+async fn check_selections(cluster: &Cluster) {
+    let mut writer = Client::connect(cluster, 0).await;
+    for (number, (options, commands, expected)) in SELECTIONS.into_iter().enumerate() {
+        // Each selection has its own keys, because an invalidation may be repeated later.
+        let name = |key: &str| format!("{number}-{key}");
+        let keys = ["a", "b", "c", "d"];
+        let mut client = Client::connect_tracking_with(cluster, 0, options).await;
+        for command in commands.split(", ") {
+            let words =
+                command.split(' ').map(|word| if keys.contains(&word) { name(word) } else { word.into() });
+            client.send_lines(&words.collect::<Vec<_>>().join(" ")).await;
+        }
+        let last = name("last");
+        client.send_lines(&format!("CLIENT CACHING YES\r\nGET {last}\r\nECHO done")).await;
+        while client.read_line().await != "done\r\n" {}
+
+        for key in keys.into_iter().chain(["last"]) {
+            writer.call(&format!("SET {} new", name(key)), "+OK\r\n").await;
+        }
+        let mut invalidated = BTreeSet::new();
+        while !invalidated.contains(&last) {
+            let line = timeout(Duration::from_secs(60), client.read_line()).await.expect(commands);
+            invalidated.insert(line.trim_end().to_owned());
+        }
+        let found: String = keys.into_iter().filter(|key| invalidated.contains(&name(key))).collect();
+        assert_eq!(found, expected, "{options}: {commands}");
+    }
+}
+
+/// Catches: tracked keys of a client that caches nothing, which turn direct writes off; a cached key that is untracked.
+#[tokio::test]
+async fn only_the_reads_that_a_client_may_cache_are_tracked() {
+    let source = Source::start().await;
+    check_selections(&Cluster::start(1, users(source.address)).await).await;
+}
+
+/// There, a transaction on one key is atomic, and takes another path.
+#[tokio::test]
+async fn the_same_reads_are_tracked_in_a_key_value_group() {
+    check_selections(&start_key_value(1).await).await;
 }

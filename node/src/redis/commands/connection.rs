@@ -10,7 +10,7 @@ use crate::redis::commands::server::REDIS_VERSION;
 use crate::redis::commands::{Action, Command, MANY};
 use crate::redis::reply::{Reply, excerpt};
 use crate::redis::request::detach;
-use crate::redis::tracking::Tracking;
+use crate::redis::tracking::{Caching, Tracking};
 
 pub(super) const COMMANDS: &[Command] = &[
     Command::plain("ping", 1..=2, |words| {
@@ -107,7 +107,8 @@ fn client(client: &mut Client, server: &RedisServer, words: &[Bytes]) -> Reply {
         (b"getname", []) => Reply::Bulk(client.name.clone()),
         (b"id", []) => Reply::Integer(client.id),
         // Accepted without effect.
-        (b"setinfo", [_, _]) | (b"no-evict" | b"no-touch" | b"caching", [_]) => Reply::OK,
+        (b"setinfo", [_, _]) | (b"no-evict" | b"no-touch", [_]) => Reply::OK,
+        (b"caching", [answer]) => set_caching(client, answer),
         (b"info", []) => {
             let name = excerpt(&client.name);
             Reply::text(format!(
@@ -141,6 +142,19 @@ fn track(client: &mut Client, server: &RedisServer, state: &Bytes, options: &[By
         }
         Err(refused) => Reply::error(refused),
     }
+}
+
+/// CLIENT CACHING. Unlike in Redis it is no error if the client has chosen neither OPTIN nor OPTOUT.
+fn set_caching(client: &mut Client, answer: &Bytes) -> Reply {
+    let caching = match &*answer.to_ascii_uppercase() {
+        b"YES" => Caching::Yes,
+        b"NO" => Caching::No,
+        _ => return Reply::error("ERR syntax error"),
+    };
+    if let Some(tracking) = &mut client.tracking {
+        tracking.selection.set_caching(caching);
+    }
+    Reply::OK
 }
 
 /// Replies to COMMAND. The documentation of the commands is that of Redis itself.

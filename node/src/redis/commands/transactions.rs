@@ -90,7 +90,7 @@ fn execute(client: &mut Client, call: &Call) -> Running {
         (_, Some(Err(refused))) if watched.is_some() => return Either::Left(Err(refused.into())),
         _ => return Either::Left(Ok(client.transactions.run_one_by_one(commands).into())),
     };
-    if let Some(tracking) = &client.tracking {
+    if let Some(tracking) = client.tracking.as_ref().filter(|_| call.tracks) {
         steps
             .iter()
             .for_each(|(command, words)| tracking.note_reads(&call.tracked_names(command.keys.of(words))));

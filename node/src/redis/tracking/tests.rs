@@ -184,3 +184,15 @@ async fn too_many_repeats_are_merged_by_group() {
     assert_eq!(merged.map(|repeat| &*repeat.purge.names[0]).collect::<Vec<_>>(), ["g", "h"]);
     assert_eq!(repeats.len(), MAX_PURGES + 2);
 }
+
+/// Catches: a client that caches nothing, and still makes the writes of key-value groups come to its node.
+#[tokio::test]
+async fn with_optin_the_node_listens_only_once_the_client_caches() {
+    let (_purges, tracker) = tracker(1 << 20);
+    let mut client = Tracking::begin(&tracker, None, &["OPTIN".into()]).unwrap();
+    client.listen(tracker.calls.groups()).await;
+    assert!(client.listening.is_none());
+    client.selection.set_caching(Caching::Yes);
+    client.listen(tracker.calls.groups()).await;
+    assert!(client.listening.is_some());
+}
