@@ -14,7 +14,7 @@
 //! * `atomic`: runs a transaction or a script as one write. `draft`: the working copy of its key.
 //! * `program`: the form in which commands travel to their key's primary.
 //! * `script_cache`: the scripts that clients name by their hash. `statistics`: the counters of INFO.
-//! * `pattern`: glob patterns for keys. `quoted`: quoted arguments of inline commands.
+//! * `pattern`: glob patterns for keys. `key_list`: the result of KEYS. `quoted`: quoted arguments of inline commands.
 //! * `tracking`: invalidation messages for client-side caching.
 
 mod atomic;
@@ -24,6 +24,7 @@ mod commands;
 pub mod database;
 mod draft;
 mod input;
+mod key_list;
 mod keys;
 mod output;
 mod pattern;

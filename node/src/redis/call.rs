@@ -28,6 +28,7 @@ use crate::calls::writes::{self, Writer};
 use crate::calls::{CallError, CallerCalls};
 use crate::redis::RedisServer;
 use crate::redis::draft::Draft;
+use crate::redis::key_list::KeyList;
 use crate::redis::keys::{EVERYTHING, Keys};
 use crate::redis::program::{self, Code, Output, Task};
 use crate::redis::reply::{Reply, excerpt};
@@ -79,11 +80,13 @@ pub(super) struct CommandResult {
     pub(super) permit: Option<SendPermit>,
     /// The keys whose values a client may keep, and until when.
     pub(super) copies: Vec<(TrackedName, Instant)>,
+    /// The items that follow a reply that is only the beginning of an array. They are encoded as they are sent.
+    pub(super) listed: Option<Box<KeyList>>,
 }
 
 impl From<Reply> for CommandResult {
     fn from(reply: Reply) -> Self {
-        CommandResult { reply, bytes: 0, buffers: Vec::new(), permit: None, copies: Vec::new() }
+        CommandResult { reply, bytes: 0, buffers: Vec::new(), permit: None, copies: Vec::new(), listed: None }
     }
 }
 

@@ -5,7 +5,7 @@ mod connection;
 mod decimal;
 mod expiry;
 pub(super) mod interpreter;
-mod keys;
+pub(super) mod keys;
 mod keyspace;
 mod scripts;
 mod server;

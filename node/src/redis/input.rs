@@ -12,7 +12,7 @@ use tokio::io::{AsyncRead, ReadHalf};
 use tokio::time::Instant;
 
 use crate::calls::incoming::{BudgetExhausted, ReceiveError, Reservation};
-use crate::redis::request::{MAX_COMMAND_BYTES, ProtocolError, ReceiveBuffer, Words};
+use crate::redis::request::{MAX_COMMAND_BYTES, Part, ProtocolError, ReceiveBuffer, Words};
 
 /// A client that closes its input after being idle this long has given up waiting. One that closes it right after its
 /// last command, as `printf … | nc` does, still expects its commands to run.
@@ -110,6 +110,16 @@ impl<I: AsyncRead> Input<I> {
             self.read(in_use).await?;
         }
         Ok(())
+    }
+
+    /// Tells whether the next command follows a MULTI.
+    pub(super) fn set_in_transaction(&mut self, is_in_transaction: bool) {
+        self.received.is_in_transaction = is_in_transaction;
+    }
+
+    /// Which part of a command [`Self::next`] has last returned.
+    pub(super) fn part(&self) -> Part {
+        self.received.part
     }
 
     /// The next command; `None` if it has not arrived completely.

@@ -24,6 +24,11 @@ const READ_BYTES: Range<usize> = 4 << 10..64 << 10;
 /// Maximum number of words of a command, each of which takes more memory than its bytes.
 const MAX_WORDS: usize = 250_000;
 
+/// A DEL or UNLINK with more words or bytes is consumed in parts of that size, and so may have any length. Frameworks
+/// clear a cache with one DEL of all its keys.
+const PART_WORDS: usize = 10_000;
+const PART_BYTES: usize = 256 << 10;
+
 /// The memory of a word in addition to its bytes: its place in the lists of words, and its framing in the input.
 const WORD_OVERHEAD: usize = 64;
 
@@ -49,6 +54,23 @@ pub(super) fn bytes_of(words: &[Bytes]) -> usize {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ProtocolError(pub String);
 
+/// Which part of a command some words are. Each part starts with the command's name.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(super) enum Part {
+    #[default]
+    Whole,
+    /// More keys follow.
+    NotLast,
+    Last,
+}
+
+/// A DEL or UNLINK of which a part has been consumed.
+#[derive(Debug)]
+struct SplitRemoval {
+    name: Bytes,
+    missing_keys: usize,
+}
+
 /// Received input that has not been consumed as a command yet.
 #[derive(Debug, Default)]
 pub struct ReceiveBuffer {
@@ -63,6 +85,11 @@ pub struct ReceiveBuffer {
     last_read: usize,
     /// True if its memory is larger than that for a read. It is reused while large commands follow each other.
     is_large: bool,
+    split_removal: Option<SplitRemoval>,
+    /// What [`Self::next`] has last returned.
+    pub(super) part: Part,
+    /// True between MULTI and EXEC, where no part of a command may run yet.
+    pub(super) is_in_transaction: bool,
 }
 
 impl ReceiveBuffer {
@@ -127,13 +154,15 @@ impl ReceiveBuffer {
         self.bytes.len() + self.words.len() * WORD_OVERHEAD
     }
 
-    /// The next command. `None` if it is incomplete.
+    /// The next command, or the next part of a long DEL or UNLINK. `None` if it is incomplete.
     #[expect(clippy::should_implement_trait, reason = "more commands follow `None` after the next read")]
     pub fn next(&mut self) -> Result<Option<Words>, ProtocolError> {
+        self.part = Part::Whole;
         loop {
             let words = match self.bytes.first() {
                 None => return Ok(None),
                 Some(b'*') => self.parse_array()?,
+                Some(_) if self.split_removal.is_some() => self.parse_array()?,
                 Some(_) => self.parse_line()?,
             };
             match words {
@@ -147,16 +176,15 @@ impl ReceiveBuffer {
     /// Parses a command in RESP array form. Lengths are validated as they arrive, so an oversized command is rejected
     /// before it is fully received. Parsing resumes where it stopped when more input arrives.
     fn parse_array(&mut self) -> Result<Option<Words>, ProtocolError> {
-        let Some((count, first)) = number(&self.bytes, 0, "invalid multibulk length")? else {
-            return Ok(None);
-        };
-        // A negative count means a null list, which is ignored, too.
-        let count = usize::try_from(count).unwrap_or_default();
-        if count > MAX_WORDS {
-            return Err(protocol_error(&format!("invalid multibulk length: at most {MAX_WORDS} arguments")));
-        }
+        let Some((count, first)) = self.parse_count()? else { return Ok(None) };
         let mut at = self.words.last().map_or(first, |last| last.end + LINE_END.len());
         while self.words.len() < count {
+            if (self.words.len() >= PART_WORDS || at >= PART_BYTES) && self.may_split() {
+                break;
+            }
+            if count > MAX_WORDS && !self.words.is_empty() && !self.may_split() {
+                return Err(protocol_error(&format!("{INVALID_COUNT}: at most {MAX_WORDS} arguments")));
+            }
             let Some(word) = word(&self.bytes, at)? else { return Ok(None) };
             at = word.end + LINE_END.len();
             match self.bytes.get(word.end..at) {
@@ -178,7 +206,49 @@ impl ReceiveBuffer {
                 command.slice(word)
             }
         };
-        Ok(Some(self.words.drain(..).map(word).collect()))
+        let words: Words = self.words.drain(..).map(word).collect();
+        if words.len() == count && self.split_removal.is_none() {
+            return Ok(Some(words));
+        }
+        let missing_keys = count - words.len();
+        Ok(Some(self.finish_part(words, missing_keys)))
+    }
+
+    /// The number of words that the input should have, and where the first begins. `None` if that is not known yet.
+    fn parse_count(&self) -> Result<Option<(usize, usize)>, ProtocolError> {
+        if let Some(removal) = &self.split_removal {
+            return Ok(Some((removal.missing_keys, 0)));
+        }
+        let Some((count, first)) = number(&self.bytes, 0, INVALID_COUNT)? else { return Ok(None) };
+        if count > i32::MAX.into() {
+            return Err(protocol_error(INVALID_COUNT));
+        }
+        // A negative count means a null list, which is ignored, too.
+        Ok(Some((usize::try_from(count).unwrap_or_default(), first)))
+    }
+
+    /// True if the incomplete command may run in parts.
+    fn may_split(&self) -> bool {
+        if self.split_removal.is_some() {
+            return true;
+        }
+        let Some(name) = self.words.first() else { return false };
+        let name = &self.bytes[name.clone()];
+        !self.is_in_transaction && (name.eq_ignore_ascii_case(b"del") || name.eq_ignore_ascii_case(b"unlink"))
+    }
+
+    /// Makes these words of a removal a command of their own.
+    fn finish_part(&mut self, mut words: Words, missing_keys: usize) -> Words {
+        if let Some(removal) = self.split_removal.take() {
+            words = [removal.name].into_iter().chain(words.iter().cloned()).collect();
+        }
+        if missing_keys == 0 {
+            self.part = Part::Last;
+        } else {
+            self.part = Part::NotLast;
+            self.split_removal = Some(SplitRemoval { name: detach(&words[0]), missing_keys });
+        }
+        words
     }
 
     /// Parses an inline command, which may have quoted arguments.
@@ -201,6 +271,7 @@ impl ReceiveBuffer {
 /// The end of each line and each word.
 const LINE_END: &[u8] = b"\r\n";
 
+const INVALID_COUNT: &str = "invalid multibulk length";
 const INVALID_LENGTH: &str = "invalid bulk length";
 
 /// A word that may be kept after its command. A slice of a small one would keep all received input in memory.
@@ -319,6 +390,33 @@ mod tests {
         assert_eq!(receive(b"PING\r\n").await, (1, 0));
     }
 
+    /// Catches: a key that is lost between two parts, and a part that grows with its command.
+    #[test]
+    fn a_long_removal_is_consumed_in_bounded_parts_however_it_arrives() {
+        for (count, width) in [(2 * PART_WORDS - 1, 1), (2 * PART_WORDS, 1), (1_000, 1_000)] {
+            let keys: Vec<_> = (0..count).map(|number| format!("{number:0width$}")).collect();
+            let encoded: String = keys.iter().map(|key| format!("${}\r\n{key}\r\n", key.len())).collect();
+            let sent = format!("*{}\r\n$6\r\nUnlink\r\n{encoded}PING\r\n", count + 1);
+            for packet_bytes in [7, usize::MAX] {
+                let mut received = ReceiveBuffer::default();
+                let mut parts = Vec::new();
+                let mut found = Vec::new();
+                for packet in sent.as_bytes().chunks(packet_bytes) {
+                    received.bytes.extend_from_slice(packet);
+                    while let Some(words) = received.next().unwrap() {
+                        assert_eq!(words[0], if received.part == Part::Whole { "PING" } else { "Unlink" });
+                        assert!(bytes_of(&words) < 1 << 20);
+                        parts.push(received.part);
+                        found.extend_from_slice(&words[1..]);
+                    }
+                }
+                parts.dedup_by(|next, earlier| *next == Part::NotLast && *earlier == Part::NotLast);
+                assert_eq!(parts, [Part::NotLast, Part::Last, Part::Whole]);
+                assert!(found == keys, "{count} keys in packets of {packet_bytes} bytes");
+            }
+        }
+    }
+
     /// Catches: a length that is not checked before its bytes are waited for.
     #[test]
     fn invalid_commands_are_rejected_immediately_with_the_messages_of_redis() {
@@ -327,7 +425,7 @@ mod tests {
             ("*2\r\n$3\r\nGET\r\n$-5\r\n", "invalid bulk length"),
             ("*1\r\n$x\r\n", "invalid bulk length"),
             ("*99999999999\r\n", "invalid multibulk length"),
-            ("*250001\r\n", "at most 250000 arguments"),
+            ("*250001\r\n$4\r\nMGET\r\n", "at most 250000 arguments"),
             ("*00000000000000000000000000000001", "invalid multibulk length"),
             ("*1\r\n$1\r\nab\r\n", "invalid bulk length"),
             ("*1\r\n:1\r\n", "expected '$'"),

@@ -19,13 +19,15 @@ use crate::calls::incoming::BudgetExhausted;
 use crate::redis::RedisServer;
 use crate::redis::call::{Call, CallResult, CommandResult, Connection, new_deadline};
 use crate::redis::client::Client;
+use crate::redis::commands::keys::remove_keys;
 use crate::redis::commands::{Action, Command, RunTransaction};
 use crate::redis::input::Input;
+use crate::redis::key_list::KeyList;
 use crate::redis::keys::{EVERYTHING, Keys};
 use crate::redis::output::Output;
 use crate::redis::queue::{Queue, Started, lacked_memory};
 use crate::redis::reply::Reply;
-use crate::redis::request::{Words, bytes_of};
+use crate::redis::request::{Part, Words, bytes_of};
 use crate::redis::tracking::{Delivery, Push, Tracking};
 use crate::redis::transaction_reply::TransactionReply;
 use crate::redis::work::Work;
@@ -37,6 +39,8 @@ pub(super) struct Session<I> {
     work: Work<I>,
     /// A command that must wait until earlier ones have ended.
     postponed: Option<Words>,
+    /// The result of the parts of a long removal so far: the number of keys that existed, or the first error.
+    removed: Result<i64, Reply>,
     /// Why the connection ends after the replies to earlier commands.
     end: Option<String>,
     /// The number in the queue of the last message about tracked keys.
@@ -62,6 +66,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             client: Client::new(),
             work: Work::new(input, queue),
             postponed: None,
+            removed: Ok(0),
             end: None,
             last_message: None,
             uncounted: 0,
@@ -138,7 +143,8 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
                 return;
             }
             match self.next_command() {
-                Ok(Some(words)) => self.start(words).await,
+                Ok(Some(words)) if self.work.input.part() == Part::Whole => self.start(words).await,
+                Ok(Some(words)) => Box::pin(self.remove_part(words)).await,
                 Ok(None) => return,
                 Err(error) => self.end = Some(error),
             }
@@ -153,8 +159,9 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         if let Some(words) = self.postponed.take().or_else(|| self.client.transactions.next()) {
             return Ok(Some(words));
         }
-        self.work.transaction_bytes = self.client.transactions.bytes;
+        self.work.held_bytes = self.client.transactions.bytes;
         let is_in_transaction = self.client.transactions.is_open();
+        self.work.input.set_in_transaction(is_in_transaction);
         let words = self.work.input.next(self.work.in_use(), self.work.queue.is_empty())?;
         if let (Some(tracking), Some(words)) = (&mut self.client.tracking, &words) {
             tracking.selection.note_command(&words[0], is_in_transaction);
@@ -227,6 +234,30 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
                 self.work.queue.push_running(Started { read, call, keys, bytes }, result);
             }
         }
+    }
+
+    /// Runs a part of a long DEL or UNLINK once all earlier commands have ended, and replies after the last part.
+    async fn remove_part(&mut self, words: Words) {
+        if !self.work.queue.is_empty() {
+            return self.postpone(words);
+        }
+        if let Ok(before) = self.removed {
+            self.removed = self.count_removed(words).await.map(|removed| before + removed);
+        }
+        if self.work.input.part() == Part::Last {
+            let reply = match std::mem::replace(&mut self.removed, Ok(0)) {
+                Ok(removed) => Reply::Integer(removed),
+                Err(failed) => failed,
+            };
+            self.reply(Ok(reply.into())).await;
+        }
+    }
+
+    async fn count_removed(&mut self, words: Words) -> Result<i64, Reply> {
+        self.find_command(&words)?;
+        self.work.held_bytes = bytes_of(&words);
+        let call = self.call(words);
+        self.work.meanwhile(remove_keys(&call)).await.map_err(|error| Reply::failure(&error))
     }
 
     /// True if a command without keys could affect earlier commands or their replies, or depends on them.
@@ -324,7 +355,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
     /// Adds the next reply. No reply before it holds a permit any more, so this one does not wait for memory that its
     /// own connection holds.
     async fn reply(&mut self, result: CallResult) {
-        let CommandResult { mut reply, bytes, buffers, mut permit, copies } =
+        let CommandResult { mut reply, bytes, buffers, mut permit, copies, listed } =
             result.unwrap_or_else(|failure| Reply::from(failure).into());
         if bytes >= SMALL_BYTES {
             // Not that of the command, which has ended and may have waited for earlier replies since.
@@ -342,13 +373,16 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         let version = self.client.version;
         match (&mut self.transaction_reply, &reply) {
             (Some(array), item) => {
-                array.add(item, version, permit.is_some(), &mut self.replies);
+                array.add(item, version, permit.is_some() || listed.is_some(), &mut self.replies);
                 self.transaction_reply.take_if(|array| array.is_complete());
             }
-            (None, Reply::ArrayOf(items @ 1..)) => {
+            (None, Reply::ArrayOf(items @ 1..)) if listed.is_none() => {
                 self.transaction_reply = Some(TransactionReply::begin(*items, version));
             }
             (None, reply) => reply.write(version, &mut self.replies),
+        }
+        if let Some(listed) = listed {
+            Box::pin(self.add_names(&listed)).await;
         }
         self.uncounted += 1;
         drop((reply, buffers));
@@ -356,6 +390,16 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             self.replies.text.len() >= SMALL_BYTES && self.connection.unsent.budget().is_low();
         if self.replies.is_full() || must_stay_small || permit.is_some() {
             self.write(permit).await;
+        }
+    }
+
+    /// Adds the items of a reply to KEYS, and writes them whenever the output buffer is full.
+    async fn add_names(&mut self, listed: &KeyList) {
+        for name in listed.names() {
+            Reply::Bulk(name).write(self.client.version, &mut self.replies);
+            if self.replies.is_full() {
+                self.write(None).await;
+            }
         }
     }
 

@@ -11,8 +11,8 @@ use crate::redis::queue::Queue;
 pub(super) struct Work<I> {
     pub(super) input: Input<I>,
     pub(super) queue: Queue,
-    /// The size of the commands in a transaction.
-    pub(super) transaction_bytes: usize,
+    /// The size of the commands outside the queue: those of a transaction, or a part of a long removal.
+    pub(super) held_bytes: usize,
     /// True if there was progress that the session has not handled yet.
     pub(super) has_progress: bool,
     /// Whether the client closed its input without waiting for replies; `None` while the input is open.
@@ -21,12 +21,12 @@ pub(super) struct Work<I> {
 
 impl<I: AsyncRead> Work<I> {
     pub(super) fn new(input: Input<I>, queue: Queue) -> Self {
-        Work { input, queue, transaction_bytes: 0, has_progress: false, closed_without_waiting: None }
+        Work { input, queue, held_bytes: 0, has_progress: false, closed_without_waiting: None }
     }
 
     /// Bytes of commands that were received and not ended.
     pub(super) fn in_use(&self) -> usize {
-        self.queue.running_bytes + self.transaction_bytes
+        self.queue.running_bytes + self.held_bytes
     }
 
     /// False if the client may have given up. Its writes must then go through the queue, where they can be dropped.

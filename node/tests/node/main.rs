@@ -58,6 +58,7 @@ mod redis;
 mod redis_commands;
 mod redis_forwarding;
 mod redis_load;
+mod redis_many_keys;
 mod redis_scripts;
 mod redis_shared;
 mod redis_tracking;

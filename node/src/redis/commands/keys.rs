@@ -8,6 +8,7 @@ use groupcache_group::operation::value_of;
 use groupcache_member::cluster::MAX_KEYS;
 
 use crate::access::rules::Verb;
+use crate::calls::CallError;
 use crate::calls::writes::Writer;
 use crate::redis::call::{Call, CallResult, later};
 use crate::redis::commands::{Command, MANY};
@@ -57,6 +58,11 @@ async fn remove(call: Call) -> CallResult {
         let existed = draft.update(|present| (Update::Remove, value_of(present).is_some()))?;
         return Ok(Reply::Integer(existed.into()).into());
     }
+    Ok(Reply::Integer(remove_keys(&call).await?).into())
+}
+
+/// Runs a DEL or a part of one outside of an atomic transaction. Returns the number of keys that existed.
+pub(in crate::redis) async fn remove_keys(call: &Call) -> Result<i64, CallError> {
     let mut removed = 0;
     for (group, _, keys) in call.by_group(&call.words[1..])? {
         for chunk in keys.chunks(MAX_KEYS) {
@@ -66,5 +72,5 @@ async fn remove(call: Call) -> CallResult {
             own.confirm();
         }
     }
-    Ok(Reply::Integer(removed as i64).into())
+    Ok(removed as i64)
 }

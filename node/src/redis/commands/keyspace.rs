@@ -8,9 +8,10 @@ use groupcache_group::group::{GetError, Group};
 
 use crate::calls::CallError;
 use crate::calls::writes::Writer;
-use crate::redis::call::{Call, CallResult, later, split_prefix};
+use crate::redis::call::{Call, CallResult, CommandResult, later, split_prefix};
 use crate::redis::commands::expiry::parse_integer;
 use crate::redis::commands::{Command, MANY};
+use crate::redis::key_list::{KeyList, ListTooLong};
 use crate::redis::keys::Keys;
 use crate::redis::pattern::{literal_length, matches};
 use crate::redis::reply::Reply;
@@ -27,8 +28,11 @@ pub(super) const COMMANDS: &[Command] = &[
     }),
 ];
 
-/// Maximum number of keys that KEYS returns, to bound its memory use.
+/// Maximum number of keys that are listed in one step, to bound its memory use.
 const MAX_KEYS: usize = 100_000;
+
+/// The keys that KEYS lists in one step: about what three nodes return in one round trip.
+const KEYS_PAGE_SIZE: usize = 40_000;
 
 /// Minimum page size of SCAN. Each page visits all entries, so small pages would make a scan slow.
 const MIN_SCANNED: usize = 1000;
@@ -78,11 +82,26 @@ async fn flush(call: Call, groups: Vec<Arc<Group>>) -> CallResult {
 }
 
 async fn keys(call: Call) -> CallResult {
-    let keys = list(&call, 0, MAX_KEYS + 1, call.words[1].clone()).await?;
-    if keys.len() > MAX_KEYS {
-        return Err(Reply::error(format!("ERR more than {MAX_KEYS} keys match; use SCAN")).into());
+    let pattern = &call.words[1];
+    let mut listed = KeyList::new(&pattern[..literal_length(pattern)], call.connection.unsent.budget());
+    let mut cursor = 0;
+    loop {
+        let Page { names, next } = page(&call, cursor, KEYS_PAGE_SIZE, pattern.clone()).await?;
+        listed.extend(&names).map_err(|ListTooLong| too_many_keys(&listed))?;
+        if next == 0 {
+            let beginning = Reply::ArrayOf(listed.count());
+            return Ok(CommandResult { listed: Some(Box::new(listed)), ..beginning.into() });
+        }
+        cursor = next;
     }
-    Ok(Reply::Array(keys.into_iter().map(|(_, name)| Reply::Bulk(name)).collect()).into())
+}
+
+fn too_many_keys(listed: &KeyList) -> Reply {
+    Reply::error(format!(
+        "ERR at least {} keys match, which is more than this node has memory to list; use SCAN (in Spring: \
+         BatchStrategies.scan), or raise the node's memory limit",
+        listed.count()
+    ))
 }
 
 /// SCAN. The cursor is the hash of the next key, so that the list can be continued at any node.
@@ -107,13 +126,26 @@ async fn scan(call: Call) -> CallResult {
             _ => return Err(Reply::error("ERR syntax error").into()),
         }
     }
-    let mut keys = list(&call, cursor, limit, pattern).await?;
-    keys.sort_unstable_by_key(|(hash, _)| *hash);
-    let is_last = keys.len() < limit;
-    keys.truncate(limit);
-    let next = keys.last().filter(|_| !is_last).map_or(0, |(hash, _)| hash.wrapping_add(1));
-    let names = keys.into_iter().map(|(_, name)| Reply::Bulk(name)).collect();
+    let Page { names, next } = page(&call, cursor, limit, pattern).await?;
+    let names = names.into_iter().map(Reply::Bulk).collect();
     Ok(Reply::Array(vec![Reply::text(next.to_string()), Reply::Array(names)]).into())
+}
+
+/// Some names in the order of their keys' hashes.
+struct Page {
+    names: Vec<Bytes>,
+    /// The cursor of the next page; 0 after the last one.
+    next: u64,
+}
+
+/// The first `limit` names from the cursor on.
+async fn page(call: &Call, cursor: u64, limit: usize, pattern: Bytes) -> Result<Page, Reply> {
+    let mut keys = list(call, cursor, limit, pattern).await?;
+    keys.sort_unstable_by_key(|(hash, _)| *hash);
+    let last = keys.get(limit - 1).map_or(u64::MAX, |(hash, _)| *hash);
+    // Equal keys of several groups have the same hash, so the next page would skip those beyond the limit.
+    let names = keys.into_iter().take_while(|(hash, _)| *hash <= last).map(|(_, name)| name).collect();
+    Ok(Page { names, next: last.wrapping_add(1) })
 }
 
 /// The names of the database's keys that match. With a single group a key is listed alone, as clients write it. It is

@@ -168,11 +168,5 @@ pub(super) fn run_steps(call: &Call, group: &str, watched: Option<KeyState>, ste
         replies.push(result.reply);
         copies.extend(result.copies);
     }
-    Ok(CommandResult {
-        reply: Reply::Array(replies),
-        bytes,
-        buffers: vec![reservation],
-        permit: None,
-        copies,
-    })
+    Ok(CommandResult { bytes, buffers: vec![reservation], copies, ..Reply::Array(replies).into() })
 }

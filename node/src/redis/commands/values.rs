@@ -81,7 +81,7 @@ fn value_result(call: &Call, group: &str, answer: Served, permit: Option<SendPer
     let bytes = if permit.is_some() { 0 } else { answer.entry.value_bytes() };
     let buffers = call.buffers_for(group, bytes)?;
     let copies = call.copies([(&call.words[1], &answer)]);
-    Ok(CommandResult { reply: value(answer), bytes, buffers, permit, copies })
+    Ok(CommandResult { reply: value(answer), bytes, buffers, permit, copies, listed: None })
 }
 
 async fn get_many(call: Call) -> CallResult {
@@ -89,7 +89,7 @@ async fn get_many(call: Call) -> CallResult {
     let (answers, bytes, buffers) = call.answers(keys).await?;
     let copies = call.copies(keys.iter().zip(&answers));
     let reply = Reply::Array(answers.into_iter().map(value).collect());
-    Ok(CommandResult { reply, bytes, buffers, permit: None, copies })
+    Ok(CommandResult { bytes, buffers, copies, ..reply.into() })
 }
 
 /// GETRANGE. Both ends are included, and negative ones count from the end of the value.
@@ -103,7 +103,7 @@ async fn get_range(call: Call) -> CallResult {
     let part =
         if range.is_empty() || (last < first && first < 0) { Bytes::new() } else { value.slice(range) };
     let copies = call.copies([(&call.words[1], &answers[0])]);
-    Ok(CommandResult { reply: Reply::Bulk(part), bytes, buffers, permit: None, copies })
+    Ok(CommandResult { bytes, buffers, copies, ..Reply::Bulk(part).into() })
 }
 
 fn value(answer: Served) -> Reply {
