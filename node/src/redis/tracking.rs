@@ -341,6 +341,18 @@ impl Tracking {
         })
     }
 
+    /// Applies the options of another CLIENT TRACKING ON. The client keeps its copies, so their keys stay tracked.
+    pub(super) fn change(&mut self, options: &[Bytes]) -> Result<(), String> {
+        let Options { interest, mode, is_noloop } = parse_options(options)?;
+        self.follows_prefixes = matches!(interest, Interest::Prefixes(_));
+        self.is_noloop = is_noloop;
+        self.selection = Selection::new(mode);
+        if let Some(client) = self.tracker.state.lock().clients.get_mut(&self.id) {
+            client.set_interest(interest);
+        }
+        Ok(())
+    }
+
     /// Subscribes to the writes that would otherwise reach only the nodes that hold their keys. That makes
     /// writes more expensive, so with OPTIN it waits for the first CLIENT CACHING YES.
     pub(super) async fn listen(&mut self, groups: &Groups) {

@@ -82,7 +82,7 @@ async fn a_removal_by_tag_does_not_affect_the_clients_of_another_group() {
 }
 
 /// The options of CLIENT TRACKING, commands that are separated by commas, and the keys that are then tracked.
-const SELECTIONS: [(&str, &str, &str); 14] = [
+const SELECTIONS: [(&str, &str, &str); 15] = [
     ("OPTIN", "GET a, MGET b c, MULTI, PTTL d, GET d, EXEC", ""),
     ("OPTIN", "GET a, CLIENT CACHING YES, GET b, GET c", "b"),
     ("OPTIN", "CLIENT CACHING yes, CLIENT ID, MGET a b, GET c", "ab"),
@@ -99,6 +99,7 @@ const SELECTIONS: [(&str, &str, &str); 14] = [
         "abc",
     ),
     ("", "CLIENT CACHING NO, GET a", "a"),
+    ("", "GET a, CLIENT TRACKING ON OPTIN, GET b", "a"),
     ("OPTIN OPTOUT", "GET a, CLIENT CACHING NO, GET b", "ab"),
     ("BCAST OPTIN", "PING", "abcd"),
 ];
@@ -143,5 +144,7 @@ async fn only_the_reads_that_a_client_may_cache_are_tracked() {
 /// There, a transaction on one key is atomic, and takes another path.
 #[tokio::test]
 async fn the_same_reads_are_tracked_in_a_key_value_group() {
-    check_selections(&start_key_value(1).await).await;
+    let cluster = start_key_value(1).await;
+    let _listening = Client::connect_listening(&cluster, 0).await;
+    check_selections(&cluster).await;
 }

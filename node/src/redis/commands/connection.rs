@@ -135,13 +135,13 @@ fn track(client: &mut Client, server: &RedisServer, state: &Bytes, options: &[By
     if client.version < 3 {
         return Reply::error("ERR tracking needs RESP3 here: send HELLO 3 first; REDIRECT is not served");
     }
-    match Tracking::begin(&server.tracker, client.caller, options) {
-        Ok(tracking) => {
-            client.tracking = Some(tracking);
-            Reply::OK
+    let result = match &mut client.tracking {
+        Some(tracking) => tracking.change(options),
+        None => {
+            Tracking::begin(&server.tracker, client.caller, options).map(|new| client.tracking = Some(new))
         }
-        Err(refused) => Reply::error(refused),
-    }
+    };
+    result.map_or_else(Reply::error, |()| Reply::OK)
 }
 
 /// CLIENT CACHING. Unlike in Redis it is no error if the client has chosen neither OPTIN nor OPTOUT.

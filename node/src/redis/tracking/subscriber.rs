@@ -86,6 +86,10 @@ impl Subscriber {
         self.check_scope();
     }
 
+    pub(super) fn set_interest(&mut self, interest: Interest) {
+        self.interest = interest;
+    }
+
     /// Tells the client to drop all keys if its scope has changed, since it may not hear of their changes any more.
     pub(super) fn check_scope(&mut self) {
         let scope = Scope::of(&self.calls, &self.database, self.caller);
