@@ -6,11 +6,14 @@ import java.util.Objects;
 import java.util.stream.Collectors;
 import java.util.stream.IntStream;
 import org.springframework.cache.Cache;
+import org.springframework.cache.interceptor.SimpleKey;
+import org.springframework.data.redis.cache.BatchStrategies;
+import org.springframework.data.redis.cache.BatchStrategy;
 import org.springframework.data.redis.cache.RedisCacheConfiguration;
 import org.springframework.data.redis.cache.RedisCacheManager;
 import org.springframework.data.redis.cache.RedisCacheWriter;
-import org.springframework.data.redis.cache.RedisCacheWriter.RedisCacheWriterConfigurer;
 import org.springframework.data.redis.connection.RedisStandaloneConfiguration;
+import org.springframework.data.redis.connection.lettuce.LettuceClientConfiguration;
 import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
 import org.springframework.data.redis.core.StringRedisTemplate;
 
@@ -20,22 +23,32 @@ public class SpringCache {
     String[] address = arguments[0].split(":");
     var factory =
         new LettuceConnectionFactory(
-            new RedisStandaloneConfiguration(address[0], Integer.parseInt(address[1])));
+            new RedisStandaloneConfiguration(address[0], Integer.parseInt(address[1])),
+            // A busy machine takes long to clear a large cache.
+            LettuceClientConfiguration.builder().commandTimeout(Duration.ofMinutes(5)).build());
     factory.afterPropertiesSet();
     factory.start();
     checkCache(factory);
+    checkLargeEntries(cache(factory, BatchStrategies.keys()));
+    int keys = Integer.parseInt(arguments[1]);
+    checkClear(factory, BatchStrategies.keys(), keys);
+    checkClear(factory, BatchStrategies.scan(1_000), 5_000);
     checkTemplate(new StringRedisTemplate(factory));
     factory.destroy();
     System.out.println("ok");
   }
 
-  private static void checkCache(LettuceConnectionFactory factory) {
+  private static Cache cache(LettuceConnectionFactory factory, BatchStrategy strategy) {
     var settings = RedisCacheConfiguration.defaultCacheConfig().entryTtl(Duration.ofMinutes(1));
-    // By default, Spring does not wait for the answer to a put.
-    var writer = RedisCacheWriter.create(factory, RedisCacheWriterConfigurer::immediateWrites);
+    // By default, Spring does not wait for the answer to a put or an evict.
+    var writer = RedisCacheWriter.create(factory, it -> it.immediateWrites().batchStrategy(strategy));
     var manager = RedisCacheManager.builder(writer).cacheDefaults(settings).build();
     manager.afterPropertiesSet();
-    Cache cache = manager.getCache("users");
+    return manager.getCache("users");
+  }
+
+  private static void checkCache(LettuceConnectionFactory factory) {
+    Cache cache = cache(factory, BatchStrategies.keys());
     expect(null, cache.get("a"));
     expect("loaded", cache.get("a", () -> "loaded"));
     expect("loaded", cache.get("a").get());
@@ -45,11 +58,33 @@ public class SpringCache {
     expect(false, cache.evictIfPresent("b"));
     cache.put("c", null);
     expect(null, cache.get("c").get());
-    var many = IntStream.range(0, 5_000).boxed().collect(Collectors.toMap(id -> "users::" + id, id -> "x"));
-    new StringRedisTemplate(factory).opsForValue().multiSet(many);
     cache.clear();
     expect(null, cache.get("a"));
     expect(false, cache.invalidate());
+  }
+
+  /** Both exceed the default limits of a group. */
+  private static void checkLargeEntries(Cache cache) {
+    var ids = new SimpleKey(IntStream.range(1_000_000, 1_000_130).boxed().toList());
+    cache.put(ids, "many");
+    expect("many", cache.get(ids).get());
+    String result = "x".repeat(2_000_000);
+    cache.put("large", result);
+    expect(true, result.equals(cache.get("large").get()));
+  }
+
+  /** What {@code allEntries = true} does. */
+  private static void checkClear(LettuceConnectionFactory factory, BatchStrategy strategy, int keys) {
+    var template = new StringRedisTemplate(factory);
+    for (int first = 0; first < keys; first += 1_000) {
+      var ids = IntStream.range(first, first + 1_000).boxed();
+      template.opsForValue().multiSet(ids.collect(Collectors.toMap(id -> "users::" + id, id -> "x")));
+    }
+    template.opsForValue().set("pages::1", "stays");
+    expect(true, template.keys("users::*").size() >= keys);
+    cache(factory, strategy).clear();
+    expect(0, template.keys("users::*").size());
+    expect("stays", template.opsForValue().get("pages::1"));
   }
 
   private static void checkTemplate(StringRedisTemplate template) {

@@ -14,19 +14,41 @@ import (
 )
 
 func main() {
-	if len(os.Args) > 2 && os.Args[2] == "caches" {
-		if err := checkCaches(os.Args[1]); err != nil {
-			log.Fatal(err)
+	if err := run(os.Args[1], os.Args[2:]); err != nil {
+		log.Fatal(err)
+	}
+}
+
+func run(address string, arguments []string) error {
+	if len(arguments) == 0 {
+		return checkVersions(address)
+	}
+	switch arguments[0] {
+	case "caches":
+		if err := checkCaches(address); err != nil {
+			return err
 		}
 		fmt.Println("ok")
-		return
+		return nil
+	case "go-redis":
+		return incrementWithGoRedis(address)
+	case "rueidis":
+		return incrementWithRueidis(address)
+	case "tracking":
+		return readWithRueidis(address, arguments[1:])
+	default:
+		return fmt.Errorf("unknown mode %q", arguments[0])
 	}
+}
+
+func checkVersions(address string) error {
 	for _, version := range []int{2, 3} {
-		if err := check(version, os.Args[1]); err != nil {
-			log.Fatalf("RESP%d: %v", version, err)
+		if err := check(version, address); err != nil {
+			return fmt.Errorf("RESP%d: %w", version, err)
 		}
 	}
 	fmt.Println("ok")
+	return nil
 }
 
 func check(version int, address string) error {

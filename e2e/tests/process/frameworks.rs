@@ -2,6 +2,8 @@
 //!
 //! Random commands get the same replies as from redis-server.
 
+mod large;
+
 use std::fs;
 use std::net::SocketAddr;
 use std::process::Command;
@@ -10,11 +12,11 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use groupcache_e2e::child_process::ChildProcess;
 use groupcache_e2e::node::Nodes;
-use groupcache_e2e::page::workspace;
+use groupcache_e2e::page::{self, workspace};
 use groupcache_e2e::program::output;
 use groupcache_e2e::scenario::Scenario;
 use groupcache_e2e::{ports, redis, settings, wait};
-use serde_json::json;
+use serde_json::{Value, json};
 
 const LIMIT: Duration = Duration::from_secs(30);
 /// The seed of the random commands.
@@ -33,14 +35,35 @@ pub(crate) fn start_redis(folder: &tempfile::TempDir) -> Result<(ChildProcess, S
     Ok((server, address))
 }
 
+/// A group with the size limits of the example in the manual.
+fn configuration() -> Result<Value> {
+    let page = page::file("docs/redis.md")?;
+    let setting = |name: &str| {
+        let mut words = page.split_whitespace().skip_while(|word| *word != name);
+        words.nth(1).with_context(|| format!("the example has no {name}"))
+    };
+    Ok(json!({
+        "resources": {"limits": {"memory": "512Mi"}},
+        "groups": [{
+            "name": "cache", "loader": "None", "copies": 2, "maxBytes": "128Mi",
+            "maxKeyBytes": setting("maxKeyBytes:")?.parse::<u32>()?, "maxValueBytes": setting("maxValueBytes:")?,
+        }],
+    }))
+}
+
+/// Uses Spring's cache, and clears it when it has this many keys.
+fn run_spring(address: &str, keys: usize) -> Result<()> {
+    let mut java = Command::new("java");
+    java.arg("--class-path").arg(settings::path("FRAMEWORKS")?.join("java/*"));
+    java.arg(workspace().join("e2e/frameworks/java/SpringCache.java")).args([address, &keys.to_string()]);
+    ensure!(output(&mut java, None).context("Spring")?.trim() == "ok");
+    Ok(())
+}
+
 fn run() -> Result<()> {
     let libraries = settings::path("FRAMEWORKS")?;
     let sources = workspace().join("e2e/frameworks");
-    let configuration = json!({
-        "resources": {"limits": {"memory": "512Mi"}},
-        "groups": [{"name": "cache", "loader": "None", "copies": 2, "maxBytes": "64Mi"}],
-    });
-    let nodes = Nodes::start_with("frameworks", 3, &configuration)?;
+    let nodes = Nodes::start_with("frameworks", 3, &configuration()?)?;
     let folder = tempfile::tempdir()?;
     let (_server, server) = start_redis(&folder)?;
     let [first, second, third] = [0, 1, 2].map(|node: usize| nodes.nodes[node].redis().to_string());
@@ -52,9 +75,7 @@ fn run() -> Result<()> {
     };
     python("django_cache.py", &[&first]).context("Django")?;
 
-    let mut java = Command::new("java");
-    java.arg("--class-path").arg(libraries.join("java/*")).arg(sources.join("java/SpringCache.java"));
-    ensure!(output(java.arg(&second), None).context("Spring")?.trim() == "ok");
+    run_spring(&second, 5_000)?;
 
     for name in ["keyv_and_sessions.mjs", "limits_and_locks.mjs"] {
         // Passed on stdin, because an ES module resolves libraries only relative to its file or the working directory.

@@ -2,6 +2,10 @@
 //!
 //! They connect, pipeline, and distinguish errors from missing keys.
 
+mod direct_writes;
+mod failover;
+mod program;
+
 use std::path::{Path, PathBuf};
 use std::process::Command;
 

@@ -143,6 +143,7 @@ const INTEGRATIONS: &[&str] = &[
     "browser",
     "clients::proxies::traefik",
     "connections",
+    "frameworks::large",
     "go_fleet::many",
     "postgres::feed",
     "postgres::feed::failed_node",
@@ -151,6 +152,8 @@ const INTEGRATIONS: &[&str] = &[
     "postgres::feed::outage",
     "rails_and_laravel",
     "redis_clients",
+    "redis_clients::direct_writes",
+    "redis_clients::failover",
     "traces::from_go",
 ];
 

@@ -10,13 +10,15 @@ use crate::tools::cached_build::{self, CachedBuild};
 use crate::tools::{go, grpc_examples, host, run};
 
 /// The lists of libraries, and the sources of the program in Go. The other programs need no build.
-const SOURCES: [&str; 9] = [
+const SOURCES: [&str; 11] = [
     "go/go.mod",
     "go/go.sum",
     "go/main.go",
+    "go/failover.go",
     "go/frameworks.go",
     "go/measure.go",
     "go/traces.go",
+    "go/tracking.go",
     "python/requirements.txt",
     "java/pom.xml",
     "node/package.json",
