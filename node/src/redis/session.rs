@@ -8,7 +8,6 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::Either;
-use groupcache_ports::deadlines;
 use groupcache_ports::outgoing::{SMALL_BYTES, SendPermit, UnsentResponses};
 use groupcache_ports::poll_on_wake::poll_on_wake;
 use groupcache_ports::spare_buffers::SpareBuffers;
@@ -18,15 +17,17 @@ use tokio_util::sync::CancellationToken;
 
 use crate::calls::incoming::BudgetExhausted;
 use crate::redis::RedisServer;
-use crate::redis::call::{Call, CallResult, CommandResult, Connection};
+use crate::redis::call::{Call, CallResult, CommandResult, Connection, new_deadline};
 use crate::redis::client::Client;
+use crate::redis::commands::keys::remove_keys;
 use crate::redis::commands::{Action, Command, RunTransaction};
 use crate::redis::input::Input;
+use crate::redis::key_list::KeyList;
 use crate::redis::keys::{EVERYTHING, Keys};
 use crate::redis::output::Output;
 use crate::redis::queue::{Queue, Started, lacked_memory};
 use crate::redis::reply::Reply;
-use crate::redis::request::{Words, bytes_of};
+use crate::redis::request::{Part, Words, bytes_of};
 use crate::redis::tracking::{Delivery, Push, Tracking};
 use crate::redis::transaction_reply::TransactionReply;
 use crate::redis::work::Work;
@@ -38,6 +39,8 @@ pub(super) struct Session<I> {
     work: Work<I>,
     /// A command that must wait until earlier ones have ended.
     postponed: Option<Words>,
+    /// The result of the parts of a long removal so far: the number of keys that existed, or the first error.
+    removed: Result<i64, Reply>,
     /// Why the connection ends after the replies to earlier commands.
     end: Option<String>,
     /// The number in the queue of the last message about tracked keys.
@@ -63,6 +66,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             client: Client::new(),
             work: Work::new(input, queue),
             postponed: None,
+            removed: Ok(0),
             end: None,
             last_message: None,
             uncounted: 0,
@@ -139,7 +143,8 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
                 return;
             }
             match self.next_command() {
-                Ok(Some(words)) => self.start(words).await,
+                Ok(Some(words)) if self.work.input.part() == Part::Whole => self.start(words).await,
+                Ok(Some(words)) => Box::pin(self.remove_part(words)).await,
                 Ok(None) => return,
                 Err(error) => self.end = Some(error),
             }
@@ -154,8 +159,14 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         if let Some(words) = self.postponed.take().or_else(|| self.client.transactions.next()) {
             return Ok(Some(words));
         }
-        self.work.transaction_bytes = self.client.transactions.bytes;
-        self.work.input.next(self.work.in_use(), self.work.queue.is_empty())
+        self.work.held_bytes = self.client.transactions.bytes;
+        let is_in_transaction = self.client.transactions.is_open();
+        self.work.input.set_in_transaction(is_in_transaction);
+        let words = self.work.input.next(self.work.in_use(), self.work.queue.is_empty())?;
+        if let (Some(tracking), Some(words)) = (&mut self.client.tracking, &words) {
+            tracking.selection.note_command(&words[0], is_in_transaction);
+        }
+        Ok(words)
     }
 
     /// Starts a command, unless it must wait.
@@ -195,7 +206,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         if keys.as_ref().is_some_and(|keys| queue.blocks(keys, is_write)) {
             return self.postpone(call.words);
         }
-        if let Some(tracking) = self.client.tracking.as_ref().filter(|_| !is_write) {
+        if let Some(tracking) = self.client.tracking.as_ref().filter(|_| call.tracks && !is_write) {
             tracking.note_reads(&call.tracked_names(command.keys.of(&call.words)));
         }
         let mut running = run(&call);
@@ -223,6 +234,30 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
                 self.work.queue.push_running(Started { read, call, keys, bytes }, result);
             }
         }
+    }
+
+    /// Runs a part of a long DEL or UNLINK once all earlier commands have ended, and replies after the last part.
+    async fn remove_part(&mut self, words: Words) {
+        if !self.work.queue.is_empty() {
+            return self.postpone(words);
+        }
+        if let Ok(before) = self.removed {
+            self.removed = self.count_removed(words).await.map(|removed| before + removed);
+        }
+        if self.work.input.part() == Part::Last {
+            let reply = match std::mem::replace(&mut self.removed, Ok(0)) {
+                Ok(removed) => Reply::Integer(removed),
+                Err(failed) => failed,
+            };
+            self.reply(Ok(reply.into())).await;
+        }
+    }
+
+    async fn count_removed(&mut self, words: Words) -> Result<i64, Reply> {
+        self.find_command(&words)?;
+        self.work.held_bytes = bytes_of(&words);
+        let call = self.call(words);
+        self.work.meanwhile(remove_keys(&call)).await.map_err(|error| Reply::failure(&error))
     }
 
     /// True if a command without keys could affect earlier commands or their replies, or depends on them.
@@ -255,16 +290,17 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         Call {
             connection: Arc::clone(&self.connection),
             caller: self.client.caller,
-            tracks: self.client.tracking.is_some(),
+            tracks: self.client.caches_reads(),
             is_concurrent: !self.work.queue.is_empty(),
             watch: self.client.transactions.watch.clone(),
             draft: None,
             may_block: false,
+            deadline: new_deadline(),
             words,
         }
     }
 
-    /// Applies the client's SELECT and CLIENT TRACKING to later commands.
+    /// Applies the client's SELECT, CLIENT TRACKING and CLIENT CACHING to later commands.
     async fn follow_client(&mut self) {
         let Connection { server, unsent, .. } = &*self.connection;
         if let Some(tracking) = &mut self.client.tracking {
@@ -306,7 +342,8 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             {
                 // Later answers may have taken the memory. They are dropped, and read again, too.
                 self.work.queue.drop_large_values();
-                result = match run(&Call { is_concurrent: false, ..call }) {
+                // Its first deadline may have passed while the client was reading earlier replies.
+                result = match run(&Call { is_concurrent: false, deadline: new_deadline(), ..call }) {
                     Either::Left(result) => result,
                     Either::Right(result) => self.work.meanwhile(result).await,
                 };
@@ -318,10 +355,11 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
     /// Adds the next reply. No reply before it holds a permit any more, so this one does not wait for memory that its
     /// own connection holds.
     async fn reply(&mut self, result: CallResult) {
-        let CommandResult { mut reply, bytes, buffers, mut permit, copies } =
+        let CommandResult { mut reply, bytes, buffers, mut permit, copies, listed } =
             result.unwrap_or_else(|failure| Reply::from(failure).into());
         if bytes >= SMALL_BYTES {
-            let deadline = deadlines::deadline(None);
+            // Not that of the command, which has ended and may have waited for earlier replies since.
+            let deadline = new_deadline();
             // Boxed, because every connection would otherwise have space for this wait.
             let reserved = Box::pin(self.connection.unsent.reserve_buffered(&buffers, bytes, deadline));
             match self.work.meanwhile(reserved).await {
@@ -335,13 +373,16 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         let version = self.client.version;
         match (&mut self.transaction_reply, &reply) {
             (Some(array), item) => {
-                array.add(item, version, permit.is_some(), &mut self.replies);
+                array.add(item, version, permit.is_some() || listed.is_some(), &mut self.replies);
                 self.transaction_reply.take_if(|array| array.is_complete());
             }
-            (None, Reply::ArrayOf(items @ 1..)) => {
+            (None, Reply::ArrayOf(items @ 1..)) if listed.is_none() => {
                 self.transaction_reply = Some(TransactionReply::begin(*items, version));
             }
             (None, reply) => reply.write(version, &mut self.replies),
+        }
+        if let Some(listed) = listed {
+            Box::pin(self.add_names(&listed)).await;
         }
         self.uncounted += 1;
         drop((reply, buffers));
@@ -349,6 +390,16 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             self.replies.text.len() >= SMALL_BYTES && self.connection.unsent.budget().is_low();
         if self.replies.is_full() || must_stay_small || permit.is_some() {
             self.write(permit).await;
+        }
+    }
+
+    /// Adds the items of a reply to KEYS, and writes them whenever the output buffer is full.
+    async fn add_names(&mut self, listed: &KeyList) {
+        for name in listed.names() {
+            Reply::Bulk(name).write(self.client.version, &mut self.replies);
+            if self.replies.is_full() {
+                self.write(None).await;
+            }
         }
     }
 

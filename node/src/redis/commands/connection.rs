@@ -10,7 +10,7 @@ use crate::redis::commands::server::REDIS_VERSION;
 use crate::redis::commands::{Action, Command, MANY};
 use crate::redis::reply::{Reply, excerpt};
 use crate::redis::request::detach;
-use crate::redis::tracking::Tracking;
+use crate::redis::tracking::{Caching, Tracking};
 
 pub(super) const COMMANDS: &[Command] = &[
     Command::plain("ping", 1..=2, |words| {
@@ -107,7 +107,8 @@ fn client(client: &mut Client, server: &RedisServer, words: &[Bytes]) -> Reply {
         (b"getname", []) => Reply::Bulk(client.name.clone()),
         (b"id", []) => Reply::Integer(client.id),
         // Accepted without effect.
-        (b"setinfo", [_, _]) | (b"no-evict" | b"no-touch" | b"caching", [_]) => Reply::OK,
+        (b"setinfo", [_, _]) | (b"no-evict" | b"no-touch", [_]) => Reply::OK,
+        (b"caching", [answer]) => set_caching(client, answer),
         (b"info", []) => {
             let name = excerpt(&client.name);
             Reply::text(format!(
@@ -134,13 +135,26 @@ fn track(client: &mut Client, server: &RedisServer, state: &Bytes, options: &[By
     if client.version < 3 {
         return Reply::error("ERR tracking needs RESP3 here: send HELLO 3 first; REDIRECT is not served");
     }
-    match Tracking::begin(&server.tracker, client.caller, options) {
-        Ok(tracking) => {
-            client.tracking = Some(tracking);
-            Reply::OK
+    let result = match &mut client.tracking {
+        Some(tracking) => tracking.change(options),
+        None => {
+            Tracking::begin(&server.tracker, client.caller, options).map(|new| client.tracking = Some(new))
         }
-        Err(refused) => Reply::error(refused),
+    };
+    result.map_or_else(Reply::error, |()| Reply::OK)
+}
+
+/// CLIENT CACHING. Unlike in Redis it is no error if the client has chosen neither OPTIN nor OPTOUT.
+fn set_caching(client: &mut Client, answer: &Bytes) -> Reply {
+    let caching = match &*answer.to_ascii_uppercase() {
+        b"YES" => Caching::Yes,
+        b"NO" => Caching::No,
+        _ => return Reply::error("ERR syntax error"),
+    };
+    if let Some(tracking) = &mut client.tracking {
+        tracking.selection.set_caching(caching);
     }
+    Reply::OK
 }
 
 /// Replies to COMMAND. The documentation of the commands is that of Redis itself.

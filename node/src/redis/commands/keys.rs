@@ -6,9 +6,9 @@ use bytes::Bytes;
 use groupcache_group::group::Update;
 use groupcache_group::operation::value_of;
 use groupcache_member::cluster::MAX_KEYS;
-use groupcache_ports::deadlines;
 
 use crate::access::rules::Verb;
+use crate::calls::CallError;
 use crate::calls::writes::Writer;
 use crate::redis::call::{Call, CallResult, later};
 use crate::redis::commands::{Command, MANY};
@@ -58,15 +58,19 @@ async fn remove(call: Call) -> CallResult {
         let existed = draft.update(|present| (Update::Remove, value_of(present).is_some()))?;
         return Ok(Reply::Integer(existed.into()).into());
     }
+    Ok(Reply::Integer(remove_keys(&call).await?).into())
+}
+
+/// Runs a DEL or a part of one outside of an atomic transaction. Returns the number of keys that existed.
+pub(in crate::redis) async fn remove_keys(call: &Call) -> Result<i64, CallError> {
     let mut removed = 0;
-    let deadline = deadlines::deadline(None);
     for (group, _, keys) in call.by_group(&call.words[1..])? {
         for chunk in keys.chunks(MAX_KEYS) {
             let keys: Vec<_> = chunk.iter().map(|key| Bytes::copy_from_slice(key)).collect();
             let own = call.announce_writes(&group, &keys);
-            removed += Writer::new(call.calls(), &group).remove_and_count(keys, deadline).await?;
+            removed += Writer::new(call.calls(), &group).remove_and_count(keys, call.deadline).await?;
             own.confirm();
         }
     }
-    Ok(Reply::Integer(removed as i64).into())
+    Ok(removed as i64)
 }

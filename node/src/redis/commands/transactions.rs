@@ -14,7 +14,6 @@ use futures::future::Either;
 use groupcache_group::group::Update;
 use groupcache_group::primary::{Decided, Program};
 use groupcache_group::value::Entry;
-use groupcache_ports::deadlines;
 
 use crate::calls::CallError;
 use crate::calls::incoming::BudgetExhausted;
@@ -72,7 +71,7 @@ async fn read(call: &Call, name: &Bytes) -> Result<Watched, CallError> {
     let (group, key) = Writer::new(call.calls(), &group).updatable(key)?;
     let read = |present: Option<&Entry>| (Update::Keep, KeyState::of(present));
     let invalid = || CallError::Invalid("the key's primary has sent an invalid result".to_owned());
-    let state = match writes::update(&group, key, program, read, deadlines::deadline(None)).await? {
+    let state = match writes::update(&group, key, program, read, call.deadline).await? {
         Decided::Here(state) => state,
         Decided::AtPrimary(output) => program::decode(&output).ok_or_else(invalid)?,
     };
@@ -91,7 +90,7 @@ fn execute(client: &mut Client, call: &Call) -> Running {
         (_, Some(Err(refused))) if watched.is_some() => return Either::Left(Err(refused.into())),
         _ => return Either::Left(Ok(client.transactions.run_one_by_one(commands).into())),
     };
-    if let Some(tracking) = &client.tracking {
+    if let Some(tracking) = client.tracking.as_ref().filter(|_| call.tracks) {
         steps
             .iter()
             .for_each(|(command, words)| tracking.note_reads(&call.tracked_names(command.keys.of(words))));
@@ -169,11 +168,5 @@ pub(super) fn run_steps(call: &Call, group: &str, watched: Option<KeyState>, ste
         replies.push(result.reply);
         copies.extend(result.copies);
     }
-    Ok(CommandResult {
-        reply: Reply::Array(replies),
-        bytes,
-        buffers: vec![reservation],
-        permit: None,
-        copies,
-    })
+    Ok(CommandResult { bytes, buffers: vec![reservation], copies, ..Reply::Array(replies).into() })
 }
