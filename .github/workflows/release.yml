@@ -24,6 +24,7 @@ jobs:
       - uses: actions/checkout@v5
         with: { persist-credentials: false }
       - uses: ./.github/actions/toolchains
+      - run: cargo xtask repository --check
       - run: cargo xtask test package
       - run: cargo xtask package
       - uses: actions/upload-artifact@v4
@@ -53,3 +54,17 @@ jobs:
       - run: cargo xtask publish --sign --github-release
         env:
           GH_TOKEN: ${{ github.token }}
+
+  # A version in an index cannot be replaced, so the indexes come last, each in a job that can be run again.
+  pypi:
+    needs: publish
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      id-token: write # trusted publishing
+    steps:
+      - uses: actions/download-artifact@v4
+        with: { name: package, path: package }
+      - run: mkdir dist && cp package/*.whl dist/
+      - uses: pypa/gh-action-pypi-publish@release/v1
+        with: { skip-existing: true }

@@ -21,27 +21,26 @@ pub(crate) fn folder() -> PathBuf {
     host::workspace().join(FOLDER)
 }
 
-/// Updates the import path and the protobuf code.
+/// Updates the protobuf code.
 ///
 /// # Errors
 /// When Go or protoc is missing, or a file cannot be written.
 pub(crate) fn generate() -> Result<()> {
-    set_import_path(host::workspace(), &import_path(env!("CARGO_PKG_REPOSITORY"))?)?;
     for (file, code) in messages()? {
         fs::write(file, code)?;
     }
     Ok(())
 }
 
-/// Checks that [`generate`] would change nothing.
+/// Checks the import path, and that [`generate`] would change nothing.
 ///
 /// # Errors
-/// When it would, or Go or protoc is missing.
+/// When either is stale, or Go or protoc is missing.
 pub(crate) fn check() -> Result<()> {
     let path = import_path(env!("CARGO_PKG_REPOSITORY"))?;
     ensure!(
         declared_path(host::workspace())? == path,
-        "the Go module must be {path}: run `cargo xtask codegen`"
+        "the Go module must be {path}: run `cargo xtask repository`"
     );
     for (file, code) in messages()? {
         ensure!(fs::read_to_string(&file)? == code, "{} is stale: run `cargo xtask codegen`", file.display());
@@ -52,22 +51,36 @@ pub(crate) fn check() -> Result<()> {
 /// Replaces the import path in the Go files and the pages of the repository at `root`.
 ///
 /// # Errors
-/// When a file cannot be read or written.
+/// When Go is missing, or a file cannot be read or written.
 pub(crate) fn set_import_path(root: &Path, path: &str) -> Result<()> {
     let old = declared_path(root)?;
     if old == path {
         return Ok(());
     }
+    let go_root = run::output(go::command(root)?.args(["env", "GOROOT"]))?;
+    let gofmt = Path::new(go_root.trim()).join("bin/gofmt");
     for file in Tree::read(root)?.files {
         let may_import = [".go", "go.mod", ".md"].iter().any(|ending| file.path.ends_with(ending));
-        if may_import && file.text.contains(&old) {
-            fs::write(root.join(&file.path), file.text.replace(&old, path))?;
+        if !may_import || !file.text.contains(&old) {
+            continue;
+        }
+        let target = root.join(&file.path);
+        fs::write(&target, file.text.replace(&old, path))?;
+        // Imports and requirements are sorted by their paths.
+        if file.path.ends_with(".go") {
+            run::output(Command::new(&gofmt).arg("-w").arg(&target))?;
+        } else if file.path.ends_with("go.mod") {
+            run::output(go::command(root)?.args(["mod", "edit", "-fmt"]).arg(&target))?;
         }
     }
     Ok(())
 }
 
-fn import_path(repository: &str) -> Result<String> {
+/// The import path for a repository's URL, or its placeholder for an empty one.
+///
+/// # Errors
+/// When the URL is invalid.
+pub(crate) fn import_path(repository: &str) -> Result<String> {
     let repository = Location::new(repository, None)?.repository;
     let root = repository.as_deref().map_or(NO_REPOSITORY, |url| url.trim_start_matches("https://"));
     Ok(format!("{root}/{FOLDER}"))

@@ -11,6 +11,7 @@ mod package;
 mod publish;
 mod quickstart;
 mod reference;
+mod repository;
 mod scale;
 mod sim;
 mod test;
@@ -64,6 +65,8 @@ enum Command {
     Cluster(cluster::command::ClusterCommand),
     /// Build the images and load them into a local cluster
     Images(images::command::ImagesCommand),
+    /// Write the repository's URL into the manifests, the Go import path and the pages, before the first release
+    Repository(repository::RepositoryCommand),
     /// Write the files of a release: images, Helm chart, install.yaml, binaries, krew manifest, SBOM and checksums
     Package(package::PackageCommand),
     /// Push a package's images and chart to its registry; optionally sign them and create a GitHub release
@@ -78,7 +81,7 @@ enum Command {
     Tidy,
     /// Check third-party crates: bans, licences, sources
     Deny,
-    /// Generate the Rust and Go code of the .proto files, and set the Go client's import path
+    /// Generate the Rust and Go code of the .proto files
     Codegen {
         /// Write nothing, and fail if the committed files are stale
         #[arg(long)]
@@ -110,6 +113,7 @@ fn main() -> ExitCode {
         Command::Scale(command) => scale::run(&command, &progress),
         Command::Cluster(command) => cluster::command::run(command, &progress),
         Command::Images(command) => images::command::run(&command, &progress),
+        Command::Repository(command) => repository::run(&command),
         Command::Package(command) => package::run(&command, &progress),
         Command::Publish(command) => publish::run(&command, &progress),
         Command::Fuzz(command) => fuzz::run(&command, &progress),
