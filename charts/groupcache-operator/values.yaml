@@ -21,8 +21,8 @@ nodeImage:
 # Image pull Secrets for the operator.
 imagePullSecrets: []
 
-# Defaults for all CacheClusters. A field in a CacheCluster replaces its default. Changes to the first four trigger a
-# rolling update of the clusters that use them.
+# Defaults for all CacheClusters. A field in a CacheCluster replaces its default. Changes can trigger a rolling update
+# of the clusters that use them.
 clusterDefaults:
   # Each Secret must exist in the namespace of the CacheCluster.
   imagePullSecrets: []
@@ -33,6 +33,8 @@ clusterDefaults:
   networkPolicy:
     dataFrom: []
     adminFrom: []
+    # Admits meshed clients although they could then bypass adminFrom. See docs/operations/platform.md.
+    # meshTunnels: Allowed
 
 watch:
   # Namespace, or list of namespaces, to watch for CacheClusters. The operator's permissions are limited to these

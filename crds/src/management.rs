@@ -53,7 +53,8 @@ impl Default for PodDisruptionBudget {
 
 /// Restricts ingress to the nodes. The cluster port accepts only the cluster's own pods and the operator's namespace.
 /// The other ports accept all connections, unless their clients are listed here or in the operator's defaults. Egress
-/// is not restricted. Requires a network plugin that enforces policies.
+/// is not restricted. Requires a network plugin that enforces policies. Another NetworkPolicy cannot restrict what this
+/// one allows.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NetworkPolicy {
@@ -77,6 +78,21 @@ pub struct NetworkPolicy {
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "kubernetes::list_schema::<NetworkPolicyPeer>")]
     pub admin_from: Vec<NetworkPolicyPeer>,
+
+    /// Whether clients may use the tunnels of service meshes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub mesh_tunnels: Option<MeshTunnels>,
+}
+
+/// Whether clients may use the tunnels of Linkerd (port 4143) and Istio ambient (port 15008), which reach every port of
+/// a pod. If unset, the operator's default applies. Without one they may, unless that would bypass `adminFrom` or
+/// `redisFrom`, or expose a cluster port without TLS. A change can trigger a rolling update.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum MeshTunnels {
+    /// The clients of the data and Redis ports may. Restrict the other ports with the mesh's own policies.
+    Allowed,
+    /// Nobody may. All ports bypass Linkerd's proxy, and the nodes cannot run in an ambient mesh.
+    Forbidden,
 }
 
 impl Default for NetworkPolicy {
@@ -86,6 +102,7 @@ impl Default for NetworkPolicy {
             data_from: Vec::new(),
             redis_from: Vec::new(),
             admin_from: Vec::new(),
+            mesh_tunnels: None,
         }
     }
 }

@@ -19,7 +19,10 @@ use crate::management::LabelValue;
         .field_path(".spread"),
     validation = Rule::new("!has(self.minZones) || self.spread == 'Required'")
         .message("minZones must be set only with spread: Required")
-        .field_path(".minZones")
+        .field_path(".minZones"),
+    validation = Rule::new("!has(self.hostSpread) || self.spread == 'Required'")
+        .message("hostSpread must be set only with spread: Required")
+        .field_path(".hostSpread")
 )]
 pub struct Scheduling {
     /// How pods are spread across zones and Kubernetes nodes.
@@ -31,6 +34,10 @@ pub struct Scheduling {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     #[schemars(range(min = 1, max = 16))]
     pub min_zones: Option<i32>,
+
+    /// Whether pods must be spread evenly across Kubernetes nodes.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub host_spread: Option<HostSpread>,
 
     /// Topology spread constraints, which replace those generated from `spread`. A constraint without a `labelSelector`
     /// selects this cluster's pods.
@@ -71,6 +78,16 @@ pub enum Spread {
     Required,
     /// No constraints are generated.
     Disabled,
+}
+
+/// With `spread: Required`, whether pods must be spread evenly across Kubernetes nodes, too. If unset, they must.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum HostSpread {
+    /// Best effort. Pods share a Kubernetes node if their zone has too few.
+    Preferred,
+    /// No Kubernetes node gets a second pod while another has none. If zones have different numbers of them, pods can
+    /// stay pending.
+    Required,
 }
 
 /// A toleration, as in a pod spec.

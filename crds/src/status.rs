@@ -53,9 +53,9 @@ pub struct CacheClusterStatus {
     pub groups: Vec<GroupStatus>,
 
     /// Conditions of the cluster: Available, RingConverged, Progressing, Degraded, ConfigurationApplied,
-    /// CertificatesReady, LoadersReachable, Paused, VotersSpread, Replicated, FeaturesActive, ChangesFollowed (with
-    /// `changeFeeds`), QueriesVerified (while it is False) and PromisesHold (with `goPeers`). Ready summarizes them;
-    /// while it is False, Reconciling or Stalled is set.
+    /// CertificatesReady, LoadersReachable, Paused, ClientsRestricted, VotersSpread, Replicated, FeaturesActive,
+    /// ChangesFollowed (with `changeFeeds`), QueriesVerified and MeshAdmitted (while they are False) and PromisesHold
+    /// (with `goPeers`). Ready summarizes them; while it is False, Reconciling or Stalled is set.
     #[serde(skip_serializing_if = "Vec::is_empty")]
     #[schemars(length(max = 32))]
     #[schemars(extend("x-kubernetes-list-type" = "map", "x-kubernetes-list-map-keys" = ["type"]))]

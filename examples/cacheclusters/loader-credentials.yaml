@@ -15,6 +15,8 @@ metadata:
 spec:
   resources:
     limits: { memory: 256Mi }
+  networkPolicy:
+    dataFrom: [{ podSelector: {} }] # only the pods of this namespace may connect
   groups:
     - name: invoices
       maxBytes: 128Mi

@@ -7,5 +7,7 @@ spec:
   replicas: 3
   resources:
     limits: { memory: 256Mi }
+  networkPolicy:
+    dataFrom: [{ podSelector: {} }] # only the pods of this namespace may connect
   groups:
     - { name: users, loader: Caller, nearCache: Leased, ttlSeconds: 3600 }

@@ -8,6 +8,8 @@ spec:
   resources:
     requests: { cpu: 50m, memory: 64Mi }
     limits: { memory: 128Mi }
+  networkPolicy:
+    dataFrom: [{ podSelector: {} }] # only the pods of this namespace may connect
   groups:
     - name: unicode
       ttlSeconds: 300

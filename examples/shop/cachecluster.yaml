@@ -7,6 +7,8 @@ spec:
   replicas: 3
   resources:
     limits: { memory: 256Mi }
+  networkPolicy:
+    dataFrom: [{ podSelector: {} }] # only the pods of this namespace may connect
   groups:
     - name: pages
       maxBytes: 128Mi

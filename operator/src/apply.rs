@@ -5,6 +5,7 @@ pub mod children;
 pub mod defaults;
 pub mod evict;
 pub mod first_error;
+pub mod linkerd_tunnel;
 pub mod monitors;
 pub mod mounted;
 pub mod node_secrets;

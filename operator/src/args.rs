@@ -36,7 +36,7 @@ pub struct Args {
     pub pod_user: PodUser,
 
     /// Defaults for CacheClusters that do not set these fields: imagePullSecrets, nodeSelector, tolerations,
-    /// priorityClassName, and networkPolicy with dataFrom and adminFrom.
+    /// priorityClassName, and networkPolicy with dataFrom, adminFrom and meshTunnels.
     #[arg(long, value_name = "JSON", default_value = "{}", value_parser = ClusterDefaults::parse)]
     pub cluster_defaults: ClusterDefaults,
 

@@ -184,6 +184,8 @@ async fn run_controller(
             pod_user: args.pod_user,
             cluster: args.cluster_defaults.clone(),
             cluster_label: args.cluster_label.clone(),
+            // The API server's Service has an address of the primary family.
+            is_ipv6: std::env::var("KUBERNETES_SERVICE_HOST").is_ok_and(|host| host.contains(':')),
         },
         push: Push::new(triggers.clone(), metrics.clone()),
         recorder: Recorder::new(client.clone(), reporter),

@@ -107,6 +107,7 @@ pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Acti
     problems.extend(hold.problem);
     let facts = Facts {
         cluster,
+        defaults: &context.defaults.cluster,
         image: pinned.map_or_else(|| plan::image(cluster, &context.defaults), |pinned| &pinned.image),
         waits: pinned.map(|pinned| pinned.until.as_str()),
         statefulset: &statefulset,

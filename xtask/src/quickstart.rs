@@ -9,9 +9,11 @@ use groupcache_local_kubernetes::tools::{host, run};
 /// The directory of the quickstart, relative to the repository root.
 const FOLDER: &str = "examples/quickstart";
 /// The files, in the order in which the demo deletes them.
-pub(crate) const FILES: [&str; 4] = ["load.yaml", "herd.yaml", CLUSTER_FILE, "loader.yaml"];
+pub(crate) const FILES: [&str; 5] = ["load.yaml", "herd.yaml", ACCESS_FILE, CLUSTER_FILE, "loader.yaml"];
 /// The CacheCluster manifest. It can be applied only once the CRD is installed.
 pub(crate) const CLUSTER_FILE: &str = "cachecluster.yaml";
+/// The NetworkPolicy that admits the demo's own requests.
+pub(crate) const ACCESS_FILE: &str = "demo-access.yaml";
 
 /// The path of a file of the quickstart.
 pub(crate) fn path(file: &str) -> PathBuf {

@@ -1505,6 +1505,13 @@ spec:
                     maxItems: 16
                     type: array
                     x-kubernetes-list-type: atomic
+                  meshTunnels:
+                    description: Whether clients may use the tunnels of service meshes.
+                    enum:
+                    - Allowed
+                    - Forbidden
+                    nullable: true
+                    type: string
                   mode:
                     default: Managed
                     description: Whether the operator creates a NetworkPolicy. Choose `Disabled` to create your own.
@@ -2436,6 +2443,13 @@ spec:
                             x-kubernetes-list-type: atomic
                         type: object
                     type: object
+                  hostSpread:
+                    description: Whether pods must be spread evenly across Kubernetes nodes.
+                    enum:
+                    - Preferred
+                    - Required
+                    nullable: true
+                    type: string
                   minZones:
                     description: |-
                       With `spread: Required`, the number of zones that the pods must cover. While fewer zones have a suitable
@@ -2617,6 +2631,9 @@ spec:
                 - fieldPath: .minZones
                   message: 'minZones must be set only with spread: Required'
                   rule: '!has(self.minZones) || self.spread == ''Required'''
+                - fieldPath: .hostSpread
+                  message: 'hostSpread must be set only with spread: Required'
+                  rule: '!has(self.hostSpread) || self.spread == ''Required'''
               serviceMetadata:
                 default: {}
                 description: Additional labels and annotations for the client Services, `<name>` and `<name>-lb`.
@@ -2764,9 +2781,9 @@ spec:
               conditions:
                 description: |-
                   Conditions of the cluster: Available, RingConverged, Progressing, Degraded, ConfigurationApplied,
-                  CertificatesReady, LoadersReachable, Paused, VotersSpread, Replicated, FeaturesActive, ChangesFollowed (with
-                  `changeFeeds`), QueriesVerified (while it is False) and PromisesHold (with `goPeers`). Ready summarizes them;
-                  while it is False, Reconciling or Stalled is set.
+                  CertificatesReady, LoadersReachable, Paused, ClientsRestricted, VotersSpread, Replicated, FeaturesActive,
+                  ChangesFollowed (with `changeFeeds`), QueriesVerified and MeshAdmitted (while they are False) and PromisesHold
+                  (with `goPeers`). Ready summarizes them; while it is False, Reconciling or Stalled is set.
                 items:
                   description: Condition contains details for one aspect of the current state of this API Resource.
                   properties:

@@ -52,7 +52,7 @@ spec:
             - --pod-user={{ .Values.podUser }}
             {{- end }}
             {{- with .Values.clusterDefaults }}
-            {{- if or .imagePullSecrets .nodeSelector .tolerations .priorityClassName .networkPolicy.dataFrom .networkPolicy.adminFrom }}
+            {{- if or .imagePullSecrets .nodeSelector .tolerations .priorityClassName .networkPolicy.dataFrom .networkPolicy.adminFrom .networkPolicy.meshTunnels }}
             - {{ printf "--cluster-defaults=%s" (toJson .) | quote }}
             {{- end }}
             {{- end }}

@@ -259,6 +259,13 @@ fn min_zones_needs_a_required_spread() {
 }
 
 #[test]
+fn host_spread_needs_a_required_spread() {
+    let with = |spread: &str| [("/spec/scheduling", json!({"spread": spread, "hostSpread": "Preferred"}))];
+    assert_eq!(errors(&with("Required")), Vec::<String>::new());
+    assert_rejected(&[(&with("Preferred"), "hostSpread must be set only with spread: Required")]);
+}
+
+#[test]
 fn a_name_that_services_cannot_have_is_rejected() {
     assert_rejected(&[
         (&[("/metadata/name", json!("a".repeat(41)))], "metadata.name must be at most 40 characters"),

@@ -11,7 +11,7 @@ use tokio::time::Instant;
 use crate::apply::applied::AppliedPlan;
 use crate::apply::first_error::FirstError;
 use crate::apply::mounted::{self, SecretCheck};
-use crate::apply::{self, defaults, monitors, node_secrets, orphans};
+use crate::apply::{self, defaults, linkerd_tunnel, monitors, node_secrets, orphans};
 use crate::context::{Context, Error, ReconcileState};
 use crate::decide::plan;
 use crate::decide::surge::Surge;
@@ -106,6 +106,9 @@ async fn apply_changes(
         set.spec.get_or_insert_default().replicas = Some(state.hold.pods().unwrap_or(replicas));
         set.annotations_mut().extend(choice.annotations);
         surge.record(set);
+    }
+    if let Some(present) = &present {
+        linkerd_tunnel::keep_while_needed(&mut wanted, present);
     }
     if let Some(budget) = &mut wanted.budget {
         plan::disruption::do_without(budget, state.capacity.pods_outside_budget());

@@ -152,7 +152,7 @@ fn is_ready(present: &StatefulSet) -> bool {
 }
 
 /// Whether all pods have the current template.
-fn is_updated(present: &StatefulSet) -> bool {
+pub(super) fn is_updated(present: &StatefulSet) -> bool {
     present.status.as_ref().is_some_and(|status| {
         status.observed_generation == present.metadata.generation
             && status.updated_replicas == Some(replicas(present))

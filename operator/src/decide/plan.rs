@@ -2,7 +2,7 @@
 
 pub mod cluster_defaults;
 pub mod disruption;
-mod mesh;
+pub mod mesh;
 pub mod monitor;
 pub mod mounts;
 pub mod network;
@@ -38,6 +38,8 @@ pub struct Defaults {
     pub cluster: ClusterDefaults,
     /// The metric label with the cluster's name, if it is not `cluster`.
     pub cluster_label: Option<String>,
+    /// Whether IPv6 is the primary address family of the Kubernetes cluster.
+    pub is_ipv6: bool,
 }
 
 impl Defaults {
@@ -90,7 +92,7 @@ pub fn children(cluster: &CacheCluster, defaults: &Defaults, mounts: &Mounts) ->
         statefulset: overrides::read(cluster)
             .map(|overrides| statefulset::statefulset(cluster, defaults, mounts, overrides)),
         budget: disruption::budget(cluster),
-        policy: network::policy(cluster, &defaults.namespace),
+        policy: network::policy(cluster, defaults),
         monitor: monitor::monitor(cluster, defaults.cluster_label.as_deref().unwrap_or("cluster")),
     }
 }

@@ -4,10 +4,10 @@ use std::collections::BTreeMap;
 
 use groupcache_settings::quantity::Quantity;
 use jiff::Timestamp;
-use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodSpec};
+use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodSpec, TopologySpreadConstraint};
 use kube::ResourceExt;
 
-use crate::decide::plan::placement::HOSTNAME_LABEL;
+use crate::decide::plan::placement::{HARD, HOSTNAME_LABEL, ZONE_LABEL};
 use crate::names;
 
 /// How long an out-of-memory kill is reported after the container runs again.
@@ -17,8 +17,10 @@ const MEMORY_KILL_REPORTED: jiff::SignedDuration = jiff::SignedDuration::from_mi
 const STUCK_AFTER: jiff::SignedDuration = jiff::SignedDuration::from_mins(1);
 /// The label with the revision of the template from which a pod was created.
 const REVISION_LABEL: &str = "controller-revision-hash";
-/// The scheduler's message for Kubernetes nodes that lack the label of a spread constraint.
-const LABEL_MISSING: &str = "missing required label";
+/// The scheduler's message for Kubernetes nodes that a spread constraint rules out.
+const SPREAD_VIOLATED: &str = "didn't match pod topology spread constraints";
+/// Its suffix for those that lack the constraint's label.
+const LABEL_MISSING: &str = " (missing required label)";
 /// Maximum length of text taken from a pod's status, the API server or a node, in characters.
 const MAX_TEXT: usize = 300;
 
@@ -176,8 +178,7 @@ fn problem(pod: &Pod, now: Timestamp) -> Option<Problem> {
         return Some(stuck_terminating(pod));
     }
     if let Some(("False", "Unschedulable", message)) = condition(pod, "PodScheduled") {
-        let labels = if message.contains(LABEL_MISSING) { required_labels(pod) } else { String::new() };
-        return Some(Problem { reason: UNSCHEDULABLE, text: truncate(&format!("{labels}{message}")) });
+        return Some(unschedulable(pod, message));
     }
     let status = pod.status.as_ref()?;
     let containers = [&status.init_container_statuses, &status.container_statuses].into_iter().flatten();
@@ -195,13 +196,48 @@ fn stuck_terminating(pod: &Pod) -> Problem {
     Problem { reason: STUCK_TERMINATING, text: truncate(&text) }
 }
 
-/// A message prefix with the node labels that the pod's spread constraints require, which the scheduler does not name.
-fn required_labels(pod: &Pod) -> String {
+/// Explains the scheduler's message, which does not say which spread constraints rule out a host.
+fn unschedulable(pod: &Pod, message: &str) -> Problem {
     let constraints = pod.spec.iter().flat_map(|spec| spec.topology_spread_constraints.iter().flatten());
-    let required = constraints.filter(|one| one.when_unsatisfiable == "DoNotSchedule");
+    let required: Vec<_> = constraints.filter(|one| one.when_unsatisfiable == HARD).collect();
+    let unlabeled = message.matches(LABEL_MISSING).count();
+    let mut text = String::new();
+    if unlabeled > 0 {
+        text.push_str(&required_labels(&required));
+    }
+    text.push_str(&truncate(message));
+    if message.matches(SPREAD_VIOLATED).count() > unlabeled {
+        text.push_str(&spread_remedies(&required));
+    }
+    Problem { reason: UNSCHEDULABLE, text }
+}
+
+/// A message prefix with the node labels that these constraints require.
+fn required_labels(required: &[&TopologySpreadConstraint]) -> String {
     let labels: Vec<&str> =
-        required.map(|one| &*one.topology_key).filter(|key| *key != HOSTNAME_LABEL).collect();
+        required.iter().map(|one| &*one.topology_key).filter(|key| *key != HOSTNAME_LABEL).collect();
     format!("needs Kubernetes nodes with the label {} (spec.scheduling): ", labels.join(" and "))
+}
+
+/// A message suffix with the possible causes. The operator may not read hosts, so it cannot tell which one applies.
+fn spread_remedies(required: &[&TopologySpreadConstraint]) -> String {
+    let Some(zones) = required.iter().find(|one| one.topology_key == ZONE_LABEL) else {
+        return String::new();
+    };
+    let mut remedies = Vec::new();
+    if required.iter().any(|one| one.topology_key == HOSTNAME_LABEL) {
+        remedies.push(
+            " If zones have different numbers of hosts, an even spread over zones conflicts with one over hosts: add \
+             hosts to the smallest zone, or set spec.scheduling.hostSpread to Preferred."
+                .to_owned(),
+        );
+    }
+    if let Some(minimum) = zones.min_domains {
+        remedies.push(format!(
+            " If fewer than {minimum} zones have hosts, add some, or lower spec.scheduling.minZones."
+        ));
+    }
+    remedies.concat()
 }
 
 fn container_problem(status: &ContainerStatus, now: Timestamp) -> Option<Problem> {
@@ -259,9 +295,12 @@ pub fn truncate(text: &str) -> String {
 
 #[cfg(test)]
 mod tests {
+    use groupcache_crds::CacheCluster;
     use serde_json::json;
 
     use super::*;
+    use crate::decide::plan::mounts::Mounts;
+    use crate::decide::plan::{Defaults, children};
 
     fn read(status: &serde_json::Value) -> PodFacts {
         let pod = json!({"metadata": {"name": "c-0", "uid": "u", "labels": {REVISION_LABEL: "c-1"}}, "status": status});
@@ -334,6 +373,37 @@ mod tests {
         let label =
             "needs Kubernetes nodes with the label topology.kubernetes.io/zone (spec.scheduling): 0/2 nodes";
         assert!(text.starts_with(label), "{text}");
+    }
+
+    /// The first message is that of kube-scheduler 1.34 for the sixth pod, with three, two and one hosts in the zones.
+    #[test]
+    fn a_conflict_between_zones_and_hosts_is_named_with_its_remedy() {
+        let conflict = "0/6 nodes are available: 6 node(s) didn't match pod topology spread constraints. no new claims \
+            to deallocate, preemption: 0/6 nodes are available: 6 No preemption victims found for incoming pod.";
+        let unlabeled = "0/2 nodes are available: 2 node(s) didn't match pod topology spread constraints (missing \
+            required label).";
+        let full = "0/6 nodes are available: 6 Insufficient memory.";
+        let required = json!({"spread": "Required", "minZones": 3});
+        let shared_hosts = json!({"spread": "Required", "minZones": 3, "hostSpread": "Preferred"});
+        for (scheduling, message, expected) in [
+            (&required, conflict, [true, true]),
+            (&json!({"spread": "Required"}), conflict, [true, false]),
+            (&shared_hosts, conflict, [false, true]),
+            (&required, unlabeled, [false, false]),
+            (&required, full, [false, false]),
+        ] {
+            let spec = serde_json::from_value(json!({"scheduling": scheduling})).expect("a spec");
+            let plan = children(&CacheCluster::new("c", spec), &Defaults::default(), &Mounts::default());
+            let mut pod = json!(plan.statefulset.expect("one"))["spec"]["template"].take();
+            pod["status"] = json!({"conditions": [
+                {"type": "PodScheduled", "status": "False", "reason": "Unschedulable", "message": message},
+            ]});
+            let pod = serde_json::from_value(pod).expect("a pod");
+            let text = problem(&pod, Timestamp::UNIX_EPOCH).expect("a problem").text;
+            let remedies = ["set spec.scheduling.hostSpread to Preferred", "fewer than 3 zones"];
+            assert_eq!(remedies.map(|remedy| text.contains(remedy)), expected, "{text}");
+            assert!(text.contains(message), "{text}");
+        }
     }
 
     /// Catches: a rollback that waits forever for a pod without a known cause.

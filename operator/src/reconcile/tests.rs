@@ -1,6 +1,7 @@
 //! Tests sequences of reconciles against a fake API server, for order-dependent behavior.
 
 mod key_value;
+mod mesh;
 mod scheduling;
 mod world;
 

@@ -32,6 +32,10 @@ pub const REPLICATED: &str = "Replicated";
 pub const FEATURES_ACTIVE: &str = "FeaturesActive";
 /// No zone or host has a majority of the voters. Absent while the ring has no voters.
 pub const VOTERS_SPREAD: &str = "VotersSpread";
+/// The spec restricts who may use the data port.
+pub const CLIENTS_RESTRICTED: &str = "ClientsRestricted";
+/// Present only while clients may not use the tunnels of service meshes, although the spec does not forbid them.
+pub const MESH_ADMITTED: &str = "MeshAdmitted";
 
 /// The cluster matches its spec. A summary of the others, like the next two.
 pub const READY: &str = "Ready";
@@ -148,6 +152,16 @@ pub mod reason {
     pub const MAJORITY_IN_ONE_ZONE: &str = "MajorityInOneZone";
     /// VotersSpread: one host has a majority.
     pub const MAJORITY_ON_ONE_HOST: &str = "MajorityOnOneHost";
+    /// ClientsRestricted: clients need a token.
+    pub const TOKENS_REQUIRED: &str = "TokensRequired";
+    /// ClientsRestricted: the NetworkPolicy lists the clients.
+    pub const CLIENTS_LISTED: &str = "ClientsListed";
+    /// ClientsRestricted: there are no tokens, and the operator manages no NetworkPolicy.
+    pub const POLICY_NOT_MANAGED: &str = "PolicyNotManaged";
+    /// ClientsRestricted: there are no tokens, and the NetworkPolicy admits everyone.
+    pub const OPEN_TO_ALL: &str = "OpenToAll";
+    /// MeshAdmitted: a tunnel would bypass a restriction.
+    pub const WOULD_WIDEN_ACCESS: &str = "WouldWidenAccess";
     /// Degraded: nothing is wrong.
     pub const AS_EXPECTED: &str = "AsExpected";
 }

@@ -14,6 +14,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 
 use crate::certificates;
 use crate::decide::deferred::Deferral;
+use crate::decide::plan::cluster_defaults::ClusterDefaults;
 use crate::decide::surge;
 use crate::names;
 use crate::observe::pods::{NAME_TAKEN, PodFacts, Problem};
@@ -28,6 +29,8 @@ use crate::report::conditions::{
 pub struct Facts<'a> {
     /// The object with its previous status.
     pub cluster: &'a CacheCluster,
+    /// The platform's defaults for its spec.
+    pub defaults: &'a ClusterDefaults,
     /// The image of its nodes.
     pub image: &'a str,
     /// What the operator's new default image is waiting for.
@@ -81,6 +84,9 @@ pub fn status(facts: &Facts<'_>) -> CacheClusterStatus {
         facts.loaders_reachable(),
         facts.paused(),
     ];
+    let with_defaults = facts.defaults.fill(facts.cluster);
+    findings.push(access::clients_restricted(&with_defaults));
+    findings.extend(access::mesh_admitted(&with_defaults));
     findings.extend(voters::spread(&facts.ledger.snapshot, facts.endpoints));
     findings.extend(facts.changes_followed());
     findings.extend(facts.queries_verified());
@@ -364,6 +370,7 @@ fn count(number: usize) -> i32 {
     i32::try_from(number).unwrap_or(i32::MAX)
 }
 
+mod access;
 mod deferred;
 mod degraded;
 mod features;

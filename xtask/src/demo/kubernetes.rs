@@ -15,7 +15,7 @@ use crate::demo::results::Report;
 use crate::demo::steps;
 use crate::demo::target::{Choice, Target};
 use crate::demo::{debug_build_warning, print_results};
-use crate::quickstart::CLUSTER_FILE;
+use crate::quickstart::{self, ACCESS_FILE, CLUSTER_FILE};
 
 /// The name of the `CacheCluster` in `examples/quickstart`.
 const NAME: &str = "quickstart";
@@ -37,12 +37,15 @@ pub(crate) fn run(choice: Choice, optimised: bool, output: Output, progress: &Pr
     progress.step("applying examples/quickstart", || {
         target.apply("loader.yaml", &images)?;
         target.apply(CLUSTER_FILE, &images)?;
+        target.apply(ACCESS_FILE, &images)?;
         target.kubectl(&["rollout", "status", "deployment/unicode-loader", READY_TIMEOUT])?;
         Ok(())
     })?;
     progress.step("waiting for the cluster", || wait_available(&target))?;
     interrupt.check()?;
-    let results = steps::run(&Quickstart { target: &target, images: &images }, progress)?;
+    let results = steps::run(&Quickstart { target: &target, images: &images }, progress);
+    target.kubectl(&["delete", "--filename", &quickstart::path(ACCESS_FILE).to_string_lossy()])?;
+    let results = results?;
     let columns = target.kubectl(&["get", "cachecluster", NAME])?;
     print_results(&results, output, &format!("{columns}\n{}", debug_build_warning(optimised)), || {
         target.next_commands(COLD_KEY, &images)

@@ -27,6 +27,8 @@ edits:
   podDisruptionBudget: { to: { maxUnavailable: 2 } }
   networkPolicy: { to: { dataFrom: [{ podSelector: {} }] } }
   networkPolicy.mode: { to: Disabled }
+  networkPolicy.meshTunnels: { to: Forbidden }
+  networkPolicy.adminFrom: { to: [{ podSelector: {} }] }
   monitoring: { to: { podMonitor: { mode: Managed } } }
   tls.data: { to: { secretName: certificate } }
   tls.peer: { to: { mode: CaSecret, secretName: authority, certificateDays: 30 } }

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 
 use groupcache_crds::CacheCluster;
 use groupcache_crds::cluster::SecretName;
-use groupcache_crds::management::LabelValue;
+use groupcache_crds::management::{LabelValue, MeshTunnels};
 use groupcache_crds::scheduling::Toleration;
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
 use serde::{Deserialize, Serialize};
@@ -28,6 +28,7 @@ pub struct ClusterDefaults {
 struct Sources {
     data_from: Vec<NetworkPolicyPeer>,
     admin_from: Vec<NetworkPolicyPeer>,
+    mesh_tunnels: Option<MeshTunnels>,
 }
 
 impl ClusterDefaults {
@@ -55,6 +56,7 @@ impl ClusterDefaults {
         fill(&mut spec.scheduling.priority_class_name, &class);
         fill(&mut spec.network_policy.data_from, &self.network_policy.data_from);
         fill(&mut spec.network_policy.admin_from, &self.network_policy.admin_from);
+        fill(&mut spec.network_policy.mesh_tunnels, &self.network_policy.mesh_tunnels);
         cluster
     }
 }

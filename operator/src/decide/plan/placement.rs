@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use groupcache_crds::scheduling::{Scheduling, Spread};
+use groupcache_crds::scheduling::{HostSpread, Scheduling, Spread};
 use k8s_openapi::api::core::v1::{
     Affinity, PodAffinityTerm, PodSpec, Toleration, TopologySpreadConstraint, WeightedPodAffinityTerm,
 };
@@ -15,7 +15,10 @@ const SYSTEM: (&str, &str) = ("kubernetes.io/os", "linux");
 /// The host name label, which every Kubernetes node has.
 pub const HOSTNAME_LABEL: &str = "kubernetes.io/hostname";
 /// The zone label. On-premises clusters often lack it.
-const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+pub const ZONE_LABEL: &str = "topology.kubernetes.io/zone";
+/// What the scheduler does with a pod that would violate a hard constraint, and with one that would violate a soft one.
+pub const HARD: &str = "DoNotSchedule";
+const SOFT: &str = "ScheduleAnyway";
 /// The weight of the zone preference, out of 100, so that the user's preferences can outweigh it.
 const ZONE_WEIGHT: i32 = 50;
 
@@ -48,14 +51,7 @@ fn spread(scheduling: &Scheduling, selector: &LabelSelector) -> Option<Vec<Topol
         }
         return Some(constraints);
     }
-    // If a Kubernetes node lacks the label of one soft constraint, the scheduler ignores all of them for that node. The
-    // zone preference is therefore expressed as an affinity rule.
-    let (when_unsatisfiable, labels): (_, &[&str]) = match scheduling.spread {
-        Spread::Preferred => ("ScheduleAnyway", &[HOSTNAME_LABEL]),
-        Spread::Required => ("DoNotSchedule", &[ZONE_LABEL, HOSTNAME_LABEL]),
-        Spread::Disabled => return None,
-    };
-    let constraint = |key: &str| TopologySpreadConstraint {
+    let constraint = |key: &str, when_unsatisfiable: &str| TopologySpreadConstraint {
         max_skew: 1,
         min_domains: scheduling.min_zones.filter(|_| key == ZONE_LABEL),
         topology_key: key.to_owned(),
@@ -65,7 +61,16 @@ fn spread(scheduling: &Scheduling, selector: &LabelSelector) -> Option<Vec<Topol
         node_taints_policy: Some("Honor".to_owned()),
         ..TopologySpreadConstraint::default()
     };
-    Some(labels.iter().map(|label| constraint(label)).collect())
+    match scheduling.spread {
+        // If a Kubernetes node lacks the label of one soft constraint, the scheduler ignores all of them for that node.
+        // The zone preference is therefore expressed as an affinity rule.
+        Spread::Preferred => Some(vec![constraint(HOSTNAME_LABEL, SOFT)]),
+        Spread::Required => {
+            let hosts = if scheduling.host_spread == Some(HostSpread::Preferred) { SOFT } else { HARD };
+            Some(vec![constraint(ZONE_LABEL, HARD), constraint(HOSTNAME_LABEL, hosts)])
+        }
+        Spread::Disabled => None,
+    }
 }
 
 /// The user's rules, and the preference for a zone with few nodes of this cluster.

@@ -8,7 +8,6 @@ use std::collections::BTreeMap;
 
 use groupcache_control::handoff::handoff_time;
 use groupcache_crds::CacheCluster;
-use groupcache_crds::management::Keep;
 use groupcache_crds::tls::PeerTlsMode;
 use groupcache_tls::credentials::{CHAIN_FILE, KEY_FILE, ROOTS_FILE};
 use k8s_openapi::api::apps::v1::{StatefulSet, StatefulSetSpec, StatefulSetUpdateStrategy};
@@ -101,9 +100,7 @@ fn template(
     // The user's metadata may have the same annotation.
     annotations.entry(EVICTABLE_VOLUMES.to_owned()).or_insert_with(|| SNAPSHOT.to_owned());
     mesh::mark_ports_opaque(&mut metadata);
-    if cluster.spec.network_policy.mode == Keep::Managed {
-        mesh::skip_inbound_proxy(&mut metadata);
-    }
+    mesh::skip_inbound_proxy(&mut metadata, cluster);
     PodTemplateSpec {
         metadata: Some(metadata),
         spec: Some(overrides::merge(

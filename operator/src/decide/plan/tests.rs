@@ -169,17 +169,23 @@ fn min_zones_counts_missing_zones_as_empty_ones() {
     assert_eq!(minimums, [("topology.kubernetes.io/zone", Some(3)), ("kubernetes.io/hostname", None)]);
 }
 
-/// Catches: meshed clients that arrive at Linkerd's port 4143, which the policy blocks.
+/// Catches: a changed constraint for existing manifests; a preference for hosts that also gives up the zones.
 #[test]
-fn exactly_the_ports_of_the_network_policy_bypass_linkerds_inbound_proxy() {
+fn only_the_spread_over_hosts_can_be_a_preference() {
+    let strictness = |fields: &str| {
+        let pods = template(&format!("scheduling: {{ spread: Required, {fields} }}")).spec.expect("a spec");
+        let constraints = pods.topology_spread_constraints.expect("constraints");
+        constraints.into_iter().map(|one| one.when_unsatisfiable).collect::<Vec<_>>()
+    };
+    assert_eq!(strictness(""), ["DoNotSchedule"; 2]);
+    assert_eq!(strictness("hostSpread: Required"), ["DoNotSchedule"; 2]);
+    assert_eq!(strictness("hostSpread: Preferred"), ["DoNotSchedule", "ScheduleAnyway"]);
+}
+
+#[test]
+fn the_ports_that_bypass_linkerd_are_up_to_a_user_with_a_policy_or_an_annotation() {
     let skipped =
         |spec: &str| template(spec).metadata?.annotations?.remove("config.linkerd.io/skip-inbound-ports");
-    let policy = network::policy(&cluster("quick", "redis: {}"), "system").expect("a policy");
-    let rules = policy.spec.and_then(|spec| spec.ingress).expect("rules");
-    let ports = rules.into_iter().flat_map(|rule| rule.ports.expect("ports"));
-    let mut allowed: Vec<_> = ports.map(|port| serde_json::json!(port.port).to_string()).collect();
-    allowed.sort();
-    assert_eq!(skipped("redis: {}"), Some(allowed.join(",")));
     assert_eq!(skipped("networkPolicy: { mode: Disabled }"), None);
     let own = "podMetadata: { annotations: { config.linkerd.io/skip-inbound-ports: '8081' } }";
     assert_eq!(skipped(own).as_deref(), Some("8081"));

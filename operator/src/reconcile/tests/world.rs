@@ -160,6 +160,7 @@ impl World {
             self.server.delete(&name);
         }
         let mut endpoints = Vec::new();
+        let mut updated = 0;
         for name in (0..replicas).map(|ordinal| format!("c-{ordinal}")) {
             let path = format!("pods/{name}");
             if self.server.get(&path).is_none() {
@@ -172,7 +173,9 @@ impl World {
                 pod["status"] = json!({"phase": "Running", "conditions": [ready]});
                 self.server.put(&path, pod);
             }
-            let uid = self.server.get(&path).expect("a pod")["metadata"]["uid"].clone();
+            let metadata = self.server.get(&path).expect("a pod")["metadata"].take();
+            updated += u64::from(metadata["labels"]["controller-revision-hash"] == revision);
+            let uid = &metadata["uid"];
             let real = self.first.filter(|_| name == "c-0").map(|first| first.ip().to_string());
             endpoints
                 .push(json!({"addresses": [real.unwrap_or(name.clone())], "conditions": {"serving": true},
@@ -183,7 +186,7 @@ impl World {
         let slice =
             json!({"addressType": "IPv4", "metadata": {"name": "c"}, "endpoints": endpoints, "ports": ports});
         self.server.put("endpointslices/c", slice);
-        set["status"] = json!({"replicas": replicas, "updateRevision": revision,
+        set["status"] = json!({"replicas": replicas, "updatedReplicas": updated, "updateRevision": revision,
             "observedGeneration": set["metadata"]["generation"]});
         self.server.put("statefulsets/c", set);
     }

@@ -1,5 +1,6 @@
 //! Tests that each kind of failure is reported by the right conditions.
 
+mod access;
 mod deferred;
 mod feeds;
 mod key_value;
@@ -26,6 +27,7 @@ const V: Version = Version::new(2, 4);
 /// A healthy cluster of three nodes.
 struct World {
     cluster: CacheCluster,
+    defaults: ClusterDefaults,
     statefulset: StatefulSet,
     pods: Vec<PodFacts>,
     leftover: Vec<String>,
@@ -64,6 +66,7 @@ impl World {
             || Report { applied: Some(Applied { version: V, ring_hash, boot: 1 }), ..Report::default() };
         World {
             cluster,
+            defaults: ClusterDefaults::default(),
             statefulset: serde_json::from_value(statefulset).expect("a StatefulSet"),
             pods: names.iter().map(|name| pod(name)).collect(),
             leftover: Vec::new(),
@@ -109,6 +112,7 @@ impl World {
         let settlement = Settlement { settled: self.settled, waits: self.waits.clone() };
         status(&Facts {
             cluster: &self.cluster,
+            defaults: &self.defaults,
             image: "image:1",
             waits: self.new_image,
             statefulset: &self.statefulset,
@@ -201,6 +205,7 @@ fn a_healthy_cluster_has_good_conditions() {
             "CertificatesReady=True/Disabled",
             "LoadersReachable=True/NoLoaders",
             "Paused=False/Managed",
+            "ClientsRestricted=False/OpenToAll",
             "Ready=True/Complete",
         ]
     );

@@ -6,7 +6,7 @@ use groupcache_local_kubernetes::api_server::ApiServer;
 use crate::test::chart::template;
 
 /// Chart values, with strings that the rendered objects must and must not contain.
-const EXPECTED: [(&[&str], &[&str], &[&str]); 5] = [
+const EXPECTED: [(&[&str], &[&str], &[&str]); 6] = [
     (
         &[],
         &["kubernetes.io/os: linux", "runAsUser: 65532", "runAsGroup: 65532"],
@@ -17,6 +17,7 @@ const EXPECTED: [(&[&str], &[&str], &[&str]); 5] = [
         &["--cluster-defaults=", r#"{\"pool\":\"memory\"}"#],
         &["pool: memory"],
     ),
+    (&["clusterDefaults.networkPolicy.meshTunnels=Allowed"], &[r#"\"meshTunnels\":\"Allowed\""#], &[]),
     (&["nodeSelector.disk=fast"], &["kubernetes.io/os: linux", "disk: fast"], &[]),
     (
         &["podUser=Assigned"],

@@ -132,7 +132,7 @@ spec:
       annotations:
         cluster-autoscaler.kubernetes.io/safe-to-evict-local-volumes: snapshot
         config.linkerd.io/opaque-ports: 6379,8080,8081
-        config.linkerd.io/skip-inbound-ports: 6379,8080,8081,9090
+        config.linkerd.io/skip-inbound-ports: 8081,9090
         groupcache.dev/cluster-uid: 0f
       labels:
         app.kubernetes.io/component: cache
@@ -349,6 +349,10 @@ spec:
       protocol: TCP
     - port: 9090
       protocol: TCP
+    - port: 4143
+      protocol: TCP
+    - port: 15008
+      protocol: TCP
   - from:
     - podSelector:
         matchLabels:
@@ -359,6 +363,23 @@ spec:
           kubernetes.io/metadata.name: operators
     ports:
     - port: 8081
+      protocol: TCP
+  - from:
+    - podSelector:
+        matchLabels:
+          app.kubernetes.io/name: groupcache
+          groupcache.dev/cluster: quick
+    - namespaceSelector:
+        matchLabels:
+          kubernetes.io/metadata.name: operators
+      podSelector:
+        matchLabels:
+          app.kubernetes.io/component: operator
+          app.kubernetes.io/part-of: groupcache
+    ports:
+    - port: 4143
+      protocol: TCP
+    - port: 15008
       protocol: TCP
   podSelector:
     matchLabels:

@@ -1,15 +1,27 @@
 //! Evaluates the policy like a network plugin would, because the test network does not enforce policies.
 
+mod meshes;
+
 use std::collections::BTreeMap;
+use std::fs;
+use std::path::Path;
 
 use serde_json::json;
 
 use super::*;
 
-/// A pod that opens a connection.
-struct Source {
-    namespace: &'static str,
-    labels: BTreeMap<String, String>,
+/// What opens a connection.
+enum Source {
+    Pod {
+        namespace: &'static str,
+        labels: BTreeMap<String, String>,
+    },
+    /// A single address that is not a pod's, in CIDR notation.
+    Address(&'static str),
+}
+
+fn defaults() -> Defaults {
+    Defaults { node_image: "node:1".into(), namespace: "groupcache-system".into(), ..Defaults::default() }
 }
 
 fn cluster(name: &str) -> CacheCluster {
@@ -19,7 +31,7 @@ fn cluster(name: &str) -> CacheCluster {
 }
 
 fn pod(namespace: &'static str, labels: BTreeMap<String, String>) -> Source {
-    Source { namespace, labels }
+    Source::Pod { namespace, labels }
 }
 
 fn node_of(namespace: &'static str, cluster: &CacheCluster) -> Source {
@@ -39,13 +51,17 @@ fn selects(selector: &LabelSelector, labels: &BTreeMap<String, String>) -> bool 
 /// As the API documents `NetworkPolicyPeer`: without a namespace selector, a pod selector refers to the policy's own
 /// namespace; with one, both must match.
 fn is_from(peer: &NetworkPolicyPeer, policy_namespace: &str, source: &Source) -> bool {
-    assert!(peer.ip_block.is_none(), "addresses are not supported here");
-    let of_namespace = [(NAMESPACE_NAME.to_owned(), source.namespace.to_owned())].into();
+    let (namespace, labels) = match (source, &peer.ip_block) {
+        (Source::Pod { namespace, labels }, None) => (*namespace, labels),
+        (Source::Address(address), Some(block)) => return block.cidr == *address,
+        _ => return false,
+    };
+    let of_namespace = [(NAMESPACE_NAME.to_owned(), namespace.to_owned())].into();
     let namespace_fits = peer
         .namespace_selector
         .as_ref()
-        .map_or(source.namespace == policy_namespace, |selector| selects(selector, &of_namespace));
-    let pod_fits = peer.pod_selector.as_ref().is_none_or(|selector| selects(selector, &source.labels));
+        .map_or(namespace == policy_namespace, |selector| selects(selector, &of_namespace));
+    let pod_fits = peer.pod_selector.as_ref().is_none_or(|selector| selects(selector, labels));
     namespace_fits && pod_fits
 }
 
@@ -75,7 +91,7 @@ fn allows(policy: &NetworkPolicy, target: &CacheCluster, source: &Source, port: 
 fn only_nodes_of_the_cluster_and_the_operators_namespace_reach_the_cluster_port() {
     let ours = cluster("ours");
     let other = cluster("other");
-    let policy = policy(&ours, "groupcache-system").expect("a policy");
+    let policy = policy(&ours, &defaults()).expect("a policy");
     let app = || BTreeMap::from([("app".to_owned(), "web".to_owned())]);
     let sources = [
         ("a node of the cluster", node_of("shop", &ours), true),
@@ -99,14 +115,9 @@ fn only_nodes_of_the_cluster_and_the_operators_namespace_reach_the_cluster_port(
 fn the_policy_selects_exactly_the_pods_of_the_cluster() {
     let ours = cluster("ours");
     let other = cluster("other");
-    let policy = policy(&ours, "groupcache-system").expect("a policy");
-    let defaults = crate::decide::plan::Defaults {
-        node_image: "node:1".into(),
-        namespace: "groupcache-system".into(),
-        ..crate::decide::plan::Defaults::default()
-    };
+    let policy = policy(&ours, &defaults()).expect("a policy");
     let statefulset =
-        crate::decide::plan::children(&ours, &defaults, &crate::decide::plan::mounts::Mounts::default())
+        crate::decide::plan::children(&ours, &defaults(), &crate::decide::plan::mounts::Mounts::default())
             .statefulset
             .unwrap();
     let template =
@@ -122,7 +133,7 @@ fn each_port_accepts_only_the_clients_in_the_spec() {
     let reached = |settings: serde_json::Value, source: &'static str| {
         let mut ours = cluster("ours");
         ours.spec = serde_json::from_value(json!({"redis": {}, "networkPolicy": settings})).expect("a spec");
-        let policy = policy(&ours, "groupcache-system").expect("a policy");
+        let policy = policy(&ours, &defaults()).expect("a policy");
         let ports = [8080, 6379, 9090, 8081].into_iter();
         ports.filter(|port| allows(&policy, &ours, &pod(source, BTreeMap::new()), *port)).collect::<Vec<_>>()
     };
@@ -133,4 +144,29 @@ fn each_port_accepts_only_the_clients_in_the_spec() {
     assert_eq!(reached(both(), "other"), [0; 0]);
     let redis = || json!({"dataFrom": from("web"), "redisFrom": from("rails")});
     assert_eq!((reached(redis(), "web"), reached(redis(), "rails")), (vec![8080, 9090], vec![6379, 9090]));
+}
+
+/// Catches: an example that users copy, and that lets every pod read and write every key.
+#[test]
+fn every_example_lists_its_clients_or_requires_tokens() {
+    let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples");
+    let folders = fs::read_dir(examples).expect("the examples").flatten();
+    let files = folders.flat_map(|folder| fs::read_dir(folder.path()).into_iter().flatten().flatten());
+    let mut checked = 0;
+    for file in files.map(|file| file.path()) {
+        // That one only adds a group to the quickstart.
+        if file.extension().is_none_or(|extension| extension != "yaml") || file.ends_with("group.yaml") {
+            continue;
+        }
+        let text = fs::read_to_string(&file).expect("text");
+        for object in text.split("\n---\n").filter(|object| object.contains("\nkind: CacheCluster\n")) {
+            let mut example: CacheCluster = serde_yaml::from_str(object).expect("a CacheCluster");
+            example.metadata.namespace = Some("shop".into());
+            let policy = policy(&example, &defaults()).expect("a policy");
+            let is_open = allows(&policy, &example, &pod("other", BTreeMap::new()), names::DATA_PORT);
+            assert!(!is_open || example.spec.access.is_some(), "{}", file.display());
+            checked += 1;
+        }
+    }
+    assert!(checked > 10, "only {checked} examples were found");
 }
