@@ -68,3 +68,18 @@ jobs:
       - run: mkdir dist && cp package/*.whl dist/
       - uses: pypa/gh-action-pypi-publish@release/v1
         with: { skip-existing: true }
+
+  npm:
+    needs: publish
+    runs-on: ubuntu-24.04
+    timeout-minutes: 15
+    permissions:
+      id-token: write # the provenance statement
+    steps:
+      - uses: actions/download-artifact@v4
+        with: { name: package, path: package }
+      - uses: actions/setup-node@v4
+        with: { node-version: 24, registry-url: "https://registry.npmjs.org" }
+      - run: npm publish --provenance --access public ./package/groupcache-client-*.tgz
+        env:
+          NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}
