@@ -3,12 +3,14 @@
 pub(crate) mod build;
 mod chart;
 mod checks;
+mod checkstyle;
 mod clients;
 mod compatibility;
 pub(crate) mod compiled;
 mod empty_objects;
 mod examples;
 mod go_client;
+mod hung_node;
 mod instructions;
 mod kubernetes;
 mod load_tokens;

@@ -1,9 +1,9 @@
 // Reads a user through the cache, and then invalidates it: client.js ADDRESS KEY.
-import { readFileSync } from "node:fs";
 import { promisify } from "node:util";
 
 import { credentials } from "@grpc/grpc-js";
 
+import { options } from "./channel.js";
 import { CacheServiceClient, GetRequest, type GetResponse, RemoveRequest } from "./generated/groupcache/v1/cache.js";
 
 const [address, name] = process.argv.slice(2);
@@ -11,9 +11,7 @@ if (address === undefined || name === undefined) {
   throw new Error("usage: client.js ADDRESS KEY");
 }
 
-// The service config sets deadlines, load balancing and retries.
-const config = readFileSync("generated/service-config.json", "utf8");
-const cache = new CacheServiceClient(address, credentials.createInsecure(), { "grpc.service_config": config });
+const cache = new CacheServiceClient(address, credentials.createInsecure(), options);
 const get = promisify<GetRequest, GetResponse>(cache.get.bind(cache));
 const remove = promisify<RemoveRequest, unknown>(cache.remove.bind(cache));
 

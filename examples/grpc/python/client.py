@@ -1,17 +1,16 @@
 """Reads a user through the cache, and then invalidates it: client.py ADDRESS KEY."""
 
 import sys
-from pathlib import Path
 
 import grpc
 from groupcache.v1.cache_pb2 import GetRequest, GetResponse, RemoveRequest
 from groupcache.v1.cache_pb2_grpc import CacheServiceStub
 
+from channel import options
+
 
 def main(address: str, key: bytes) -> None:
-    # The service config sets deadlines, load balancing and retries.
-    config = Path("generated/service-config.json").read_text(encoding="utf-8")
-    with grpc.insecure_channel(address, options=[("grpc.service_config", config)]) as channel:
+    with grpc.insecure_channel(address, options=options()) as channel:
         cache = CacheServiceStub(channel)
 
         response: GetResponse = cache.Get(GetRequest(group="users", key=key))

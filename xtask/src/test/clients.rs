@@ -19,11 +19,11 @@ use serde_json::Value;
 use crate::go_module;
 use crate::test::server::{self, Server, curl};
 use crate::test::world::World;
-use crate::test::{go_client, load_tokens, python_client};
+use crate::test::{checkstyle, go_client, hung_node, load_tokens, python_client};
 
 const COMPOSE: &str = "docker-compose=5.5.1";
 const SHELLCHECK: &str = "shellcheck=0.11";
-const LANGUAGES: [&str; 3] = ["go", "python", "node"];
+const LANGUAGES: [&str; 4] = ["go", "python", "node", "java"];
 const OPENAPI_CHECK: &str = "e2e/openapi/check.py";
 /// The test programs that use Redis clients, with a directory for each language.
 const REDIS_TESTS: [&str; 2] = ["e2e/redis-clients", "e2e/frameworks"];
@@ -58,7 +58,13 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         let tested = test_all(&examples, &python_path, &node, progress);
         let wait = || linting.join().unwrap_or_else(|payload| panic::resume_unwind(payload));
         tested.and(progress.step("waiting for the linters", wait))
-    })
+    })?;
+    if world.all {
+        progress.step("generated gRPC clients while a node hangs", || {
+            hung_node::check(&node, |language| examples.program(language, "calls"))
+        })?;
+    }
+    Ok(())
 }
 
 fn test_all(examples: &Examples, python_path: &OsString, node: &Path, progress: &Progress) -> Result<()> {
@@ -112,17 +118,24 @@ impl Examples {
         python
     }
 
-    /// The command of the `client` or the `loader` in a language.
+    /// The command of the program `client`, `loader` or `calls` in a language.
     fn program(&self, language: &str, name: &str) -> Command {
         let folder = self.folder(language);
         let mut command = match language {
             "go" => Command::new(folder.join("dist").join(name)),
             "python" => Command::new("python3"),
+            "java" => Command::new("java"),
             _ => Command::new("node"),
         };
         if language == "python" {
             let path = format!("generated:{}", self.root.join(PYTHON_LIBRARIES).display());
             command.env("PYTHONPATH", path).env("PYTHONUTF8", "1").arg(format!("{name}.py"));
+        }
+        if language == "java" {
+            let class = format!("example.{}{}", name[..1].to_uppercase(), &name[1..]);
+            command.args(["-XX:TieredStopAtLevel=1", "-cp", "target/classes:target/dependency/*", &class]);
+            // Java decodes its arguments as the locale says.
+            command.env("LC_ALL", "C.UTF-8");
         }
         command.args((language == "node").then(|| format!("dist/{name}.js")));
         command.current_dir(folder).env("no_grpc_proxy", "127.0.0.1");
@@ -130,15 +143,18 @@ impl Examples {
     }
 
     fn lint(&self, progress: &Progress) -> Result<()> {
-        lint_go(&self.folder("go"), &["./client", "./loader"])?;
+        lint_go(&self.folder("go"), &["./calls", "./channel", "./client", "./loader"])?;
 
-        let files = ["client.py".into(), "loader.py".into(), host::workspace().join(OPENAPI_CHECK)];
+        let mut files = ["calls.py", "channel.py", "client.py", "loader.py"].map(PathBuf::from).to_vec();
+        files.push(host::workspace().join(OPENAPI_CHECK));
         self.lint_python(&files)?;
         run::output(self.python().args(["-m", "mypy"]).args(&files))?;
 
         run::output(&mut self.eslint(&self.folder("node")))?;
 
-        let scripts = LANGUAGES.map(|language| self.folder(language).join("generate.sh"));
+        checkstyle::check(&[self.folder("java").join("src")])?;
+
+        let scripts = ["go", "python", "node"].map(|language| self.folder(language).join("generate.sh"));
         run::output(Command::new(conda::ensure(SHELLCHECK, progress)?.join("shellcheck")).args(scripts))
             .map(drop)
     }

@@ -8,6 +8,7 @@ use anyhow::{Result, ensure};
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{self, host, run};
 
+use crate::test::checkstyle;
 use crate::test::server::{self, Node, curl};
 
 const EXAMPLES: &str = "examples/load-tokens";
@@ -75,9 +76,7 @@ fn lint_javascript(tools: &Path) -> Result<()> {
 
 fn lint_and_compile_java(classes: &Path) -> Result<()> {
     let files = [format!("{EXAMPLES}/Cache.java"), format!("{TESTS}/Values.java")];
-    // This configuration reports only warnings, which do not change the exit code.
-    let report = run::output(command("checkstyle").args(["-c", "/google_checks.xml"]).args(&files))?;
-    ensure!(!report.contains("[WARN]"), "{report}");
+    checkstyle::check(&files)?;
     run::output(
         command("javac").args(&files).args(["--release=11", "-Xlint:all", "-Werror", "-d"]).arg(classes),
     )

@@ -27,6 +27,11 @@ impl Server {
         Ok(Self { process: Process::start(command)?, log })
     }
 
+    /// Stops the process, which leaves its connections open. It is still killed on drop.
+    pub(super) fn freeze(&self) -> Result<()> {
+        run::output(Command::new("kill").args(["-STOP", &self.process.child.id().to_string()])).map(drop)
+    }
+
     /// Repeats `attempt` until it succeeds. Fails with the end of the server's log if it exits or time runs out.
     pub(super) fn wait_until<T>(&mut self, what: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
         let started = Instant::now();

@@ -53,7 +53,7 @@ pub(crate) enum Tier {
     Instructions,
     /// Scenarios with real processes on loopback (--system)
     Process,
-    /// The examples in Go, Python and Node.js, the OpenAPI description and the Compose file (--system)
+    /// The examples in Go, Python, Node.js and Java, the OpenAPI description and the Compose file (--system)
     Clients,
     /// The Helm chart and the examples, validated by an old and a recent API server (--system)
     Chart,

@@ -7,9 +7,7 @@ import (
 	"log"
 	"os"
 
-	"google.golang.org/grpc"
-	"google.golang.org/grpc/credentials/insecure"
-
+	"example/channel"
 	groupcachev1 "example/generated/groupcache/v1"
 )
 
@@ -23,13 +21,7 @@ func main() {
 }
 
 func run(ctx context.Context, address string, key []byte) error {
-	// The service config sets deadlines, load balancing and retries.
-	config, err := os.ReadFile("generated/service-config.json")
-	if err != nil {
-		return err
-	}
-	connection, err := grpc.NewClient(address,
-		grpc.WithDefaultServiceConfig(string(config)), grpc.WithTransportCredentials(insecure.NewCredentials()))
+	connection, err := channel.Open(address)
 	if err != nil {
 		return err
 	}

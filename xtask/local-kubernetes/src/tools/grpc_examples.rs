@@ -10,7 +10,7 @@ use walkdir::WalkDir;
 use crate::progress::Progress;
 use crate::tools::apt::{self, Package};
 use crate::tools::cached_build::{self, CachedBuild};
-use crate::tools::{go, host, run};
+use crate::tools::{LANGUAGE_PACKAGES, go, host, run};
 
 /// The examples, in the workspace and in the copy.
 pub const EXAMPLES: &str = "examples/grpc";
@@ -18,36 +18,42 @@ pub const EXAMPLES: &str = "examples/grpc";
 pub const PYTHON_LIBRARIES: &str = "python";
 
 const CHECKERS: &str = "e2e/openapi/requirements.txt";
+/// Test programs that use the channels of the examples. They are added to the copy, and built and linted with it.
+const TEST_PROGRAMS: &str = "e2e/languages/calls";
 const SOURCES: [&str; 4] = [EXAMPLES, "proto/proto", "client/service-config.json", CHECKERS];
 /// What a developer who has run the examples may have in the workspace.
-const OUTPUTS: [&str; 7] =
-    [".venv", "generated", "node_modules", "dist", "__pycache__", ".mypy_cache", ".ruff_cache"];
+const OUTPUTS: [&str; 8] =
+    [".venv", "generated", "node_modules", "dist", "target", "__pycache__", ".mypy_cache", ".ruff_cache"];
 
-const PACKAGES: [Package; 3] = [
+const PACKAGES: [Package; 2] = [
     Package { name: "protobuf-compiler", probe: "protoc", why: "generates the code of the examples" },
-    Package { name: "python3-pip", probe: "pip3", why: "installs gRPC for Python" },
     Package { name: "npm", probe: "npm", why: "installs gRPC for Node.js" },
 ];
 
-/// Returns the root of the copy. Building checks the types of the Go and TypeScript examples.
+/// Returns the root of the copy. Building checks the types of the Go, TypeScript and Java examples.
 ///
 /// # Errors
 /// When a tool or a library cannot be installed, or an example does not build.
 pub fn ensure_built(progress: &Progress) -> Result<PathBuf> {
+    apt::ensure(LANGUAGE_PACKAGES, progress)?;
     apt::ensure(&PACKAGES, progress)?;
     let mut files = Vec::new();
     for source in SOURCES {
         files.extend(files_in(&host::workspace().join(source))?);
     }
+    let test_folder = host::workspace().join(TEST_PROGRAMS);
+    let test_files = files_in(&test_folder)?;
     // Compiled libraries work only with the Python that installed them.
     let python = run::output(Command::new("python3").arg("--version"))?;
-    let version = cached_build::fingerprint(&files, &[&python])?;
-    let title = "building the examples in Go, Python and TypeScript";
+    let version = cached_build::fingerprint(&[files.as_slice(), &test_files].concat(), &[&python])?;
+    let title = "building the examples in Go, Python, TypeScript and Java";
     CachedBuild { name: "examples", version: &version, title }.ensure(progress, |root| {
         copy(&files, host::workspace(), root)?;
+        copy(&test_files, &test_folder, &root.join(EXAMPLES))?;
         build_go(&root.join(EXAMPLES).join("go"))?;
         build_python(root)?;
-        build_node(&root.join(EXAMPLES).join("node"))
+        build_node(&root.join(EXAMPLES).join("node"))?;
+        build_java(&root.join(EXAMPLES).join("java"))
     })
 }
 
@@ -55,7 +61,7 @@ fn build_go(folder: &Path) -> Result<()> {
     let mut go = go::command(folder)?;
     let variables = go.get_envs().filter_map(|(name, value)| Some((name, value?)));
     run::output(generate(folder).envs(variables))?;
-    run::output(go.args(["build", "-o", "dist/", "./client", "./loader"])).map(drop)
+    run::output(go.args(["build", "-o", "dist/", "./client", "./loader", "./calls"])).map(drop)
 }
 
 fn build_python(root: &Path) -> Result<()> {
@@ -73,6 +79,13 @@ fn build_node(folder: &Path) -> Result<()> {
     run::output(Command::new("npm").args(install).current_dir(folder))?;
     run::output(&mut generate(folder))?;
     run::output(Command::new(folder.join("node_modules/.bin/tsc")).current_dir(folder)).map(drop)
+}
+
+fn build_java(folder: &Path) -> Result<()> {
+    let mut maven = Command::new("mvn");
+    // The optimizing compiler costs a short build more CPU time than it saves.
+    maven.env("JDK_JAVA_OPTIONS", "-XX:TieredStopAtLevel=1 -XX:+UseSerialGC");
+    run::output(maven.args(["--quiet", "--batch-mode"]).current_dir(folder)).map(drop)
 }
 
 fn generate(folder: &Path) -> Command {

@@ -1,0 +1,13 @@
+// The recommended options for a channel to the cache.
+import { readFileSync } from "node:fs";
+
+import type { ChannelOptions } from "@grpc/grpc-js";
+
+export const options: ChannelOptions = {
+  // The service config sets deadlines, load balancing and retries.
+  "grpc.service_config": readFileSync("generated/service-config.json", "utf8"),
+  // Pings detect a node that hangs.
+  "grpc.keepalive_time_ms": 2000,
+  "grpc.keepalive_timeout_ms": 2000,
+  "grpc.keepalive_permit_without_calls": 1,
+};
