@@ -269,4 +269,29 @@ mod tests {
         assert_eq!(config["retryThrottling"]["maxTokens"], MAX_TOKENS);
         assert_eq!(config["retryThrottling"]["tokenRatio"], TOKEN_RATIO);
     }
+
+    /// Catches: a call that waits for a hung node for ever, and a new method that nobody has judged safe to retry.
+    #[test]
+    fn the_service_config_limits_and_retries_every_call_with_load_tokens() {
+        const SERVICE: &str = "groupcache.v1.LoadTokenService";
+        let config: serde_json::Value = serde_json::from_str(include_str!("../service-config.json")).unwrap();
+        let entries = config["methodConfig"].as_array().unwrap();
+        // A token that a lost GetOrLoad has taken expires, a token completes only one load, and a renewal is
+        // idempotent. GetOrLoad outlasts the longest load timeout, 60 s.
+        let timeouts = [("GetOrLoad", "65s"), ("CompleteLoad", "5s"), ("RenewLoad", "5s")];
+        for (method, timeout) in timeouts {
+            let name = serde_json::json!({ "service": SERVICE, "method": method });
+            let entry = entries.iter().find(|entry| entry["name"].as_array().unwrap().contains(&name));
+            let entry = entry.unwrap_or_else(|| panic!("{method} has no entry"));
+            assert_eq!(entry["timeout"], timeout, "{method}");
+            assert_eq!(entry["retryPolicy"], entries[0]["retryPolicy"], "{method}");
+        }
+        let descriptors: prost_types::FileDescriptorSet =
+            prost::Message::decode(groupcache_proto::DESCRIPTORS).unwrap();
+        let mut services = descriptors.file.iter().flat_map(|file| &file.service);
+        for method in &services.find(|service| service.name() == "LoadTokenService").unwrap().method {
+            let method = method.name();
+            assert!(timeouts.iter().any(|(name, _)| *name == method), "add {method} to service-config.json");
+        }
+    }
 }
