@@ -1,4 +1,4 @@
-//! Applications in every language that write to every kind of group, and record what their clients return.
+//! Applications in several languages that write to every kind of group, and record what their clients return.
 
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Mutex, MutexGuard, PoisonError};
@@ -12,7 +12,7 @@ use groupcache_history::operation::{Call, Outcome, Reply};
 use groupcache_history::recorder::{Recorder, Started};
 use serde_json::{Value, json};
 
-use crate::driver::{self, ANSWER_LIMIT, Driver, LANGUAGES};
+use crate::driver::{self, ANSWER_LIMIT, Driver, Language};
 use crate::scenario::format_count;
 use crate::wait;
 
@@ -39,6 +39,7 @@ enum Kind {
 /// The applications of all groups.
 pub struct ClientHistories {
     started: Instant,
+    languages: &'static [Language],
     groups: Vec<RecordedGroup>,
     /// The writes that have failed, with their errors.
     failed_writes: Mutex<Vec<String>>,
@@ -71,11 +72,11 @@ impl ClientHistories {
     ///
     /// # Errors
     /// When one does not connect.
-    pub fn start(scenario: &str, addresses: &str) -> Result<Self> {
+    pub fn start(scenario: &str, addresses: &str, languages: &'static [Language]) -> Result<Self> {
         let mut groups = Vec::new();
         for (name, kind) in [("loaded", Kind::ReadThrough), ("two", Kind::Owned), ("all", Kind::Replicated)] {
             let mut drivers = Vec::new();
-            for language in LANGUAGES {
+            for &language in languages {
                 // So every value comes from a Set.
                 let source = driver::source(|_| "missing".to_owned());
                 let log = format!("{scenario}-{name}");
@@ -83,7 +84,7 @@ impl ClientHistories {
             }
             groups.push(RecordedGroup { name, kind, drivers, recorder: Mutex::new(Recorder::new(SLOTS)) });
         }
-        Ok(ClientHistories { started: Instant::now(), groups, failed_writes: Mutex::default() })
+        Ok(ClientHistories { started: Instant::now(), languages, groups, failed_writes: Mutex::default() })
     }
 
     /// Makes calls while `faults` runs, and then reads every key once more.
@@ -161,7 +162,11 @@ impl ClientHistories {
             };
             let recorder = lock(&group.recorder);
             if let Some((key, violation)) = recorder.first_violation(&guarantee) {
-                bail!("key-{key} of the group {}, with clients {LANGUAGES:?}: {violation}", group.name);
+                bail!(
+                    "key-{key} of the group {}, with clients {:?}: {violation}",
+                    group.name,
+                    self.languages
+                );
             }
             calls += recorder.operations().count() as u64;
         }
@@ -182,7 +187,7 @@ impl ClientHistories {
                 && started.call != Call::Get
             {
                 lock(&self.failed_writes)
-                    .push(format!("{:?} in {}: {error:#}", LANGUAGES[client], group.name));
+                    .push(format!("{:?} in {}: {error:#}", self.languages[client], group.name));
             }
             turn += 1;
             thread::sleep(CALL_PAUSE);

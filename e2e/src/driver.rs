@@ -29,12 +29,17 @@ pub enum Language {
     Go,
     /// `client/python/`. A getter runs in the task of its call, so the call does not end before it.
     Python,
+    /// `client/java/client/`
+    Java,
     /// `client/go/` of release 0.3, the first that had it. Its driver lacks the newer commands.
     PreviousGo,
 }
 
-/// The clients of this release.
+/// The clients of this release that start quickly. Most scenarios of CI use only these.
 pub const LANGUAGES: [Language; 3] = [Language::Rust, Language::Go, Language::Python];
+
+/// All clients of this release.
+pub const ALL_LANGUAGES: [Language; 4] = [Language::Rust, Language::Go, Language::Python, Language::Java];
 
 type Callback = Box<dyn FnOnce(Result<String>) + Send>;
 
@@ -247,20 +252,29 @@ pub fn source(result: impl Fn(&str) -> String + Send + 'static) -> Sender<Load> 
 }
 
 fn command_for(language: Language) -> Result<Command> {
-    let program = settings::path(match language {
-        Language::Rust => "RUST_DRIVER",
-        Language::Go => "GO_DRIVER",
-        Language::Python => "PYTHON_DRIVER",
-        Language::PreviousGo => "PREVIOUS_GO_DRIVER",
-    })?;
-    if language != Language::Python {
-        return Ok(Command::new(program));
+    match language {
+        Language::Rust => Ok(Command::new(settings::path("RUST_DRIVER")?)),
+        Language::Go => Ok(Command::new(settings::path("GO_DRIVER")?)),
+        Language::Python => python_command(),
+        Language::Java => java_command(),
+        Language::PreviousGo => Ok(Command::new(settings::path("PREVIOUS_GO_DRIVER")?)),
     }
+}
+
+fn python_command() -> Result<Command> {
     let mut python = Command::new("python3");
-    python.arg(program).env("PYTHONPATH", settings::text("PYTHON_PATH")?);
+    python.arg(settings::path("PYTHON_DRIVER")?).env("PYTHONPATH", settings::text("PYTHON_PATH")?);
     // Without bytecode, each driver would compile the package again.
     python.env_remove("PYTHONDONTWRITEBYTECODE");
     Ok(python)
+}
+
+fn java_command() -> Result<Command> {
+    let mut java = Command::new("java");
+    // The first two shorten its start. Without the third, each JVM that is killed would leave a file behind.
+    java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "--class-path"]);
+    java.arg(settings::path("JAVA_DRIVER")?.join("*")).arg("dev.groupcache.driver.Driver");
+    Ok(java)
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

@@ -10,6 +10,7 @@ mod direct_writes;
 mod fleet;
 mod frozen;
 mod getters;
+mod java;
 mod late_writes;
 mod proxies;
 mod rolling_restart;
@@ -197,13 +198,20 @@ fn check(language: Language, nodes: &Nodes) -> Result<String> {
 /// Catches: waiters that each repeat a failed load, wait for a dead caller, or fail with a canceled one.
 #[test]
 fn a_thousand_callers_in_ten_processes_run_one_getter() {
+    run(&LANGUAGES).unwrap();
+}
+
+fn run(languages: &[Language]) -> Result<()> {
     let scenario = Scenario::begin(NAME);
-    let nodes = Nodes::start_with(NAME, 3, &configuration(2)).unwrap();
-    nodes.wait_serving().unwrap();
-    let takeovers =
-        LANGUAGES.map(|language| check(language, &nodes).context(format!("{language:?}")).unwrap());
+    let nodes = Nodes::start_with(NAME, 3, &configuration(2))?;
+    nodes.wait_serving()?;
+    let mut takeovers = Vec::new();
+    for &language in languages {
+        takeovers.push(check(language, &nodes).context(format!("{language:?}"))?);
+    }
     scenario.end(&format!(
         "1 getter for 1,000 callers, also if it fails; after a kill the next starts within {}",
         takeovers.join(", ")
     ));
+    Ok(())
 }

@@ -100,6 +100,7 @@ pub(crate) fn runs_in_ci(module: &str) -> bool {
 
 const CLIENTS: &[&str] = &[
     "clients::direct_writes",
+    "clients::java",
     "clients::late_writes::long",
     "clients::rolling_restart",
     "clients::stale_reads::long",

@@ -58,20 +58,26 @@ fn remove_after_death(holder: Driver, writer: &Driver) -> Result<String> {
 /// Catches: long leases; writes that queue behind those which wait for a dead client.
 #[test]
 fn a_dead_process_delays_only_the_removes_of_its_copies_and_briefly() {
+    kill_holders(&LANGUAGES).unwrap();
+}
+
+pub(super) fn kill_holders(languages: &[Language]) -> Result<()> {
     const NAME: &str = "clients_fleet_deaths";
     let scenario = Scenario::begin(NAME);
-    let nodes = Nodes::start_with(NAME, 3, &configuration(BOUND_SECONDS)).unwrap();
-    nodes.wait_serving().unwrap();
-    let times = LANGUAGES.map(|language| {
-        let writer = start(NAME, language, &nodes, 0).unwrap();
-        writer.run("flush").unwrap();
+    let nodes = Nodes::start_with(NAME, 3, &configuration(BOUND_SECONDS))?;
+    nodes.wait_serving()?;
+    let mut times = Vec::new();
+    for &language in languages {
+        let writer = start(NAME, language, &nodes, 0)?;
+        writer.run("flush")?;
         // A busy host can delay some rounds, but a lease would delay all.
-        let times = wait::until(&format!("prompt Removes in {language:?}"), ANSWER_LIMIT, || {
+        let measured = wait::until(&format!("prompt Removes in {language:?}"), ANSWER_LIMIT, || {
             remove_after_death(start(NAME, language, &nodes, NEAR_BYTES)?, &writer)
-        });
-        format!("{language:?}: {}", times.unwrap())
-    });
+        })?;
+        times.push(format!("{language:?}: {measured}"));
+    }
     scenario.end(&times.join("; "));
+    Ok(())
 }
 
 /// Has each process read all keys. Returns the percentage of near hits.
@@ -88,14 +94,14 @@ fn read_all(drivers: &[Driver]) -> Result<u64> {
     Ok(100 * hits / (drivers.len() * SHARED_KEYS) as u64)
 }
 
-fn share_keys(name: &'static str, processes: usize) -> Result<()> {
+pub(super) fn share_keys(name: &'static str, processes: usize, languages: &[Language]) -> Result<()> {
     let scenario = Scenario::begin(name);
     let mut configuration = configuration(BOUND_SECONDS);
     configuration["resources"]["limits"]["memory"] = "128Mi".into();
     let nodes = Nodes::start_with(name, 1, &configuration)?;
     nodes.wait_serving()?;
     let mut drivers = Vec::new();
-    for language in LANGUAGES.into_iter().cycle().take(processes) {
+    for &language in languages.iter().cycle().take(processes) {
         drivers.push(start(name, language, &nodes, 16 * NEAR_BYTES)?);
     }
     drivers[0].run("flush")?;
@@ -112,5 +118,5 @@ fn share_keys(name: &'static str, processes: usize) -> Result<()> {
 /// Catches: a directory that needs a record for each copy; copies that are lost while their process is idle.
 #[test]
 fn sixteen_processes_keep_the_same_keys_from_a_small_node() {
-    share_keys("clients_fleet_hits", 16).unwrap();
+    share_keys("clients_fleet_hits", 16, &LANGUAGES).unwrap();
 }

@@ -83,13 +83,21 @@ fn check(language: Language, nodes: &Nodes) -> Result<String> {
 /// its lease when it is closed.
 #[test]
 fn a_frozen_client_delays_only_its_own_keys_and_only_once() {
+    run(&LANGUAGES).unwrap();
+}
+
+pub(super) fn run(languages: &[Language]) -> Result<()> {
     let scenario = Scenario::begin(NAME);
-    let nodes = Nodes::start_with(NAME, 3, &configuration(BOUND_SECONDS)).unwrap();
-    nodes.wait_serving().unwrap();
-    let times = LANGUAGES.map(|language| check(language, &nodes).context(format!("{language:?}")).unwrap());
+    let nodes = Nodes::start_with(NAME, 3, &configuration(BOUND_SECONDS))?;
+    nodes.wait_serving()?;
+    let mut times = Vec::new();
+    for &language in languages {
+        times.push(check(language, &nodes).context(format!("{language:?}"))?);
+    }
     for node in &nodes.nodes {
-        let fenced = node.metric(&format!("groupcache_removes_barred_total{{group=\"{GROUP}\"}}")).unwrap();
-        assert_eq!(fenced, Some(0.0), "{} has fenced a node", node.name);
+        let fenced = node.metric(&format!("groupcache_removes_barred_total{{group=\"{GROUP}\"}}"))?;
+        ensure!(fenced == Some(0.0), "{} has fenced a node", node.name);
     }
     scenario.end(&format!("{}; no node fenced", times.join("; ")));
+    Ok(())
 }

@@ -1,4 +1,4 @@
-//! No write of a Rust or Go client undoes a later one, while routes stall, lose replies and deliver late.
+//! No write of a client undoes a later one, while routes stall, lose replies and deliver late.
 //!
 //! The clients write to every kind of group, and their histories must pass the check of `tests/history`.
 //!
@@ -11,6 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use groupcache_e2e::client_histories::ClientHistories;
+use groupcache_e2e::driver::{LANGUAGES, Language};
 use groupcache_e2e::fault::Fault;
 use groupcache_e2e::key_value::wait_until_healed;
 use groupcache_e2e::lan::Lan;
@@ -70,7 +71,12 @@ fn disconnect_with(proxy: &LateProxy, delays: Delays) {
 }
 
 /// Injects each disruption, and repeats them until `duration` has passed.
-fn record(name: &str, disruptions: &[Disruption], duration: Duration) -> Result<String> {
+fn record(
+    name: &str,
+    languages: &'static [Language],
+    disruptions: &[Disruption],
+    duration: Duration,
+) -> Result<String> {
     let lan = Lan::create(name, NODES)?;
     lan.enter()?;
     let binary = settings::path("GROUPCACHE_NODE")?;
@@ -79,7 +85,7 @@ fn record(name: &str, disruptions: &[Disruption], duration: Duration) -> Result<
     wait_until_healed(&nodes.nodes)?;
     let proxies: Vec<LateProxy> = nodes.data().into_iter().map(LateProxy::to).collect::<Result<_, _>>()?;
     let addresses: Vec<String> = proxies.iter().map(|proxy| proxy.address.to_string()).collect();
-    let histories = ClientHistories::start(name, &addresses.join(","))?;
+    let histories = ClientHistories::start(name, &addresses.join(","), languages)?;
     let started = Instant::now();
     let mut round = 0;
     histories.record(|| {
@@ -98,16 +104,16 @@ fn record(name: &str, disruptions: &[Disruption], duration: Duration) -> Result<
 }
 
 /// The environment can set another duration.
-fn run(name: &'static str, disruptions: Vec<Disruption>, duration: Duration) {
+fn run(name: &'static str, languages: &'static [Language], disruptions: Vec<Disruption>, duration: Duration) {
     let scenario = Scenario::begin(name);
     let duration = settings::number("SECONDS").map_or(duration, Duration::from_secs);
     // Runs on its own thread, because a thread cannot leave a network namespace that it has entered.
-    let thread = thread::spawn(move || record(name, &disruptions, duration));
+    let thread = thread::spawn(move || record(name, languages, &disruptions, duration));
     scenario.end(&thread.join().expect("the scenario's thread panicked").expect("the scenario failed"));
 }
 
 /// Catches: a first attempt that is applied after its retry and a later write; a retry of a write that was applied.
 #[test]
 fn no_write_undoes_a_later_one() {
-    run("clients_late_writes", BASIC.into(), Duration::ZERO);
+    run("clients_late_writes", &LANGUAGES, BASIC.into(), Duration::ZERO);
 }

@@ -9,7 +9,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use groupcache_e2e::driver::{self, ANSWER_LIMIT, Driver, LANGUAGES};
+use groupcache_e2e::driver::{self, ANSWER_LIMIT, Driver, LANGUAGES, Language};
 use groupcache_e2e::node::Nodes;
 use groupcache_e2e::scenario::{Scenario, format_time};
 use groupcache_e2e::wait;
@@ -54,6 +54,7 @@ fn value_of(version: usize) -> String {
 /// Changes, removes and reads keys through a proxy, until it has ended this many streams of each client.
 fn run_through(
     name: &str,
+    languages: &[Language],
     nodes: &Nodes,
     proxy: SocketAddr,
     cuts: usize,
@@ -63,7 +64,7 @@ fn run_through(
     let current = Arc::clone(&version);
     let source = driver::source(move |_| value_of(current.load(Ordering::SeqCst)));
     let mut drivers = Vec::new();
-    for language in LANGUAGES {
+    for &language in languages {
         drivers.push(Driver::start(name, language, &proxy.to_string(), NEAR_BYTES, source.clone())?);
     }
     // The first Remove in a new cluster waits for the leases that earlier processes might have granted.
@@ -104,12 +105,17 @@ fn run_through(
 /// Catches: Removes that wait for the lease of a cut stream; reads that fail with it, or are stale after it.
 #[test]
 fn streams_that_nginx_cuts_cost_no_read_and_delay_no_remove() {
+    cut_streams(&LANGUAGES).unwrap();
+}
+
+pub(super) fn cut_streams(languages: &[Language]) -> Result<()> {
     const NAME: &str = "clients_proxies_nginx";
     let scenario = Scenario::begin(NAME);
-    let nodes = start_nodes(NAME, 2).unwrap();
-    let nginx = start_nginx(NAME, &nodes).unwrap();
+    let nodes = start_nodes(NAME, 2)?;
+    let nginx = start_nginx(NAME, &nodes)?;
     let ended_streams = || nginx.count("/groupcache.v1.SessionService");
-    scenario.end(&run_through(NAME, &nodes, nginx.address, 3, ended_streams).unwrap());
+    scenario.end(&run_through(NAME, languages, &nodes, nginx.address, 3, ended_streams)?);
+    Ok(())
 }
 
 fn check_large_value(driver: &Driver) -> Result<()> {
@@ -123,30 +129,37 @@ fn check_large_value(driver: &Driver) -> Result<()> {
 /// Catches: a value above the proxy's limit that fails without a cause; probes that the proxy answers itself.
 #[test]
 fn nginx_hides_neither_its_limit_nor_a_hung_node() {
+    exceed_limits(&LANGUAGES).unwrap();
+}
+
+pub(super) fn exceed_limits(languages: &[Language]) -> Result<()> {
     const NAME: &str = "clients_proxies_limits";
     let scenario = Scenario::begin(NAME);
-    let mut nodes = start_nodes(NAME, 1).unwrap();
-    let nginx = start_nginx(NAME, &nodes).unwrap();
+    let mut nodes = start_nodes(NAME, 1)?;
+    let nginx = start_nginx(NAME, &nodes)?;
     let source = driver::source(|key| match key {
         "large" => format!("={}", "x".repeat(BODY_LIMIT)),
         _ => "=value".to_owned(),
     });
-    let drivers = LANGUAGES.map(|language| {
-        let driver = Driver::start(NAME, language, &nginx.address.to_string(), 0, source.clone()).unwrap();
-        check_large_value(&driver).context(format!("{language:?}")).unwrap();
-        driver
-    });
+    let mut drivers = Vec::new();
+    for &language in languages {
+        let driver = Driver::start(NAME, language, &nginx.address.to_string(), 0, source.clone())?;
+        check_large_value(&driver).context(format!("{language:?}"))?;
+        drivers.push(driver);
+    }
 
-    let node = nodes.nodes[0].process().unwrap();
-    node.signal("STOP").unwrap();
+    let node = nodes.nodes[0].process()?;
+    node.signal("STOP")?;
     let stopped = Instant::now();
     // A call that times out does not fall back.
-    ensure_all(&drivers.each_ref().map(|driver| driver.send("get-or-fallback other")), "=value").unwrap();
+    let calls: Vec<_> = drivers.iter().map(|driver| driver.send("get-or-fallback other")).collect();
+    ensure_all(&calls, "=value")?;
     let detected = stopped.elapsed();
-    node.signal("CONT").unwrap();
+    node.signal("CONT")?;
     for driver in &drivers {
-        wait::until("the node", ANSWER_LIMIT, || driver.run("get small")).unwrap();
+        wait::until("the node", ANSWER_LIMIT, || driver.run("get small"))?;
     }
     scenario
         .end(&format!("a value of 1 MiB is returned; a hung node is left after {}", format_time(detected)));
+    Ok(())
 }

@@ -1,4 +1,4 @@
-//! No write of a Rust or Go client fails while the nodes shut down gracefully and restart, one at a time.
+//! No write of a client fails while the nodes shut down gracefully and restart, one at a time.
 //!
 //! It checks the histories of `late_writes`, with static membership and with gossip.
 //!
@@ -8,6 +8,7 @@ use std::thread;
 
 use anyhow::{Result, ensure};
 use groupcache_e2e::client_histories::ClientHistories;
+use groupcache_e2e::driver::ALL_LANGUAGES;
 use groupcache_e2e::key_value::wait_until_healed;
 use groupcache_e2e::lan::Lan;
 use groupcache_e2e::node::{Discovery, Nodes};
@@ -24,7 +25,7 @@ fn restart_all(name: &str, discovery: Discovery) -> Result<String> {
     let configuration = ClientHistories::configuration(BOUND_SECONDS);
     let mut nodes = Nodes::start_binary(&binary, &lan.nodes, name, &configuration, discovery)?;
     wait_until_healed(&nodes.nodes)?;
-    let histories = ClientHistories::start(name, &nodes.addresses())?;
+    let histories = ClientHistories::start(name, &nodes.addresses(), &ALL_LANGUAGES)?;
     histories.record(|| {
         for node in 0..NODES {
             nodes.stop(node)?;

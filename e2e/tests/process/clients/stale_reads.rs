@@ -11,7 +11,7 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use groupcache_e2e::driver::{ANSWER_LIMIT, Driver, LANGUAGES, Language};
+use groupcache_e2e::driver::{ALL_LANGUAGES, ANSWER_LIMIT, Driver, Language};
 use groupcache_e2e::fault::Fault;
 use groupcache_e2e::key_value::wait_until_healed;
 use groupcache_e2e::lan::Lan;
@@ -76,7 +76,7 @@ impl Applications {
     fn start(name: &'static str, nodes: &Nodes) -> Result<Self> {
         let proxies = nodes.data().into_iter().map(Proxy::to).collect::<Result<_, _>>()?;
         let mut all = Applications { name, checker: Arc::default(), proxies, clients: Vec::new() };
-        for language in LANGUAGES.into_iter().chain([Language::PreviousGo]) {
+        for language in ALL_LANGUAGES.into_iter().chain([Language::PreviousGo]) {
             let writer = Driver::start(name, language, &nodes.addresses(), NEAR_BYTES, all.checker.source())?;
             let victim = Mutex::new(all.start_victim(language)?);
             all.clients.push(Clients { language, writer, victim });

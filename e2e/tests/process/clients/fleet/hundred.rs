@@ -1,8 +1,10 @@
 //! The near caches of a hundred processes keep the same keys from a small node.
 
+use groupcache_e2e::driver::LANGUAGES;
+
 use crate::clients::fleet::share_keys;
 
 #[test]
 fn a_hundred_processes_keep_the_same_keys_from_a_small_node() {
-    share_keys("clients_fleet_hundred", 100).unwrap();
+    share_keys("clients_fleet_hundred", 100, &LANGUAGES).unwrap();
 }
