@@ -7,6 +7,7 @@ mod demo;
 mod deny;
 mod fuzz;
 mod go_module;
+mod java_modules;
 mod package;
 mod publish;
 mod quickstart;

@@ -3,6 +3,7 @@
 //! The files are self-contained: they do not need the source tree.
 
 pub(crate) mod binaries;
+mod jars;
 mod krew;
 pub(crate) mod location;
 mod manifests;
@@ -84,6 +85,7 @@ pub(crate) fn write(
             wheels.push(wheel(&target, &build.profile, progress)?);
         }
     }
+    let jars = if build.binaries.is_none() { Some(jars::build(progress)?) } else { None };
     progress.step(&format!("writing {}", folder.display()), || {
         let mut output = Output::create(folder)?;
         let mut downloads = Vec::new();
@@ -93,6 +95,9 @@ pub(crate) fn write(
         }
         for (name, bytes) in &wheels {
             output.add(name, bytes)?;
+        }
+        if let Some(jars) = &jars {
+            jars.add_to(&mut output)?;
         }
         output.add("groupcache.yaml", krew::manifest(location, &downloads).as_bytes())?;
         let images = add_images(&mut output, location, &built)?;

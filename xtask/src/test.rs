@@ -10,6 +10,7 @@ mod empty_objects;
 mod examples;
 mod go_client;
 mod instructions;
+mod java_client;
 mod kubernetes;
 mod load_tokens;
 mod nextest;

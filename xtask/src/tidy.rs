@@ -14,6 +14,7 @@ mod methods;
 mod missing_paths;
 mod modules;
 mod names;
+mod poms;
 mod published;
 pub(crate) mod quotes;
 pub(crate) mod tree;
@@ -40,6 +41,7 @@ const RULES: &[fn(&Tree) -> Vec<Violation>] = &[
     links::check,
     local_paths::check,
     missing_paths::check,
+    poms::check,
     quotes::check,
 ];
 

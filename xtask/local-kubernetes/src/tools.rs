@@ -81,11 +81,11 @@ const NETWORK_PACKAGES: &[Package] = &[
 ];
 
 /// The packages of clients and loaders in other languages.
-const LANGUAGE_PACKAGES: &[Package] = &[
-    Package { name: "python3-pip", probe: "pip3", why: "installs gRPC for Python" },
-    JDK,
-    Package { name: "maven", probe: "mvn", why: "installs gRPC for Java" },
-];
+const LANGUAGE_PACKAGES: &[Package] =
+    &[Package { name: "python3-pip", probe: "pip3", why: "installs gRPC for Python" }, JDK, MAVEN];
+
+const MAVEN: Package =
+    Package { name: "maven", probe: "mvn", why: "builds Java libraries and installs others" };
 
 const JDK: Package =
     Package { name: "default-jdk-headless", probe: "javac", why: "runs a client and a loader in Java" };
@@ -238,6 +238,14 @@ pub fn ensure_languages(progress: &Progress) -> Result<PathBuf> {
 pub fn ensure_opentelemetry(progress: &Progress) -> Result<PathBuf> {
     apt::ensure(&LANGUAGE_PACKAGES[..1], progress)?;
     languages::ensure_built("traces", "installing OpenTelemetry for Python", progress)
+}
+
+/// Installs a JDK and Maven.
+///
+/// # Errors
+/// When one cannot be installed.
+pub fn ensure_maven(progress: &Progress) -> Result<()> {
+    apt::ensure(&[JDK, MAVEN], progress)
 }
 
 /// Installs a JDK and Checkstyle.

@@ -56,7 +56,7 @@ pub(crate) struct BuildOptions {
     /// The cargo profile to build with
     #[arg(long, default_value = "release", conflicts_with = "binaries")]
     pub(crate) profile: String,
-    /// Build nothing, not even the wheels, and take static binaries from FOLDER/amd64 and FOLDER/arm64
+    /// Build nothing, not even the client libraries, and take static binaries from FOLDER/amd64 and FOLDER/arm64
     #[arg(long, value_name = "FOLDER")]
     pub(crate) binaries: Option<PathBuf>,
 }

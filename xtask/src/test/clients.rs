@@ -19,7 +19,7 @@ use serde_json::Value;
 use crate::go_module;
 use crate::test::server::{self, Server, curl};
 use crate::test::world::World;
-use crate::test::{go_client, load_tokens, python_client};
+use crate::test::{go_client, java_client, load_tokens, python_client};
 
 const COMPOSE: &str = "docker-compose=5.5.1";
 const SHELLCHECK: &str = "shellcheck=0.11";
@@ -34,6 +34,7 @@ pub(crate) fn install_tools(progress: &Progress) -> Result<()> {
     }
     python::ensure_test_libraries(progress)?;
     tools::ensure_java(progress)?;
+    java_client::prepare(progress)?;
     grpc_examples::ensure_built(progress).map(drop)
 }
 
@@ -66,6 +67,7 @@ fn test_all(examples: &Examples, python_path: &OsString, node: &Path, progress: 
         let title = format!("the client and the loader in {EXAMPLES}/{language}");
         progress.step(&title, || check_example(examples, language, node))?;
     }
+    java_client::check(node, progress)?;
     progress.step("the OpenAPI description", || check_openapi(examples, node))?;
     progress.step("the examples for load tokens", || {
         load_tokens::check(node, &examples.folder("node"), progress)

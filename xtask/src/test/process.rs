@@ -10,9 +10,9 @@ use groupcache_local_kubernetes::tools::{self, cargo, conda, go, go_fleet, host,
 use crate::bench::overload;
 use crate::go_module;
 use crate::test::compiled::{Build, Compiled};
-use crate::test::python_client;
 use crate::test::scenarios::Scenarios;
 use crate::test::world::World;
+use crate::test::{java_client, python_client};
 
 const TRAEFIK: &str = "traefik=3.7";
 
@@ -99,6 +99,9 @@ pub(crate) fn install_tools(
         let build = || build_go_driver(&go_module::folder(), "go-driver");
         settings.push(("GO_DRIVER", progress.step("building the driver of the Go client", build)?));
     }
+    if java_client::SCENARIOS.iter().any(|module| runs(module)) {
+        settings.push(("JAVA_DRIVER", java_client::build_driver(progress)?));
+    }
     if runs("clients::stale_reads") {
         let title = "building the driver of the previous Go client";
         settings.push(("PREVIOUS_GO_DRIVER", progress.step(title, build_previous_go_driver)?));
@@ -109,7 +112,7 @@ pub(crate) fn install_tools(
     if runs("connections") || runs("traces::from_go") {
         settings.push(("LANGUAGES", tools::ensure_languages(progress)?));
     }
-    if runs("existing_api") || runs("clients::proxies") {
+    if runs("existing_api") || runs("clients::proxies") || runs("clients::java") {
         tools::ensure_nginx(progress)?;
     }
     if runs("frameworks") || runs("existing_api") {

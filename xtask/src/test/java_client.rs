@@ -1,0 +1,81 @@
+//! Checks the Java client and its starter, as part of the tier `clients`, and builds the driver for the scenarios.
+
+use std::fs;
+use std::path::{Path, PathBuf};
+use std::process::Command;
+
+use anyhow::{Context, Result, ensure};
+use groupcache_local_kubernetes::progress::Progress;
+use groupcache_local_kubernetes::tools::previous_release::PREVIOUS;
+use groupcache_local_kubernetes::tools::{cargo, host, run};
+
+use crate::java_modules::{CLIENT, jar, maven};
+use crate::test::server::{self, curl};
+
+/// The modules of scenarios that start the driver.
+pub(super) const SCENARIOS: [&str; 7] = [
+    "clients::direct_writes",
+    "clients::getters::large",
+    "clients::java",
+    "clients::late_writes::long",
+    "clients::proxies::traefik",
+    "clients::rolling_restart",
+    "clients::stale_reads",
+];
+
+const PAGE: &str = "docs/java.md";
+
+/// Downloads and compiles what [`check`] needs, so that this is done before the tests in real time.
+pub(super) fn prepare(progress: &Progress) -> Result<()> {
+    let build = || run::output(maven(progress)?.args(["--quiet", "verify", "-DskipTests"]));
+    progress.step("building the Java libraries", build).map(drop)
+}
+
+/// Builds, lints and tests all modules, and runs the page's first example.
+pub(super) fn check(node: &Path, progress: &Progress) -> Result<()> {
+    let name = "groupcache-node";
+    let previous_node = PREVIOUS.ensure_built(&[name], progress)?.join(name);
+    let mut verify = maven(progress)?;
+    verify.arg("verify").env("GROUPCACHE_NODE", node).env("PREVIOUS_RELEASE_NODE", previous_node);
+    progress.step("linting and testing the Java libraries", || run::inherit_output(&mut verify))?;
+    progress.step(&format!("the first example of {PAGE}"), || check_example(node))
+}
+
+/// Returns a directory with the jars of the client and of the driver.
+pub(super) fn build_driver(progress: &Progress) -> Result<PathBuf> {
+    let mut package = maven(progress)?;
+    package.args(["--quiet", "--projects", CLIENT, "package", "-DskipTests"]);
+    progress.step("building the driver of the Java client", || run::output(&mut package))?;
+    let folder = cargo::target_folder()?.join("java-driver");
+    fs::create_dir_all(&folder)?;
+    fs::copy(jar(CLIENT, ""), folder.join("client.jar"))?;
+    fs::copy(jar(CLIENT, "-tests"), folder.join("driver.jar"))?;
+    Ok(folder)
+}
+
+/// Runs it outside the workspace, with the page's configuration and nothing but the jar.
+fn check_example(node: &Path) -> Result<()> {
+    let page = fs::read_to_string(host::workspace().join(PAGE))?;
+    let scratch = tempfile::tempdir()?;
+    fs::write(scratch.path().join("Example.java"), first_block(&page, "java")?)?;
+    fs::copy(jar(CLIENT, ""), scratch.path().join("client.jar"))?;
+    let config = format!("resources: {{ limits: {{ memory: 256Mi }} }}\n{}", first_block(&page, "yaml")?);
+    let mut node = server::start_ring(&mut [Command::new(node)], &config)?.remove(0);
+    let address = node.ports.data.to_string();
+    let url = format!("http://{address}/v1/groups/users/keys/42");
+    node.server.wait_until("the node to accept writes", || curl(&["--request", "DELETE", &url]))?;
+    let mut java = Command::new("java");
+    java.args(["--class-path", "client.jar", "Example.java", &address]).current_dir(&scratch);
+    // On a busy host, the JVM's first call may fall back or time out.
+    node.server.wait_until("the example to cache its value", || {
+        let printed = run::output(&mut java)?;
+        let cached = curl(&[&url])?;
+        ensure!(printed.trim() == cached, "it printed {printed:?}, and the node has {cached:?}");
+        Ok(())
+    })
+}
+
+fn first_block<'a>(page: &'a str, language: &str) -> Result<&'a str> {
+    let block = page.split_once(&format!("```{language}\n")).and_then(|(_, rest)| rest.split_once("```"));
+    Ok(block.with_context(|| format!("{PAGE} has no block of {language}"))?.0)
+}
