@@ -3,6 +3,7 @@
 //! The files are self-contained: they do not need the source tree.
 
 pub(crate) mod binaries;
+mod jars;
 mod krew;
 pub(crate) mod location;
 mod manifests;
@@ -86,6 +87,7 @@ pub(crate) fn write(
         }
     }
     let tarball = build.binaries.is_none().then(|| npm::tarball(progress)).transpose()?;
+    let jars = if build.binaries.is_none() { Some(jars::build(progress)?) } else { None };
     progress.step(&format!("writing {}", folder.display()), || {
         let mut output = Output::create(folder)?;
         let mut downloads = Vec::new();
@@ -95,6 +97,9 @@ pub(crate) fn write(
         }
         for (name, bytes) in wheels.iter().chain(&tarball) {
             output.add(name, bytes)?;
+        }
+        if let Some(jars) = &jars {
+            jars.add_to(&mut output)?;
         }
         output.add("groupcache.yaml", krew::manifest(location, &downloads).as_bytes())?;
         let images = add_images(&mut output, location, &built)?;

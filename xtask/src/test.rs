@@ -12,6 +12,7 @@ mod examples;
 mod go_client;
 mod hung_node;
 mod instructions;
+mod java_client;
 mod kubernetes;
 mod load_tokens;
 mod nextest;

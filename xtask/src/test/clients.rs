@@ -20,7 +20,7 @@ use crate::go_module;
 use crate::package::npm;
 use crate::test::server::{self, Server, curl};
 use crate::test::world::World;
-use crate::test::{checkstyle, go_client, hung_node, load_tokens, node_client, python_client};
+use crate::test::{checkstyle, go_client, hung_node, java_client, load_tokens, node_client, python_client};
 
 const COMPOSE: &str = "docker-compose=5.5.1";
 const SHELLCHECK: &str = "shellcheck=0.11";
@@ -36,6 +36,7 @@ pub(crate) fn install_tools(progress: &Progress) -> Result<()> {
     npm::ensure_node(progress)?;
     python::ensure_test_libraries(progress)?;
     tools::ensure_java(progress)?;
+    java_client::prepare(progress)?;
     grpc_examples::ensure_built(progress).map(drop)
 }
 
@@ -74,6 +75,7 @@ fn test_all(examples: &Examples, python_path: &OsString, node: &Path, progress: 
         let title = format!("the client and the loader in {EXAMPLES}/{language}");
         progress.step(&title, || check_example(examples, language, node))?;
     }
+    java_client::check(node, progress)?;
     progress.step("the OpenAPI description", || check_openapi(examples, node))?;
     progress.step("the example for load tokens", || load_tokens::check(node, progress))?;
     node_client::check(node, progress)?;
