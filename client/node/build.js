@@ -1,13 +1,15 @@
-// Compiles the package as ES modules, and converts those to CommonJS.
+// Compiles the package as ES modules, and converts those to CommonJS. Its arguments go to tsc.
 
 import { execFileSync } from "node:child_process";
 import { cpSync, readdirSync, readFileSync, rmSync, writeFileSync } from "node:fs";
-import { execPath } from "node:process";
+import { createRequire } from "node:module";
+import { argv, execPath } from "node:process";
 
 import ts from "typescript";
 
 rmSync("dist", { recursive: true, force: true });
-execFileSync(execPath, ["node_modules/typescript/bin/tsc", "--outDir", "dist/esm"], { stdio: "inherit" });
+const tsc = createRequire(import.meta.url).resolve("typescript/bin/tsc");
+execFileSync(execPath, [tsc, "--outDir", "dist/esm", ...argv.slice(2)], { stdio: "inherit" });
 writeFileSync("dist/esm/package.json", JSON.stringify({ type: "module" }));
 
 // The declarations are the same for both. A second run of tsc would double the time of the build.

@@ -64,3 +64,9 @@ test("both forms have types, and the package has no dependencies", async () => {
   const lock = JSON.parse(readFileSync(join(application, "package-lock.json"), "utf8"));
   assert.deepEqual(Object.keys(lock.packages), ["", "node_modules/groupcache-client"]);
 });
+
+test("an installation from Git uses the tested compiler", () => {
+  const root = JSON.parse(readFileSync(join(PACKAGE, "../../package.json"), "utf8"));
+  const own = JSON.parse(readFileSync(join(PACKAGE, "package.json"), "utf8"));
+  assert.deepEqual({ ...own.devDependencies, ...root.devDependencies }, own.devDependencies);
+});
