@@ -1,8 +1,8 @@
 //! Finds out whether a lower limit makes a source's refusals (429, `RESOURCE_EXHAUSTED`) rarer.
 //!
-//! An overloaded source refuses calls, but so does one that enforces the quota of a tenant. Sending fewer calls does not
-//! help that tenant, and starves the others. So before refusals lower the limit, the node halves its calls in flight
-//! for a short trial.
+//! An overloaded source refuses calls, but so does one that enforces the quota of a tenant. Sending fewer calls does
+//! not help that tenant, and starves the others. So before refusals lower the limit, the node halves its calls in
+//! flight for a short trial.
 
 /// The weight that earlier calls lose with each call that is sent.
 const DECAY: f64 = 1.0 / 64.0;
