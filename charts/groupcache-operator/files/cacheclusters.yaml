@@ -1506,7 +1506,10 @@ spec:
                     type: array
                     x-kubernetes-list-type: atomic
                   meshTunnels:
-                    description: Whether clients may use the tunnels of service meshes.
+                    description: |-
+                      Whether clients may use the tunnels of Linkerd (port 4143) and Istio ambient (port 15008), which reach every port of
+                      a pod. If unset, the operator's default applies. Without one they may, unless that would bypass `adminFrom` or
+                      `redisFrom`, or expose a cluster port without TLS. A change can trigger a rolling update.
                     enum:
                     - Allowed
                     - Forbidden
@@ -2444,7 +2447,7 @@ spec:
                         type: object
                     type: object
                   hostSpread:
-                    description: Whether pods must be spread evenly across Kubernetes nodes.
+                    description: 'With `spread: Required`, whether pods must be spread evenly across Kubernetes nodes, too. If unset, they must.'
                     enum:
                     - Preferred
                     - Required
