@@ -6,6 +6,7 @@ pub(crate) mod binaries;
 mod krew;
 pub(crate) mod location;
 mod manifests;
+pub(crate) mod npm;
 pub(crate) mod output;
 mod sbom;
 
@@ -84,6 +85,7 @@ pub(crate) fn write(
             wheels.push(wheel(&target, &build.profile, progress)?);
         }
     }
+    let tarball = build.binaries.is_none().then(|| npm::tarball(progress)).transpose()?;
     progress.step(&format!("writing {}", folder.display()), || {
         let mut output = Output::create(folder)?;
         let mut downloads = Vec::new();
@@ -91,7 +93,7 @@ pub(crate) fn write(
             let name = output::binaries_file(binaries.architecture.target());
             downloads.push((binaries.architecture, output.add_compressed(&name, &programs(binaries)?)?));
         }
-        for (name, bytes) in &wheels {
+        for (name, bytes) in wheels.iter().chain(&tarball) {
             output.add(name, bytes)?;
         }
         output.add("groupcache.yaml", krew::manifest(location, &downloads).as_bytes())?;

@@ -13,6 +13,7 @@ mod instructions;
 mod kubernetes;
 mod load_tokens;
 mod nextest;
+mod node_client;
 mod packaged;
 mod part;
 mod process;

@@ -17,9 +17,10 @@ use groupcache_local_kubernetes::tools::{self, conda, go, host, python, run};
 use serde_json::Value;
 
 use crate::go_module;
+use crate::package::npm;
 use crate::test::server::{self, Server, curl};
 use crate::test::world::World;
-use crate::test::{go_client, load_tokens, python_client};
+use crate::test::{go_client, load_tokens, node_client, python_client};
 
 const COMPOSE: &str = "docker-compose=5.5.1";
 const SHELLCHECK: &str = "shellcheck=0.11";
@@ -32,6 +33,7 @@ pub(crate) fn install_tools(progress: &Progress) -> Result<()> {
     for package in [COMPOSE, SHELLCHECK, go_client::STATICCHECK] {
         conda::ensure(package, progress)?;
     }
+    npm::ensure_node(progress)?;
     python::ensure_test_libraries(progress)?;
     tools::ensure_java(progress)?;
     grpc_examples::ensure_built(progress).map(drop)
@@ -67,9 +69,8 @@ fn test_all(examples: &Examples, python_path: &OsString, node: &Path, progress: 
         progress.step(&title, || check_example(examples, language, node))?;
     }
     progress.step("the OpenAPI description", || check_openapi(examples, node))?;
-    progress.step("the examples for load tokens", || {
-        load_tokens::check(node, &examples.folder("node"), progress)
-    })?;
+    progress.step("the example for load tokens", || load_tokens::check(node, progress))?;
+    node_client::check(node, progress)?;
     progress.step("Go programs with the client from a Git repository", || check_go_programs(node))?;
     progress.step("the tests of the Python client", || python_client::test(python_path, node))?;
     progress.step("the tests of the Go client", || go_client::test(node))

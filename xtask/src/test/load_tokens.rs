@@ -1,4 +1,4 @@
-//! Lints the examples for load tokens in Node.js and Java, and runs them against a ring of three nodes.
+//! Lints the example for load tokens in Java, and runs it against a ring of three nodes.
 
 use std::fs;
 use std::path::Path;
@@ -13,20 +13,14 @@ use crate::test::server::{self, Node, curl};
 const EXAMPLES: &str = "examples/load-tokens";
 const TESTS: &str = "e2e/load-tokens";
 
-/// How often the test of several processes changes each key.
-const CHANGES: &str = "30";
-
-/// Runs all checks. `node_tools` is the directory with ESLint, its configuration, and TypeScript.
-pub(super) fn check(node: &Path, node_tools: &Path, progress: &Progress) -> Result<()> {
+/// Runs all checks.
+pub(super) fn check(node: &Path, progress: &Progress) -> Result<()> {
     tools::ensure_java(progress)?;
     let scratch = tempfile::tempdir()?;
     let (mut nodes, groups) = start_ring(node)?;
-    lint_javascript(node_tools)?;
     lint_and_compile_java(scratch.path())?;
-    check_example(&["node", &format!("{EXAMPLES}/main.mjs")], &groups)?;
     check_example(&["java", "-cp", &scratch.path().to_string_lossy(), "Cache"], &groups)?;
     run::output(command("java").arg("-cp").arg(scratch.path()).args(["Values", &groups[0]]))?;
-    run::inherit_output(command("node").arg(format!("{TESTS}/check.mjs")).arg(CHANGES).args(&groups))?;
     // The tokens of a node that is killed pass on before they expire.
     take_tokens(&groups[2])?;
     drop(nodes.pop());
@@ -47,30 +41,6 @@ fn command(program: impl AsRef<Path>) -> Command {
     let mut command = Command::new(program.as_ref());
     command.current_dir(host::workspace());
     command
-}
-
-fn lint_javascript(tools: &Path) -> Result<()> {
-    let mut eslint = command(tools.join("node_modules/.bin/eslint"));
-    eslint.args([EXAMPLES, TESTS, "--max-warnings=0", "--global=console,fetch,process,URL", "--config"]);
-    run::output(eslint.arg(tools.join("eslint.config.js")))?;
-    let mut tsc = command(tools.join("node_modules/.bin/tsc"));
-    tsc.args([
-        "--noEmit",
-        "--checkJs",
-        "--strict",
-        "--skipLibCheck",
-        "--module",
-        "nodenext",
-        "--lib",
-        "es2022",
-    ]);
-    tsc.args(["--types", "node", "--typeRoots"]).arg(tools.join("node_modules/@types"));
-    tsc.args([
-        format!("{EXAMPLES}/main.mjs"),
-        format!("{TESTS}/check.mjs"),
-        format!("{TESTS}/application.mjs"),
-    ]);
-    run::output(&mut tsc).map(drop)
 }
 
 fn lint_and_compile_java(classes: &Path) -> Result<()> {

@@ -16,12 +16,12 @@ use crate::package::location::Location;
 use crate::package::output::VERSION;
 use crate::test::registry::Registry;
 use crate::test::world::World;
-use crate::test::{clients, python_client};
+use crate::test::{clients, node_client, python_client};
 use crate::{package, publish};
 
 const ARCHITECTURES: [Architecture; 2] = [Architecture::Amd64, Architecture::Arm64];
 /// The names of the checks, for `--only` and `--part`.
-pub(super) const CHECKS: [&str; 5] = ["crates", "minimum_rust", "python", "binaries", "install"];
+pub(super) const CHECKS: [&str; 6] = ["crates", "minimum_rust", "npm", "python", "binaries", "install"];
 
 /// Runs the selected checks.
 ///
@@ -40,6 +40,9 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     }
     if is_selected("minimum_rust") {
         progress.step(&format!("building with Rust {}", rust::MINIMUM), || check_minimum_rust(world))?;
+    }
+    if is_selected("npm") {
+        node_client::check_installed(&clients::node(world)?, progress)?;
     }
     if is_selected("python") {
         check_python(world)?;

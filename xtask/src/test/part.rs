@@ -37,7 +37,7 @@ pub(crate) enum Part {
     KubernetesHandoff,
     /// Kubernetes scenarios: calls during rollouts and upgrades, and zones
     KubernetesRollouts,
-    /// The crates, the minimum Rust version and the Python package
+    /// The crates, the minimum Rust version and the packages of the clients
     PackageLibraries,
     /// The binaries and images of a release, and their installation
     PackageImages,
@@ -87,7 +87,7 @@ impl Part {
             Self::KubernetesFaults => KUBERNETES_FAULTS,
             Self::KubernetesHandoff => &["alone::full_cache", "alone::rolling_restart", "alone::scale"],
             Self::KubernetesRollouts => ROLLOUTS,
-            Self::PackageLibraries => &["crates", "minimum_rust", "python"],
+            Self::PackageLibraries => &["crates", "minimum_rust", "npm", "python"],
             Self::PackageImages => &["binaries", "install"],
         }
     }

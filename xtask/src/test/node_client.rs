@@ -1,0 +1,41 @@
+//! Lints and tests the Node.js client in the tier `clients`, and installs it from Git in the tier `package`.
+
+use std::path::Path;
+use std::{panic, thread};
+
+use anyhow::Result;
+use groupcache_local_kubernetes::progress::Progress;
+use groupcache_local_kubernetes::tools::{host, run};
+
+use crate::package::npm::NodePackage;
+
+/// The tests include an installation from a tarball.
+pub(super) fn check(node: &Path, progress: &Progress) -> Result<()> {
+    let package = NodePackage::build(progress)?;
+    progress.step("the tests and lints of the Node.js client", || {
+        thread::scope(|scope| {
+            // The tests start by waiting for the leases of their nodes.
+            let linting = scope.spawn(|| {
+                host::use_only_idle_cpu()?;
+                run::output(package.command("npm").args(["run", "lint"])).map(drop)
+            });
+            let tested = run::inherit_output(package.command("npm").arg("test").env("GROUPCACHE_NODE", node));
+            tested.and(linting.join().unwrap_or_else(|payload| panic::resume_unwind(payload)))
+        })
+    })
+}
+
+/// Installs the package from the tarball of a release, and from the last commit of this repository.
+pub(super) fn check_installed(node: &Path, progress: &Progress) -> Result<()> {
+    let package = NodePackage::build(progress)?;
+    run::output(package.command("npm").args(["run", "pretest"]))?;
+    let folder = tempfile::tempdir()?;
+    let tarball = package.pack(folder.path())?;
+    for source in [tarball.display().to_string(), format!("git+file://{}", host::workspace().display())] {
+        let mut test = package.command("node");
+        test.args(["--test", "build/install.test.js"]);
+        test.env("GROUPCACHE_PACKAGE", &source).env("GROUPCACHE_NODE", node);
+        progress.step(&format!("the Node.js client from {source}"), || run::inherit_output(&mut test))?;
+    }
+    Ok(())
+}
