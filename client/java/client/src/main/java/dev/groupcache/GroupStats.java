@@ -8,7 +8,7 @@ public interface GroupStats {
         return hits() + misses() + readErrors();
     }
 
-    /** Keys whose value came from a cache, in this process or at a node. */
+    /** Keys whose value came from a cache, or from another node than the one that was asked. */
     long hits();
 
     /** The hits in the near cache. */

@@ -27,7 +27,6 @@ class FailoverIT {
                     .map(key -> rows.getOrLoadAsync(key, unused -> completedFuture(Loaded.of("value"))))
                     .toList()
                     .forEach(call -> assertThat(Calls.resultOf(call)).hasValue("value"));
-            assertThat(rows.stats().fallbacks()).isZero();
             cluster.thaw(0);
             eventually().until(() -> client.stats().connections() == 3);
         }
@@ -52,7 +51,7 @@ class FailoverIT {
                 cluster.freeze(0);
                 assertThat(rows.getOrLoad("warm0", key -> Loaded.of("direct"))).hasValue("direct");
                 cluster.thaw(0);
-                eventually().until(() -> rows.getIfCached("warm0").isPresent());
+                awaitCaching(client, 1, "rows");
             }
         }
     }

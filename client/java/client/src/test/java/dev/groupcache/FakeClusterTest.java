@@ -33,6 +33,20 @@ class FakeClusterTest extends Contract {
     }
 
     @Test
+    void aWaiterEndsWithItsTimeoutOrAnInterrupt() {
+        try (LoadAttempt<String> running = attemptOf(rows.lookup("hung"))) {
+            failsWith(
+                    Kind.TIMEOUT,
+                    () -> otherRows.withTimeout(Duration.ofMillis(50)).get("hung"));
+            Thread.currentThread().interrupt();
+            failsWith(Kind.INTERRUPTED, () -> otherRows.lookup("hung"));
+            assertThat(Thread.interrupted()).isTrue();
+            running.decline();
+        }
+        assertThat(otherRows.getOrLoad("hung", Loaded::of)).hasValue("hung");
+    }
+
+    @Test
     void valuesExpireOnTheFakesClock() {
         try (GroupcacheClient plain = fake.newClient()) {
             plain.group("rows", Codec.string())

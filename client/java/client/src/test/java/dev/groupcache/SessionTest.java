@@ -11,6 +11,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 import com.google.protobuf.ByteString;
 import dev.groupcache.GroupcacheException.Kind;
 import dev.groupcache.ScriptedNodes.Read;
+import dev.groupcache.internal.Link;
 import groupcache.v1.Lending.Invalidation;
 import groupcache.v1.Lending.LeaseRequest;
 import groupcache.v1.Lending.LeaseResponse;
@@ -18,11 +19,14 @@ import groupcache.v1.Lending.Loan;
 import groupcache.v1.Session;
 import groupcache.v1.Session.GetterRequest;
 import groupcache.v1.Session.SessionResponse;
+import java.io.IOException;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.RejectedExecutionException;
+import java.util.concurrent.TimeUnit;
+import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Predicate;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
@@ -181,6 +185,27 @@ class SessionTest {
         nodes.nextRead().answer("again");
         assertThat(resultOf(waiting)).hasValue("again");
         assertThat(resultOf(loaded)).hasValue("own");
+    }
+
+    @Test
+    void aCallSurvivesASlowFirstConnectionThatFails() {
+        AtomicBoolean isFirst = new AtomicBoolean(true);
+        Link.Dialer slow = (loop, address, token) -> {
+            if (isFirst.getAndSet(false)) {
+                // Longer than calls wait for a reconnect.
+                new CompletableFuture<Void>()
+                        .completeOnTimeout(null, 2100, TimeUnit.MILLISECONDS)
+                        .join();
+                throw new IOException("the node has closed the connection");
+            }
+            return nodes.dial(loop, address, token);
+        };
+        try (GroupcacheClient starting = Calls.patient("127.0.0.1:1").build(slow)) {
+            CompletableFuture<Optional<String>> call =
+                    starting.group("rows", Codec.string()).getAsync("key");
+            nodes.nextRead().answer("value");
+            assertThat(resultOf(call)).hasValue("value");
+        }
     }
 
     private LoadOutcome completeIn(SourceView view, Session.LoadAttempt.Builder wanted) {

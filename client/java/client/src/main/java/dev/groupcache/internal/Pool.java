@@ -32,6 +32,9 @@ final class Pool {
     // Without connections: since when, and why an attempt to connect has failed, if one has.
     private long emptySince = System.nanoTime();
     private Failure failure;
+    // Like emptySince, but a new client counts from its first failure.
+    private long failingSince;
+    private boolean isStarting = true;
     private boolean wasUnresponsive;
     private boolean hasWarnedOfOutage;
     private boolean hasWarnedOfZone;
@@ -69,7 +72,7 @@ final class Pool {
         if (hasFallback) {
             return Loop.since(emptySince) < (isReconnecting ? RECONNECT_GRACE : FALLBACK_GRACE);
         }
-        return failure == null || Loop.since(emptySince) < RECONNECT_GRACE;
+        return failure == null || Loop.since(failingSince) < RECONNECT_GRACE;
     }
 
     /** Runs a task after the next change of the table, or after a short time. */
@@ -123,8 +126,14 @@ final class Pool {
                 }
             }
         }
+        if (isStarting && (failure != null || !connections.isEmpty())) {
+            // The first attempt loads many classes. On a busy host, it can take so long that the node ends it.
+            isStarting = false;
+            failingSince = System.nanoTime();
+        }
         if (connections.isEmpty() && !table.connections.isEmpty()) {
             emptySince = System.nanoTime();
+            failingSince = emptySince;
             wasUnresponsive = table.connections.get(0).isUnresponsive();
         }
         table = new RoutingTable(connections, zone);

@@ -4,6 +4,7 @@ package dev.groupcache.driver;
 import static java.nio.charset.StandardCharsets.UTF_8;
 
 import dev.groupcache.Codec;
+import dev.groupcache.FakeCluster;
 import dev.groupcache.Group;
 import dev.groupcache.GroupcacheClient;
 import dev.groupcache.Loaded;
@@ -24,6 +25,8 @@ import java.util.concurrent.atomic.AtomicLong;
 /** e2e/drivers/README.md describes the lines. */
 public final class Driver {
     private static final Duration CALL_TIMEOUT = Duration.ofSeconds(20);
+    // On a busy host, a JVM takes many seconds for its first connection.
+    private static final Duration START_TIMEOUT = Duration.ofMinutes(2);
     private static final Duration CONNECT_TIMEOUT = Duration.ofSeconds(5);
 
     private final Group<String> group;
@@ -52,11 +55,13 @@ public final class Driver {
 
     /** Takes ADDRESSES GROUP NEAR_BYTES. */
     public static void main(String[] arguments) throws IOException, InterruptedException {
+        loadClasses();
         try (GroupcacheClient client = GroupcacheClient.builder(arguments[0])
                 .readTimeout(CALL_TIMEOUT)
                 .writeTimeout(CALL_TIMEOUT)
                 .build()) {
             Driver driver = new Driver(client, arguments[1], Long.parseLong(arguments[2]));
+            client.awaitReady(START_TIMEOUT);
             int nodes = arguments[0].split(",").length;
             long deadline = System.nanoTime() + CONNECT_TIMEOUT.toNanos();
             while (client.stats().connections() < nodes && System.nanoTime() - deadline < 0) {
@@ -68,6 +73,16 @@ public final class Driver {
                 List<String> words = List.of(line.split(" "));
                 driver.dispatch(words.get(0), words.get(1), words.subList(2, words.size()));
             }
+        }
+    }
+
+    /** Otherwise the first calls would be much slower than the scenarios allow for. */
+    private static void loadClasses() {
+        try (GroupcacheClient client = new FakeCluster().newClient()) {
+            Group<String> group =
+                    client.group("any", Codec.string()).withNearCache(1).withTimeout(START_TIMEOUT);
+            group.getOrLoad("key", Loaded::of);
+            group.remove("key");
         }
     }
 
