@@ -243,8 +243,8 @@ test("a token has one renewal under way at a time", async (t) => {
     return { ...response, headers: { ...response.headers, "groupcache-renew-ms": "200" } };
   };
   const start = performance.now();
-  await connect(proxy.address).group.getOrLoad("renewals", () => waitUntil(() => renewals >= 4));
-  // Each of the first three had to time out.
+  await connect(proxy.address).group.getOrLoad("renewals", () => waitUntil(() => renewals >= 8));
+  // A timer can fire just before its deadline, which allows a second attempt. So at least three had to time out.
   assert.ok(performance.now() - start >= 3 * 200);
 });
 
