@@ -72,7 +72,7 @@ impl<I: AsyncRead> Input<I> {
             self.idle_since.get_or_insert_with(Instant::now);
             self.charge.resize(if received == 0 { 0 } else { self.received.buffer_bytes() });
             if received == 0 && self.spare.poll_expired(self.received.buffer_bytes(), cx).is_ready() {
-                self.received = ReceiveBuffer::default();
+                self.received.free();
             }
             if self.is_incomplete {
                 self.reservation.poll_timeout(received, cx).map(Err)

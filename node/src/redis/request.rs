@@ -98,6 +98,16 @@ impl ReceiveBuffer {
         poll_fn(|cx| self.poll_read(io, cx)).await
     }
 
+    /// Frees the memory of an empty buffer. That can happen between two parts of a command, so their state stays.
+    pub(super) fn free(&mut self) {
+        *self = ReceiveBuffer {
+            split_removal: self.split_removal.take(),
+            part: self.part,
+            is_in_transaction: self.is_in_transaction,
+            ..ReceiveBuffer::default()
+        };
+    }
+
     pub(super) fn poll_read(
         &mut self,
         io: &mut (impl AsyncRead + Unpin),
@@ -327,6 +337,25 @@ mod tests {
             commands.push(text(words));
         }
         Ok(commands)
+    }
+
+    #[test]
+    fn freeing_the_buffer_does_not_end_a_long_removal() {
+        const KEYS: usize = 30_000;
+        let mut received = ReceiveBuffer::default();
+        received.bytes.extend_from_slice(format!("*{}\r\n$3\r\nDEL\r\n", KEYS + 1).as_bytes());
+        let mut removed = 0;
+        for _ in 0..KEYS {
+            received.bytes.extend_from_slice(b"$3\r\nkey\r\n");
+            while let Some(words) = received.next().unwrap() {
+                assert_eq!(&words[0][..], b"DEL");
+                removed += words.len() - 1;
+            }
+            if received.bytes.is_empty() {
+                received.free();
+            }
+        }
+        assert_eq!(removed, KEYS);
     }
 
     #[test]

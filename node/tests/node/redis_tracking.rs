@@ -74,6 +74,8 @@ async fn a_removal_by_tag_does_not_affect_the_clients_of_another_group() {
     reader.call("GET users:a", "$1\r\na\r\n").await;
     let mut follower = Client::connect_tracking(&cluster, 0).await;
     follower.call("CLIENT TRACKING ON BCAST PREFIX users:", "+OK\r\n").await;
+    // This adds a prefix, and keeps the first.
+    follower.call("CLIENT TRACKING ON BCAST PREFIX users:other", "+OK\r\n").await;
     for path in ["/v1/groups/pages/tags/t", "/v1/groups/users/keys/a"] {
         assert!(http(cluster.nodes[0].data, "DELETE", path, "").await.starts_with("HTTP/1.1 204 "));
     }

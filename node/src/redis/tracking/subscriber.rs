@@ -16,6 +16,9 @@ use crate::redis::database::Database;
 use crate::redis::tracking::invalidation::Invalidation;
 use crate::redis::tracking::keys::{Readers, TrackedName};
 
+/// A client that adds more is told of all keys.
+const MAX_PREFIXES: usize = 64;
+
 /// Which changes a client is told of.
 #[derive(Debug)]
 pub(super) enum Interest {
@@ -86,8 +89,24 @@ impl Subscriber {
         self.check_scope();
     }
 
+    /// As in Redis, further prefixes are added. A client whose copies would no longer be tracked is told to drop them.
     pub(super) fn set_interest(&mut self, interest: Interest) {
+        let has_untracked_copies = match (&mut self.interest, &interest) {
+            (Interest::Prefixes(known), Interest::Prefixes(added)) => {
+                known.extend_from_slice(added);
+                if known.len() > MAX_PREFIXES {
+                    *known = vec![Bytes::new()];
+                }
+                return;
+            }
+            (Interest::Prefixes(_), Interest::Reads) => true,
+            (Interest::Reads, Interest::Prefixes(_)) => !self.groups_read.is_empty(),
+            (Interest::Reads, Interest::Reads) => false,
+        };
         self.interest = interest;
+        if has_untracked_copies {
+            self.invalidate_all();
+        }
     }
 
     /// Tells the client to drop all keys if its scope has changed, since it may not hear of their changes any more.
