@@ -48,7 +48,10 @@ fn forget() -> Result<String> {
         Ok(())
     })?;
     wait::until("the node to be forgotten", LIMIT, || {
-        program::output(&mut nodes.forget_command("e")?, None)
+        // An attempt that has timed out may have taken effect.
+        let attempt = program::run(&mut nodes.forget_command("e")?, None)?;
+        ensure!(attempt.success || attempt.stderr.contains("no longer waits for it"), "{attempt:?}");
+        Ok(())
     })?;
     // Its limit is shorter than the 10 minutes for which the voters would wait by themselves.
     wait_until_direct(&nodes)?;
