@@ -393,11 +393,10 @@ async fn info_has_the_figures_that_monitoring_tools_read() {
 #[tokio::test]
 async fn with_noloop_a_client_learns_only_of_the_writes_of_others() {
     let cluster = start_key_value(2).await;
-    let mut client = Client::connect_listening(&cluster, 0).await;
     let mut other = Client::connect(&cluster, 1).await;
     let invalidation = |key: &str| format!(">2\r\n$10\r\ninvalidate\r\n*1\r\n$10\r\nsessions:{key}\r\n");
     for (options, own, foreign) in [("", "a", "b"), ("BCAST PREFIX sessions:", "c", "d")] {
-        client.call("CLIENT TRACKING OFF", "+OK\r\n").await;
+        let mut client = Client::connect_listening(&cluster, 0).await;
         client.call(&format!("CLIENT TRACKING ON NOLOOP {options}"), "+OK\r\n").await;
         client.call(&format!("MGET sessions:{own} sessions:{foreign}"), "*2\r\n_\r\n_\r\n").await;
         client.call(&format!("SET {own} 1\r\nINCR {own}\r\nDEL {own}"), "+OK\r\n:2\r\n:1\r\n").await;
