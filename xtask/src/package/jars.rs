@@ -21,7 +21,7 @@ const POMS: [(&str, &str); 3] = [
 /// The built files.
 pub(super) struct Jars {
     /// By file name.
-    jars: Vec<(String, Vec<u8>)>,
+    files: Vec<(String, Vec<u8>)>,
     repository: Vec<u8>,
 }
 
@@ -34,18 +34,18 @@ pub(super) fn build(progress: &Progress) -> Result<Jars> {
         let bytes = fs::read(java_modules::folder().join(pom))?;
         append(&mut repository, &path_in_repository(module, "pom"), &bytes, 0o644)?;
     }
-    let mut jars = Vec::new();
+    let mut files = Vec::new();
     for module in [CLIENT, STARTER] {
         let bytes = fs::read(jar(module, ""))?;
         append(&mut repository, &path_in_repository(module, "jar"), &bytes, 0o644)?;
-        jars.push((format!("groupcache-{module}-{VERSION}.jar"), bytes));
+        files.push((format!("groupcache-{module}-{VERSION}.jar"), bytes));
     }
-    Ok(Jars { jars, repository: repository.into_inner()? })
+    Ok(Jars { files, repository: repository.into_inner()? })
 }
 
 impl Jars {
     pub(super) fn add_to(&self, output: &mut Output) -> Result<()> {
-        for (name, bytes) in &self.jars {
+        for (name, bytes) in &self.files {
             output.add(name, bytes)?;
         }
         output.add_compressed(&format!("groupcache-maven-{VERSION}.tar.gz"), &self.repository).map(drop)

@@ -66,7 +66,7 @@ fn check_example(node: &Path) -> Result<()> {
     node.server.wait_until("the node to accept writes", || curl(&["--request", "DELETE", &url]))?;
     let mut java = Command::new("java");
     java.args(["--class-path", "client.jar", "Example.java", &address]).current_dir(&scratch);
-    // On a busy host, the JVM's first call may fall back or time out.
+    // On a busy host, the JVM's first call may time out.
     node.server.wait_until("the example to cache its value", || {
         let printed = run::output(&mut java)?;
         let cached = curl(&[&url])?;
