@@ -220,7 +220,7 @@ final class CachedCall {
         }
         // A value from a transaction could arrive after the eviction of a later transaction, and stay.
         if (ranTransaction || !scope.mayWait()) {
-            return scope.evict(Eviction.ofKey(ours.store(), key, onError), execution);
+            return send(Eviction.ofKey(ours.store(), key, onError), execution);
         }
         return ours.set(key, value, operations.returnType.value(), onError, execution);
     }
@@ -244,7 +244,7 @@ final class CachedCall {
                             ? Eviction.ofAll(ours.store(), onEvictError(cache, null))
                             : Eviction.ofKey(ours.store(), key, onEvictError(cache, key));
                     observer.accept(eviction);
-                    sent.add(scope.evict(eviction, execution));
+                    sent.add(send(eviction, execution));
                 } else {
                     boolean immediate = definition.isBeforeInvocation();
                     sent.add(elsewhere(() -> evictElsewhere(cache, key, immediate), onEvictError(cache, key)));
@@ -264,10 +264,15 @@ final class CachedCall {
         }
         List<CompletableFuture<Void>> sent = new ArrayList<>();
         for (Eviction eviction : earlyEvictions) {
-            sent.add(scope.evict(eviction, execution));
+            sent.add(send(eviction, execution));
         }
         earlyEvictions.clear();
         return CompletableFuture.allOf(sent.toArray(CompletableFuture<?>[]::new));
+    }
+
+    /** A transaction of the method's own, such as with REQUIRES_NEW, has committed while its caller's is still open. */
+    private CompletableFuture<Void> send(Eviction eviction, Execution execution) {
+        return ranTransaction ? scope.evictNowAndAtEnd(eviction, execution) : scope.evict(eviction, execution);
     }
 
     private Consumer<RuntimeException> onEvictError(Cache cache, Object key) {

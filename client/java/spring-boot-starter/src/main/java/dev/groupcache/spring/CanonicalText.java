@@ -193,6 +193,9 @@ final class CanonicalText {
         List<String> fields = new ArrayList<>();
         for (Field field : Fields.of(type)) {
             if (purpose == Purpose.KEY && Fields.isTransient(field)) {
+                if (Fields.serializesItself(type)) {
+                    throw new NotCacheableException(type.getName() + " may keep its content in transient fields");
+                }
                 continue;
             }
             Object content = Fields.read(field, value);

@@ -1,7 +1,9 @@
 // The instance fields of classes, and a fingerprint that changes with them.
 package dev.groupcache.spring;
 
+import java.io.Externalizable;
 import java.lang.reflect.Field;
+import java.lang.reflect.Method;
 import java.lang.reflect.Modifier;
 import java.nio.charset.StandardCharsets;
 import java.util.ArrayList;
@@ -44,7 +46,27 @@ final class Fields {
         }
     };
 
+    private static final ClassValue<Boolean> SERIALIZES_ITSELF = new ClassValue<>() {
+        @Override
+        protected Boolean computeValue(Class<?> type) {
+            for (Class<?> owner = type; owner != null; owner = owner.getSuperclass()) {
+                for (Method method : owner.getDeclaredMethods()) {
+                    if (method.getName().equals("writeObject")
+                            || method.getName().equals("writeReplace")) {
+                        return true;
+                    }
+                }
+            }
+            return Externalizable.class.isAssignableFrom(type);
+        }
+    };
+
     private Fields() {}
+
+    /** The transient fields of such a class can be its content, as in Guava's multimaps, and not just derived. */
+    static boolean serializesItself(Class<?> type) {
+        return SERIALIZES_ITSELF.get(type);
+    }
 
     /** Includes those of superclasses, in an order that is the same in every process. */
     static List<Field> of(Class<?> type) {

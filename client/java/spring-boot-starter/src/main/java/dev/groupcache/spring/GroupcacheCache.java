@@ -149,11 +149,7 @@ public final class GroupcacheCache implements Cache {
     }
 
     private void evictNowAndAtEnd(Eviction eviction) {
-        Transaction transaction = scopes.current().transaction();
-        if (transaction != null) {
-            transaction.defer(eviction);
-        }
-        Execution.result(eviction.send(Execution.BLOCKING));
+        Execution.result(scopes.current().evictNowAndAtEnd(eviction, Execution.BLOCKING));
     }
 
     private Read read(Object key, Scope scope) {

@@ -1,8 +1,15 @@
 // JSON with Jackson 2, which Spring Boot 3 uses.
 package dev.groupcache.spring;
 
+import com.fasterxml.jackson.core.JsonParser;
+import com.fasterxml.jackson.databind.BeanDescription;
+import com.fasterxml.jackson.databind.DeserializationConfig;
+import com.fasterxml.jackson.databind.DeserializationContext;
 import com.fasterxml.jackson.databind.DeserializationFeature;
+import com.fasterxml.jackson.databind.JsonDeserializer;
 import com.fasterxml.jackson.databind.SerializationFeature;
+import com.fasterxml.jackson.databind.deser.BeanDeserializerBase;
+import com.fasterxml.jackson.databind.deser.BeanDeserializerModifier;
 import com.fasterxml.jackson.databind.json.JsonMapper;
 import com.fasterxml.jackson.databind.jsontype.BasicPolymorphicTypeValidator;
 import com.fasterxml.jackson.databind.module.SimpleModule;
@@ -20,6 +27,7 @@ final class Jackson2Mapper implements JsonFormat.Mapper {
         mapper = JsonMapper.builder()
                 .findAndAddModules()
                 .addModule(new SimpleModule().addAbstractTypeMapping(Set.class, LinkedHashSet.class))
+                .addModule(new SimpleModule("allowed classes").setDeserializerModifier(new OnlyAllowedBeans(allowed)))
                 .polymorphicTypeValidator(subtypes.build())
                 .disable(DeserializationFeature.FAIL_ON_UNKNOWN_PROPERTIES)
                 .disable(DeserializationFeature.ADJUST_DATES_TO_CONTEXT_TIME_ZONE)
@@ -36,5 +44,30 @@ final class Jackson2Mapper implements JsonFormat.Mapper {
     @Override
     public Object read(byte[] json, Type type) throws IOException {
         return mapper.readValue(json, mapper.constructType(type));
+    }
+
+    /** The validator sees only polymorphic types, not the declared type of a field. */
+    @SuppressWarnings("serial")
+    private static final class OnlyAllowedBeans extends BeanDeserializerModifier {
+        private final AllowedClasses allowed;
+
+        OnlyAllowedBeans(AllowedClasses allowed) {
+            this.allowed = allowed;
+        }
+
+        @Override
+        public JsonDeserializer<?> modifyDeserializer(
+                DeserializationConfig config, BeanDescription bean, JsonDeserializer<?> deserializer) {
+            if (!(deserializer instanceof BeanDeserializerBase)
+                    || allowed.allows(bean.getBeanClass().getName())) {
+                return deserializer;
+            }
+            return new JsonDeserializer<Object>() {
+                @Override
+                public Object deserialize(JsonParser parser, DeserializationContext context) throws IOException {
+                    return context.reportInputMismatch(this, "it has a class that is not allowed");
+                }
+            };
+        }
     }
 }

@@ -47,4 +47,12 @@ record Scope(Kind kind, SourceView view, Transaction transaction) {
         }
         return eviction.send(execution);
     }
+
+    /** For a change that others can already see. The transaction still must not read or offer the old value. */
+    CompletableFuture<Void> evictNowAndAtEnd(Eviction eviction, Execution execution) {
+        if (transaction != null) {
+            transaction.defer(eviction);
+        }
+        return eviction.send(execution);
+    }
 }

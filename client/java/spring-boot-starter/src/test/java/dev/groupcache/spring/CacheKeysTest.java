@@ -94,6 +94,20 @@ class CacheKeysTest {
         }
     }
 
+    /** Like a multimap of Guava. */
+    private static final class Filters {
+        private final transient List<String> content = List.of("red");
+
+        Object writeReplace() {
+            return content;
+        }
+    }
+
+    @Test
+    void whatKeepsItsContentInTransientFieldsIsRefused() {
+        assertThatThrownBy(() -> keys.of(new Filters())).hasMessageContaining("transient");
+    }
+
     @Test
     void whatHasOnlyAnIdentityIsRefused() {
         List<Object> cycle = new ArrayList<>();

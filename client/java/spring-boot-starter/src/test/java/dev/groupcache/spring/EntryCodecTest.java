@@ -9,6 +9,7 @@ import dev.groupcache.spring.shop.Values;
 import java.math.BigDecimal;
 import java.net.URI;
 import java.nio.ByteBuffer;
+import java.nio.charset.StandardCharsets;
 import java.time.ZonedDateTime;
 import java.util.ArrayList;
 import java.util.Arrays;
@@ -42,11 +43,15 @@ class EntryCodecTest {
             if (this == JAVA) {
                 return new EntryCodec(new JavaFormat(allowed));
             }
-            if (ClassUtils.isPresent("tools.jackson.databind.json.JsonMapper", loader)) {
-                return new EntryCodec(new JsonFormat(allowed, new Jackson3Mapper(allowed)));
-            }
-            return new EntryCodec(new JsonFormat(allowed, new Jackson2Mapper(allowed)));
+            return new EntryCodec(new JsonFormat(allowed, mapper(allowed)));
         }
+    }
+
+    private static JsonFormat.Mapper mapper(AllowedClasses allowed) {
+        if (ClassUtils.isPresent("tools.jackson.databind.json.JsonMapper", Values.class.getClassLoader())) {
+            return new Jackson3Mapper(allowed);
+        }
+        return new Jackson2Mapper(allowed);
     }
 
     /** An entry as a process that allows the library writes it. */
@@ -140,6 +145,16 @@ class EntryCodecTest {
             assertThatThrownBy(() -> format.codec(APPLICATION).decode(forged)).hasMessageContaining("not allowed");
             assertThat(Foreign.RESTORED).hasValue(restored);
         }
+    }
+
+    @Test
+    void jsonConstructsNoForeignClassForAFieldOfAnAllowedOne() throws Exception {
+        JsonFormat.Mapper mapper = mapper(new AllowedClasses(List.of(APPLICATION), Values.class.getClassLoader()));
+        ResolvableType box = ResolvableType.forClassWithGenerics(Values.Box.class, Foreign.class);
+        byte[] empty = "{\"content\":null}".getBytes(StandardCharsets.UTF_8);
+        assertThat(mapper.read(empty, box.getType())).isEqualTo(new Values.Box<Foreign>(null));
+        byte[] forged = "{\"content\":{\"name\":\"forged\"}}".getBytes(StandardCharsets.UTF_8);
+        assertThatThrownBy(() -> mapper.read(forged, box.getType())).hasMessageContaining("not allowed");
     }
 
     @Test

@@ -183,6 +183,8 @@ class UnitsOfWorkIT {
             inner.setPropagationBehavior(TransactionDefinition.PROPAGATION_REQUIRES_NEW);
             inner.executeWithoutResult(own -> writer.rename(id, "new"));
             elsewhere(() -> assertThat(reader.name(id)).isEqualTo("new"));
+            writer.renameInNewTransaction(id, "newer");
+            elsewhere(() -> assertThat(reader.name(id)).isEqualTo("newer"));
         });
     }
 

@@ -6,6 +6,7 @@ import jakarta.persistence.PersistenceContext;
 import org.springframework.cache.annotation.CacheEvict;
 import org.springframework.cache.annotation.CachePut;
 import org.springframework.cache.annotation.Cacheable;
+import org.springframework.transaction.annotation.Propagation;
 import org.springframework.transaction.annotation.Transactional;
 
 @Transactional
@@ -38,6 +39,12 @@ public class Products {
 
     @CacheEvict(cacheNames = "names", key = "#id")
     public void rename(long id, String name) {
+        find(id).setName(name);
+    }
+
+    @CacheEvict(cacheNames = "names", key = "#id")
+    @Transactional(propagation = Propagation.REQUIRES_NEW)
+    public void renameInNewTransaction(long id, String name) {
         find(id).setName(name);
     }
 
