@@ -17,6 +17,8 @@
 
   <modules>
     <module>client</module>
+    <module>spring-boot-starter</module>
+    <module>spring-boot-starter/boot4</module>
   </modules>
 
   <properties>
@@ -184,26 +186,16 @@
   </build>
 
   <profiles>
+    <!-- Whoever runs the tests also compiles and lints the benchmark. An installation needs none of its libraries. -->
     <profile>
-      <id>starter</id>
+      <id>benchmark</id>
       <activation>
-        <file>
-          <exists>spring-boot-starter/pom.xml</exists>
-        </file>
+        <property>
+          <name>env.GROUPCACHE_NODE</name>
+        </property>
       </activation>
       <modules>
-        <module>spring-boot-starter</module>
-      </modules>
-    </profile>
-    <profile>
-      <id>boot4</id>
-      <activation>
-        <file>
-          <exists>spring-boot-starter/boot4/pom.xml</exists>
-        </file>
-      </activation>
-      <modules>
-        <module>spring-boot-starter/boot4</module>
+        <module>../../tests/bench/spring</module>
       </modules>
     </profile>
   </profiles>
