@@ -145,3 +145,17 @@ async fn no_node_allows_a_view_from_before_a_remove_that_has_skipped_it() {
         assert!(longest > SECOND * 2, "seed {seed}: {longest:?}");
     }
 }
+
+#[tokio::test(start_paused = true)]
+async fn a_direct_remove_still_counts_at_other_nodes_after_their_restriction_has_ended() {
+    let cluster = start(5, settings()).await;
+    direct::enable(&cluster).await;
+    let user = cluster.key_owned_by(&[1, 2]);
+    sleep(SECOND * 20).await;
+    let changed = Instant::now();
+    assert_eq!(direct::change(&cluster, 1, &user).await, 1, "only the other replica is purged");
+    let _tracked = cluster.nodes[4].track();
+    sleep(SECOND * 20).await;
+    let earliest = earliest_read(&cluster, 4, &user).await;
+    assert!(earliest >= changed && earliest.elapsed() > SECOND, "{:?}", earliest.elapsed());
+}
