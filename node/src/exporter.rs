@@ -19,6 +19,7 @@ use groupcache_sources::loaders::verdict::Cause;
 use prometheus_client::collector::Collector;
 use prometheus_client::encoding::DescriptorEncoder;
 
+use crate::compression;
 use crate::metrics::Metrics;
 use crate::program::NodeProgram;
 
@@ -293,6 +294,7 @@ fn timestamp(at: Option<SystemTime>) -> Vec<Series> {
 #[must_use]
 pub fn declared() -> Vec<Metric> {
     let mut metrics = Metrics::declared();
+    metrics.extend(compression::METRICS);
     metrics.extend(GroupMetrics::declared().chain(NODE_METRICS.iter().map(|(metric, _)| *metric)));
     metrics.push(QUEUE_DELAY);
     metrics.sort_by_key(|metric| metric.name);

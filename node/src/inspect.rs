@@ -21,6 +21,7 @@ use groupcache_ring::Member;
 use tokio::time::Instant;
 
 use crate::calls::Calls;
+use crate::compression::Compression;
 use crate::program::NodeProgram;
 
 pub(crate) mod page;
@@ -36,6 +37,7 @@ pub(crate) struct Inspector {
     control: Arc<dyn Control>,
     program: Arc<NodeProgram>,
     readiness: Readiness,
+    compression: Compression,
     memory_limit: u64,
     /// The zone and the machine from the flags; empty if they are not set.
     zone: String,
@@ -49,6 +51,7 @@ impl Inspector {
         control: Arc<dyn Control>,
         program: &Arc<NodeProgram>,
         readiness: &Readiness,
+        compression: &Compression,
         config: &Config,
     ) -> Self {
         Inspector {
@@ -56,6 +59,7 @@ impl Inspector {
             control,
             program: Arc::clone(program),
             readiness: readiness.clone(),
+            compression: compression.clone(),
             memory_limit: config.memory.limit,
             zone: config.zone.clone(),
             machine: config.machine.clone(),
@@ -143,6 +147,7 @@ impl Inspector {
             recent_loads: group.load_times().into_iter().map(bucket).collect(),
         });
         let feed = |FeedState { database, whole, findings }| wire::FeedStatus { database, whole, findings };
+        let compression = self.compression.of(&settings.name);
         wire::GroupStatus {
             name: settings.name.to_string(),
             gets: stats.gets,
@@ -162,6 +167,8 @@ impl Inspector {
                 .unwrap_or_default()
                 .to_owned(),
             zone_copies: self.calls.groups().has_zone_copies(&settings.name),
+            bytes_saved: compression.as_ref().map_or(0, |compression| compression.bytes_saved()),
+            compression_micros: compression.map_or(0, |compression| micros(compression.total_time())),
             feeds: self.program.feeds.states_of(&settings.name).into_iter().map(feed).collect(),
             last_failed_remove: group.last_failed_remove().map(|failed| wire::FailedRemove {
                 age_ms: self.age_ms(failed.at),

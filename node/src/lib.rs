@@ -22,6 +22,7 @@
 
 pub mod access;
 pub mod calls;
+mod compression;
 pub mod data;
 pub mod dev;
 pub mod exporter;

@@ -28,6 +28,7 @@ use tokio::net::TcpListener;
 use tokio::time::{Instant, sleep};
 
 use crate::calls::Calls;
+use crate::compression::Compression;
 use crate::data::{encrypted, endpoints};
 use crate::exporter::Exporter;
 use crate::inspect::page::Page;
@@ -113,9 +114,10 @@ impl Node {
             .with_shedder(Arc::clone(&program.shedder))
             .with_getter_metrics(program.metrics.getters.clone())
             .with_zone_metrics(program.metrics.zones.clone());
+        let compression = Compression::start(&parts.groups)?;
         let control = Arc::clone(&parts.control) as Arc<dyn Control>;
         let (mut endpoints, health) = endpoints::data(&calls, Arc::clone(&control), &program.go)?;
-        let inspector = Inspector::new(&calls, control, &program, &readiness, &config.member);
+        let inspector = Inspector::new(&calls, control, &program, &readiness, &compression, &config.member);
         endpoints.router = endpoints.router.merge(inspect::service::routes(inspector.clone()));
         let certificate = program.data_certificate.as_ref();
         let acceptor = encrypted::acceptor(data, &program.clients, certificate);
@@ -141,7 +143,8 @@ impl Node {
         let groups = Arc::clone(&member.parts.groups);
         member.background.spawn(async move { follower.feeds.follow(groups).await });
         let page = Page::start(inspector, config.page_shows_keys, &mut member.background);
-        let admin_port = serve_admin(admin, registry(parts, program, &readiness), &readiness, log, page);
+        let admin_port =
+            serve_admin(admin, registry(parts, program, &readiness, compression), &readiness, log, page);
         accepting.met();
         member.background.spawn(endpoints::report(health, readiness.clone()));
 
@@ -256,13 +259,19 @@ impl Node {
     }
 }
 
-fn registry(parts: &Parts, program: Arc<NodeProgram>, readiness: &Readiness) -> Registry {
+fn registry(
+    parts: &Parts,
+    program: Arc<NodeProgram>,
+    readiness: &Readiness,
+    compression: Compression,
+) -> Registry {
     let mut registry = Registry::default();
     build_info::register(&mut registry, "node", env!("CARGO_PKG_VERSION"));
     registry.register_collector(Box::new(ProcessMetrics));
     program.metrics.register(&mut registry);
     let exporter = Exporter { parts: parts.clone(), program, readiness: readiness.clone() };
     registry.register_collector(Box::new(exporter));
+    registry.register_collector(Box::new(compression));
     registry
 }
 

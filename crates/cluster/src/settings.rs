@@ -28,6 +28,8 @@ pub struct Policies {
     pub zone_copies: bool,
     /// Whether every Remove and Set of a read-through group goes to all nodes, not only to the key's replicas.
     pub always_broadcast: bool,
+    /// Whether a node compresses the values of a read-through group. The embedded library never does.
+    pub compression: bool,
 }
 
 impl Policies {
@@ -39,6 +41,7 @@ impl Policies {
             near_cache: group.near_cache.unwrap_or_default(),
             zone_copies: group.has_zone_copies(),
             always_broadcast: false,
+            compression: group.compresses(),
         }
     }
 
@@ -197,6 +200,9 @@ impl Settings {
     #[doc(hidden)]
     pub fn new_caches(&self, is_key_value: bool) -> Caches {
         let caches = Caches::new(self.limits(is_key_value), random_state);
+        if !is_key_value {
+            caches.share_content_types();
+        }
         if self.is_replicated() && !is_key_value {
             caches.let_hot_borrow();
         }

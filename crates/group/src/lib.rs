@@ -74,6 +74,7 @@
 
 pub mod attempts;
 pub mod caller;
+pub mod compression;
 mod deprecated;
 pub mod direct;
 mod dispatch;

@@ -291,7 +291,7 @@ impl Table {
         reason = "the method is not generic over the lifetime"
     )]
     pub(crate) fn stored(&self, key: &[u8]) -> Option<Item> {
-        self.read_stored(key, |entry| entry.item())
+        self.read_stored(key, |entry| entry.plain_item())?
     }
 
     /// Returns what `read` takes from the key's entry in the main cache, even if that has expired.

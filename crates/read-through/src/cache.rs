@@ -579,6 +579,7 @@ impl LocalCache {
             Asked::Granted(_, end) if !is_off(Rule::EndGrants) => prepared.usable_until(end),
             _ => prepared,
         };
+        let bytes = prepared.stored_bytes();
         let insert = || {
             // The state is read under the generation lock, so a concurrent view change or Flush is either seen here,
             // or finds and drops the entry.
@@ -606,7 +607,7 @@ impl LocalCache {
         }
         if kept {
             let cause = if matches!(asked, Asked::Source(_)) { Cause::Load } else { Cause::Write };
-            self.note_insert(&state, kind, key, entry, cause);
+            self.note_insert(&state, kind, key, entry, bytes, cause);
         }
         kept
     }
@@ -618,9 +619,9 @@ impl LocalCache {
         kind: CacheKind,
         key: &Key,
         entry: &Item,
+        bytes: u64,
         cause: Cause,
     ) {
-        let bytes = Cache::charge(key.as_bytes().len(), entry.metadata.len(), entry.value_bytes());
         self.insert_meter.add(bytes, state.settings.max_bytes);
         if kind == CacheKind::Main {
             self.predictor.note_insert(key, entry, cause, state, &self.tombstones, &self.recorder.counters);

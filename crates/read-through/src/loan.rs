@@ -62,13 +62,12 @@ fn lendable_until(
         return None;
     }
     let if_same = |entry: &Record<'_>| {
-        let is_same = entry.value() == answer.entry.value()
-            && entry.source_version() == answer.entry.source_version
+        let is_same = entry.source_version() == answer.entry.source_version
             && entry.tags().iter().eq(answer.metadata.stored_tags().iter());
         // Local hits start no early refresh, so the client has to come back for it.
         is_same.then(|| entry.freshness().plain_hits_end())
     };
-    state.caches.both().find_map(|cache| cache.read(key, if_same))
+    state.caches.both().find_map(|cache| cache.read_if_value(key, answer.entry.value(), if_same))
 }
 
 #[cfg(test)]

@@ -113,9 +113,9 @@ impl Predictor {
         let extra_loads = simulation.count(misses);
         simulation.throttle.spend(extra_loads[HALF], || main_hits(counters));
         if misses.contains(&true)
-            && let Some(item) = state.caches.main.peek(key, now)
+            && let Some(shape) = shape_of(key, state)
         {
-            self.insert(simulation, hash, EntryShape::of(key, &item), misses, state, now);
+            self.insert(simulation, hash, shape, misses, state, now);
         }
         self.publish_thresholds(simulation);
     }
@@ -140,7 +140,9 @@ impl Predictor {
             misses = simulation.miniatures.look_up(hash, purge, now);
             simulation.count(misses);
         }
-        self.insert(simulation, hash, EntryShape::of(key.as_bytes(), item), misses, state, now);
+        if let Some(shape) = shape_of(key.as_bytes(), state) {
+            self.insert(simulation, hash, shape, misses, state, now);
+        }
         // The next hits on the new entry count. A counter in use stays above zero, so that it is listed only once.
         self.repeats[repeat_index(hash)].fetch_min(1, Ordering::Relaxed);
         simulation.extra_loads[HALF] += simulation.throttle.earn_for_insert(|| main_hits(counters));
@@ -232,6 +234,11 @@ impl Simulation {
         self.extra_loads.iter_mut().zip(extra).for_each(|(sum, extra)| *sum += extra);
         extra
     }
+}
+
+/// It is read from the store, because only that knows what an entry takes after compression.
+fn shape_of(key: &[u8], state: &GroupState) -> Option<EntryShape> {
+    state.caches.main.read(key, |entry| Some(EntryShape::of(entry)))
 }
 
 #[inline(always)]

@@ -234,6 +234,7 @@ pub(crate) fn store(
     let own_purge = cache.generations.purged_at(hash);
     // While a node waits for renewals under a new membership, it serves nothing, but misses no purge (G2).
     let is_renewing = !state.serves(now) && cache.leases.covered_until().is_some_and(|until| now < until);
+    let bytes = prepared.stored_bytes();
     let mut is_marked = false;
     let put = || {
         // The current entry is dropped in any case, because it is older.
@@ -257,7 +258,7 @@ pub(crate) fn store(
         return Err(StoreError::Marked);
     }
     if stored {
-        cache.note_insert(&state, CacheKind::Main, key, entry, Cause::Write);
+        cache.note_insert(&state, CacheKind::Main, key, entry, bytes, Cause::Write);
         cache.load_flights.forget(key, hash);
         cache.fetch_flights.forget(key, hash);
         // If the value has arrived after the window, the entry that it replaces may have been lent (N9).

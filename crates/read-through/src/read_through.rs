@@ -25,6 +25,7 @@ use groupcache_cluster::settings::{Policies, Settings};
 use groupcache_cluster::stats::{Count, Sizes, Stats};
 use groupcache_cluster::view::View;
 use groupcache_cluster::write_deadlines::WriteDeadlines;
+use groupcache_store::cache::Caches;
 use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::value::{IntoKey, Key};
 use tokio::time::Instant;
@@ -199,6 +200,13 @@ impl ReadThrough {
     #[must_use]
     pub fn caller_loader(&self) -> Option<CallerLoader> {
         self.cache.state.load().getters.loader().cloned()
+    }
+
+    /// The current caches, and whether the group's policy lets them be compressed.
+    #[must_use]
+    pub fn compressible_caches(&self) -> (Arc<Caches>, bool) {
+        let state = self.cache.state.load();
+        (state.caches.clone(), state.policies.compression)
     }
 
     /// The current view.

@@ -26,14 +26,14 @@ impl Ttls {
         self.value < other.value || self.not_found < other.not_found
     }
 
-    /// The TTL for an entry with this value, if it has more time left than that.
+    /// The TTL for an entry with or without a value, if it has more time left than that.
     pub(crate) fn exceeded_by(
         self,
-        value: Option<&[u8]>,
+        has_value: bool,
         expires: Option<Instant>,
         now: Instant,
     ) -> Option<Duration> {
-        let ttl = if value.is_some() { self.value } else { self.not_found };
+        let ttl = if has_value { self.value } else { self.not_found };
         let left = expires.map_or(Duration::MAX, |expires| expires.saturating_duration_since(now));
         (left > ttl).then_some(ttl)
     }
@@ -41,7 +41,7 @@ impl Ttls {
     /// The entry as if it had been loaded under these TTLs.
     pub(crate) fn cap(self, item: &Item, now: Instant) -> Cow<'_, Item> {
         let mut item = Cow::Borrowed(item);
-        if let Some(ttl) = self.exceeded_by(item.value(), item.expires, now) {
+        if let Some(ttl) = self.exceeded_by(item.value().is_some(), item.expires, now) {
             let entry = &mut item.to_mut().entry;
             entry.expires = entry.loaded.checked_add(ttl);
         }

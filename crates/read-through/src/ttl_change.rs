@@ -46,7 +46,8 @@ async fn step(cache: &LocalCache, kind: CacheKind, from: Position, ttls: Ttls) -
     };
     let now = cache.leases.clock().now();
     let expiry = |entry: &Record<'_>| {
-        let ttl = ttls.exceeded_by(entry.value(), entry.freshness().expires().unless_never(), now)?;
+        let ttl =
+            ttls.exceeded_by(entry.value_len().is_some(), entry.freshness().expires().unless_never(), now)?;
         expiry_time(
             entry.loaded().instant(),
             [Some(ttl), None, None],

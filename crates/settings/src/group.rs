@@ -91,6 +91,11 @@ const WAS_KEY_VALUE: &str = "(has(oldSelf.loader) ? oldSelf.loader == 'None' : o
         "fieldPath": ".zoneCopies",
     },
     {
+        "rule": format!("!has(self.compression) || self.compression == 'Disabled' || !{IS_KEY_VALUE}"),
+        "message": "compression must be Enabled only in a read-through group: the replicas of a key-value group must agree on the size of an entry",
+        "fieldPath": ".compression",
+    },
+    {
         "rule": "!has(self.loadTimeoutMilliseconds) || (has(self.loader) && self.loader == 'Caller')",
         "message": "loadTimeoutMilliseconds must be set only with loader: Caller: an entry of loaders has its own timeoutMilliseconds",
         "fieldPath": ".loadTimeoutMilliseconds",
@@ -221,6 +226,10 @@ pub struct Group {
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub zone_copies: Option<ZoneCopies>,
 
+    /// Whether a read-through group compresses its values once they no longer fit. Defaults to `Enabled`.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub compression: Option<Compression>,
+
     /// Replication factor of an Owned key-value group (`loader: None`). With 2, entries survive the loss of one node
     /// and use twice the memory. Defaults to 1. Immutable.
     #[serde(default, skip_serializing_if = "Option::is_none")]
@@ -294,6 +303,12 @@ impl Group {
     #[must_use]
     pub fn has_zone_copies(&self) -> bool {
         self.zone_copies == Some(ZoneCopies::Enabled)
+    }
+
+    /// Whether the group compresses its values when memory is short.
+    #[must_use]
+    pub fn compresses(&self) -> bool {
+        self.compression != Some(Compression::Disabled) && !self.is_key_value()
     }
 
     /// Whether the group has no `maxBytes`, and takes its memory from the pool that the other groups leave.
@@ -385,6 +400,9 @@ impl Group {
         errors.require(!self.lends() || !self.is_key_value(), || {
             format!("{path}.nearCache may be Leased only in a read-through group")
         });
+        errors.require(self.compression != Some(Compression::Enabled) || !self.is_key_value(), || {
+            format!("{path}.compression may be Enabled only in a read-through group")
+        });
         errors.require(!self.has_zone_copies() || (self.mode == Mode::Owned && !self.is_key_value()), || {
             format!("{path}.zoneCopies may be Enabled only in an Owned read-through group")
         });
@@ -455,6 +473,15 @@ pub enum ZoneCopies {
     Disabled,
     /// Reads stay in their zone, and a crash causes no loads. Each zone needs memory for all the keys that it reads.
     Enabled,
+}
+
+/// Whether a read-through group compresses its values once they no longer fit. Defaults to `Enabled`.
+#[derive(Clone, Copy, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
+pub enum Compression {
+    /// From the first eviction on, values that resemble each other are compressed with a dictionary.
+    Enabled,
+    /// Values are stored as they are.
+    Disabled,
 }
 
 /// How a node behaves while it has no read lease.

@@ -6,6 +6,7 @@
 use std::borrow::Borrow;
 use std::ops::RangeInclusive;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use ahash::RandomState;
@@ -24,7 +25,10 @@ use crate::timestamp::Timestamp;
 use crate::value::{Entry, Key, Outcome};
 
 mod classes;
+mod compression;
+mod content_types;
 mod deadlines;
+mod dictionaries;
 mod entry;
 mod eviction;
 mod expired;
@@ -48,6 +52,8 @@ mod usage;
 mod writer;
 
 pub use classes::pack_medium_entries;
+pub use compression::{Compression, CompressionStatus, Demand, Form};
+pub use dictionaries::{COMPRESSIBLE_BYTES, CompressedTotals, DICTIONARY_SLOTS, Dictionary};
 pub use entry::{Hit, StoredEntry};
 pub use expired::{Expired, Listing};
 pub use hiding::Invalidations;
@@ -68,6 +74,7 @@ pub struct Cache {
     limit: Arc<CacheLimit>,
     hiding: Hiding,
     role: Role,
+    shares_content_types: AtomicBool,
 }
 
 /// Which of the two a cache is, with what it needs of the other one.
@@ -83,7 +90,7 @@ impl std::fmt::Debug for Cache {
 }
 
 impl Cache {
-    /// The bytes that an entry with parts of these lengths is charged with. A source version adds 8, and so do early
+    /// The bytes that a plain entry with parts of these lengths is charged with. A source version adds 8, and so do early
     /// refresh and stale serving together.
     pub fn charge(key_bytes: usize, metadata_bytes: usize, value_bytes: usize) -> u64 {
         let bytes = body_bytes(key_bytes, metadata_bytes, value_bytes);
@@ -145,10 +152,18 @@ impl Cache {
         if !entry.freshness().is_plain_hit(now) {
             return None;
         }
+        if entry.is_compressed() {
+            let hit = entry.hit();
+            let extra = read(&entry);
+            let value = shard.copy_compressed(entry);
+            drop(shard);
+            self.store.signals.note_hit(key);
+            return Some((self.store.decompress(key, hit, value)?, extra));
+        }
         Some((entry.hit(), read(&entry)))
     }
 
-    /// Like [`Cache::get_with`] in a cache that hides no entries. Also returns when the entry was used before.
+    /// Like [`Cache::get_with`] in a cache that neither hides nor compresses entries. Also returns when the entry was used before.
     #[inline]
     pub fn get_with_last_use<T>(
         &self,
@@ -160,7 +175,8 @@ impl Cache {
         self.store.read(key, |entry| {
             let used = entry.used();
             entry.header.counter.note(second);
-            entry.freshness().is_plain_hit(&now).then(|| ((entry.hit(), read(entry)), used))
+            (entry.freshness().is_plain_hit(&now) && !entry.is_compressed())
+                .then(|| ((entry.hit(), read(entry)), used))
         })
     }
 
@@ -170,20 +186,46 @@ impl Cache {
         self.store.read(key, |entry| if self.hiding.hides(entry) { None } else { visit(entry) })
     }
 
+    /// Like [`Cache::read`], if the entry has this value; `None` stands for "no such key".
+    pub fn read_if_value<T>(
+        &self,
+        key: &[u8],
+        value: Option<&[u8]>,
+        visit: impl Fn(&Record<'_>) -> Option<T>,
+    ) -> Option<T> {
+        read_if_value(
+            &self.store,
+            key,
+            value,
+            |entry| if self.hiding.hides(entry) { None } else { visit(entry) },
+        )
+    }
+
+    /// Copies the key's entry, if it is not hidden and `select` returns something for it.
+    fn copy<T>(&self, key: &[u8], select: impl FnOnce(&Record<'_>) -> Option<T>) -> Option<(Item, T)> {
+        let (hit, (metadata, selected)) = self.store.copy(key, |entry| {
+            let selected = if self.hiding.hides(entry) { None } else { select(entry) }?;
+            Some((entry.metadata(), selected))
+        })?;
+        Some((Item { entry: hit.entry(), metadata }, selected))
+    }
+
     /// The key's value if it has validators, however long ago it expired. This does not count as a use of the entry.
     pub fn with_validators(&self, key: &[u8]) -> Option<Item> {
-        let item = self.read(key, |entry| entry.has_validators().then(|| entry.item()));
-        item.filter(|item| item.value().is_some())
+        let (item, ()) = self.copy(key, |entry| entry.has_validators().then_some(()))?;
+        item.value().is_some().then_some(item)
     }
 
     /// The key's entry, fresh or stale, unless it is too old for any use.
     pub fn find(&self, key: &[u8], now: Instant) -> Option<StoredEntry> {
-        self.read(key, |entry| (!entry.freshness().is_dead(now)).then(|| entry.to_stored()))
+        let (item, (key, freshness)) = self
+            .copy(key, |entry| (!entry.freshness().is_dead(now)).then(|| (entry.key(), entry.freshness())))?;
+        Some(StoredEntry { key, item, freshness })
     }
 
     /// The key's entry if it has not expired. This does not count as a use of the entry.
     pub fn peek(&self, key: &[u8], now: Instant) -> Option<Item> {
-        self.read(key, |entry| (!entry.freshness().is_expired(now)).then(|| entry.item()))
+        self.copy(key, |entry| (!entry.freshness().is_expired(now)).then_some(())).map(|(item, ())| item)
     }
 
     /// The source's version of the key's entry, also if the entry has expired.
@@ -264,6 +306,10 @@ impl Cache {
         }
         let mut prepared = PreparedEntry::new(key, entry, Freshness::new(entry, policy, now), second);
         self.hiding.exempt(&mut prepared);
+        if self.shares_content_types.load(Ordering::Relaxed) {
+            prepared.share_content_type();
+        }
+        prepared.compressed = entry.value().and_then(|value| self.store.compress(key.as_bytes(), value));
         Some(prepared)
     }
 
@@ -279,7 +325,7 @@ impl Cache {
     }
 
     /// Like [`Cache::insert`], for a caller that orders the writes of a key itself.
-    pub fn replace(&self, prepared: PreparedEntry<'_>, now: Instant) -> bool {
+    pub fn replace(&self, mut prepared: PreparedEntry<'_>, now: Instant) -> bool {
         let now = Timestamp::of(now);
         let before = self.store.size();
         if self.takes_free_memory_only()
@@ -287,7 +333,7 @@ impl Cache {
         {
             return false;
         }
-        let is_inserted = self.store.insert(&prepared, self.capacity(), now);
+        let is_inserted = self.store.insert(&mut prepared, self.capacity(), now);
         match &self.role {
             Role::Hot { main, main_limit } => {
                 let capacity = main_capacity(main_limit, &self.store, &self.limit);
@@ -368,6 +414,28 @@ impl Cache {
     }
 }
 
+/// What `visit` reads of the key's entry, if that has this value.
+fn read_if_value<T>(
+    store: &Store,
+    key: &[u8],
+    value: Option<&[u8]>,
+    visit: impl Fn(&Record<'_>) -> Option<T>,
+) -> Option<T> {
+    let select =
+        |entry: &Record<'_>| if entry.value_len() == value.map(<[u8]>::len) { visit(entry) } else { None };
+    let mut is_compressed = false;
+    let plain = store.read(key, |entry| {
+        is_compressed = entry.is_compressed();
+        if !is_compressed && entry.stored_value() == value.unwrap_or_default() { select(entry) } else { None }
+    });
+    if !is_compressed {
+        return plain;
+    }
+    // Compressed bytes cannot be compared: they depend on the dictionary.
+    let (hit, selected) = store.copy(key, select)?;
+    (hit.into_value().as_deref() == value).then_some(selected)
+}
+
 /// What the hot cache leaves to the main cache.
 fn main_capacity(limit: &CacheLimit, hot: &Store, hot_limit: &CacheLimit) -> Size {
     if limit.is_manual() {
@@ -420,7 +488,13 @@ impl Caches {
         limits.divide(&main_limit, &hot_limit);
         let main = Arc::new(Store::new(main_limit.size().bytes, hasher()));
         let hot = Arc::new(Store::new(hot_limit.size().bytes, hasher()));
-        let cache = |store, limit, role| Cache { store, limit, hiding: Hiding::default(), role };
+        let cache = |store, limit, role| Cache {
+            store,
+            limit,
+            hiding: Hiding::default(),
+            role,
+            shares_content_types: AtomicBool::new(false),
+        };
         Caches {
             main: cache(
                 main.clone(),
@@ -441,6 +515,16 @@ impl Caches {
     /// Lets the hot cache exceed its share while the main cache does not need the memory.
     pub fn let_hot_borrow(&self) {
         self.hot.limit.allow_borrowing();
+    }
+
+    /// Stores each content type once. An entry's charge then depends on the process, so replicas may differ in it.
+    pub fn share_content_types(&self) {
+        self.both().for_each(|cache| cache.shares_content_types.store(true, Ordering::Relaxed));
+    }
+
+    /// The compression of the main cache.
+    pub fn compression(&self) -> Compression<'_> {
+        Compression { store: &self.main.store, capacity: self.main.capacity() }
     }
 
     /// Sets whether the owner keeps the [main cache](Caches::manual) within its limit. That cache then frees only
@@ -524,7 +608,7 @@ impl Caches {
     /// True if either cache has an entry with this outcome for the key, fresh or stale.
     pub fn holds_outcome(&self, key: &[u8], outcome: &Outcome) -> bool {
         let value = if let Outcome::Value(value) = outcome { Some(&value[..]) } else { None };
-        self.both().any(|cache| cache.store.matches(key, |entry| entry.value() == value))
+        self.both().any(|cache| read_if_value(&cache.store, key, value, |_| Some(())).is_some())
     }
 
     /// The main cache and the hot one.

@@ -23,6 +23,8 @@ pub(super) struct Stats {
     pub(super) entries: u64,
     pub(super) bytes: u64,
     pub(super) max_bytes: u64,
+    pub(super) bytes_saved: u64,
+    pub(super) compression_seconds: f64,
     /// The name of a group's loader.
     pub(super) loader: Option<String>,
     pub(super) load_timeout: Duration,
@@ -35,6 +37,11 @@ impl Stats {
     pub(super) fn hit_ratio(&self) -> Option<f64> {
         let gets = self.gets + self.peer_gets;
         if gets > 0.0 { Some((self.hits / gets).min(1.0)) } else { None }
+    }
+
+    /// How many times more memory the entries would take without compression.
+    pub(super) fn compression_ratio(&self) -> f64 {
+        1.0 + self.bytes_saved as f64 / self.bytes.max(1) as f64
     }
 
     /// Returns a percentile of the recent load latency.
@@ -63,6 +70,8 @@ impl Stats {
             "entries": self.entries,
             "bytes": self.bytes,
             "max_bytes": self.max_bytes,
+            "compression_ratio": self.compression_ratio(),
+            format!("compression_seconds{unit}"): self.compression_seconds,
         })
     }
 
@@ -72,6 +81,8 @@ impl Stats {
         self.hits += counted(|group| group.hits);
         self.loads += counted(|group| group.loads);
         self.failures += counted(|group| group.load_failures);
+        self.compression_seconds += counted(|group| group.compression_micros) / 1e6;
+        self.bytes_saved += group.bytes_saved;
         self.entries += group.entries;
         self.bytes += group.bytes;
         self.max_bytes += group.max_bytes;

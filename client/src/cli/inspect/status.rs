@@ -63,6 +63,11 @@ fn show_groups(screen: &mut Screen, mut groups: Vec<Stats>) {
             groups.len() - SHOWN_GROUPS
         ));
     }
+    if groups.iter().any(|group| group.bytes_saved > 0) {
+        screen.space();
+        let compressed = groups.iter().filter(|group| group.bytes_saved > 0).take(SHOWN_GROUPS);
+        screen.table(["GROUP", ">COMPRESSION", ">SAVED", ">CPU TIME"], compressed.map(compression_row));
+    }
     groups.sort_by_cached_key(|group| Reverse((group.failing_nodes, group.load_time(99))));
     if groups.iter().any(|group| group.loader.is_some()) {
         screen.space();
@@ -95,6 +100,15 @@ fn group_row(group: &Stats) -> [String; 8] {
         amount(group.entries as f64),
         size(group.bytes),
         size(group.max_bytes),
+    ]
+}
+
+fn compression_row(group: &Stats) -> [String; 4] {
+    [
+        group.name.clone(),
+        format!("{:.1}x", group.compression_ratio()),
+        size(group.bytes_saved),
+        format!("{:.1} s", group.compression_seconds),
     ]
 }
 

@@ -15,6 +15,7 @@ use groupcache_cluster::rules;
 use groupcache_cluster::stats::Count;
 use groupcache_cluster::view::View;
 use groupcache_ring::Member;
+use groupcache_store::cache::Record;
 use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
 use thiserror::Error;
@@ -168,8 +169,9 @@ impl Puller {
 
     /// True if the key has an entry. A recent load is newer than the donor's copy even if its result was not cached.
     fn is_known(&self, wanted: &WantedKey<'_>, now: Instant) -> bool {
+        let if_fresh = |entry: &Record<'_>| (!entry.freshness().is_expired(now)).then_some(());
         self.cache.recent_loads.is_noted(wanted.hash, now)
-            || self.cache.state.load().caches.main.peek(wanted.offered.key.as_bytes(), now).is_some()
+            || self.cache.state.load().caches.main.read(wanted.offered.key.as_bytes(), if_fresh).is_some()
     }
 
     /// Copies the entries of these keys, in as many calls as their values need. Returns how many did not fit.

@@ -6,6 +6,7 @@ use groupcache_cluster::expiry::after;
 use groupcache_cluster::handoff::{Cursor, Page, PageRequest, Progress};
 use groupcache_cluster::peer::PeerError;
 use groupcache_cluster::stats::Count;
+use groupcache_store::cache::Demand;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -14,6 +15,9 @@ use crate::handoff_source::STALL_TIMEOUT;
 
 /// How often a long transfer logs its progress.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);
+
+/// Well below the time after which a donor gives up.
+const MAX_TRAINING_WAIT: Duration = Duration::from_secs(3);
 
 /// A page whose entries have been copied.
 struct CopiedPage {
@@ -60,6 +64,20 @@ impl<'a> Transfer<'a> {
             if cursor.is_none() {
                 return Ok(());
             }
+            self.wait_for_compression().await;
+        }
+    }
+
+    /// Has the cache compressed if the remaining entries will not fit. Waiting for an eviction would lose some.
+    async fn wait_for_compression(&self) {
+        let caches = self.puller.cache.state.load().caches.clone();
+        let pending = self.progress.lock().pending;
+        if !caches.main.has_space_for(pending) {
+            caches.compression().request();
+        }
+        let end = after(Instant::now(), MAX_TRAINING_WAIT);
+        while caches.compression().demand() == Demand::Urgent && Instant::now() < end {
+            sleep(PAUSE).await;
         }
     }
 

@@ -94,7 +94,7 @@ impl Listing<'_> {
 
     fn is_offered(&self, entry: &Record<'_>) -> bool {
         !entry.freshness().is_expired(self.now)
-            && entry.value().is_some()
+            && entry.value_len().is_some()
             && is_owner(self.view, self.receiver, entry.key_bytes())
     }
 
@@ -117,8 +117,8 @@ impl Listing<'_> {
             if !matches(entry) || !is_in_range(entry.key_bytes()) || !self.is_offered(entry) {
                 return;
             }
-            bytes += entry.size();
-            lowest.insert(entry.key(), (entry.usage(cursor.started), entry.size()));
+            bytes += entry.plain_size();
+            lowest.insert(entry.key(), (entry.usage(cursor.started), entry.plain_size()));
             while bytes > BYTES_PER_PAGE
                 && keys.len() + lowest.len() > 1
                 && let Some((key, (_, size))) = lowest.pop_last()

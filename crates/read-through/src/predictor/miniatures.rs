@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use ahash::RandomState;
 use groupcache_cluster::prediction::MEMORY_FACTORS;
-use groupcache_store::cache::{Cache, Caches, Limits};
+use groupcache_store::cache::{Caches, Limits, Record};
 use groupcache_store::freshness::AgingPolicy;
 use groupcache_store::metadata::Item;
 use groupcache_store::timestamp::Timestamp;
@@ -32,11 +32,10 @@ pub(super) struct EntryShape {
 }
 
 impl EntryShape {
-    pub(super) fn of(key: &[u8], item: &Item) -> Self {
-        EntryShape {
-            charge: Cache::charge(key.len(), item.metadata.len(), item.value_bytes()),
-            ttl: item.remaining(item.loaded),
-        }
+    pub(super) fn of(entry: &Record<'_>) -> Self {
+        let expires = entry.freshness().expires().unless_never();
+        let ttl = expires.map(|expires| expires.saturating_duration_since(entry.loaded().instant()));
+        EntryShape { charge: entry.charge(), ttl }
     }
 }
 

@@ -1,5 +1,7 @@
 //! What lookups return: copies of an entry that outlive the store's lock.
 
+use bytes::Bytes;
+
 use crate::freshness::Freshness;
 use crate::metadata::{Item, Metadata, StoredTags};
 use crate::timestamp::Timestamp;
@@ -61,6 +63,13 @@ impl Hit {
     #[inline(always)]
     pub fn entry_number(&self) -> usize {
         self.loaded.lowest_bits()
+    }
+
+    pub(super) fn into_value(self) -> Option<Bytes> {
+        match self.outcome {
+            Outcome::Value(value) => Some(value),
+            Outcome::NotFound => None,
+        }
     }
 
     /// The entry.

@@ -9,12 +9,14 @@ use std::ops::Range;
 use bytes::Bytes;
 
 use crate::cache::classes::{Buffer, Class, HEADER_BYTES};
-use crate::cache::entry::{Age, Hit, StoredEntry};
+use crate::cache::content_types::{self, ShortField};
+use crate::cache::dictionaries::{CompressedValue, plain_length, slot_of};
+use crate::cache::entry::{Age, Hit};
 use crate::cache::usage::{Queue, Usage, UseCounter, idle_time};
 use crate::freshness::Freshness;
 use crate::metadata::{Item, Metadata, StoredTags, has_validators};
 use crate::timestamp::Timestamp;
-use crate::value::{Entry, Key, Outcome};
+use crate::value::{Key, Outcome};
 
 /// The optional fields, in their order from the end of the cell.
 const HAS_VERSION: u16 = 1;
@@ -22,8 +24,8 @@ const HAS_AGING: u16 = 1 << 1;
 const HAS_CHARGE: u16 = 1 << 2;
 pub(super) const FIELD_BYTES: usize = size_of::<u64>();
 
-/// The source has no such key.
-const IS_ABSENT: u16 = 1 << 3;
+/// The value is compressed or, if it has no bytes, the source has no such key.
+const IS_NOT_PLAIN: u16 = 1 << 3;
 const HAS_METADATA: u16 = 1 << 4;
 const FLAG_BITS: u32 = 5;
 
@@ -95,9 +97,14 @@ pub struct Record<'a> {
 }
 
 impl<'a> Record<'a> {
-    /// Bytes of key, metadata and value.
+    /// Bytes of key, metadata and value, without compression.
+    pub fn plain_size(&self) -> usize {
+        self.metadata_range().end + self.value_len().unwrap_or(0)
+    }
+
+    /// Bytes of key, metadata and value, as they are stored.
     #[inline(always)]
-    pub fn size(&self) -> usize {
+    pub(super) fn size(&self) -> usize {
         match self.buffer {
             Some(buffer) => buffer.bytes.len(),
             None => self.cell.len() - usize::from(self.header.rest_and_flags >> FLAG_BITS),
@@ -120,29 +127,33 @@ impl<'a> Record<'a> {
         Key::from_entry(Bytes::copy_from_slice(self.key_bytes()))
     }
 
-    /// The value; `None` for "no such key".
-    pub fn value(&self) -> Option<&'a [u8]> {
-        (!self.header.has(IS_ABSENT)).then(|| &self.body()[self.metadata_range().end..self.size()])
+    /// The length of the value, without compression; `None` for "no such key".
+    pub fn value_len(&self) -> Option<usize> {
+        match self.compressed_value() {
+            Some(stored) => Some(plain_length(stored)),
+            None => (!self.header.has(IS_NOT_PLAIN)).then(|| self.stored_value().len()),
+        }
     }
 
-    /// The entry.
-    pub fn entry(&self) -> Entry {
-        self.hit().entry()
+    /// The slot of the dictionary with which the value is compressed, if it is.
+    pub fn dictionary_slot(&self) -> Option<usize> {
+        self.compressed_value().map(slot_of)
     }
 
-    /// The entry with its metadata.
-    pub fn item(&self) -> Item {
-        Item { entry: self.entry(), metadata: self.metadata() }
+    /// The entry with its metadata, unless it is compressed. The [cache](crate::cache::Cache) returns any entry.
+    pub fn plain_item(&self) -> Option<Item> {
+        (!self.is_compressed()).then(|| Item { entry: self.hit().entry(), metadata: self.metadata() })
     }
 
     /// The metadata.
     #[inline]
     pub fn metadata(&self) -> Metadata {
-        if self.header.has(HAS_METADATA) {
-            Metadata::from_encoded(self.owned(self.metadata_range()))
-        } else {
-            Metadata::NONE
+        if !self.header.has(HAS_METADATA) {
+            return Metadata::NONE;
         }
+        let range = self.metadata_range();
+        content_types::restore(&self.body()[range.clone()])
+            .unwrap_or_else(|| Metadata::from_encoded(self.owned(range)))
     }
 
     /// The tags in the metadata.
@@ -179,6 +190,26 @@ impl<'a> Record<'a> {
         self.field(HAS_VERSION)
     }
 
+    #[inline(always)]
+    pub(super) fn is_compressed(&self) -> bool {
+        self.header.has(IS_NOT_PLAIN) && !self.stored_value().is_empty()
+    }
+
+    #[inline]
+    pub(super) fn compressed_value(&self) -> Option<&'a [u8]> {
+        self.is_compressed().then(|| self.stored_value())
+    }
+
+    pub(super) fn stored_value(&self) -> &'a [u8] {
+        &self.body()[self.metadata_range().end..self.size()]
+    }
+
+    /// [`Record::stored_value`] in a form that outlives the lock.
+    #[inline(always)]
+    pub(super) fn stored_value_bytes(&self) -> Bytes {
+        self.owned(self.metadata_range().end..self.size())
+    }
+
     pub(super) fn idle(&self, now: u32) -> u32 {
         idle_time(self.used(), now)
     }
@@ -212,18 +243,13 @@ impl<'a> Record<'a> {
         self.freshness().dead_at()
     }
 
-    /// A copy that outlives the lock.
-    pub(super) fn to_stored(self) -> StoredEntry {
-        StoredEntry { key: self.key(), item: self.item(), freshness: self.freshness() }
-    }
-
-    /// The part of the entry that a hit needs.
+    /// The part of the entry that a hit needs. The caller must replace the outcome of a compressed one.
     #[inline(always)]
     pub(super) fn hit(&self) -> Hit {
-        let outcome = if self.header.has(IS_ABSENT) {
+        let outcome = if self.header.has(IS_NOT_PLAIN) {
             Outcome::NotFound
         } else {
-            Outcome::Value(self.owned(self.metadata_range().end..self.size()))
+            Outcome::Value(self.stored_value_bytes())
         };
         let Header { loaded, expires, .. } = *self.header;
         let expires = if self.header.has(HAS_AGING) { self.freshness().stated_expiry() } else { expires };
@@ -278,7 +304,7 @@ impl<'a> Record<'a> {
 }
 
 /// An entry that is about to be inserted.
-#[derive(Clone, Copy, Debug)]
+#[derive(Clone, Debug)]
 pub struct PreparedEntry<'a> {
     pub(super) key: &'a [u8],
     pub(super) item: &'a Item,
@@ -286,6 +312,10 @@ pub struct PreparedEntry<'a> {
     pub(super) second: u32,
     pub(super) usage: Option<Usage>,
     pub(super) wins_ties: bool,
+    /// Stored instead of the item's value.
+    pub(super) compressed: Option<CompressedValue>,
+    /// Stored instead of this many leading bytes of the metadata.
+    content_type: Option<(ShortField, usize)>,
     charge: Option<u64>,
 }
 
@@ -298,8 +328,19 @@ impl<'a> PreparedEntry<'a> {
             second,
             usage: None,
             wins_ties: false,
+            compressed: None,
+            content_type: None,
             charge: None,
         }
+    }
+
+    pub(super) fn share_content_type(&mut self) {
+        self.content_type = content_types::shorten(self.item.metadata.encoded());
+    }
+
+    /// The bytes that the entry will be charged with.
+    pub fn stored_bytes(&self) -> u64 {
+        self.charge(self.class())
     }
 
     /// Gives the entry the usage that it had on another node, as of the second for which it was prepared. A full cache
@@ -371,8 +412,8 @@ impl<'a> PreparedEntry<'a> {
             bytes.copy_from_slice(&field.to_le_bytes());
             header.rest_and_flags |= flag;
         }
-        if self.item.value().is_none() {
-            header.rest_and_flags |= IS_ABSENT;
+        if self.item.value().is_none() || self.compressed.is_some() {
+            header.rest_and_flags |= IS_NOT_PLAIN;
         }
         if !self.item.metadata.is_empty() {
             header.rest_and_flags |= HAS_METADATA;
@@ -381,14 +422,30 @@ impl<'a> PreparedEntry<'a> {
     }
 
     fn size(&self) -> usize {
-        body_bytes(self.key.len(), self.item.metadata.len(), self.item.value_bytes())
+        let [content_type, others] = self.metadata_parts();
+        body_bytes(self.key.len(), content_type.len() + others.len(), self.stored_value().len())
     }
 
-    fn with_parts<T>(&self, read: impl FnOnce([&[u8]; 4]) -> T) -> T {
-        let metadata = self.item.metadata.encoded();
-        let length = (metadata.len() as u16).to_le_bytes();
+    fn metadata_parts(&self) -> [&[u8]; 2] {
+        let encoded = self.item.metadata.encoded();
+        match &self.content_type {
+            Some((field, replaced)) => [field, &encoded[*replaced..]],
+            None => [&[], encoded],
+        }
+    }
+
+    fn stored_value(&self) -> &[u8] {
+        match &self.compressed {
+            Some(compressed) => &compressed.bytes,
+            None => self.item.value().unwrap_or_default(),
+        }
+    }
+
+    fn with_parts<T>(&self, read: impl FnOnce([&[u8]; 5]) -> T) -> T {
+        let [content_type, others] = self.metadata_parts();
+        let length = ((content_type.len() + others.len()) as u16).to_le_bytes();
         let length = if self.item.metadata.is_empty() { &[] } else { &length[..] };
-        read([self.key, length, metadata, self.item.value().unwrap_or_default()])
+        read([self.key, length, content_type, others, self.stored_value()])
     }
 
     fn fields(&self) -> impl Iterator<Item = (u16, u64)> {

@@ -1,8 +1,11 @@
 //! One shard of the store: its pages, and the index that follows their records.
 
+use std::sync::Arc;
+
 use ahash::RandomState;
 
 use crate::cache::classes::{Buffer, Class};
+use crate::cache::dictionaries::{CompressedValue, Dictionaries};
 use crate::cache::index::Index;
 use crate::cache::pages::Pages;
 use crate::cache::place::Place;
@@ -31,12 +34,21 @@ struct Padded(RwLock<Shard>);
 impl Shards {
     pub(super) fn new(bytes: u64, hasher: RandomState) -> Self {
         let bits = (bytes / BYTES_PER_SHARD).clamp(MIN_SHARDS, MAX_SHARDS).next_power_of_two().ilog2();
-        let shard = |number| Shard { index: Index::new(), pages: Pages::new(number, bits) };
+        let dictionaries = Arc::<Dictionaries>::default();
+        let shard = |number| Shard {
+            index: Index::new(),
+            pages: Pages::new(number, bits),
+            dictionaries: dictionaries.clone(),
+        };
         Shards { shards: (0..1 << bits).map(|number| Padded(RwLock::new(shard(number)))).collect(), hasher }
     }
 
     pub(super) fn get(&self, number: u64) -> Option<&RwLock<Shard>> {
         Some(&self.shards.get(usize::try_from(number).ok()?)?.0)
+    }
+
+    pub(super) fn all(&self) -> impl Iterator<Item = &RwLock<Shard>> {
+        self.shards.iter().map(|padded| &padded.0)
     }
 
     #[inline(always)]
@@ -55,6 +67,8 @@ impl Shards {
 pub(super) struct Shard {
     pub(super) index: Index,
     pub(super) pages: Pages,
+    /// The store's, here so that the shard's lock covers them.
+    pub(super) dictionaries: Arc<Dictionaries>,
 }
 
 impl Shard {
@@ -79,6 +93,12 @@ impl Shard {
     #[inline(never)]
     fn search_all_candidates(&self, hash: u64, key: &[u8]) -> Option<Place> {
         self.index.table(hash).find(hash, |place| self.pages.record(*place).key_bytes() == key).copied()
+    }
+
+    /// Copies the value of one of its compressed records; `None` if its dictionary is missing.
+    #[inline(never)]
+    pub(super) fn copy_compressed(&self, record: Record<'_>) -> Option<CompressedValue> {
+        self.dictionaries.attach(record.stored_value_bytes())
     }
 
     /// A record that probably has this hash, without a look at it.

@@ -12,7 +12,11 @@ use std::ops::Deref;
 use std::sync::atomic::{AtomicU64, Ordering};
 
 use ahash::RandomState;
+use bytes::Bytes;
 
+use crate::cache::compression::Signals;
+use crate::cache::dictionaries::CompressedValue;
+use crate::cache::entry::Hit;
 use crate::cache::eviction::{evict_beyond, evict_least_used, free_useless};
 use crate::cache::index::SUFFIX_BITS;
 use crate::cache::place::Place;
@@ -23,7 +27,9 @@ use crate::cache::sync::Mutex;
 use crate::cache::usage::{Queue, Usage, UseCounter};
 use crate::cache::writer::{WriteState, Writer};
 use crate::freshness::Freshness;
+use crate::metadata::Item;
 use crate::timestamp::Timestamp;
+use crate::value::{Entry, Key, Outcome};
 
 /// The prefetch batch size: about as many memory reads as a CPU can have in flight.
 const PREFETCHED_KEYS: usize = 16;
@@ -41,6 +47,8 @@ pub(super) struct Store {
     /// Is locked before a shard. Boxed, so that writes do not touch the cache line from which reads start.
     state: Box<Mutex<WriteState>>,
     totals: Totals,
+    /// Boxed, because hits on compressed entries write to them.
+    pub(super) signals: Box<Signals>,
 }
 
 /// The counts after the last write.
@@ -73,7 +81,12 @@ impl Store {
     /// An empty store that is expected to hold about `bytes`.
     pub(super) fn new(bytes: u64, hasher: RandomState) -> Self {
         let state = Box::new(Mutex::new(WriteState::new()));
-        Store { shards: Shards::new(bytes, hasher), state, totals: Totals::default() }
+        Store {
+            shards: Shards::new(bytes, hasher),
+            state,
+            totals: Totals::default(),
+            signals: Box::default(),
+        }
     }
 
     /// Returns what `visit` reads of the key's entry.
@@ -83,6 +96,86 @@ impl Store {
         let shard = self.lock_shard(hash);
         let (_, record) = shard.find(hash, key)?;
         visit(&record)
+    }
+
+    /// Copies the key's entry if `select` returns something for it.
+    pub(super) fn copy<T>(
+        &self,
+        key: &[u8],
+        select: impl FnOnce(&Record<'_>) -> Option<T>,
+    ) -> Option<(Hit, T)> {
+        let hash = self.hash(key);
+        let shard = self.lock_shard(hash);
+        let (_, record) = shard.find(hash, key)?;
+        let selected = select(&record)?;
+        let hit = record.hit();
+        if !record.is_compressed() {
+            return Some((hit, selected));
+        }
+        let value = shard.copy_compressed(record);
+        drop(shard);
+        Some((self.decompress(key, hit, value)?, selected))
+    }
+
+    /// Completes the hit on a compressed entry. If that fails, the entry is dropped. Call it without a lock.
+    #[inline(never)]
+    pub(super) fn decompress(&self, key: &[u8], mut hit: Hit, value: Option<CompressedValue>) -> Option<Hit> {
+        let Some(value) = value.and_then(|value| value.decompress()) else {
+            self.signals.failures.fetch_add(1, Ordering::Relaxed);
+            self.remove_if(key, |record| record.loaded() == hit.loaded);
+            return None;
+        };
+        hit.outcome = Outcome::Value(value);
+        Some(hit)
+    }
+
+    /// The value in compressed form, if there is a dictionary and it saves memory.
+    pub(super) fn compress(&self, key: &[u8], value: &[u8]) -> Option<CompressedValue> {
+        if !self.signals.has_dictionary.load(Ordering::Relaxed) {
+            return None;
+        }
+        let (slot, dictionary) = self.lock_shard(self.hash(key)).dictionaries.current()?;
+        CompressedValue::new(value, slot, dictionary)
+    }
+
+    /// Replaces the stored form of the key's value, if its entry `is_unchanged`.
+    pub(super) fn recode(
+        &self,
+        key: &Key,
+        value: Bytes,
+        compressed: Option<CompressedValue>,
+        is_unchanged: impl FnOnce(&Record<'_>) -> bool,
+        limit: Size,
+        now: Timestamp,
+    ) {
+        let hash = self.hash(key.as_bytes());
+        self.write(|writer| {
+            let limit = limit.max(writer.size());
+            let mut shard = self.shards.of_hash(hash).write();
+            let Some((_, record)) =
+                shard.find(hash, key.as_bytes()).filter(|(_, record)| is_unchanged(record))
+            else {
+                return;
+            };
+            let queue = record.header.queue();
+            let counter = record.header.counter.copy();
+            let freshness = record.freshness();
+            let entry = Entry {
+                outcome: Outcome::Value(value),
+                loaded: record.loaded().instant(),
+                expires: None,
+                source_version: record.source_version(),
+            };
+            let item = Item { entry, metadata: record.metadata() };
+            let mut prepared = PreparedEntry::new(key, &item, freshness, 0);
+            prepared.compressed = compressed;
+            prepared.share_content_type();
+            let class = prepared.class();
+            let place = writer.insert_into(&mut shard, hash, &prepared, class, prepared.buffer(class));
+            *writer.requeue(&mut shard, place, queue) = counter;
+            drop(shard);
+            evict_beyond(writer, limit, now);
+        });
     }
 
     #[inline(always)]
@@ -129,10 +222,13 @@ impl Store {
     }
 
     /// Inserts an entry, and evicts others for it. Returns false if its usage is too low for that.
-    pub(super) fn insert(&self, entry: &PreparedEntry<'_>, limit: Size, now: Timestamp) -> bool {
-        let class = entry.class();
-        let added = Size { bytes: entry.charge(class), entries: 1 };
+    pub(super) fn insert(&self, entry: &mut PreparedEntry<'_>, limit: Size, now: Timestamp) -> bool {
         self.write(|writer| {
+            // A dictionary without entries may have been freed since the value was compressed.
+            entry.compressed.take_if(|value| !writer.state.dictionaries.can_read(value));
+            let class = entry.class();
+            let added = Size { bytes: entry.charge(class), entries: 1 };
+            writer.state.inserted_bytes += entry.item.bytes() as u64;
             let limit = approach(limit, writer.size(), added);
             while let Some(usage) = entry.usage
                 && (writer.size() + added).exceeds(limit)

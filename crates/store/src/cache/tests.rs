@@ -31,6 +31,7 @@ fn caches(limits: Limits) -> Caches {
 fn new_cache(max_bytes: u64, largest_entry: usize, max_keys: Option<u64>) -> Cache {
     let caches = caches(Limits { largest_entry, max_keys, ..limits(max_bytes) });
     Cache {
+        shares_content_types: AtomicBool::new(false),
         store: caches.main.store.clone(),
         limit: caches.main.limit.clone(),
         hiding: Hiding::default(),

@@ -88,6 +88,10 @@ impl UseCounter {
         }
     }
 
+    pub(super) fn copy(&self) -> Self {
+        UseCounter(AtomicU32::new(self.0.load(Ordering::Relaxed)))
+    }
+
     pub(super) fn uses(&self) -> u32 {
         self.0.load(Ordering::Relaxed) & MAX_USES
     }

@@ -1,7 +1,10 @@
 //! Changes to a store. Each keeps the shards, the eviction queues, the deadlines and the byte count consistent.
 
-use crate::cache::classes::Class;
+use std::sync::Arc;
+
+use crate::cache::classes::{Buffer, Class};
 use crate::cache::deadlines::Deadlines;
+use crate::cache::dictionaries::{CompressedTotals, Dictionaries};
 use crate::cache::place::Place;
 use crate::cache::queues::Queues;
 use crate::cache::record::{PreparedEntry, Record};
@@ -23,6 +26,13 @@ pub(super) struct WriteState {
     pub(super) cutoff: Cutoff,
     pub(super) evictions: u64,
     pub(super) expirations: u64,
+    pub(super) inserted_bytes: u64,
+    pub(super) compressed: CompressedTotals,
+    pub(super) dictionaries: Arc<Dictionaries>,
+    /// The memory of the dictionaries.
+    dictionary_bytes: u64,
+    /// The memory that the compressor has taken for training.
+    reserved_bytes: u64,
     /// The memory of all shards.
     allocated: usize,
     samples: u64,
@@ -37,6 +47,11 @@ impl WriteState {
             cutoff: Cutoff::default(),
             evictions: 0,
             expirations: 0,
+            inserted_bytes: 0,
+            compressed: CompressedTotals::default(),
+            dictionaries: Arc::default(),
+            dictionary_bytes: 0,
+            reserved_bytes: 0,
             allocated: 0,
             samples: 0,
         }
@@ -63,17 +78,45 @@ impl Writer<'_> {
     pub(super) fn size(&self) -> Size {
         let queues = &self.state.queues;
         let allocated = (self.state.allocated + queues.allocated()).saturating_sub(UNCOUNTED_BYTES);
-        Size { bytes: queues.bytes().max(allocated as u64), entries: queues.entries() as u64 }
+        let compression = self.state.dictionary_bytes + self.state.reserved_bytes;
+        Size { bytes: queues.bytes().max(allocated as u64) + compression, entries: queues.entries() as u64 }
+    }
+
+    pub(super) fn reserve(&mut self, bytes: u64) {
+        self.state.reserved_bytes = bytes;
+    }
+
+    /// Replaces the dictionaries in all shards. No record may use a slot that changes.
+    pub(super) fn change_dictionaries(&mut self, change: impl FnOnce(&mut Dictionaries)) {
+        let mut dictionaries = Dictionaries::clone(&self.state.dictionaries);
+        change(&mut dictionaries);
+        self.state.dictionary_bytes = dictionaries.memory();
+        self.state.dictionaries = Arc::new(dictionaries);
+        for shard in self.shards.all() {
+            shard.write().dictionaries = self.state.dictionaries.clone();
+        }
     }
 
     /// Inserts or replaces an entry, whatever the limit.
     pub(super) fn insert(&mut self, entry: &PreparedEntry<'_>, class: Class) -> Place {
         let hash = self.shards.hasher.hash_one(entry.key);
-        let charge = entry.charge(class);
         // Copied under the writers' lock, so that concurrent inserts exceed the limit by one value at most.
         let buffer = entry.buffer(class);
         // One lock covers the removal and the insert, so readers never miss a key that changes its class.
         let mut shard = self.shards.of_hash(hash).write();
+        self.insert_into(&mut shard, hash, entry, class, buffer)
+    }
+
+    /// Like [`Writer::insert`], in a shard that the caller has locked.
+    pub(super) fn insert_into(
+        &mut self,
+        shard: &mut Shard,
+        hash: u64,
+        entry: &PreparedEntry<'_>,
+        class: Class,
+        buffer: Option<Buffer>,
+    ) -> Place {
+        let charge = entry.charge(class);
         let mut uses = 0;
         let mut reused = None;
         let queue = if let Some((place, former)) = shard.find(hash, entry.key) {
@@ -81,10 +124,10 @@ impl Writer<'_> {
             // That the key was loaded or Set again is a use.
             uses = former.header.counter.uses() + 1;
             if former.class() == class {
-                self.state.queues.remove(place, queue, former.charge());
+                self.unlink(place, &former);
                 reused = Some(place);
             } else {
-                self.remove_at(&mut shard, hash, place);
+                self.remove_at(shard, hash, place);
             }
             if queue == Queue::Demoted { Queue::Small } else { queue }
         } else if let Some(usage) = entry.usage {
@@ -108,6 +151,9 @@ impl Writer<'_> {
         header.set_queue(queue);
         header.counter.set_uses(uses.max(header.counter.uses()));
         self.state.queues.push(place, queue, charge);
+        if let Some(compressed) = &entry.compressed {
+            self.state.compressed.add(&compressed.bytes);
+        }
         self.note_deadlines(place, &shard.pages.record(place));
         place
     }
@@ -176,7 +222,7 @@ impl Writer<'_> {
     fn remove_at(&mut self, shard: &mut Shard, hash: u64, place: Place) {
         let record = shard.pages.record(place);
         let class = record.class();
-        self.state.queues.remove(place, record.header.queue(), record.charge());
+        self.unlink(place, &record);
         self.state.allocated -= shard.allocated();
         let freed = shard.remove(hash, place, &self.shards.hasher);
         self.state.allocated += shard.allocated();
@@ -186,6 +232,14 @@ impl Writer<'_> {
             self.note_deadlines(place, &moved);
         }
         self.state.queues.links.pop(freed, class);
+    }
+
+    /// Takes a record out of its queue and out of the totals.
+    fn unlink(&mut self, place: Place, record: &Record<'_>) {
+        self.state.queues.remove(place, record.header.queue(), record.charge());
+        if let Some(stored) = record.compressed_value() {
+            self.state.compressed.subtract(stored);
+        }
     }
 
     fn note_deadlines(&mut self, place: Place, record: &Record<'_>) {

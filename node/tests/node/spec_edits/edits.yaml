@@ -63,6 +63,7 @@ edits:
   groups[].eviction: { given: { groups: [{ name: users, maxBytes: 16Mi, loader: None }] }, to: Forbidden }
   groups[].nearCache: { to: Leased }
   groups[].zoneCopies: { to: Enabled }
+  groups[].compression: { to: Disabled }
   groups[].loadTimeoutMilliseconds: { given: { groups: [{ name: users, loader: Caller }] }, to: 3000 }
   groups[].aliases: { to: [people] }
   loaders[].name: { with: { "groups[].loaderName": other }, to: other }

@@ -154,7 +154,7 @@ fn check(
     let mut present = BTreeMap::new();
     timed.cache.for_each(&mut |held| {
         let name: u32 = std::str::from_utf8(held.key_bytes()).unwrap().parse().unwrap();
-        present.insert(name, (held.entry().value_bytes(), held.entry().expires, held.charge()));
+        present.insert(name, (held.value_len().unwrap_or(0), held.hit().entry().expires, held.charge()));
     });
     let bytes: u64 = present.values().map(|(_, _, charge)| charge).sum();
     prop_assert_eq!((timed.cache.bytes(), timed.cache.entries()), (bytes, present.len() as u64));

@@ -156,7 +156,11 @@ impl Model {
 
     fn scan(&mut self) {
         let next = self.caches.main.scan(self.position, &mut |record| {
-            assert!(record.item() == self.entries[record.key_bytes()].item, "{:?}", record.key());
+            assert!(
+                record.plain_item().unwrap() == self.entries[record.key_bytes()].item,
+                "{:?}",
+                record.key()
+            );
             assert!(self.visited.insert(record.key()), "{:?} is visited twice", record.key());
         });
         self.position = next.unwrap_or_default();

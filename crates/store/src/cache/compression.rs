@@ -1,0 +1,196 @@
+//! A main cache as its compressor sees it. The compressor decides when to compress, and supplies the dictionaries.
+//!
+//! Only one thread may change the dictionaries or the form of entries. See "Compression" in `docs/design/store.md`.
+
+use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+
+use bytes::Bytes;
+use parking_lot::Mutex;
+use tokio::time::Instant;
+
+use crate::cache::dictionaries::{CompressedTotals, CompressedValue, Dictionary};
+use crate::cache::record::Record;
+use crate::cache::size::Size;
+use crate::cache::store::Store;
+use crate::timestamp::Timestamp;
+use crate::value::Key;
+
+/// One in this many hits on compressed entries is reported, so that a key's chance follows its share of them.
+const REPORTED_HITS: u64 = 32;
+
+/// Further hits are not reported until the compressor has taken these.
+const MAX_REPORTED_KEYS: usize = 256;
+
+/// Whether a cache waits for its first dictionary.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub enum Demand {
+    /// It has no compressor, or that has already decided.
+    #[default]
+    None,
+    /// Its compressor starts when memory is short.
+    Possible,
+    /// A handoff will not fit, and waits for the compressor.
+    Urgent,
+}
+
+/// What a store and its compressor tell each other.
+#[derive(Default)]
+pub(super) struct Signals {
+    /// Spares the inserts of other caches a lock.
+    pub(super) has_dictionary: AtomicBool,
+    demand: Mutex<Demand>,
+    hits: AtomicU64,
+    hit_keys: Mutex<Vec<Key>>,
+    pub(super) failures: AtomicU64,
+}
+
+impl Signals {
+    pub(super) fn note_hit(&self, key: &[u8]) {
+        if self.hits.fetch_add(1, Ordering::Relaxed).is_multiple_of(REPORTED_HITS)
+            && let Some(mut keys) = self.hit_keys.try_lock()
+            && keys.len() < MAX_REPORTED_KEYS
+        {
+            keys.push(Key::from_entry(Bytes::copy_from_slice(key)));
+        }
+    }
+}
+
+/// The state of a cache's compression.
+#[derive(Clone, Copy, Debug, Default)]
+pub struct CompressionStatus {
+    /// The compressed entries.
+    pub totals: CompressedTotals,
+    /// The number of dictionaries in memory.
+    pub dictionaries: usize,
+    /// The slot of the one that compresses new entries.
+    pub current: Option<usize>,
+    /// The plain bytes of all inserts so far.
+    pub inserted_bytes: u64,
+    /// The values that could not be decompressed.
+    pub failures: u64,
+}
+
+/// The form in which a value is to be stored.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum Form {
+    /// As it is.
+    Plain,
+    /// Compressed with the current dictionary, if there is one and that saves memory.
+    Compressed,
+}
+
+/// The compression of a main cache.
+#[derive(Clone, Copy)]
+pub struct Compression<'a> {
+    pub(super) store: &'a Store,
+    pub(super) capacity: Size,
+}
+
+impl Compression<'_> {
+    /// The memory that the cache may take.
+    pub fn capacity(self) -> u64 {
+        self.capacity.bytes
+    }
+
+    /// The current state.
+    pub fn status(self) -> CompressionStatus {
+        self.store.write(|writer| CompressionStatus {
+            totals: writer.state.compressed,
+            dictionaries: writer.state.dictionaries.slots.iter().flatten().count(),
+            current: writer.state.dictionaries.current,
+            inserted_bytes: writer.state.inserted_bytes,
+            failures: self.store.signals.failures.load(Ordering::Relaxed),
+        })
+    }
+
+    /// Whether the cache waits for its first dictionary.
+    pub fn demand(self) -> Demand {
+        *self.store.signals.demand.lock()
+    }
+
+    /// Sets that, for the compressor.
+    pub fn set_demand(self, demand: Demand) {
+        *self.store.signals.demand.lock() = demand;
+    }
+
+    /// Asks the compressor to start now, if it is waiting for a reason.
+    pub fn request(self) {
+        let mut demand = self.store.signals.demand.lock();
+        if *demand == Demand::Possible {
+            *demand = Demand::Urgent;
+        }
+    }
+
+    /// Compresses later inserts with this dictionary. Returns false if no slot is free.
+    pub fn adopt(self, dictionary: Arc<dyn Dictionary>) -> bool {
+        let is_adopted = self.store.write(|writer| {
+            let Some(slot) = writer.state.dictionaries.slots.iter().position(Option::is_none) else {
+                return false;
+            };
+            writer.change_dictionaries(|dictionaries| {
+                dictionaries.slots[slot] = Some(dictionary);
+                dictionaries.current = Some(slot);
+            });
+            true
+        });
+        self.store.signals.has_dictionary.fetch_or(is_adopted, Ordering::Relaxed);
+        is_adopted
+    }
+
+    /// Stores later inserts as they are.
+    pub fn pause(self) {
+        self.store.signals.has_dictionary.store(false, Ordering::Relaxed);
+        self.store.write(|writer| writer.change_dictionaries(|dictionaries| dictionaries.current = None));
+    }
+
+    /// Frees the earlier dictionaries that no entry uses any more.
+    pub fn free_unused(self) {
+        self.store.write(|writer| {
+            for (slot, entries) in writer.state.compressed.entries.into_iter().enumerate() {
+                let held = &writer.state.dictionaries;
+                if entries == 0 && held.current != Some(slot) && held.slots[slot].is_some() {
+                    writer.change_dictionaries(|dictionaries| dictionaries.slots[slot] = None);
+                }
+            }
+        });
+    }
+
+    /// Counts this much memory as used, instead of the last reservation. Maintenance then makes room for it.
+    pub fn reserve(self, bytes: u64) {
+        self.store.write(|writer| writer.reserve(bytes));
+    }
+
+    /// A sample of the keys whose compressed entries were hit since the last call.
+    pub fn take_hit_keys(self) -> Vec<Key> {
+        std::mem::take(&mut self.store.signals.hit_keys.lock())
+    }
+
+    /// The key's value, even if it has expired. This does not count as a use of the entry.
+    pub fn value(self, key: &[u8]) -> Option<Bytes> {
+        let (hit, ()) = self.store.copy(key, |_| Some(()))?;
+        hit.into_value()
+    }
+
+    /// Stores the key's value in another form. Nothing else about its entry changes, except its position in its queue.
+    pub fn recode(self, key: &Key, form: Form, now: Instant) {
+        let stored = |record: &Record<'_>| Some((record.is_compressed(), record.stored_value_bytes()));
+        let Some((hit, (was_compressed, before))) = self.store.copy(key.as_bytes(), stored) else { return };
+        let Some(value) = hit.into_value() else { return };
+        let compressed: Option<CompressedValue> = match form {
+            Form::Plain => None,
+            Form::Compressed => self.store.compress(key.as_bytes(), &value),
+        };
+        if compressed.is_none() && !was_compressed {
+            return;
+        }
+        // The entry may have been replaced while no lock was held. Equal bytes in the same form mean an equal value,
+        // because only this thread reuses the slots of dictionaries.
+        let is_unchanged =
+            |record: &Record<'_>| record.is_compressed() == was_compressed && record.stored_value() == before;
+        self.store.recode(key, value, compressed, is_unchanged, self.capacity, Timestamp::of(now));
+    }
+}
+
+#[cfg(test)]
+mod tests;
