@@ -22,7 +22,7 @@ export class Client {
     checkText("the address", addresses);
     this.#options = options;
     this.#timeouts = timeoutsOf(options);
-    this.#slots = new GetSlots(this.#timeouts.nodeTimeoutMs);
+    this.#slots = new GetSlots(this.#timeouts);
     this.#cluster = new Cluster(addresses.split(","), options, this.#timeouts.nodeTimeoutMs);
   }
 

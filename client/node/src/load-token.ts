@@ -11,6 +11,8 @@ import { errorOf, type Response } from "./messages.js";
 const RENEWALS_PER_PERIOD = 4;
 /** The node passes no more of an error message on. */
 const MAX_MESSAGE_LENGTH = 1024;
+/** A result up to this size arrives as soon as a renewal would. */
+const SMALL_RESULT_BYTES = 64 * 1024;
 
 const EXPIRED =
   "its token had expired, because the load took longer than the group's loadTimeoutMilliseconds or the client's " +
@@ -45,6 +47,10 @@ export class LoadToken {
   }
 
   async complete(entry: NewEntry): Promise<Delivery> {
+    // Renewals behind it would be refused, and would only slow down a process or node that is already late.
+    if (entry.body.length <= SMALL_RESULT_BYTES) {
+      clearInterval(this.#renewals);
+    }
     let reason;
     try {
       const response = await this.#return("loaded", entry.headers, entry.body);

@@ -7,9 +7,9 @@ import { test } from "node:test";
 
 import { GetSlots } from "../dist/esm/get-slots.js";
 import { never, problem, Proxy, type Request } from "./proxy.js";
-import { connect } from "./ring.js";
+import { connect, PATIENT } from "./ring.js";
 import { ring } from "./shared-ring.js";
-import { HeldLoad, mustNotRun, TIMEOUT_MS, times, waitUntil } from "./waiting.js";
+import { HeldLoad, mustNotRun, times, waitUntil } from "./waiting.js";
 
 test("concurrent calls share a request", async (t) => {
   const proxy = await Proxy.start(t, ring.address(0));
@@ -203,7 +203,7 @@ test("waiting Gets hold up neither results nor the reads of a loader", async (t)
 });
 
 test("the Gets that have a connection are bounded, and the queue is refused if it stalls", async () => {
-  const slots = new GetSlots(50);
+  const slots = new GetSlots({ ...PATIENT, nodeTimeoutMs: 50 });
   const held = new HeldLoad<void>();
   let refused = 0;
   const gets = times(1000, () => slots.run(held.load).catch(() => refused++));
@@ -215,7 +215,7 @@ test("the Gets that have a connection are bounded, and the queue is refused if i
 });
 
 test("results go ahead of Gets, so that a burst does not collect more tokens than it can return", async () => {
-  const slots = new GetSlots(TIMEOUT_MS);
+  const slots = new GetSlots(PATIENT);
   const first = new HeldLoad<void>();
   const rest = new HeldLoad<void>();
   const get = new HeldLoad<void>();
@@ -229,6 +229,56 @@ test("results go ahead of Gets, so that a burst does not collect more tokens tha
   rest.finish();
   get.finish();
   await Promise.all([otherResults, queued]);
+});
+
+test("slow results leave fewer slots, and fast Gets restore them", async (t) => {
+  const slots = new GetSlots(PATIENT);
+  let now = performance.now();
+  t.mock.method(performance, "now", () => now);
+  async function sentAtOnce(): Promise<number> {
+    const held = new HeldLoad<void>();
+    const gets = times(100, () => slots.run(held.load));
+    const sent = held.runs;
+    held.finish();
+    await gets;
+    return sent;
+  }
+  assert.deepEqual([await sentAtOnce(), await sentAtOnce()], [16, 64]);
+  await times(5, () => slots.runResult(async () => (now += PATIENT.renewMs / 2)));
+  assert.deepEqual([await sentAtOnce(), await sentAtOnce()], [4, 64]);
+});
+
+test("Gets whose responses came during a pause of the process do not count as waiting", async () => {
+  const slots = new GetSlots(PATIENT);
+  const held = new HeldLoad<void>();
+  const gets = times(100, () => slots.run(held.load));
+  const sent = held.runs;
+  // After the pause, this timer runs behind those of the Gets, and before any I/O.
+  const sentBeforeReading = new Promise((resolve) => setTimeout(() => resolve(held.runs), 100));
+  Atomics.wait(new Int32Array(new SharedArrayBuffer(4)), 0, 0, 150);
+  assert.equal(await sentBeforeReading, sent);
+  held.finish();
+  await gets;
+});
+
+test("a token is not renewed behind its result, unless that is large", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  const { group } = connect(proxy.address);
+  function renewals(key: string): number {
+    const ofKey = proxy.requests.filter((request) => request.path.endsWith(key));
+    return ofKey.filter((request) => request.headers["groupcache-operation"] === "renew").length;
+  }
+  proxy.handle = async (request) => {
+    if (request.headers["groupcache-operation"] === "loaded") {
+      await waitUntil(() => renewals("large-result") >= 3);
+    }
+    const response = await proxy.forward(request);
+    return { ...response, headers: { ...response.headers, "groupcache-renew-ms": "200" } };
+  };
+  const small = group.getOrLoad("small-result", () => "v");
+  await waitUntil(() => proxy.requests.some((request) => request.method === "POST"));
+  await Promise.all([small, group.getOrLoad("large-result", () => "v".repeat(100_000))]);
+  assert.deepEqual([renewals("small-result"), group.stats().lostResults], [0, 0]);
 });
 
 test("a token has one renewal under way at a time", async (t) => {

@@ -14,8 +14,9 @@ import { TIMEOUT_MS, times, waitUntil } from "./waiting.js";
 
 /** Below the ephemeral ports, so that no connection takes one before its node listens. */
 export const DATA_PORT = 18180;
-const CLUSTER_PORT = 18181;
-const ADMIN_PORT = 18182;
+export const CLUSTER_PORT = 18181;
+export const ADMIN_PORT = 18182;
+export const REDIS_PORT = 18183;
 
 // With a shorter staleness bound, a node on a busy host could lose its lease, and load a key again.
 const CONFIGURATION = `
@@ -72,6 +73,7 @@ export class Ring {
         `--data-address=${ip}:${DATA_PORT}`,
         `--cluster-address=${ip}:${CLUSTER_PORT}`,
         `--admin-address=${ip}:${ADMIN_PORT}`,
+        `--redis-address=${ip}:${REDIS_PORT}`,
       ];
       const shared = [`--members=${members}`, `--config=${file}`, "--log=error", ...flags];
       return spawn(program, [...own, ...shared], { stdio: ["ignore", "ignore", "inherit"] });
