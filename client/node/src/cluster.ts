@@ -6,7 +6,7 @@
 import { Address, parseAddress } from "./address.js";
 import type { Endpoint } from "./endpoint.js";
 import { CacheError, messageOf } from "./errors.js";
-import { errorOf, problemOf, type Request, type Response } from "./messages.js";
+import { errorOf, isWrongPort, problemOf, type Request, type Response } from "./messages.js";
 import type { ClientOptions } from "./options.js";
 import { Transport } from "./transport.js";
 
@@ -107,5 +107,5 @@ export class Cluster {
 
 /** True if another node may do better. It would not for an overloaded cache or a failed load. */
 function isFailureOfNode(response: Response): boolean {
-  return response.status >= 500 && ["not-ready", ""].includes(problemOf(response).type);
+  return isWrongPort(response) || (response.status >= 500 && ["not-ready", ""].includes(problemOf(response).type));
 }

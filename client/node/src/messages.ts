@@ -51,7 +51,17 @@ export function problemOf(response: Response): Problem {
   return { type: "", detail: response.status === 431 ? "the key or the tags are too long" : "without an explanation" };
 }
 
+/** The data port explains each 404 with a problem. The node's other ports and other servers do not. */
+export function isWrongPort(response: Response): boolean {
+  return response.status === 404 && problemOf(response).type === "";
+}
+
 export function errorOf(response: Response): CacheError {
+  if (isWrongPort(response)) {
+    const message =
+      "it answered 404, so it is not the cache's data port (8080 by default), or a proxy has no route to it";
+    return new CacheError("unavailable", message);
+  }
   const { status } = response;
   const { type, detail } = problemOf(response);
   const message = `the cache answered ${status}: ${detail}`;

@@ -65,7 +65,7 @@ export class Transport {
         reject(error);
         outgoing.destroy();
       };
-      outgoing.on("error", reject);
+      outgoing.on("error", (error) => reject(explain(error)));
       outgoing.on("response", (incoming) => void read(incoming).then(resolve, reject));
     });
     const timer = setTimeout(() => fail(new Error("timed out")), request.timeoutMs).unref();
@@ -84,6 +84,14 @@ export class Transport {
     }
     return agent;
   }
+}
+
+/** The HTTP parser reports only that it has expected something else. */
+function explain(error: NodeJS.ErrnoException): Error {
+  if (error.code === "HPE_INVALID_CONSTANT") {
+    return new Error("it does not answer in HTTP, so it is not the cache's data port, or it requires TLS");
+  }
+  return error;
 }
 
 function read(incoming: http.IncomingMessage): Promise<Response> {

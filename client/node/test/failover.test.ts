@@ -5,7 +5,7 @@ import dns from "node:dns/promises";
 import { test } from "node:test";
 
 import { never, problem, Proxy } from "./proxy.js";
-import { connect, DATA_PORT } from "./ring.js";
+import { ADMIN_PORT, CLUSTER_PORT, connect, DATA_PORT, REDIS_PORT } from "./ring.js";
 import { ring } from "./shared-ring.js";
 import { HeldLoad, mustNotRun, times, waitUntil } from "./waiting.js";
 
@@ -79,6 +79,18 @@ test("without a cache, reads run their function and writes fail", async () => {
   await assert.rejects(group.set("down", 1), { code: "unavailable" });
   const strict = connect(UNUSED, { fallback: false }).group;
   await assert.rejects(strict.getOrLoad("down", mustNotRun), { code: "unavailable" });
+});
+
+test("another port of a node is named as the cause", async () => {
+  for (const port of [ADMIN_PORT, CLUSTER_PORT, REDIS_PORT]) {
+    const address = `${ring.ips[0]}:${port}`;
+    const message = new RegExp(`${address}.* not the cache's data port`);
+    const { group, warnings } = connect(address);
+    assert.equal(await group.getOrLoad("wrong port", () => "direct"), "direct");
+    assert.match(String(warnings), message);
+    const strict = connect(address, { fallback: false }).group;
+    await assert.rejects(strict.getOrLoad("wrong port", mustNotRun), { code: "unavailable", message });
+  }
 });
 
 test("a call does not share a direct load that has started", async () => {
