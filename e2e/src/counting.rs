@@ -11,7 +11,7 @@ use std::time::Duration;
 use anyhow::{Result, bail};
 use serde_json::{Value, json};
 
-use crate::http;
+use crate::{http, noise};
 
 /// The running source, until the process ends. It has one thread per connection; nodes open few of them.
 #[derive(Clone, Debug)]
@@ -27,7 +27,7 @@ struct SourceState {
     loads: AtomicU64,
     /// The duration of a load, in milliseconds.
     delay_ms: AtomicU64,
-    /// The minimum number of digits in a response.
+    /// The minimum number of bytes in a response.
     width: AtomicUsize,
     has_tags: AtomicBool,
     mode: Mutex<SourceMode>,
@@ -113,9 +113,10 @@ impl CountingSource {
         *self.shared.mode.lock().unwrap_or_else(PoisonError::into_inner) = mode;
     }
 
-    /// Sets the minimum number of digits in a response; the counter is padded with zeros.
-    pub fn set_width(&self, digits: usize) {
-        self.shared.width.store(digits, Ordering::Relaxed);
+    /// Sets the minimum number of bytes in a response. The counter is followed by a space and by text that does not
+    /// compress, so that values fill a cache by their size.
+    pub fn set_width(&self, bytes: usize) {
+        self.shared.width.store(bytes, Ordering::Relaxed);
     }
 
     /// Gives every later value its key as a tag.
@@ -156,7 +157,10 @@ impl SourceState {
         };
         // This sleep is the delay that a test asked for.
         thread::sleep(Duration::from_millis(self.delay_ms.load(Ordering::Relaxed)));
-        let body = format!("{counter:0width$}", width = self.width.load(Ordering::Relaxed));
+        let mut body = counter.to_string();
+        if let Some(padding) = self.width.load(Ordering::Relaxed).checked_sub(body.len() + 1) {
+            body = format!("{body} {}", noise::text(noise::seed(key), padding));
+        }
         let tag = if self.has_tags.load(Ordering::Relaxed) {
             format!("Cache-Tag: {key}\r\n")
         } else {

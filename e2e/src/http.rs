@@ -156,7 +156,8 @@ pub(crate) struct Connection {
     stream: BufReader<TcpStream>,
     /// True if the last request was a HEAD, whose response has a length but no body.
     is_head: bool,
-    is_closing: bool,
+    /// The names and values of the last response's headers.
+    headers: Vec<(String, String)>,
 }
 
 impl Connection {
@@ -165,12 +166,18 @@ impl Connection {
             .with_context(|| format!("connecting to {address}"))?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(read_limit))?;
-        Ok(Self { address, stream: BufReader::new(stream), is_head: false, is_closing: false })
+        Ok(Self { address, stream: BufReader::new(stream), is_head: false, headers: Vec::new() })
     }
 
     /// True if the server has announced that it closes the connection.
     pub(crate) fn is_closing(&self) -> bool {
-        self.is_closing
+        self.header("connection").is_some_and(|value| value.eq_ignore_ascii_case("close"))
+    }
+
+    /// A header of the last response.
+    pub(crate) fn header(&self, name: &str) -> Option<&str> {
+        let (_, value) = self.headers.iter().find(|(found, _)| found.eq_ignore_ascii_case(name))?;
+        Some(value)
     }
 
     /// `headers` are complete lines.
@@ -189,17 +196,18 @@ impl Connection {
         let mut parsed = httparse::Response::new(&mut headers);
         parsed.parse(&head).with_context(|| format!("no HTTP response: {}", head.escape_ascii()))?;
         let status = parsed.code.context("the response has no status")?;
-        let header = |name: &str| {
-            let found = parsed.headers.iter().find(|header| header.name.eq_ignore_ascii_case(name))?;
-            Some(String::from_utf8_lossy(found.value).to_ascii_lowercase())
-        };
-        self.is_closing = header("connection").as_deref() == Some("close");
+        self.headers = parsed
+            .headers
+            .iter()
+            .map(|header| (header.name.to_owned(), String::from_utf8_lossy(header.value).into_owned()))
+            .collect();
         let body = if self.is_head || matches!(status, 204 | 304) {
             Vec::new()
-        } else if header("transfer-encoding").is_some() {
+        } else if self.header("transfer-encoding").is_some() {
             self.read_chunks()?
-        } else if let Some(length) = header("content-length") {
-            self.read_bytes(length.parse()?)?
+        } else if let Some(length) = self.header("content-length") {
+            let length = length.parse()?;
+            self.read_bytes(length)?
         } else {
             let mut rest = Vec::new();
             self.stream.read_to_end(&mut rest)?;

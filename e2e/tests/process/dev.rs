@@ -6,37 +6,17 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::Context;
 use groupcache_e2e::child_process::ChildProcess;
+use groupcache_e2e::dev_cluster::{last_event, wait_serving};
 use groupcache_e2e::http;
 use groupcache_e2e::ports;
 use groupcache_e2e::program;
 use groupcache_e2e::scenario::Scenario;
 use groupcache_e2e::settings;
 use groupcache_e2e::wait;
-use serde_json::Value;
 
-/// A new node waits for the staleness bound; a busy machine needs longer.
 const LIMIT: Duration = Duration::from_secs(60);
-
-/// The last event of this kind in the program's output.
-fn last_event(dev: &ChildProcess, event: &str) -> Option<Value> {
-    let output = dev.log_text();
-    let mut events = output.lines().rev().filter_map(|line| serde_json::from_str::<Value>(line).ok());
-    events.find(|entry| entry["event"] == event)
-}
-
-/// Waits until this many nodes serve; returns their addresses for applications.
-fn wait_serving(dev: &ChildProcess, count: usize) -> Result<Vec<SocketAddr>> {
-    wait::until(&format!("{count} nodes to serve"), LIMIT, || {
-        let ready = last_event(dev, "ready").context("no node serves yet")?;
-        let nodes = ready["nodes"].as_array().context("the event has no nodes")?;
-        ensure!(nodes.len() == count, "{ready}");
-        let address =
-            |node: &Value| Ok(node["data"].as_str().context("a node without an address")?.parse()?);
-        nodes.iter().map(address).collect()
-    })
-}
 
 fn edit(file: &Path, from: &str, to: &str) {
     let text = fs::read_to_string(file).expect("it is there");

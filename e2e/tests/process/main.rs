@@ -3,6 +3,7 @@
 mod alerts;
 mod browser;
 mod clients;
+mod compression;
 mod connections;
 mod cut_off;
 mod dashboard;

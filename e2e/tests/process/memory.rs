@@ -45,8 +45,8 @@ fn start_node(scenario: &str) -> Result<Nodes> {
     Ok(nodes)
 }
 
-/// The peak memory of the node, in KiB, without the code that only a debug build has.
-fn peak(nodes: &mut Nodes) -> Result<u64> {
+/// The peak memory of the first node, in KiB, without the code that only a debug build has.
+pub(crate) fn peak(nodes: &mut Nodes) -> Result<u64> {
     let status = fs::read_to_string(format!("/proc/{}/status", nodes.nodes[0].process()?.id()))?;
     let read = |field: &str| -> Result<u64> {
         let line = status.lines().find_map(|line| line.strip_prefix(field)).context("no memory in /proc")?;

@@ -11,6 +11,7 @@ use std::fs;
 use std::io::{self, Read, Write};
 use std::net::{SocketAddr, TcpStream};
 use std::path::Path;
+use std::sync::LazyLock;
 use std::sync::atomic::{AtomicUsize, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -21,7 +22,7 @@ use groupcache_e2e::node::{Node, Nodes};
 use groupcache_e2e::redis::Connection;
 use groupcache_e2e::scenario::Scenario;
 use groupcache_e2e::sized::{self, SLOW_PREFIX};
-use groupcache_e2e::{http, http2, settings, wait};
+use groupcache_e2e::{http, http2, noise, settings, wait};
 use serde_json::{Value, json};
 
 const LIMIT_MIB: u64 = 256;
@@ -37,6 +38,9 @@ const TIMEOUT: Duration = Duration::from_secs(60);
 /// A value that is just too small to need a send permit.
 const SMALL_KEY: &str = "3900-small";
 const SMALL_BYTES: usize = 3_900;
+
+/// Values are parts of this. It is so long that they rarely overlap, and so do not compress.
+static NOISE: LazyLock<String> = LazyLock::new(|| noise::text(0, 16 << 20));
 
 /// Clients that each send the same bytes, and read nothing.
 struct Crowd {
@@ -95,11 +99,10 @@ impl LimitedNode {
 
     /// Writes new keys. It also reads some, which therefore outlive their neighbors.
     fn write(&self, redis: &mut Connection, bytes: usize, total: usize) -> Result<()> {
-        let text = "v".repeat(2 * bytes);
         for _ in 0..total / bytes {
             let number = self.next_key.fetch_add(1, Ordering::Relaxed);
             let key = format!("{bytes}-{number}");
-            let value = &text[..bytes / 2 + number * 7_919 % bytes];
+            let value = value(number, bytes / 2 + number * 7_919 % bytes);
             let reply = redis.call(&["SET", &key, value])?;
             ensure!(reply == "+OK", "SET {key}: {reply}");
             if number.is_multiple_of(16) {
@@ -197,10 +200,10 @@ impl LimitedNode {
             Ok(fs::read_to_string(&path)?.split(' ').nth(9).context("no count of minor faults")?.parse()?)
         };
         let mut redis = Connection::open(self.node().redis(), TIMEOUT)?;
-        let value = "v".repeat(100_000);
+        let value = value(0, 100_000);
         let before = faults()?;
         for _ in 0..500 {
-            ensure!(redis.call(&["SET", "overwritten", &value])? == "+OK");
+            ensure!(redis.call(&["SET", "overwritten", value])? == "+OK");
         }
         let per_write = (faults()? - before) / 500;
         ensure!(per_write < 12, "{per_write} page faults for a value of 25 pages");
@@ -257,8 +260,8 @@ impl LimitedNode {
             let mut clients = Vec::new();
             for crowd in crowds.iter().cycle().take(4 * crowds.len()) {
                 clients.push(crowd.connect(crowd.clients.div_ceil(32))?);
-                let key = self.next_key.fetch_add(1, Ordering::Relaxed).to_string();
-                let reply = redis.call(&["SET", &key, &"v".repeat(bytes)])?;
+                let key = self.next_key.fetch_add(1, Ordering::Relaxed);
+                let reply = redis.call(&["SET", &key.to_string(), value(key, bytes)])?;
                 ensure!(reply == "+OK", "an open connection is not served: {reply}");
             }
             Ok(clients)
@@ -352,6 +355,11 @@ fn send_buffer_bytes(port: SocketAddr) -> Result<u64> {
         }
     }
     Ok(bytes)
+}
+
+fn value(number: usize, bytes: usize) -> &'static str {
+    let start = noise::number(number as u64) as usize % (NOISE.len() - bytes);
+    &NOISE[start..start + bytes]
 }
 
 fn fixed_group() -> Value {

@@ -118,6 +118,7 @@ const LOAD: &[&str] = &[
     "clients::cpu_quota",
     "clients::fleet::hundred",
     "clients::getters::large",
+    "compression::long",
     "handoff::large",
     "herd::ten_thousand",
     "many_near_caches",

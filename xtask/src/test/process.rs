@@ -51,6 +51,7 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     }
     if scenarios.has("clients::direct_writes")
         || scenarios.has("clients::stale_reads::releases")
+        || scenarios.has("compression::long")
         || scenarios.has("upgrade")
     {
         let node = "groupcache-node";
@@ -61,8 +62,8 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         scenarios.set("LARGE_PAGE_NODE", build_large_page_node(world)?);
     }
     // `memory::mixed` needs a release build, as in the images. The code of a debug build adds about 16 MiB to a node's
-    // resident memory, which is more than the scenario's margin. The other two depend on CPU time.
-    let optimized = ["memory::mixed", "many_near_caches", "clients::cpu_quota"];
+    // resident memory, which is more than the scenario's margin. The others depend on CPU time.
+    let optimized = ["memory::mixed", "many_near_caches", "clients::cpu_quota", "compression::long"];
     let binaries = if optimized.iter().any(|module| scenarios.has(module)) {
         build::programs(&IMAGES, world.progress)?
     } else {
