@@ -14,6 +14,7 @@
 pub mod calls;
 pub mod cancellation;
 pub mod checker;
+mod compression;
 pub mod database;
 pub mod direct;
 pub mod faults;

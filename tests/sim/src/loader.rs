@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use crate::database::{LoadOutcome, RunningLoad};
 use crate::shared::Shared;
-use crate::tags;
+use crate::{compression, tags};
 
 /// The loader of one node.
 #[derive(Debug)]
@@ -87,7 +87,7 @@ impl Loader for SourceLoader {
             if self.shared.plan.is_absent(counter) {
                 return Ok(Loaded::not_found());
             }
-            Ok(Loaded::value(counter.to_le_bytes().to_vec()))
+            Ok(Loaded::value(compression::value(&self.shared.plan, key, counter)))
         })
     }
 

@@ -95,6 +95,8 @@ pub struct Plan {
     pub zones: usize,
     /// Whether zone copies stay on, and the run begins with early refreshes of keys that are read in one zone.
     pub has_zone_refreshes: bool,
+    /// Whether values are longer, and nodes compress them.
+    pub compresses: bool,
 }
 
 impl Plan {
@@ -133,6 +135,7 @@ impl Plan {
             direct: None,
             zones: 0,
             has_zone_refreshes: false,
+            compresses: false,
         }
     }
 
@@ -195,6 +198,14 @@ impl Plan {
             deletes: 3,
             ..self
         }
+    }
+
+    /// This plan with compression in every seventh seed of a read-through group. No other choice depends on that
+    /// divisor. A deliberate bug gets none, so that the seeds that detect it stay the same.
+    #[must_use]
+    pub fn with_some_compression(self, rule_off: Option<Rule>) -> Self {
+        let has_bug = rule_off.is_some() || self.near.is_some_and(|near| near.mutation.is_some());
+        Plan { compresses: self.seed.is_multiple_of(7) && !self.is_key_value && !has_bug, ..self }
     }
 
     /// True if the group has the Caller loader.

@@ -7,6 +7,7 @@ use groupcache_group::value::Key;
 use parking_lot::Mutex;
 
 use crate::checker::Checker;
+use crate::compression;
 use crate::database::Database;
 use crate::journal::Journal;
 use crate::plan::{MAX_NODES, Plan};
@@ -80,11 +81,15 @@ impl Shared {
     }
 
     /// The source's counter at the time of a value's load. "No such key" has no counter: it counts as the newest
-    /// deletion.
+    /// deletion. Bytes that were never a value of the key are a violation.
     #[must_use]
     pub fn counter_of(&self, key: usize, value: Option<&[u8]>) -> u64 {
         match value {
-            Some(bytes) => bytes.try_into().map_or(u64::MAX, u64::from_le_bytes),
+            Some(bytes) => compression::counter(&self.plan, key, bytes).unwrap_or_else(|| {
+                let what = format!("key-{key} never had the value {}", bytes.escape_ascii());
+                self.checker.lock().report_violation(self.now(), "value", what);
+                u64::MAX
+            }),
             None => self.database.lock().newest(key, |counter| self.plan.is_absent(counter)).unwrap_or(0),
         }
     }

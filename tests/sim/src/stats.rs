@@ -61,6 +61,10 @@ pub struct RunStats {
     pub resumed: u64,
     /// Those after which it dropped them.
     pub dropped: u64,
+    /// Dictionaries that nodes have adopted.
+    pub dictionaries: u64,
+    /// Compressed values that nodes have read.
+    pub decompressed: u64,
     /// Faults and membership changes, by kind.
     pub faults: BTreeMap<&'static str, u64>,
     /// The longest time by which a call missed its deadline, in milliseconds.
@@ -97,6 +101,8 @@ impl RunStats {
             (&mut self.stale, other.stale),
             (&mut self.resumed, other.resumed),
             (&mut self.dropped, other.dropped),
+            (&mut self.dictionaries, other.dictionaries),
+            (&mut self.decompressed, other.decompressed),
             (&mut self.steady.0, other.steady.0),
             (&mut self.steady.1, other.steady.1),
             (&mut self.with_faults.0, other.with_faults.0),
@@ -179,6 +185,9 @@ impl fmt::Display for RunStats {
         )?;
         if self.direct > 0 {
             writeln!(f, "           {} direct, {} broadcast", self.direct, self.broadcast)?;
+        }
+        if self.dictionaries > 0 {
+            writeln!(f, "compressed {} values read, {} dictionaries", self.decompressed, self.dictionaries)?;
         }
         writeln!(f, "leases     {} regained with the entries, {} without", self.resumed, self.dropped)?;
         write!(f, "deadlines  overrun by {} ms at most", self.latest)

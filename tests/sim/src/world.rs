@@ -97,7 +97,7 @@ pub fn run<N: Network>(seed: u64, options: &Options) -> Outcome {
 pub fn run_planned<N: Network>(plan: Plan, options: &Options) -> Outcome {
     let began = thread_cpu_time();
     options.begin(plan.seed);
-    let mut world = World::<N>::new(plan, options.keep_journal);
+    let mut world = World::<N>::new(plan.with_some_compression(options.rule_off), options.keep_journal);
     world.run_phases();
     world.finish(began)
 }

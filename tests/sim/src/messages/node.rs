@@ -80,6 +80,7 @@ impl Node {
             groups.set_policies([(GROUP, Policies::default().with_eviction(full.eviction))]);
         }
         crate::direct::enable(shared, &groups, me);
+        crate::compression::enable(shared, &groups, me);
         let serving = Mutex::default();
         let shared = shared.clone();
         let delivery = delivery.clone();

@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 
+use crate::compression;
 use crate::plan::OPERATOR;
 use crate::shared::Shared;
 
@@ -10,5 +11,5 @@ pub(super) fn read(shared: &Shared, key: usize) -> Option<Bytes> {
     let counter = shared.database.lock().newest(key, |_| true).unwrap_or(0);
     shared.note("a client loads", OPERATOR, key as u64, counter);
     shared.checker.lock().stats.getter_loads += 1;
-    if shared.plan.is_absent(counter) { None } else { Some(Bytes::copy_from_slice(&counter.to_le_bytes())) }
+    if shared.plan.is_absent(counter) { None } else { Some(compression::value(&shared.plan, key, counter)) }
 }

@@ -98,6 +98,7 @@ pub async fn run(shared: Arc<Shared>, host: Arc<Mutex<WireHost>>) -> turmoil::Re
         groups.lender().set_budget(BYTES);
     }
     crate::direct::enable(&shared, &groups, pod.slot);
+    crate::compression::enable(&shared, &groups, pod.slot);
     let install = install(&groups, &peers, &shared, pod.slot);
     let address = format!("{}:{CLUSTER_PORT}", me.name);
     let membership = Arc::new(Membership::new(me, BYTES, metrics.snapshots.clone(), install));

@@ -1,5 +1,6 @@
 //! Complete runs: they are reproducible, the guarantees hold, and the checker detects violations.
 
+mod compression;
 mod exemption;
 mod healing;
 mod near;
