@@ -20,8 +20,7 @@ use tonic::{Request, Response, Status, Streaming};
 use crate::cluster::control::Control;
 use crate::cluster::parked::ParkedAnswers;
 use crate::cluster::pending_answer::{PendingAnswer, Progress};
-use crate::cluster::permits::{with_permit, without_permit};
-use crate::response_memory::value_bytes;
+use crate::cluster::permits::{parked_with_permit, with_permit};
 use crate::wire::{Head, RequestMessage, error_status, span_name};
 use groupcache_ports::connection::Connection;
 use groupcache_ports::deadlines::{self, Timing};
@@ -232,12 +231,7 @@ impl ClusterService for ClusterServer {
         let permits = AttachedPermits::default();
         let answer = async move {
             let answered = match server.parked.collect(ticket) {
-                Some(reply) => {
-                    match connection.unsent.reserve(&call.group, value_bytes(&reply), call.deadline).await {
-                        Ok(permit) => Ok((reply, permit)),
-                        Err(error) => without_permit(&call, reply.version, error),
-                    }
-                }
+                Some(parked) => parked_with_permit(&connection.unsent, &call, parked).await,
                 // Nodes make this call only after a fetch on their stream has found a large value.
                 None => {
                     server.answer_with_permit(&caller, &call, &connection.unsent, Attempt::Repeated).await

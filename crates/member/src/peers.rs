@@ -47,6 +47,7 @@ mod requests;
 mod stream_calls;
 mod stream_error;
 mod target;
+mod value_sizes;
 
 /// Ping interval, and the timeout after which an unanswered ping closes the connection. Without pings, a connection to
 /// a dead node would stay open.

@@ -2,6 +2,7 @@
 //!
 //! * `fetches`, `invalidation`, `handoff` and `key_value`: requests with a dedicated message.
 //! * `pages`: the messages of the handoff service. `relay`: those of the relay service.
+//! * `large_fields`: writes large values without a copy.
 //! * `metadata`: what the source says about an entry or a load, as a part of those messages.
 
 use std::time::Duration;
@@ -27,12 +28,16 @@ pub mod fetches;
 mod handoff;
 pub(crate) mod invalidation;
 mod key_value;
+pub(crate) mod large_fields;
 mod metadata;
 pub(crate) mod pages;
 pub(crate) mod relay;
 
 /// Larger values use a separate call on another connection, so that they do not delay small responses.
 pub(crate) const LARGE_BYTES: usize = 64 << 10;
+
+/// Fetched values above this size use yet another connection, so that they do not delay those of medium size.
+pub(crate) const MEDIUM_BYTES: usize = 512 << 10;
 
 /// The header fields common to all calls.
 #[derive(Debug)]

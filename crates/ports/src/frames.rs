@@ -4,7 +4,7 @@ use std::io;
 use std::marker::PhantomData;
 
 use bytes::{BufMut, BytesMut};
-use prost::Message;
+use prost::{Message, encode_length_delimiter, length_delimiter_len};
 use tokio_util::codec::{Decoder, LengthDelimitedCodec};
 
 /// The first bytes of a framed connection, which the server echoes. An older node rejects them as invalid HTTP.
@@ -15,6 +15,9 @@ const MAX_BYTES: usize = 16 << 20;
 
 /// A buffer that has held a larger message is not reused.
 pub const MAX_KEPT_BYTES: usize = 128 << 10;
+
+/// The wire type of bytes and of nested messages in protobuf.
+const LENGTH_DELIMITED: u8 = 2;
 
 /// Reads messages of one kind.
 pub struct Frames<M> {
@@ -48,6 +51,24 @@ pub fn put(message: &impl Message, to: &mut BytesMut) {
     to.reserve(size_of::<u32>() + bytes);
     to.put_u32(bytes as u32);
     message.encode_raw(to);
+}
+
+/// Appends a message with its length, and then the start of one more field of `bytes` bytes, whose content the caller
+/// writes next. `path` has the numbers of that field and of those that enclose it, the outermost first.
+pub fn put_before_field(message: &impl Message, path: &[u8], bytes: usize, to: &mut BytesMut) {
+    to.put_u32((message.encoded_len() + field_bytes(path.len(), bytes)) as u32);
+    message.encode_raw(to);
+    for (depth, number) in path.iter().enumerate() {
+        debug_assert!(*number < 16, "its key must fit one byte");
+        to.put_u8(number << 3 | LENGTH_DELIMITED);
+        // It fails only if a buffer cannot grow.
+        let _ = encode_length_delimiter(field_bytes(path.len() - depth - 1, bytes), to);
+    }
+}
+
+/// The size of `bytes` bytes inside this many fields.
+fn field_bytes(depth: usize, bytes: usize) -> usize {
+    (0..depth).fold(bytes, |content, _| 1 + length_delimiter_len(content) + content)
 }
 
 #[cfg(test)]

@@ -23,7 +23,7 @@ use groupcache_proto::cluster::{ApplyRequest, ApplyResponse, SignedSnapshot};
 use groupcache_proxy::Proxy;
 use groupcache_ring::{Member, Version};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::mpsc;
 use tokio::time::{Instant, sleep, timeout};
 
@@ -321,8 +321,8 @@ async fn a_small_value_does_not_wait_behind_a_large_one() {
     assert!(
         peers.ask(&a, call(StoreRequest { key, entry, generation, is_direct: false })).await.unwrap().answer
     );
-    // One connection each for small calls, large fetches, other large calls and purges.
-    assert_eq!((proxy.connections(), source.loads_of("large")), (4, 1));
+    // One connection each for small calls, large fetches, large peeks, large stores and purges.
+    assert_eq!((proxy.connections(), source.loads_of("large")), (5, 1));
 }
 
 /// Fails if the owner does not keep a large result until the caller fetches it over the other connection.
@@ -339,7 +339,7 @@ async fn a_large_value_that_is_not_cached_is_loaded_once_for_each_fetch() {
     assert_eq!(source.loads_of("huge"), 2);
 }
 
-/// A value for each way to another node: the peer stream, the stream for large values, and gRPC.
+/// A value for each way to another node: the streams for small, medium and large values.
 const SIZES: [usize; 3] = [10 << 10, 100 << 10, 600 << 10];
 
 /// Fails if the second call for a large value counts as a hit.
@@ -401,7 +401,7 @@ async fn a_fetch_of_any_size_counts_once_in_a_key_value_group() {
     }
 }
 
-/// Fails if values up to 512 KiB take the expensive gRPC call, which shares its connection with larger ones.
+/// Fails if values up to 512 KiB share their stream with larger ones.
 #[tokio::test]
 async fn values_of_medium_size_have_a_stream_of_their_own() {
     let source = Source::start().await;
@@ -414,6 +414,66 @@ async fn values_of_medium_size_have_a_stream_of_their_own() {
         }
         assert_eq!((proxy.connections(), source.loads_of(&key)), (connections, 1), "{bytes} bytes");
     }
+}
+
+/// Fails if each fetch first asks on the stream for small values, or if a small value is then asked for on the other.
+#[tokio::test]
+async fn a_group_of_medium_values_needs_one_call_for_each() {
+    const MEDIUM: usize = 100 << 10;
+    let source = Source::start().await;
+    let (cluster, proxy, peers, a) = start_behind_proxy(&source).await;
+    // The key is most of a call, so the bytes beside the value tell the number of calls.
+    let key = "k".repeat(1_000);
+    source.put(&key, &"v".repeat(MEDIUM));
+    let calls_for_a_fetch = async || {
+        let before = proxy.bytes();
+        assert_eq!(fetched_value(peers.ask(&a, fetch_request(&key)).await).len(), MEDIUM);
+        (proxy.bytes() - before - MEDIUM) / key.len()
+    };
+    for _ in 0..8 {
+        calls_for_a_fetch().await;
+    }
+    let group = cluster.nodes[0].groups().get("users").unwrap();
+    let before = group.stats().peer_gets;
+    assert_eq!(calls_for_a_fetch().await, 1);
+    assert_eq!(group.stats().peer_gets - before, 1);
+    assert_eq!(fetched_value(peers.ask(&a, fetch_request("small")).await), "small");
+    proxy.hold_from(1);
+    assert_eq!(fetched_value(peers.ask(&a, fetch_request("small")).await), "small");
+}
+
+/// The address of a link to `target` that carries 320 KiB/s back.
+async fn slow_link_to(target: String) -> String {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap().to_string();
+    tokio::spawn(async move {
+        while let Ok((near, _)) = listener.accept().await {
+            let (mut from_near, mut to_near) = near.into_split();
+            let (mut from_far, mut to_far) = TcpStream::connect(&target).await.unwrap().into_split();
+            tokio::spawn(async move { tokio::io::copy(&mut from_near, &mut to_far).await });
+            tokio::spawn(async move {
+                let mut piece = vec![0; 32 << 10];
+                while let Ok(read @ 1..) = from_far.read(&mut piece).await
+                    && to_near.write_all(&piece[..read]).await.is_ok()
+                {
+                    sleep(Duration::from_millis(100)).await;
+                }
+            });
+        }
+    });
+    address
+}
+
+/// Fails if a peer counts as silent while a value of it is arriving, so that the key would be loaded a second time.
+#[tokio::test]
+async fn a_value_may_take_longer_to_arrive_than_the_idle_timeout_and_the_pings() {
+    let source = Source::start().await;
+    source.put("huge", &"v".repeat(2 << 20));
+    let cluster = virtual_time::start_cluster(1, users(source.address)).await;
+    let a = cluster.members().remove(0);
+    let a = Member { address: slow_link_to(a.address.clone()).await, ..a };
+    let peers = peers(IdleTimeout { first: Duration::from_secs(10), next: Duration::from_secs(2) });
+    assert_eq!(fetched_value(peers.ask(&a, fetch_request("huge")).await).len(), 2 << 20);
 }
 
 /// A large value takes a second call, which finds it in the cache.

@@ -525,7 +525,8 @@ pub struct FetchRequest {
     /// Large.ticket of an earlier response, whose value the receiver is holding for this call. 0: none.
     #[prost(uint64, tag = "5")]
     pub ticket: u64,
-    /// The call is on a peer stream for large values, so a value of up to 512 KiB is sent at once.
+    /// The call is on a peer stream for large values, so a value of up to 512 KiB is sent at once. It repeats a call that
+    /// was answered with Large, and does not count as another Get.
     #[prost(bool, tag = "6")]
     pub on_large_stream: bool,
     /// Mark the key before reading it, so that its writes go to all members for 15 seconds.
@@ -534,6 +535,9 @@ pub struct FetchRequest {
     /// The receiver is asked as a zone replica: it fetches a missing key from the owner, or answers `unknown_group`.
     #[prost(bool, tag = "8")]
     pub forward: bool,
+    /// On a peer stream, a value of up to this size is sent at once, if that is more than the stream allows anyway.
+    #[prost(uint32, tag = "9")]
+    pub max_value_bytes: u32,
 }
 /// FetchResponse is the result for one key, or a keepalive. Every outcome except `pending` and `unknown_group` is final:
 /// the caller does not try another node.
@@ -1782,6 +1786,9 @@ pub struct Large {
     /// A fetch with `on_large_stream` gets the value, unless that changes meanwhile. It is cheaper than a gRPC call.
     #[prost(bool, tag = "3")]
     pub fits_large_stream: bool,
+    /// The size of the value. Releases before 0.6 send 0: on a peer stream, they ignore `max_value_bytes` and `ticket`.
+    #[prost(uint32, tag = "4")]
+    pub value_bytes: u32,
 }
 /// Busy reports that the receiver is short of CPU. For three seconds, its silence is less of a sign that it is dead.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -112,6 +112,12 @@ pub struct GroupStatus {
     /// True if it keeps a copy of each key in every zone that reads it.
     #[prost(bool, tag = "15")]
     pub zone_copies: bool,
+    /// What its compressed values would take in addition without compression.
+    #[prost(uint64, tag = "16")]
+    pub bytes_saved: u64,
+    /// The time that compressing, decompressing and training have taken, in microseconds.
+    #[prost(uint64, tag = "17")]
+    pub compression_micros: u64,
 }
 /// FeedStatus is the state of a change feed at one node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

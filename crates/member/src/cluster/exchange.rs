@@ -18,23 +18,20 @@ use groupcache_proto::cluster::exchange_response::Answer as Reply;
 use groupcache_proto::cluster::{self as wire, fetch_response};
 use tonic::Status;
 
-use crate::cluster::parked::{ParkedAnswers, Ticket};
+use crate::cluster::parked::{ParkedAnswer, ParkedAnswers, Ticket};
 use crate::cluster::pending_answer::{PendingAnswer, Progress};
-use crate::cluster::permits::with_permit;
+use crate::cluster::permits::{parked_with_permit, with_permit};
 use crate::cluster::{Attempt, ClusterServer};
 use crate::response_memory::value_bytes;
-use crate::wire::{LARGE_BYTES, RequestMessage, StreamMessage, error_status, requested_group};
+use crate::wire::{LARGE_BYTES, MEDIUM_BYTES, RequestMessage, StreamMessage, error_status, requested_group};
 use groupcache_ports::connection::Connection;
 use groupcache_ports::connection_budget::{Charge, MULTIPLEXED_CALL_BYTES, Purpose};
-use groupcache_ports::outgoing::{AttachedPermits, SMALL_BYTES, SendPermit};
+use groupcache_ports::outgoing::{AttachedPermits, SMALL_BYTES, SendPermit, UnsentResponses};
 use groupcache_ports::poll_on_wake::poll_on_wake;
 
 /// Maximum concurrent calls per stream, slightly above a node's own limit per peer. At the limit, reading pauses until
 /// a call completes.
 const MAX_CONCURRENT_CALLS: usize = 1024;
-
-/// The largest value on a stream for large values. HTTP/2 interleaves larger ones, which would delay each other.
-const LARGE_STREAM_BYTES: usize = 512 << 10;
 
 /// The next event of a call in progress: a response, a fetch that continues, both or neither.
 #[derive(Default)]
@@ -128,7 +125,13 @@ impl Exchange {
         if fetch.mark {
             self.server.groups.mark(group, &fetch.key);
         }
-        let max_bytes = if fetch.on_large_stream { LARGE_STREAM_BYTES } else { LARGE_BYTES };
+        if let Some(parked) = self.server.parked.collect(fetch.ticket) {
+            let answer = self.parked_reply(fetch, parked);
+            self.continue_fetch(id, PendingAnswer::begin(Box::pin(answer)));
+            return None;
+        }
+        let max_bytes = if fetch.on_large_stream { MEDIUM_BYTES } else { LARGE_BYTES };
+        let max_bytes = max_bytes.max(fetch.max_value_bytes as usize);
         let mut attempt = if fetch.on_large_stream { Attempt::Repeated } else { Attempt::First };
         let cached = match attempt {
             Attempt::First => self.server.groups.serve_cached(group, &fetch.key, Origin::Peer),
@@ -137,16 +140,11 @@ impl Exchange {
         if let Some(answer) = cached {
             let bytes = answer.entry.value_bytes();
             let version = self.server.groups.version();
-            if bytes > max_bytes && bytes <= LARGE_STREAM_BYTES {
+            if bytes > max_bytes {
                 // The second call will find it in the same way, so it needs no ticket.
-                let large = wire::Large { ticket: 0, hit: answer.is_hit, fits_large_stream: true };
-                return Some(response(id, Reply::Large(large)));
+                return Some(response(id, large_notice(bytes, answer.is_hit, Whereabouts::Cached)));
             }
             let answer = FetchOutcome::Found(answer);
-            if bytes > max_bytes {
-                let reply = peer::Reply { version, answer: Answer::Fetch(answer) };
-                return self.handle_event(id, large_reply(&self.server.parked, reply).into());
-            }
             if let Some(permit) = self.connection.unsent.try_reserve(&fetch.group, bytes) {
                 self.permits.add(permit);
                 let reply =
@@ -202,7 +200,9 @@ impl Exchange {
             };
             let again = || server.answer(caller, call.clone(), usize::MAX, Attempt::Repeated);
             let answered = match server.answer(caller, call.clone(), usize::MAX, attempt).await {
-                Ok(reply) if value_bytes(&reply) > max_bytes => return large_reply(&server.parked, reply),
+                Ok(reply) if value_bytes(&reply) > max_bytes => {
+                    return large_reply(&server.parked, &unsent, &call.group, reply);
+                }
                 // Most replies are small, and need no allocation for the wait below.
                 Ok(reply) if value_bytes(&reply) < SMALL_BYTES => Ok((reply, None)),
                 Ok(reply) => {
@@ -219,6 +219,31 @@ impl Exchange {
                 reply => reply.unwrap_or_else(failure),
             };
             FinalReply { reply, permit, ticket: None }
+        }
+    }
+
+    /// Answers a fetch with the reply that an earlier one has left for it.
+    fn parked_reply(
+        &self,
+        fetch: wire::FetchRequest,
+        parked: ParkedAnswer,
+    ) -> impl Future<Output = FinalReply> + use<> {
+        let server = Arc::clone(&self.server);
+        let unsent = self.connection.unsent.clone();
+        async move {
+            let permitted = match server.receive(fetch) {
+                Ok((_, call)) => {
+                    parked_with_permit(&unsent, &call, parked).await.map_err(|error| error_status(&error))
+                }
+                Err(status) => Err(status),
+            };
+            let (reply, permit) = match permitted {
+                Ok((reply, permit)) => {
+                    (server.message_of::<wire::FetchRequest>(reply).map(Reply::Fetch), permit)
+                }
+                Err(status) => (Err(status), None),
+            };
+            FinalReply { reply: reply.unwrap_or_else(failure), permit, ticket: None }
         }
     }
 
@@ -312,17 +337,44 @@ impl Stream for Exchange {
 
 /// Replaces a large response, which would block the stream, with a notice. The caller then makes a separate call,
 /// which is served from the main cache, or by ticket if the value is not cached.
-fn large_reply(parked: &ParkedAnswers, reply: peer::Reply) -> FinalReply {
+fn large_reply(
+    parked: &ParkedAnswers,
+    unsent: &UnsentResponses,
+    group: &str,
+    reply: peer::Reply,
+) -> FinalReply {
+    let bytes = value_bytes(&reply);
     let is_cached = !matches!(&reply.answer, Answer::Fetch(FetchOutcome::Found(answer)) if !answer.keep);
     let hit = matches!(&reply.answer, Answer::Fetch(FetchOutcome::Found(answer)) if answer.is_hit);
-    let fits_large_stream = is_cached && value_bytes(&reply) <= LARGE_STREAM_BYTES;
-    let ticket = if is_cached { None } else { parked.park(reply) };
-    let number = ticket.as_ref().map_or(0, Ticket::number);
-    FinalReply {
-        reply: Reply::Large(wire::Large { ticket: number, hit, fits_large_stream }),
-        permit: None,
-        ticket,
+    if is_cached {
+        return FinalReply {
+            reply: large_notice(bytes, hit, Whereabouts::Cached),
+            permit: None,
+            ticket: None,
+        };
     }
+    let ticket = parked.park(reply, unsent.buffer_reservation(group, bytes));
+    let whereabouts =
+        ticket.as_ref().map_or(Whereabouts::Dropped, |ticket| Whereabouts::Parked(ticket.number()));
+    FinalReply { reply: large_notice(bytes, hit, whereabouts), permit: None, ticket }
+}
+
+/// Where the second call for a large value finds it.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Whereabouts {
+    Cached,
+    /// Under this ticket.
+    Parked(u64),
+    Dropped,
+}
+
+fn large_notice(bytes: usize, hit: bool, whereabouts: Whereabouts) -> Reply {
+    Reply::Large(wire::Large {
+        ticket: if let Whereabouts::Parked(number) = whereabouts { number } else { 0 },
+        hit,
+        fits_large_stream: whereabouts == Whereabouts::Cached && bytes <= MEDIUM_BYTES,
+        value_bytes: u32::try_from(bytes).unwrap_or(u32::MAX),
+    })
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "it ends a Result")]

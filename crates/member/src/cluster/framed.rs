@@ -1,7 +1,7 @@
 //! Serves a peer's calls over a framed connection without HTTP. One task reads calls and writes responses.
 
 use std::future::poll_fn;
-use std::io;
+use std::io::{self, IoSlice};
 use std::pin::Pin;
 
 use bytes::BytesMut;
@@ -17,6 +17,7 @@ use tokio_util::codec::FramedRead;
 use crate::cluster::ClusterServer;
 use crate::cluster::exchange::{Exchange, response};
 use crate::cluster::roles;
+use crate::wire::large_fields::WithValue;
 use crate::wire::millis;
 use groupcache_ports::connection::Connection;
 use groupcache_ports::frames::{self, Frames, HELLO};
@@ -78,13 +79,19 @@ async fn answer_all(
         if !stall.is_zero() {
             frames::put(&response(0, Answer::Busy(wire::Busy { stall_ms: millis(stall) })), &mut bytes);
         }
-        frames::put(&first, &mut bytes);
-        while bytes.len() < MAX_BATCH_BYTES
+        let mut value = first.put(&mut bytes);
+        while value.is_empty()
+            && bytes.len() < MAX_BATCH_BYTES
             && let Some(Some(answer)) = answers.next().now_or_never()
         {
-            frames::put(&answer, &mut bytes);
+            value = answer.put(&mut bytes);
         }
-        unsent.write(&mut to, &bytes, permits.take()).await?;
+        if value.is_empty() {
+            unsent.write(&mut to, &bytes, permits.take()).await?;
+        } else {
+            let mut parts = [IoSlice::new(&bytes), IoSlice::new(&value)];
+            unsent.write_vectored(&mut to, &mut parts, permits.take()).await?;
+        }
         bytes.clear();
     }
     to.shutdown().await

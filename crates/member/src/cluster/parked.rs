@@ -5,13 +5,11 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_group::peer::Reply;
+use groupcache_ports::outgoing::buffered::BufferReservation;
 use parking_lot::Mutex;
 use tokio::time::sleep;
 
 use crate::response_memory::value_bytes;
-
-/// Maximum bytes held at a time: one value of the maximum size. A response that does not fit is loaded again.
-const MAX_BYTES: usize = 8 << 20;
 
 /// How long a response is held. The caller connects as soon as it gets the ticket.
 const LIFETIME: Duration = Duration::from_secs(1);
@@ -19,13 +17,14 @@ const LIFETIME: Duration = Duration::from_secs(1);
 /// The parked responses. Cheap to clone; clones share them.
 #[derive(Clone, Debug, Default)]
 pub(crate) struct ParkedAnswers {
-    table: Arc<Mutex<Table>>,
+    answers: Arc<Mutex<HashMap<u64, ParkedAnswer>>>,
 }
 
-#[derive(Debug, Default)]
-struct Table {
-    answers: HashMap<u64, Reply>,
-    bytes: usize,
+/// A response, with the memory in which it waits.
+#[derive(Debug)]
+pub(crate) struct ParkedAnswer {
+    pub(crate) reply: Reply,
+    _memory: BufferReservation,
 }
 
 /// The ticket for a parked response. Dropping it drops the response.
@@ -36,26 +35,22 @@ pub(crate) struct Ticket {
 }
 
 impl ParkedAnswers {
-    /// Parks a response, if it fits.
-    pub(crate) fn park(&self, answer: Reply) -> Option<Ticket> {
-        let bytes = value_bytes(&answer);
-        let mut table = self.table.lock();
-        if table.bytes + bytes > MAX_BYTES {
+    /// Parks a response, if `memory` can grow to hold it. Otherwise it is loaded again.
+    pub(crate) fn park(&self, reply: Reply, mut memory: BufferReservation) -> Option<Ticket> {
+        if !memory.grow(value_bytes(&reply)) {
             return None;
         }
-        table.bytes += bytes;
         let number = rand::random_range(1..=u64::MAX);
-        table.answers.insert(number, answer);
-        drop(table);
+        self.answers.lock().insert(number, ParkedAnswer { reply, _memory: memory });
         Some(Ticket { parked: self.clone(), number })
     }
 
-    /// Removes and returns the response with this ticket number. The number 0 is never used.
-    pub(crate) fn collect(&self, number: u64) -> Option<Reply> {
-        let mut table = self.table.lock();
-        let answer = table.answers.remove(&number)?;
-        table.bytes -= value_bytes(&answer);
-        Some(answer)
+    /// Removes and returns the response with this ticket number. The number 0 stands for none.
+    pub(crate) fn collect(&self, number: u64) -> Option<ParkedAnswer> {
+        if number == 0 {
+            return None;
+        }
+        self.answers.lock().remove(&number)
     }
 }
 

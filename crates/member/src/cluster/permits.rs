@@ -7,6 +7,7 @@ use groupcache_group::loader::LoadError;
 use groupcache_group::peer::{Answer, Call, FetchOutcome, PeerError, Reply, Request};
 use groupcache_ring::Version;
 
+use crate::cluster::parked::ParkedAnswer;
 use crate::response_memory::value_bytes;
 use groupcache_ports::outgoing::buffered::{Refetch, Requester};
 use groupcache_ports::outgoing::{PermitError, SendPermit, UnsentResponses};
@@ -49,9 +50,21 @@ pub(super) async fn with_permit<A: Future<Output = Result<Reply, PeerError>>>(
     }
 }
 
+/// Acquires the permit to send a parked reply, which keeps its memory until then.
+pub(super) async fn parked_with_permit(
+    unsent: &UnsentResponses,
+    call: &Call,
+    parked: ParkedAnswer,
+) -> Result<(Reply, Option<SendPermit>), PeerError> {
+    match unsent.reserve(&call.group, value_bytes(&parked.reply), call.deadline).await {
+        Ok(permit) => Ok((parked.reply, permit)),
+        Err(error) => without_permit(call, parked.reply.version, error),
+    }
+}
+
 /// The reply to a call that got no permit. A rejected fetch is reported like a rejected load, which the caller passes
 /// on to its client. After a failure it would load the key itself.
-pub(super) fn without_permit(
+fn without_permit(
     call: &Call,
     version: Version,
     error: PermitError,

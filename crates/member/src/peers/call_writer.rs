@@ -1,18 +1,19 @@
 //! Writes the calls of a framed stream directly from the calling tasks.
 
 use std::fmt;
-use std::io;
+use std::io::{self, IoSlice};
 use std::pin::Pin;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, Waker};
 
-use bytes::{Buf, BytesMut};
+use bytes::{Buf, Bytes, BytesMut};
 use groupcache_proto::cluster as wire;
 use parking_lot::Mutex;
 use tokio::io::{AsyncWrite, WriteHalf};
 use tokio::sync::mpsc;
 use tokio::task::yield_now;
 
+use crate::wire::large_fields::WithValue;
 use groupcache_ports::frames;
 use groupcache_ports::io::BoxedIo;
 
@@ -39,6 +40,8 @@ struct Writer {
     calls: mpsc::Receiver<wire::ExchangeRequest>,
     /// Calls that were taken from the queue and are not fully written.
     unwritten: BytesMut,
+    /// The large value with which the last of them ends.
+    value: Bytes,
 }
 
 impl fmt::Debug for CallWriter {
@@ -54,7 +57,7 @@ impl CallWriter {
         calls: mpsc::Receiver<wire::ExchangeRequest>,
         reader: Waker,
     ) -> Self {
-        let writer = Writer { stream, calls, unwritten: BytesMut::new() };
+        let writer = Writer { stream, calls, unwritten: BytesMut::new(), value: Bytes::new() };
         CallWriter {
             slot: Mutex::new(WriterSlot { writer: Some(Box::new(writer)), is_closed: false }),
             writes: AtomicU64::new(0),
@@ -129,34 +132,75 @@ impl Drop for PendingWrite<'_> {
 impl Writer {
     fn write(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         loop {
-            while self.unwritten.len() < MAX_BATCH_BYTES
+            while self.value.is_empty()
+                && self.unwritten.len() < MAX_BATCH_BYTES
                 && let Ok(call) = self.calls.try_recv()
             {
-                frames::put(&call, &mut self.unwritten);
+                self.value = call.put(&mut self.unwritten);
             }
-            if self.unwritten.is_empty() {
+            if self.unwritten.is_empty() && self.value.is_empty() {
                 if self.unwritten.try_reclaim(frames::MAX_KEPT_BYTES + 1) {
                     self.unwritten = BytesMut::new();
                 }
                 return Pin::new(&mut self.stream).poll_flush(cx);
             }
-            match Pin::new(&mut self.stream).poll_write(cx, &self.unwritten) {
+            match self.poll_write_some(cx) {
                 Poll::Ready(Ok(0)) => return Poll::Ready(Err(io::ErrorKind::WriteZero.into())),
-                Poll::Ready(Ok(written)) => self.unwritten.advance(written),
+                Poll::Ready(Ok(written)) => self.advance(written),
                 Poll::Ready(Err(error)) => return Poll::Ready(Err(error)),
                 Poll::Pending => return Poll::Pending,
             }
+        }
+    }
+
+    fn poll_write_some(&mut self, cx: &mut Context<'_>) -> Poll<io::Result<usize>> {
+        let stream = Pin::new(&mut self.stream);
+        if self.value.is_empty() {
+            return stream.poll_write(cx, &self.unwritten);
+        }
+        stream.poll_write_vectored(cx, &[IoSlice::new(&self.unwritten), IoSlice::new(&self.value)])
+    }
+
+    fn advance(&mut self, written: usize) {
+        (&mut self.unwritten).chain(&mut self.value).advance(written);
+        if self.value.is_empty() {
+            // Even an empty slice keeps its buffer in memory.
+            self.value = Bytes::new();
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use futures::poll;
+    use futures::{FutureExt, StreamExt, poll};
+    use groupcache_ports::frames::Frames;
     use groupcache_proto::cluster::exchange_request::Call;
     use tokio::io::AsyncReadExt;
+    use tokio_util::codec::FramedRead;
 
     use super::*;
+
+    /// Catches: a call that is written between a large value and the start of its frame.
+    #[tokio::test]
+    async fn large_and_small_calls_arrive_whole_through_a_small_buffer() {
+        let (near, far) = tokio::io::duplex(1000);
+        let (queue, calls) = mpsc::channel(4);
+        let near: BoxedIo = Box::new(near);
+        let writer = CallWriter::new(tokio::io::split(near).1, calls, Waker::noop().clone());
+        let sent = [100_000, 10, 20_000, 20_000].map(|bytes| {
+            let request = wire::KeyValueRequest { body: vec![7; bytes].into(), ..Default::default() };
+            wire::ExchangeRequest { id: bytes as u64, call: Some(Call::KeyValue(request)) }
+        });
+        sent.iter().for_each(|call| queue.try_send(call.clone()).unwrap());
+        let mut frames = FramedRead::new(far, Frames::<wire::ExchangeRequest>::default());
+        let mut received = Vec::new();
+        while received.len() < sent.len() {
+            writer.write().unwrap();
+            received.extend(frames.next().now_or_never().flatten().map(Result::unwrap));
+            yield_now().await;
+        }
+        assert!(received == sent);
+    }
 
     /// Catches: calls that wait until the first caller is polled again, which a slow client of its own prevents.
     #[tokio::test]

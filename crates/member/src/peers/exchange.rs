@@ -27,6 +27,13 @@ pub(super) enum Priority {
     UrgentBulk,
 }
 
+/// The size of the values on a stream for fetches that `small` does not carry.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum ValueSize {
+    Medium,
+    Large,
+}
+
 /// Calls over streams.
 #[derive(Debug)]
 pub(super) struct Exchange {
@@ -35,10 +42,11 @@ pub(super) struct Exchange {
     heartbeats: Lane,
     /// For purges and replication.
     urgent: Lane,
-    /// For large writes to key-value groups, and for their replication.
+    /// For large writes to key-value groups; and for their replication, and large stores.
     bulk: Lane,
     urgent_bulk: Lane,
-    /// For the second call of a fetch whose value is large.
+    /// For fetches of larger values than `small` carries.
+    medium: Lane,
     large: Lane,
     /// For fetches while `small` is full of fetches that wait in the peer's load queue. Hits and other groups
     /// would otherwise wait behind them. Each is opened when it is first needed.
@@ -61,6 +69,7 @@ impl Exchange {
             urgent: lane(),
             bulk: lane(),
             urgent_bulk: lane(),
+            medium: lane(),
             large: lane(),
             spare: std::array::from_fn(|_| lane()),
             fetch_permits: std::array::from_fn(|_| Semaphore::new(MAX_CONCURRENT_CALLS)),
@@ -109,17 +118,20 @@ impl Exchange {
         Ok(FetchSlot { lane, _permit: acquire(&self.fetch_permits[lane], deadline).await? })
     }
 
-    /// Makes a fetch over the stream for large values.
-    pub(super) async fn fetch_large(
+    /// Makes a fetch over the stream for values of this size.
+    pub(super) async fn fetch_sized(
         &self,
+        size: ValueSize,
         call: Call,
         idle_timeout: IdleTimeout,
         deadline: Instant,
     ) -> Result<Answer, PeerError> {
         let id = self.next.fetch_add(1, Ordering::Relaxed);
-        // The connection may have to be opened first, so allow the longer timeout.
-        let idle_timeout = IdleTimeout { first: idle_timeout.next, ..idle_timeout };
-        Ok(self.large.call(id, call, Some(idle_timeout), deadline).await?)
+        let lane = match size {
+            ValueSize::Medium => &self.medium,
+            ValueSize::Large => &self.large,
+        };
+        Ok(lane.call(id, call, Some(idle_timeout), deadline).await?)
     }
 
     /// Makes a fetch over the stream of its slot.

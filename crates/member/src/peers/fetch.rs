@@ -1,15 +1,15 @@
-//! Fetches a key over a stream, or with a separate call if the value is large.
+//! Fetches a key over the stream that suits the size of its value.
 
 use groupcache_group::peer::{Answer, FetchOutcome, FetchRequest, PeerError, Reply};
 use groupcache_proto::cluster as wire;
 use groupcache_proto::cluster::exchange_response::Answer as StreamAnswer;
 use tokio::time::Instant;
 
-use crate::peers::exchange::unexpected_answer;
+use crate::peers::exchange::{ValueSize, unexpected_answer};
 use crate::peers::target::Target;
-use crate::peers::{MARGIN, acquire};
-use crate::wire::StreamMessage;
+use crate::peers::{IdleTimeout, MARGIN, MAX_CONCURRENT_CALLS, acquire};
 use crate::wire::fetches::fetched;
+use crate::wire::{MEDIUM_BYTES, StreamMessage};
 
 type Fetched = Reply<FetchOutcome>;
 
@@ -26,18 +26,39 @@ pub(super) async fn fetch(to: &Target<'_>, request: &FetchRequest) -> Result<Rep
 async fn fetch_over(to: &Target<'_>, request: &FetchRequest) -> Result<Fetched, PeerError> {
     let slot = to.link.exchange.reserve_fetch(to.deadline).await?;
     let message: wire::FetchRequest = to.message(MARGIN, request);
-    match to.link.exchange.fetch(&slot, message.into_call(), to.local.idle_timeout, to.deadline).await? {
-        StreamAnswer::Large(large) => {
+    let streak = to.link.value_sizes.of(&to.group);
+    // First calls may wait for a loader, so they leave half of the stream to second ones.
+    let answer =
+        if streak.expects_medium() && to.link.call_permits.available_permits() > MAX_CONCURRENT_CALLS / 2 {
             // Boxed, so that the future of a small fetch is small: it is moved several times.
+            Box::pin(fetch_expecting_medium(to, message)).await?
+        } else {
+            to.link.exchange.fetch(&slot, message.into_call(), to.local.idle_timeout, to.deadline).await?
+        };
+    let fetched = match answer {
+        StreamAnswer::Large(large) => {
             let mut fetched = Box::pin(fetch_large(to, request, large)).await?;
             // The second call is a hit even if the first one has loaded the value.
             if let FetchOutcome::Found(answer) = &mut fetched.answer {
                 answer.is_hit &= large.hit;
             }
-            Ok(fetched)
+            fetched
         }
-        answer => read_answer(to, answer),
+        answer => read_answer(to, answer)?,
+    };
+    if let FetchOutcome::Found(found) = &fetched.answer {
+        streak.note(found.entry.value_bytes());
     }
+    Ok(fetched)
+}
+
+async fn fetch_expecting_medium(
+    to: &Target<'_>,
+    message: wire::FetchRequest,
+) -> Result<StreamAnswer, PeerError> {
+    let _permit = acquire(&to.link.call_permits, to.deadline).await?;
+    let call = wire::FetchRequest { max_value_bytes: MEDIUM_BYTES as u32, ..message }.into_call();
+    to.link.exchange.fetch_sized(ValueSize::Medium, call, to.local.idle_timeout, to.deadline).await
 }
 
 fn read_answer(to: &Target<'_>, answer: StreamAnswer) -> Result<Fetched, PeerError> {
@@ -53,15 +74,35 @@ async fn fetch_large(
     mut large: wire::Large,
 ) -> Result<Fetched, PeerError> {
     let _permit = acquire(&to.link.call_permits, to.deadline).await?;
-    if large.fits_large_stream {
-        let message = wire::FetchRequest { on_large_stream: true, ..to.message(MARGIN, request) };
-        match to.link.exchange.fetch_large(message.into_call(), to.local.idle_timeout, to.deadline).await? {
-            StreamAnswer::Large(changed) => large = changed,
+    if large.fits_large_stream || (1..=MEDIUM_BYTES).contains(&(large.value_bytes as usize)) {
+        match fetch_again(to, request, ValueSize::Medium, large.ticket).await? {
+            StreamAnswer::Large(grown) => large = grown,
             answer => return read_answer(to, answer),
         }
     }
+    if large.value_bytes > 0 {
+        return read_answer(to, fetch_again(to, request, ValueSize::Large, large.ticket).await?);
+    }
+    // Releases before 0.6 send such a value only over gRPC.
     let message = wire::FetchRequest { ticket: large.ticket, ..to.message(MARGIN, request) };
     Box::pin(fetch_by_call(to, message)).await
+}
+
+async fn fetch_again(
+    to: &Target<'_>,
+    request: &FetchRequest,
+    size: ValueSize,
+    ticket: u64,
+) -> Result<StreamAnswer, PeerError> {
+    let max_value_bytes = match size {
+        ValueSize::Medium => MEDIUM_BYTES as u32,
+        ValueSize::Large => u32::MAX,
+    };
+    let message =
+        wire::FetchRequest { on_large_stream: true, max_value_bytes, ticket, ..to.message(MARGIN, request) };
+    // The connection may have to be opened first, so allow the longer timeout.
+    let idle_timeout = IdleTimeout { first: to.local.idle_timeout.next, ..to.local.idle_timeout };
+    to.link.exchange.fetch_sized(size, message.into_call(), idle_timeout, to.deadline).await
 }
 
 async fn fetch_by_call(to: &Target<'_>, call: wire::FetchRequest) -> Result<Fetched, PeerError> {

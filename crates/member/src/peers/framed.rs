@@ -4,7 +4,7 @@
 
 use std::future::poll_fn;
 use std::io;
-use std::task::Poll;
+use std::task::{Context, Poll};
 use std::time::Duration;
 
 use futures::StreamExt;
@@ -65,8 +65,29 @@ pub(super) async fn run(
     StreamError::Broken(why.into())
 }
 
+type Responses = FramedRead<ReadHalf<BoxedIo>, Frames<wire::ExchangeResponse>>;
+
+/// What has arrived on a stream.
+enum Input {
+    Response(wire::ExchangeResponse),
+    /// More bytes of a response that is not complete.
+    Part,
+    End(String),
+}
+
+fn poll_input(answers: &mut Responses, cx: &mut Context<'_>) -> Poll<Input> {
+    let buffered = answers.read_buffer().len();
+    match answers.poll_next_unpin(cx) {
+        Poll::Ready(Some(Ok(response))) => Poll::Ready(Input::Response(response)),
+        Poll::Ready(Some(Err(error))) => Poll::Ready(Input::End(error.to_string())),
+        Poll::Ready(None) => Poll::Ready(Input::End("the peer ended the stream without a response".into())),
+        Poll::Pending if answers.read_buffer().len() > buffered => Poll::Ready(Input::Part),
+        Poll::Pending => Poll::Pending,
+    }
+}
+
 async fn read(
-    mut answers: FramedRead<ReadHalf<BoxedIo>, Frames<wire::ExchangeResponse>>,
+    mut answers: Responses,
     writer: &CallWriter,
     calls: &StreamCalls,
     breaker: &Breaker,
@@ -85,17 +106,20 @@ async fn read(
         tokio::select! {
             // Read responses first: after a local pause they have already arrived, and the peer was not at fault.
             biased;
-            answer = answers.next() => match answer {
-                Some(Ok(wire::ExchangeResponse { answer: Some(Answer::Busy(busy)), .. })) => {
+            input = poll_fn(|cx| poll_input(&mut answers, cx)) => match input {
+                Input::Part => {
+                    has_received = true;
+                    calls.note_progress();
+                }
+                Input::Response(wire::ExchangeResponse { answer: Some(Answer::Busy(busy)), .. }) => {
                     detector.note_stall(Duration::from_millis(busy.stall_ms));
                 }
-                Some(Ok(answer)) => {
+                Input::Response(answer) => {
                     has_received = true;
                     breaker.note_alive();
                     calls.deliver(answer);
                 }
-                Some(Err(error)) => return error.to_string(),
-                None => return "the peer ended the stream without a response".to_owned(),
+                Input::End(why) => return why,
             },
             why = written => return why,
             _ = ping_timer.tick() => {

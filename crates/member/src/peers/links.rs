@@ -21,6 +21,7 @@ use crate::peers::exchange::Exchange;
 use crate::peers::failure_detector::FailureDetector;
 use crate::peers::lane::Connector;
 use crate::peers::relay::permits::RelayPermits;
+use crate::peers::value_sizes::ValueSizes;
 use crate::peers::{MAX_CONCURRENT_CALLS, PING_INTERVAL};
 
 /// Maximum concurrent purges and stores to one node. They have a separate limit, because slow fetches can exhaust the
@@ -29,6 +30,9 @@ const MAX_CONCURRENT_PURGES: usize = 256;
 
 /// Maximum bytes of large writes in flight to one node. A larger one is sent alone.
 pub(super) const MAX_BULK_BYTES: usize = 4 << 20;
+
+/// Maximum large stores to one node whose values are not written yet.
+const MAX_UNWRITTEN_STORES: usize = 2;
 
 /// Processes per address that connections are kept for: the current one, and its predecessor, whose calls are
 /// finishing.
@@ -68,6 +72,8 @@ pub(super) struct Link {
     pub(super) call_permits: Semaphore,
     pub(super) purge_permits: Semaphore,
     pub(super) bulk_bytes: Semaphore,
+    pub(super) unwritten_stores: Arc<Semaphore>,
+    pub(super) value_sizes: ValueSizes,
 }
 
 /// The links of one process to all others.
@@ -148,6 +154,8 @@ impl Link {
             call_permits: Semaphore::new(MAX_CONCURRENT_CALLS),
             purge_permits: Semaphore::new(MAX_CONCURRENT_PURGES),
             bulk_bytes: Semaphore::new(MAX_BULK_BYTES),
+            unwritten_stores: Arc::new(Semaphore::new(MAX_UNWRITTEN_STORES)),
+            value_sizes: ValueSizes::default(),
         }
     }
 }

@@ -1,13 +1,17 @@
 //! Sends calls over a stream or as separate gRPC calls.
 
+use std::sync::Arc;
+
+use bytes::Bytes;
 use groupcache_group::peer::{self, PeerError, Reply, Request};
 use groupcache_proto::cluster as wire;
 use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
 use groupcache_proto::cluster::exchange_response::Answer;
+use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout_at;
 use tonic::transport::Channel;
 
-use crate::peers::exchange::unexpected_answer;
+use crate::peers::exchange::{Priority, unexpected_answer};
 use crate::peers::many::fetch_many;
 use crate::peers::target::Target;
 use crate::peers::{MARGIN, acquire, call_result, fetch, key_value};
@@ -27,23 +31,26 @@ pub(super) async fn send(to: &Target<'_>, request: Request) -> Result<Reply, Pee
         }
         Request::ReleaseLease(request) => {
             let _permit = acquire(call_permits, to.deadline).await?;
-            let reply = over_stream::<wire::PurgeRequest>(to, &PurgeCall::ReleaseLease(request), 0).await?;
+            let reply = over_stream::<wire::PurgeRequest>(to, &PurgeCall::ReleaseLease(request)).await?;
             Ok(Reply { version: reply.version, answer: peer::Answer::ReleaseLease(()) })
         }
         Request::Store(request) => {
             let _permit = acquire(purge_permits, to.deadline).await?;
-            over_stream::<wire::StoreRequest>(to, &request, request.entry.value_bytes()).await
+            if request.entry.value_bytes() > LARGE_BYTES {
+                return Box::pin(store_large(to, to.message(MARGIN, &request))).await;
+            }
+            over_stream::<wire::StoreRequest>(to, &request).await
         }
         Request::Peek(request) => {
             let _permit = acquire(call_permits, to.deadline).await?;
-            over_stream::<wire::PeekRequest>(to, &request, 0).await
+            over_stream::<wire::PeekRequest>(to, &request).await
         }
         Request::PeekMany(request) => {
             let _permit = acquire(call_permits, to.deadline).await?;
             Box::pin(by_method::<wire::PeekManyRequest>(to, &to.link.client, &request)).await
         }
         Request::Heartbeat(request) => {
-            let reply = over_stream::<wire::BeatRequest>(to, &request, 0).await;
+            let reply = over_stream::<wire::BeatRequest>(to, &request).await;
             to.local.agreement.learn(to.peer, &reply);
             reply
         }
@@ -55,25 +62,46 @@ pub(super) async fn send(to: &Target<'_>, request: Request) -> Result<Reply, Pee
 
 pub(super) async fn purge(to: &Target<'_>, call: &PurgeCall) -> Result<Reply, PeerError> {
     let _permit = acquire(&to.link.purge_permits, to.deadline).await?;
-    over_stream::<wire::PurgeRequest>(to, call, 0).await
+    over_stream::<wire::PurgeRequest>(to, call).await
 }
 
-/// Sends a request over a stream, unless its value is large enough to delay other calls.
+/// Sends a request over a stream, and again as a separate call if the response is large enough to delay others.
 async fn over_stream<M: StreamMessage + MethodMessage>(
     to: &Target<'_>,
     request: &M::Request,
-    value_bytes: usize,
 ) -> Result<Reply, PeerError> {
-    if value_bytes <= LARGE_BYTES {
-        let message: M = to.message(MARGIN, request);
-        match to.link.exchange.ask(message.into_call(), to.deadline).await? {
-            Answer::Large(_) => {}
-            answer => {
-                return to.read_answer::<M>(M::unwrap_answer(answer).map_err(unexpected_answer)?);
-            }
-        }
+    let message: M = to.message(MARGIN, request);
+    match to.link.exchange.ask(message.into_call(), to.deadline).await? {
+        Answer::Large(_) => Box::pin(by_method::<M>(to, &to.link.bulk, request)).await,
+        answer => to.read_answer::<M>(M::unwrap_answer(answer).map_err(unexpected_answer)?),
     }
-    Box::pin(by_method::<M>(to, &to.link.bulk, request)).await
+}
+
+/// A value that holds a permit until it is written or dropped.
+struct UnwrittenValue {
+    value: Bytes,
+    _permit: OwnedSemaphorePermit,
+}
+
+impl AsRef<[u8]> for UnwrittenValue {
+    fn as_ref(&self) -> &[u8] {
+        &self.value
+    }
+}
+
+/// Stores a value that would delay small calls.
+async fn store_large(to: &Target<'_>, mut message: wire::StoreRequest) -> Result<Reply, PeerError> {
+    // A queued call outlives its caller, so the values for a frozen peer would pile up outside all budgets.
+    let permit = timeout_at(to.deadline, Arc::clone(&to.link.unwritten_stores).acquire_owned()).await;
+    let permit = permit.ok().and_then(Result::ok).ok_or(PeerError::DeadlineExceeded)?;
+    if let Some(entry) = &mut message.value {
+        entry.value =
+            Bytes::from_owner(UnwrittenValue { value: std::mem::take(&mut entry.value), _permit: permit });
+    }
+    let answer = to.link.exchange.ask_with(Priority::UrgentBulk, message.into_call(), to.deadline).await?;
+    to.read_answer::<wire::StoreRequest>(
+        wire::StoreRequest::unwrap_answer(answer).map_err(unexpected_answer)?,
+    )
 }
 
 /// Sends a request as a separate gRPC call.

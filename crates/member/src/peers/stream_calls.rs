@@ -120,6 +120,11 @@ impl StreamCalls {
         state.queue.is_none() && state.pending.is_empty()
     }
 
+    /// Records that a part of a response has arrived. A large one may take longer than the idle timeout.
+    pub(super) fn note_progress(&self) {
+        self.state.lock().last_response = Some(Instant::now());
+    }
+
     /// Delivers a response to its caller.
     pub(super) fn deliver(&self, response: wire::ExchangeResponse) {
         let Some(answer) = response.answer else { return };

@@ -32,6 +32,7 @@ impl RequestMessage for wire::FetchRequest {
             deadline_ms,
             ticket: 0,
             on_large_stream: false,
+            max_value_bytes: 0,
             mark: request.options.mark,
             forward: request.options.forward,
         }
