@@ -114,6 +114,11 @@ impl AdaptiveLimit {
         limit.max(self.min) as usize
     }
 
+    /// Whether losses have brought the limit down as far as it can go.
+    pub(crate) fn is_lowest(&self) -> bool {
+        self.limit < self.max && self.limit < self.min + 1.0
+    }
+
     /// Records that a call is sent. `in_flight` includes it.
     pub(crate) fn start_call(&mut self, in_flight: usize) -> SentCall {
         if self.window_calls == WINDOW_CALLS {

@@ -24,12 +24,17 @@ struct PermitState {
     in_flight: usize,
     waiting: BTreeMap<Rank, Waker>,
     arrivals: u64,
+    /// The number of lost calls that have left the limit at its minimum.
+    collapses: u64,
 }
 
 /// The order of waiting loads.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 struct Rank {
     waiters: Reverse<usize>,
+    /// Loads that were queued with those that time out may be just as slow. At the lowest limit, they would keep all
+    /// later ones from showing that the source is healthy.
+    collapses_before: Reverse<u64>,
     arrival: u64,
 }
 
@@ -52,7 +57,7 @@ impl PermitState {
 
 impl Permits {
     pub(crate) fn new(limit: AdaptiveLimit) -> Self {
-        let state = PermitState { limit, in_flight: 0, waiting: BTreeMap::new(), arrivals: 0 };
+        let state = PermitState { limit, in_flight: 0, waiting: BTreeMap::new(), arrivals: 0, collapses: 0 };
         Permits(Arc::new(Mutex::new(state)))
     }
 
@@ -85,7 +90,8 @@ impl Permits {
     fn enqueue(&self) -> Permit {
         let mut state = self.0.lock();
         state.arrivals += 1;
-        let rank = Rank { waiters: Reverse(1), arrival: state.arrivals };
+        let rank =
+            Rank { waiters: Reverse(1), collapses_before: Reverse(state.collapses), arrival: state.arrivals };
         state.waiting.insert(rank, Waker::noop().clone());
         state.grant();
         Permit { permits: self.clone(), rank: Some(rank) }
@@ -155,6 +161,9 @@ impl Drop for Sample<'_> {
         let mut state = self.permits.0.lock();
         let in_flight = state.in_flight;
         state.limit.end_call(&self.call, self.end, took, in_flight);
+        if self.end == CallEnd::Lost && state.limit.is_lowest() {
+            state.collapses += 1;
+        }
         state.grant();
     }
 }

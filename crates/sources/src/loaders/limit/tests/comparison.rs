@@ -112,6 +112,17 @@ async fn a_job_whose_keys_time_out_does_not_harm_other_keys() {
     .await;
 }
 
+/// Catches: a limit of one that the rest of the batch takes for a timeout each, while other keys wait behind it.
+#[tokio::test(start_paused = true)]
+async fn a_batch_of_slow_keys_beyond_the_limit_does_not_starve_later_keys() {
+    for seed in SEEDS {
+        let callers = Callers::new(seed, Limit::Adaptive, 1, SimulatedSource::new(0, |_| 20));
+        callers.served(50, SECOND * 4).await;
+        let (served, ()) = tokio::join!(callers.served(50, SECOND * 20), callers.get_slow_keys(100));
+        assert!(served >= 850, "seed {seed}: {served} of about 1,000");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn after_each_hang_callers_are_served_as_before() {
     assert_harmless(async |callers| {
