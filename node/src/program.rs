@@ -8,13 +8,14 @@ use groupcache_group::loader::{Loader, NoLoader};
 use groupcache_group::peer::Peers;
 use groupcache_group::view::View;
 use groupcache_member::configuration::{LoaderSettings, ValidConfiguration};
+use groupcache_member::memory::{Memory, MemoryAccount};
 use groupcache_member::peers::TonicPeers;
 use groupcache_member::program::{Groups, OwnGroups, Program};
 use groupcache_ports::client_queue::ClientQueue;
 use groupcache_proto::cluster::{FeedState, LoaderState};
 use groupcache_sources::feeds::Feeds;
 use groupcache_sources::loader_changes::LoaderChanges;
-use groupcache_sources::loaders::budget::MemoryBudget;
+use groupcache_sources::loaders::budget::LoadMemory;
 use groupcache_sources::loaders::{CacheLimits, Loaders};
 use groupcache_sources::queries::Queries;
 use groupcache_sources::secrets::Secrets;
@@ -43,7 +44,8 @@ pub(crate) struct NodeProgram {
     loader_changes: LoaderChanges,
     secrets: Secrets,
     /// The memory budget for responses of loaders.
-    pub(crate) load_budget: MemoryBudget,
+    account: MemoryAccount,
+    pub(crate) load_budget: LoadMemory,
     /// The memory budget for requests of applications.
     pub(crate) incoming: Incoming,
     pub(crate) clients: Arc<ClientQueue>,
@@ -63,8 +65,8 @@ impl NodeProgram {
     /// If they are invalid.
     pub(crate) fn new(config: &Config, clock: Clock) -> anyhow::Result<Self> {
         let metrics = Metrics::default();
-        let share = config.member.memory.in_flight_share();
-        let load_budget = MemoryBudget::new(share);
+        let account = config.member.memory.account();
+        let load_budget = LoadMemory::of(&account);
         let secrets = Secrets::new(config.secret_dir.clone());
         let loaders = Loaders::new(load_budget.clone(), metrics.loads.clone(), secrets.clone());
         Ok(NodeProgram {
@@ -76,7 +78,8 @@ impl NodeProgram {
             loaders,
             secrets,
             load_budget,
-            incoming: Incoming::new(share),
+            incoming: Incoming::of(&account),
+            account,
             clients: ClientQueue::new(Handle::current().metrics().num_workers()),
             shedder: Arc::new(Shedder::new(metrics.shed.clone())),
             access: match &config.token_dir {
@@ -160,6 +163,10 @@ impl Program for NodeProgram {
 
     fn feed_states(&self) -> Vec<FeedState> {
         self.feeds.states()
+    }
+
+    fn memory_account(&self, _: &Memory) -> MemoryAccount {
+        self.account.clone()
     }
 
     fn clock(&self) -> Clock {

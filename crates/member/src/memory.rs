@@ -3,7 +3,9 @@
 use std::fmt;
 use std::fs;
 
-pub use groupcache_ports::byte_budget::{ByteBudget, Reserved};
+pub use groupcache_ports::budget::{Budget, GroupId, Reservation, Use};
+use groupcache_ports::connection_budget::ConnectionBudget;
+pub use groupcache_ports::memory_account::MemoryAccount;
 use groupcache_process::process_metrics::host_memory_bytes;
 use thiserror::Error;
 
@@ -11,11 +13,12 @@ use thiserror::Error;
 /// and the allocator.
 pub const DEFAULT_GROUPS_PERCENT: u32 = 75;
 
-/// Data in flight (loads, fetches and responses) may use the limit divided by this.
-const IN_FLIGHT_DIVISOR: u64 = 8;
+/// Each class of the memory account may use the limit divided by this.
+const CLASS_DIVISOR: u64 = 32;
 
-/// The memory of a process without entries and connections.
-const PROCESS_BYTES: u64 = 6 << 20;
+/// The memory of a process without entries and connections, with the contexts for compression. Its code is not
+/// included: that is page cache, which the kernel reclaims before it kills the process.
+const PROCESS_BYTES: u64 = 8 << 20;
 
 /// The memory of a worker thread: its stack, and the free blocks that the allocator keeps for it.
 const WORKER_BYTES: u64 = 384 << 10;
@@ -46,8 +49,6 @@ pub struct Memory {
     pub limit: u64,
     /// The maximum sum of the groups' budgets, in bytes.
     pub groups: u64,
-    /// The budget for data in flight, in bytes: responses of loaders, and responses to and requests of clients.
-    pub in_flight: u64,
     /// The source of the memory limit.
     pub origin: Origin,
 }
@@ -74,25 +75,33 @@ impl Memory {
         Self::of(configured, cgroup_limit(), host_memory_bytes(), groups_percent)
     }
 
-    /// The budget for each of the four kinds of data in flight: loader responses, client requests, buffered client
-    /// responses and client responses being sent. Separate budgets keep slow clients from blocking loads.
+    /// A new account for the memory in flight.
     #[must_use]
-    pub fn in_flight_share(&self) -> u64 {
-        self.in_flight / 4
+    pub fn account(&self) -> MemoryAccount {
+        MemoryAccount::new(self.limit / CLASS_DIVISOR)
     }
 
     /// The budget for connections and their calls: what is left beside the worker threads, and groups that may each
     /// grow to one of these sizes.
     #[must_use]
     pub fn connections(&self, groups: &[u64], workers: usize) -> u64 {
+        let left = self.limit.saturating_sub(self.beside_connections(groups, workers));
+        let left = ConnectionBudget::limit_within(left);
+        left.max(self.limit / MIN_CONNECTIONS_DIVISOR).max(MIN_CONNECTIONS_BYTES)
+    }
+
+    fn beside_connections(&self, groups: &[u64], workers: usize) -> u64 {
         let group_bytes = groups.iter().copied().fold(0, u64::saturating_add);
         let predictor =
             |bytes: &u64| (bytes / PREDICTOR_DIVISOR).clamp(MIN_PREDICTOR_BYTES, MAX_PREDICTOR_BYTES);
         let most = self.groups / PREDICTOR_DIVISOR + MIN_PREDICTOR_BYTES * groups.len() as u64;
         let predictors = groups.iter().map(predictor).sum::<u64>().min(most);
         let process = PROCESS_BYTES + WORKER_BYTES * workers as u64 + predictors;
-        let left = self.limit.saturating_sub(group_bytes.min(self.groups) + self.in_flight + process);
-        left.max(self.limit / MIN_CONNECTIONS_DIVISOR).max(MIN_CONNECTIONS_BYTES)
+        group_bytes.min(self.groups) + self.guaranteed_in_flight() + process
+    }
+
+    fn guaranteed_in_flight(&self) -> u64 {
+        MemoryAccount::guaranteed_bytes(self.limit / CLASS_DIVISOR)
     }
 
     /// The part of the budget for `connections` that goes to the records of leased copies, if a group lends.
@@ -123,12 +132,7 @@ impl Memory {
                 host_memory.map_or((FALLBACK_BYTES, Origin::Guess), |limit| (limit, Origin::Machine))
             }
         };
-        Memory {
-            limit,
-            groups: percent_of(limit, groups_percent),
-            in_flight: limit / IN_FLIGHT_DIVISOR,
-            origin,
-        }
+        Memory { limit, groups: percent_of(limit, groups_percent), origin }
     }
 }
 
@@ -144,7 +148,9 @@ impl fmt::Display for Memory {
         write!(
             f,
             "{} bytes ({origin}), {} of them for groups, {} for data in flight",
-            self.limit, self.groups, self.in_flight
+            self.limit,
+            self.groups,
+            self.guaranteed_in_flight()
         )
     }
 }
@@ -220,6 +226,8 @@ fn percent_of(limit: u64, percent: u32) -> u64 {
 
 #[cfg(test)]
 mod tests {
+    use proptest::prelude::*;
+
     use super::*;
 
     #[test]
@@ -231,9 +239,25 @@ mod tests {
     #[test]
     fn connections_get_what_the_groups_leave() {
         let memory = Memory::of(Some(256 << 20), None, None, 85);
-        assert_eq!([16, 179, 217].map(|groups| memory.connections(&[groups << 20], 8) >> 20), [198, 35, 16]);
-        assert_eq!(memory.connections(&[179 << 20], 32) >> 20, 26);
-        assert_eq!(memory.connections(&[32 << 20; 5], 8) >> 20, 50);
+        assert_eq!([16, 179, 217].map(|groups| memory.connections(&[groups << 20], 8) >> 20), [176, 31, 16]);
+        assert_eq!(memory.connections(&[179 << 20], 32) >> 20, 23);
+        assert_eq!(memory.connections(&[32 << 20; 5], 8) >> 20, 44);
+    }
+
+    proptest! {
+        /// Catches: budgets that each hold, but together exceed the limit. A CacheCluster gives 70% to its groups.
+        #[test]
+        fn all_ceilings_together_fit_the_limit(limit in 256_u64 << 20..=64 << 30, shift in 0..=8_u32, groups in 1..=64_u64) {
+            // Small limits are the hard ones.
+            let limit = (limit >> shift).max(256 << 20);
+            let memory = Memory::of(Some(limit), None, None, 70);
+            let sizes = vec![memory.groups / groups; groups as usize];
+            let workers = (limit >> 25) as usize;
+            let connections = memory.account().connections;
+            connections.set_limit(memory.connections(&sizes, workers));
+            let most = connections.ceiling() as u64;
+            prop_assert!(memory.beside_connections(&sizes, workers) + most <= limit);
+        }
     }
 
     /// Catches: a configured limit that hides a lower one, at which the process is killed.

@@ -134,7 +134,7 @@ pub(crate) fn build(
         groups.leases().enable_direct_writes(DirectTiming::default());
     }
     groups.roles().set_machine(&config.machine);
-    let outgoing = Outgoing::new(config.memory.in_flight_share());
+    let outgoing = Outgoing::of(program.memory_account(&config.memory));
     let connections = outgoing.connections().clone();
     if config.memory.fills_container() {
         connections.cover_sockets();

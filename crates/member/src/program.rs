@@ -12,6 +12,7 @@ use groupcache_proto::cluster::{FeedState, LoaderState};
 
 use crate::clock::boot_time;
 use crate::configuration::ValidConfiguration;
+use crate::memory::{Memory, MemoryAccount};
 use crate::peers::TonicPeers;
 
 /// The groups of a member, each with its loader.
@@ -42,6 +43,11 @@ pub trait Program: Send + Sync + 'static {
     /// The state of the change feeds, for the operator.
     fn feed_states(&self) -> Vec<FeedState> {
         Vec::new()
+    }
+
+    /// The account for memory in flight. A host that charges its own uses to it returns the one that it has made.
+    fn memory_account(&self, memory: &Memory) -> MemoryAccount {
+        memory.account()
     }
 
     /// The clock for leases and TTLs. Except in tests, it must keep running while the host is suspended.

@@ -1,4 +1,5 @@
-//! The memory budget for the connections of all ports, their buffers, and their calls in progress.
+//! The part of the memory account that no class is guaranteed. It is for the connections of all ports, their buffers,
+//! and their calls in progress, and the classes borrow from it.
 //!
 //! Nothing queues for it. As it fills, optional uses stop first, then new clients are refused, and then new calls.
 
@@ -18,6 +19,9 @@ const SPARE_DIVISOR: usize = 8;
 
 /// Send buffers leave 1/8 of the budget free.
 const SOCKET_RESERVE_DIVISOR: usize = 8;
+
+/// The classes of the memory account leave 1/4 of the budget free.
+const BORROWING_RESERVE_DIVISOR: usize = 4;
 
 /// Connections ask for a loan when they leave less than 1/4 of the budget's own memory to calls.
 const HEADROOM_DIVISOR: usize = 4;
@@ -41,6 +45,8 @@ pub enum Purpose {
     Output,
     /// Responses that wait in the kernel for slow clients. If there is no memory, they wait with their permits instead.
     Socket,
+    /// What a class of the memory account holds beyond its guaranteed part.
+    Borrowed,
     /// Empty buffers that are kept for reuse. They are freed within a second, so they do not count against other uses.
     Spare,
 }
@@ -59,6 +65,7 @@ struct Counters {
     output: AtomicUsize,
     sockets: AtomicUsize,
     covers_sockets: AtomicBool,
+    borrowed: AtomicUsize,
     spare: AtomicUsize,
     shortage: Notify,
     loan_needed: Notify,
@@ -69,6 +76,12 @@ impl ConnectionBudget {
     #[must_use]
     pub fn unlimited() -> Self {
         ConnectionBudget(Arc::new(Counters { limit: AtomicUsize::new(usize::MAX), ..Counters::default() }))
+    }
+
+    /// The highest limit with which the budget stays within `bytes`, even if other nodes exceed it.
+    #[must_use]
+    pub fn limit_within(bytes: u64) -> u64 {
+        bytes - bytes.div_ceil(PEER_OVERDRAFT_DIVISOR as u64 + 1)
     }
 
     /// Changes the limit. What is already charged stays.
@@ -94,6 +107,13 @@ impl ConnectionBudget {
     #[must_use]
     pub fn limit(&self) -> usize {
         self.0.limit.load(Ordering::Relaxed).saturating_add(self.loan())
+    }
+
+    /// The most that it grants: other nodes may exceed the limit.
+    #[must_use]
+    pub fn ceiling(&self) -> usize {
+        let limit = self.limit();
+        limit.saturating_add(limit / PEER_OVERDRAFT_DIVISOR)
     }
 
     /// The memory that the budget should borrow from the caches. Only connections raise it, not a backlog of calls.
@@ -123,6 +143,7 @@ impl ConnectionBudget {
             + self.used_for(Purpose::Call)
             + self.used_for(Purpose::Output)
             + self.used_for(Purpose::Socket)
+            + self.used_for(Purpose::Borrowed)
     }
 
     /// A charge of no bytes yet.
@@ -184,6 +205,7 @@ impl ConnectionBudget {
             Purpose::Call => &self.0.calls,
             Purpose::Output => &self.0.output,
             Purpose::Socket => &self.0.sockets,
+            Purpose::Borrowed => &self.0.borrowed,
             Purpose::Spare => &self.0.spare,
         }
     }
@@ -192,9 +214,10 @@ impl ConnectionBudget {
         let limit = self.limit();
         match purpose {
             Purpose::Client => self.is_low(),
-            Purpose::Peer => self.taken() > limit.saturating_add(limit / PEER_OVERDRAFT_DIVISOR),
+            Purpose::Peer => self.taken() > self.ceiling(),
             Purpose::Call | Purpose::Output => self.taken() > limit,
             Purpose::Socket => self.free() < limit / SOCKET_RESERVE_DIVISOR,
+            Purpose::Borrowed => self.taken() > limit - limit / BORROWING_RESERVE_DIVISOR,
             Purpose::Spare => self.taken() > limit / 2 || self.used_for(purpose) > limit / SPARE_DIVISOR,
         }
     }
@@ -253,7 +276,7 @@ impl Charge {
             return true;
         }
         self.resize(before);
-        if !matches!(self.purpose, Purpose::Socket | Purpose::Spare) {
+        if !matches!(self.purpose, Purpose::Socket | Purpose::Borrowed | Purpose::Spare) {
             self.budget.0.shortage.notify_waiters();
         }
         false

@@ -14,14 +14,15 @@
 //! * `http2_connection`: serves HTTP/2, with `write_coalescing`. `call_tasks`: the executor for its calls.
 //! * `wake_flags`: lets a streaming call share the task of its connection.
 //! * `unread_input`: charges for the input of paused HTTP/2 streams. `read_ahead`: for the tables of calls.
-//! * [`outgoing`]: the memory budget for responses; disconnects clients that do not read.
+//! * [`memory_account`]: bounds the memory in flight, with a [`budget`] for each class.
+//! * [`outgoing`]: charges responses to it, and disconnects clients that do not read.
 //! * [`waiting_calls`]: keeps streams free for the calls that others wait for.
 //! * [`frames`]: length-prefixed messages without HTTP. `preface`: protocol detection.
-//! * [`byte_budget`]: bounds the bytes in flight. [`metrics`]: counts connections.
+//! * [`metrics`]: counts connections.
 
 pub mod accepting;
 pub mod admission;
-pub mod byte_budget;
+pub mod budget;
 mod call_tasks;
 pub mod client_listener;
 pub mod client_queue;
@@ -36,6 +37,7 @@ pub mod http1_messages;
 mod http2_connection;
 pub mod io;
 pub mod listener;
+pub mod memory_account;
 pub mod metrics;
 pub mod outgoing;
 mod paced_input;

@@ -87,11 +87,13 @@ pub async fn serve(
     outgoing: Outgoing,
     metrics: ConnectionMetrics,
 ) {
+    let is_for_peers = endpoints.framed.is_some();
+    let outgoing = if is_for_peers { outgoing.for_peers() } else { outgoing };
     let admission = Admission {
         port: limits.port,
         max_connections: limits.max_connections,
         budget: outgoing.connections().clone(),
-        purpose: if endpoints.framed.is_some() { Purpose::Peer } else { Purpose::Client },
+        purpose: if is_for_peers { Purpose::Peer } else { Purpose::Client },
         refuse: refusal::refuse_http,
         metrics: metrics.clone(),
     };

@@ -1,9 +1,9 @@
 //! Memory accounting for responses: a large one needs a permit from a budget, and a client that does not read is
 //! disconnected.
 //!
-//! Otherwise a few such clients could fill unbounded memory with encoded responses. `scheduler` grants the permits.
-//! `buffered` bounds the values that wait for a permit or for the rest of their call. `calls` bounds small responses
-//! and calls that have no response yet.
+//! Otherwise a few such clients could fill unbounded memory with encoded responses. `buffered` bounds the values
+//! that wait for a permit or for the rest of their call. `calls` bounds small responses and calls that have no response
+//! yet.
 
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
@@ -17,21 +17,18 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-use crate::byte_budget::ByteBudget;
+use crate::budget::{Budget, GroupId, IfLate, Reservation, Use};
 use crate::connection_budget::{Charge, ConnectionBudget, Purpose};
+use crate::memory_account::MemoryAccount;
 use crate::outgoing::body::TrackedBody;
-use crate::outgoing::buffer_budget::BufferBudget;
-use crate::outgoing::calls::RunningCall;
-use crate::outgoing::scheduler::{Grant, GroupId, IfLate, Scheduler};
+use crate::outgoing::calls::{ExtraCalls, RunningCall};
 
 mod body;
-mod buffer_budget;
 pub mod buffered;
 pub(super) mod calls;
-mod scheduler;
 mod write;
 
-pub use scheduler::PermitError;
+pub use crate::budget::PermitError;
 
 /// Smaller responses need no permit, and are only tracked if their client does not read.
 pub const SMALL_BYTES: usize = 4 << 10;
@@ -59,53 +56,65 @@ const SHARES: u64 = 8;
 /// Sent responses are pruned once a connection tracks this many, which is twice its stream limit.
 const CLEAN_UP_AT: usize = 256;
 
-/// The memory budget for responses. Cheap to clone; clones share it.
+/// The memory for the responses of a port. Cheap to clone; clones share it.
 #[derive(Clone, Debug)]
 pub struct Outgoing {
-    budget: Scheduler,
-    /// For values that calls buffer until their response has a permit.
-    buffered: BufferBudget,
-    /// For values that are fetched again, one for each [`buffered::Requester`].
-    refetches: [Scheduler; 2],
-    /// For calls in progress.
-    running: ByteBudget,
-    connections: ConnectionBudget,
+    account: Arc<MemoryAccount>,
+    /// That for responses to clients, or to peers.
+    budget: Budget,
+    extra_calls: Arc<ExtraCalls>,
     share: u64,
     rejected: Arc<AtomicU64>,
 }
 
 impl Outgoing {
-    /// Creates budgets of `bytes` each: for responses being sent, for buffered values, for values that are fetched
-    /// again, and for calls in progress.
+    /// The same as [`Outgoing::of`] with an account of its own, whose classes may each hold `bytes`.
     #[must_use]
     pub fn new(bytes: u64) -> Self {
+        Outgoing::of(MemoryAccount::new(bytes))
+    }
+
+    /// The memory for responses to clients.
+    #[must_use]
+    pub fn of(account: MemoryAccount) -> Self {
+        let budget = account.client_responses.clone();
+        let bytes = budget.limit();
         Outgoing {
-            budget: Scheduler::new(bytes),
-            buffered: BufferBudget::new(bytes),
-            refetches: [Scheduler::new(bytes), Scheduler::new(bytes)],
-            running: ByteBudget::new(bytes),
-            connections: ConnectionBudget::unlimited(),
+            account: Arc::new(account),
+            budget,
+            extra_calls: Arc::new(ExtraCalls::new(bytes)),
             share: bytes / SHARES,
             rejected: Arc::default(),
         }
     }
 
+    /// The memory for responses to other nodes.
+    pub(crate) fn for_peers(self) -> Self {
+        Outgoing { budget: self.account.peer_responses.clone(), ..self }
+    }
+
     /// The budget for connections. It has no limit until one is set.
     #[must_use]
     pub fn connections(&self) -> &ConnectionBudget {
-        &self.connections
+        &self.account.connections
     }
 
-    /// Bytes of the responses that are being sent now.
+    /// Bytes of the responses that are being sent now, to clients and to peers.
     #[must_use]
     pub fn taken(&self) -> u64 {
-        self.budget.taken()
+        self.account.client_responses.taken() + self.account.peer_responses.taken()
     }
 
     /// Bytes of the values that are buffered now.
     #[must_use]
     pub fn held(&self) -> u64 {
-        self.buffered.taken()
+        self.account.waiting_values.taken()
+    }
+
+    /// Bytes charged for the calls in progress beyond the first few of each connection.
+    #[must_use]
+    pub fn running(&self) -> u64 {
+        self.extra_calls.bytes()
     }
 
     /// The number of responses that were rejected because they would not have been sent in time.
@@ -124,8 +133,8 @@ impl Outgoing {
 #[derive(Debug)]
 pub struct SendPermit {
     bytes: usize,
-    _share: Grant,
-    _budget: Grant,
+    _share: Reservation,
+    _budget: Reservation,
 }
 
 /// Permits of responses that were handed to the HTTP server, but are not part of a body yet. They are an extension of
@@ -178,7 +187,7 @@ struct Inner {
     outgoing: Outgoing,
     /// The connection's share of the budget, so that a client that does not read blocks itself first, and a
     /// connection with many calls takes only a few places in the queues for the whole budget.
-    share: Scheduler,
+    share: Budget,
     /// Locked only briefly, and only by this connection.
     responses: Mutex<Vec<Weak<SendProgress>>>,
     added: Notify,
@@ -222,7 +231,7 @@ impl SendProgress {
 impl UnsentResponses {
     /// The responses of a new connection.
     pub fn new(outgoing: &Outgoing) -> Self {
-        let share = Scheduler::new(outgoing.share);
+        let share = Budget::new(outgoing.share);
         UnsentResponses {
             shared: Arc::new(Inner {
                 outgoing: outgoing.clone(),
@@ -245,7 +254,7 @@ impl UnsentResponses {
     /// The budget for this and all other connections.
     #[must_use]
     pub fn budget(&self) -> &ConnectionBudget {
-        &self.shared.outgoing.connections
+        self.shared.outgoing.connections()
     }
 
     /// Charges for the part of some encoded responses that their permits do not cover.
@@ -291,8 +300,8 @@ impl UnsentResponses {
             return Some(None);
         }
         let group = GroupId::of(group);
-        let share = self.shared.share.try_reserve(group, bytes as u64)?;
-        let budget = self.shared.outgoing.budget.try_reserve(group, bytes as u64)?;
+        let share = self.shared.share.try_reserve(Use::Response, group, bytes as u64)?;
+        let budget = self.shared.outgoing.budget.try_reserve(Use::Response, group, bytes as u64)?;
         Some(Some(SendPermit { bytes, _share: share, _budget: budget }))
     }
 
@@ -345,9 +354,13 @@ impl UnsentResponses {
         let count = |error: &PermitError| outgoing.count_failure(*error);
         // The calls of one connection are bounded already, so they may queue behind each other.
         let in_share = if if_late == IfLate::Wait { IfLate::Wait } else { IfLate::Reject };
-        let share = share.reserve(group, bytes as u64, deadline, in_share).await.inspect_err(count)?;
-        let budget =
-            outgoing.budget.reserve(group, bytes as u64, deadline, if_late).await.inspect_err(count)?;
+        let share =
+            share.reserve_response(group, bytes as u64, deadline, in_share).await.inspect_err(count)?;
+        let budget = outgoing
+            .budget
+            .reserve_response(group, bytes as u64, deadline, if_late)
+            .await
+            .inspect_err(count)?;
         Ok(Some(SendPermit { bytes, _share: share, _budget: budget }))
     }
 
@@ -363,9 +376,9 @@ impl UnsentResponses {
             }
             let outgoing = &self.shared.outgoing;
             let is_under_pressure = outgoing.budget.has_waiting();
-            let is_exhausted = outgoing.is_call_budget_exhausted()
-                || outgoing.connections.is_low()
-                || outgoing.connections.is_congested();
+            let is_exhausted = outgoing.extra_calls.is_exhausted()
+                || outgoing.connections().is_low()
+                || outgoing.connections().is_congested();
             // Small responses have no permits, but hold their calls' reservations.
             let is_stalled = |progress: &Arc<SendProgress>| {
                 progress.is_stalled(is_under_pressure || (is_exhausted && progress.permits.is_empty()))

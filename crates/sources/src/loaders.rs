@@ -27,7 +27,7 @@ use groupcache_proto::cluster::{LoaderReach, LoaderState};
 use groupcache_proto::inspect::LastRequest;
 use parking_lot::Mutex;
 
-use crate::loaders::budget::MemoryBudget;
+use crate::loaders::budget::LoadMemory;
 use crate::loaders::credentials::Credentials;
 use crate::loaders::databases::Databases;
 use crate::loaders::dialer::Dialer;
@@ -96,7 +96,7 @@ type LoaderEntry = ((CacheLimits, LoaderSettings), Arc<Guard>);
 /// The active loaders. A loader that is unaffected by a configuration change keeps its connections and in-flight loads.
 #[derive(Debug)]
 pub struct Loaders {
-    budget: MemoryBudget,
+    budget: LoadMemory,
     metrics: LoadMetrics,
     secrets: Secrets,
     databases: Databases,
@@ -109,7 +109,7 @@ impl Loaders {
     /// Creates an empty set. `budget` limits the memory for responses, and `secrets` provides the credentials for
     /// loaders and databases.
     #[must_use]
-    pub fn new(budget: MemoryBudget, metrics: LoadMetrics, secrets: Secrets) -> Self {
+    pub fn new(budget: LoadMemory, metrics: LoadMetrics, secrets: Secrets) -> Self {
         let databases = Databases::new(secrets.clone());
         Loaders { budget, metrics, secrets, databases, by_group: Mutex::default(), callers: Mutex::default() }
     }

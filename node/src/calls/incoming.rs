@@ -1,9 +1,8 @@
-//! The memory budget for incoming requests. A large request that does not fit is rejected immediately.
+//! Charges incoming requests to the memory account. A large request that does not fit is rejected immediately.
 //!
 //! Without it, a few slow clients could exhaust memory with half-received requests. Requests never wait for memory,
-//! because that would stall the client in the middle of sending. Part of the budget is off limits to large requests, so
-//! that one stalled upload cannot block smaller ones. Several stalled clients could still take the whole budget, so a
-//! slow request is aborted once another request has been rejected.
+//! because that would stall the client in the middle of sending. Several stalled clients could take the whole budget,
+//! so a slow request is aborted once another request has been rejected.
 //!
 //! Only a value that its client announces and holds back can wait for memory: see `Incoming::wait_for`.
 
@@ -13,26 +12,13 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use groupcache_member::memory::{ByteBudget, Reserved};
+use groupcache_member::memory::{self, Budget, GroupId, MemoryAccount, Use};
 use groupcache_ports::deadlines::MAX_DEADLINE;
 use thiserror::Error;
 use tokio::time::{Instant, Sleep, sleep};
 
 /// Requests up to this size are not counted. That covers nearly all, and a thousand of them take only a few megabytes.
 const SMALL_BYTES: u64 = 4 << 10;
-
-/// A request is large if it needs more than 1/8 of the budget. Large requests together leave 1/8 free.
-const LARGE_DIVISOR: u64 = 8;
-
-/// Incomplete messages of sessions may exceed the budget by 1/8. They cannot be rejected without ending their stream,
-/// and the budget may be full of the getter results that they complete.
-const OVERDRAFT_DIVISOR: u64 = 8;
-
-/// Announced values together take at most half of the budget, which leaves the rest to requests that cannot wait.
-const ANNOUNCED_DIVISOR: u64 = 2;
-
-/// How often an announced value tries again while other requests take more than their half.
-const ANNOUNCED_RETRY: Duration = Duration::from_millis(10);
 
 /// While other requests are being rejected, an incomplete request must receive this many bytes per interval.
 const MIN_BYTES_PER_INTERVAL: usize = 1 << 20;
@@ -41,14 +27,7 @@ const INTERVAL: Duration = Duration::from_secs(5);
 /// The memory budget for requests. Cheap to clone; clones share it.
 #[derive(Clone, Debug)]
 pub struct Incoming {
-    budget: ByteBudget,
-    /// The part of the budget that large requests may use together.
-    large: ByteBudget,
-    large_threshold: u64,
-    /// The part of the budget that announced values may use together, and its size.
-    announced: ByteBudget,
-    announced_limit: u64,
-    overdraft: ByteBudget,
+    budget: Budget,
     may_overdraw: bool,
     /// The number of requests rejected because the budget was exhausted.
     rejections: Arc<AtomicU64>,
@@ -72,10 +51,7 @@ pub(crate) enum ReceiveError {
 #[derive(Debug)]
 pub(crate) struct Reservation {
     incoming: Incoming,
-    reserved: Reserved,
-    reserved_as_large: Reserved,
-    reserved_as_announced: Reserved,
-    overdrawn: Reserved,
+    reserved: memory::Reservation,
     progress: Option<Progress>,
 }
 
@@ -90,23 +66,18 @@ struct Progress {
 }
 
 impl Incoming {
-    /// Creates a budget of `bytes`.
+    /// The same as [`Incoming::of`] with an account of its own, whose classes may each hold `bytes`.
     #[must_use]
     pub fn new(bytes: u64) -> Self {
-        let large_threshold = bytes / LARGE_DIVISOR;
-        Incoming {
-            budget: ByteBudget::new(bytes),
-            large: ByteBudget::new(bytes - large_threshold),
-            large_threshold,
-            announced: ByteBudget::new(bytes / ANNOUNCED_DIVISOR),
-            announced_limit: bytes / ANNOUNCED_DIVISOR,
-            overdraft: ByteBudget::new(bytes / OVERDRAFT_DIVISOR),
-            may_overdraw: false,
-            rejections: Arc::default(),
-        }
+        Incoming::of(&MemoryAccount::new(bytes))
     }
 
-    /// The same budget, for requests that may [exceed it](OVERDRAFT_DIVISOR).
+    /// The memory for requests in this account.
+    pub(crate) fn of(account: &MemoryAccount) -> Self {
+        Incoming { budget: account.requests.clone(), may_overdraw: false, rejections: Arc::default() }
+    }
+
+    /// The same budget, for requests that may [exceed it](Use::SessionMessage).
     pub(crate) fn with_overdraft(&self) -> Self {
         Incoming { may_overdraw: true, ..self.clone() }
     }
@@ -114,31 +85,23 @@ impl Incoming {
     /// The bytes currently reserved by incoming requests.
     #[must_use]
     pub fn taken(&self) -> u64 {
-        self.budget.taken() + self.overdraft.taken()
+        self.budget.taken()
     }
 
-    /// Waits for the memory of an announced value, in the order of arrival. The charge is capped, so that a value of
-    /// any size can be admitted.
+    /// Waits for the memory of an announced value, in the order of arrival.
     pub(crate) async fn wait_for(self, bytes: u64) -> Reservation {
-        let mut reservation = self.reservation();
-        reservation.reserved_as_announced = self.announced.reserve(bytes).await;
-        // A waiter in the budget's own queue would take all memory that is freed, and so fail other requests.
-        while !self.budget.grow(&mut reservation.reserved, bytes.min(self.announced_limit)) {
-            sleep(ANNOUNCED_RETRY).await;
-        }
-        reservation
+        let reserved = self.budget.reserve(Use::AnnouncedValue, GroupId::default(), bytes).await;
+        Reservation { incoming: self, reserved, progress: None }
     }
 
     /// An empty reservation for a new request.
     pub(crate) fn reservation(&self) -> Reservation {
-        Reservation {
-            incoming: self.clone(),
-            reserved: Reserved::default(),
-            reserved_as_large: Reserved::default(),
-            reserved_as_announced: Reserved::default(),
-            overdrawn: Reserved::default(),
-            progress: None,
-        }
+        Reservation { incoming: self.clone(), reserved: self.nothing(), progress: None }
+    }
+
+    /// A request's group is not known before it has arrived.
+    fn nothing(&self) -> memory::Reservation {
+        self.budget.empty_reservation(GroupId::default())
     }
 }
 
@@ -150,19 +113,12 @@ impl Reservation {
 
     /// The same without the exemption for small requests.
     pub(crate) fn grow_exactly_to(&mut self, bytes: u64) -> Result<(), BudgetExhausted> {
-        let Incoming { budget, large, large_threshold, overdraft, may_overdraw, rejections, .. } =
-            &self.incoming;
-        let fits = if bytes <= *large_threshold {
-            budget.grow(&mut self.reserved, bytes)
-        } else {
-            // Cap the charge at the limit for large requests, so that a request of any size can be admitted.
-            let bytes = bytes.min(large_threshold * (LARGE_DIVISOR - 1));
-            large.grow(&mut self.reserved_as_large, bytes) && budget.grow(&mut self.reserved, bytes)
-        };
-        if fits || (*may_overdraw && overdraft.grow(&mut self.overdrawn, bytes)) {
+        if self.reserved.try_grow(Use::Request, bytes)
+            || (self.incoming.may_overdraw && self.reserved.try_grow(Use::SessionMessage, bytes))
+        {
             return Ok(());
         }
-        rejections.fetch_add(1, Ordering::Relaxed);
+        self.incoming.rejections.fetch_add(1, Ordering::Relaxed);
         Err(BudgetExhausted)
     }
 
@@ -182,7 +138,7 @@ impl Reservation {
             if now >= progress.deadline {
                 break ReceiveError::Timeout;
             }
-            if !(self.reserved.is_empty() && self.overdrawn.is_empty())
+            if !self.reserved.is_empty()
                 && rejections != progress.rejections
                 && received < progress.received + MIN_BYTES_PER_INTERVAL
             {
@@ -203,10 +159,9 @@ impl Reservation {
 
     /// Releases all of the memory.
     pub(crate) fn release(&mut self) {
-        self.reserved = Reserved::default();
-        self.reserved_as_large = Reserved::default();
-        self.reserved_as_announced = Reserved::default();
-        self.overdrawn = Reserved::default();
+        if !self.reserved.is_empty() {
+            self.reserved = self.incoming.nothing();
+        }
     }
 }
 

@@ -22,7 +22,7 @@ use groupcache_group::value::Key;
 use groupcache_member::response_memory::ReservedBudget;
 use groupcache_ports::client_queue;
 use groupcache_ports::deadlines::Timing;
-use groupcache_ports::outgoing::buffered::{BufferReservation, Refetch, Requester};
+use groupcache_ports::outgoing::buffered::{BufferReservation, Refetch};
 use groupcache_ports::outgoing::{SendPermit, UnsentResponses};
 use http::HeaderMap;
 use tokio::time::{Instant, timeout_at};
@@ -81,10 +81,6 @@ impl ReadMode {
     #[inline(always)]
     fn origin(self) -> Origin {
         if matches!(self, ReadMode::Peer) { Origin::Peer } else { Origin::Client }
-    }
-
-    fn requester(self) -> Requester {
-        if self == ReadMode::Peer { Requester::Peer } else { Requester::Client }
     }
 }
 
@@ -257,7 +253,6 @@ impl<'a> Reader<'a> {
         let was_hit = first.is_hit;
         // The token may have been revoked during a wait, and the value may be newer than that.
         let refetch = Refetch {
-            requester: self.mode.requester(),
             cached: || {
                 self.calls.allow(Verb::Get, self.name)?;
                 Ok::<_, CallError>(self.cached_again(&key))
@@ -318,7 +313,6 @@ impl<'a> Reader<'a> {
             Read::Miss(_) => fetch().await?,
         };
         let refetch = Refetch {
-            requester: self.mode.requester(),
             cached: || {
                 allow()?;
                 Ok(self.cached_again(&key).map(|hit| GetOrLock::Answer(hit.into())))

@@ -7,7 +7,7 @@ use futures::future::join_all;
 use groupcache_group::loader::{LoadError, Loaded};
 use groupcache_member::configuration::{LoaderKind, LoaderSettings};
 use groupcache_sources::loaders::Loaders;
-use groupcache_sources::loaders::budget::MemoryBudget;
+use groupcache_sources::loaders::budget::LoadMemory;
 use groupcache_sources::loaders::metrics::LoadMetrics;
 use groupcache_sources::secrets::Secrets;
 
@@ -25,7 +25,7 @@ const REFUSED_STREAM: u32 = 7;
 const CANCEL: u32 = 8;
 
 fn new_loader(settings: LoaderSettings) -> std::sync::Arc<dyn groupcache_group::loader::Loader> {
-    Loaders::new(MemoryBudget::new(8 << 20), LoadMetrics::default(), Secrets::new(PathBuf::new()))
+    Loaders::new(LoadMemory::new(8 << 20), LoadMetrics::default(), Secrets::new(PathBuf::new()))
         .make(&[("users".into(), CACHE_LIMITS, settings)])
         .remove(0)
 }

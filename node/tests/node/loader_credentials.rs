@@ -8,7 +8,7 @@ use groupcache_group::loader::{LoadError, Loader};
 use groupcache_member::configuration::{LoaderKind, LoaderSettings, UrlTemplate};
 use groupcache_settings::credentials::Credentials;
 use groupcache_sources::loaders::Loaders;
-use groupcache_sources::loaders::budget::MemoryBudget;
+use groupcache_sources::loaders::budget::LoadMemory;
 use groupcache_sources::loaders::metrics::LoadMetrics;
 use groupcache_sources::secrets::Secrets;
 use groupcache_tls::expected::ServerRequirements;
@@ -60,7 +60,7 @@ impl Fixture {
             let settings =
                 LoaderSettings { credentials: credentials.clone(), tls: Some(tls.clone()), ..settings(kind) };
             let loaders =
-                Loaders::new(MemoryBudget::new(8 << 20), LoadMetrics::default(), self.secrets.clone());
+                Loaders::new(LoadMemory::new(8 << 20), LoadMetrics::default(), self.secrets.clone());
             loaders.make(&[("users".into(), CACHE_LIMITS, settings)]).remove(0)
         };
         vec![with(LoaderKind::Grpc { target, authority: None }), with(LoaderKind::Http(url))]

@@ -16,7 +16,7 @@ use groupcache_proto::loader::load_result::Result as KeyResult;
 use groupcache_proto::loader::loader_service_server::{LoaderService, LoaderServiceServer};
 use groupcache_proto::loader::{self, LoadManyResponse, LoadResponse, LoadResult};
 use groupcache_sources::loaders::Loaders;
-use groupcache_sources::loaders::budget::MemoryBudget;
+use groupcache_sources::loaders::budget::LoadMemory;
 use groupcache_sources::loaders::metrics::LoadMetrics;
 use groupcache_sources::secrets::Secrets;
 use parking_lot::Mutex;
@@ -115,7 +115,7 @@ impl LoaderService for Source {
 }
 
 /// The loader of each group. They share this memory.
-fn loaders(budget: &MemoryBudget, groups: &[(&str, &LoaderKind)]) -> Vec<Arc<dyn Loader>> {
+fn loaders(budget: &LoadMemory, groups: &[(&str, &LoaderKind)]) -> Vec<Arc<dyn Loader>> {
     let configured: Vec<_> = groups
         .iter()
         .map(|(group, kind)| (Arc::from(*group), CACHE_LIMITS, settings((*kind).clone())))
@@ -139,7 +139,7 @@ fn failure(code: i32, message: &str) -> Result<Loaded, LoadError> {
 #[tokio::test]
 async fn several_keys_are_loaded_in_one_call_with_a_result_for_each() {
     let source = Source::default();
-    let loader = &loaders(&MemoryBudget::new(8 << 20), &[("users", &source.start().await)])[0];
+    let loader = &loaders(&LoadMemory::new(8 << 20), &[("users", &source.start().await)])[0];
     assert_eq!(loader.max_keys(), 8);
     let answers =
         load_many(loader, "users", ["ada", "none", "fail", "denied", "nothing", "absent"]).await.unwrap();
@@ -157,7 +157,7 @@ async fn several_keys_are_loaded_in_one_call_with_a_result_for_each() {
 #[tokio::test]
 async fn a_result_has_its_content_type_and_says_whether_an_error_is_about_the_key() {
     let source = Source::default();
-    let loader = &loaders(&MemoryBudget::new(8 << 20), &[("users", &source.start().await)])[0];
+    let loader = &loaders(&LoadMemory::new(8 << 20), &[("users", &source.start().await)])[0];
     let one = |text: &str| {
         let request = groupcache_group::loader::LoadRequest {
             group: "users".into(),
@@ -191,7 +191,7 @@ async fn a_result_has_its_content_type_and_says_whether_an_error_is_about_the_ke
 #[tokio::test]
 async fn a_long_error_message_is_truncated() {
     let source = Source::default();
-    let loader = &loaders(&MemoryBudget::new(8 << 20), &[("users", &source.start().await)])[0];
+    let loader = &loaders(&LoadMemory::new(8 << 20), &[("users", &source.start().await)])[0];
     let answer = load(loader, "users", key(&"verbose")).await;
     assert_eq!(answer, failure(15, &"no row ".repeat(100)[..256]));
 }
@@ -203,7 +203,7 @@ async fn a_call_has_the_configured_authority() {
     for authority in [None, Some("people.example:443".to_owned())] {
         let expected = authority.clone().unwrap_or(target.clone());
         let kind = LoaderKind::Grpc { target: target.clone(), authority };
-        let loader = &loaders(&MemoryBudget::new(8 << 20), &[("users", &kind)])[0];
+        let loader = &loaders(&LoadMemory::new(8 << 20), &[("users", &kind)])[0];
         load(loader, "users", key(&"ada")).await.unwrap();
         assert_eq!(std::mem::take(&mut *source.authorities.lock()), [expected]);
     }
@@ -212,7 +212,7 @@ async fn a_call_has_the_configured_authority() {
 #[tokio::test]
 async fn a_wrong_number_of_results_fails_the_whole_call() {
     let source = Source::default();
-    let loader = &loaders(&MemoryBudget::new(8 << 20), &[("short", &source.start().await)])[0];
+    let loader = &loaders(&LoadMemory::new(8 << 20), &[("short", &source.start().await)])[0];
     let error = load_many(loader, "short", ["a", "b", "c"]).await.unwrap_err();
     assert!(error.to_string().contains("source: LoadMany answered 2 results for 3 keys"), "{error}");
     assert_eq!(source.take_calls(), ["LoadMany 3"]);
@@ -221,7 +221,7 @@ async fn a_wrong_number_of_results_fails_the_whole_call() {
 #[tokio::test]
 async fn a_loader_without_load_many_gets_single_loads_from_then_on() {
     let source = Source::default();
-    let loader = &loaders(&MemoryBudget::new(8 << 20), &[("single", &source.start().await)])[0];
+    let loader = &loaders(&LoadMemory::new(8 << 20), &[("single", &source.start().await)])[0];
     for round in ["first", "second"] {
         let answers = load_many(loader, "single", ["a", "none"]).await.unwrap();
         assert!(answers.iter().all(Result::is_ok), "{round}: {answers:?}");
@@ -240,7 +240,7 @@ async fn a_loader_without_load_many_gets_single_loads_from_then_on() {
 #[tokio::test]
 async fn values_that_exceed_one_message_are_loaded_singly_and_later_in_smaller_calls() {
     let source = Source::default();
-    let budget = MemoryBudget::new(64 << 20);
+    let budget = LoadMemory::new(64 << 20);
     let loader = &loaders(&budget, &[("users", &source.start().await)])[0];
     let answers = load_many(loader, "users", vec![MIB; 10]).await.unwrap();
     assert!(
@@ -264,7 +264,7 @@ async fn values_that_exceed_one_message_are_loaded_singly_and_later_in_smaller_c
 async fn large_values_that_together_exceed_the_memory_are_all_loaded() {
     let patient = LoaderSettings { timeout: LONG, ..settings(Source::default().start().await) };
     let all =
-        Loaders::new(MemoryBudget::new(4 * MIB as u64), LoadMetrics::default(), Secrets::new(PathBuf::new()));
+        Loaders::new(LoadMemory::new(4 * MIB as u64), LoadMetrics::default(), Secrets::new(PathBuf::new()));
     let loader = &all.make(&[("users".into(), CACHE_LIMITS, patient)])[0];
     let loads = (0..48).map(|number| load(loader, "users", key(&(2 * MIB - number))));
     let mut loads: FuturesUnordered<_> = loads.collect();
@@ -280,7 +280,7 @@ async fn large_values_that_together_exceed_the_memory_are_all_loaded() {
 async fn a_response_may_wait_for_memory_for_longer_than_the_timeout() {
     let hasty =
         LoaderSettings { timeout: Duration::from_secs(3), ..settings(Source::default().start().await) };
-    let budget = MemoryBudget::new(2 * MIB as u64);
+    let budget = LoadMemory::new(2 * MIB as u64);
     let all = Loaders::new(budget.clone(), LoadMetrics::default(), Secrets::new(PathBuf::new()));
     let loader = &all.make(&[("users".into(), CACHE_LIMITS, hasty)])[0];
     let held = [budget.group().reserve(MIB as u64).await, budget.group().reserve(MIB as u64).await];
@@ -316,7 +316,7 @@ async fn a_stalled_loader_does_not_delay_other_groups() {
     let source = Source::default();
     let stalling = start_stalling_loader(Arc::clone(&request_count)).await;
     let working = source.start().await;
-    let budget = MemoryBudget::new(8 << 20);
+    let budget = LoadMemory::new(8 << 20);
     let loaders = loaders(&budget, &[("stalls", &stalling), ("users", &working)]);
     let stalled: Vec<_> = (0..20)
         .map(|number| {

@@ -17,7 +17,7 @@ use groupcache_postgres::socket::ConnectionLimit;
 use groupcache_postgres_server::client::Client;
 use groupcache_postgres_server::server::{Options, Server};
 use groupcache_sources::loaders::Loaders;
-use groupcache_sources::loaders::budget::MemoryBudget;
+use groupcache_sources::loaders::budget::LoadMemory;
 use groupcache_sources::loaders::metrics::LoadMetrics;
 use groupcache_sources::secrets::Secrets;
 use serde_json::json;
@@ -180,7 +180,7 @@ impl SqlLoader {
     pub(crate) fn with_settings(settings: LoaderSettings) -> Self {
         let logins = logins();
         let secrets = Secrets::new(logins.path().to_owned());
-        let loaders = Loaders::new(MemoryBudget::new(64 << 20), LoadMetrics::default(), secrets);
+        let loaders = Loaders::new(LoadMemory::new(64 << 20), LoadMetrics::default(), secrets);
         let loader = loaders.make(&[("users".into(), CACHE_LIMITS, settings)]).remove(0);
         SqlLoader { logins, loader }
     }

@@ -5,20 +5,17 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
-use crate::outgoing::buffer_budget::BufferBudget;
-use crate::outgoing::scheduler::{GroupId, IfLate};
+use crate::budget::{GroupId, IfLate, Reservation, Use};
 use crate::outgoing::{PermitError, SMALL_BYTES, SendPermit, UnsentResponses};
 
-/// How long memory is held for a value that is fetched again. A slow fetch may be waiting for a loader or a getter
+/// How long a permit is held for a value that is fetched again. A slow fetch may be waiting for a loader or a getter
 /// that reads another large value here.
 const MAX_REFETCH_HOLD: Duration = Duration::from_secs(1);
 
 /// A reservation for the values that one call buffers, released when dropped.
 #[derive(Debug)]
 pub struct BufferReservation {
-    budget: BufferBudget,
-    group: GroupId,
-    reserved: u64,
+    reserved: Reservation,
     /// The limit for one response.
     max_bytes: usize,
     is_full: bool,
@@ -27,7 +24,7 @@ pub struct BufferReservation {
 impl BufferReservation {
     /// Grows to this many bytes; false if there is not enough memory now.
     pub fn grow(&mut self, bytes: usize) -> bool {
-        let fits = bytes < SMALL_BYTES || self.budget.grow(self.group, &mut self.reserved, bytes as u64);
+        let fits = bytes < SMALL_BYTES || self.reserved.try_grow(Use::WaitingValue, bytes as u64);
         self.is_full |= !fits;
         fits
     }
@@ -43,26 +40,9 @@ impl BufferReservation {
     }
 }
 
-impl Drop for BufferReservation {
-    fn drop(&mut self) {
-        self.budget.release(self.group, self.reserved);
-    }
-}
-
-/// Who has asked for a value. The fetches for clients wait for the answers to peers, so each has its own budget.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Requester {
-    /// An application.
-    Client,
-    /// Another node, or a Go process.
-    Peer,
-}
-
 /// How a call gets its value again.
 #[derive(Debug)]
 pub struct Refetch<C, F> {
-    /// Whose call it is.
-    pub requester: Requester,
     /// Returns the value if this node has it.
     pub cached: C,
     /// Gets it otherwise.
@@ -79,8 +59,8 @@ enum Permitted<T> {
 impl UnsentResponses {
     /// Creates a reservation for the values of one call to a group, which can grow to `max_bytes`.
     pub fn buffer_reservation(&self, group: &str, max_bytes: usize) -> BufferReservation {
-        let budget = self.shared.outgoing.buffered.clone();
-        BufferReservation { budget, group: GroupId::of(group), reserved: 0, max_bytes, is_full: false }
+        let reserved = self.shared.outgoing.account.waiting_values.empty_reservation(GroupId::of(group));
+        BufferReservation { reserved, max_bytes, is_full: false }
     }
 
     /// Waits for a permit to send buffered values, which count for the group of the first buffer. Like
@@ -94,12 +74,13 @@ impl UnsentResponses {
         bytes: usize,
         deadline: Instant,
     ) -> Result<Option<SendPermit>, PermitError> {
-        let group = buffers.first().map(|buffer| buffer.group).unwrap_or_default();
+        let group = buffers.first().map(|buffer| buffer.reserved.group()).unwrap_or_default();
         self.wait(group, bytes, deadline, IfLate::Wait).await
     }
 
     /// Waits for a permit to send a response. If there is no memory to hold the response meanwhile, drops it and gets
-    /// it again when it has its turn; most values are cached by then.
+    /// it again when it has its turn; most values are cached by then. Rejecting it instead would fail most of a burst
+    /// of forwarded Gets, although all of them can be sent in time.
     pub async fn reserve_for<T, E, A>(
         &self,
         group: &str,
@@ -112,31 +93,22 @@ impl UnsentResponses {
         A: Future<Output = Result<T, E>>,
         E: From<PermitError>,
     {
-        let Refetch { requester, cached, fetch } = refetch;
+        let Refetch { cached, fetch } = refetch;
         let permit = match self.reserve_or_drop(group, answer, &value_bytes, deadline, &cached).await? {
             Permitted::Answer(answer, permit) => return Ok((answer, permit)),
             Permitted::NotCached(permit) => permit,
         };
-        // Two nodes that fetch from each other would each hold the memory that their answer to the other needs.
-        let SendPermit { bytes, _share: share, _budget: budget } = permit;
-        drop(budget);
-        let outgoing = &self.shared.outgoing;
-        let id = GroupId::of(group);
-        let reserved =
-            outgoing.refetches[requester as usize].reserve(id, bytes as u64, deadline, IfLate::Reject).await;
-        let reserved = reserved.inspect_err(|error| outgoing.count_failure(*error))?;
         let mut fetch = pin!(fetch());
         let answer = match timeout(MAX_REFETCH_HOLD, &mut fetch).await {
-            Ok(Ok(answer)) if (SMALL_BYTES..=bytes).contains(&value_bytes(&answer)) => {
-                let budget = outgoing.budget.reserve(id, bytes as u64, deadline, IfLate::Wait).await?;
-                return Ok((answer, Some(SendPermit { bytes, _share: share, _budget: budget })));
+            Ok(Ok(answer)) if (SMALL_BYTES..=permit.bytes).contains(&value_bytes(&answer)) => {
+                return Ok((answer, Some(permit)));
             }
             Ok(result) => {
-                drop((share, reserved));
+                drop(permit);
                 result?
             }
             Err(_) => {
-                drop((share, reserved));
+                drop(permit);
                 fetch.await?
             }
         };
@@ -144,7 +116,7 @@ impl UnsentResponses {
             Permitted::Answer(answer, permit) => Ok((answer, permit)),
             // A third attempt would only add load while memory is short.
             Permitted::NotCached(_) => {
-                outgoing.count_failure(PermitError::Overloaded);
+                self.shared.outgoing.count_failure(PermitError::Overloaded);
                 Err(PermitError::Overloaded.into())
             }
         }
@@ -224,7 +196,7 @@ mod tests {
         let mut others = join_all((0..5).map(|_| async {
             let unsent = UnsentResponses::new(&outgoing);
             let fetch = || ready(Ok::<_, PermitError>(answer(&alive)));
-            let refetch = Refetch { requester: Requester::Client, cached: || Ok(None), fetch };
+            let refetch = Refetch { cached: || Ok(None), fetch };
             let placed = unsent.reserve_for("g", answer(&alive), Bytes::len, deadline, refetch).await;
             placed.is_ok()
         }));
@@ -243,11 +215,12 @@ mod tests {
         let get = async |at: usize| {
             let fetch = async || {
                 sleep(Duration::from_millis(10)).await;
-                let _permit = UnsentResponses::new(&nodes[1 - at]).reserve("g", ALL, deadline).await?;
+                let owner = nodes[1 - at].clone().for_peers();
+                let _permit = UnsentResponses::new(&owner).reserve("g", ALL, deadline).await?;
                 sleep(Duration::from_millis(10)).await;
                 Ok::<_, PermitError>(ALL)
             };
-            let refetch = Refetch { requester: Requester::Client, cached: || Ok(None), fetch };
+            let refetch = Refetch { cached: || Ok(None), fetch };
             let unsent = UnsentResponses::new(&nodes[at]);
             let _response = unsent.reserve_for("g", ALL, |bytes| *bytes, deadline, refetch).await?;
             sleep(Duration::from_millis(10)).await;
@@ -269,11 +242,11 @@ mod tests {
         let earlier = UnsentResponses::new(&outgoing).try_reserve("g", ALL);
         let load = async || {
             let fetch = || ready(Ok::<_, PermitError>(ALL));
-            let refetch = Refetch { requester: Requester::Client, cached: || Ok(None), fetch };
+            let refetch = Refetch { cached: || Ok(None), fetch };
             let (nested, _permit) = unsent.reserve_for("g", ALL, |bytes| *bytes, deadline, refetch).await?;
             Ok::<_, PermitError>(nested)
         };
-        let refetch = Refetch { requester: Requester::Client, cached: || Ok(None), fetch: load };
+        let refetch = Refetch { cached: || Ok(None), fetch: load };
         let mut outer = pin!(unsent.reserve_for("g", ALL, |bytes| *bytes, deadline, refetch));
         assert!(futures::poll!(&mut outer).is_pending());
         drop(earlier);

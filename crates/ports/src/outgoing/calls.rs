@@ -1,17 +1,16 @@
 //! Memory accounting for calls in progress, and for small responses that the client has not read.
 //!
 //! Each takes little memory, but hundreds of clients can each have more than a hundred. All calls count against the
-//! budget for connections, and those beyond the first few of a connection also against a smaller one. Other calls are
+//! budget for connections, and the number of those beyond the first few of a connection is limited. Other calls are
 //! rejected before any work is done, so the client can safely retry them.
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 
-use crate::byte_budget::Reserved;
 use crate::connection_budget::{Charge, Purpose};
-use crate::outgoing::{Outgoing, SendProgress, UnsentResponses};
+use crate::outgoing::{SendProgress, UnsentResponses};
 
 /// The memory charged per call: its stream, task, request and a small response.
 const CALL_BYTES: u64 = 16 << 10;
@@ -19,11 +18,43 @@ const CALL_BYTES: u64 = 16 << 10;
 /// Calls that a connection may run even if the budget is exhausted, so that a few busy clients cannot starve the rest.
 const FREE_CALLS: usize = 2;
 
+/// Counts the calls of all connections beyond their [`FREE_CALLS`].
+#[derive(Debug)]
+pub(super) struct ExtraCalls {
+    running: AtomicU64,
+    limit: u64,
+}
+
+impl ExtraCalls {
+    /// Allows as many as take this much memory.
+    pub(super) fn new(bytes: u64) -> Self {
+        ExtraCalls { running: AtomicU64::new(0), limit: (bytes / CALL_BYTES).max(1) }
+    }
+
+    pub(super) fn bytes(&self) -> u64 {
+        self.running.load(Ordering::Relaxed) * CALL_BYTES
+    }
+
+    /// Whether the next call may have to be rejected.
+    pub(super) fn is_exhausted(&self) -> bool {
+        self.running.load(Ordering::Relaxed) >= self.limit
+    }
+
+    fn try_start(&self) -> bool {
+        let one_more = |running| (running < self.limit).then_some(running + 1);
+        self.running.fetch_update(Ordering::Relaxed, Ordering::Relaxed, one_more).is_ok()
+    }
+
+    fn end(&self) {
+        self.running.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 /// A call in progress. Its memory counts until this is dropped.
 #[derive(Debug)]
 pub(crate) struct RunningCall {
     unsent: UnsentResponses,
-    reservation: Reserved,
+    is_extra: bool,
     charge: Charge,
 }
 
@@ -31,17 +62,24 @@ impl RunningCall {
     /// Counts a stream as a part of its connection. Idle streams are no backlog, and must not slow down the busy ones.
     pub(super) fn stays_open(&mut self) {
         self.charge.set_purpose(Purpose::Client);
-        self.reservation = Reserved::default();
+        self.stop_counting();
     }
 
-    /// The progress of the small responses, if this call holds a reservation that others may need.
+    fn stop_counting(&mut self) {
+        if std::mem::take(&mut self.is_extra) {
+            self.unsent.shared.outgoing.extra_calls.end();
+        }
+    }
+
+    /// The progress of the small responses, if this call takes a place that others may need.
     pub(super) fn answer(&self) -> Option<Arc<SendProgress>> {
-        (!self.reservation.is_empty()).then(|| self.unsent.small_progress())
+        self.is_extra.then(|| self.unsent.small_progress())
     }
 }
 
 impl Drop for RunningCall {
     fn drop(&mut self) {
+        self.stop_counting();
         self.unsent.shared.running.fetch_sub(1, Ordering::Relaxed);
     }
 }
@@ -73,29 +111,17 @@ impl AsRef<[u8]> for HeldData {
     }
 }
 
-impl Outgoing {
-    /// Bytes reserved for calls in progress.
-    #[must_use]
-    pub fn running(&self) -> u64 {
-        self.running.taken()
-    }
-
-    /// Whether the next call may have to be rejected.
-    pub(super) fn is_call_budget_exhausted(&self) -> bool {
-        self.running.free() < CALL_BYTES
-    }
-}
-
 impl UnsentResponses {
     /// Starts a call; `None` if the memory budget is exhausted.
     pub(crate) fn begin_call(&self) -> Option<RunningCall> {
         let charge = self.budget().try_charge(Purpose::Call, CALL_BYTES as usize)?;
         let before = self.shared.running.fetch_add(1, Ordering::Relaxed);
-        let mut call = RunningCall { unsent: self.clone(), reservation: Reserved::default(), charge };
-        let fits = before < FREE_CALLS
-            || (!self.budget().is_low()
-                && self.shared.outgoing.running.grow(&mut call.reservation, CALL_BYTES));
-        fits.then_some(call)
+        let mut call = RunningCall { unsent: self.clone(), is_extra: false, charge };
+        if before < FREE_CALLS {
+            return Some(call);
+        }
+        call.is_extra = !self.budget().is_low() && self.shared.outgoing.extra_calls.try_start();
+        call.is_extra.then_some(call)
     }
 
     /// The number of calls in progress on the connection.

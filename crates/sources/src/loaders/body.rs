@@ -12,7 +12,7 @@ use http_body::Body;
 use http_body_util::BodyExt;
 use thiserror::Error;
 
-use crate::loaders::budget::{GroupBudget, Reservation};
+use crate::loaders::budget::{GroupBudget, Reservation, enlarge};
 use crate::loaders::freshness::elements;
 
 /// The memory of a gzip decoder: its window, its tables and its output buffer.
@@ -87,7 +87,7 @@ where
         }
         if len > capacity {
             capacity = limit;
-            reserved = budget.enlarge(reserved, (capacity + overhead) as u64).await;
+            reserved = enlarge(reserved, (capacity + overhead) as u64).await;
         }
     }
     let mut value = std::mem::take(reader.content());
@@ -196,7 +196,7 @@ mod tests {
     use http_body_util::{Full, StreamBody};
 
     use super::*;
-    use crate::loaders::budget::MemoryBudget;
+    use crate::loaders::budget::LoadMemory;
 
     const MIB: usize = 1 << 20;
 
@@ -211,7 +211,7 @@ mod tests {
     }
 
     async fn read(encoding: &str, body: Vec<u8>) -> Result<Bytes, BodyError<Infallible>> {
-        let budget = MemoryBudget::new(64 << 20).group();
+        let budget = LoadMemory::new(64 << 20).group();
         Ok(read_value(response(encoding, Full::from(body)), &budget, MIB).await?.0)
     }
 
@@ -222,7 +222,7 @@ mod tests {
             let frames =
                 body.chunks(size).map(|part| Ok::<_, Infallible>(Frame::data(Bytes::from(part.to_vec()))));
             let response = response("GZip", StreamBody::new(stream::iter(frames)));
-            let value = read_value(response, &MemoryBudget::new(64 << 20).group(), MIB).await;
+            let value = read_value(response, &LoadMemory::new(64 << 20).group(), MIB).await;
             assert_eq!(value.unwrap().0, "two members", "{size} bytes per frame");
         }
         assert_eq!(read("gzip", Vec::new()).await.unwrap(), "");
@@ -252,7 +252,7 @@ mod tests {
         let one_more = [mebibyte.repeat(8), gzip(b"x")].concat();
         assert!(matches!(read("gzip", one_more).await, Err(BodyError::TooLarge)));
 
-        let budget = MemoryBudget::new(64 << 20);
+        let budget = LoadMemory::new(64 << 20);
         let group = budget.group();
         let gibibyte = response("gzip", Full::<Bytes>::from(mebibyte.repeat(1024)));
         let mut reading = Box::pin(read_value(gibibyte, &group, MIB));

@@ -25,7 +25,7 @@ use tonic::Code;
 
 use crate::loaders::balancer::Route;
 use crate::loaders::batch_limit::BatchLimit;
-use crate::loaders::budget::{GroupBudget, Reservation};
+use crate::loaders::budget::{GroupBudget, Reservation, attach};
 use crate::loaders::connections::Connections;
 use crate::loaders::credentials::Credentials;
 use crate::loaders::dialer::Dialer;
@@ -92,7 +92,7 @@ impl GrpcLoader {
         let message = unary::encode(&wire::LoadRequest { group: group.to_string(), key: key.to_bytes() });
         let call = Call { url: &self.load_url, headers: self.headers()?, message, deadline, route };
         match self.call(&call).await {
-            Ok((response, reservation)) => Ok(reservation.attach_to(loaded(&self.name, response)?)),
+            Ok((response, reservation)) => Ok(attach(reservation, loaded(&self.name, response)?)),
             Err(failure) => key_result(failure),
         }
     }

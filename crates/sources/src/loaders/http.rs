@@ -30,7 +30,7 @@ use tokio::time::Instant;
 
 use crate::loaders::balancer::Route;
 use crate::loaders::body::{self, BodyError};
-use crate::loaders::budget::GroupBudget;
+use crate::loaders::budget::{GroupBudget, attach};
 use crate::loaders::credentials::{Credentials, redact_secrets};
 use crate::loaders::dialer::Dialer;
 use crate::loaders::failure::{Failure, INVALID_ARGUMENT, UNAVAILABLE, UNKNOWN, failure};
@@ -172,7 +172,7 @@ impl HttpLoader {
                 let read = body::read_value(response, &self.budget, limits.max_value_bytes).await;
                 let (value, reservation) = read.map_err(|error| self.body_failure(&error))?;
                 let loaded = Loaded { outcome: Outcome::Value(value), ttl, version: None };
-                Ok(reservation.attach_to(SourceAnswer::new(loaded, metadata)))
+                Ok(attach(reservation, SourceAnswer::new(loaded, metadata)))
             }
             StatusCode::NOT_MODIFIED if cached.has_validators() => {
                 let freshness = Freshness::revalidated(headers, cached);

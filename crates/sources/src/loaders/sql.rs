@@ -12,7 +12,7 @@ use groupcache_postgres::row_result::RowResult;
 
 use crate::loaders::balancer::Route;
 use crate::loaders::batch_limit::BatchLimit;
-use crate::loaders::budget::{GroupBudget, Reservation};
+use crate::loaders::budget::{GroupBudget, Reservation, attach};
 use crate::loaders::failure::{
     FAILED_PRECONDITION, Failure, INVALID_ARGUMENT, OUT_OF_RANGE, UNAVAILABLE, UNKNOWN, failure,
 };
@@ -52,7 +52,7 @@ impl SqlLoader {
             answers = self.ask(&[key.as_bytes()], LARGE_ANSWER_BYTES).await;
         }
         let (mut answers, reservation) = answers.map_err(|error| self.failure(&error))?;
-        Ok(reservation.attach_to(self.loaded(answers.pop().unwrap_or(RowResult::NoRow))?))
+        Ok(attach(reservation, self.loaded(answers.pop().unwrap_or(RowResult::NoRow))?))
     }
 
     async fn load_batch(&self, keys: &[Key]) -> Result<KeyResults, Failure> {

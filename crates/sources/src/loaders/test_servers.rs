@@ -25,7 +25,7 @@ use tokio::net::TcpListener;
 use tokio::time::Instant;
 
 use crate::loaders::CacheLimits;
-use crate::loaders::budget::MemoryBudget;
+use crate::loaders::budget::LoadMemory;
 use crate::loaders::credentials::Credentials;
 use crate::loaders::dialer::Dialer;
 use crate::loaders::freshness::tests::headers;
@@ -131,14 +131,14 @@ pub(crate) fn patient() -> LoaderSettings {
 
 /// A loader whose name resolves to these addresses.
 pub(crate) fn loader(protocol: Protocol, addresses: &[SocketAddr], settings: &LoaderSettings) -> Guard {
-    loader_with(protocol, addresses, settings, &MemoryBudget::new(8 << 20))
+    loader_with(protocol, addresses, settings, &LoadMemory::new(8 << 20))
 }
 
 pub(crate) fn loader_with(
     protocol: Protocol,
     addresses: &[SocketAddr],
     settings: &LoaderSettings,
-    budget: &MemoryBudget,
+    budget: &LoadMemory,
 ) -> Guard {
     let addresses = addresses.to_vec();
     let resolver = Resolver::new("users:80", move || Box::pin(std::future::ready(Ok(addresses.clone()))));

@@ -17,7 +17,7 @@ use tonic_types::{ErrorDetails, StatusExt};
 
 use super::*;
 use crate::loaders::breaker::Circuit;
-use crate::loaders::budget::{LARGE_WINDOW_BYTES, MemoryBudget};
+use crate::loaders::budget::{LARGE_WINDOW_BYTES, LoadMemory};
 use crate::loaders::guard::Guard;
 use crate::loaders::health::Health;
 use crate::loaders::test_servers::Protocol::{Grpc, Http};
@@ -90,7 +90,7 @@ async fn a_large_value_keeps_its_reservation_after_it_was_read() {
     let page = Reply { data: vec![vec![b'x'; 3 << 20].into()], ..Reply::page(200) };
     for (protocol, reply) in [(Http, page), (Grpc, gzipped(3 << 20))] {
         let server = serve(move |_| Some(reply.clone())).await;
-        let budget = MemoryBudget::new(8 << 20);
+        let budget = LoadMemory::new(8 << 20);
         let answer = get(&loader_with(protocol, &[server], &patient(), &budget), "k").await.unwrap();
         assert!(budget.taken() >= 3 << 20, "{protocol:?}");
         drop(answer);
@@ -106,7 +106,7 @@ async fn decompression_waits_for_memory() {
         assert!(!request.headers().contains_key("content-length"));
         Some(reply.clone())
     });
-    let budget = MemoryBudget::new(8 << 20);
+    let budget = LoadMemory::new(8 << 20);
     let guard = loader_with(Grpc, &[server.await], &patient(), &budget);
     let held = [budget.group().reserve(3 << 20).await, budget.group().reserve(3 << 20).await];
     let mut load = Box::pin(get(&guard, "k"));

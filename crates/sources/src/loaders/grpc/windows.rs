@@ -1,16 +1,15 @@
 //! Chooses the HTTP/2 flow-control window of a call.
 //!
-//! A response takes one round trip per window, but one that waits for memory occupies a window outside the budget. h2
+//! A response takes one round trip per window, but one that waits for memory occupies a whole window. h2
 //! cannot enlarge the window of a single stream once its memory is reserved, as grpc-go does. So there are two sets of
 //! connections, each opened on demand: a limited number of calls use large windows, and the others small ones.
 
 use std::time::Duration;
 
 use parking_lot::Mutex;
-use tokio::sync::SemaphorePermit;
 use tokio::time::Instant;
 
-use crate::loaders::budget::{GroupBudget, LARGE_WINDOW_BYTES};
+use crate::loaders::budget::{GroupBudget, LARGE_WINDOW_BYTES, Reservation};
 use crate::loaders::connections::Connections;
 use crate::loaders::dialer::Dialer;
 use crate::loaders::resolver::Resolver;
@@ -50,7 +49,7 @@ impl Windows {
     }
 
     /// The connections for the next call, which holds the permit until it ends.
-    pub(super) fn choose<'a>(&self, budget: &'a GroupBudget) -> (&Connections, Option<SemaphorePermit<'a>>) {
+    pub(super) fn choose(&self, budget: &GroupBudget) -> (&Connections, Option<Reservation>) {
         let mut traffic = self.traffic.lock();
         let permit = match *traffic {
             Traffic::LargeResponses { until } if Instant::now() < until => budget.try_large_window(),

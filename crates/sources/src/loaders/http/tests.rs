@@ -12,7 +12,7 @@ use tokio::net::TcpListener;
 
 use super::*;
 use crate::loaders::breaker::Circuit;
-use crate::loaders::budget::MemoryBudget;
+use crate::loaders::budget::LoadMemory;
 use crate::loaders::guard::Guard;
 use crate::loaders::guard::tests::settings;
 use crate::loaders::metrics::LoadMetrics;
@@ -55,7 +55,7 @@ impl Api {
         let settings = LoaderSettings { timeout: MINUTE, max_attempts: 3, ..settings(64, 64, 1) };
         let limits = CacheLimits { max_value_bytes: 1 << 20, ttl: Some(MINUTE), negative_ttl: Some(MINUTE) };
         let credentials = Credentials::new(settings.credentials.clone(), Secrets::new(PathBuf::new()));
-        let budget = MemoryBudget::new(8 << 20).group();
+        let budget = LoadMemory::new(8 << 20).group();
         let loader = HttpLoader::new(&settings, template, resolver, limits, credentials, budget);
         let guard = Guard::around(Box::new(loader), &"users".into(), &settings, &LoadMetrics::default());
         Api { guard, requests }

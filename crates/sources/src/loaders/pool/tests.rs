@@ -13,7 +13,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use super::*;
 use crate::loaders::CacheLimits;
-use crate::loaders::budget::MemoryBudget;
+use crate::loaders::budget::LoadMemory;
 use crate::loaders::credentials::Credentials;
 use crate::loaders::failure::Failure;
 use crate::loaders::guard::tests::settings;
@@ -73,7 +73,7 @@ fn loader(resolver: Resolver) -> HttpLoader {
         resolver,
         cache_limits,
         credentials,
-        MemoryBudget::new(8 << 20).group(),
+        LoadMemory::new(8 << 20).group(),
     )
 }
 

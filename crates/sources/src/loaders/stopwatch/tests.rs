@@ -6,7 +6,7 @@ use tokio::time::sleep;
 
 use super::*;
 use crate::loaders::breaker::Circuit;
-use crate::loaders::budget::MemoryBudget;
+use crate::loaders::budget::LoadMemory;
 use crate::loaders::failure::{DEADLINE_EXCEEDED, failure};
 use crate::loaders::guard::Guard;
 use crate::loaders::guard::tests::{new_key, request, settings};
@@ -19,7 +19,7 @@ fn guard<R>(max_in_flight: usize, respond: fn(LoadRequest) -> R) -> Guard
 where
     R: Future<Output = Result<Loaded, LoadError>> + Send + 'static,
 {
-    let budget = MemoryBudget::new(32 << 20).group();
+    let budget = LoadMemory::new(32 << 20).group();
     let source = FnLoader::new("large", move |request| {
         let budget = budget.clone();
         async move {

@@ -45,9 +45,9 @@ struct Counts {
 
 impl Calls {
     /// Makes a call at each of these times from now, however long the earlier ones take.
-    async fn at(self, scheduler: &Scheduler, times: impl Iterator<Item = Duration>) -> Counts {
+    async fn at(self, budget: &Budget, times: impl Iterator<Item = Duration>) -> Counts {
         let start = Instant::now();
-        let calls = times.map(|time| tokio::spawn(self.call(scheduler.clone(), start + time)));
+        let calls = times.map(|time| tokio::spawn(self.call(budget.clone(), start + time)));
         let mut counts = Counts::default();
         for result in join_all(calls).await {
             match result.expect("a call does not panic") {
@@ -59,15 +59,16 @@ impl Calls {
         counts
     }
 
-    async fn per_second(self, scheduler: &Scheduler, rate: u32) -> Counts {
-        self.at(scheduler, (0..rate * SECONDS).map(|n| Duration::from_secs(n.into()) / rate)).await
+    async fn per_second(self, budget: &Budget, rate: u32) -> Counts {
+        self.at(budget, (0..rate * SECONDS).map(|n| Duration::from_secs(n.into()) / rate)).await
     }
 
-    async fn call(self, scheduler: Scheduler, start: Instant) -> Result<(), PermitError> {
+    async fn call(self, budget: Budget, start: Instant) -> Result<(), PermitError> {
         sleep_until(start).await;
         let arrived = Instant::now();
         let deadline = Instant::now() + self.deadline;
-        let reserved = scheduler.reserve(GroupId::of(self.group), self.bytes, deadline, IfLate::Reject).await;
+        let reserved =
+            budget.reserve_response(GroupId::of(self.group), self.bytes, deadline, IfLate::Reject).await;
         assert!(Instant::now() <= deadline);
         assert!(!matches!(reserved, Err(PermitError::Overloaded)) || Instant::now() == arrived);
         let grant = reserved?;
@@ -87,16 +88,14 @@ async fn goodput_holds_beyond_capacity() {
     let buffered = Calls { send: ms(100), read: ms(400), ..FLOOD };
     for (flood, capacity) in [(FLOOD, 32), (buffered, 80), (Calls { send: ms(1_000), ..FLOOD }, 8)] {
         for factor in [1, 2, 10] {
-            let scheduler = Scheduler::new(LIMIT);
-            let (flood, others) = tokio::join!(
-                flood.per_second(&scheduler, capacity * factor),
-                BYSTANDER.per_second(&scheduler, 50)
-            );
+            let budget = Budget::new(LIMIT);
+            let (flood, others) =
+                tokio::join!(flood.per_second(&budget, capacity * factor), BYSTANDER.per_second(&budget, 50));
             let case = format!("{factor} times {capacity} per second: {flood:?}");
             assert!(flood.in_time >= capacity * SECONDS * 9 / 10, "{case}");
             assert!(flood.late <= capacity * factor * SECONDS / 10, "{case}");
             assert_eq!(others, all_in_time(50 * SECONDS), "{case}");
-            assert_eq!((scheduler.taken(), scheduler.has_waiting()), (0, false));
+            assert_eq!((budget.taken(), budget.has_waiting()), (0, false));
         }
     }
 }
@@ -104,46 +103,46 @@ async fn goodput_holds_beyond_capacity() {
 /// Catches: rejections of calls that have enough time to wait.
 #[tokio::test(start_paused = true)]
 async fn bursts_below_capacity_are_served_completely_also_after_overload() {
-    let scheduler = Scheduler::new(LIMIT);
-    assert!(FLOOD.per_second(&scheduler, 320).await.rejected > 0);
+    let budget = Budget::new(LIMIT);
+    assert!(FLOOD.per_second(&budget, 320).await.rejected > 0);
     // Every 2 s, as many calls as can be sent before their deadline. They arrive within 0.3 s.
     let bursts = (0..10).flat_map(|burst| (0..56).map(move |n| ms(2_000 * burst + 5 * n)));
-    assert_eq!(FLOOD.at(&scheduler, bursts).await, all_in_time(560));
+    assert_eq!(FLOOD.at(&budget, bursts).await, all_in_time(560));
 }
 
 /// Catches: one short deadline that makes the queue reject calls with longer ones.
 #[tokio::test(start_paused = true)]
 async fn each_call_is_admitted_by_its_own_deadline() {
-    let scheduler = Scheduler::new(LIMIT);
+    let budget = Budget::new(LIMIT);
     let patient = Calls { deadline: ms(30_000), ..FLOOD };
     let hurried = Calls { deadline: ms(500), ..FLOOD };
     let (patient, hurried) = tokio::join!(
-        patient.at(&scheduler, (0..600).map(|n| ms(10 * n))),
-        hurried.at(&scheduler, (1..6).map(|n| ms(1_000 * n)))
+        patient.at(&budget, (0..600).map(|n| ms(10 * n))),
+        hurried.at(&budget, (1..6).map(|n| ms(1_000 * n)))
     );
     assert_eq!((patient, hurried), (all_in_time(600), Counts { rejected: 5, ..Counts::default() }));
 }
 
 #[tokio::test(start_paused = true)]
 async fn groups_share_the_budget_equally_whatever_they_ask_for() {
-    let scheduler = Scheduler::new(LIMIT);
+    let budget = Budget::new(LIMIT);
     let other = Calls { group: "other", ..FLOOD };
-    let (flood, modest) = tokio::join!(FLOOD.per_second(&scheduler, 320), other.per_second(&scheduler, 12));
+    let (flood, modest) = tokio::join!(FLOOD.per_second(&budget, 320), other.per_second(&budget, 12));
     assert_eq!(modest, all_in_time(12 * SECONDS));
     assert!(flood.in_time >= 18 * SECONDS, "{flood:?}");
-    let (flood, greedy) = tokio::join!(FLOOD.per_second(&scheduler, 320), other.per_second(&scheduler, 40));
+    let (flood, greedy) = tokio::join!(FLOOD.per_second(&budget, 320), other.per_second(&budget, 40));
     assert!(flood.in_time.min(greedy.in_time) >= 15 * SECONDS, "{flood:?}, {greedy:?}");
 }
 
 #[tokio::test(start_paused = true)]
 async fn smaller_responses_overtake_a_flood_in_their_own_group() {
-    let scheduler = Scheduler::new(LIMIT);
+    let budget = Budget::new(LIMIT);
     let small = Calls { group: FLOOD.group, deadline: ms(2), ..BYSTANDER };
     let medium = Calls { bytes: 200 * KIB, send: ms(50), ..FLOOD };
     let (_, small, medium) = tokio::join!(
-        FLOOD.per_second(&scheduler, 320),
-        small.per_second(&scheduler, 50),
-        medium.per_second(&scheduler, 20)
+        FLOOD.per_second(&budget, 320),
+        small.per_second(&budget, 50),
+        medium.per_second(&budget, 20)
     );
     assert_eq!((small, medium), (all_in_time(50 * SECONDS), all_in_time(20 * SECONDS)));
 }
@@ -151,10 +150,10 @@ async fn smaller_responses_overtake_a_flood_in_their_own_group() {
 /// Catches: large responses that never find enough memory free at once.
 #[tokio::test(start_paused = true)]
 async fn a_flood_of_small_responses_does_not_starve_large_ones() {
-    let scheduler = Scheduler::new(LIMIT);
+    let budget = Budget::new(LIMIT);
     let small = Calls { bytes: 60 * KIB, send: ms(500), ..FLOOD };
     let large = Calls { bytes: LIMIT, ..FLOOD };
-    let (small, large) = tokio::join!(small.per_second(&scheduler, 500), large.per_second(&scheduler, 1));
+    let (small, large) = tokio::join!(small.per_second(&budget, 500), large.per_second(&budget, 1));
     assert!(small.rejected > 0);
     assert_eq!(large, all_in_time(SECONDS));
 }
@@ -162,27 +161,76 @@ async fn a_flood_of_small_responses_does_not_starve_large_ones() {
 /// Catches: one response that holds the whole budget for as long as its client reads.
 #[tokio::test(start_paused = true)]
 async fn slow_readers_of_the_largest_values_delay_only_each_other() {
-    let scheduler = Scheduler::new(LIMIT);
+    let budget = Budget::new(LIMIT);
     let slow = Calls { bytes: LIMIT, send: ms(4_000), deadline: ms(30_000), ..FLOOD };
     let (slow, small, large) = tokio::join!(
-        slow.at(&scheduler, [Duration::ZERO; 5].into_iter()),
-        BYSTANDER.per_second(&scheduler, 50),
-        FLOOD.per_second(&scheduler, 10)
+        slow.at(&budget, [Duration::ZERO; 5].into_iter()),
+        BYSTANDER.per_second(&budget, 50),
+        FLOOD.per_second(&budget, 10)
     );
     assert_eq!([slow, small, large], [5, 50 * SECONDS, 10 * SECONDS].map(all_in_time));
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_response_that_must_not_be_rejected_waits_until_its_deadline() {
-    let scheduler = Scheduler::new(LIMIT);
+    let budget = Budget::new(LIMIT);
     let group = GroupId::of("g");
-    let _held = scheduler.try_reserve(group, LIMIT).expect("the budget is free");
-    let reserve = |time, if_late| scheduler.reserve(group, LIMIT, Instant::now() + time, if_late);
+    let _held = budget.try_reserve(Use::Response, group, LIMIT).expect("the budget is free");
+    let reserve = |time, if_late| budget.reserve_response(group, LIMIT, Instant::now() + time, if_late);
     let mut first = Box::pin(reserve(ms(60_000), IfLate::Reject));
     assert!(futures::poll!(&mut first).is_pending());
     sleep(ms(10_000)).await;
     assert_eq!(reserve(DEADLINE, IfLate::Reject).await.err(), Some(PermitError::Overloaded));
     assert_eq!(reserve(DEADLINE, IfLate::Wait).await.err(), Some(PermitError::Timeout));
+}
+
+/// Catches: a flood in one group that makes every GetMany of the others fail.
+#[test]
+fn a_group_whose_waiting_values_hold_the_whole_budget_leaves_memory_for_others() {
+    let budget = Budget::new(LIMIT);
+    let fill = |group, bytes| -> Vec<_> {
+        std::iter::from_fn(|| budget.try_reserve(Use::WaitingValue, GroupId::of(group), bytes)).collect()
+    };
+    let held = [fill("flood", MIB), fill("flood", 32 * KIB), fill("other", MIB / 2), fill("third", 8 * KIB)];
+    assert_eq!(held.each_ref().map(Vec::len), [8, 32, 2, 0]);
+    assert_eq!(budget.taken(), 10 * MIB);
+}
+
+#[test]
+fn a_reservation_grows_only_while_enough_memory_is_free() {
+    let budget = Budget::new(MIB);
+    let [mut first, mut second] = [GroupId(1); 2].map(|group| budget.empty_reservation(group));
+    assert!(first.try_grow(Use::WaitingValue, 256 * KIB) && first.try_grow(Use::WaitingValue, 512 * KIB));
+    assert!(first.try_grow(Use::WaitingValue, 1), "it is already that large");
+    assert!(second.try_grow(Use::WaitingValue, 512 * KIB));
+    assert!(!first.try_grow(Use::WaitingValue, MIB));
+    assert_eq!(budget.taken(), MIB);
+    drop(second);
+    assert!(first.try_grow(Use::WaitingValue, 64 * MIB), "more than the budget counts as the whole budget");
+    drop(first);
+    assert!(budget.0.lock().is_empty());
+}
+
+/// Catches: a large upload that blocks small ones, and announced values that block requests which cannot wait.
+#[tokio::test]
+async fn large_requests_and_announced_values_leave_memory_for_other_requests() {
+    let budget = Budget::new(LIMIT);
+    let grow = |purpose, bytes| {
+        let mut reservation = budget.empty_reservation(GroupId::default());
+        reservation.try_grow(purpose, bytes).then_some(reservation)
+    };
+    let large = grow(Use::Request, 2 * LIMIT).expect("any size is admitted");
+    assert!(grow(Use::Request, MIB + 1).is_none());
+    let small = grow(Use::Request, MIB).expect("an eighth is left");
+    assert!(grow(Use::Request, 8 * KIB).is_none() && grow(Use::SessionMessage, 8 * KIB).is_some());
+    drop((large, small));
+
+    let announced = budget.reserve(Use::AnnouncedValue, GroupId::default(), LIMIT).await;
+    let mut next = Box::pin(budget.reserve(Use::AnnouncedValue, GroupId::default(), MIB));
+    assert!(futures::poll!(&mut next).is_pending());
+    assert!(grow(Use::Request, LIMIT / 2).is_some());
+    drop(announced);
+    assert!(futures::poll!(&mut next).is_ready());
 }
 
 proptest! {
@@ -191,25 +239,23 @@ proptest! {
     fn memory_is_bounded_and_returned_in_any_order(
         steps in prop::collection::vec((0..3u64, 12..=23u32, prop::option::of(any::<prop::sample::Index>())), 1..200)
     ) {
-        let scheduler = Scheduler::new(LIMIT);
-        let mut grants = Vec::new();
+        let budget = Budget::new(LIMIT);
+        let mut reservations = Vec::new();
         for (group, size, dropped) in steps {
-            let mut state = scheduler.0.lock();
-            let demand = state.demand(GroupId(group), 1 << size);
-            let ticket = (!state.try_take(demand))
-                .then(|| state.enqueue(demand, Instant::now(), IfLate::Wait).expect("it is not rejected").0);
-            drop(state);
-            grants.push(Grant { scheduler: scheduler.clone(), demand, ticket });
+            let mut queues = budget.0.lock();
+            let demand = Demand::new(Use::Response, GroupId(group), 1 << size, LIMIT);
+            let ticket = (!queues.try_take(demand)).then(|| queues.enqueue(demand, None, Position::Last).0);
+            drop(queues);
+            reservations.push(budget.reservation(demand, ticket));
             if let Some(index) = dropped {
-                grants.swap_remove(index.index(grants.len()));
+                reservations.swap_remove(index.index(reservations.len()));
             }
-            let state = scheduler.0.lock();
-            prop_assert!(state.held <= LIMIT + LIMIT / 8 && state.bytes <= state.held + LIMIT / 2);
-            prop_assert!(state.waiting == 0 || state.held > 0);
+            let held = budget.0.lock().held();
+            prop_assert!(held <= LIMIT + LIMIT / 8 && budget.taken() <= held + LIMIT / 2);
+            prop_assert!(!budget.has_waiting() || held > 0);
         }
-        drop(grants);
-        let state = scheduler.0.lock();
-        prop_assert_eq!((state.bytes, state.held, state.held_small, state.waiting), (0, 0, 0, 0));
-        prop_assert!(state.queues.is_empty() && !state.holds_oversized);
+        drop(reservations);
+        prop_assert_eq!((budget.taken(), budget.has_waiting()), (0, false));
+        prop_assert!(budget.0.lock().is_empty());
     }
 }
