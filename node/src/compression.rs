@@ -22,6 +22,10 @@ use tokio::runtime::Handle;
 /// How soon a full cache is noticed, and how long a handoff may wait for that.
 const IDLE_INTERVAL: Duration = Duration::from_millis(100);
 
+/// A step that takes longer than this is followed by a pause of the same length, up to the maximum.
+const LONG_STEP: Duration = Duration::from_millis(20);
+const MAX_PAUSE: Duration = Duration::from_millis(500);
+
 const PLAIN_BYTES: Metric = Metric::read(
     "groupcache_compressed_plain_bytes",
     &[GROUP],
@@ -152,14 +156,23 @@ impl Worker {
         self.times.lock().retain(|name, _| groups.contains(name));
         let mut progress = Progress::Idle;
         for group in groups.all() {
-            let Some((caches, is_enabled)) = caches_of(&group) else { continue };
             let name = group.settings().name.clone();
+            let Some((caches, is_enabled)) = caches_of(&group) else {
+                self.compressors.remove(&name);
+                continue;
+            };
             let compressor = self.compressors.entry(name.clone()).or_default();
             self.times.lock().insert(name, compressor.time_spent().clone());
             let instant = groups.leases().clock().now();
             let now = Now { instant, second: groups.leases().second(instant) };
+            let started = Instant::now();
             if compressor.step(&caches, is_enabled, now) == Progress::Busy {
                 progress = Progress::Busy;
+            }
+            drop(caches);
+            // Groups that fill together would otherwise train one after the other, with a whole core.
+            if started.elapsed() > LONG_STEP {
+                std::thread::sleep(started.elapsed().min(MAX_PAUSE));
             }
         }
         progress

@@ -21,7 +21,7 @@ use groupcache_ring::Member;
 use tokio::time::Instant;
 
 use crate::calls::Calls;
-use crate::compression::Compression;
+use crate::compression::{Compression, GroupCompression};
 use crate::program::NodeProgram;
 
 pub(crate) mod page;
@@ -167,7 +167,7 @@ impl Inspector {
                 .unwrap_or_default()
                 .to_owned(),
             zone_copies: self.calls.groups().has_zone_copies(&settings.name),
-            bytes_saved: compression.as_ref().map_or(0, |compression| compression.bytes_saved()),
+            bytes_saved: compression.as_ref().map_or(0, GroupCompression::bytes_saved),
             compression_micros: compression.map_or(0, |compression| micros(compression.total_time())),
             feeds: self.program.feeds.states_of(&settings.name).into_iter().map(feed).collect(),
             last_failed_remove: group.last_failed_remove().map(|failed| wire::FailedRemove {

@@ -92,10 +92,7 @@ impl Compressor {
                 caches.compression().set_demand(Demand::Possible);
                 self.phase = Phase::Waiting;
             }
-            (Phase::Waiting, true) if is_short_of_memory(caches) => {
-                self.review(caches, Timestamp::MIN, now);
-                caches.compression().set_demand(Demand::None);
-            }
+            (Phase::Waiting, true) if is_short_of_memory(caches) => self.review(caches, Timestamp::MIN, now),
             (Phase::Waiting, true) => {}
             (Phase::Started { sampled_at, inserted_bytes }, true) => {
                 let compression = caches.compression();
@@ -108,7 +105,14 @@ impl Compressor {
         }
         self.continue_sweep(caches, now);
         caches.compression().free_unused();
-        if self.sweep.is_some() { Progress::Busy } else { Progress::Idle }
+        if self.sweep.is_some() {
+            return Progress::Busy;
+        }
+        // Only the sweep makes room, so a handoff waits for its end.
+        if matches!(self.phase, Phase::Started { .. }) {
+            caches.compression().set_demand(Demand::None);
+        }
+        Progress::Idle
     }
 
     fn disable(&mut self, caches: &Caches) {
@@ -125,7 +129,9 @@ impl Compressor {
         let compression = caches.compression();
         let inserted_bytes = compression.status().inserted_bytes;
         self.phase = Phase::Started { sampled_at: Timestamp::of(now.instant), inserted_bytes };
-        let advice = self.time.measure(Work::Train, || match Sample::take(caches, since) {
+        // Entries from a handoff keep their load times, so there may be no new ones.
+        let take_sample = || Sample::take(caches, since).or_else(|| Sample::take(caches, Timestamp::MIN));
+        let advice = self.time.measure(Work::Train, || match take_sample() {
             Some(sample) => self.trainer.advise(caches, sample.values(), &self.time, now),
             None => Advice::Keep,
         });

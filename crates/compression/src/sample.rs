@@ -6,14 +6,17 @@ use groupcache_store::timestamp::Timestamp;
 /// More improves a dictionary by less than a percent.
 const MAX_BYTES: u64 = 1 << 20;
 
-/// A sample takes at most this fraction of the cache's size.
-const CAPACITY_SHARE: u64 = 4;
+/// A sample takes this fraction of a small cache, so that reviews cost less than compressing its inserts.
+const CAPACITY_SHARE: u64 = 16;
 
 /// The rest of a longer value is left out, so that a sample has enough different ones.
 const MAX_VALUE_BYTES: usize = 16 << 10;
 
 /// Fewer values say too little about the others.
 const MIN_VALUES: usize = 8;
+
+/// A sample of large values exceeds its size until it has this many.
+const WANTED_VALUES: usize = 16;
 
 /// Each step of a scan visits about 500 entries.
 const MAX_STEPS: usize = 400;
@@ -53,14 +56,14 @@ impl Sample {
         sample.bytes.reserve_exact(wanted + MAX_VALUE_BYTES);
         let mut next = Some(Position::default());
         for _ in 0..MAX_STEPS {
-            let Some(from) = next.filter(|_| sample.bytes.len() < wanted) else { break };
+            let Some(from) = next.filter(|_| !sample.is_complete(wanted)) else { break };
             let (keys, following) = caches.main.select_keys(from, |entry| {
                 entry.loaded() >= since
                     && entry.value_len().is_some_and(|length| COMPRESSIBLE_BYTES.contains(&length))
             });
             for value in keys.iter().filter_map(|key| caches.compression().value(key.as_bytes())) {
                 sample.push(&value[..value.len().min(MAX_VALUE_BYTES)]);
-                if sample.bytes.len() >= wanted {
+                if sample.is_complete(wanted) {
                     break;
                 }
             }
@@ -71,6 +74,10 @@ impl Sample {
 
     pub(crate) fn values(&self) -> Values<'_> {
         Values { bytes: &self.bytes, lengths: &self.lengths }
+    }
+
+    fn is_complete(&self, wanted_bytes: usize) -> bool {
+        self.bytes.len() >= wanted_bytes && self.lengths.len() >= WANTED_VALUES
     }
 
     fn push(&mut self, value: &[u8]) {

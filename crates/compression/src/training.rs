@@ -2,7 +2,7 @@
 
 use std::sync::Arc;
 
-use groupcache_store::cache::{Caches, Dictionary};
+use groupcache_store::cache::{Caches, Demand, Dictionary};
 use zstd::zstd_safe::train_from_buffer;
 
 use crate::codec::ZstdDictionary;
@@ -20,6 +20,9 @@ const MIN_TRAINING_CAPACITY: u64 = 64 << 20;
 const DICTIONARY_SHARE: u64 = 512;
 const MIN_DICTIONARY_BYTES: u64 = 4 << 10;
 const MAX_DICTIONARY_BYTES: u64 = 64 << 10;
+
+/// A dictionary is replaced when its cache has shrunk so much that it is this many times too large.
+const MAX_OVERSIZE: usize = 4;
 
 /// Values that compress less than this even together are not worth an attempt.
 const MIN_JOINT_RATIO: f64 = 1.25;
@@ -48,6 +51,8 @@ pub(crate) struct Trainer {
     ///
     /// The ratio itself would not do. It need not fall when the values change to a kind that could compress better.
     efficiency: Option<f64>,
+    /// The size of the current dictionary's content.
+    content_bytes: usize,
 }
 
 impl Trainer {
@@ -58,6 +63,9 @@ impl Trainer {
         time: &Arc<TimeSpent>,
         now: Now,
     ) -> Advice {
+        if self.content_bytes >= MAX_OVERSIZE * content_bytes(caches) {
+            *self = Trainer::default();
+        }
         let joint_ratio = joint_ratio(sample);
         if joint_ratio < MIN_JOINT_RATIO {
             *self = Trainer::default();
@@ -78,18 +86,34 @@ impl Trainer {
             return Advice::Keep;
         }
         let candidate = Arc::new(candidate);
-        *self = Trainer { current: Some(candidate.clone()), efficiency: Some(new_ratio / joint_ratio) };
+        *self = Trainer {
+            current: Some(candidate.clone()),
+            efficiency: Some(new_ratio / joint_ratio),
+            content_bytes: content_bytes(caches),
+        };
         Advice::Adopt(candidate)
     }
+}
+
+fn content_bytes(caches: &Caches) -> usize {
+    (caches.compression().capacity() / DICTIONARY_SHARE).clamp(MIN_DICTIONARY_BYTES, MAX_DICTIONARY_BYTES)
+        as usize
+}
+
+/// Whether the cache can give the trainer its memory. It must not evict for that during a handoff, which is meant to
+/// lose nothing.
+fn can_spare_training_memory(caches: &Caches) -> bool {
+    let capacity = caches.compression().capacity();
+    let has_room = caches.main.bytes() + TRAINING_BYTES <= capacity;
+    capacity >= MIN_TRAINING_CAPACITY && (has_room || caches.compression().demand() != Demand::Urgent)
 }
 
 /// The content of a dictionary for these values.
 fn content(caches: &Caches, values: Values<'_>, now: Now) -> Vec<u8> {
     let compression = caches.compression();
-    let size = (compression.capacity() / DICTIONARY_SHARE).clamp(MIN_DICTIONARY_BYTES, MAX_DICTIONARY_BYTES)
-        as usize;
+    let size = content_bytes(caches);
     let mut content = Vec::with_capacity(size);
-    if compression.capacity() >= MIN_TRAINING_CAPACITY {
+    if can_spare_training_memory(caches) {
         compression.reserve(TRAINING_BYTES);
         while caches.maintain(now.second, now.instant) {}
         let is_trained = train_from_buffer(&mut content, values.bytes, values.lengths).is_ok();

@@ -574,7 +574,10 @@ impl LocalCache {
         };
         // Half of the arrivals win ties. If residents won all, each step of a rollout would lose other keys.
         let wins_ties = hash.is_multiple_of(2);
-        let prepared = usage.map_or(prepared, |usage| prepared.with_usage(usage).winning_ties(wins_ties));
+        let prepared = match usage {
+            Some(usage) => prepared.with_usage(usage).winning_ties(wins_ties),
+            None => prepared,
+        };
         let prepared = match asked {
             Asked::Granted(_, end) if !is_off(Rule::EndGrants) => prepared.usable_until(end),
             _ => prepared,

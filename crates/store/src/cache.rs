@@ -45,6 +45,7 @@ mod queues;
 mod recency;
 mod record;
 mod shard;
+mod signals;
 mod size;
 mod store;
 mod sync;
@@ -52,7 +53,7 @@ mod usage;
 mod writer;
 
 pub use classes::pack_medium_entries;
-pub use compression::{Compression, CompressionStatus, Demand, Form};
+pub use compression::{Compression, CompressionStatus, Form};
 pub use dictionaries::{COMPRESSIBLE_BYTES, CompressedTotals, DICTIONARY_SLOTS, Dictionary};
 pub use entry::{Hit, StoredEntry};
 pub use expired::{Expired, Listing};
@@ -61,6 +62,7 @@ pub use limits::Limits;
 pub use manual::ManualCache;
 pub use recency::Victim;
 pub use record::{PreparedEntry, Record};
+pub use signals::Demand;
 pub use size::Size;
 pub use store::Position;
 pub use usage::Usage;
@@ -90,8 +92,8 @@ impl std::fmt::Debug for Cache {
 }
 
 impl Cache {
-    /// The bytes that a plain entry with parts of these lengths is charged with. A source version adds 8, and so do early
-    /// refresh and stale serving together.
+    /// The bytes that a plain entry with parts of these lengths is charged with. A source version adds 8, and so do
+    /// early refresh and stale serving together.
     pub fn charge(key_bytes: usize, metadata_bytes: usize, value_bytes: usize) -> u64 {
         let bytes = body_bytes(key_bytes, metadata_bytes, value_bytes);
         Class::of(bytes).charge(bytes)
@@ -163,7 +165,8 @@ impl Cache {
         Some((entry.hit(), read(&entry)))
     }
 
-    /// Like [`Cache::get_with`] in a cache that neither hides nor compresses entries. Also returns when the entry was used before.
+    /// Like [`Cache::get_with`] in a cache that neither hides nor compresses entries. Also returns when the entry was
+    /// used before.
     #[inline]
     pub fn get_with_last_use<T>(
         &self,

@@ -19,6 +19,9 @@ const LOG_INTERVAL: Duration = Duration::from_secs(10);
 /// Well below the time after which a donor gives up.
 const MAX_TRAINING_WAIT: Duration = Duration::from_secs(3);
 
+/// A dictionary is learned from at least this much, or from a quarter of a smaller cache.
+const MIN_SAMPLE_BYTES: u64 = 1 << 20;
+
 /// A page whose entries have been copied.
 struct CopiedPage {
     page: Page,
@@ -72,7 +75,9 @@ impl<'a> Transfer<'a> {
     async fn wait_for_compression(&self) {
         let caches = self.puller.cache.state.load().caches.clone();
         let pending = self.progress.lock().pending;
-        if !caches.main.has_space_for(pending) {
+        // The first pages may have only a few hot keys, which say little about the other values.
+        let has_sample = caches.main.bytes() >= MIN_SAMPLE_BYTES.min(caches.compression().capacity() / 4);
+        if has_sample && !caches.main.has_space_for(pending) {
             caches.compression().request();
         }
         let end = after(Instant::now(), MAX_TRAINING_WAIT);

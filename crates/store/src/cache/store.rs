@@ -14,7 +14,6 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use ahash::RandomState;
 use bytes::Bytes;
 
-use crate::cache::compression::Signals;
 use crate::cache::dictionaries::CompressedValue;
 use crate::cache::entry::Hit;
 use crate::cache::eviction::{evict_beyond, evict_least_used, free_useless};
@@ -22,6 +21,7 @@ use crate::cache::index::SUFFIX_BITS;
 use crate::cache::place::Place;
 use crate::cache::record::{PreparedEntry, Record};
 use crate::cache::shard::{Shard, Shards};
+use crate::cache::signals::Signals;
 use crate::cache::size::Size;
 use crate::cache::sync::Mutex;
 use crate::cache::usage::{Queue, Usage, UseCounter};

@@ -68,6 +68,10 @@ fn insert(caches: &Caches, key: &Key, item: &Item, now: Instant) {
 }
 
 fn get(caches: &Caches, key: &Key, now: Instant) -> Option<Item> {
+    #[allow(
+        clippy::redundant_closure_for_method_calls,
+        reason = "the method is not generic over the lifetime"
+    )]
     let (hit, metadata) =
         caches.main.get_with(key.as_bytes(), 0, || Timestamp::of(now), |entry| entry.metadata())?;
     Some(Item { entry: hit.entry(), metadata })
