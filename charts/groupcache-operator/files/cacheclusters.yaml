@@ -322,7 +322,7 @@ spec:
                       description: |-
                         Maximum size of each node's connection pool for this database, shared by all loaders. Connections are opened on
                         demand, and count until the server has closed them. Nodes lower a value of up to 8 so that they take at most
-                        half of the server's connections. A higher value applies as it is.
+                        half of the connections that the server, the database and the role allow. A higher value applies as it is.
                       format: int32
                       maximum: 100.0
                       minimum: 1.0
@@ -530,6 +530,13 @@ spec:
                       maxItems: 8
                       type: array
                       x-kubernetes-list-type: set
+                    compression:
+                      description: Whether a read-through group compresses its values once they no longer fit. Defaults to `Enabled`.
+                      enum:
+                      - Enabled
+                      - Disabled
+                      nullable: true
+                      type: string
                     copies:
                       description: |-
                         Replication factor of an Owned key-value group (`loader: None`). With 2, entries survive the loss of one node
@@ -737,6 +744,9 @@ spec:
                   - fieldPath: .zoneCopies
                     message: 'zoneCopies must be Enabled only in an Owned read-through group: other groups place their copies by mode and copies'
                     rule: '!has(self.zoneCopies) || self.zoneCopies == ''Disabled'' || (self.mode == ''Owned'' && !(has(self.loader) ? self.loader == ''None'' : self.mode == ''Replicated'' && !has(self.loaderName)))'
+                  - fieldPath: .compression
+                    message: 'compression must be Enabled only in a read-through group: the replicas of a key-value group must agree on the size of an entry'
+                    rule: '!has(self.compression) || self.compression == ''Disabled'' || !(has(self.loader) ? self.loader == ''None'' : self.mode == ''Replicated'' && !has(self.loaderName))'
                   - fieldPath: .loadTimeoutMilliseconds
                     message: 'loadTimeoutMilliseconds must be set only with loader: Caller: an entry of loaders has its own timeoutMilliseconds'
                     rule: '!has(self.loadTimeoutMilliseconds) || (has(self.loader) && self.loader == ''Caller'')'

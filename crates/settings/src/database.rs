@@ -88,7 +88,7 @@ pub struct Database {
 
     /// Maximum size of each node's connection pool for this database, shared by all loaders. Connections are opened on
     /// demand, and count until the server has closed them. Nodes lower a value of up to 8 so that they take at most
-    /// half of the server's connections. A higher value applies as it is.
+    /// half of the connections that the server, the database and the role allow. A higher value applies as it is.
     #[serde(default = "default_max_connections")]
     #[schemars(range(min = 1, max = MAX_CONNECTIONS))]
     pub max_connections: i32,
