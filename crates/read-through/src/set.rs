@@ -104,7 +104,29 @@ enum Stored {
     Refused(SetError),
 }
 
-/// Stores the entry on the key's owner, after the purges.
+/// What the purge of a Set has done at the key's owner.
+#[derive(Clone, Copy)]
+enum OwnerPurge {
+    /// The key has this generation now.
+    Done(u64),
+    /// The owner knows a newer version of the source than this one.
+    Outdated { version: u64 },
+    /// The owner has not acknowledged it.
+    Missed,
+}
+
+impl OwnerPurge {
+    fn of(purge: &SetPurge, entry: &Item) -> Self {
+        match (purge.generation, entry.source_version) {
+            // That is how the peer protocol reports it.
+            (Some(0), Some(version)) => OwnerPurge::Outdated { version },
+            (Some(generation), _) => OwnerPurge::Done(generation),
+            (None, _) => OwnerPurge::Missed,
+        }
+    }
+}
+
+/// Stores the entry on the key's owner after the purges, if that is still safe.
 async fn store(
     cache: &LocalCache,
     purge: &SetPurge,
@@ -113,10 +135,6 @@ async fn store(
     called: Called,
     deadlines: WriteDeadlines,
 ) -> Result<Stored, SetError> {
-    let deadline = deadlines.call;
-    let version = entry.source_version;
-    let hash = cache.hasher.hash_one(key);
-    let at_call = called.generation;
     let view = &purge.view;
     let owner = view.owner(key.as_bytes());
     if let Some(Place::Peer(owner)) = owner
@@ -125,6 +143,7 @@ async fn store(
     {
         return Err(SetError::NeverStored { owner: owner.name.clone() });
     }
+    let at_owner = OwnerPurge::of(purge, entry);
     // More than a window has passed since the call. A Remove called in the meantime may have purged the key on its
     // owner before this Set did, so the value may be outdated.
     let now = cache.leases.clock().now();
@@ -133,10 +152,7 @@ async fn store(
         if has_peers && !purge.was_delayed {
             return Err(not_stored(view.me(), "this node took longer than the purge timeout; set it again"));
         }
-        // 0 stands for an outdated version, which is reported below.
-        let is_only_purge =
-            |own| own == 0 || cache.generations.is_only_purge(hash, at_call, Generation::from_number(own));
-        if has_peers || !purge.generation.is_some_and(is_only_purge) {
+        if has_peers || !is_only_purge(cache, key, called, at_owner) {
             return Ok(Stored::OnlyInvalidated);
         }
     } else if deadlines.has_attempt_expired(now) {
@@ -146,19 +162,42 @@ async fn store(
     // Without an owner no member keeps entries. An intervening Remove of a tag or prefix wins, like one of the key.
     let is_purged = cache.tombstone_of(key, entry).is_after(called.checkpoint);
     let Some(owner) = owner.filter(|_| !is_purged) else { return Ok(Stored::OrSuperseded) };
-    let name = view.name_of(owner);
-    let Some(generation) = purge.generation else {
+    match at_owner {
+        OwnerPurge::Done(generation) => {
+            store_at(owner, cache, purge, key, entry, generation, deadlines.call).await
+        }
+        OwnerPurge::Outdated { version } => Err(SetError::Outdated { version }),
         // A fenced owner holds no value that could be served.
-        return if purge.was_delayed {
-            Ok(Stored::OnlyInvalidated)
-        } else {
-            Err(not_stored(name, "it was not purged"))
-        };
-    };
-    // A purge returns 0 if the version is outdated.
-    if let (0, Some(version)) = (generation, version) {
-        return Err(SetError::Outdated { version });
+        OwnerPurge::Missed if purge.was_delayed => Ok(Stored::OnlyInvalidated),
+        OwnerPurge::Missed => Err(not_stored(view.name_of(owner), "it was not purged")),
     }
+}
+
+/// At the only member: whether no other purge of the key has come between the call and the Set's own purge.
+fn is_only_purge(cache: &LocalCache, key: &Key, called: Called, at_owner: OwnerPurge) -> bool {
+    match at_owner {
+        OwnerPurge::Done(own) => {
+            let hash = cache.hasher.hash_one(key);
+            cache.generations.is_only_purge(hash, called.generation, Generation::from_number(own))
+        }
+        // Nothing is stored, and the caller is told why.
+        OwnerPurge::Outdated { .. } => true,
+        OwnerPurge::Missed => false,
+    }
+}
+
+/// Sends the value to the owner, whose purge has returned `generation`.
+async fn store_at(
+    owner: Place<'_>,
+    cache: &LocalCache,
+    purge: &SetPurge,
+    key: &Key,
+    entry: &Item,
+    generation: u64,
+    deadline: Instant,
+) -> Result<Stored, SetError> {
+    let view = &purge.view;
+    let name = view.name_of(owner);
     let is_direct = purge.is_direct();
     let stored = match owner {
         Place::Me => purge::store(cache, key, entry, generation, is_direct)
