@@ -129,7 +129,7 @@ async fn answer_key_value(
     }
 }
 
-/// Serves a peer's fetch as the key's owner, a stand-in or its zone replica.
+/// Serves a peer's fetch as the key's owner, a failover node or its zone replica.
 async fn answer_fetch(
     group: &Arc<Group>,
     key: Key,

@@ -1,4 +1,4 @@
-//! Fetches from peers: asks the key's zone replica if it has one, its owner and its stand-ins, and only then loads it.
+//! Fetches from peers: asks the key's zone replica if it has one, its owner and its failover nodes, and only then loads it.
 //!
 //! A fetch may wait in the owner's load queue for as long as its Gets wait. The ring may change in that time, so each
 //! later step begins with the current view.
@@ -140,7 +140,7 @@ impl Fetches {
         }
     }
 
-    /// Asks the common owner of these keys, then the stand-ins of the keys that it did not answer, and loads the
+    /// Asks the common owner of these keys, then the failover nodes of the keys that it did not answer, and loads the
     /// rest.
     async fn fetch(self: Arc<Self>, misses: Vec<Miss>, context: FetchContext) {
         let span = start_span("fetch", &self.cache.name, flights(&misses));
@@ -153,14 +153,14 @@ impl Fetches {
         // Boxed, because most fetches end before this, and each of them is a task that is moved as a whole when it
         // starts.
         match owner {
-            Some(_) => span.around(self.fetch_from_stand_ins(unanswered, 1, &context)).await,
+            Some(_) => span.around(self.fetch_from_failover_nodes(unanswered, 1, &context)).await,
             // This node has become the owner since the flights started.
             None => span.around(Box::pin(self.load_instead(unanswered, &context))).await,
         }
     }
 
-    /// Asks the stand-ins from this rank on, and loads what they do not answer.
-    fn fetch_from_stand_ins<'a>(
+    /// Asks the failover nodes from this rank on, and loads what they do not answer.
+    fn fetch_from_failover_nodes<'a>(
         self: &'a Arc<Self>,
         misses: Vec<Miss>,
         rank: usize,
@@ -176,28 +176,28 @@ impl Fetches {
                 return self.fetch_again(misses, context);
             }
             let mut calls = Vec::new();
-            for (stand_in, misses) in current.group_by_peer(misses, Step::StandIn(rank)) {
-                calls.push(self.fetch_from_stand_in(stand_in, rank, misses, &current));
+            for (failover_node, misses) in current.group_by_peer(misses, Step::Failover(rank)) {
+                calls.push(self.fetch_from_failover_node(failover_node, rank, misses, &current));
             }
             join_all(calls).await;
         })
     }
 
-    async fn fetch_from_stand_in(
+    async fn fetch_from_failover_node(
         self: &Arc<Self>,
-        stand_in: Option<&Member>,
+        failover_node: Option<&Member>,
         rank: usize,
         misses: Vec<Miss>,
         context: &FetchContext,
     ) {
-        if stand_in.is_none() {
+        if failover_node.is_none() {
             return self.load_instead(misses, context).await;
         }
-        let unanswered = self.fetch_from(stand_in, Step::StandIn(rank), misses, context).await;
+        let unanswered = self.fetch_from(failover_node, Step::Failover(rank), misses, context).await;
         if context.is_outdated() {
             return self.fetch_again(unanswered, context);
         }
-        self.fetch_from_stand_ins(unanswered, rank + 1, context).await;
+        self.fetch_from_failover_nodes(unanswered, rank + 1, context).await;
     }
 
     /// Gives up the grant of a fetch that continues where no direct write would see a mark. The Gets that have joined
@@ -365,7 +365,7 @@ impl Fetches {
                 if context.view.is_other_zone(&peer.zone) {
                     self.cache.count_many(Count::CrossZoneBytes, entry.value_bytes() as u64);
                 }
-                if let Step::StandIn(_) = step {
+                if let Step::Failover(_) = step {
                     self.cache.count(Count::SecondOwnerFetches);
                 }
                 let now = self.cache.leases.clock().now();
@@ -430,7 +430,7 @@ impl Fetches {
         self.cache.keep(kind, key, *hash, entry, asked)
     }
 
-    /// Loads keys on this node, because no owner could be asked or this node is the stand-in. Other Gets can join
+    /// Loads keys on this node, because no owner could be asked or this node is the failover node. Other Gets can join
     /// these loads.
     async fn load_instead(self: &Arc<Self>, mut misses: Vec<Miss>, context: &FetchContext) {
         for miss in misses.iter_mut().filter(|miss| has_grant(miss)) {

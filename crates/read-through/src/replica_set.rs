@@ -10,7 +10,7 @@ use groupcache_cluster::view::{Place, View};
 pub enum Replication {
     /// Every member, so that all writes are broadcast.
     Everywhere,
-    /// The owner and its stand-ins.
+    /// The owner and its failover nodes.
     Owners,
     /// Those, and one member in each zone.
     Zones,

@@ -48,7 +48,7 @@ impl ZonedRing {
     }
 
     /// The members that may load the key, in the order in which they are asked: the first two owners and, if these
-    /// share a zone, the best owner outside it. All nodes thus agree on a stand-in when a zone is lost.
+    /// share a zone, the best owner outside it. All nodes thus agree on a failover node when a zone is lost.
     #[must_use]
     pub fn failover_order(&self, key: &[u8]) -> Vec<usize> {
         let mut order = self.ring.ranked(key, 2);
@@ -114,7 +114,7 @@ mod tests {
     }
 
     #[test]
-    fn every_key_has_a_stand_in_outside_its_zone_and_a_replica_in_each() {
+    fn every_key_has_a_failover_node_outside_its_zone_and_a_replica_in_each() {
         let members = members("aaaabbbbcccc");
         let ring = ZonedRing::new(&members);
         for key in (0..KEYS).map(u32::to_le_bytes) {

@@ -129,7 +129,7 @@ fn invalid_key_message(error: KeyError) -> String {
             format!("the key is {len} bytes long; no group allows more than {limit} bytes")
         }
         KeyError::Empty { limit } if limit == MAX_KEY_BYTES as usize => "the key is empty".to_owned(),
-        KeyError::TooLong { .. } => format!("{error}: its maxKeyBytes"),
+        KeyError::TooLong { .. } => format!("{error} (maxKeyBytes)"),
         KeyError::Empty { .. } => error.to_string(),
     }
 }
@@ -277,7 +277,7 @@ mod tests {
         assert_eq!(key(8192), "the key is 9000 bytes long; no group allows more than 8192 bytes");
         assert_eq!(
             key(1024),
-            "the key is 9000 bytes long; a key of this group is 1 to 1024 bytes: its maxKeyBytes"
+            "the key is 9000 bytes long; a key of this group is 1 to 1024 bytes (maxKeyBytes)"
         );
     }
 }

@@ -21,7 +21,7 @@ pub(super) enum Step {
     ZoneReplica,
     Owner,
     /// The member at this index in the key's failover order.
-    StandIn(usize),
+    Failover(usize),
 }
 
 /// Time for a fetch beyond the owner's load timeout, so that the owner's error about a slow loader still arrives.
@@ -39,7 +39,7 @@ pub(crate) struct FetchContext {
     restriction: Option<Arc<ReplicaSet>>,
     /// How long a value, and a "not found", may be cached.
     ttl: [Option<Duration>; 2],
-    /// True for refreshes: they bring newer copies of cached entries, and ask no stand-in.
+    /// True for refreshes: they bring newer copies of cached entries, and ask no failover node.
     pub(crate) refresh: bool,
     /// The earliest deadline of a call, and the time after which the view counts as outdated.
     pub(super) deadline: Instant,
@@ -100,7 +100,7 @@ impl FetchContext {
                 self.view.zone_replica(key).filter(|replica| Some(*replica) != owner)
             }
             Step::Owner => self.view.owner(key),
-            Step::StandIn(rank) => {
+            Step::Failover(rank) => {
                 let order = self.view.failover_order(key);
                 order.get(rank).copied().filter(|_| rank < rules::owners_to_ask(order.len()))
             }

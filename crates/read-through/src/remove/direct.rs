@@ -130,9 +130,12 @@ impl DirectRound {
         }
         let cache = &round.scope.cache;
         if cache.leases.clock().now() >= window_end {
-            // An early replica may have copied the old value from a late one (K2).
+            // The first replica was purged, its window closed, and it may have copied the old value from the second
+            // before that one was purged (K2).
             round.outcomes.fill(KeyOutcome::ReplicaMissing);
         } else if !route.is_valid(cache) {
+            // The permission expired during the round, so another node may have lifted its restriction and copied the
+            // old value from a replica that was not purged yet (D4).
             round.outcomes.fill(KeyOutcome::Ended);
         }
         match round.outcome() {

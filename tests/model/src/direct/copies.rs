@@ -1,6 +1,6 @@
 //! One key at its owner, at another replica, at a node that is no replica, and in that node's client (D2, D3, D7, D8).
 //!
-//! The other replica acts as a stand-in and as a zone replica. Windows are as short as they can be: they close with the
+//! The other replica acts as a failover node and as a zone replica. Windows are as short as they can be: they close with the
 //! direct round. A grant lasts until the next tick.
 
 use crate::key_value::explorer::{Machine, Outcome, Violation, search};

@@ -11,7 +11,7 @@ use crate::messages::outgoing::Forwarding;
 /// What a node may do for a peer's Get.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Role {
-    /// It is asked as the owner or a stand-in, and loads a missing key.
+    /// It is asked as the owner or a failover node, and loads a missing key.
     Owner,
     /// It is asked as the zone replica, and fetches a missing key.
     ZoneReplica,

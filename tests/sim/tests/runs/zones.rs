@@ -22,7 +22,7 @@ fn is_detected(rule: Rule, is_expected: fn(&Violation) -> bool) -> bool {
 }
 
 #[test]
-fn a_stand_in_that_forwards_a_request_violates_k6() {
+fn a_failover_node_that_forwards_a_request_violates_k6() {
     assert!(is_detected(Rule::ForwardOnce, |violation| violation.guarantee == "K6"));
 }
 
