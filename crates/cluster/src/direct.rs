@@ -1,13 +1,15 @@
 //! The terms of direct writes, which go only to a key's replicas. `docs/design/direct-writes.md` has the rules.
 //!
-//! Skipping a node is safe only if it cannot have the key. So each node promises to cache only the keys of which it is a
-//! replica (its *restriction*), and the voters allow direct writes while all nodes have promised that. Two races follow:
+//! Skipping a node is safe only if it cannot have the key. So each node promises to cache only the keys of which it is
+//! a replica (its *restriction*), and the voters allow direct writes while all nodes have promised that. Two races
+//! follow:
 //!
-//! * **A node ends its promise.** A coordinator starts a direct Remove, the node copies the old value from a replica that
-//!   is not purged yet, and the Remove skips it. So the node first reports that it is *lifting* the restriction, and
-//!   keeps it until every permission that the voters have given has expired.
-//! * **A node wants a hot copy.** It fetches the key, and a direct Remove then skips it. So its fetch first leaves a *mark*
-//!   at the replica, which lets it use the value for a limited time (a *grant*). A purge that finds a mark is broadcast.
+//! * **A node ends its promise.** A coordinator starts a direct Remove, the node copies the old value from a replica
+//!   that is not purged yet, and the Remove skips it. So the node first reports that it is *lifting* the restriction,
+//!   and keeps it until every permission that the voters have given has expired.
+//! * **A node wants a hot copy.** It fetches the key, and a direct Remove then skips it. So its fetch first leaves a
+//!   *mark* at the replica, which lets it use the value for a limited time (a *grant*). A purge that finds a mark is
+//!   broadcast.
 //!
 //! Internal: shared between this project's crates, with no stable API.
 

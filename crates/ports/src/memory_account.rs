@@ -3,8 +3,8 @@
 //! Each class has a guaranteed part, so that none can starve another. The rest of the total is the budget for
 //! connections, from which a class borrows up to its own limit.
 //!
-//! Responses to clients wait for the answers of other nodes, so those have a class of their own. In one class, two nodes
-//! that fetch from each other would each hold the memory that their answer to the other needs.
+//! Responses to clients wait for the answers of other nodes, so those have a class of their own. In one class, two
+//! nodes that fetch from each other would each hold the memory that their answer to the other needs.
 
 use crate::budget::{Budget, RESERVE_DIVISOR};
 use crate::connection_budget::ConnectionBudget;

@@ -1,4 +1,5 @@
-//! Fetches from peers: asks the key's zone replica if it has one, its owner and its failover nodes, and only then loads it.
+//! Fetches from peers: asks the key's zone replica if it has one, its owner and its failover nodes, and only then loads
+//! it.
 //!
 //! A fetch may wait in the owner's load queue for as long as its Gets wait. The ring may change in that time, so each
 //! later step begins with the current view.

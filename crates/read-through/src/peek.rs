@@ -97,7 +97,8 @@ pub(crate) async fn serve_without_loading(
 fn possible_holders(state: &GroupState, view: &View, miss: &Miss, now: Instant) -> Vec<Member> {
     let key = &miss.request.key;
     let mut holders = Vec::new();
-    // The copies of an entry that has expired here have expired, too. A failover node skips the owner, which has failed.
+    // The copies of an entry that has expired here have expired, too. A failover node skips the owner, which has
+    // failed.
     if state.has_zone_copies() && miss.stale.is_none() {
         for place in view.replicas(key.as_bytes(), true).into_iter().skip(1) {
             if let Place::Peer(replica) = place {

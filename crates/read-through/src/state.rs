@@ -107,8 +107,8 @@ impl GroupState {
             && self.view().is_some_and(|view| view.zone_replica(key.as_bytes()) == Some(Place::Me))
     }
 
-    /// True if peers ask this node for the key: as its owner, a failover node or a zone replica. What it loads for them may
-    /// be the cluster's only copy, and stays useful after the ring changes.
+    /// True if peers ask this node for the key: as its owner, a failover node or a zone replica. What it loads for them
+    /// may be the cluster's only copy, and stays useful after the ring changes.
     pub(crate) fn is_asked_by_peers(&self, key: &Key) -> bool {
         self.view().is_some_and(|view| {
             is_mine(view, key) || view.replicas(key.as_bytes(), self.has_zone_copies()).contains(&Place::Me)

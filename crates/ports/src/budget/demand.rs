@@ -31,13 +31,13 @@ pub enum Use {
     LoaderWindow,
     /// A request that is being received. Small ones get the reserve, so that a stalled upload cannot block them.
     Request,
-    /// A message of a session that did not fit as a request, and has a reserve of its own. Rejecting it would end its stream,
-    /// and the budget may be full of the getter results that it completes.
+    /// A message of a session that did not fit as a request, and has a reserve of its own. Rejecting it would end its
+    /// stream, and the budget may be full of the getter results that it completes.
     SessionMessage,
     /// A value that its client holds back until there is memory. These leave half to requests that cannot wait.
     AnnouncedValue,
-    /// A value whose call cannot send it yet. Nothing waits for this memory, so small values and groups that hold little
-    /// get the reserve.
+    /// A value whose call cannot send it yet. Nothing waits for this memory, so small values and groups that hold
+    /// little get the reserve.
     WaitingValue,
     /// A response that is being sent. Small ones get the reserve, and the largest are sent one at a time.
     Response,

@@ -1,7 +1,7 @@
 //! One key at its owner, at another replica, at a node that is no replica, and in that node's client (D2, D3, D7, D8).
 //!
-//! The other replica acts as a failover node and as a zone replica. Windows are as short as they can be: they close with the
-//! direct round. A grant lasts until the next tick.
+//! The other replica acts as a failover node and as a zone replica. Windows are as short as they can be: they close
+//! with the direct round. A grant lasts until the next tick.
 
 use crate::key_value::explorer::{Machine, Outcome, Violation, search};
 use crate::key_value::rules::rules;
