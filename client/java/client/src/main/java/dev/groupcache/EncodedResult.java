@@ -39,7 +39,7 @@ record EncodedResult(GetterResult message, SourceView view) {
     }
 
     static EncodedResult of(Throwable error) {
-        String text = error.toString();
+        String text = Exceptions.describe(error);
         String message = text.substring(0, Math.min(text.length(), MAX_ERROR_LENGTH));
         GetterFailure failure = GetterFailure.newBuilder().setMessage(message).build();
         return new EncodedResult(GetterResult.newBuilder().setFailure(failure).build(), null);

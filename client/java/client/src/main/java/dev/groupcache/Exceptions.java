@@ -4,6 +4,7 @@ package dev.groupcache;
 import dev.groupcache.GroupcacheException.Kind;
 import dev.groupcache.internal.Failure;
 import java.time.Duration;
+import java.util.Objects;
 
 final class Exceptions {
     private Exceptions() {}
@@ -23,6 +24,15 @@ final class Exceptions {
     static GroupcacheException interrupted(InterruptedException cause, boolean isWrite) {
         return new GroupcacheException(
                 Kind.INTERRUPTED, "the thread was interrupted", cause, "", Duration.ZERO, isWrite);
+    }
+
+    /** It cannot fail, although the application's exception may override {@code toString} or {@code getMessage}. */
+    static String describe(Throwable error) {
+        try {
+            return Objects.requireNonNull(error.toString());
+        } catch (RuntimeException | Error unprintable) {
+            return error.getClass().getName();
+        }
     }
 
     /** The reason comes first: the code of a loader's failure is the loader's own. */

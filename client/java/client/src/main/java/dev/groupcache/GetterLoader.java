@@ -12,7 +12,6 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.CompletionException;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Executor;
-import java.util.concurrent.RejectedExecutionException;
 
 final class GetterLoader<V> implements Loader {
     private final Handle<V> handle;
@@ -58,8 +57,10 @@ final class GetterLoader<V> implements Loader {
     private void submit(List<Attempt> attempts) {
         try {
             executor.execute(() -> load(attempts));
-        } catch (RejectedExecutionException e) {
-            attempts.forEach(attempt -> attempt.decline(Failure.REJECTED));
+        } catch (Throwable e) {
+            // For example an OutOfMemoryError, if no thread can start. Other callers wait until the attempts end.
+            Failure failure = Failure.rejected(Exceptions.describe(e));
+            attempts.forEach(attempt -> attempt.decline(failure));
         }
     }
 
@@ -74,7 +75,7 @@ final class GetterLoader<V> implements Loader {
         try {
             Nesting.call(wanted.get(0).depth() + 1, () -> getter.load(keys))
                     .whenComplete((results, error) -> finish(wanted, results, error));
-        } catch (Exception | Error e) {
+        } catch (Throwable e) {
             finish(wanted, null, e);
         }
     }
@@ -83,7 +84,7 @@ final class GetterLoader<V> implements Loader {
         for (Attempt attempt : attempts) {
             try {
                 end(attempt, error == null ? resultFor(attempt.key(), results) : Loaded.failed(unwrap(error)));
-            } catch (RuntimeException | Error e) {
+            } catch (Throwable e) {
                 end(attempt, Loaded.failed(e));
             }
         }

@@ -30,6 +30,8 @@ import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.Predicate;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.MethodSource;
 
 class SessionTest {
     private final ScriptedNodes nodes = new ScriptedNodes();
@@ -83,19 +85,49 @@ class SessionTest {
         assertThat(nodes.nextRead().options().getDepth()).isEqualTo(3);
     }
 
-    @Test
-    void aRejectedGetterDeclinesAndFailsOnlyItsOwnCall() {
+    @ParameterizedTest
+    @MethodSource("failuresOfExecutors")
+    void aRejectedGetterDeclinesAndFailsOnlyItsOwnCall(Throwable failure) {
         try (GroupcacheClient full = Calls.patient("127.0.0.1:1")
-                .executor(task -> {
-                    throw new RejectedExecutionException();
-                })
+                .executor(task -> throwUnchecked(failure))
                 .build(nodes)) {
             CompletableFuture<?> call = CompletableFuture.runAsync(
                     () -> full.group("rows", Codec.string()).getOrLoad("key", Loaded::of));
             askToLoad(nodes.nextRead(), Session.LoadAttempt.newBuilder());
-            failsWith(Kind.OVERLOADED, () -> resultOf(call));
+            assertThat(failsWith(Kind.OVERLOADED, () -> resultOf(call))).hasMessageContaining(failure.toString());
             assertThat(next(nodes.results).hasDeclined()).isTrue();
         }
+    }
+
+    static List<Throwable> failuresOfExecutors() {
+        return List.of(
+                new RejectedExecutionException("full"),
+                new IllegalStateException("no request scope"),
+                new OutOfMemoryError("unable to create native thread"),
+                new IOException("from Kotlin"));
+    }
+
+    @Test
+    void whateverAGetterThrowsEndsItsLoad() {
+        RuntimeException unprintable = new IllegalStateException() {
+            private static final long serialVersionUID = 1;
+
+            @Override
+            public String getMessage() {
+                throw new UnsupportedOperationException();
+            }
+        };
+        for (Throwable failure : List.of(new Throwable(), unprintable)) {
+            rows.getOrLoadAsync(failure.getClass().getName(), key -> throwUnchecked(failure));
+            askToLoad(nodes.nextRead(), Session.LoadAttempt.newBuilder());
+            assertThat(next(nodes.results).getFailure().getMessage())
+                    .isEqualTo(failure.getClass().getName());
+        }
+    }
+
+    @SuppressWarnings("unchecked")
+    private static <T, E extends Throwable> T throwUnchecked(Throwable failure) throws E {
+        throw (E) failure;
     }
 
     @Test

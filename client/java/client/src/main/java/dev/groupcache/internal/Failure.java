@@ -14,7 +14,6 @@ public record Failure(Code code, String reason, String message, long retryAfterM
 
     public static final Failure CLOSED = local(Code.CANCELLED, "the client is closed");
     public static final Failure DECLINED = local(Code.CANCELLED, "the caller has declined to load the key");
-    public static final Failure REJECTED = local(Code.RESOURCE_EXHAUSTED, "the executor has rejected the getter");
     static final Failure CANCELED = local(Code.CANCELLED, "the call was canceled");
     static final Failure TIMED_OUT = local(Code.DEADLINE_EXCEEDED, "the call timed out");
     /** The call picks another connection, which does not count as a retry. */
@@ -36,6 +35,10 @@ public record Failure(Code code, String reason, String message, long retryAfterM
 
     private static Failure local(Code code, String message) {
         return new Failure(code, "", message, 0, Stage.LOCAL);
+    }
+
+    public static Failure rejected(String why) {
+        return local(Code.RESOURCE_EXHAUSTED, "the executor has rejected the getter: " + why);
     }
 
     static Failure unsent(String message) {

@@ -39,10 +39,19 @@ final class Execution {
             return future;
         }
         if (executor != null) {
-            return future.whenCompleteAsync((value, error) -> {}, executor);
+            return future.whenCompleteAsync((value, error) -> {}, this::execute);
         }
         future.handle((value, error) -> null).join();
         return future;
+    }
+
+    /** A step that is dropped could hold a load attempt, for which other callers wait. */
+    private void execute(Runnable step) {
+        try {
+            executor.execute(step);
+        } catch (OutOfMemoryError noThread) {
+            step.run();
+        }
     }
 
     /** Returns the result of a step, or throws what the step threw. */
