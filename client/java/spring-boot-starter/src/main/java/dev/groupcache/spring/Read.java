@@ -28,6 +28,7 @@ final class Read {
 
     private volatile LoadAttempt<Entry> attempt;
     private volatile SourceView offerView;
+    private volatile String unsavedEdit;
     private volatile boolean closed;
 
     Read(CacheStore store, Object key, Scope scope, EnclosingLoads enclosing, ReturnType type) {
@@ -55,6 +56,7 @@ final class Read {
         return store.peek(key, execution).thenApply(entry -> {
             Optional<ValueWrapper> hit = entry.flatMap(this::usable);
             if (hit.isEmpty()) {
+                checkForUnsavedEdits();
                 offerView = scope.kind() == Scope.Kind.NONE ? SourceView.begin() : scope.view();
             }
             return counted(hit);
@@ -80,6 +82,10 @@ final class Read {
         }
         if (scope.hasUnknownAge()) {
             store.counts().notCached("it was read in a transaction or persistence context of unknown age");
+            return Execution.done();
+        }
+        if (unsavedEdit != null) {
+            store.counts().notCached("its persistence context has an unsaved edit of " + unsavedEdit);
             return Execution.done();
         }
         if (offerView == null) {
@@ -144,10 +150,22 @@ final class Read {
             given.decline();
             return;
         }
+        checkForUnsavedEdits();
+        if (unsavedEdit != null) {
+            given.decline();
+            return;
+        }
         // Each side writes its field before it reads the other's, so at least one of them declines.
         attempt = given;
         if (closed) {
             given.decline();
+        }
+    }
+
+    /** The method would get the edited entities instead of their rows. Call it on the thread of the unit of work. */
+    private void checkForUnsavedEdits() {
+        if (scope.view() != null) {
+            unsavedEdit = Scopes.unsavedEdit().orElse(null);
         }
     }
 

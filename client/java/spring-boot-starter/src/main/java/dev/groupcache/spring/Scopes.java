@@ -3,6 +3,7 @@ package dev.groupcache.spring;
 
 import dev.groupcache.SourceView;
 import java.util.Collection;
+import java.util.Optional;
 import org.springframework.core.Ordered;
 import org.springframework.transaction.TransactionExecution;
 import org.springframework.transaction.TransactionExecutionListener;
@@ -40,6 +41,19 @@ final class Scopes {
         }
         boolean idle = HIBERNATE && resources.stream().allMatch(HibernateSessions::hasNoConnection);
         return new Scope(idle ? Scope.Kind.IDLE : Scope.Kind.HOLDING, request.get(), null);
+    }
+
+    /** Names an entity or collection that this thread has edited, unless a running transaction will save it. */
+    static Optional<String> unsavedEdit() {
+        if (HIBERNATE) {
+            for (Object resource : resources()) {
+                Optional<String> edited = HibernateSessions.unsavedEdit(resource);
+                if (edited.isPresent()) {
+                    return edited;
+                }
+            }
+        }
+        return Optional.empty();
     }
 
     /** How many transactions this thread has begun. */

@@ -8,10 +8,13 @@ import static dev.groupcache.spring.Waiting.spawn;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import dev.groupcache.spring.Waiting.Gate;
+import dev.groupcache.spring.shop.Product;
 import dev.groupcache.spring.shop.Products;
 import dev.groupcache.spring.shop.Shop;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
+import java.util.HashSet;
+import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Supplier;
@@ -21,6 +24,7 @@ import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
 import org.springframework.jdbc.datasource.DataSourceTransactionManager;
+import org.springframework.orm.jpa.EntityManagerFactoryUtils;
 import org.springframework.orm.jpa.EntityManagerHolder;
 import org.springframework.transaction.TransactionDefinition;
 import org.springframework.transaction.support.TransactionSynchronization;
@@ -154,6 +158,60 @@ class UnitsOfWorkIT {
         assertThat(first.cached("a", id)).isNull();
     }
 
+    enum Edit {
+        FIELD,
+        ELEMENT,
+        COLLECTION,
+        REMOVAL;
+
+        void apply(Product product, EntityManager entities) {
+            switch (this) {
+                case FIELD -> product.setName("never");
+                case ELEMENT -> product.getTags().add("never");
+                case COLLECTION -> product.setTags(new HashSet<>());
+                case REMOVAL -> entities.remove(product);
+            }
+        }
+    }
+
+    @ParameterizedTest
+    @EnumSource
+    void theUnsavedEditsOfARequestAreNotCached(Edit edit) {
+        TransactionTemplate readOnly = first.transactions();
+        readOnly.setReadOnly(true);
+        Supplier<String> annotated = () -> reader.describe(id);
+        Supplier<String> inTransaction = () -> readOnly.execute(status -> reader.describe(id));
+        for (Supplier<String> call : List.of(annotated, inTransaction)) {
+            String seen = first.inRequest(() -> {
+                edit.apply(reader.find(id), entitiesOfRequest());
+                return call.get();
+            });
+            assertThat(seen).isNotEqualTo("old [sale]");
+        }
+        awaitEarlierOffers();
+        assertThat(second.cached("descriptions", id)).isNull();
+        eventually().until(() -> {
+            first.inRequest(() -> reader.find(id).getTags().size() + reader.describe(id));
+            return "old [sale]".equals(second.cached("descriptions", id));
+        });
+    }
+
+    @Test
+    void anEditThatItsTransactionSavesIsCached() {
+        eventually().until(() -> {
+            first.inRequest(() -> {
+                first.inTransaction(() -> {
+                    reader.create("other");
+                    reader.find(id).setName(Deployment.newKey());
+                    reader.find(id).getTags().add(Deployment.newKey());
+                    return reader.name(id);
+                });
+                return reader.describe(id);
+            });
+            return second.cached("names", id) != null && second.cached("descriptions", id) != null;
+        });
+    }
+
     @Test
     void nothingFromBeforeARollbackToASavepointIsCached() {
         // This manager is no bean, so the request gives the age. Hibernate's has no savepoints.
@@ -236,6 +294,10 @@ class UnitsOfWorkIT {
         }
         assertThat(first.count("cache.uncached", "names")).isEqualTo(before + 2);
         assertThat(second.cached("names", id)).isNull();
+    }
+
+    private EntityManager entitiesOfRequest() {
+        return EntityManagerFactoryUtils.getTransactionalEntityManager(first.bean(EntityManagerFactory.class));
     }
 
     private void rename(long product, boolean all) {

@@ -42,6 +42,10 @@ public class Product implements Serializable {
         return tags;
     }
 
+    public void setTags(Set<String> tags) {
+        this.tags = tags;
+    }
+
     public Product getSuccessor() {
         return successor;
     }

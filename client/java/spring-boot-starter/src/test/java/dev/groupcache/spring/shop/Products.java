@@ -30,6 +30,14 @@ public class Products {
         return find(id).getName();
     }
 
+    /** Its transaction saves nothing. */
+    @Cacheable("descriptions")
+    @Transactional(readOnly = true)
+    public String describe(long id) {
+        Product product = find(id);
+        return product == null ? "gone" : product.getName() + " " + product.getTags();
+    }
+
     @Cacheable(cacheNames = "names", key = "#id")
     public String nameAndThen(long id, Runnable afterRead) {
         String name = find(id).getName();
