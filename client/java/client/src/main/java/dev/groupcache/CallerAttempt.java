@@ -3,6 +3,7 @@ package dev.groupcache;
 
 import dev.groupcache.internal.Attempt;
 import dev.groupcache.internal.Failure;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 
 final class CallerAttempt<V> implements LoadAttempt<V> {
@@ -18,7 +19,7 @@ final class CallerAttempt<V> implements LoadAttempt<V> {
     public LoadOutcome complete(Loaded<V> result) {
         try {
             return EncodedResult.of(handle, result).end(attempt);
-        } catch (RuntimeException | Error e) {
+        } catch (Throwable e) {
             fail(e);
             throw e;
         }
@@ -49,5 +50,10 @@ final class CallerAttempt<V> implements LoadAttempt<V> {
     @Override
     public boolean isDirect() {
         return attempt.isDirect();
+    }
+
+    @Override
+    public Optional<String> outage() {
+        return Optional.ofNullable(attempt.outage());
     }
 }

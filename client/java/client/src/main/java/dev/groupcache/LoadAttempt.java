@@ -1,6 +1,7 @@
 // One caller's turn to load a key.
 package dev.groupcache;
 
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 
 /**
@@ -38,6 +39,9 @@ public interface LoadAttempt<V> extends AutoCloseable {
 
     /** Whether the result will not be cached; see {@link LoadOutcome#DIRECT}. End such an attempt like any other. */
     boolean isDirect();
+
+    /** If the attempt is direct because no node can serve the key: the client's addresses and the cause, for a log. */
+    Optional<String> outage();
 
     /** Declines the attempt, unless it has ended. */
     @Override

@@ -40,6 +40,9 @@ class FailoverIT {
                 Group<String> rows = client.group("rows", Codec.string()).withFallback();
                 assertThat(rows.getOrLoad("key", key -> Loaded.of("direct"))).hasValue("direct");
                 assertThat(rows.stats().fallbacks()).isEqualTo(1);
+                try (LoadAttempt<String> direct = Calls.attemptOf(rows.lookup("explained"))) {
+                    assertThat(direct.outage().orElseThrow()).contains(cluster.address(0));
+                }
                 GroupcacheException failure = failsWith(Kind.UNAVAILABLE, () -> rows.remove("key"));
                 assertThat(failure).hasMessageContaining(cluster.address(0));
                 assertThat(failure.mayHaveApplied()).isFalse();

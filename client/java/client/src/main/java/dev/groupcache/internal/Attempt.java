@@ -52,6 +52,11 @@ public final class Attempt {
         return receiver.isDirect();
     }
 
+    /** Null unless it is direct because no node can serve its read. */
+    public String outage() {
+        return isDirect() ? read.outage : null;
+    }
+
     public CompletableFuture<?> readResult() {
         return read.result();
     }

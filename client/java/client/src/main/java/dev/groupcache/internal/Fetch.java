@@ -47,6 +47,7 @@ final class Fetch extends RoutedCall {
     @Override
     void giveUp(Failure failure) {
         if (read.loader != null && read.query.hasFallback() && failure.meansNoNodeCanServe()) {
+            read.outage = "the cache at " + pool.addresses + " is unavailable: " + failure.message();
             directLoads.load(read, indexes);
             return;
         }

@@ -8,6 +8,7 @@ import java.util.HashSet;
 import java.util.List;
 import java.util.Set;
 import java.util.concurrent.CompletableFuture;
+import java.util.stream.Collectors;
 
 final class Pool {
     // Calls wait this long for a reconnect. In a longer outage they fail at once, so that they do not pile up.
@@ -16,11 +17,13 @@ final class Pool {
     private static final long FALLBACK_GRACE = Loop.millis(500);
     // How often the waiting calls check whether to give up.
     private static final long WAIT_INTERVAL = Loop.millis(20);
-    private static final Failure NOT_CONNECTED = Failure.unsent("no node is ready");
 
     final Shared shared;
     final OutageDetector outage;
+    // As they were configured, for messages.
+    final String addresses;
 
+    private final List<Target> targets;
     private final String zone;
     private final Resolver resolver;
     private final List<Service> services = new ArrayList<>();
@@ -40,15 +43,17 @@ final class Pool {
     private boolean hasWarnedOfZone;
     private boolean isClosed;
 
-    Pool(Shared shared, String zone, Resolver resolver) {
+    Pool(Shared shared, List<Target> targets, String zone, Resolver resolver) {
         this.shared = shared;
+        this.targets = targets;
+        this.addresses = targets.stream().map(Target::toString).collect(Collectors.joining(","));
         this.zone = zone;
         this.resolver = resolver;
         this.table = new RoutingTable(List.of(), zone);
         this.outage = new OutageDetector(shared, () -> table.connections);
     }
 
-    void start(List<Target> targets) {
+    void start() {
         for (Target target : targets) {
             services.add(new Service(shared.loop, target, resolver, this::newEndpoint, this::publish));
         }
@@ -62,7 +67,9 @@ final class Pool {
 
     /** Why no node is usable. */
     Failure unavailable() {
-        return failure == null ? NOT_CONNECTED : failure.at(Failure.Stage.UNSENT);
+        return failure == null
+                ? Failure.unsent("no node at " + addresses + " is ready yet")
+                : failure.at(Failure.Stage.UNSENT);
     }
 
     /** Whether a call should still wait for a connection. */

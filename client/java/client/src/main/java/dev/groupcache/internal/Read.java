@@ -10,6 +10,8 @@ final class Read extends Operation<List<Outcome>> {
     final List<String> keys;
     // Null unless the mode has a getter.
     final Loader loader;
+    // Why it has fallen back to its getter, or null.
+    volatile String outage;
 
     private final Outcome[] outcomes;
     private int missing;

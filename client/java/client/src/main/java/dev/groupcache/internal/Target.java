@@ -29,6 +29,11 @@ public record Target(String host, int port, boolean https) {
         return targets;
     }
 
+    @Override
+    public String toString() {
+        return NetUtil.toSocketAddressString(host, port);
+    }
+
     /** Null for a name. */
     InetAddress ip() {
         return NetUtil.createInetAddressFromIpAddressString(host);

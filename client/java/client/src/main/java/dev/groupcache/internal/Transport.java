@@ -25,9 +25,10 @@ public final class Transport {
 
     /** Starts connecting in the background. */
     public Transport(List<Target> targets, String zone, Tokens tokens, Link.Dialer dialer) {
-        pool = new Pool(new Shared(loop, dialer, tokens), zone, new Resolver(loop, UnaryOperator.identity()));
+        Resolver resolver = new Resolver(loop, UnaryOperator.identity());
+        pool = new Pool(new Shared(loop, dialer, tokens), targets, zone, resolver);
         reads = new Reads(pool);
-        loop.post(() -> pool.start(targets));
+        loop.post(pool::start);
     }
 
     /** The keys must be distinct, and at least one. {@code loader} is null unless the query's mode has a getter. */

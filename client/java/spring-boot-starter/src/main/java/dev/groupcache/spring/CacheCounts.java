@@ -29,12 +29,17 @@ final class CacheCounts {
 
     void notCached(String reason) {
         uncached.increment();
-        warnOnce("a result is not cached, because " + reason, null);
+        warnOnce("a result is not cached, because " + reason);
     }
 
-    void warnOnce(String warning, Throwable cause) {
+    void warnOnce(String warning) {
+        warnOnce(warning, null);
+    }
+
+    /** Another cause does not repeat the warning. */
+    void warnOnce(String warning, String cause) {
         if (warnings.size() < MAX_WARNINGS && warnings.add(warning)) {
-            LOG.warn("Cache '" + cacheName + "': " + warning + (cause == null ? "" : ": " + cause.getMessage()));
+            LOG.warn("Cache '" + cacheName + "': " + warning + (cause == null ? "" : ": " + cause));
         }
     }
 }

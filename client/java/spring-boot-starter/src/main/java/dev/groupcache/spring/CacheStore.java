@@ -21,6 +21,8 @@ final class CacheStore {
     private static final int MAX_VALUE_BYTES = 8 << 20;
 
     private final Group<Entry> group;
+    // For the reads that a caller waits for. An offer fails instead, which tells the cause.
+    private final Group<Entry> withFallback;
     private final EntryCodec codec;
     private final CacheKeys keys;
     private final Duration ttl;
@@ -29,6 +31,7 @@ final class CacheStore {
     /** Without a TTL, the group's applies. */
     CacheStore(String name, Group<Entry> group, EntryCodec codec, Duration ttl) {
         this.group = group;
+        this.withFallback = group.withFallback();
         this.codec = codec;
         this.keys = new CacheKeys(name);
         this.ttl = ttl;
@@ -45,7 +48,8 @@ final class CacheStore {
         } catch (NotCacheableException e) {
             counts.uncached.increment();
             counts.warnOnce(
-                    "a key cannot be encoded, so its results are not cached, and evicting it clears the cache", e);
+                    "a key cannot be encoded, so its results are not cached, and evicting it clears the cache",
+                    e.getMessage());
             return Optional.empty();
         }
     }
@@ -65,7 +69,7 @@ final class CacheStore {
 
     /** Waits for the value, or for the turn to load it. It is empty if the read has failed. */
     CompletableFuture<Optional<Lookup<Entry>>> lookup(String key, int depth, Execution execution) {
-        Group<Entry> nested = group.withDepth(depth);
+        Group<Entry> nested = withFallback.withDepth(depth);
         return execution
                 .call(() -> nested.lookup(key), () -> nested.lookupAsync(key))
                 .thenApply(Optional::of)
@@ -75,14 +79,14 @@ final class CacheStore {
     /** Never waits for a load. */
     CompletableFuture<Optional<Entry>> peek(String key, Execution execution) {
         return execution
-                .call(() -> group.getIfCached(key), () -> group.getIfCachedAsync(key))
+                .call(() -> withFallback.getIfCached(key), () -> withFallback.getIfCachedAsync(key))
                 .exceptionally(this::readFailed);
     }
 
     /** The view is null if the value was read after the attempt began. */
     void complete(LoadAttempt<Entry> attempt, Entry.Encoded value, SourceView view) {
         try {
-            record(attempt.complete(loaded(value, view)));
+            record(attempt.complete(loaded(value, view)), attempt.outage());
         } catch (GroupcacheException e) {
             readFailed(e);
         }
@@ -100,21 +104,25 @@ final class CacheStore {
     /** Stores a value unless its key was invalidated since the view began. It never fails. */
     CompletableFuture<Void> offer(String key, Entry.Encoded value, SourceView view) {
         return group.offer(key, loaded(value, view), view)
-                .thenAccept(this::record)
+                .thenAccept(outcome -> record(outcome, Optional.empty()))
                 .exceptionally(error -> {
                     readFailed(error);
                     return null;
                 });
     }
 
-    void record(LoadOutcome outcome) {
+    void record(LoadOutcome outcome, Optional<String> outage) {
         if (outcome == LoadOutcome.SENT) {
             counts.puts.increment();
         } else if (outcome == LoadOutcome.VIEW_UNSUPPORTED) {
             counts.notCached("it was read in a transaction or with open-in-view, which needs nodes of 0.6 or later");
         } else if (outcome == LoadOutcome.DIRECT) {
             counts.errors.increment();
-            counts.warnOnce("methods run uncached, because no node is available or an entry cannot be read", null);
+            if (outage.isPresent()) {
+                counts.warnOnce("methods run uncached", outage.get());
+            } else {
+                counts.warnOnce("an entry cannot be read, so its method runs uncached until it is replaced");
+            }
         }
     }
 
@@ -170,7 +178,7 @@ final class CacheStore {
         // A shutdown can overtake an offer.
         if (failure.kind() != GroupcacheException.Kind.CLOSED) {
             counts.errors.increment();
-            counts.warnOnce("methods run uncached after a read error (" + failure.kind() + ")", failure);
+            counts.warnOnce("methods run uncached after a read error (" + failure.kind() + ")", failure.getMessage());
         }
         return Optional.empty();
     }

@@ -12,6 +12,7 @@ import java.util.concurrent.ThreadPoolExecutor;
 import java.util.concurrent.TimeUnit;
 import org.springframework.beans.factory.BeanFactory;
 import org.springframework.beans.factory.ObjectProvider;
+import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
 import org.springframework.boot.autoconfigure.AutoConfigurationPackages;
@@ -96,6 +97,12 @@ public final class GroupcacheAutoConfiguration {
             builder.tls();
         }
         return builder.build();
+    }
+
+    /** It runs after all beans were created, so the client has been connecting meanwhile, and before the first call. */
+    @Bean
+    SmartInitializingSingleton groupcacheStartCheck(GroupcacheClient client, GroupcacheProperties properties) {
+        return () -> HealthCheck.runAtStart(client, properties.groups());
     }
 
     /** Not Boot's executor, whose few threads may all be waiting for the futures that these threads complete. */

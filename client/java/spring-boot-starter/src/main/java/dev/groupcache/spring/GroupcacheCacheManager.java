@@ -73,7 +73,6 @@ public final class GroupcacheCacheManager implements CacheManager {
 
     private Group<Entry> open(String name) {
         return client.group(name, codec)
-                .withFallback()
                 .withNearCache(properties.nearCacheSize().toBytes());
     }
 }

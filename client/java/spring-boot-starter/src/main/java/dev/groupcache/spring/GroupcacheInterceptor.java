@@ -136,7 +136,7 @@ final class GroupcacheInterceptor extends CacheInterceptor {
                     // The wrapper may change keys or values, so it cannot be bypassed.
                     String warning = "its wrapper " + cache.getClass().getName()
                             + " makes every caller load for itself, and lets a slow load undo an eviction";
-                    wrapped.store().counts().warnOnce(warning, null);
+                    wrapped.store().counts().warnOnce(warning);
                 }
             }
         }

@@ -146,7 +146,7 @@ final class Read {
     private void begin(LoadAttempt<Entry> given) {
         LoadOutcome outcome = scope.view() == null ? LoadOutcome.SENT : given.outcomeFor(scope.view());
         if (outcome != LoadOutcome.SENT) {
-            store.record(outcome);
+            store.record(outcome, given.outage());
             given.decline();
             return;
         }
@@ -177,7 +177,7 @@ final class Read {
         if (type.accepts(value)) {
             return Optional.of(new SimpleValueWrapper(value));
         }
-        store.counts().warnOnce("an entry is removed, because it is not a " + type.value(), null);
+        store.counts().warnOnce("an entry is removed, because it is not a " + type.value());
         store.remove(List.of(key));
         return Optional.empty();
     }

@@ -1,0 +1,98 @@
+// The first calls of an application: cached if the cache is up, and explained if it is not.
+package dev.groupcache.spring;
+
+import static dev.groupcache.spring.Waiting.eventually;
+import static org.assertj.core.api.Assertions.assertThat;
+
+import ch.qos.logback.classic.Logger;
+import ch.qos.logback.classic.spi.ILoggingEvent;
+import ch.qos.logback.core.AppenderBase;
+import dev.groupcache.GroupcacheClient;
+import dev.groupcache.spring.shop.Methods;
+import java.io.IOException;
+import java.net.InetAddress;
+import java.net.ServerSocket;
+import java.util.List;
+import java.util.Map;
+import java.util.Set;
+import java.util.concurrent.CopyOnWriteArrayList;
+import org.junit.jupiter.api.AfterEach;
+import org.junit.jupiter.api.BeforeEach;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+import org.slf4j.LoggerFactory;
+import org.springframework.context.annotation.AnnotationConfigApplicationContext;
+import org.springframework.core.env.MapPropertySource;
+
+@ExtendWith(Deployment.Shared.class)
+class StartIT {
+    private final String addresses;
+    private final AnnotationConfigApplicationContext context = new AnnotationConfigApplicationContext();
+    private final Logger logger = (Logger) LoggerFactory.getLogger("dev.groupcache.spring");
+    private final List<String> warnings = new CopyOnWriteArrayList<>();
+    private final AppenderBase<ILoggingEvent> appender = new AppenderBase<>() {
+        @Override
+        protected void append(ILoggingEvent event) {
+            warnings.add(event.getFormattedMessage());
+        }
+    };
+
+    StartIT(Deployment deployment) {
+        addresses = deployment.cluster().addresses();
+    }
+
+    @BeforeEach
+    void listen() {
+        appender.start();
+        logger.addAppender(appender);
+    }
+
+    @AfterEach
+    void close() {
+        logger.detachAppender(appender);
+        context.close();
+    }
+
+    @Test
+    void theStartWaitsForAConnectionSoTheFirstCallIsCached() {
+        Methods methods = start(addresses, "spring");
+        assertThat(context.getBean(GroupcacheClient.class).stats().connections())
+                .isPositive();
+        String key = Deployment.newKey();
+        assertThat(methods.get(key, () -> "first")).isEqualTo("first");
+        assertThat(methods.get(key, () -> "second")).isEqualTo("first");
+    }
+
+    @Test
+    void anUnknownGroupIsReportedAtTheStart() {
+        start(addresses, "misspelled");
+        assertThat(warnings).anyMatch(warning -> warning.contains("misspelled"));
+    }
+
+    @Test
+    void aCacheThatHangsStopsNeitherTheStartNorReadsAndIsNamed() throws IOException {
+        try (ServerSocket silent = new ServerSocket(0, 50, InetAddress.getByName("127.0.0.1"))) {
+            String address = "127.0.0.1:" + silent.getLocalPort();
+            Methods methods = start(address, "spring");
+            assertThat(warnings).anyMatch(warning -> warning.startsWith("Group") && warning.contains(address));
+            // On a slow host, the start can end before the first attempt to connect does.
+            GroupcacheClient client = context.getBean(GroupcacheClient.class);
+            eventually().until(() -> {
+                HealthCheck.Result health = HealthCheck.run(client, Set.of("spring"));
+                return health.errors().get("spring").contains("does not respond");
+            });
+            assertThat(methods.get(1, () -> "direct")).isEqualTo("direct");
+            assertThat(warnings)
+                    .anySatisfy(warning -> assertThat(warning).contains("Cache 'a'", address, "does not respond"));
+        }
+    }
+
+    private Methods start(String address, String group) {
+        Map<String, Object> properties =
+                Map.of("groupcache.address", address, "groupcache.group", group, "groupcache.read-timeout", "120s");
+        context.getEnvironment().getPropertySources().addFirst(new MapPropertySource("test", properties));
+        context.register(AutoConfigurationTest.Application.class);
+        context.refresh();
+        return context.getBean(Methods.class);
+    }
+}
