@@ -12,15 +12,41 @@ import dev.groupcache.nodes.TestCluster;
 import dev.groupcache.spring.shop.Shop;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
+import org.junit.jupiter.api.AfterAll;
+import org.junit.jupiter.api.BeforeAll;
+import org.junit.jupiter.api.MethodOrderer;
+import org.junit.jupiter.api.Order;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.TestMethodOrder;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import reactor.core.publisher.Mono;
 
+@TestMethodOrder(MethodOrderer.OrderAnnotation.class)
 class OutageIT {
+    /** A new node caches nothing for one staleness bound. This one only has to cache at some point. */
+    private static final String SHORT_LEASE = """
+            - {name: spring, loader: Caller, nearCache: Leased, loadTimeoutMilliseconds: 60000}
+            invalidation: {stalenessBoundSeconds: 2}
+            """;
+
+    private static TestCluster previousRelease;
+
+    /** It waits for its lease during the first test. */
+    @BeforeAll
+    static void start() {
+        previousRelease = TestCluster.startPreviousRelease(1, Deployment.GROUPS);
+    }
+
+    @AfterAll
+    static void stop() {
+        previousRelease.close();
+    }
+
     @Test
+    @Order(1)
     void readsWorkEvictionsFailAndCachingResumes() {
-        try (TestCluster cluster = TestCluster.start(1, Deployment.GROUPS)) {
+        try (TestCluster cluster = TestCluster.start(1, SHORT_LEASE)) {
             cluster.kill(0);
             try (Shop shop = new Shop(cluster.addresses(), "groupcache.write-timeout=200ms")) {
                 assertReadsRunUncached(shop);
@@ -38,9 +64,9 @@ class OutageIT {
     }
 
     @Test
+    @Order(2)
     void nodesOfThePreviousReleaseCacheOnlyOutsideUnitsOfWork() {
-        try (TestCluster cluster = TestCluster.startPreviousRelease(1, Deployment.GROUPS);
-                Shop shop = new Shop(cluster.addresses())) {
+        try (Shop shop = new Shop(previousRelease.addresses())) {
             Deployment.awaitCaching(shop);
             assertThat(shop.inRequest(() -> shop.methods().get(1, () -> "request")))
                     .isEqualTo("request");
