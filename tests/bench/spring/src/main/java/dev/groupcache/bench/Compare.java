@@ -3,6 +3,8 @@ package dev.groupcache.bench;
 
 import dev.groupcache.nodes.TestCluster;
 import java.io.IOException;
+import java.lang.management.CompilationMXBean;
+import java.lang.management.ManagementFactory;
 import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.time.Duration;
@@ -26,6 +28,11 @@ public final class Compare {
     private static final int KEYS = 1_000;
     private static final int ROUNDS = 5;
     private static final int NODES = 3;
+    private static final int MIN_WARM_UP_HITS = 100_000;
+    // The compiler is done when it has run for less than this share of several rounds in a row.
+    private static final double QUIET_SHARE = 0.02;
+    private static final int QUIET_ROUNDS = 3;
+    private static final Duration MAX_WARM_UP = Duration.ofMinutes(5);
     private static final String VALUE = "v".repeat(100);
     private static final String GROUPS = "- {name: spring, loader: Caller, nearCache: Leased}\n";
 
@@ -109,10 +116,9 @@ public final class Compare {
 
     private static void compare(String hit, Subject ours, Subject theirs, int callers, Duration round)
             throws Exception {
-        // The compiler's CPU time would count as the application's.
         for (Subject subject : List.of(ours, theirs)) {
             fill(subject.users());
-            read(subject.users(), callers, round.multipliedBy(ROUNDS));
+            warmUp(subject.users(), callers, round);
         }
         List<Cost> ourCosts = new ArrayList<>();
         List<Cost> theirCosts = new ArrayList<>();
@@ -123,6 +129,26 @@ public final class Compare {
         Cost our = median(ourCosts);
         Cost their = median(theirCosts);
         System.out.printf("| %s | %d | %s | %s | %.2f |%n", hit, callers, our, their, our.total() / their.total());
+    }
+
+    /**
+     * The compiler's CPU time would count as the application's, and so would the slower code before it is done. A fixed
+     * time would favor the system with the faster server, which gets more calls in it.
+     */
+    private static void warmUp(Users users, int callers, Duration round) throws Exception {
+        CompilationMXBean compiler = ManagementFactory.getCompilationMXBean();
+        long deadline = System.nanoTime() + MAX_WARM_UP.toNanos();
+        long hits = 0;
+        int quietRounds = 0;
+        while (hits < MIN_WARM_UP_HITS || quietRounds < QUIET_ROUNDS) {
+            if (System.nanoTime() > deadline) {
+                throw new IllegalStateException("the JVM has not warmed up after " + hits + " hits; use an idle host");
+            }
+            long before = compiler.getTotalCompilationTime();
+            hits += read(users, callers, round);
+            boolean isQuiet = compiler.getTotalCompilationTime() - before < QUIET_SHARE * round.toMillis();
+            quietRounds = isQuiet ? quietRounds + 1 : 0;
+        }
     }
 
     private static void fill(Users users) {
