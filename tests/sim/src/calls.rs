@@ -14,8 +14,8 @@ use tokio::time::Instant;
 
 use crate::cancellation::Cancellation;
 use crate::checker::{Floor, RECOVERY_TIME, RecordedAnswer, WriteRecord};
-use crate::compression;
 use crate::shared::Shared;
+use crate::values;
 use crate::workload::{CallSpec, Operation};
 
 /// With at least this timeout, in milliseconds, a Remove can succeed although a node cannot be reached.
@@ -275,7 +275,7 @@ impl Call {
             Operation::Set => {
                 // Recorded here and not in `begin`: a frozen node receives the Set only now.
                 self.shared.checker.lock().record_set(key, counter);
-                let value = compression::value(&self.shared.plan, key, counter);
+                let value = values::value(&self.shared.plan, key, counter);
                 client.set(self.shared.keys[key].clone(), value, deadline).await
             }
             Operation::Remove | Operation::Get | Operation::Fill => {

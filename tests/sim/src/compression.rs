@@ -1,4 +1,4 @@
-//! Compresses a node's entries with dictionaries that are replaced at random moments, and defines the values of a run.
+//! Compresses a node's entries with dictionaries that are replaced at random moments.
 //!
 //! It takes the place of `groupcache-compression`, whose thread and zstd would make a run slow and not reproducible.
 
@@ -6,36 +6,18 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
-use bytes::Bytes;
 use groupcache_group::compression::caches_of;
 use groupcache_group::groups::Groups;
 use groupcache_store::cache::{Dictionary, Form};
 use tokio::time::sleep;
 
-use crate::plan::{GROUP, Plan};
+use crate::plan::GROUP;
 use crate::rng::SeededRng;
 use crate::shared::Shared;
-
-/// A long value repeats its counter and its key, which take this much.
-const PATTERN_BYTES: usize = 16;
+use crate::values::PATTERN_BYTES;
 
 /// The longest time between two changes at a node, in milliseconds.
 const MAX_PAUSE: u64 = 20;
-
-/// The value of a key with this counter. With compression, it has 64 to 176 bytes, and names its key.
-pub(crate) fn value(plan: &Plan, key: usize, counter: u64) -> Bytes {
-    if !plan.compresses {
-        return Bytes::copy_from_slice(&counter.to_le_bytes());
-    }
-    let pattern = [counter.to_le_bytes(), (key as u64).to_le_bytes()].concat();
-    Bytes::from(pattern.repeat(4 + (counter % 8) as usize))
-}
-
-/// The counter of a value; `None` unless the bytes are exactly a value of this key.
-pub(crate) fn counter(plan: &Plan, key: usize, bytes: &[u8]) -> Option<u64> {
-    let counter = u64::from_le_bytes(*bytes.first_chunk::<8>()?);
-    (value(plan, key, counter)[..] == *bytes).then_some(counter)
-}
 
 /// Stores a value's pattern once, with a mask. Another dictionary reads that without an error, as a wrong value.
 struct MaskedPattern {

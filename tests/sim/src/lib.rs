@@ -34,6 +34,7 @@ pub mod snapshot;
 pub mod stats;
 mod suspensions;
 pub mod tags;
+mod values;
 #[cfg(feature = "wire")]
 pub mod wire;
 pub mod workload;

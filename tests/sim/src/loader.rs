@@ -14,7 +14,7 @@ use tokio::time::sleep;
 
 use crate::database::{LoadOutcome, RunningLoad};
 use crate::shared::Shared;
-use crate::{compression, tags};
+use crate::{tags, values};
 
 /// The loader of one node.
 #[derive(Debug)]
@@ -87,7 +87,7 @@ impl Loader for SourceLoader {
             if self.shared.plan.is_absent(counter) {
                 return Ok(Loaded::not_found());
             }
-            Ok(Loaded::value(compression::value(&self.shared.plan, key, counter)))
+            Ok(Loaded::value(values::value(&self.shared.plan, key, counter)))
         })
     }
 

@@ -7,10 +7,10 @@ use groupcache_group::value::Key;
 use parking_lot::Mutex;
 
 use crate::checker::Checker;
-use crate::compression;
 use crate::database::Database;
 use crate::journal::Journal;
 use crate::plan::{MAX_NODES, Plan};
+use crate::values;
 
 /// The environment of the nodes. None of its locks is held across an await, or while another one is taken, except the
 /// journal's, which may be taken last.
@@ -85,7 +85,7 @@ impl Shared {
     #[must_use]
     pub fn counter_of(&self, key: usize, value: Option<&[u8]>) -> u64 {
         match value {
-            Some(bytes) => compression::counter(&self.plan, key, bytes).unwrap_or_else(|| {
+            Some(bytes) => values::counter(&self.plan, key, bytes).unwrap_or_else(|| {
                 let what = format!("key-{key} never had the value {}", bytes.escape_ascii());
                 self.checker.lock().report_violation(self.now(), "value", what);
                 u64::MAX

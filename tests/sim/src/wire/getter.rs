@@ -2,14 +2,14 @@
 
 use bytes::Bytes;
 
-use crate::compression;
 use crate::plan::OPERATOR;
 use crate::shared::Shared;
+use crate::values;
 
 /// The current value of a key; `None` if it is deleted.
 pub(super) fn read(shared: &Shared, key: usize) -> Option<Bytes> {
     let counter = shared.database.lock().newest(key, |_| true).unwrap_or(0);
     shared.note("a client loads", OPERATOR, key as u64, counter);
     shared.checker.lock().stats.getter_loads += 1;
-    if shared.plan.is_absent(counter) { None } else { Some(compression::value(&shared.plan, key, counter)) }
+    if shared.plan.is_absent(counter) { None } else { Some(values::value(&shared.plan, key, counter)) }
 }
