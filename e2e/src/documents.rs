@@ -46,7 +46,7 @@ struct SourceState {
 }
 
 impl Documents {
-    /// Starts a source whose documents have this many fields, of about 30 bytes each.
+    /// Starts a source whose documents have this many fields, of about 25 bytes each.
     ///
     /// # Errors
     /// When no port is free.
@@ -131,14 +131,14 @@ impl SourceState {
     }
 }
 
-/// A field with each of its values: counts, flags, dates or one of a few words.
+/// A field with each of its values: counts, flags, dates or words.
 fn choices(seed: u64) -> Vec<String> {
-    let name = word(seed, 18);
+    let name = word(seed, 13);
     let value = |choice: u64| match noise::number(seed) % 4 {
         0 => (choice * 37).to_string(),
         1 => choice.is_multiple_of(2).to_string(),
         2 => format!(r#""2024-{:02}-{:02}""#, 1 + choice % 12, 1 + choice / 12),
-        _ => format!(r#""{}""#, word(noise::number(seed) ^ (choice % 2), 7)),
+        _ => format!(r#""{}""#, word(noise::number(seed) ^ choice, 10)),
     };
     (0..CHOICES).map(|choice| format!(r#","{name}":{}"#, value(choice))).collect()
 }

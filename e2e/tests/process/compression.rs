@@ -29,7 +29,7 @@ const PLAIN: &str = "plain";
 const MAX_BYTES: u64 = 2 << 20;
 
 /// Documents of 3 KB.
-const FIELDS: u64 = 100;
+const FIELDS: u64 = 120;
 /// The keys that are loaded between two looks at the metrics.
 const KEYS_PER_STEP: usize = 200;
 /// A handoff sends the most used keys first. These are too few to build a dictionary from.

@@ -30,7 +30,7 @@ const MAX_KIB: u64 = 128 << 10;
 const CACHE_BYTES: u64 = 89 << 20;
 const LIMIT: Duration = Duration::from_secs(300);
 
-const READERS: usize = 4;
+const READERS: usize = 12;
 const KEYS_PER_STEP: u64 = 2_000;
 /// One in this many keys is looked for. It is a prime, so that they are in all groups.
 const SAMPLE_STEP: usize = 11;
@@ -133,7 +133,7 @@ fn share_used(metrics: &Metrics) -> Result<f64> {
     Ok(metrics.total("cache_bytes")? / CACHE_BYTES as f64)
 }
 
-/// Replaces the only node as a rollout does: a new one joins, and the old one drains. Returns the old one's peak in KiB.
+/// Replaces the only node as a rollout does: a new one joins, and the old one drains. Returns that one's peak in KiB.
 fn replace(nodes: &mut Nodes, name: &str, binary: &Path) -> Result<u64> {
     nodes.nodes.push(Node::on_loopback(name)?);
     nodes.launch_binary(binary, 1)?;
@@ -222,7 +222,8 @@ fn train_with_half_a_core(name: &str) -> Result<String> {
     // Declared first, so that they outlive the nodes.
     let mut cgroups = Vec::new();
     let application = Application::start(1)?;
-    let mut nodes = Nodes::start_as(&FLAGS, name, 3, &application.configuration())?;
+    let mut nodes = Nodes::join_in_zones_as(&FLAGS, &["east"; 3], name, &application.configuration())?;
+    wait_for_owners(&nodes, 3, &[0, 1, 2])?;
     nodes.wait_serving()?;
     let [kind, _] = KINDS;
     let loaded = application.fill(&nodes, kind, 0, |metrics| Ok(share_used(metrics)? > 0.85))?;
