@@ -31,11 +31,14 @@ const HANDOFF: &str = "handoff";
 const SECTIONS: [&str; 7] = [MAIN, MIXES, COSTS, GO_CLIENT, CAPACITY, OVERLOAD, GOODPUT];
 
 /// The other values of `--only`. Validated here because the benchmark binary takes minutes to build.
-const OTHERS: [&str; 17] = [
+const OTHERS: [&str; 22] = [
     "hit",
     "memory",
     "entries",
     "loads",
+    "value-entries",
+    "value-loads",
+    "value-hits",
     "full",
     "wire",
     "languages",
@@ -46,6 +49,8 @@ const OTHERS: [&str; 17] = [
     "owner",
     "cluster",
     "changes",
+    "forwarded",
+    "forwarded-large",
     "scripts",
     PYTHON_CLIENT,
     HANDOFF,
@@ -72,19 +77,22 @@ pub(crate) struct BenchCommand {
     /// Measure this node binary in the benchmarks that start node processes
     #[arg(long, value_name = "PROGRAM", conflicts_with = "write")]
     node: Option<PathBuf>,
-    /// Compare with this node binary, such as an earlier release, in `mixes` and `full`
+    /// Compare with this node binary, such as an earlier release, in `mixes`, `full`, `value-*` and `forwarded*`
     #[arg(long, value_name = "PROGRAM", conflicts_with = "write")]
     baseline_node: Option<PathBuf>,
-    /// Compare with this binary of Redis or Valkey in `capacity`, `entries`, `loads` and `full`
+    /// Compare with this binary of Redis or Valkey in `capacity`, `entries`, `loads`, `value-*` and `full`
     #[arg(long, value_name = "PROGRAM")]
     redis: Option<PathBuf>,
     /// Also replay this trace in `capacity` and `loads`: each key is a big-endian word of 4 bytes. Repeatable
     #[arg(long, value_name = "FILE")]
     trace: Vec<PathBuf>,
+    /// Also measure the values of this file, one per line, in `capacity` and `value-*`. Repeatable
+    #[arg(long, value_name = "FILE")]
+    values: Vec<PathBuf>,
     /// Output format of each benchmark
     #[arg(long, value_enum, default_value_t = Output::Text)]
     output: Output,
-    /// Replace the results in docs/performance.md and the README. All of them take about 25 minutes, and need root
+    /// Replace the results in docs/performance.md and the README. All of them take about 35 minutes, and need root
     #[arg(long, conflicts_with_all = ["quick", "output"])]
     write: bool,
 }

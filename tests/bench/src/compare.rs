@@ -1,7 +1,7 @@
 //! Benchmarks this cache against others, in interleaved rounds with the same keys, values and callers.
 //!
 //! * `workloads`: the workloads and systems under test. `rounds`: runs the rounds, and computes medians and ratios.
-//! * `process`: starts drivers and servers. `connections` and `calls`: the load generators.
+//! * `process`: starts drivers and servers. `connections`, `paced` and `calls`: the load generators.
 //! * [`command`]: the command line. `table`: formats the results. `summary`: selects those for the README.
 //! * [`goodput`]: a node alone, beyond its capacity. [`handoff`]: hits while entries move between two nodes.
 
@@ -19,6 +19,7 @@ pub mod command;
 mod connections;
 pub mod goodput;
 pub mod handoff;
+mod paced;
 mod process;
 mod protocol;
 pub mod rounds;
@@ -37,6 +38,12 @@ pub enum Row {
     Entries,
     /// The loads per 100 reads of one server with a memory limit.
     Loads,
+    /// The entries that one server holds of each `--values` file, and of random bytes.
+    ValueEntries,
+    /// The loads per 100 Zipf reads of those values.
+    ValueLoads,
+    /// The CPU time of one server for a hit of those values, when it is full and when they fit.
+    ValueHits,
     /// The CPU time of one server for a SET of a large value, for which it has to evict.
     Full,
     /// Gets from one node or server over the network.
@@ -59,6 +66,10 @@ pub enum Row {
     Changes,
     /// The CPU time of all servers for reads and writes, relative to Redis Cluster.
     Costs,
+    /// Small Gets through any node, beside Redis Cluster and twemproxy: CPU time, and latency at a low rate.
+    Forwarded,
+    /// Large Gets through any node: CPU time, and the latency of small Gets beside them.
+    ForwardedLarge,
     /// The time until a Lua script that breaks a limit is stopped.
     Scripts,
 }
@@ -80,13 +91,17 @@ pub struct Settings {
     pub languages: Option<PathBuf>,
     /// The node binary for the rows that measure node processes.
     pub node: Option<PathBuf>,
-    /// Another node binary, with which [`Row::Full`] compares in place of Redis.
+    /// Another node binary, to which the rows that measure it relate their ratios.
     pub baseline_node: Option<PathBuf>,
-    /// The binary of Redis or Valkey for [`Row::Entries`], [`Row::Loads`] and [`Row::Full`].
+    /// The binary of Redis or Valkey for the rows with a memory limit.
     pub redis: PathBuf,
     /// Recorded traces for [`Row::Loads`].
     pub traces: Vec<PathBuf>,
-    /// The numbers of servers for [`Row::Costs`].
+    /// Files of values for [`Row::ValueEntries`], [`Row::ValueLoads`] and [`Row::ValueHits`].
+    pub values: Vec<PathBuf>,
+    /// The memory limit for those rows.
+    pub values_mib: usize,
+    /// The numbers of servers for [`Row::Costs`] and [`Row::Forwarded`].
     pub cluster_sizes: Vec<usize>,
 }
 

@@ -136,6 +136,9 @@ const STORE_PACKAGES: &[Package] = &[
     Package { name: "memcached", probe: "memcached", why: "is compared with the cache" },
 ];
 
+const TWEMPROXY: Package =
+    Package { name: "nutcracker", probe: "nutcracker", why: "is twemproxy, which is compared with a hop" };
+
 const NGINX: Package =
     Package { name: "nginx-light", probe: "nginx", why: "is a loader, and a proxy in front of one" };
 
@@ -294,6 +297,14 @@ pub fn ensure_rails_and_laravel(progress: &Progress) -> Result<()> {
 /// When one of them cannot be installed.
 pub fn ensure_stores(progress: &Progress) -> Result<()> {
     apt::ensure(STORE_PACKAGES, progress)
+}
+
+/// Installs twemproxy if missing.
+///
+/// # Errors
+/// When it cannot be installed.
+pub fn ensure_twemproxy(progress: &Progress) -> Result<()> {
+    apt::ensure(&[TWEMPROXY], progress)
 }
 
 /// Installs skopeo if missing.

@@ -19,8 +19,14 @@ pub(super) const SUMMARY: &str = "summary.md";
 /// The rows of the main table, besides `cluster`, whose fifty nodes take half a minute to start.
 const QUICK_ROWS: [&str; 7] = ["hit", "memory", "wire", "many", "shared", "traces", "owner"];
 
-/// The rows that measure node processes, and need no Go.
+/// The rows that measure node processes, and need no Go. So do the next two lists.
 const NODE_ROWS: [&str; 5] = ["entries", "loads", "full", COSTS, "scripts"];
+
+/// The rows that take `--values`.
+const VALUE_ROWS: [&str; 3] = ["value-entries", "value-loads", "value-hits"];
+
+/// The rows that compare with twemproxy.
+const PROXY_ROWS: [&str; 2] = ["forwarded", "forwarded-large"];
 
 const ROUNDS: u32 = 5;
 const MIX_ROUNDS: u32 = 3;
@@ -45,12 +51,15 @@ impl<'a> Commands<'a> {
         Ok(match name {
             MAIN => vec![self.main_table()?],
             MIXES => vec![self.mixes()?],
-            COSTS => vec![self.costs()?],
+            COSTS => vec![self.costs(&[COSTS])?, self.costs(&PROXY_ROWS)?],
             GO_CLIENT => vec![
                 self.go_client(ROUNDS, &["-nodes=3"])?,
                 self.go_client(ROUNDS, &["-nodes=12", "-only=uniform,zipf", "-header=false"])?,
             ],
-            CAPACITY => vec![self.capacity()?],
+            CAPACITY => {
+                let rounds = self.rounds(ROUNDS);
+                vec![self.capacity(&["entries", "loads"], 1)?, self.capacity(&VALUE_ROWS, rounds)?]
+            }
             OVERLOAD => vec![self.overload()?],
             GOODPUT => vec![self.goodput()?],
             PYTHON_CLIENT => vec![self.python_client()?],
@@ -87,14 +96,14 @@ impl<'a> Commands<'a> {
         Ok(bench)
     }
 
-    fn costs(&mut self) -> Result<Command> {
-        let mut bench = self.comparison(&[COSTS], self.rounds(ROUNDS))?;
+    fn costs(&mut self, rows: &[&str]) -> Result<Command> {
+        let mut bench = self.comparison(rows, self.rounds(ROUNDS))?;
         bench.arg("--compact");
         Ok(bench)
     }
 
-    fn capacity(&mut self) -> Result<Command> {
-        let mut bench = self.comparison(&["entries", "loads"], 1)?;
+    fn capacity(&mut self, rows: &[&str], rounds: u32) -> Result<Command> {
+        let mut bench = self.comparison(rows, rounds)?;
         bench.arg("--compact");
         if self.options.redis.is_none() {
             // It needs less memory per entry than Debian's Redis.
@@ -158,7 +167,11 @@ impl<'a> Commands<'a> {
         tools::ensure_stores(self.progress)?;
         let mut bench = self.rust_benchmark("compare")?;
         bench.args(["--rounds", &rounds.to_string(), "--only", &rows.join(",")]);
-        if rows.iter().all(|row| NODE_ROWS.contains(row)) {
+        let has_proxy = rows.iter().any(|row| PROXY_ROWS.contains(row));
+        if has_proxy {
+            tools::ensure_twemproxy(self.progress)?;
+        }
+        if has_proxy || rows.iter().all(|row| NODE_ROWS.contains(row) || VALUE_ROWS.contains(row)) {
             bench.arg("--node").arg(self.node()?);
         } else {
             bench.arg("--go").arg(go_bench::ensure_built(self.progress)?);
@@ -174,6 +187,9 @@ impl<'a> Commands<'a> {
         }
         for trace in &self.options.trace {
             bench.arg("--trace").arg(trace);
+        }
+        for file in &self.options.values {
+            bench.arg("--values").arg(file);
         }
         if self.options.quick {
             bench.arg("--quick");

@@ -39,20 +39,26 @@ pub struct Compare {
     /// The directory with the binary and the libraries of e2e/languages. Without it, the `languages` row is skipped
     #[arg(long, value_name = "FOLDER")]
     languages: Option<PathBuf>,
-    /// The node binary for the rows `entries`, `loads`, `full`, `scripts` and `costs` (which needs redis-server 7).
-    /// Without it, they are skipped
+    /// The node binary for the rows `entries`, `loads`, `value-*`, `full`, `scripts`, `costs` (which needs
+    /// redis-server 7) and `forwarded*` (which also need nutcracker). Without it, they are skipped
     #[arg(long, value_name = "PROGRAM")]
     node: Option<PathBuf>,
-    /// Another node binary, such as an earlier release, with which the `full` row compares in place of Redis
+    /// Another node binary, such as an earlier release, with which `value-*`, `full` and `forwarded*` compare
     #[arg(long, value_name = "PROGRAM")]
     baseline_node: Option<PathBuf>,
-    /// The binary of Redis or Valkey for the rows `entries`, `loads` and `full`
+    /// The binary of Redis or Valkey for the rows `entries`, `loads`, `value-*` and `full`
     #[arg(long, value_name = "PROGRAM", default_value = "redis-server")]
     redis: PathBuf,
     /// Also replay this trace in the `loads` row: each key is a big-endian word of 4 bytes. Repeatable
     #[arg(long, value_name = "FILE")]
     trace: Vec<PathBuf>,
-    /// The numbers of servers in the `costs` row
+    /// Also measure the values of this file in the rows `value-*`: one per line, and 4 MB in all. Repeatable
+    #[arg(long, value_name = "FILE")]
+    values: Vec<PathBuf>,
+    /// The memory limit in the rows `value-*`
+    #[arg(long, value_name = "MIB", default_value_t = 128, value_parser = clap::value_parser!(u16).range(32..))]
+    values_mib: u16,
+    /// The numbers of servers in the rows `costs` and `forwarded`
     #[arg(long, value_delimiter = ',', default_value = "3,12", value_parser = clap::value_parser!(u8).range(2..=32))]
     cluster_sizes: Vec<u8>,
     /// Print one line for each workload, with only the medians
@@ -76,9 +82,16 @@ impl Compare {
             // Its fifty nodes need half a minute to start and to connect.
             Row::Cluster => self.quick,
             Row::Languages => self.languages.is_none(),
-            Row::Entries | Row::Loads | Row::Full | Row::Costs | Row::Scripts => {
-                self.quick || self.node.is_none()
-            }
+            Row::Entries
+            | Row::Loads
+            | Row::ValueEntries
+            | Row::ValueLoads
+            | Row::ValueHits
+            | Row::Full
+            | Row::Costs
+            | Row::Forwarded
+            | Row::ForwardedLarge
+            | Row::Scripts => self.quick || self.node.is_none(),
             _ => false,
         };
         let only = match self.only.as_slice() {
@@ -97,6 +110,8 @@ impl Compare {
             baseline_node: self.baseline_node.clone(),
             redis: self.redis.clone(),
             traces: self.trace.clone(),
+            values: self.values.clone(),
+            values_mib: self.values_mib.into(),
             cluster_sizes: self.cluster_sizes.iter().copied().map(usize::from).collect(),
         };
         let caption = caption(&settings);
@@ -109,7 +124,7 @@ impl Compare {
         if json {
             println!("{}", serde_json::to_string(&workloads)?);
         } else if self.compact {
-            println!("{}\n{caption}", table::compact(&workloads));
+            println!("{}\n{caption}\n", table::compact(&workloads));
         } else {
             println!("{}\n{caption}", table::table(&workloads));
         }
@@ -120,9 +135,10 @@ impl Compare {
 /// The number of rounds and the versions of the other servers, for the line below the table.
 fn caption(settings: &Settings) -> String {
     let has = |row: Row| settings.only.contains(&row);
-    let has_capacity = has(Row::Entries) || has(Row::Loads);
+    let has_capacity = [Row::Entries, Row::Loads, Row::ValueEntries, Row::ValueLoads].into_iter().any(has);
+    let has_proxy = has(Row::Forwarded) || has(Row::ForwardedLarge);
     let mut servers = Vec::new();
-    if settings.go.is_some() || has(Row::Costs) {
+    if settings.go.is_some() || has(Row::Costs) || has_proxy {
         servers.push(version(Path::new("redis-server"), "v="));
     }
     if has_capacity {

@@ -19,9 +19,6 @@ use crate::driver::{Round, timed};
 /// The number of different requests, which are repeated.
 pub(super) const REQUESTS: usize = 20_000;
 
-/// The buffer for responses: the largest has many keys.
-const BUFFER: usize = 64 << 10;
-
 /// The bytes of one or more requests that are sent together, and the keys of the expected values.
 #[derive(Debug)]
 pub(super) struct Request {
@@ -58,7 +55,7 @@ impl Connections {
         targets: impl IntoIterator<Item = (SocketAddr, Arc<[Request]>)>,
     ) -> anyhow::Result<Self> {
         let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build()?;
-        let buffer = BUFFER + if let Protocol::RedisLarge { bytes } = protocol { bytes } else { 0 };
+        let buffer = protocol.buffer_bytes();
         let connect = async |(at, (address, requests)): (usize, (SocketAddr, Arc<[Request]>))| {
             let stream =
                 TcpStream::connect(address).await.with_context(|| format!("connecting to {address}"))?;
@@ -145,13 +142,18 @@ impl Connection {
 
 /// Stores all keys in a server.
 pub(super) fn store(protocol: Protocol, address: SocketAddr, keys: usize) -> anyhow::Result<()> {
+    store_keys(protocol, address, &Vec::from_iter(0..u32::try_from(keys)?))
+}
+
+/// Stores the keys with these indexes in a server.
+pub(super) fn store_keys(protocol: Protocol, address: SocketAddr, indexes: &[u32]) -> anyhow::Result<()> {
     use std::io::{Read, Write};
     let mut stream = std::net::TcpStream::connect(address)?;
-    for first in (0..keys).step_by(1_000) {
+    for indexes in indexes.chunks(1_000) {
         let mut requests = Vec::new();
         let mut expected = Vec::<u8>::new();
-        for index in first..keys.min(first + 1_000) {
-            let (request, response) = protocol.set(index)?;
+        for index in indexes {
+            let (request, response) = protocol.set(*index as usize)?;
             requests.extend(request);
             expected.extend(response);
         }

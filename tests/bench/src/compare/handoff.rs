@@ -18,7 +18,8 @@ use serde_json::json;
 use crate::compare::process::ChildProcess;
 use crate::compare::workloads::capacity::client::Client;
 use crate::compare::workloads::capacity::server::metric;
-use crate::compare::workloads::capacity::source::{SizedKey, Source};
+use crate::compare::workloads::capacity::source::Source;
+use crate::compare::workloads::capacity::values::{SizedKey, Values};
 use crate::compare::workloads::costs::servers::{http_get, retry};
 
 /// More than an entry takes besides its value.
@@ -77,7 +78,7 @@ impl Handoff {
     }
 
     fn measure(&self) -> anyhow::Result<[Phase; 3]> {
-        let source = Source::start()?;
+        let source = Source::start(Values::Random)?;
         let folder = tempfile::tempdir()?;
         self.write_files(folder.path(), source.address)?;
         let mut first = Node::start(&self.node, folder.path(), None)?;
@@ -122,7 +123,7 @@ impl Handoff {
         let value_bytes = self.value_bytes as usize;
         let keys: Vec<SizedKey> =
             (0..self.entries.into()).map(|number| SizedKey { number, value_bytes }).collect();
-        let mut client = Client::connect(node)?;
+        let mut client = Client::connect(node, Values::Random)?;
         for batch in keys.chunks((BATCH_BYTES / value_bytes).clamp(1, BATCH_KEYS)) {
             client.redis_set("items:", batch)?;
         }
@@ -181,7 +182,7 @@ fn time_hits(
 }
 
 fn p99_of_hits(node: SocketAddr, is_done: &AtomicBool) -> anyhow::Result<Duration> {
-    let mut client = Client::connect(node)?;
+    let mut client = Client::connect(node, Values::Random)?;
     let mut times = Vec::new();
     while times.is_empty() || !is_done.load(Ordering::Relaxed) {
         let sent = Instant::now();

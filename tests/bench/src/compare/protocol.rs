@@ -9,6 +9,9 @@ use crate::keys;
 /// The maximum number of headers in a response. All systems under test send fewer.
 const MAX_HEADERS: usize = 32;
 
+/// The buffer for responses: the largest has many keys.
+const BUFFER: usize = 64 << 10;
+
 /// A protocol of a server.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(super) enum Protocol {
@@ -31,6 +34,11 @@ pub(super) fn redis_key(index: usize) -> String {
 }
 
 impl Protocol {
+    /// The size of a buffer for responses.
+    pub(super) fn buffer_bytes(self) -> usize {
+        BUFFER + if let Protocol::RedisLarge { bytes } = self { bytes } else { 0 }
+    }
+
     /// One request for each of these keys, one after the other.
     pub(super) fn gets(self, indexes: &[u32]) -> Vec<u8> {
         let get = |index: &u32| {

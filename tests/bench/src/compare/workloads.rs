@@ -33,6 +33,9 @@ const GO_GROUPCACHES: [(GoLibrary, &str); 3] = [
 /// The baseline of most workloads.
 const GOLANG: &str = "golang/groupcache";
 
+/// The binary of `--baseline-node`.
+const BASELINE_NODE: &str = "the baseline node";
+
 /// The lookup with which a node serves hits. It uses the same store as `Group::get`.
 const CACHED: &str = "this cache, Group::cached";
 
@@ -53,6 +56,10 @@ pub(super) fn measure(bench: &Bench, row: Row, done: &mut dyn FnMut(Workload)) -
         Row::Memory => memory(bench).map(done),
         Row::Entries => capacity::entries(bench, done),
         Row::Loads => capacity::loads(bench, done),
+        Row::ValueEntries => capacity::compression::entries(bench, done),
+        // It was measured together with that row.
+        Row::ValueHits if bench.settings.only.contains(&Row::ValueLoads) => Ok(()),
+        Row::ValueLoads | Row::ValueHits => capacity::compression::reads(bench, done),
         Row::Full => capacity::sets::measure(bench, done),
         Row::Wire => wire::gets(bench, done),
         Row::Languages => languages::measure(bench, done),
@@ -64,6 +71,8 @@ pub(super) fn measure(bench: &Bench, row: Row, done: &mut dyn FnMut(Workload)) -
         Row::Cluster => owner::clusters(bench).map(done),
         Row::Changes => writes::measure(bench, done),
         Row::Costs => costs::measure(bench, done),
+        Row::Forwarded => costs::forwarded::small_values(bench, done),
+        Row::ForwardedLarge => costs::forwarded::large_values(bench, done),
         Row::Scripts => costs::scripts::measure(bench).map(done),
     }
 }

@@ -33,12 +33,13 @@ pub(crate) struct Package {
 }
 
 /// The services of packages. Commands start their own processes instead.
-const SERVICES: [(&str, &str); 9] = [
+const SERVICES: [(&str, &str); 10] = [
     ("containerd", "containerd.service"),
     ("docker-registry", "docker-registry.service"),
     ("etcd-server", "etcd.service"),
     ("memcached", "memcached.service"),
     ("nginx-light", "nginx.service"),
+    ("nutcracker", "nutcracker.service"),
     ("pgbouncer", "pgbouncer.service"),
     ("postgresql", "postgresql.service"),
     ("prometheus", "prometheus.service"),

@@ -8,13 +8,18 @@ use rand::{RngExt, SeedableRng};
 use crate::compare::Bench;
 use crate::compare::rounds::{SystemResult, Workload};
 use crate::compare::workloads::capacity::server::{GroupKind, Server, System};
-use crate::compare::workloads::capacity::source::{SizedKey, Source};
+use crate::compare::workloads::capacity::source::Source;
+use crate::compare::workloads::capacity::values::{SizedKey, Values};
 use crate::trace;
 
 pub(crate) mod client;
+pub(super) mod compression;
+mod hits;
 pub(crate) mod server;
 pub(super) mod sets;
 pub(crate) mod source;
+mod subject;
+pub(crate) mod values;
 
 /// The memory limits of the two rows. The second is small, so that short traces exceed it.
 const ENTRIES_MIB: usize = 256;
@@ -41,11 +46,13 @@ struct Batch {
 
 pub(super) fn entries(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::Result<()> {
     for (size, value_bytes) in VALUE_SIZES {
-        let count =
-            |system| fill(Server::start(bench, system, ENTRIES_MIB, GroupKind::KeyValue)?, value_bytes);
-        let counts = [count(System::Node)?, count(System::Redis)?, count(System::Memcached)?];
+        let mut counts = Vec::new();
+        for system in [System::Node, System::Redis, System::Memcached] {
+            let server = Server::start(bench, system, ENTRIES_MIB, GroupKind::KeyValue, Values::Random)?;
+            counts.push((system, fill(server, value_bytes)?));
+        }
         let name = format!("Entries in {ENTRIES_MIB} MiB, values of {size}");
-        done(workload(bench, name, "entries", counts, System::Redis));
+        done(workload(bench, name, "entries", &counts, System::Redis));
     }
     Ok(())
 }
@@ -93,15 +100,17 @@ fn shifting_demand() -> Vec<Batch> {
     (0..GROUPS * BATCHES_PER_TURN).map(batch).collect()
 }
 
-/// Draws from a group's keys, by inverting the continuous form of the distribution.
+/// Draws from a group's keys.
 fn zipf_batch(random: &mut SmallRng, group: usize, keys: u64, value_bytes: usize) -> Batch {
+    let draw = |_| SizedKey { number: group as u64 * keys + zipf_rank(random, keys), value_bytes };
+    Batch { group, keys: (0..batch_keys(value_bytes)).map(draw).collect() }
+}
+
+/// Draws by inverting the continuous form of the distribution.
+fn zipf_rank(random: &mut SmallRng, keys: u64) -> u64 {
     let power = 1.0 - ZIPF_EXPONENT;
     let range = (keys as f64).powf(power) - 1.0;
-    let draw = |_| {
-        let rank = (random.random::<f64>() * range + 1.0).powf(power.recip());
-        SizedKey { number: group as u64 * keys + rank as u64, value_bytes }
-    };
-    Batch { group, keys: (0..batch_keys(value_bytes)).map(draw).collect() }
+    (random.random::<f64>() * range + 1.0).powf(power.recip()) as u64
 }
 
 fn batch_keys(value_bytes: usize) -> usize {
@@ -113,17 +122,12 @@ fn replay(bench: &Bench, name: &str, batches: &[Batch]) -> anyhow::Result<Worklo
     let reads: usize = batches.iter().map(|batch| batch.keys.len()).sum();
     let groups = batches.iter().map(|batch| batch.group + 1).max().unwrap_or(1);
     let count = |system| {
-        let source = Source::start()?;
+        let source = Source::start(Values::Random)?;
         let kind = GroupKind::ReadThrough { groups, loader: source.address };
-        let mut server = Server::start(bench, system, LOADS_MIB, kind)?;
+        let mut server = Server::start(bench, system, LOADS_MIB, kind, Values::Random)?;
         let mut misses = 0;
         for batch in batches {
-            let mut missing = server.get(batch.group, &batch.keys)?;
-            // A node also loads a key once that occurs twice in a request.
-            missing.sort_unstable();
-            missing.dedup();
-            misses += missing.len();
-            server.set(&missing)?;
+            misses += server.read(batch.group, &batch.keys)?;
         }
         anyhow::Ok((misses + source.loads()) as f64 * 100.0 / reads as f64)
     };
@@ -131,14 +135,23 @@ fn replay(bench: &Bench, name: &str, batches: &[Batch]) -> anyhow::Result<Worklo
     let memcached = count(System::Memcached)?;
     let baseline = if redis <= memcached { System::Redis } else { System::Memcached };
     let name = format!("Loads per 100 reads in {LOADS_MIB} MiB, {name} (lower is better)");
-    Ok(workload(bench, name, "loads", [count(System::Node)?, redis, memcached], baseline))
+    let counts =
+        [(System::Node, count(System::Node)?), (System::Redis, redis), (System::Memcached, memcached)];
+    Ok(workload(bench, name, "loads", &counts, baseline))
 }
 
-/// `counts` are in the order of [`System::ALL`].
-fn workload(bench: &Bench, name: String, unit: &'static str, counts: [f64; 3], baseline: System) -> Workload {
-    let result = |(system, count): (System, f64)| SystemResult {
+fn workload(
+    bench: &Bench,
+    name: String,
+    unit: &'static str,
+    counts: &[(System, f64)],
+    baseline: System,
+) -> Workload {
+    let reference =
+        counts.iter().find(|(system, _)| *system == baseline).map_or(f64::NAN, |(_, count)| *count);
+    let result = |&(system, count): &(System, f64)| SystemResult {
         name: system.name(bench),
-        ratio: count / counts[baseline as usize],
+        ratio: count / reference,
         is_reference: system == baseline,
         median: count,
         spread: (count, count),
@@ -146,5 +159,5 @@ fn workload(bench: &Bench, name: String, unit: &'static str, counts: [f64; 3], b
         client_us: None,
         peer_calls: None,
     };
-    Workload { name, unit, systems: System::ALL.into_iter().zip(counts).map(result).collect() }
+    Workload { name, unit, systems: counts.iter().map(result).collect() }
 }

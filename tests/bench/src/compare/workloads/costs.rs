@@ -8,15 +8,17 @@ use anyhow::Context;
 use crate::compare::Bench;
 use crate::compare::connections::{Connections, requests};
 use crate::compare::protocol::{Protocol, command};
-use crate::compare::rounds::{self, Reading, SystemUnderTest, Workload};
+use crate::compare::rounds::{self, SystemUnderTest, Workload};
 use crate::compare::workloads::costs::servers::{ONE_COPY, READ_THROUGH, Servers, TWO_COPIES};
 use crate::compare::workloads::wire::{CLIENTS, PIPELINE, REDIS};
 use crate::keys;
 
+pub(super) mod forwarded;
 mod nodes;
 mod redis_cluster;
 pub(super) mod scripts;
 pub(crate) mod servers;
+mod twemproxy;
 
 const REDIS_CLUSTER: &str = "Redis Cluster";
 const WITH_REPLICAS: &str = "Redis Cluster, replicas, WAIT 1";
@@ -112,20 +114,9 @@ impl<'a> Load<'a> {
             if operation == Operation::Delete {
                 setters.pass(length, &mut counts)?;
             }
-            let calls_before = self.servers.peer_calls()?;
-            let cpu_before = self.servers.cpu_time()?;
-            let round = match operation {
-                Operation::Delete => clients.pass(PASS_TIMEOUT, &mut counts)?,
-                _ => clients.round(length)?,
-            };
-            let cpu = self.servers.cpu_time()? - cpu_before - idle_share * round.seconds;
-            let calls = self.servers.peer_calls()?.zip(calls_before).map(|(after, before)| after - before);
-            let per_operation = |total: f64| total / round.operations as f64;
-            Ok(Reading {
-                value: per_operation(cpu * 1e6),
-                server: None,
-                client: Some(per_operation(round.cpu_seconds * 1e6)),
-                peer_calls: calls.map(per_operation),
+            self.servers.cost(idle_share, || match operation {
+                Operation::Delete => clients.pass(PASS_TIMEOUT, &mut counts),
+                _ => clients.round(length),
             })
         };
         Ok(SystemUnderTest { name: name.to_owned(), round: Box::new(round) })

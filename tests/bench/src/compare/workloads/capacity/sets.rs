@@ -6,14 +6,12 @@ use crate::compare::Bench;
 use crate::compare::rounds::{self, Reading, SystemUnderTest, Workload};
 use crate::compare::workloads::capacity::ENTRIES_MIB;
 use crate::compare::workloads::capacity::server::{GroupKind, Server, System};
-use crate::compare::workloads::capacity::source::SizedKey;
+use crate::compare::workloads::capacity::values::{SizedKey, Values};
 
 const VALUE_SIZES: [(&str, usize); 2] = [("10 KB", 10_000), ("100 KB", 100_000)];
 
 /// The SETs that are sent together.
 const PIPELINE: usize = 4;
-
-const BASELINE_NODE: &str = "the baseline node";
 
 /// Sets keys that the server has not seen.
 struct Writer {
@@ -56,24 +54,19 @@ pub(in crate::compare::workloads) fn measure(
     bench: &Bench,
     done: &mut dyn FnMut(Workload),
 ) -> anyhow::Result<()> {
-    let settings = &bench.settings;
-    let node = (System::Node.name(bench), System::Node, settings.node.as_deref());
-    let baseline = match &settings.baseline_node {
-        Some(program) => (BASELINE_NODE.to_owned(), System::Node, Some(program.as_path())),
-        None => (System::Redis.name(bench), System::Redis, None),
-    };
+    let reference = System::reference(bench);
     for (size, value_bytes) in VALUE_SIZES {
         let mut systems = Vec::new();
-        for (name, system, program) in [&node, &baseline] {
-            let server = Server::start_with(bench, *program, *system, ENTRIES_MIB, GroupKind::KeyValue)?;
+        for system in [System::Node, reference] {
+            let server = Server::start(bench, system, ENTRIES_MIB, GroupKind::KeyValue, Values::Random)?;
             let mut writer = Writer::after_filling(server, value_bytes)?;
             systems.push(SystemUnderTest {
-                name: name.clone(),
+                name: system.name(bench),
                 round: Box::new(move |length| writer.round(length)),
             });
         }
         let name = format!("SET of {size} at a full server, server CPU time (lower is better)");
-        done(rounds::measure(&name, "µs", &mut systems, &[&baseline.0], bench.rounds())?);
+        done(rounds::measure(&name, "µs", &mut systems, &[&reference.name(bench)], bench.rounds())?);
     }
     Ok(())
 }

@@ -1,33 +1,20 @@
-//! Keys that name the size of their value, and a gRPC loader for them that counts its loads.
+//! A gRPC loader that counts its loads.
 
-use std::fmt;
 use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 
 use groupcache_proto::loader::loader_service_server::{LoaderService, LoaderServiceServer};
 use groupcache_proto::loader::{
-    LoadManyRequest, LoadManyResponse, LoadRequest, LoadResponse, LoadResult, load_response, load_result,
+    LoadManyRequest, LoadManyResponse, LoadRequest, LoadResponse, LoadResult, NotFound, load_response,
+    load_result,
 };
 use tokio::net::TcpListener;
 use tokio::runtime::{Builder, Runtime};
 use tonic::transport::server::{Server, TcpIncoming};
 use tonic::{Request, Response, Status};
 
-const SIZE_DIGITS: usize = 6;
-
-/// A key of 20 bytes.
-#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub(crate) struct SizedKey {
-    pub(crate) number: u64,
-    pub(crate) value_bytes: usize,
-}
-
-impl fmt::Display for SizedKey {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        write!(f, "{:0SIZE_DIGITS$}-{:013}", self.value_bytes, self.number)
-    }
-}
+use crate::compare::workloads::capacity::values::{SizedKey, Values};
 
 /// The loader, which runs until this is dropped.
 pub(crate) struct Source {
@@ -37,29 +24,41 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    pub(crate) fn start() -> anyhow::Result<Self> {
+    pub(crate) fn start(values: Values) -> anyhow::Result<Self> {
         let runtime = Builder::new_multi_thread().worker_threads(1).enable_all().build()?;
         let listener = runtime.block_on(TcpListener::bind((Ipv4Addr::LOCALHOST, 0)))?;
         let address = listener.local_addr()?;
-        let loader = Arc::<CountingLoader>::default();
+        let loader =
+            Arc::new(CountingLoader { values, loads: AtomicUsize::new(0), is_empty: AtomicBool::new(false) });
         let server = Server::builder().add_service(LoaderServiceServer::from_arc(loader.clone()));
         runtime.spawn(server.serve_with_incoming(TcpIncoming::from(listener).with_nodelay(Some(true))));
         Ok(Source { address, loader, _runtime: runtime })
     }
 
     pub(super) fn loads(&self) -> usize {
-        self.loader.0.load(Ordering::Relaxed)
+        self.loader.loads.load(Ordering::Relaxed)
+    }
+
+    /// Answers every later load with "not found", which a node does not cache.
+    pub(super) fn lose_all_keys(&self) {
+        self.loader.is_empty.store(true, Ordering::Relaxed);
     }
 }
 
-#[derive(Default)]
-struct CountingLoader(AtomicUsize);
+struct CountingLoader {
+    values: Values,
+    loads: AtomicUsize,
+    is_empty: AtomicBool,
+}
 
 impl CountingLoader {
     fn answer(&self, key: &[u8]) -> LoadResponse {
-        self.0.fetch_add(1, Ordering::Relaxed);
-        let size = key.get(..SIZE_DIGITS).and_then(|digits| str::from_utf8(digits).ok()?.parse().ok());
-        let outcome = size.map(|size: usize| load_response::Outcome::Value(vec![0; size].into()));
+        self.loads.fetch_add(1, Ordering::Relaxed);
+        let outcome = if self.is_empty.load(Ordering::Relaxed) {
+            Some(load_response::Outcome::NotFound(NotFound {}))
+        } else {
+            SizedKey::parse(key).map(|key| load_response::Outcome::Value(self.values.of(key).to_vec().into()))
+        };
         LoadResponse { outcome, ..LoadResponse::default() }
     }
 }

@@ -11,6 +11,7 @@ use crate::compare::process::ChildProcess;
 use crate::compare::workloads::costs::servers::{
     ONE_COPY, READ_THROUGH, RedisClient, Servers, TWO_COPIES, http_get, retry,
 };
+use crate::keys;
 
 /// Starts the nodes, and waits until each accepts writes.
 pub(super) fn start(program: &Path, count: usize, folder: &Path) -> anyhow::Result<Servers> {
@@ -23,11 +24,14 @@ pub(super) fn start(program: &Path, count: usize, folder: &Path) -> anyhow::Resu
             {"name": ONE_COPY, "loader": "None", "maxBytes": "32Mi", "hotCachePercent": 0},
             {"name": TWO_COPIES, "loader": "None", "maxBytes": "32Mi", "copies": 2},
             {"name": READ_THROUGH, "loaderName": "unused", "maxBytes": "32Mi"},
+            {"name": keys::GROUP, "loaderName": "unused", "maxBytes": "256Mi", "maxValueBytes": "8Mi",
+             "hotCachePercent": 0},
         ],
-        // The keys of this group are only set and removed.
+        // The keys of these groups are set, so a miss fails the run.
         "loaders": [{"name": "unused", "http": {"url": format!("http://{}/{{key}}", free_port())}}],
     });
-    let config = folder.join("nodes.json");
+    // Each cluster has its own file, because nodes follow changes to it.
+    let config = folder.join(format!("nodes-{}.json", ring[0].cluster.port()));
     std::fs::write(&config, settings.to_string())?;
     let mut servers = Servers::default();
     for (at, ports) in ring.iter().enumerate() {

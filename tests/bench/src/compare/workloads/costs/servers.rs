@@ -8,6 +8,8 @@ use anyhow::{Context, ensure};
 
 use crate::compare::process::ChildProcess;
 use crate::compare::protocol::command;
+use crate::compare::rounds::Reading;
+use crate::driver::Round;
 
 /// The groups of the nodes. For Redis they are prefixes of the keys.
 pub(super) const ONE_COPY: &str = "one";
@@ -20,11 +22,11 @@ pub(super) const SLOTS: usize = 16_384;
 /// How long servers may take to become ready, or to answer.
 const TIMEOUT: Duration = Duration::from_secs(120);
 
-/// A cluster of nodes or of redis-servers.
+/// A cluster of nodes, or of redis-servers with or without proxies.
 #[derive(Debug, Default)]
 pub(super) struct Servers {
     pub(super) processes: Vec<ChildProcess>,
-    /// Where clients connect: the Redis ports of all nodes, or the primaries of Redis.
+    /// Where clients connect: the Redis ports of all nodes, the primaries of Redis, or the proxies.
     pub(super) addresses: Vec<SocketAddr>,
     /// The admin ports of nodes.
     pub(super) admin_addresses: Vec<SocketAddr>,
@@ -48,8 +50,28 @@ impl Servers {
         Ok((self.cpu_time()? - before) / started.elapsed().as_secs_f64())
     }
 
+    /// The CPU time for each operation of a round, less what the processes use when idle.
+    pub(super) fn cost(
+        &self,
+        idle_share: f64,
+        round: impl FnOnce() -> anyhow::Result<Round>,
+    ) -> anyhow::Result<Reading> {
+        let calls_before = self.peer_calls()?;
+        let cpu_before = self.cpu_time()?;
+        let round = round()?;
+        let cpu = self.cpu_time()? - cpu_before - idle_share * round.seconds;
+        let calls = self.peer_calls()?.zip(calls_before).map(|(after, before)| after - before);
+        let per_operation = |total: f64| total / round.operations as f64;
+        Ok(Reading {
+            value: per_operation(cpu * 1e6),
+            server: None,
+            client: Some(per_operation(round.cpu_seconds * 1e6)),
+            peer_calls: calls.map(per_operation),
+        })
+    }
+
     /// The calls that the nodes have made to each other, without heartbeats. `None` for Redis.
-    pub(super) fn peer_calls(&self) -> anyhow::Result<Option<f64>> {
+    fn peer_calls(&self) -> anyhow::Result<Option<f64>> {
         let of_node = |admin: &SocketAddr| Ok(count_peer_calls(&http_get(*admin, "/metrics")?));
         let calls: anyhow::Result<f64> = self.admin_addresses.iter().map(of_node).sum();
         Ok(Some(calls?).filter(|_| !self.admin_addresses.is_empty()))
