@@ -29,9 +29,9 @@ pub(crate) fn jar(module: &str, suffix: &str) -> PathBuf {
 pub(crate) fn maven(progress: &Progress) -> Result<Command> {
     tools::ensure_maven(progress)?;
     let mut maven = Command::new("mvn");
-    // A build is too short to gain from the optimizing compiler. The variable may also name a proxy.
+    // A build is too short to gain from the optimizing compiler or from G1. The variable may also name a proxy.
     let options = env::var("MAVEN_OPTS").unwrap_or_default();
-    maven.env("MAVEN_OPTS", format!("{options} -XX:TieredStopAtLevel=1"));
+    maven.env("MAVEN_OPTS", format!("{options} -XX:TieredStopAtLevel=1 -XX:+UseSerialGC"));
     maven.args(["--batch-mode", "--no-transfer-progress"]).current_dir(folder());
     Ok(maven)
 }

@@ -48,8 +48,9 @@ pub(crate) fn install_tools(progress: &Progress) -> Result<()> {
         checks::install_tools(progress)?;
         compatibility::install_tools(progress)?;
         tools::ensure_valgrind(progress)?;
-        process::install_tools(runs_in_ci, progress)?;
+        // First, because it also builds the Java driver for the scenarios.
         clients::install_tools(progress)?;
+        process::install_tools(runs_in_ci, progress)?;
         Release::Oldest.ensure(progress)?;
         tools::ensure_cluster_tools(Distribution::quickest(), progress).map(drop)
     })

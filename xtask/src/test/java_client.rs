@@ -3,6 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, ensure};
 use groupcache_local_kubernetes::progress::Progress;
@@ -25,10 +26,15 @@ pub(super) const SCENARIOS: [&str; 7] = [
 
 const PAGE: &str = "docs/java.md";
 
+/// Whether this process has built the client's jars. Maven would relocate their libraries again in each build.
+static IS_BUILT: AtomicBool = AtomicBool::new(false);
+
 /// Downloads and compiles what [`check`] needs, so that this is done before the tests in real time.
 pub(super) fn prepare(progress: &Progress) -> Result<()> {
     let build = || run::output(maven(progress)?.args(["--quiet", "verify", "-DskipTests"]));
-    progress.step("building the Java libraries", build).map(drop)
+    progress.step("building the Java libraries", build)?;
+    IS_BUILT.store(true, Ordering::Relaxed);
+    Ok(())
 }
 
 /// Builds, lints and tests all modules, and runs the page's first example.
@@ -43,9 +49,11 @@ pub(super) fn check(node: &Path, progress: &Progress) -> Result<()> {
 
 /// Returns a directory with the jars of the client and of the driver.
 pub(super) fn build_driver(progress: &Progress) -> Result<PathBuf> {
-    let mut package = maven(progress)?;
-    package.args(["--quiet", "--projects", CLIENT, "package", "-DskipTests"]);
-    progress.step("building the driver of the Java client", || run::output(&mut package))?;
+    if !IS_BUILT.load(Ordering::Relaxed) {
+        let mut package = maven(progress)?;
+        package.args(["--quiet", "--projects", CLIENT, "package", "-DskipTests"]);
+        progress.step("building the driver of the Java client", || run::output(&mut package))?;
+    }
     let folder = cargo::target_folder()?.join("java-driver");
     fs::create_dir_all(&folder)?;
     fs::copy(jar(CLIENT, ""), folder.join("client.jar"))?;
