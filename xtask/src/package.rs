@@ -107,7 +107,8 @@ pub(crate) fn write(
         output.add(INSTALL, manifests::install(&helm, &folder.join(output::chart_file()))?.as_bytes())?;
         output.add(QUICKSTART, manifests::quickstart(location)?.as_bytes())?;
         let architectures: Vec<_> = built.iter().map(|binaries| binaries.architecture).collect();
-        output.add(&format!("groupcache-{VERSION}.cdx.json"), &sbom::write(&architectures)?)?;
+        let clients = jars.as_ref().map(|jars| sbom::clients(&jars.libraries)).unwrap_or_default();
+        output.add(&format!("groupcache-{VERSION}.cdx.json"), &sbom::write(&architectures, &clients)?)?;
         output.finish().map(|()| images)
     })
 }
