@@ -18,7 +18,7 @@ const CLASS_DIVISOR: u64 = 32;
 
 /// The memory of a process without entries and connections, with the contexts for compression. Its code is not
 /// included: that is page cache, which the kernel reclaims before it kills the process.
-const PROCESS_BYTES: u64 = 8 << 20;
+const PROCESS_BYTES: u64 = 7 << 20;
 
 /// The memory of a worker thread: its stack, and the free blocks that the allocator keeps for it.
 const WORKER_BYTES: u64 = 384 << 10;
@@ -239,9 +239,9 @@ mod tests {
     #[test]
     fn connections_get_what_the_groups_leave() {
         let memory = Memory::of(Some(256 << 20), None, None, 85);
-        assert_eq!([16, 179, 217].map(|groups| memory.connections(&[groups << 20], 8) >> 20), [176, 31, 16]);
-        assert_eq!(memory.connections(&[179 << 20], 32) >> 20, 23);
-        assert_eq!(memory.connections(&[32 << 20; 5], 8) >> 20, 44);
+        assert_eq!([16, 179, 217].map(|groups| memory.connections(&[groups << 20], 8) >> 20), [180, 35, 16]);
+        assert_eq!(memory.connections(&[179 << 20], 32) >> 20, 27);
+        assert_eq!(memory.connections(&[32 << 20; 5], 8) >> 20, 48);
     }
 
     proptest! {

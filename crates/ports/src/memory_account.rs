@@ -33,24 +33,26 @@ impl MemoryAccount {
     #[must_use]
     pub fn new(class_bytes: u64) -> Self {
         let connections = ConnectionBudget::unlimited();
+        // With default settings, these hold the largest value of their class: a GetMany, or a request.
         let half = class_bytes / 2;
+        let quarter = class_bytes / 4;
         MemoryAccount {
             loads: Budget::new(class_bytes),
             loader_windows: Budget::borrowing(class_bytes, 0, &connections),
-            requests: Budget::borrowing(class_bytes, half, &connections),
+            requests: Budget::borrowing(class_bytes, quarter, &connections),
             waiting_values: Budget::borrowing(class_bytes, half, &connections),
             client_responses: Budget::borrowing(class_bytes, half, &connections),
-            peer_responses: Budget::borrowing(class_bytes, half, &connections),
+            peer_responses: Budget::borrowing(class_bytes, quarter, &connections),
             connections,
         }
     }
 
     /// The most that all classes hold without borrowing: their guaranteed parts and their reserves. Only a single value
-    /// of more than half of `class_bytes` can exceed it.
+    /// that is larger than the guaranteed part of its class can exceed it.
     #[must_use]
     pub fn guaranteed_bytes(class_bytes: u64) -> u64 {
         // Requests and waiting values have two reserves, and the two classes of responses have one.
-        class_bytes + 4 * (class_bytes / 2) + 6 * (class_bytes / RESERVE_DIVISOR)
+        class_bytes + 2 * (class_bytes / 2) + 2 * (class_bytes / 4) + 6 * (class_bytes / RESERVE_DIVISOR)
     }
 }
 
@@ -96,7 +98,7 @@ mod tests {
         let peers = fill(&account.peer_responses, Use::Response);
         let requests = fill(&account.requests, Use::Request);
         let windows = fill(&account.loader_windows, Use::LoaderWindow);
-        assert_eq!([clients.len(), peers.len(), requests.len(), windows.len()], [8, 6, 4, 0]);
+        assert_eq!([clients.len(), peers.len(), requests.len(), windows.len()], [8, 4, 2, 0]);
         assert!(account.connections.try_charge(Purpose::Client, MIB as usize).is_some());
         drop((clients, peers));
         assert_eq!(account.connections.taken(), 0);
