@@ -745,7 +745,7 @@ spec:
                     message: 'zoneCopies must be Enabled only in an Owned read-through group: other groups place their copies by mode and copies'
                     rule: '!has(self.zoneCopies) || self.zoneCopies == ''Disabled'' || (self.mode == ''Owned'' && !(has(self.loader) ? self.loader == ''None'' : self.mode == ''Replicated'' && !has(self.loaderName)))'
                   - fieldPath: .compression
-                    message: 'compression must be Enabled only in a read-through group: the replicas of a key-value group must agree on the size of an entry'
+                    message: 'compression must not be Enabled in a key-value group: its replicas must agree on the size of an entry'
                     rule: '!has(self.compression) || self.compression == ''Disabled'' || !(has(self.loader) ? self.loader == ''None'' : self.mode == ''Replicated'' && !has(self.loaderName))'
                   - fieldPath: .loadTimeoutMilliseconds
                     message: 'loadTimeoutMilliseconds must be set only with loader: Caller: an entry of loaders has its own timeoutMilliseconds'

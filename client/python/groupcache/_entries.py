@@ -94,7 +94,8 @@ class VariantEntries:
             reason = error if isinstance(error, CodecError) else repr(error)
             refusal = CodecError(
                 f"a result of {self._problems.function} cannot be cached: {reason}. Return plain data, dataclasses,"
-                " pydantic models or rows, or pass a codec such as Pickle(secret=...)"
+                " pydantic models or rows, name the class in the return type, or pass a codec such as"
+                " Pickle(secret=...)"
             )
             self._problems.report("result", refusal)
             raise refusal from error

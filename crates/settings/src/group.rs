@@ -92,7 +92,7 @@ const WAS_KEY_VALUE: &str = "(has(oldSelf.loader) ? oldSelf.loader == 'None' : o
     },
     {
         "rule": format!("!has(self.compression) || self.compression == 'Disabled' || !{IS_KEY_VALUE}"),
-        "message": "compression must be Enabled only in a read-through group: the replicas of a key-value group must agree on the size of an entry",
+        "message": "compression must not be Enabled in a key-value group: its replicas must agree on the size of an entry",
         "fieldPath": ".compression",
     },
     {

@@ -154,6 +154,7 @@ mod tests {
             ("groups", "ttlSeconds", json!("300"), "without quotes: 300"),
             ("groups", "ttlSeconds", json!("3_600"), "only the digits, without quotes: 3600"),
             ("groups", "name", json!(2024), "put it in quotes"),
+            ("groups", "compression", json!(false), "write Enabled or Disabled"),
             ("groups", "maxbytes", json!(1), "did you mean maxBytes?"),
             ("groups", "ttlSeconds", json!("5m"), "a number of seconds without a unit, such as 300"),
             ("groups", "loaderName", json!("poeple"), "the loader \"poeple\"; did you mean \"people\"?"),

@@ -32,6 +32,12 @@ pub(super) fn unknown_field(name: &str, known: &Map<String, Value>, outer: &Valu
     })
 }
 
+/// The hint for a value of the wrong type, such as `false`, if its field has a fixed set of choices.
+pub(super) fn choices(schema: &Value) -> Option<String> {
+    let choices: Vec<&str> = schema["enum"].as_array()?.iter().filter_map(Value::as_str).collect();
+    Some(format!("write {}", choices.join(" or ")))
+}
+
 /// The hint for a value that is not of the `expected` type.
 pub(super) fn wrong_type(path: &str, value: &Value, expected: &str) -> Option<String> {
     if expected == "string" && (value.is_number() || value.is_boolean()) {

@@ -29,7 +29,8 @@ fn check(schema: &Value, outer: &Value, value: &Value, path: &str, errors: &mut 
     if let Some(expected) = wrong_type(schema, value) {
         let kind = kind(value);
         let error = invalid(path, &format!("{kind:?}"), &format!("must be of type {expected}: {kind:?}"));
-        errors.push(hints::with(error, hints::wrong_type(path, value, expected)));
+        let hint = hints::choices(schema).or_else(|| hints::wrong_type(path, value, expected));
+        errors.push(hints::with(error, hint));
         return;
     }
     if let Some(allowed) = schema["enum"].as_array().filter(|allowed| !allowed.contains(value)) {
