@@ -39,7 +39,7 @@ use groupcache_ports::shared_port::{self, ApplicationPort};
 /// Concurrent calls on one connection of a peer. Nodes limit themselves to fewer.
 const PEER_STREAMS: u32 = 1024;
 
-/// Limits of the cluster port. Each member opens up to five connections, and five more to a process that has just
+/// Limits of the cluster port. Each member opens up to 13 connections, and as many to a process that has just
 /// replaced another.
 const CLUSTER_LIMITS: Limits = Limits {
     port: "cluster",

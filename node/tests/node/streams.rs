@@ -442,6 +442,27 @@ async fn a_group_of_medium_values_needs_one_call_for_each() {
     assert_eq!(fetched_value(peers.ask(&a, fetch_request("small")).await), "small");
 }
 
+/// Fails if a backlog of large values queues on their stream, where the owner cannot reject or drop late calls.
+#[tokio::test]
+async fn large_values_beyond_a_few_in_flight_take_separate_calls() {
+    const BYTES: usize = 1 << 20;
+    let source = Source::start().await;
+    source.put("large", &"v".repeat(BYTES));
+    let (_cluster, proxy, peers, a) = start_behind_proxy(&source).await;
+    let fetch = || async { fetched_value(peers.ask(&a, fetch_request("large")).await).len() };
+    assert_eq!(join_all((0..4).map(|_| fetch())).await, [BYTES; 4]);
+    assert_eq!(proxy.connections(), 2);
+    proxy.hold_from(1);
+    let release = async {
+        while proxy.connections() < 3 {
+            sleep(Duration::from_millis(1)).await;
+        }
+        proxy.release();
+    };
+    let (lengths, ()) = tokio::join!(join_all((0..5).map(|_| fetch())), release);
+    assert_eq!(lengths, [BYTES; 5]);
+}
+
 /// The address of a link to `target` that carries 320 KiB/s back.
 async fn slow_link_to(target: String) -> String {
     let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();

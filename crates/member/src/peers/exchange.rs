@@ -118,6 +118,11 @@ impl Exchange {
         Ok(FetchSlot { lane, _permit: acquire(&self.fetch_permits[lane], deadline).await? })
     }
 
+    /// Whether the stream for values of medium size is connected.
+    pub(super) fn has_medium_stream(&self) -> bool {
+        self.medium.is_open()
+    }
+
     /// Makes a fetch over the stream for values of this size.
     pub(super) async fn fetch_sized(
         &self,

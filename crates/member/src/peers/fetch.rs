@@ -6,6 +6,7 @@ use groupcache_proto::cluster::exchange_response::Answer as StreamAnswer;
 use tokio::time::Instant;
 
 use crate::peers::exchange::{ValueSize, unexpected_answer};
+use crate::peers::links::MAX_BULK_BYTES;
 use crate::peers::target::Target;
 use crate::peers::{IdleTimeout, MARGIN, MAX_CONCURRENT_CALLS, acquire};
 use crate::wire::fetches::fetched;
@@ -27,14 +28,12 @@ async fn fetch_over(to: &Target<'_>, request: &FetchRequest) -> Result<Fetched, 
     let slot = to.link.exchange.reserve_fetch(to.deadline).await?;
     let message: wire::FetchRequest = to.message(MARGIN, request);
     let streak = to.link.value_sizes.of(&to.group);
-    // First calls may wait for a loader, so they leave half of the stream to second ones.
-    let answer =
-        if streak.expects_medium() && to.link.call_permits.available_permits() > MAX_CONCURRENT_CALLS / 2 {
-            // Boxed, so that the future of a small fetch is small: it is moved several times.
-            Box::pin(fetch_expecting_medium(to, message)).await?
-        } else {
-            to.link.exchange.fetch(&slot, message.into_call(), to.local.idle_timeout, to.deadline).await?
-        };
+    let answer = if streak.expects_medium() && can_start_on_medium_stream(to) {
+        // Boxed, so that the future of a small fetch is small: it is moved several times.
+        Box::pin(fetch_expecting_medium(to, message)).await?
+    } else {
+        to.link.exchange.fetch(&slot, message.into_call(), to.local.idle_timeout, to.deadline).await?
+    };
     let fetched = match answer {
         StreamAnswer::Large(large) => {
             let mut fetched = Box::pin(fetch_large(to, request, large)).await?;
@@ -50,6 +49,13 @@ async fn fetch_over(to: &Target<'_>, request: &FetchRequest) -> Result<Fetched, 
         streak.note(found.entry.value_bytes());
     }
     Ok(fetched)
+}
+
+/// A first call has too short a timeout to connect. It may wait for a loader, so it leaves half of the stream to second
+/// ones.
+fn can_start_on_medium_stream(to: &Target<'_>) -> bool {
+    to.link.exchange.has_medium_stream()
+        && to.link.call_permits.available_permits() > MAX_CONCURRENT_CALLS / 2
 }
 
 async fn fetch_expecting_medium(
@@ -80,10 +86,15 @@ async fn fetch_large(
             answer => return read_answer(to, answer),
         }
     }
-    if large.value_bytes > 0 {
+    // The peer reads a stream's next call only after it has written the last value, so it could neither reject a
+    // backlog there nor see cancellations. The excess therefore takes a gRPC call, as do the values of releases before
+    // 0.6.
+    if large.value_bytes > 0
+        && let Ok(_bytes) =
+            to.link.large_fetch_bytes.try_acquire_many(large.value_bytes.min(MAX_BULK_BYTES as u32))
+    {
         return read_answer(to, fetch_again(to, request, ValueSize::Large, large.ticket).await?);
     }
-    // Releases before 0.6 send such a value only over gRPC.
     let message = wire::FetchRequest { ticket: large.ticket, ..to.message(MARGIN, request) };
     Box::pin(fetch_by_call(to, message)).await
 }

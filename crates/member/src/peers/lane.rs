@@ -99,6 +99,11 @@ impl Lane {
         }
     }
 
+    /// Whether a call would be sent without waiting for a connection.
+    pub(super) fn is_open(&self) -> bool {
+        self.calls.lock().as_ref().is_some_and(|calls| calls.is_open())
+    }
+
     fn open_stream(&self) -> Arc<StreamCalls> {
         let (calls, requests) = StreamCalls::new();
         let stream = run(self.connector.clone(), requests, Arc::clone(&calls));

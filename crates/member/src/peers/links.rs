@@ -28,7 +28,8 @@ use crate::peers::{MAX_CONCURRENT_CALLS, PING_INTERVAL};
 /// other.
 const MAX_CONCURRENT_PURGES: usize = 256;
 
-/// Maximum bytes of large writes in flight to one node. A larger one is sent alone.
+/// Maximum bytes of large writes in flight to one node, and of large values on the stream from it. A larger one is sent
+/// alone.
 pub(super) const MAX_BULK_BYTES: usize = 4 << 20;
 
 /// Maximum large stores to one node whose values are not written yet.
@@ -72,6 +73,7 @@ pub(super) struct Link {
     pub(super) call_permits: Semaphore,
     pub(super) purge_permits: Semaphore,
     pub(super) bulk_bytes: Semaphore,
+    pub(super) large_fetch_bytes: Semaphore,
     pub(super) unwritten_stores: Arc<Semaphore>,
     pub(super) value_sizes: ValueSizes,
 }
@@ -154,6 +156,7 @@ impl Link {
             call_permits: Semaphore::new(MAX_CONCURRENT_CALLS),
             purge_permits: Semaphore::new(MAX_CONCURRENT_PURGES),
             bulk_bytes: Semaphore::new(MAX_BULK_BYTES),
+            large_fetch_bytes: Semaphore::new(MAX_BULK_BYTES),
             unwritten_stores: Arc::new(Semaphore::new(MAX_UNWRITTEN_STORES)),
             value_sizes: ValueSizes::default(),
         }

@@ -109,6 +109,11 @@ impl StreamCalls {
         self.writer.get().map(CallWriter::wake_reader);
     }
 
+    /// True from the moment that it is connected until no more calls are sent.
+    pub(super) fn is_open(&self) -> bool {
+        self.writer.get().is_some() && !self.is_closed()
+    }
+
     /// True once no more calls are sent.
     pub(super) fn is_closed(&self) -> bool {
         self.state.lock().queue.is_none()
