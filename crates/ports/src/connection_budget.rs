@@ -20,8 +20,9 @@ const SPARE_DIVISOR: usize = 8;
 /// Send buffers leave 1/8 of the budget free.
 const SOCKET_RESERVE_DIVISOR: usize = 8;
 
-/// The classes of the memory account leave 1/4 of the budget free.
-const BORROWING_RESERVE_DIVISOR: usize = 4;
+/// The classes of the memory account leave 1/16 of the budget's own memory to new connections. It must be less than
+/// the headroom, which is all that a loan keeps free.
+const BORROWING_RESERVE_DIVISOR: usize = 16;
 
 /// Connections ask for a loan when they leave less than 1/4 of the budget's own memory to calls.
 const HEADROOM_DIVISOR: usize = 4;
@@ -217,7 +218,10 @@ impl ConnectionBudget {
             Purpose::Peer => self.taken() > self.ceiling(),
             Purpose::Call | Purpose::Output => self.taken() > limit,
             Purpose::Socket => self.free() < limit / SOCKET_RESERVE_DIVISOR,
-            Purpose::Borrowed => self.taken() > limit - limit / BORROWING_RESERVE_DIVISOR,
+            Purpose::Borrowed => {
+                let for_connections = self.0.limit.load(Ordering::Relaxed) / BORROWING_RESERVE_DIVISOR;
+                self.taken() + for_connections > limit - limit / RESERVE_DIVISOR
+            }
             Purpose::Spare => self.taken() > limit / 2 || self.used_for(purpose) > limit / SPARE_DIVISOR,
         }
     }
@@ -327,6 +331,19 @@ mod tests {
         let mut streams = [Purpose::Call; 2].map(|purpose| budget.charge(purpose));
         let started = streams.each_mut().map(|stream| (0..100).find(|calls| !stream.admits_after(*calls)));
         assert_eq!(started, [Some(50), Some(1)]);
+    }
+
+    /// Catches: classes that are left with their guaranteed parts for as long as there are many idle connections.
+    #[test]
+    fn the_classes_can_borrow_beside_connections_that_live_on_a_loan() {
+        let budget = ConnectionBudget::unlimited();
+        budget.set_limit(32 << 20);
+        let mut connections = budget.charge(Purpose::Client);
+        for mib in 1..=150 {
+            connections.resize(mib << 20);
+            budget.set_loan(budget.wanted_loan());
+            assert!(budget.try_charge(Purpose::Borrowed, 5 << 20).is_some(), "beside {mib} MiB");
+        }
     }
 
     #[test]

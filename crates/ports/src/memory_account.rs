@@ -98,8 +98,8 @@ mod tests {
         let peers = fill(&account.peer_responses, Use::Response);
         let requests = fill(&account.requests, Use::Request);
         let windows = fill(&account.loader_windows, Use::LoaderWindow);
-        assert_eq!([clients.len(), peers.len(), requests.len(), windows.len()], [8, 4, 2, 0]);
-        assert!(account.connections.try_charge(Purpose::Client, MIB as usize).is_some());
+        assert_eq!([clients.len(), peers.len(), requests.len(), windows.len()], [8, 5, 2, 0]);
+        assert!(account.connections.try_charge(Purpose::Client, 256 << 10).is_some());
         drop((clients, peers));
         assert_eq!(account.connections.taken(), 0);
     }

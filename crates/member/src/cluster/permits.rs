@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use futures::{FutureExt, TryFutureExt};
+use futures::FutureExt;
 use groupcache_group::loader::LoadError;
 use groupcache_group::peer::{Answer, Call, FetchOutcome, PeerError, Reply, Request};
 use groupcache_ring::Version;
@@ -36,7 +36,14 @@ pub(super) async fn with_permit<A: Future<Output = Result<Reply, PeerError>>>(
     again: impl Fn() -> A,
 ) -> Result<(Reply, Option<SendPermit>), PeerError> {
     let version = reply.version;
-    let again = || again().map_err(Failure::Call);
+    let again = || async {
+        // A zone replica would keep its permit while it waits for the owner's, and the owner may be doing the same.
+        // With this answer, the caller asks the owner itself.
+        if matches!(&call.request, Request::Fetch(fetch) if fetch.options.forward) {
+            return Ok(Reply { version, answer: Answer::Fetch(FetchOutcome::UnknownGroup) });
+        }
+        again().await.map_err(Failure::Call)
+    };
     let cached = || match call.request {
         Request::Fetch(_) => Ok(cached_fetch()),
         // The other calls only read the cache.
