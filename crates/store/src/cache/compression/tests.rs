@@ -1,6 +1,7 @@
 //! Every value that is read is the one that was stored, whatever happens to the dictionaries.
 
 use std::collections::HashMap;
+use std::sync::atomic::AtomicBool;
 use std::time::Duration;
 
 use ahash::RandomState;
