@@ -54,7 +54,7 @@ fn a_scan_visits_each_remaining_key_once_while_records_move_and_tables_split() {
         ];
         let mut visited = Vec::new();
         caches.main.for_each(&mut |record| {
-            visited.push(record.value().unwrap()[0]);
+            visited.push(record.stored_value()[0]);
             shuttle::thread::yield_now();
         });
         threads.into_iter().for_each(|thread| thread.join().unwrap());
