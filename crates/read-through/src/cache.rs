@@ -572,6 +572,8 @@ impl LocalCache {
             self.count(Count::NoRoom);
             return false;
         };
+        let compressed = cache.compress(&prepared);
+        let prepared = prepared.with_compressed(compressed.as_ref());
         // Half of the arrivals win ties. If residents won all, each step of a rollout would lose other keys.
         let wins_ties = hash.is_multiple_of(2);
         let prepared = match usage {

@@ -231,6 +231,8 @@ pub(crate) fn store(
         cache.count(Count::NoRoom);
         return Ok(true);
     };
+    let compressed = state.caches.main.compress(&prepared);
+    let prepared = prepared.with_compressed(compressed.as_ref());
     let own_purge = cache.generations.purged_at(hash);
     // While a node waits for renewals under a new membership, it serves nothing, but misses no purge (G2).
     let is_renewing = !state.serves(now) && cache.leases.covered_until().is_some_and(|until| now < until);

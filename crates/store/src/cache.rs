@@ -54,7 +54,7 @@ mod writer;
 
 pub use classes::pack_medium_entries;
 pub use compression::{Compression, CompressionStatus, Form};
-pub use dictionaries::{COMPRESSIBLE_BYTES, CompressedTotals, DICTIONARY_SLOTS, Dictionary};
+pub use dictionaries::{COMPRESSIBLE_BYTES, CompressedTotals, CompressedValue, DICTIONARY_SLOTS, Dictionary};
 pub use entry::{Hit, StoredEntry};
 pub use expired::{Expired, Listing};
 pub use hiding::Invalidations;
@@ -312,8 +312,13 @@ impl Cache {
         if self.shares_content_types.load(Ordering::Relaxed) {
             prepared.share_content_type();
         }
-        prepared.compressed = entry.value().and_then(|value| self.store.compress(key.as_bytes(), value));
         Some(prepared)
+    }
+
+    /// The value of a prepared entry in [compressed form](PreparedEntry::with_compressed), if the cache has a
+    /// dictionary and that saves memory. Call it outside all locks.
+    pub fn compress(&self, prepared: &PreparedEntry<'_>) -> Option<CompressedValue> {
+        self.store.compress(prepared.key, prepared.item.value()?)
     }
 
     /// Inserts a prepared entry. Call it under the generation lock. Returns false if the current entry is newer and
@@ -328,7 +333,7 @@ impl Cache {
     }
 
     /// Like [`Cache::insert`], for a caller that orders the writes of a key itself.
-    pub fn replace(&self, mut prepared: PreparedEntry<'_>, now: Instant) -> bool {
+    pub fn replace(&self, prepared: PreparedEntry<'_>, now: Instant) -> bool {
         let now = Timestamp::of(now);
         let before = self.store.size();
         if self.takes_free_memory_only()
@@ -336,7 +341,7 @@ impl Cache {
         {
             return false;
         }
-        let is_inserted = self.store.insert(&mut prepared, self.capacity(), now);
+        let is_inserted = self.store.insert(prepared, self.capacity(), now);
         match &self.role {
             Role::Hot { main, main_limit } => {
                 let capacity = main_capacity(main_limit, &self.store, &self.limit);

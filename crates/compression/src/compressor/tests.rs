@@ -98,9 +98,9 @@ impl Group {
                 source_version: None,
             });
             let key = key(number);
-            self.caches
-                .main
-                .insert(self.caches.main.prepare(&key, &item, AgingPolicy::default(), 0, now).unwrap(), now);
+            let prepared = self.caches.main.prepare(&key, &item, AgingPolicy::default(), 0, now).unwrap();
+            let compressed = self.caches.main.compress(&prepared);
+            self.caches.main.insert(prepared.with_compressed(compressed.as_ref()), now);
             self.inserted.push(kind);
             if number.is_multiple_of(100) {
                 self.settle();

@@ -148,7 +148,7 @@ impl Compression<'_> {
         // because only this thread reuses the slots of dictionaries.
         let is_unchanged =
             |record: &Record<'_>| record.is_compressed() == was_compressed && record.stored_value() == before;
-        self.store.recode(key, value, compressed, is_unchanged, self.capacity, Timestamp::of(now));
+        self.store.recode(key, value, compressed.as_ref(), is_unchanged, self.capacity, Timestamp::of(now));
     }
 }
 

@@ -65,7 +65,7 @@ impl Dictionaries {
 
 /// A compressed value outside the store's locks.
 #[derive(Clone)]
-pub(super) struct CompressedValue {
+pub struct CompressedValue {
     pub(super) bytes: Bytes,
     dictionary: Arc<dyn Dictionary>,
 }

@@ -16,7 +16,7 @@ use crate::cache::usage::{Queue, Usage, UseCounter, idle_time};
 use crate::freshness::Freshness;
 use crate::metadata::{Item, Metadata, StoredTags, has_validators};
 use crate::timestamp::Timestamp;
-use crate::value::{Key, Outcome};
+use crate::value::{Entry, Key, Outcome};
 
 /// The optional fields, in their order from the end of the cell.
 const HAS_VERSION: u16 = 1;
@@ -104,7 +104,7 @@ impl<'a> Record<'a> {
 
     /// Bytes of key, metadata and value, as they are stored.
     #[inline(always)]
-    pub(super) fn size(&self) -> usize {
+    pub fn size(&self) -> usize {
         match self.buffer {
             Some(buffer) => buffer.bytes.len(),
             None => self.cell.len() - usize::from(self.header.rest_and_flags >> FLAG_BITS),
@@ -143,6 +143,24 @@ impl<'a> Record<'a> {
     /// The entry with its metadata, unless it is compressed. The [cache](crate::cache::Cache) returns any entry.
     pub fn plain_item(&self) -> Option<Item> {
         (!self.is_compressed()).then(|| Item { entry: self.hit().entry(), metadata: self.metadata() })
+    }
+
+    /// The value; `None` for "no such key". Only nodes compress values, and they must not call this.
+    #[deprecated(since = "0.6.0", note = "use `plain_item` or `value_len`")]
+    pub fn value(&self) -> Option<&'a [u8]> {
+        (!self.header.has(IS_NOT_PLAIN)).then(|| self.stored_value())
+    }
+
+    /// The entry. Only nodes compress values, and they must not call this.
+    #[deprecated(since = "0.6.0", note = "use `plain_item`")]
+    pub fn entry(&self) -> Entry {
+        self.hit().entry()
+    }
+
+    /// The entry with its metadata. Only nodes compress values, and they must not call this.
+    #[deprecated(since = "0.6.0", note = "use `plain_item`")]
+    pub fn item(&self) -> Item {
+        Item { entry: self.hit().entry(), metadata: self.metadata() }
     }
 
     /// The metadata.
@@ -304,7 +322,7 @@ impl<'a> Record<'a> {
 }
 
 /// An entry that is about to be inserted.
-#[derive(Clone, Debug)]
+#[derive(Clone, Copy, Debug)]
 pub struct PreparedEntry<'a> {
     pub(super) key: &'a [u8],
     pub(super) item: &'a Item,
@@ -313,7 +331,7 @@ pub struct PreparedEntry<'a> {
     pub(super) usage: Option<Usage>,
     pub(super) wins_ties: bool,
     /// Stored instead of the item's value.
-    pub(super) compressed: Option<CompressedValue>,
+    pub(super) compressed: Option<&'a CompressedValue>,
     /// Stored instead of this many leading bytes of the metadata.
     content_type: Option<(ShortField, usize)>,
     charge: Option<u64>,
@@ -336,6 +354,12 @@ impl<'a> PreparedEntry<'a> {
 
     pub(super) fn share_content_type(&mut self) {
         self.content_type = content_types::shorten(self.item.metadata.encoded());
+    }
+
+    /// Stores this result of [`Cache::compress`](crate::cache::Cache::compress) instead of the value.
+    #[must_use]
+    pub fn with_compressed(self, compressed: Option<&'a CompressedValue>) -> Self {
+        PreparedEntry { compressed, ..self }
     }
 
     /// The bytes that the entry will be charged with.
@@ -435,7 +459,7 @@ impl<'a> PreparedEntry<'a> {
     }
 
     fn stored_value(&self) -> &[u8] {
-        match &self.compressed {
+        match self.compressed {
             Some(compressed) => &compressed.bytes,
             None => self.item.value().unwrap_or_default(),
         }

@@ -143,7 +143,7 @@ impl Store {
         &self,
         key: &Key,
         value: Bytes,
-        compressed: Option<CompressedValue>,
+        compressed: Option<&CompressedValue>,
         is_unchanged: impl FnOnce(&Record<'_>) -> bool,
         limit: Size,
         now: Timestamp,
@@ -222,10 +222,11 @@ impl Store {
     }
 
     /// Inserts an entry, and evicts others for it. Returns false if its usage is too low for that.
-    pub(super) fn insert(&self, entry: &mut PreparedEntry<'_>, limit: Size, now: Timestamp) -> bool {
+    pub(super) fn insert(&self, mut entry: PreparedEntry<'_>, limit: Size, now: Timestamp) -> bool {
         self.write(|writer| {
             // A dictionary without entries may have been freed since the value was compressed.
             entry.compressed.take_if(|value| !writer.state.dictionaries.can_read(value));
+            let entry = &entry;
             let class = entry.class();
             let added = Size { bytes: entry.charge(class), entries: 1 };
             writer.state.inserted_bytes += entry.item.bytes() as u64;

@@ -65,7 +65,8 @@ fn repeated(byte: u8, length: usize, now: Instant) -> Item {
 
 fn insert(caches: &Caches, key: &Key, item: &Item, now: Instant) {
     let prepared = caches.main.prepare(key, item, AgingPolicy::default(), 0, now).unwrap();
-    assert!(caches.main.replace(prepared, now));
+    let compressed = caches.main.compress(&prepared);
+    assert!(caches.main.replace(prepared.with_compressed(compressed.as_ref()), now));
 }
 
 fn get(caches: &Caches, key: &Key, now: Instant) -> Option<Item> {
@@ -180,6 +181,8 @@ fn a_value_whose_slot_was_reused_before_its_insert_is_stored_plain() {
     let item = repeated(7, 1_000, now);
     compression.adopt(dictionary(1));
     let prepared = caches.main.prepare(&key, &item, AgingPolicy::default(), 0, now).unwrap();
+    let compressed = caches.main.compress(&prepared).unwrap();
+    let prepared = prepared.with_compressed(Some(&compressed));
     compression.pause();
     compression.free_unused();
     compression.adopt(dictionary(2));
@@ -228,7 +231,8 @@ fn recoding_keeps_the_usage_and_the_refresh_of_an_entry() {
     let item = repeated(1, 1_000, now);
     let policy = AgingPolicy { stale: Duration::from_secs(60), early_percent: 10 };
     let prepared = caches.main.prepare(&key, &item, policy, 5, now).unwrap();
-    caches.main.insert(prepared.with_usage(Usage::from(3)), now);
+    let compressed = caches.main.compress(&prepared);
+    caches.main.insert(prepared.with_compressed(compressed.as_ref()).with_usage(Usage::from(3)), now);
     let state = || {
         caches.main.read(key.as_bytes(), |entry| {
             Some(format!("{:?}", (entry.usage(5), entry.used(), entry.freshness())))
