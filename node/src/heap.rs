@@ -1,4 +1,4 @@
-//! The settings of the node's allocator on Linux, jemalloc.
+//! The settings of the node's allocators on Linux: jemalloc, and the C library's for zstd.
 //!
 //! glibc keeps freed memory in one arena per thread, where no other thread can use it, and seldom returns it.
 
@@ -26,19 +26,30 @@ const BUILT_IN: Option<&str> = option_env!("JEMALLOC_SYS_WITH_MALLOC_CONF");
 /// jemalloc reads further settings from this variable before `main`.
 const VARIABLE: &str = "_RJEM_MALLOC_CONF";
 
-/// Applies the settings. `cargo install --git` ignores `.cargo/config.toml`, and setting jemalloc's options in code
-/// needs `unsafe`, so such a binary restarts with them in its environment.
+/// Makes glibc return each large block when it is freed. By default it learns to keep them, and would keep the 13 MiB
+/// with which zstd has trained a dictionary.
+const MMAP_THRESHOLD: (&str, &str) = ("MALLOC_MMAP_THRESHOLD_", "131072");
+
+/// Applies the settings. `cargo install --git` ignores `.cargo/config.toml`, and setting either allocator's options in
+/// code needs `unsafe`, so the binary restarts with them in its environment.
 pub fn ensure_configured() {
     // The setting `thp` does not cover the pages of `hpa`.
     #[cfg(target_os = "linux")]
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
         eprintln!("warning: cannot disable transparent huge pages: {error}");
     }
-    if BUILT_IN.is_some() || env::var_os(VARIABLE).is_some() || !cfg!(target_os = "linux") {
+    let is_built_in = BUILT_IN.is_some() && !cfg!(target_env = "gnu");
+    // Only this variable tells whether it has restarted, because glibc removes its own from some environments.
+    if is_built_in || env::var_os(VARIABLE).is_some() || !cfg!(target_os = "linux") {
         return;
     }
     let error = match env::current_exe() {
-        Ok(program) => Command::new(program).args(env::args_os().skip(1)).env(VARIABLE, SETTINGS).exec(),
+        Ok(program) => {
+            let mut arguments = env::args_os();
+            let mut command = Command::new(program);
+            command.arg0(arguments.next().unwrap_or_default()).args(arguments);
+            command.envs([(VARIABLE, SETTINGS), MMAP_THRESHOLD]).exec()
+        }
         Err(error) => error,
     };
     eprintln!("warning: cannot configure the allocator: {error}; set {VARIABLE}='{SETTINGS}'");

@@ -1,7 +1,6 @@
 //! Decides from a sample whether a cache needs a new dictionary, and builds it.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 
 use groupcache_store::cache::{Caches, Demand, Dictionary};
 use zstd::zstd_safe::train_from_buffer;
@@ -13,11 +12,6 @@ use crate::time_spent::TimeSpent;
 
 /// What zstd's trainer allocates, whatever the sample.
 const TRAINING_BYTES: u64 = 13 << 20;
-
-/// zstd allocates with the C library. glibc returns the memory of the first training, but keeps this much of
-/// later ones.
-const RETAINED_BYTES: u64 = if cfg!(target_env = "gnu") { 6 << 20 } else { 0 };
-static HAS_TRAINED: AtomicBool = AtomicBool::new(false);
 
 /// A smaller cache cannot spare that. Its dictionary is a part of the sample, which compresses about a fifth less.
 const MIN_TRAINING_CAPACITY: u64 = 64 << 20;
@@ -123,8 +117,7 @@ fn content(caches: &Caches, values: Values<'_>, now: Now) -> Vec<u8> {
         compression.reserve(TRAINING_BYTES);
         while caches.maintain(now.second, now.instant) {}
         let is_trained = train_from_buffer(&mut content, values.bytes, values.lengths).is_ok();
-        let is_repeated = HAS_TRAINED.swap(true, Ordering::Relaxed);
-        compression.reserve(if is_repeated { RETAINED_BYTES } else { 0 });
+        compression.reserve(0);
         if is_trained {
             return content;
         }

@@ -108,6 +108,7 @@ pub fn emulated(binary: &Path, target: &str, progress: &Progress) -> Result<Comm
     }
     apt::ensure(&[QEMU], progress)?;
     let mut qemu = Command::new(format!("qemu-{processor}"));
-    qemu.arg(binary);
+    // With this variable a node does not restart itself, which would leave the emulator.
+    qemu.arg(binary).env("_RJEM_MALLOC_CONF", "");
     Ok(qemu)
 }
