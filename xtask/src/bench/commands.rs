@@ -3,7 +3,8 @@
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use anyhow::Result;
+use anyhow::{Context, Result};
+use groupcache_local_kubernetes::images::build::{self, NODE};
 use groupcache_local_kubernetes::output::Output;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{self, cargo, conda, go, go_bench, host, python, run};
@@ -34,13 +35,14 @@ pub(super) struct Commands<'a> {
     options: &'a BenchCommand,
     scratch: &'a Path,
     progress: &'a Progress,
-    /// There is one build, so that all sections measure the same code.
-    is_built: bool,
+    /// Each binary is built once, so that all sections measure the same code.
+    node: Option<PathBuf>,
+    benchmark: Option<PathBuf>,
 }
 
 impl<'a> Commands<'a> {
     pub(super) fn new(options: &'a BenchCommand, scratch: &'a Path, progress: &'a Progress) -> Self {
-        Self { options, scratch, progress, is_built: false }
+        Self { options, scratch, progress, node: options.node.clone(), benchmark: None }
     }
 
     /// The commands that together print the results of a benchmark.
@@ -66,11 +68,15 @@ impl<'a> Commands<'a> {
         })
     }
 
+    /// The node of the images, unless the user has named another. It is not built together with the benchmark, whose
+    /// dependencies would turn on features of tokio and axum that the images lack.
     pub(super) fn node(&mut self) -> Result<PathBuf> {
-        match &self.options.node {
-            Some(node) => Ok(std::path::absolute(node)?),
-            None => self.build("groupcache-node"),
+        if let Some(node) = &self.node {
+            return Ok(std::path::absolute(node)?);
         }
+        let mut programs = build::programs(&[NODE], self.progress)?;
+        let node = programs.remove(NODE.program).context("the node was not built")?;
+        Ok(self.node.insert(node).clone())
     }
 
     fn main_table(&mut self) -> Result<Command> {
@@ -196,7 +202,7 @@ impl<'a> Commands<'a> {
     }
 
     fn rust_benchmark(&mut self, subcommand: &str) -> Result<Command> {
-        let mut bench = Command::new(self.build("bench")?);
+        let mut bench = Command::new(self.benchmark()?);
         bench.arg(subcommand);
         if self.options.output == Output::Json {
             bench.args(["--output", "json"]);
@@ -209,15 +215,13 @@ impl<'a> Commands<'a> {
         if self.options.quick { rounds.min(QUICK_ROUNDS) } else { rounds }
     }
 
-    /// Builds both binaries at once and as for the images, so that they share the compiled cache.
-    fn build(&mut self, binary: &str) -> Result<PathBuf> {
-        if !self.is_built {
-            let mut build = cargo::optimised("build")?;
-            build.args(["--package=groupcache-node", "--bin=groupcache-node"]);
-            build.args(["--package=groupcache-bench", "--bin=bench"]);
-            self.progress.step("building the node and the benchmark", || run::inherit_output(&mut build))?;
-            self.is_built = true;
+    fn benchmark(&mut self) -> Result<PathBuf> {
+        if let Some(benchmark) = &self.benchmark {
+            return Ok(benchmark.clone());
         }
-        Ok(cargo::programs_folder()?.join(binary))
+        let mut command = cargo::optimised("build")?;
+        command.args(["--package=groupcache-bench", "--bin=bench"]);
+        self.progress.step("building the benchmark", || run::inherit_output(&mut command))?;
+        Ok(self.benchmark.insert(cargo::programs_folder()?.join("bench")).clone())
     }
 }

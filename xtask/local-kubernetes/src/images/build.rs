@@ -28,7 +28,8 @@ pub struct ImageDefinition {
     pub program: &'static str,
 }
 
-const NODE: ImageDefinition =
+/// The cache node. `cargo xtask bench` also runs its binary without an image.
+pub const NODE: ImageDefinition =
     ImageDefinition { image: "groupcache-node", package: "groupcache-node", program: "groupcache-node" };
 /// The operator. `cargo xtask scale` also runs its binary without an image.
 pub const OPERATOR: ImageDefinition = ImageDefinition {
