@@ -71,8 +71,7 @@ impl FromStr for Shape {
 pub(crate) fn run(command: &ScaleCommand, progress: &Progress) -> Result<()> {
     host::require_root_on_linux()?;
     let interrupt = Interrupt::listen()?;
-    // Only the operator is needed, but building all image binaries lets cargo reuse its artifacts from image builds.
-    let programs = build::programs(&[build::IMAGES.as_slice(), &[SCALE]].concat(), progress)?;
+    let programs = build::programs(&[build::OPERATOR, SCALE], progress)?;
     let program = |name: &str| programs.get(name).context("a binary is missing from the build");
     let operator = program(build::OPERATOR.program)?;
     let scale = program(SCALE.program)?;
