@@ -66,7 +66,7 @@ struct Progress {
 }
 
 impl Incoming {
-    /// The same as [`Incoming::of`] with an account of its own, whose classes may each hold `bytes`.
+    /// The memory for requests in an account of its own, whose classes may each hold `bytes`.
     #[must_use]
     pub fn new(bytes: u64) -> Self {
         Incoming::of(&MemoryAccount::new(bytes))
