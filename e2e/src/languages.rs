@@ -1,6 +1,6 @@
 //! Starts the clients and loaders in Go, Python and Java of `e2e/languages/`.
 
-use std::fs::File;
+use std::fs::{self, File};
 use std::net::{SocketAddr, TcpStream};
 use std::path::{Path, PathBuf};
 use std::process::{Child, Command, Stdio};
@@ -108,7 +108,7 @@ impl Language {
         Ok(loader)
     }
 
-    /// Starts clients that call these addresses until [`Clients::end`].
+    /// Starts clients that call these addresses until [`Clients::end`], and waits until they do.
     ///
     /// # Errors
     /// When they do not start.
@@ -118,7 +118,14 @@ impl Language {
         let mut command = self.local_command("call", protocol, addresses)?;
         command.stdin(Stdio::piped()).stdout(Stdio::piped()).stderr(File::create(&log)?);
         let child = command.spawn().with_context(|| format!("could not start {name}"))?;
-        Ok(Clients { name, child: Some(child), log })
+        let clients = Clients { name, child: Some(child), log };
+        // Otherwise a slow start would let them miss the faults that they are to be tested with.
+        wait::until(&format!("{} to call", clients.name), START_LIMIT, || {
+            let text = fs::read_to_string(&clients.log)?;
+            ensure!(text.lines().any(|line| line == "calling"), "its log has {text:?}");
+            Ok(())
+        })?;
+        Ok(clients)
     }
 }
 

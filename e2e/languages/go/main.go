@@ -206,6 +206,8 @@ func call(get func(ctx context.Context, key string) error) error {
 			}
 		})
 	}
+	// The scenario waits for this line.
+	fmt.Fprintln(os.Stderr, "calling")
 	if _, err := io.Copy(io.Discard, os.Stdin); err != nil {
 		return err
 	}

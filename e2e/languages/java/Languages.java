@@ -260,6 +260,8 @@ final class Languages {
             }));
         }
         callers.forEach(Thread::start);
+        // The scenario waits for this line.
+        System.err.println("calling");
         try (InputStream input = System.in) {
             input.readAllBytes();
         }

@@ -162,6 +162,8 @@ def call(get_key: Callable[[str], object]) -> None:
     callers = [threading.Thread(target=work, args=(caller,)) for caller in range(BUSY + IDLE)]
     for caller in callers:
         caller.start()
+    # The scenario waits for this line.
+    print("calling", file=sys.stderr, flush=True)
     sys.stdin.read()
     stop.set()
     for caller in callers:
