@@ -40,15 +40,15 @@ enum Disruption {
     Kill,
     /// A rolling restart sets `zoneCopies`.
     ZoneCopies(bool),
-    /// One node runs the previous release for a while.
+    /// One node runs the previous release, until writes are direct with it too.
     RollBack,
 }
 
 const DISRUPTIONS: [Disruption; 6] = [
     Disruption::PauseZone,
     Disruption::Track,
-    Disruption::ZoneCopies(false),
     Disruption::RollBack,
+    Disruption::ZoneCopies(false),
     Disruption::ZoneCopies(true),
     Disruption::Kill,
 ];
@@ -67,6 +67,8 @@ fn inject(disruption: Disruption, nodes: &mut Nodes, source: &CountingSource, ch
             for _ in 0..10 {
                 check.wait_for_removes()?;
             }
+            wait_until_direct(nodes)?;
+            wait_for_both_paths(nodes)?;
             replace(nodes, LAST_NODE, "GROUPCACHE_NODE", check)
         }
     }
