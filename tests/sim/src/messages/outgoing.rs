@@ -33,6 +33,7 @@ impl Forwarding {
     pub fn of(call: &Call) -> Self {
         match &call.request {
             Request::Fetch(fetch) if fetch.options.forward => Forwarding::AsZoneReplica,
+            Request::FetchMany(fetch) if fetch.options.forward => Forwarding::AsZoneReplica,
             _ => Forwarding::Never,
         }
     }

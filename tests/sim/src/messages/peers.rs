@@ -198,6 +198,8 @@ impl MessagePeers {
             let request = peer::Request::Fetch(FetchRequest { key: key.clone(), options: *options });
             Call { request, ..call.clone() }
         };
+        // The call answers its keys together, so one whose message has returned still waits for the others.
+        let _open = self.outgoing.open(keys, Forwarding::of(call));
         let fetches = keys.iter().map(|key| self.fetch(peer, key, one(key)));
         let mut outcomes = Vec::new();
         let mut version = Version::PROVISIONAL;

@@ -32,3 +32,10 @@ fn a_zone_replica_that_waits_for_its_own_flight_is_a_deadlock() {
         violation.guarantee == "deadlock" && violation.what.contains("zone replica")
     }));
 }
+
+#[test]
+fn a_zone_replica_whose_fetch_waits_for_another_key_of_its_batch_is_no_deadlock() {
+    // In this run a peer's Get joins such a fetch, and the owner's load of the other key takes over a second.
+    let outcome = messages::run_direct(183, &Options::default());
+    assert!(outcome.violations.is_empty(), "{:?}", outcome.violations);
+}
