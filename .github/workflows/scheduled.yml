@@ -19,7 +19,9 @@ jobs:
           - workspace
           - model
           - simulation
+          - simulation-key-value
           - transport
+          - transport-direct
           - process
           - process-clients
           - process-key-value

@@ -11,10 +11,14 @@ pub(crate) enum Part {
     Workspace,
     /// Model checking
     Model,
-    /// 200 seeds of each simulation, and a run with each rule disabled
+    /// 200 seeds of each simulation of read-through groups, and a run with each rule disabled
     Simulation,
+    /// The same for key-value groups
+    SimulationKeyValue,
     /// The same over the node's real transport, with 1,000 seeds for near caches and for late writes
     Transport,
+    /// 1,000 seeds over the real transport, for near caches with direct writes
+    TransportDirect,
     /// The process scenarios of CI, with release binaries
     Process,
     /// Process scenarios: the client libraries under faults
@@ -50,8 +54,8 @@ impl Part {
                 &[Tier::Unit, Tier::Docs, Tier::Services, Tier::Instructions, Tier::Clients, Tier::Chart]
             }
             Self::Model => &[Tier::Model],
-            Self::Simulation => &[Tier::Simulation],
-            Self::Transport => &[Tier::Transport],
+            Self::Simulation | Self::SimulationKeyValue => &[Tier::Simulation],
+            Self::Transport | Self::TransportDirect => &[Tier::Transport],
             Self::Process
             | Self::ProcessClients
             | Self::ProcessKeyValue
@@ -76,7 +80,13 @@ impl Part {
     /// The modules of scenarios and the checks of the tier `package` that run only in this part.
     fn long_tests(self) -> &'static [&'static str] {
         match self {
-            Self::Workspace | Self::Model | Self::Simulation | Self::Transport | Self::Process => &[],
+            Self::Workspace
+            | Self::Model
+            | Self::Simulation
+            | Self::SimulationKeyValue
+            | Self::Transport
+            | Self::TransportDirect
+            | Self::Process => &[],
             Self::ProcessClients => CLIENTS,
             Self::ProcessKeyValue => KEY_VALUE,
             Self::ProcessLinearizable => &["linearizable::full", "linearizable::long"],

@@ -8,6 +8,7 @@ use anyhow::{Context, Result};
 use crate::sim;
 use crate::test::compiled::Build;
 use crate::test::nextest;
+use crate::test::part::Part;
 use crate::test::world::World;
 
 /// The number of seeds without `--all`. Most bugs show up in the first few.
@@ -17,13 +18,13 @@ const FULL_SEEDS: u64 = 4;
 /// The number of seeds over the node's real transport, without `--all`.
 const WIRE_SEEDS: u64 = 3;
 
-/// The flags for each kind of group, with its number of seeds: read-through, by key, by tag, with an absent node and
-/// with direct writes, then the two kinds of key-value group, and their linearizability with free memory and without.
-const KINDS: [(Option<&str>, u64); 9] = [
-    (None, SEEDS),
-    (Some(sim::TAGS), SEEDS / 4),
-    (Some(sim::ABSENCE), SEEDS),
-    (Some(sim::DIRECT), SEEDS),
+/// The flag for each kind of read-through group, with its number of seeds: by key, by tag, with an absent node and with
+/// direct writes.
+const READ_THROUGH: [(Option<&str>, u64); 4] =
+    [(None, SEEDS), (Some(sim::TAGS), SEEDS / 4), (Some(sim::ABSENCE), SEEDS), (Some(sim::DIRECT), SEEDS)];
+
+/// The same for the two kinds of key-value group, and their linearizability with free memory and without.
+const KEY_VALUE: [(Option<&str>, u64); 5] = [
     (Some(sim::REPLICATED), SEEDS / 2),
     (Some(sim::OWNED), SEEDS / 2),
     (Some(sim::LINEARIZABLE), SEEDS * 2),
@@ -40,7 +41,14 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     // The build with the real transport can do everything, but takes longer. The system tiers need it anyway.
     let build = if world.lints { Build::Transport } else { Build::Simulation };
     let program = program(world, build)?;
-    for (kind, seeds) in KINDS {
+    let mut kinds = Vec::new();
+    if is_selected(Part::Simulation, world) {
+        kinds.extend(READ_THROUGH);
+    }
+    if is_selected(Part::SimulationKeyValue, world) {
+        kinds.extend(KEY_VALUE);
+    }
+    for (kind, seeds) in kinds {
         world
             .run(Command::new(&program).args(kind).args(limit(world, seeds)))
             .context("a seed violated a guarantee")?;
@@ -58,14 +66,19 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
 /// # Errors
 /// When a test fails, or a guarantee was violated.
 pub(crate) fn transport(world: &mut World<'_>) -> Result<()> {
-    let mut tests = nextest::command(Build::Transport, "all()", world)?;
-    nextest::run(&mut tests, world)?;
+    // These are the same as in CI, and would cost a part a second build.
+    if world.part.is_none() {
+        let mut tests = nextest::command(Build::Transport, "all()", world)?;
+        nextest::run(&mut tests, world)?;
+    }
     let program = program(world, Build::Transport)?;
-    let mut command = Command::new(&program);
-    command.arg(sim::WIRE).args(limit(world, WIRE_SEEDS));
-    world.run(&mut command).context("a seed violated a guarantee over the real transport")?;
+    if is_selected(Part::Transport, world) {
+        let mut command = Command::new(&program);
+        command.arg(sim::WIRE).args(limit(world, WIRE_SEEDS));
+        world.run(&mut command).context("a seed violated a guarantee over the real transport")?;
+    }
     // Without `--all`, the tests above cover near caches and late writes.
-    if world.all {
+    if world.all && is_selected(Part::Transport, world) {
         for flag in ["--seeds=1000", "--mutations"] {
             world
                 .run(Command::new(&program).args([sim::WIRE, sim::NEAR, flag]))
@@ -74,11 +87,18 @@ pub(crate) fn transport(world: &mut World<'_>) -> Result<()> {
                 .run(Command::new(&program).args([sim::WIRE, sim::WRITES, flag]))
                 .context("the simulation of late writes failed")?;
         }
+    }
+    if world.all && is_selected(Part::TransportDirect, world) {
         world
             .run(Command::new(&program).args([sim::WIRE, sim::NEAR, sim::DIRECT, "--seeds=1000"]))
             .context("the simulation of near caches with direct writes failed")?;
     }
     Ok(())
+}
+
+/// False if `--part` names another part.
+fn is_selected(part: Part, world: &World<'_>) -> bool {
+    world.part.is_none_or(|named| named == part)
 }
 
 /// The simulation's binary. The long runs of `--all` need an optimized one.
