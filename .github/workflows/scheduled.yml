@@ -17,6 +17,8 @@ jobs:
       matrix:
         part:
           - workspace
+          - services
+          - clients
           - model
           - simulation
           - simulation-key-value

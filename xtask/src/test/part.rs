@@ -7,8 +7,12 @@ use crate::test::tier::Tier;
 /// Long tests that run together.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
 pub(crate) enum Part {
-    /// Long Rust tests, a recent PostgreSQL, the API documentation, and three tiers with release builds
+    /// Long Rust tests, the API documentation, and the instructions of an optimized hit
     Workspace,
+    /// Long tests with PostgreSQL, also with a recent release
+    Services,
+    /// The client libraries, the examples and the chart, with release binaries
+    Clients,
     /// Model checking
     Model,
     /// 200 seeds of each simulation of read-through groups, and a run with each rule disabled
@@ -50,9 +54,9 @@ pub(crate) enum Part {
 impl Part {
     pub(crate) fn tiers(self) -> &'static [Tier] {
         match self {
-            Self::Workspace => {
-                &[Tier::Unit, Tier::Docs, Tier::Services, Tier::Instructions, Tier::Clients, Tier::Chart]
-            }
+            Self::Workspace => &[Tier::Unit, Tier::Docs, Tier::Instructions],
+            Self::Services => &[Tier::Services],
+            Self::Clients => &[Tier::Clients, Tier::Chart],
             Self::Model => &[Tier::Model],
             Self::Simulation | Self::SimulationKeyValue => &[Tier::Simulation],
             Self::Transport | Self::TransportDirect => &[Tier::Transport],
@@ -81,6 +85,8 @@ impl Part {
     fn long_tests(self) -> &'static [&'static str] {
         match self {
             Self::Workspace
+            | Self::Services
+            | Self::Clients
             | Self::Model
             | Self::Simulation
             | Self::SimulationKeyValue
