@@ -20,6 +20,11 @@ const KEYS: usize = 12;
 const READ_INTERVAL: u64 = 100;
 const LOAD_TIME: u64 = 1000;
 
+/// In milliseconds: how long deleted keys are read without a pause, and the pause. Only a pause lets "no such key"
+/// expire, because reads refresh it early, and only then does its owner peek at the copies.
+const READ_TIME: u64 = 500;
+const PAUSE: u64 = 700;
+
 /// A key, and the slot of a node that reads it.
 type Reader = (usize, usize);
 
@@ -43,7 +48,7 @@ fn stay_fresh<N: Network>(world: &mut World<N>, readers: &[Reader], ttl: u64) ->
     if !read(world, readers, LOAD_TIME) {
         return false;
     }
-    let Some(answers) = record_reads(world, readers, ttl * 2) else { return false };
+    let Some(answers) = record_answers(world, |world| read(world, readers, ttl * 2)) else { return false };
     if let Some(RecordedAnswer { node, key, source, .. }) =
         answers.iter().find(|it| it.source != Source::Main)
     {
@@ -62,7 +67,10 @@ fn stay_gone<N: Network>(world: &mut World<N>, readers: &[Reader], ttl: u64) -> 
         return false;
     }
     change_source(world, false);
-    let Some(answers) = record_reads(world, readers, ttl + LOAD_TIME * 2) else { return false };
+    let answers = record_answers(world, |world| {
+        read_with_pauses(world, readers, ttl) && read(world, readers, LOAD_TIME * 2)
+    });
+    let Some(answers) = answers else { return false };
     let mut gone = BTreeSet::new();
     for RecordedAnswer { node, key, is_found, .. } in answers {
         if !is_found {
@@ -100,15 +108,24 @@ fn replicas_in<N: Network>(world: &World<N>, zone: usize) -> Vec<Reader> {
     readers
 }
 
-/// Like [`read`], and returns the answers in their order; `None` if there is a violation.
-fn record_reads<N: Network>(
+/// The answers during these reads, in their order; `None` if there is a violation.
+fn record_answers<N: Network>(
     world: &mut World<N>,
-    readers: &[Reader],
-    time: u64,
+    reads: impl FnOnce(&mut World<N>) -> bool,
 ) -> Option<Vec<RecordedAnswer>> {
     world.shared.checker.lock().answers = Some(Vec::new());
-    let has_passed = read(world, readers, time);
+    let has_passed = reads(world);
     world.shared.checker.lock().answers.take().filter(|_| has_passed)
+}
+
+/// Alternates between reads and pauses for at least this many milliseconds.
+fn read_with_pauses<N: Network>(world: &mut World<N>, readers: &[Reader], time: u64) -> bool {
+    for _ in 0..time.div_ceil(READ_TIME + PAUSE) {
+        if !read(world, readers, READ_TIME) || !read(world, &[], PAUSE) {
+            return false;
+        }
+    }
+    true
 }
 
 /// Runs for this many milliseconds with no other calls than the Gets of these readers.

@@ -34,6 +34,14 @@ fn a_zone_replica_that_waits_for_its_own_flight_is_a_deadlock() {
 }
 
 #[test]
+fn a_deleted_key_that_a_zone_copy_brings_back_is_detected() {
+    let options = Options { rule_off: Some(Rule::KeepWithdrawn), keep_journal: false };
+    // Every fourth seed deletes keys without a Remove.
+    let mut outcomes = (2..20).step_by(4).map(|seed| messages::run_direct(seed, &options));
+    assert!(outcomes.any(|outcome| outcome.violations.iter().any(|it| it.what.contains("again after"))));
+}
+
+#[test]
 fn a_zone_replica_whose_fetch_waits_for_another_key_of_its_batch_is_no_deadlock() {
     // In this run a peer's Get joins such a fetch, and the owner's load of the other key takes over a second.
     let outcome = messages::run_direct(183, &Options::default());
