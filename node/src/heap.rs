@@ -21,6 +21,10 @@ const SETTINGS: &str = "narenas:1,bin_shards:1-16384:4,slab_sizes:32769-262144:1
     hpa:true,hpa_dirty_mult:0.02,hpa_min_purge_delay_ms:1,hpa_min_purge_interval_ms:0,hpa_slab_max_alloc:2097152,\
     hpa_sec_nshards:0,dirty_decay_ms:0,thp:never,hpa_hugify_style:none,experimental_hpa_start_huge_if_thp_always:false";
 
+/// With pages of 64 KiB, blocks of more than 4 KiB have slabs of up to 448 KiB. One free block in a thread's cache keeps
+/// its whole slab in memory, so many workers would take a node over its limit.
+const LARGE_PAGE_SETTINGS: &str = "tcache_max:4096";
+
 /// The settings that `.cargo/config.toml` has compiled into jemalloc.
 const BUILT_IN: Option<&str> = option_env!("JEMALLOC_SYS_WITH_MALLOC_CONF");
 
@@ -39,21 +43,34 @@ pub fn ensure_configured() {
     if let Err(error) = rustix::thread::disable_transparent_huge_pages(true) {
         eprintln!("warning: cannot disable transparent huge pages: {error}");
     }
-    let is_built_in = BUILT_IN.is_some() && !cfg!(target_env = "gnu");
+    let is_built_in = BUILT_IN.is_some() && !cfg!(target_env = "gnu") && !has_large_pages();
     // Only this variable tells whether it has restarted, because glibc removes its own from some environments.
     if is_built_in || env::var_os(VARIABLE).is_some() || !cfg!(target_os = "linux") {
         return;
     }
+    let settings = settings();
     let error = match env::current_exe() {
         Ok(program) => {
             let mut arguments = env::args_os();
             let mut command = Command::new(program);
             command.arg0(arguments.next().unwrap_or_default()).args(arguments);
-            command.envs([(VARIABLE, SETTINGS), MMAP_THRESHOLD]).exec()
+            command.envs([(VARIABLE, settings.as_str()), MMAP_THRESHOLD]).exec()
         }
         Err(error) => error,
     };
-    eprintln!("warning: cannot configure the allocator: {error}; set {VARIABLE}='{SETTINGS}'");
+    eprintln!("warning: cannot configure the allocator: {error}; set {VARIABLE}='{settings}'");
+}
+
+fn settings() -> String {
+    if has_large_pages() { format!("{SETTINGS},{LARGE_PAGE_SETTINGS}") } else { SETTINGS.to_owned() }
+}
+
+/// Whether jemalloc is built for pages of more than 4 KiB, as it is by default on arm64.
+fn has_large_pages() -> bool {
+    match option_env!("JEMALLOC_SYS_WITH_LG_PAGE") {
+        Some(exponent) => exponent != "12",
+        None => cfg!(target_arch = "aarch64"),
+    }
 }
 
 #[cfg(test)]

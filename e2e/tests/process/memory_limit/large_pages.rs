@@ -7,7 +7,8 @@ use groupcache_e2e::settings;
 
 use super::{LimitedNode, MANY_WORKERS, fixed_group};
 
-/// Catches: values that share a slab of the allocator, so that a few popular ones keep the memory of their neighbors.
+/// Catches: values that share a slab of the allocator, so that a few popular ones keep the memory of their neighbors;
+/// free blocks in the workers' caches that do the same.
 #[test]
 fn a_node_with_the_page_size_of_arm64_is_not_killed() {
     let name = "memory_limit_large_pages";
