@@ -63,7 +63,8 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     }
     // `memory::mixed` needs a release build, as in the images. The code of a debug build adds about 16 MiB to a node's
     // resident memory, which is more than the scenario's margin. The others depend on CPU time.
-    let optimized = ["memory::mixed", "many_near_caches", "clients::cpu_quota", "compression::long"];
+    let optimized =
+        ["memory::mixed", "many_near_caches", "clients::cpu_quota", "compression::long", "overload::latency"];
     let binaries = if optimized.iter().any(|module| scenarios.has(module)) {
         build::programs(&IMAGES, world.progress)?
     } else {

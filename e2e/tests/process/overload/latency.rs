@@ -6,5 +6,6 @@ use crate::overload::run;
 
 #[test]
 fn overloaded_nodes_keep_serving_distant_callers_and_recover() {
-    run("overload_latency", &["-latency=20ms"]);
+    // A caller makes at most 50 calls per second here. These are enough to use up the quota of a release build.
+    run("overload_latency", &["-latency=20ms", "-millicores=50", "-callers=64"]);
 }
