@@ -2,7 +2,8 @@
 //!
 //! Only this user can read the directory. It is deleted when the process ends.
 
-use std::fs;
+use std::fs::{self, Permissions};
+use std::os::unix::fs::PermissionsExt;
 use std::path::{Path, PathBuf};
 
 use anyhow::Context;
@@ -18,10 +19,9 @@ pub(super) struct Secrets(TempDir);
 
 impl Secrets {
     pub(super) fn write(spec: &ClusterSpec) -> anyhow::Result<Self> {
-        let create = |parent: &Path| tempfile::Builder::new().prefix("groupcache-dev-").tempdir_in(parent);
         // The node's image has no /tmp, but container runtimes mount /dev/shm.
-        let folder =
-            create(&std::env::temp_dir()).or_else(|error| create(Path::new("/dev/shm")).or(Err(error)));
+        let folder = private_folder(&std::env::temp_dir())
+            .or_else(|error| private_folder(Path::new("/dev/shm")).or(Err(error)));
         let secrets = Secrets(folder.context("cannot create a temporary directory: set TMPDIR")?);
         secrets.update(spec)?;
         Ok(secrets)
@@ -53,6 +53,12 @@ impl Secrets {
     }
 }
 
+fn private_folder(parent: &Path) -> std::io::Result<TempDir> {
+    // By default, a temporary directory follows the umask, which usually lets everyone read it.
+    let only_this_user = Permissions::from_mode(0o700);
+    tempfile::Builder::new().prefix("groupcache-dev-").permissions(only_this_user).tempdir_in(parent)
+}
+
 fn replace(folder: &Path, files: &Files) -> anyhow::Result<()> {
     for (name, bytes) in files {
         if fs::read(folder.join(name)).ok().as_ref() != Some(bytes) {
@@ -66,4 +72,19 @@ fn replace(folder: &Path, files: &Files) -> anyhow::Result<()> {
         }
     }
     Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+    use crate::dev::cluster_spec::{self, LoaderAddresses};
+
+    #[test]
+    fn other_users_cannot_read_the_secrets() {
+        let spec = cluster_spec::read("replicas: 1", &LoaderAddresses::new(), None).unwrap();
+        let secrets = Secrets::write(&spec).unwrap();
+
+        let folder = fs::metadata(secrets.0.path()).unwrap();
+        assert_eq!(folder.permissions().mode() & 0o777, 0o700);
+    }
 }
