@@ -15,6 +15,7 @@ use groupcache_launcher::process::Process;
 use groupcache_local_kubernetes::tools::run;
 use minreq::Method;
 use serde_json::Value;
+use tempfile::TempDir;
 
 use crate::demo::cache::{COLD_KEY, DemoCache, Traffic};
 use crate::demo::http;
@@ -36,6 +37,8 @@ const BEFORE_KILL: Duration = Duration::from_millis(800);
 /// The `groupcache-node dev` process, which runs all nodes and the loader. Killed on drop.
 pub(crate) struct LocalNodes {
     process: Process,
+    /// The temporary files of the process, which cannot delete them when it is killed.
+    _files: TempDir,
     /// Accepts commands such as `kill 2`.
     stdin: Mutex<ChildStdin>,
     groupcachectl: PathBuf,
@@ -53,10 +56,12 @@ impl LocalNodes {
     /// When the nodes do not become ready. The process prints the reason.
     pub(crate) fn start(node: &Path, groupcachectl: &Path, arguments: &[&str]) -> Result<Self> {
         let (data, admin) = free_ports()?;
+        let files = tempfile::tempdir()?;
         let mut command = Command::new(node);
         command
             .args(["dev", "--output=json", &format!("--port={data}"), &format!("--admin-port={admin}")])
             .args(arguments)
+            .env("TMPDIR", files.path())
             .stdin(Stdio::piped())
             .stdout(Stdio::piped());
         let mut process = Process::start(&mut command)?;
@@ -64,6 +69,7 @@ impl LocalNodes {
         let stdout = process.child.stdout.take().context("standard output is not a pipe")?;
         let mut nodes = Self {
             process,
+            _files: files,
             stdin: Mutex::new(stdin),
             groupcachectl: groupcachectl.to_owned(),
             data_addresses: Vec::new(),
