@@ -3,7 +3,7 @@
 //! 1. [`flags`]: the command line and the environment.
 //! 2. `file_text`: reads a file in any encoding, and parses YAML or JSON.
 //! 3. `cluster_object`: finds the `CacheCluster` in it.
-//! 4. `schema`: validates it against the custom resource definition (CRD).
+//! 4. `schema`: validates it against the custom resource definition (CRD). `stray_fields`: typos that it would ignore.
 //! 5. [`config_file`]: the contents of a `--config` file. [`members`]: the list of `--members`.
 //! 6. [`config`]: the result. [`workers`]: the number of threads that suits it.
 
@@ -14,4 +14,5 @@ pub(crate) mod file_text;
 pub mod flags;
 pub mod members;
 mod schema;
+mod stray_fields;
 pub mod workers;

@@ -14,7 +14,7 @@ use groupcache_tls::server_certificate::ServerCertificate;
 use serde_json::Value;
 
 use crate::start::cluster_object::{self, ClusterFile, Rules};
-use crate::start::config_file;
+use crate::start::config_file::{self, ShortFile};
 
 /// Fields of a spec that have no effect here, because they are about pods and Services.
 const ONLY_IN_KUBERNETES: [&str; 13] = [
@@ -79,10 +79,10 @@ pub(super) type LoaderAddresses = BTreeMap<String, String>;
 /// As [`read`].
 pub(super) fn check(text: &str) -> anyhow::Result<Vec<String>> {
     let documents = cluster_object::documents(text)?;
-    if let Some(settings) = config_file::short_form(&documents)? {
+    if let Some(ShortFile { settings, warnings }) = config_file::short_form(&documents)? {
         // The checks of a node that starts with this file. Its memory limit is a flag, and unknown here.
         return match groupcache_member::configuration::check(&to_wire(&settings), u64::MAX) {
-            Ok(_) => Ok(settings.warnings()),
+            Ok(_) => Ok(warnings),
             Err(errors) => bail!("the configuration is invalid:\n* {}", errors.join("\n* ")),
         };
     }
@@ -100,7 +100,7 @@ pub(super) fn check(text: &str) -> anyhow::Result<Vec<String>> {
 }
 
 fn warnings(file: &ClusterFile) -> Vec<String> {
-    let mut warnings = file.settings.warnings();
+    let mut warnings = file.warnings();
     if file.memory_limit().is_none() && !file.settings.groups.is_empty() {
         warnings.push(format!(
             "resources.limits.memory is not set, which Kubernetes requires: dev gives each node {}Mi, and a node \
@@ -377,6 +377,14 @@ spec:
         assert_eq!(check(&VALID_FILE.replace("{key}", "{+key}")).unwrap(), Vec::<String>::new());
         let warnings = check(&VALID_FILE.replace("{key}", "${key}")).unwrap();
         assert!(warnings[0].starts_with("loaders[people].http.url has `$` before"), "{warnings:?}");
+    }
+
+    #[test]
+    fn a_missing_space_after_a_colon_is_a_warning() {
+        let file = VALID_FILE.replace("ttlSeconds: 60", "ttlSeconds:60");
+        for warnings in [check(&file).unwrap(), parse(&file).unwrap().warnings] {
+            assert!(warnings[0].starts_with("\"spec.groups[0].ttlSeconds:60\" is read as"), "{warnings:?}");
+        }
     }
 
     #[test]

@@ -8,6 +8,7 @@ use serde_json::{Value, json};
 
 use crate::start::file_text;
 use crate::start::schema;
+use crate::start::stray_fields;
 
 const API_VERSION: &str = "groupcache.dev/v1alpha1";
 const KIND: &str = "CacheCluster";
@@ -53,6 +54,13 @@ impl ClusterFile {
             return None;
         }
         self.settings.resources.as_ref()?.limits.get("memory")?.whole()
+    }
+
+    /// What is valid, but probably a mistake.
+    pub(crate) fn warnings(&self) -> Vec<String> {
+        let mut warnings = stray_fields::warnings(&self.object["spec"], "spec");
+        warnings.extend(self.settings.warnings());
+        warnings
     }
 
     /// Converts the settings to the configuration of the nodes.
@@ -169,5 +177,8 @@ fn invalid(object: &Value, form: Form, errors: &[String]) -> anyhow::Error {
         (Form::Object, Some(name)) => format!("the {KIND} {name:?}"),
         (Form::Object, None) => format!("the {KIND}"),
     };
-    anyhow!("{subject} is invalid:\n* {}", errors.join("\n* "))
+    // An ignored field is often the cause of the errors.
+    let mut lines = stray_fields::warnings(&object["spec"], "spec");
+    lines.extend_from_slice(errors);
+    anyhow!("{subject} is invalid:\n* {}", lines.join("\n* "))
 }

@@ -13,6 +13,7 @@ use serde_json::Value;
 
 use crate::start::cluster_object::{self, Rules};
 use crate::start::file_text;
+use crate::start::stray_fields;
 
 /// The contents of a node's configuration file.
 #[derive(Clone, Debug, Default, PartialEq)]
@@ -87,10 +88,10 @@ pub fn read(path: &Path) -> anyhow::Result<ConfigFile> {
 /// If the text is none of these, or is invalid. Further checks run when the snapshot is adopted.
 pub fn parse(text: &str) -> anyhow::Result<ConfigFile> {
     let documents = cluster_object::documents(text)?;
-    if let Some(settings) = short_form(&documents)? {
+    if let Some(ShortFile { settings, warnings }) = short_form(&documents)? {
         return Ok(ConfigFile {
             configuration: without_open_access(to_wire(&settings)),
-            warnings: settings.warnings(),
+            warnings,
             ..ConfigFile::default()
         });
     }
@@ -104,19 +105,31 @@ pub fn parse(text: &str) -> anyhow::Result<ConfigFile> {
         secures_data: cluster.checked["spec"]["tls"]["data"].is_object(),
         opens_redis: cluster.checked["spec"]["redis"].is_object(),
         has_zone_copies: cluster.settings.groups.iter().any(Group::has_zone_copies),
-        warnings: cluster.settings.warnings(),
+        warnings: cluster.warnings(),
     })
 }
 
-/// The settings of a file in the short form, not yet validated; `None` if it has another form.
+/// A file in the short form.
+pub(crate) struct ShortFile {
+    /// Not yet validated.
+    pub(crate) settings: Settings,
+    /// What is valid, but probably a mistake.
+    pub(crate) warnings: Vec<String>,
+}
+
+/// Reads a file in the short form; `None` if it has another form.
 ///
 /// # Errors
 /// If a field is unknown, or its value has the wrong type.
-pub(crate) fn short_form(documents: &[Value]) -> anyhow::Result<Option<Settings>> {
-    match documents {
-        [one] if short::is_short(one) => short::parse(one).map(Some),
-        _ => Ok(None),
+pub(crate) fn short_form(documents: &[Value]) -> anyhow::Result<Option<ShortFile>> {
+    let [document] = documents else { return Ok(None) };
+    if !short::is_short(document) {
+        return Ok(None);
     }
+    let settings = short::parse(document)?;
+    let mut warnings = stray_fields::warnings(document, "");
+    warnings.extend(settings.warnings());
+    Ok(Some(ShortFile { settings, warnings }))
 }
 
 /// Drops an `access` that opens the port to all: without rules in the file, the node's flags decide.
@@ -207,6 +220,19 @@ loaders: [{ name: people, http: { url: 'http://people/{key}' } }]
             let error = parse(&format!("{loaders}\n{rest}")).unwrap_err().to_string();
             assert!(error.contains("write loaderName: people"), "{error}");
         }
+    }
+
+    /// Catches: a TTL that is dropped silently.
+    #[test]
+    fn a_missing_space_after_a_colon_is_named_in_a_warning_or_in_the_error() {
+        let loaders = "loaders: [{name: people, http: {url: 'http://people/{key}'}}]";
+        for group in ["ttlSeconds:60", "loader: people, ttl:60s"] {
+            let file =
+                parse(&format!("{loaders}\ngroups: [{{name: users, maxBytes: 8Mi, {group}}}]")).unwrap();
+            assert!(file.warnings[0].ends_with("put a space after the colon"), "{:?}", file.warnings);
+        }
+        let error = parse("groups: [{name: users, loader:Caller}]").unwrap_err().to_string();
+        assert!(error.contains("\"spec.groups[0].loader:Caller\" is read as a field"), "{error}");
     }
 
     /// Catches: a file in UTF-16 or with a byte-order mark, as some editors on Windows save it, that is read as
