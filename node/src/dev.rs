@@ -191,7 +191,9 @@ async fn serve(
 fn with_port_flags(error: anyhow::Error) -> anyhow::Error {
     let causes = error.chain().filter_map(|cause| cause.downcast_ref::<std::io::Error>());
     if causes.map(std::io::Error::kind).any(|kind| kind == ErrorKind::AddrInUse) {
-        error.context("a port is in use: choose others with --port, --admin-port and --redis-port")
+        error.context(
+            "a port is in use: stop its program, or choose others with --port, --admin-port and --redis-port",
+        )
     } else {
         error
     }

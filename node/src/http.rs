@@ -85,9 +85,14 @@ pub async fn serve(State(calls): State<Calls>, mut request: Request<Body>) -> Re
             error_response(&error)
         }
         (_, Ok(KeyRequest { target: Target::All | Target::Matching { .. }, .. })) => {
-            method_not_allowed(&method, GROUP_METHODS)
+            let detail =
+                format!("keys cannot be listed or written here; {GROUP_METHODS} removes all that match");
+            method_not_allowed(&detail, GROUP_METHODS)
         }
-        _ => method_not_allowed(&method, KEY_METHODS),
+        _ => method_not_allowed(
+            &format!("{method} is not allowed here; use one of {KEY_METHODS}"),
+            KEY_METHODS,
+        ),
     };
     if method == Method::HEAD { head_response(response) } else { response }
 }
@@ -160,9 +165,8 @@ fn flush_response(group: &str, request: &HeaderMap) -> Response {
     response
 }
 
-fn method_not_allowed(method: &Method, allowed: &'static str) -> Response {
-    let detail = format!("{method} is not allowed here; use one of {allowed}");
-    let mut response = problem(StatusCode::METHOD_NOT_ALLOWED, "method", "Method not allowed", &detail);
+fn method_not_allowed(detail: &str, allowed: &'static str) -> Response {
+    let mut response = problem(StatusCode::METHOD_NOT_ALLOWED, "method", "Method not allowed", detail);
     response.headers_mut().insert(ALLOW, HeaderValue::from_static(allowed));
     response
 }

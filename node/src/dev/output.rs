@@ -187,7 +187,7 @@ impl Output {
         text += &format!(
             "  curl -X DELETE {here}    # remove it from every node\n  \
                curl http://{admin}/metrics\n  \
-               groupcachectl --address {} status    # or top, hot, explain\n\n\
+               groupcachectl --address {} status    # or top, hot, explain; installed separately\n\n\
              Open http://{admin}/ to see the ring, the rates and the hot keys.\n\
              Type `kill {}` here (not in a shell) to simulate a node crash. Ctrl-C stops everything.",
             nodes.iter().map(|node| local(node.data).to_string()).collect::<Vec<_>>().join(","),

@@ -127,6 +127,9 @@ mod tests {
         assert_eq!(errors.len(), 2, "{errors:?}");
         let errors = check(&object(&json!({"replica": 3})), None).unwrap_err();
         assert_eq!(errors, ["unknown field \"spec.replica\"\n  hint: did you mean replicas?"]);
+        // `redis` has a field of this name.
+        let errors = check(&object(&json!({"group": []})), None).unwrap_err();
+        assert!(errors[0].contains("hint: did you mean groups?"), "{errors:?}");
     }
 
     #[test]

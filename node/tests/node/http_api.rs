@@ -44,6 +44,8 @@ async fn each_invalid_request_gets_its_problem_type() {
     assert!(answer.contains("allow: GET, HEAD, PUT, DELETE, POST\r\n"), "{answer}");
     let answer = http(address, "HEAD", "/v1/groups/users/keys", "").await;
     assert!(answer.contains("allow: DELETE\r\n"), "{answer}");
+    let answer = http(address, "GET", "/v1/groups/users/keys", "").await;
+    assert!(answer.contains("DELETE removes all that match"), "{answer}");
     for invalid in ["soon", "-1", "+5", "1.5", "", "99999999999999999999999"] {
         let header = format!("groupcache-timeout-ms: {invalid}\r\n");
         let answer = http(address, "GET", "/v1/groups/users/keys/k", &header).await;

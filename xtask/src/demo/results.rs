@@ -81,7 +81,7 @@ impl Results {
         line("  p99 latency", ms(&self.herd, "p99"));
         line("Gets over 10,000 keys (Zipf)", grouped(self.zipf.number("/gets")));
         line("  requests/s", grouped(self.zipf.0["gets_per_second"].as_f64().unwrap_or_default() as u64));
-        line("  hit ratio", format!("{:.1} %", self.hit_percent()));
+        line("  hit ratio, from an empty cache", format!("{:.1} %", self.hit_percent()));
         line("  errors", grouped(self.zipf.number("/errors")));
         line("  p50 latency", ms(&self.zipf, "p50"));
         line("  p99 latency", ms(&self.zipf, "p99"));

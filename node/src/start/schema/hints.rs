@@ -22,10 +22,15 @@ pub(super) fn unknown_field(name: &str, known: &Map<String, Value>, outer: &Valu
     if outer["properties"].get(name).is_some() {
         return Some(format!("{name} belongs one level up: indent it less"));
     }
+    let meant = closest(name, known.keys().map(String::as_str));
     if let Some((parent, _)) = known.iter().find(|(_, schema)| schema["properties"].get(name).is_some()) {
-        return Some(format!("{name} is a field of {parent}: indent it below that"));
+        let indent = format!("{name} is a field of {parent}: indent it below that");
+        return Some(match meant {
+            Some(meant) => format!("did you mean {meant}? Otherwise, {indent}"),
+            None => indent,
+        });
     }
-    let meant = closest(name, known.keys().map(String::as_str))?;
+    let meant = meant?;
     Some(match unit(meant) {
         Some(unit) => format!("did you mean {meant}? It is a number of {unit}"),
         None => format!("did you mean {meant}?"),
