@@ -5,7 +5,6 @@
 
 use std::net::SocketAddr;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -83,7 +82,7 @@ enum EndpointState {
 pub(crate) struct Connection {
     pub(crate) calls: SendRequest<RequestBody>,
     activity: Arc<Activity>,
-    has_answered: Arc<AtomicBool>,
+    opened: Instant,
     /// The client certificate presented on this connection.
     identity: Option<Arc<Identity>>,
 }
@@ -108,14 +107,9 @@ impl Connection {
         self.activity.has_goaway()
     }
 
-    /// Notes that a call on this connection was answered.
-    pub(crate) fn note_response(&self) {
-        self.has_answered.store(true, Ordering::Relaxed);
-    }
-
-    /// True if any call on this connection was answered.
-    pub(crate) fn has_answered(&self) -> bool {
-        self.has_answered.load(Ordering::Relaxed)
+    /// True if the loader had already started HTTP/2 on this connection before `time`.
+    pub(crate) fn was_open_before(&self, time: Instant) -> bool {
+        self.opened < time
     }
 }
 
@@ -275,7 +269,7 @@ impl Shared {
                 tracing::debug!(%address, error = causes(&error), "a connection to a loader broke");
             }
         });
-        Ok(Connection { calls, activity, has_answered: Arc::default(), identity })
+        Ok(Connection { calls, activity, opened: Instant::now(), identity })
     }
 
     /// Sizes the connection's flow-control window to fit the windows of all calls, so that responses waiting for memory

@@ -169,7 +169,8 @@ impl GrpcLoader {
 
     async fn call_once(&self, connections: &Connections, call: &Call<'_>) -> CallResult {
         let deadline = call.deadline;
-        let time_left = deadline.saturating_duration_since(Instant::now()).as_millis();
+        let start = Instant::now();
+        let time_left = deadline.saturating_duration_since(start).as_millis();
         let unavailable =
             |reason: &str| failure(&self.name, UNAVAILABLE, format!("{}: {reason}", self.target));
         let unreachable =
@@ -198,10 +199,7 @@ impl GrpcLoader {
         let result = Stopwatch::current().timeout_at(deadline, || true, exchange).await;
         let is_unresponsive = connection.reads() == reads;
         let error = match result {
-            Some(Ok((message, reservation))) => {
-                connection.note_response();
-                return CallResult::Response(message, reservation);
-            }
+            Some(Ok((message, reservation))) => return CallResult::Response(message, reservation),
             // Servers cancel a call at its deadline, which may arrive before this node's timer fires.
             Some(Err(error)) if error.is_cancellation() && Instant::now() >= deadline => {
                 return timed_out();
@@ -219,11 +217,12 @@ impl GrpcLoader {
             && let Some(loss) = call_loss(error)
         {
             connections.retire(&connection);
-            // If a previously working connection received nothing during the call, it was already broken and the loader
-            // never saw the call. A server that sends GOAWAY first completes the calls that it has accepted.
+            // A connection that is older than the call, and received nothing during it, is taken to have broken while
+            // it was idle. It need not have carried a call yet, because connections are opened in the background.
+            // A server that sends GOAWAY first completes the calls that it has accepted.
             let is_unprocessed = loss == CallLoss::Unprocessed
                 || connection.has_goaway()
-                || (connection.has_answered() && is_unresponsive);
+                || (connection.was_open_before(start) && is_unresponsive);
             let failure = unavailable(&causes(error));
             return if is_unprocessed {
                 CallResult::Unprocessed(failure)
@@ -231,7 +230,6 @@ impl GrpcLoader {
                 CallResult::Failed(failure)
             };
         }
-        connection.note_response();
         CallResult::Failed(status::of_call(&self.name, error, &call.headers))
     }
 }

@@ -1,7 +1,7 @@
 //! Tests a gRPC loader whose addresses are dead, unresponsive, new or removed.
 
 use std::io;
-use std::sync::atomic::AtomicUsize;
+use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;

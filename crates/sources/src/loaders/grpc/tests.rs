@@ -9,6 +9,7 @@ use flate2::write::GzEncoder;
 use futures::future::join_all;
 use groupcache_group::loader::{LoadError, Loader};
 use groupcache_member::configuration::LoaderSettings;
+use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 use tokio::time::timeout;
@@ -185,6 +186,38 @@ async fn a_key_that_fails_its_batch_fails_alone() {
     for failure in [status(2), status(3), status(14), None] {
         assert_eq!(load_forty(failure, |keys| keys.contains(&"3".into())).await, (vec![3], 256));
     }
+}
+
+/// Starts HTTP/2 on each connection, until a call for `key` arrives. That connection is closed without a response.
+async fn drop_one_call(listener: TcpListener, key: &str) {
+    let empty_settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
+    loop {
+        let (mut stream, _) = listener.accept().await.unwrap();
+        stream.write_all(&empty_settings).await.ok();
+        let mut received = Vec::new();
+        while stream.read_buf(&mut received).await.is_ok_and(|read| read > 0) {
+            if String::from_utf8_lossy(&received).contains(key) {
+                return;
+            }
+        }
+    }
+}
+
+/// Connections are opened to all addresses, so one may break before its first call.
+#[tokio::test]
+async fn no_load_fails_on_a_connection_that_broke_before_it_was_used() {
+    let healthy = serve(|_| Some(Reply::value(1))).await;
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let guard = loader(Grpc, &[healthy, listener.local_addr().unwrap()], &patient());
+    get(&guard, "first").await.unwrap();
+
+    let broken = tokio::spawn(drop_one_call(listener, "later"));
+    let deadline = Instant::now() + PATIENT;
+    while !broken.is_finished() {
+        assert!(Instant::now() < deadline, "the second address got no call");
+        assert_eq!(get(&guard, "later").await, Ok(Loaded::value("x").into()));
+    }
+    broken.await.unwrap();
 }
 
 /// The window decides how many round trips a response takes, and how much memory it can occupy unread.
