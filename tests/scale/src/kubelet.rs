@@ -1,9 +1,11 @@
 //! A fake kubelet for all simulated hosts. It starts a cache node for each new pod and stops it on deletion.
 
 use std::collections::HashMap;
+use std::convert::Infallible;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use anyhow::{Context, Result, bail};
 use futures::{StreamExt, pin_mut};
 use groupcache_process::shutdown::Shutdown;
 use k8s_openapi::api::core::v1::Pod;
@@ -11,7 +13,7 @@ use kube::runtime::watcher::Event;
 use kube::runtime::{WatchStreamExt, watcher};
 use kube::{Api, Client, ResourceExt};
 use tokio::sync::watch;
-use tokio::task::AbortHandle;
+use tokio::task::JoinSet;
 use tokio::time::timeout;
 
 use crate::addresses::Addresses;
@@ -37,23 +39,43 @@ struct Kubelet {
     addresses: Addresses,
     /// Whether to start stub nodes.
     light: bool,
-    /// The task of each pod, by uid.
-    tasks: HashMap<String, (Shutdown, AbortHandle)>,
+    /// Stops the node of each pod, by uid.
+    shutdowns: HashMap<String, Shutdown>,
+    tasks: JoinSet<Result<()>>,
     running: watch::Sender<RunningPods>,
 }
 
 /// Runs until dropped. `running` contains every running pod by its uid.
-pub(crate) async fn run(client: Client, folder: PathBuf, light: bool, running: watch::Sender<RunningPods>) {
+///
+/// # Errors
+/// When a pod fails. Nothing restarts it, so the round could only run into its timeout.
+pub(crate) async fn run(
+    client: Client,
+    folder: PathBuf,
+    light: bool,
+    running: watch::Sender<RunningPods>,
+) -> Result<Infallible> {
     let pods = watcher(Api::<Pod>::all(client.clone()), watcher::Config::default()).default_backoff();
-    let mut kubelet =
-        Kubelet { client, folder, addresses: Addresses::default(), light, tasks: HashMap::new(), running };
+    let mut kubelet = Kubelet {
+        client,
+        folder,
+        addresses: Addresses::default(),
+        light,
+        shutdowns: HashMap::new(),
+        tasks: JoinSet::new(),
+        running,
+    };
     pin_mut!(pods);
-    while let Some(event) = pods.next().await {
-        match event {
-            Ok(Event::Apply(pod) | Event::InitApply(pod)) => kubelet.handle(pod),
-            Ok(Event::Delete(pod)) => kubelet.remove(&pod.uid().unwrap_or_default()),
-            Ok(Event::Init | Event::InitDone) => {}
-            Err(error) => eprintln!("the watch of pods failed and will restart: {error}"),
+    loop {
+        tokio::select! {
+            event = pods.next() => match event {
+                Some(Ok(Event::Apply(pod) | Event::InitApply(pod))) => kubelet.handle(pod),
+                Some(Ok(Event::Delete(pod))) => kubelet.remove(&pod.uid().unwrap_or_default()),
+                Some(Ok(Event::Init | Event::InitDone)) => {}
+                Some(Err(error)) => eprintln!("the watch of pods failed and will restart: {error}"),
+                None => bail!("the watch of pods has ended"),
+            },
+            Some(ended) = kubelet.tasks.join_next() => ended??,
         }
     }
 }
@@ -65,13 +87,13 @@ impl Kubelet {
             return;
         }
         let uid = pod.uid().unwrap_or_default();
-        match (self.tasks.get(&uid), pod.metadata.deletion_timestamp.is_some()) {
+        match (self.shutdowns.get(&uid), pod.metadata.deletion_timestamp.is_some()) {
             (None, false) => self.start(uid, pod),
             (None, true) => {
                 let client = self.client.clone();
                 tokio::spawn(async move { pod::remove(&client, &pod).await });
             }
-            (Some((shutdown, _)), true) if !shutdown.is_draining() => {
+            (Some(shutdown), true) if !shutdown.is_draining() => {
                 shutdown.drain();
                 let shutdown = shutdown.clone();
                 let grace = pod.metadata.deletion_grace_period_seconds;
@@ -96,16 +118,12 @@ impl Kubelet {
             pod,
         };
         tokio::spawn(tracking);
-        let task = tokio::spawn(async move {
-            if let Err(error) = task.run().await {
-                eprintln!("the pod {name} failed: {error:#}");
-            }
-        });
-        self.tasks.insert(uid, (shutdown, task.abort_handle()));
+        self.tasks.spawn(async move { task.run().await.with_context(|| format!("the pod {name} failed")) });
+        self.shutdowns.insert(uid, shutdown);
     }
 
     fn remove(&mut self, uid: &str) {
-        if let Some((shutdown, _)) = self.tasks.remove(uid) {
+        if let Some(shutdown) = self.shutdowns.remove(uid) {
             shutdown.abort();
         }
     }

@@ -16,6 +16,7 @@ mod round;
 
 use std::process::ExitCode;
 
+use anyhow::Context;
 use clap::Parser;
 
 use crate::arguments::{Arguments, Output};
@@ -23,6 +24,8 @@ use crate::arguments::{Arguments, Output};
 #[tokio::main]
 async fn main() -> anyhow::Result<ExitCode> {
     let arguments = Arguments::parse();
+    // This process has both ends of every connection between nodes.
+    rlimit::increase_nofile_limit(u64::MAX).context("cannot raise the limit on open files")?;
     let report = round::run(&arguments).await?;
     match arguments.output {
         Output::Text => print!("{}", report.table()),

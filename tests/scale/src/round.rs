@@ -36,7 +36,7 @@ struct Round<'a> {
 /// Runs a round in a Kubernetes cluster without other CacheClusters.
 ///
 /// # Errors
-/// If a state is not reached, or the API server or the operator exits.
+/// If a state is not reached, a pod fails, or the API server or the operator exits.
 pub(crate) async fn run(arguments: &Arguments) -> Result<Report> {
     let client = Client::try_default().await.context("cannot find the API server")?;
     let folder = tempfile::tempdir()?;
@@ -49,10 +49,7 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<Report> {
     let mut background = JoinSet::new();
     background.spawn(hosts::send_heartbeats(client.clone(), count));
     let (pods_tx, pods) = watch::channel(RunningPods::new());
-    let kubelet_client = client.clone();
-    let files = folder.path().join("pods");
-    let light = arguments.light;
-    background.spawn(async move { kubelet::run(kubelet_client, files, light, pods_tx).await });
+    let kubelet = kubelet::run(client.clone(), folder.path().join("pods"), arguments.light, pods_tx);
     let (clusters_tx, clusters) = watch::channel(Clusters::new());
     background.spawn(cluster_watch::watch_clusters(client.clone(), clusters_tx));
 
@@ -61,7 +58,10 @@ pub(crate) async fn run(arguments: &Arguments) -> Result<Report> {
             .await?;
     let names = (0..arguments.clusters).map(clusters::name).collect();
     let mut round = Round { arguments, client, operator, clusters, pods, names, phases: Vec::new() };
-    let (nodes_bytes, nodes) = round.measure().await?;
+    let (nodes_bytes, nodes) = tokio::select! {
+        measured = round.measure() => measured?,
+        Err(error) = kubelet => return Err(error),
+    };
     let usage = round.operator.usage()?;
     let Round { operator, phases, .. } = round;
     drop(operator);
