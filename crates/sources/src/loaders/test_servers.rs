@@ -41,6 +41,16 @@ use crate::secrets::Secrets;
 /// Longer than any load takes on a busy host.
 pub(crate) const PATIENT: Duration = Duration::from_secs(60);
 
+/// An empty SETTINGS frame, the first one that an HTTP/2 server sends.
+pub(crate) const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
+
+/// Listens on a free port of the loopback address.
+pub(crate) async fn listener() -> (TcpListener, SocketAddr) {
+    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let address = listener.local_addr().unwrap();
+    (listener, address)
+}
+
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Protocol {
     Http,
@@ -97,8 +107,7 @@ pub(crate) fn value_of(bytes: usize) -> LoadResponse {
 pub(crate) async fn serve(
     respond: impl Fn(&Request<Bytes>) -> Option<Reply> + Clone + Send + Sync + 'static,
 ) -> SocketAddr {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
+    let (listener, address) = listener().await;
     let service = service_fn(move |request: Request<Incoming>| {
         let respond = respond.clone();
         async move {

@@ -4,21 +4,12 @@ use std::io;
 use std::sync::atomic::{AtomicUsize, Ordering};
 
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::TcpListener;
 use tokio::time::sleep;
 use tokio::time::timeout;
 
 use super::*;
 use crate::loaders::balancer::Balancer;
-
-/// An empty SETTINGS frame, the first one that an HTTP/2 server sends.
-const SETTINGS: [u8; 9] = [0, 0, 0, 4, 0, 0, 0, 0, 0];
-
-async fn listener() -> (TcpListener, SocketAddr) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    (listener, address)
-}
+use crate::loaders::test_servers::{SETTINGS, listener};
 
 /// A server that starts HTTP/2 connections, and counts them.
 async fn live_server() -> (SocketAddr, Arc<AtomicUsize>) {

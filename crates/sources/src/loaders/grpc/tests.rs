@@ -22,7 +22,9 @@ use crate::loaders::budget::{LARGE_WINDOW_BYTES, LoadMemory};
 use crate::loaders::guard::Guard;
 use crate::loaders::health::Health;
 use crate::loaders::test_servers::Protocol::{Grpc, Http};
-use crate::loaders::test_servers::{PATIENT, Reply, get, loader, loader_with, patient, serve, value_of};
+use crate::loaders::test_servers::{
+    PATIENT, Reply, SETTINGS, get, listener, loader, loader_with, patient, serve, value_of,
+};
 
 async fn always(reply: Reply) -> Guard {
     loader(Grpc, &[serve(move |_| Some(reply.clone())).await], &patient())
@@ -190,10 +192,9 @@ async fn a_key_that_fails_its_batch_fails_alone() {
 
 /// Starts HTTP/2 on each connection, until a call for `key` arrives. That connection is closed without a response.
 async fn drop_one_call(listener: TcpListener, key: &str) {
-    let empty_settings = [0, 0, 0, 4, 0, 0, 0, 0, 0];
     loop {
         let (mut stream, _) = listener.accept().await.unwrap();
-        stream.write_all(&empty_settings).await.ok();
+        stream.write_all(&SETTINGS).await.ok();
         let mut received = Vec::new();
         while stream.read_buf(&mut received).await.is_ok_and(|read| read > 0) {
             if String::from_utf8_lossy(&received).contains(key) {
@@ -207,8 +208,8 @@ async fn drop_one_call(listener: TcpListener, key: &str) {
 #[tokio::test]
 async fn no_load_fails_on_a_connection_that_broke_before_it_was_used() {
     let healthy = serve(|_| Some(Reply::value(1))).await;
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let guard = loader(Grpc, &[healthy, listener.local_addr().unwrap()], &patient());
+    let (listener, address) = listener().await;
+    let guard = loader(Grpc, &[healthy, address], &patient());
     get(&guard, "first").await.unwrap();
 
     let broken = tokio::spawn(drop_one_call(listener, "later"));
@@ -223,8 +224,8 @@ async fn no_load_fails_on_a_connection_that_broke_before_it_was_used() {
 /// The window decides how many round trips a response takes, and how much memory it can occupy unread.
 #[tokio::test]
 async fn calls_get_large_windows_as_far_as_the_memory_allows() {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let guard = loader(Grpc, &[listener.local_addr().unwrap()], &patient());
+    let (listener, address) = listener().await;
+    let guard = loader(Grpc, &[address], &patient());
     let (sender, mut streams) = mpsc::unbounded_channel();
     tokio::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {

@@ -9,7 +9,7 @@ use groupcache_group::metadata::Metadata;
 use groupcache_group::value::Key;
 use groupcache_member::configuration::LoaderSettings;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
-use tokio::net::{TcpListener, TcpStream};
+use tokio::net::TcpStream;
 
 use super::*;
 use crate::loaders::CacheLimits;
@@ -19,14 +19,9 @@ use crate::loaders::failure::Failure;
 use crate::loaders::guard::tests::settings;
 use crate::loaders::http::HttpLoader;
 use crate::loaders::source::Source;
+use crate::loaders::test_servers::listener;
 use crate::secrets::Secrets;
 use groupcache_settings::url::UrlTemplate;
-
-async fn listener() -> (TcpListener, SocketAddr) {
-    let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-    let address = listener.local_addr().unwrap();
-    (listener, address)
-}
 
 /// A server that responds to every request with its name, on persistent connections.
 async fn live_server(name: &'static str) -> SocketAddr {
