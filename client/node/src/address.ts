@@ -9,6 +9,9 @@ import type { Transport } from "./transport.js";
 const RESOLVE_MS = 5000;
 /** Limits the lookups while no node is healthy. */
 const RESOLVE_AFTER_FAILURE_MS = 500;
+/** Addresses of this age may all be from before a rollout, so a request waits briefly for new ones. */
+const OUTDATED_MS = 2 * RESOLVE_MS;
+const OUTDATED_WAIT_MS = 250;
 
 export function parseAddress(address: string, hasTls: boolean): URL {
   const text = address.includes("://") ? address : `${hasTls ? "https" : "http"}://${address}`;
@@ -28,6 +31,7 @@ export class Address {
   readonly #timeoutMs: number;
   #endpoints = new Map<string, Endpoint>();
   #lookup: Promise<void> | undefined;
+  #briefLookup: Promise<void> | undefined;
   #isResolving = false;
   #resolvedAt = -Infinity;
   /** Why there are no endpoints. */
@@ -44,19 +48,18 @@ export class Address {
     return [...this.#endpoints.values()];
   }
 
-  /** Starts a lookup if one is due. Returns when the last one has ended, or has taken the node timeout. */
+  /** Starts a lookup if one is due. Returns what a request should wait for, which never takes over the node timeout. */
   refresh(hasFailed: boolean): Promise<void> | undefined {
-    const interval = hasFailed ? RESOLVE_AFTER_FAILURE_MS : RESOLVE_MS;
-    if (!this.#isResolving && performance.now() - this.#resolvedAt >= interval) {
-      this.#lookup = new Promise((resolve) => {
-        const timer = setTimeout(resolve, this.#timeoutMs);
-        void this.#resolve().then(() => {
-          clearTimeout(timer);
-          resolve();
-        });
-      });
+    const age = performance.now() - this.#resolvedAt;
+    if (!this.#isResolving && age >= (hasFailed ? RESOLVE_AFTER_FAILURE_MS : RESOLVE_MS)) {
+      const resolved = this.#resolve();
+      this.#lookup = atMost(this.#timeoutMs, resolved);
+      this.#briefLookup = atMost(Math.min(OUTDATED_WAIT_MS, this.#timeoutMs), resolved);
     }
-    return this.#lookup;
+    if (hasFailed) {
+      return this.#lookup;
+    }
+    return age >= OUTDATED_MS ? this.#briefLookup : undefined;
   }
 
   async #resolve(): Promise<void> {
@@ -76,4 +79,14 @@ export class Address {
   #endpointAt(ip: string): Endpoint {
     return this.#endpoints.get(ip) ?? new Endpoint({ url: this.#url, ip }, this.#transport, this.#timeoutMs);
   }
+}
+
+function atMost(timeoutMs: number, work: Promise<void>): Promise<void> {
+  return new Promise((resolve) => {
+    const timer = setTimeout(resolve, timeoutMs);
+    void work.then(() => {
+      clearTimeout(timer);
+      resolve();
+    });
+  });
 }

@@ -26,8 +26,11 @@ export interface Reply {
 }
 
 export class Cluster {
+  /** Called when a node answers after a request that none has answered. */
+  onRecovery = () => {};
   readonly #addresses: Address[];
   #turn = Math.floor(Math.random() * 1000);
+  #isDown = false;
 
   constructor(addresses: readonly string[], options: ClientOptions, nodeTimeoutMs: number) {
     const transport = new Transport(options);
@@ -49,6 +52,7 @@ export class Cluster {
         const timeoutMs = Math.max(1, Math.min(request.timeoutMs, deadline - performance.now()));
         const response = await endpoint.send({ ...request, timeoutMs });
         if (!isFailureOfNode(response)) {
+          this.#noteAnswer();
           return { response, endpoint };
         }
         failure = `${endpoint.name}: ${errorOf(response).message}`;
@@ -57,7 +61,22 @@ export class Cluster {
       }
       endpoint.avoid();
     }
+    this.#isDown = true;
     throw new CacheError("unavailable", failure ?? this.#whyNoAttempt());
+  }
+
+  /** Waits for the probes of hung nodes that are under way, and returns whether one of those nodes is back. */
+  async waitForProbes(): Promise<boolean> {
+    const hung = this.#endpoints().filter((endpoint) => endpoint.isHung);
+    await Promise.all(hung.map((endpoint) => endpoint.probing));
+    return hung.some((endpoint) => !endpoint.isHung);
+  }
+
+  #noteAnswer(): void {
+    if (this.#isDown) {
+      this.#isDown = false;
+      this.onRecovery();
+    }
   }
 
   async #choose(tried: Set<Endpoint>): Promise<Endpoint | undefined> {
@@ -65,6 +84,8 @@ export class Cluster {
     const lookups = this.#addresses.map((address) => address.refresh(!hasHealthy));
     if (!hasHealthy) {
       await this.#waitForLookups(lookups);
+    } else if (lookups.some((lookup) => lookup !== undefined)) {
+      await Promise.all(lookups);
     }
     const usable = [];
     for (const endpoint of this.#endpoints()) {

@@ -15,7 +15,7 @@ export class Endpoint {
   readonly #exchanges = new Set<Exchange>();
   #ticker: NodeJS.Timeout | undefined;
   #silentTicks = 0;
-  #isProbing = false;
+  #probe: Promise<void> | undefined;
   #isHung = false;
   #failedAt = -Infinity;
 
@@ -38,6 +38,11 @@ export class Endpoint {
     return !this.#isHung && performance.now() - this.#failedAt >= AVOID_MS;
   }
 
+  /** The probe that is under way. */
+  get probing(): Promise<void> | undefined {
+    return this.#probe;
+  }
+
   avoid(): void {
     this.#failedAt = performance.now();
   }
@@ -57,19 +62,18 @@ export class Endpoint {
 
   /** A Get that waits for a load is silent too. A node that works answers this unknown path at once. */
   probe(): void {
-    if (this.#isProbing) {
+    if (this.#probe !== undefined) {
       return;
     }
-    this.#isProbing = true;
     const request = { purpose: "probe", method: "GET", path: "/", timeoutMs: this.#timeoutMs } as const;
     const { response } = this.#transport.send(this.#target, request);
-    response.then(
+    this.#probe = response.then(
       () => {
-        this.#isProbing = false;
+        this.#probe = undefined;
         this.#heard();
       },
       (error: NodeJS.ErrnoException) => {
-        this.#isProbing = false;
+        this.#probe = undefined;
         // A node that shuts down refuses connections, but still answers the requests that it has.
         if (error.code === "ECONNREFUSED") {
           this.#heard();

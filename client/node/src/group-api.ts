@@ -7,7 +7,7 @@ import { isUnavailable } from "./errors.js";
 import type { Entry } from "./format.js";
 import type { GetSlots } from "./get-slots.js";
 import { LoadToken } from "./load-token.js";
-import { errorOf, pathOf, problemOf, type Response } from "./messages.js";
+import { type Collection, errorOf, pathOf, problemOf, type Response } from "./messages.js";
 import type { Timeouts } from "./options.js";
 
 /** A longer wait takes several Gets. Nodes allow 30 s, and a proxy may hide a hung node from the probes. */
@@ -22,13 +22,13 @@ export type Answer =
   | { kind: "no value" };
 
 export class GroupApi {
-  readonly #group: string;
+  readonly group: string;
   readonly #cluster: Cluster;
   readonly #slots: GetSlots;
   readonly timeouts: Timeouts;
 
   constructor(group: string, cluster: Cluster, slots: GetSlots, timeouts: Timeouts) {
-    this.#group = group;
+    this.group = group;
     this.#cluster = cluster;
     this.#slots = slots;
     this.timeouts = timeouts;
@@ -36,12 +36,12 @@ export class GroupApi {
 
   /** Waits up to `waitMs` for another caller's load. */
   get(key: string, waitMs: number): Promise<Answer> {
-    return this.#slots.run(() => this.#get(pathOf(this.#group, "keys", key), performance.now() + waitMs));
+    return this.#slots.run(() => this.#get(pathOf(this.group, "keys", key), performance.now() + waitMs));
   }
 
   /** Repeats the removal until it succeeds, is rejected, or the write timeout has passed. */
-  async remove(collection: "keys" | "tags" | "prefixes", name?: string, headers = {}): Promise<void> {
-    const path = pathOf(this.#group, collection, name);
+  async remove(collection: Collection, name?: string, headers = {}): Promise<void> {
+    const path = pathOf(this.group, collection, name);
     const { writeTimeoutMs } = this.timeouts;
     const deadline = performance.now() + writeTimeoutMs;
     for (let pauseMs = FIRST_PAUSE_MS; ; pauseMs *= 2) {

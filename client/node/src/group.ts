@@ -5,10 +5,12 @@ import { isUnavailable } from "./errors.js";
 import { Format } from "./format.js";
 import type { GroupApi } from "./group-api.js";
 import { checkText } from "./keys.js";
+import { READ_THROUGH_ONLY } from "./messages.js";
 import { type CallOptions, checkValueOptions, type ValueOptions, type WrapOptions } from "./options.js";
 import { Reader } from "./reader.js";
+import type { Remover } from "./remover.js";
 import type { Report, Stats } from "./report.js";
-import { checkList, fitsHeader, tagHeaders, TAGS_PER_HEADER } from "./tags.js";
+import { checkList } from "./tags.js";
 import { Wrapped } from "./wrapped.js";
 
 /** A function whose results are cached. */
@@ -29,11 +31,13 @@ export class Group {
   readonly #api: GroupApi;
   readonly #report: Report;
   readonly #reader: Reader;
+  readonly #remover: Remover;
 
   /** @internal */
-  constructor(api: GroupApi, report: Report, hasFallback: boolean) {
+  constructor(api: GroupApi, report: Report, remover: Remover, hasFallback: boolean) {
     this.#api = api;
     this.#report = report;
+    this.#remover = remover;
     this.#reader = new Reader(api, report, hasFallback);
   }
 
@@ -75,19 +79,19 @@ export class Group {
   /** Once this has succeeded, no call gets the key's old value. Call it after the source has changed. */
   async remove(key: string, { signal }: CallOptions = {}): Promise<void> {
     checkText("a key", key);
-    await abortable(signal, () => this.#api.remove("keys", key));
+    await abortable(signal, () => this.#remover.key(key));
   }
 
   /** Invalidates the values that have any of these tags. */
   async removeTags(tags: readonly string[], { signal }: CallOptions = {}): Promise<void> {
     checkList("tags", tags);
-    await abortable(signal, () => this.#removeTags(tags));
+    await abortable(signal, () => this.#remover.tags([...tags]));
   }
 
   /** Invalidates the keys that start with the prefix. */
   async removePrefix(prefix: string, { signal }: CallOptions = {}): Promise<void> {
     checkText("a prefix", prefix);
-    await abortable(signal, () => this.#api.remove("prefixes", prefix));
+    await abortable(signal, () => this.#remover.prefix(prefix));
   }
 
   stats(): Stats {
@@ -109,7 +113,7 @@ export class Group {
 
   async #set<T>(key: string, value: T, options: ValueOptions<T> & CallOptions): Promise<void> {
     const encoded = new Format(options).encode(value);
-    await this.#api.remove("keys", key);
+    await this.#remover.key(key, READ_THROUGH_ONLY);
     if (encoded.outcome === "uncacheable") {
       this.#report.uncacheable("set", encoded.reason);
       return;
@@ -135,17 +139,6 @@ export class Group {
     const delivery = await answer.token.complete(encoded.entry);
     if (delivery.outcome === "lost") {
       this.#report.lostResult("set", delivery.reason);
-    }
-  }
-
-  async #removeTags(tags: readonly string[]): Promise<void> {
-    const forHeaders = tags.filter(fitsHeader);
-    const forPaths = tags.filter((tag) => !fitsHeader(tag));
-    while (forHeaders.length > 0) {
-      await this.#api.remove("tags", undefined, tagHeaders(forHeaders.splice(0, TAGS_PER_HEADER)));
-    }
-    for (const tag of forPaths) {
-      await this.#api.remove("tags", tag);
     }
   }
 }

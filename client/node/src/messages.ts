@@ -8,7 +8,9 @@ import { CacheError } from "./errors.js";
  * Each purpose has its own connections. Otherwise Gets that wait for a load could take the connection that its result
  * needs, and so could renewals, or removals that wait for an unreachable node.
  */
-export type Purpose = "get" | "result" | "renewal" | "removal" | "probe";
+export type Purpose = "get" | "result" | "renewal" | "removal" | "repeat" | "probe";
+
+export type Collection = "keys" | "tags" | "prefixes";
 
 export interface Request {
   purpose: Purpose;
@@ -34,7 +36,13 @@ interface Problem {
 
 const PROBLEM_TYPES = "https://groupcache.dev/problems/";
 
-export function pathOf(group: string, collection: "keys" | "tags" | "prefixes", name?: string): string {
+/**
+ * With a source version, a key-value group refuses the removal of a key, which could free another caller's lock. It
+ * always refuses tags and prefixes. Version 0 also keeps the version that a later removal has stated.
+ */
+export const READ_THROUGH_ONLY = { "groupcache-source-version": "0" };
+
+export function pathOf(group: string, collection: Collection, name?: string): string {
   const path = `/v1/groups/${encodeURIComponent(group)}/${collection}`;
   return name === undefined ? path : `${path}/${encodeURIComponent(name)}`;
 }
@@ -64,7 +72,9 @@ export function errorOf(response: Response): CacheError {
   }
   const { status } = response;
   const { type, detail } = problemOf(response);
-  const message = `the cache answered ${status}: ${detail}`;
+  // The application has not chosen READ_THROUGH_ONLY, so it could not follow the node's advice.
+  const advice = String(detail).replace("omit the source version", "use a group with loader: Caller");
+  const message = `the cache answered ${status}: ${advice}`;
   if (status >= 500 || status === 408 || status === 429) {
     return new CacheError("unavailable", message);
   }

@@ -9,6 +9,8 @@ export interface ClientOptions {
   tokenFile?: string;
   /** Whether reads run their function if the cache is unavailable, instead of failing. Default: true. */
   fallback?: boolean;
+  /** Whether a removal that has failed is repeated in the background. The call fails either way. Default: true. */
+  repeatFailedRemovals?: boolean;
   /** The longest time that a load may take, and that a call waits for that of another. Default: 60,000. */
   loadTimeoutMs?: number;
   /** The longest time that a write may take, with its retries. Default: 10,000. */

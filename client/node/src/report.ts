@@ -1,5 +1,7 @@
 // Counts what happens in a group, and warns of each problem once.
 
+import { type WarningHandler, Warnings } from "./warnings.js";
+
 /** The counts of one group in this process. */
 export interface Stats {
   /** Calls that got a cached value, or the result of another call's load. */
@@ -16,12 +18,16 @@ export interface Stats {
   lostResults: number;
   /** Requests for a key that no node could serve. */
   unavailable: number;
+  /** Keys, tags and prefixes whose removal has failed, and is being repeated now. */
+  pendingRemovals: number;
+  /** Those that were given up. Their old values can be served until they expire. */
+  lostRemovals: number;
 }
 
-type Problem = "uncacheable" | "undecodable" | "lostResults" | "unavailable";
+/** Each is reported once, so that a full list does not hide the loss of that list. */
+export type LossCause = "full" | "refused" | "closed" | "exit";
 
-/** Bounds the memory of an application that makes up names of functions at run time. */
-const MAX_WARNINGS = 1000;
+type Problem = "uncacheable" | "undecodable" | "lostResults" | "unavailable" | "lostRemovals";
 
 export class Report {
   readonly stats: Stats = {
@@ -32,14 +38,15 @@ export class Report {
     undecodable: 0,
     lostResults: 0,
     unavailable: 0,
+    pendingRemovals: 0,
+    lostRemovals: 0,
   };
   readonly #group: string;
-  readonly #onWarning: (message: string) => void;
-  readonly #warned = new Set<string>();
+  readonly #warnings: Warnings;
 
-  constructor(group: string, onWarning: (message: string) => void) {
+  constructor(group: string, onWarning: WarningHandler | undefined) {
     this.#group = group;
-    this.#onWarning = onWarning;
+    this.#warnings = new Warnings(onWarning);
   }
 
   uncacheable(subject: string, reason: string): void {
@@ -58,16 +65,18 @@ export class Report {
     this.#count("unavailable", "reads", `the cache is unavailable: ${reason}`);
   }
 
-  /** `subject` is the name of a wrapped function, or of a method of the group. */
-  #count(problem: Problem, subject: string, message: string): void {
-    this.stats[problem]++;
-    const id = `${problem} ${subject}`;
-    if (this.#warned.has(id) || this.#warned.size >= MAX_WARNINGS) {
-      return;
+  lostRemoval(cause: LossCause, reason: string): void {
+    const message = `failed removals are given up, so old values may be served until they expire: ${reason}`;
+    this.#count("lostRemovals", "writes", message, cause);
+    if (cause === "exit") {
+      this.#warnings.flush();
     }
-    this.#warned.add(id);
+  }
+
+  /** `subject` is the name of a wrapped function, or of a method of the group. */
+  #count(problem: Problem, subject: string, message: string, cause = ""): void {
+    this.stats[problem]++;
     const warning = `${subject} in the group ${this.#group}: ${message}. Repeats only count in stats().${problem}`;
-    // An exception of the handler must not interrupt a load that other callers wait for.
-    queueMicrotask(() => this.#onWarning(warning));
+    this.#warnings.once(`${problem} ${subject} ${cause}`, warning);
   }
 }

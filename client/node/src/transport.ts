@@ -55,7 +55,7 @@ export class Transport {
       // Node.js also takes the name for TLS from the host header.
       headers: { ...request.headers, ...this.#token.headers(), host: url.host },
     });
-    if (request.purpose === "probe") {
+    if (request.purpose === "probe" || request.purpose === "repeat") {
       outgoing.on("socket", (socket) => socket.unref());
     }
     let fail: Exchange["fail"] = () => {};

@@ -3,9 +3,10 @@
 import assert from "node:assert/strict";
 import dns from "node:dns/promises";
 import { test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
 
 import { never, problem, Proxy } from "./proxy.js";
-import { ADMIN_PORT, CLUSTER_PORT, connect, DATA_PORT, REDIS_PORT } from "./ring.js";
+import { ADMIN_PORT, CLUSTER_PORT, connect, DATA_PORT, PATIENT, REDIS_PORT } from "./ring.js";
 import { ring } from "./shared-ring.js";
 import { HeldLoad, mustNotRun, times, waitUntil } from "./waiting.js";
 
@@ -125,6 +126,30 @@ test("reads continue while DNS does not answer", async (t) => {
   const { group, warnings } = connect("cache.test:1", { nodeTimeoutMs: 50 });
   assert.equal(await group.getOrLoad("no DNS", () => "direct"), "direct");
   assert.match(String(warnings), /DNS for cache.test/);
+});
+
+test("after an idle time, a call uses new addresses, or the old ones if DNS does not answer", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  const [ip, port] = proxy.address.split(":");
+  const replacement = await Proxy.start(t, ring.address(0), { host: UNUSED_IP, port: Number(port) });
+  const lookup = t.mock.method(dns, "lookup", async () => [{ address: ip, family: 4 }]);
+  const { group } = connect(`cache.test:${port}`, { fallback: false });
+  await group.set("idle", "cached");
+
+  const now = performance.now.bind(performance);
+  let idleMs = 60_000;
+  t.mock.method(performance, "now", () => now() + idleMs);
+  lookup.mock.mockImplementation(() => nextTurn([{ address: UNUSED_IP, family: 4 }]));
+  assert.equal(await group.getOrLoad("idle", mustNotRun), "cached");
+  assert.equal(replacement.gets().length, 1);
+
+  idleMs *= 2;
+  const held = new HeldLoad<never[]>();
+  lookup.mock.mockImplementation(held.load);
+  const start = now();
+  assert.equal(await group.getOrLoad("idle", mustNotRun), "cached");
+  assert.ok(now() - start < PATIENT.nodeTimeoutMs / 2);
+  held.finish([]);
 });
 
 test("the addresses of a headless Service are followed, and outlive a killed node", async (t) => {

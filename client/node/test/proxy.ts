@@ -31,7 +31,7 @@ export class Proxy {
   }
 
   /** It stops when the test ends. */
-  static async start(test: TestContext, node: string): Promise<Proxy> {
+  static async start(test: TestContext, node: string, at = { host: "127.0.0.1", port: 0 }): Promise<Proxy> {
     const proxy = new Proxy(node);
     const server = createServer(async (incoming, outgoing) => {
       const response = await proxy.#answer(incoming).catch(() => "cut" as const);
@@ -43,9 +43,9 @@ export class Proxy {
     });
     server.keepAliveTimeout = 0;
     server.on("connection", () => proxy.connections++);
-    await once(server.listen({ host: "127.0.0.1", port: 0, backlog: 1024 }), "listening");
+    await once(server.listen({ ...at, backlog: 1024 }), "listening");
     test.after(() => server.close().closeAllConnections());
-    proxy.address = `127.0.0.1:${(server.address() as AddressInfo).port}`;
+    proxy.address = `${at.host}:${(server.address() as AddressInfo).port}`;
     return proxy;
   }
 

@@ -25,6 +25,7 @@ invalidation: { stalenessBoundSeconds: 10 }
 groups:
   - { name: files, maxBytes: 64Mi, loader: Caller, loadTimeoutMilliseconds: 60000 }
   - { name: impatient, maxBytes: 16Mi, loader: Caller, loadTimeoutMilliseconds: 300 }
+  - { name: locks, maxBytes: 16Mi, loader: None }
 `;
 
 const STARTING = { intervalMs: 500, timeoutMs: 180_000 };
@@ -37,6 +38,7 @@ process.on("SIGTERM", () => process.exit(1));
 process.on("SIGINT", () => process.exit(1));
 
 export interface Connected {
+  client: Client;
   group: Group;
   warnings: string[];
 }
@@ -44,7 +46,7 @@ export interface Connected {
 export function connect(address: string | string[], options: ClientOptions = {}, name = "files"): Connected {
   const warnings: string[] = [];
   const client = new Client(address, { ...PATIENT, onWarning: (message) => warnings.push(message), ...options });
-  return { group: client.group(name), warnings };
+  return { client, group: client.group(name), warnings };
 }
 
 export function scratchFolder(): string {

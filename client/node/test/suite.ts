@@ -2,6 +2,7 @@
 
 import "./values.test.js";
 import "./calls.test.js";
+import "./removals.test.js";
 import "./processes.test.js";
 import "./security.test.js";
 import "./install.test.js";

@@ -10,9 +10,10 @@ export async function waitUntil(
   condition: () => unknown,
   { intervalMs = 5, timeoutMs = TIMEOUT_MS } = {},
 ): Promise<void> {
-  const deadline = performance.now() + timeoutMs;
+  // Tests move the clock of `performance`.
+  const deadline = Date.now() + timeoutMs;
   while (!(await condition())) {
-    assert.ok(performance.now() < deadline, `timed out waiting for ${condition}`);
+    assert.ok(Date.now() < deadline, `timed out waiting for ${condition}`);
     await sleep(intervalMs);
   }
 }

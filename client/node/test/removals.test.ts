@@ -1,0 +1,274 @@
+// Removals that fail are repeated, and those that are given up are reported.
+
+import assert from "node:assert/strict";
+import { execFile } from "node:child_process";
+import { type TestContext, test } from "node:test";
+import { setImmediate as nextTurn } from "node:timers/promises";
+import { promisify } from "node:util";
+
+import type { ClientOptions, Group } from "groupcache-client";
+
+import { Cluster } from "../dist/esm/cluster.js";
+import { FailedRemovals } from "../dist/esm/failed-removals.js";
+import { type Collection, pathOf } from "../dist/esm/messages.js";
+import { Report } from "../dist/esm/report.js";
+import { never, problem, Proxy, type Request } from "./proxy.js";
+import { connect, PATIENT } from "./ring.js";
+import { ring } from "./shared-ring.js";
+import { HeldLoad, mustNotRun, TIMEOUT_MS, times, waitUntil } from "./waiting.js";
+
+const UNAVAILABLE = { name: "CacheError", code: "unavailable" };
+const HASTY = { nodeTimeoutMs: 400, writeTimeoutMs: 600 };
+
+/** A client whose link to the cache is closed. Each cut advances the clock, so that a removal fails at once. */
+async function cutOff(t: TestContext, options: ClientOptions = {}, name = "files") {
+  const proxy = await Proxy.start(t, ring.address(0));
+  const connected = connect(proxy.address, options, name);
+  t.after(() => connected.client.close());
+  const now = performance.now.bind(performance);
+  let skippedMs = 0;
+  // A mock would record the stack of each call, which is slow.
+  performance.now = () => now() + skippedMs;
+  t.after(() => (performance.now = now));
+  async function cut(): Promise<"cut"> {
+    skippedMs += PATIENT.writeTimeoutMs;
+    return "cut";
+  }
+  proxy.handle = cut;
+  return { ...connected, proxy, cut, mend: () => (proxy.handle = (request) => proxy.forward(request)) };
+}
+
+function isRepeat(request: Request): boolean {
+  return "groupcache-source-version" in request.headers;
+}
+
+function delivered(group: Group): Promise<void> {
+  return waitUntil(() => group.stats().pendingRemovals === 0);
+}
+
+/** With this jitter, a pause outlasts the test. */
+function pauseForEver(t: TestContext): void {
+  t.mock.method(Math, "random", () => 1e6);
+}
+
+for (const link of ["closed", "silent"]) {
+  test(`writes that fail on a ${link} link are repeated as removals, without a further call`, async (t) => {
+    const direct = connect(ring.address(1)).group;
+    const keys = ["key", "set", "prefix", "first tag", "last tag", "unrelated"].map((name) => `${link} ${name}`);
+    await Promise.all(keys.map((key) => direct.set(key, "old", { tags: [key] })));
+    const { group, proxy, mend, warnings } = await cutOff(t, link === "silent" ? HASTY : {});
+    if (link === "silent") {
+      proxy.handle = never;
+    }
+    // These take several requests, of which only the first is tried.
+    const tags = [`${link} first tag`, ...Array.from({ length: 45 }, (_, index) => `${index}`), `${link} last tag`];
+    const writes = [
+      group.remove(`${link} key`),
+      group.set(`${link} set`, "replayed"),
+      group.removePrefix(`${link} pre`),
+      group.removeTags(tags),
+    ];
+    await Promise.all(writes.map((write) => assert.rejects(write, UNAVAILABLE)));
+    assert.equal(group.stats().pendingRemovals, 3 + tags.length);
+
+    mend();
+    await delivered(group);
+    const values = await Promise.all(keys.map((key) => direct.getOrLoad(key, () => "new")));
+    assert.deepEqual(values, ["new", "new", "new", "new", "new", "old"]);
+    assert.deepEqual([group.stats().lostRemovals, warnings], [0, []]);
+  });
+
+  test(`close gives up what it cannot deliver on a ${link} link, and says so`, async (t) => {
+    const { client, group, proxy, warnings } = await cutOff(t, link === "silent" ? { writeTimeoutMs: 300 } : {});
+    if (link === "silent") {
+      proxy.handle = never;
+    }
+    await times(3, (index) => assert.rejects(group.remove(`closing ${index}`), UNAVAILABLE));
+    const start = Date.now();
+    await client.close();
+    assert.ok(Date.now() - start < TIMEOUT_MS / 2);
+    assert.deepEqual([group.stats().pendingRemovals, group.stats().lostRemovals, warnings.length], [0, 3, 1]);
+    assert.match(String(warnings), /given up.*last attempt/);
+  });
+}
+
+test("a repeat does not free a lock that another caller has taken", async (t) => {
+  const { group, mend, warnings } = await cutOff(t, {}, "locks");
+  await assert.rejects(group.remove("lock"), UNAVAILABLE);
+  assert.equal(group.stats().pendingRemovals, 1);
+  const url = `http://${ring.address(1)}/v1/groups/locks/keys/lock`;
+  await waitUntil(async () => (await fetch(url, { method: "PUT", body: "taken" })).ok);
+  mend();
+  await delivered(group);
+  assert.equal(await (await fetch(url)).text(), "taken");
+  assert.deepEqual(warnings, []);
+});
+
+test("a repeat removes a value with a source version, and keeps the version of a later removal", async (t) => {
+  const { group, mend } = await cutOff(t);
+  await assert.rejects(group.remove("ordered"), UNAVAILABLE);
+  const url = `http://${ring.address(1)}/v1/groups/files/keys/ordered`;
+  await fetch(url, { method: "DELETE", headers: { "groupcache-source-version": "7" } });
+  await fetch(url, { method: "PUT", body: "7", headers: { "groupcache-source-version": "7" } });
+  assert.equal((await fetch(url)).status, 200);
+  mend();
+  await delivered(group);
+  await fetch(url, { method: "PUT", body: "6", headers: { "groupcache-source-version": "6" } });
+  assert.equal((await fetch(url)).status, 404);
+});
+
+test("a removal that fails again during its repeat is repeated again", async (t) => {
+  const { group, proxy, cut } = await cutOff(t);
+  const direct = connect(ring.address(1)).group;
+  const held = new HeldLoad<void>();
+  proxy.handle = async (request) => {
+    if (!isRepeat(request)) {
+      return cut();
+    }
+    const response = await proxy.forward(request);
+    await held.load();
+    return response;
+  };
+  await assert.rejects(group.remove("again"), UNAVAILABLE);
+  await held.started();
+  await direct.set("again", "old");
+  await assert.rejects(group.remove("again"), UNAVAILABLE);
+  assert.equal(group.stats().pendingRemovals, 1);
+  held.finish();
+  await delivered(group);
+  assert.equal(await direct.getOrLoad("again", () => "new"), "new");
+});
+
+test("repeats pass one that keeps failing, whose pauses grow, and drop one that is refused", async (t) => {
+  const { group, proxy, warnings } = await cutOff(t);
+  await assert.rejects(group.remove("failing"), UNAVAILABLE);
+  await Promise.all(["working", "forbidden"].map((key) => assert.rejects(group.remove(key), UNAVAILABLE)));
+  proxy.handle = async (request) => {
+    if (request.path.endsWith("working")) {
+      return proxy.forward(request);
+    }
+    return request.path.endsWith("failing") ? problem(503, "partial") : problem(403, "denied");
+  };
+  await waitUntil(() => group.stats().pendingRemovals === 1);
+  assert.equal(group.stats().lostRemovals, 1);
+  assert.match(String(warnings), /given up.*403/);
+
+  const arrivals: number[] = [];
+  proxy.handle = async () => {
+    arrivals.push(performance.now());
+    return problem(503, "partial");
+  };
+  await waitUntil(() => (arrivals.at(-1) ?? 0) - (arrivals.at(-2) ?? Infinity) >= 350);
+  assert.ok(arrivals.length <= 6, `${arrivals.length} repeats`);
+});
+
+test("one repeat is under way at a time", async (t) => {
+  const { group, proxy } = await cutOff(t);
+  await times(5, (index) => assert.rejects(group.remove(`in turn ${index}`), UNAVAILABLE));
+  let running = 0;
+  let most = 0;
+  proxy.handle = async (request) => {
+    most = Math.max(most, ++running);
+    return proxy.forward(request).finally(() => running--);
+  };
+  await delivered(group);
+  assert.equal(most, 1);
+});
+
+test("a pause ends when a node answers another call, and at close", async (t) => {
+  pauseForEver(t);
+  const { client, group, proxy, cut, mend } = await cutOff(t);
+  const direct = connect(ring.address(1)).group;
+  for (const endPause of [() => group.getOrLoad("any", () => 1), () => client.close()]) {
+    await direct.set("paused", "old");
+    proxy.handle = cut;
+    proxy.requests.length = 0;
+    await assert.rejects(group.remove("paused"), UNAVAILABLE);
+    await waitUntil(() => proxy.requests.some(isRepeat));
+    // The repeat fails before this call does.
+    await assert.rejects(group.remove("paused"), UNAVAILABLE);
+    mend();
+    await endPause();
+    await delivered(group);
+    assert.equal(await direct.getOrLoad("paused", () => "new"), "new");
+  }
+});
+
+test("a client keeps 10,000 keys and 1,000 tags or prefixes, and reports the loss of others once", async () => {
+  // Real calls would take seconds.
+  const failed = new FailedRemovals(new Cluster([`${ring.ips[0]}:1`], {}, TIMEOUT_MS), 100);
+  const warnings: string[] = [];
+  const report = new Report("files", (message) => warnings.push(message));
+  function add(collection: Collection, count: number): void {
+    for (let index = 0; index < count; index++) {
+      failed.add({ collection, path: pathOf("files", collection, `${index}`), report });
+    }
+  }
+  add("keys", 10_005);
+  add("keys", 1);
+  add("tags", 600);
+  add("prefixes", 402);
+  await nextTurn();
+  assert.deepEqual([report.stats.pendingRemovals, report.stats.lostRemovals, warnings.length], [11_000, 7, 1]);
+  await failed.close();
+  assert.deepEqual([report.stats.pendingRemovals, report.stats.lostRemovals, warnings.length], [0, 11_007, 2]);
+});
+
+test("clients that reconnect together deliver their lists and nothing else, while reads succeed", async (t) => {
+  const reader = connect(ring.addresses, { fallback: false }).group;
+  await reader.set("bystander", "cached");
+  const { proxy, mend } = await cutOff(t);
+  const groups = Array.from({ length: 10 }, () => connect(proxy.address).group);
+  const removals = groups.map((group, n) => times(5, (index) => assert.rejects(group.remove(`herd-${n}-${index}`))));
+  await Promise.all(removals);
+  mend();
+  await waitUntil(async () => {
+    assert.equal(await reader.getOrLoad("bystander", mustNotRun), "cached");
+    return groups.every((group) => group.stats().pendingRemovals === 0);
+  });
+  assert.equal(new Set(proxy.requests.filter(isRepeat).map((request) => request.path)).size, 50);
+  assert.ok(proxy.requests.every((request) => request.path === "/" || request.path.includes("/keys/herd-")));
+});
+
+test("with repeatFailedRemovals: false, nothing is kept", async (t) => {
+  const { client, group, proxy } = await cutOff(t, { repeatFailedRemovals: false });
+  await assert.rejects(group.remove("not kept"), UNAVAILABLE);
+  await client.close();
+  assert.deepEqual([group.stats().pendingRemovals, group.stats().lostRemovals], [0, 0]);
+  assert.ok(!proxy.requests.some(isRepeat));
+});
+
+/** Runs a script whose removal fails, and whose pauses are endless. Returns what it has logged. */
+async function runScript(address: string, writeTimeoutMs: number, ending = ""): Promise<string> {
+  const script = `
+    import { Client } from "groupcache-client";
+    const client = new Client("${address}", ${JSON.stringify({ ...PATIENT, writeTimeoutMs })});
+    Math.random = () => 1e6;
+    const now = performance.now.bind(performance);
+    const removal = client.group("files").remove("script");
+    performance.now = () => now() + ${writeTimeoutMs};
+    await removal.catch(() => {});
+    ${ending}`;
+  const options = { cwd: new URL(".", import.meta.url), timeout: TIMEOUT_MS };
+  return (await promisify(execFile)(process.execPath, ["--input-type=module", "--eval", script], options)).stderr;
+}
+
+test("a script makes a last attempt at its end", async (t) => {
+  const direct = connect(ring.address(1)).group;
+  await direct.set("script", "old");
+  const proxy = await Proxy.start(t, ring.address(0));
+  proxy.handle = async (request) => {
+    const isLastAttempt = proxy.requests.filter(isRepeat).length > 1;
+    return isLastAttempt ? proxy.forward(request) : problem(503, "partial");
+  };
+  assert.equal(await runScript(proxy.address, TIMEOUT_MS), "");
+  assert.equal(await direct.getOrLoad("script", () => "new"), "new");
+});
+
+test("a script that cannot deliver its list ends, and logs the loss", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  proxy.handle = never;
+  assert.match(await runScript(proxy.address, 100), /given up.*last attempt/);
+  assert.match(await runScript(proxy.address, 100, "await client.close(); process.exit()"), /given up.*last attempt/);
+  assert.match(await runScript(proxy.address, 100, "process.exit()"), /given up.*exited/);
+});
