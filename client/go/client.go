@@ -61,9 +61,12 @@ type Config struct {
 	// are not batched, so consider it if you sample most requests.
 	DisableTracing bool
 
+	// DisableRepeatedRemovals stops the client from repeating removals that have failed: see [Group.Remove].
+	DisableRepeatedRemovals bool
+
 	// Logger gets a warning when a name stops resolving or an address cannot be connected. It also gets the stack of a
-	// getter that panics, and warnings about the values of getters and about a zone without nodes. By default only
-	// those about getters and the zone are logged, to [slog.Default].
+	// getter that panics, and warnings about the values of getters, a zone without nodes and lost removals. By default
+	// all but those about connections are logged, to [slog.Default].
 	Logger *slog.Logger
 
 	// LookupHost returns the IP addresses of a host. The default is that of [net.DefaultResolver].
@@ -108,6 +111,8 @@ func New(config Config) (*Client, error) {
 		GetterLogger:   cmp.Or(config.Logger, slog.Default()),
 		LookupHost:     config.LookupHost,
 		DialContext:    config.DialContext,
+
+		DisableRepeatedRemovals: config.DisableRepeatedRemovals,
 	})
 	if err != nil {
 		return nil, fmt.Errorf("groupcache: %w", err)
@@ -129,7 +134,8 @@ func (c *Client) Ready(ctx context.Context) error {
 }
 
 // Close closes the connections. Calls in progress and later calls fail with [ErrClosed], and getters are canceled.
-// It waits up to a second to give back the leases of near caches.
+// Before that, it makes a last attempt at the removals that have failed, for at most the write timeout, and logs those
+// that are lost. It also waits up to a second to give back the leases of near caches.
 func (c *Client) Close() error {
 	c.transport.Close()
 	return nil
@@ -138,9 +144,11 @@ func (c *Client) Close() error {
 // Stats returns the client's counters. [Group.Stats] has those of calls.
 func (c *Client) Stats() ClientStats {
 	return ClientStats{
-		Connections: c.transport.Connections(),
-		Batches:     c.transport.Batches(),
-		Retries:     c.transport.Retries(),
+		Connections:     c.transport.Connections(),
+		Batches:         c.transport.Batches(),
+		Retries:         c.transport.Retries(),
+		PendingRemovals: c.transport.PendingRemovals(),
+		LostRemovals:    c.transport.LostRemovals(),
 	}
 }
 

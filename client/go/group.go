@@ -22,9 +22,9 @@ import (
 	"groupcache.example/client/go/internal/wire"
 )
 
-// The highest limit that a group can have. The client checks keys and names, because a message that the node cannot
-// read would also fail the other calls on its stream.
-const maxKeyBytes = 8192
+// The client checks keys and names, because a message that the node cannot read would also fail the other calls on its
+// stream.
+const maxKeyBytes = transport.MaxKeyBytes
 
 // Group reads and writes the values of one group. It is safe for concurrent use.
 //

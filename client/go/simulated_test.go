@@ -21,6 +21,7 @@ import (
 	groupcache "groupcache.example/client/go"
 	"groupcache.example/client/go/internal/cachepb"
 	"groupcache.example/client/go/internal/placement"
+	"groupcache.example/client/go/internal/testlink"
 )
 
 // simulatedNode answers each Get with its name. The group "zoned" has a copy in each zone.
@@ -31,6 +32,8 @@ type simulatedNode struct {
 	refusal error
 	// answer may return nil to leave a streamed write unanswered, or an error to end the stream.
 	answer func(*cachepb.StreamRequest) (*cachepb.StreamResponse, error)
+	// answerUnary, if set, answers the unary writes.
+	answerUnary func(ctx context.Context, method string) (*cachepb.AttemptResult, error)
 
 	clientZone    atomic.Value
 	unary         atomic.Int64
@@ -72,6 +75,10 @@ func simulatedNodes(zones ...string) []*simulatedNode {
 
 // connectTo starts the nodes, and returns the group "zoned".
 func connectTo(t *testing.T, config groupcache.Config, nodes ...*simulatedNode) *groupcache.Group[string] {
+	return groupcache.NewGroup(connectOver(t, new(testlink.Link), config, nodes...), "zoned", groupcache.String())
+}
+
+func connectOver(t *testing.T, link *testlink.Link, config groupcache.Config, nodes ...*simulatedNode) *groupcache.Client {
 	listeners := make(map[string]*bufconn.Listener)
 	for i, n := range nodes {
 		address := fmt.Sprint("127.0.0.1:", i+1)
@@ -81,7 +88,8 @@ func connectTo(t *testing.T, config groupcache.Config, nodes ...*simulatedNode) 
 		go n.server.Serve(listeners[address])
 		t.Cleanup(n.server.Stop)
 	}
-	config.DialContext = func(ctx context.Context, _, address string) (net.Conn, error) {
+	config.DialContext = link.DialContext
+	link.Dial = func(ctx context.Context, _, address string) (net.Conn, error) {
 		return listeners[address].DialContext(ctx)
 	}
 	client, err := groupcache.New(config)
@@ -90,11 +98,12 @@ func connectTo(t *testing.T, config groupcache.Config, nodes ...*simulatedNode) 
 	}
 	t.Cleanup(func() { client.Close() })
 	synctest.Wait()
-	return groupcache.NewGroup(client, "zoned", groupcache.String())
+	return client
 }
 
 func (n *simulatedNode) serve(_ any, stream grpc.ServerStream) error {
-	switch method, _ := grpc.MethodFromServerStream(stream); path.Base(method) {
+	method, _ := grpc.MethodFromServerStream(stream)
+	switch path.Base(method) {
 	case "Session":
 		return n.session(stream)
 	case "Stream":
@@ -108,7 +117,14 @@ func (n *simulatedNode) serve(_ any, stream grpc.ServerStream) error {
 	case "Remove", "RemoveMany":
 		n.unary.Add(1)
 	}
-	return stream.SendMsg(new(cachepb.SetResponse))
+	if n.answerUnary == nil {
+		return stream.SendMsg(new(cachepb.SetResponse))
+	}
+	result, err := n.answerUnary(stream.Context(), path.Base(method))
+	if err != nil {
+		return err
+	}
+	return stream.SendMsg(&cachepb.SetResponse{Attempt: result})
 }
 
 func (n *simulatedNode) session(stream grpc.ServerStream) error {

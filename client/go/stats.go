@@ -14,6 +14,9 @@ type ClientStats struct {
 	Batches     uint64 // Messages that carried batched reads.
 	Retries     uint64 // Attempts of calls after their first.
 
+	PendingRemovals int    // Keys, tags, prefixes and flushes that wait now for a repeat of their failed removal.
+	LostRemovals    uint64 // Those that were given up, because the list was full, a node refused them or the client closed.
+
 	_ struct{} // Fields may be added.
 }
 

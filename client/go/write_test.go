@@ -39,7 +39,8 @@ func streamingTo(
 ) (*groupcache.Group[string], *simulatedNode) {
 	node := simulatedNodes("")[0]
 	node.answer = answer
-	group := connectTo(t, groupcache.Config{}, node)
+	// Repeats would add to the counts of writes.
+	group := connectTo(t, groupcache.Config{DisableRepeatedRemovals: true}, node)
 	openStream(t, group, node)
 	return group, node
 }

@@ -91,6 +91,7 @@ func (f *Fake) Client() *groupcache.Client {
 }
 
 // SetUnavailable starts or ends an outage, in which the calls of all groups fail with [groupcache.ErrUnavailable].
+// The client repeats the removals that have failed within 2 s of its end.
 func (f *Fake) SetUnavailable(unavailable bool) {
 	f.service.unavailable.Store(unavailable)
 	if unavailable {

@@ -12,7 +12,6 @@ import (
 	"google.golang.org/grpc/codes"
 	"google.golang.org/grpc/status"
 	"google.golang.org/protobuf/proto"
-	"google.golang.org/protobuf/types/known/emptypb"
 
 	"groupcache.example/client/go/internal/cachepb"
 )
@@ -110,12 +109,21 @@ func unary[Q groupRequest, R any](s *service, name string, handle func(*store, Q
 	return grpc.MethodDesc{MethodName: name, Handler: handler}
 }
 
-// write is unary for a method with an empty response.
+// write is unary for a method whose response has at most the result of its attempt, like that of Set.
 func write[Q groupRequest](s *service, name string, handle func(*store, Q) *cachepb.Failure) grpc.MethodDesc {
-	return unary(s, name, func(group *store, request Q) (*emptypb.Empty, *cachepb.Failure) {
+	return unary(s, name, func(group *store, request Q) (*cachepb.SetResponse, *cachepb.Failure) {
+		if group.isKeyValue() && isResent(request) {
+			result := &cachepb.AttemptResult{Outcome: cachepb.AttemptOutcome_ATTEMPT_OUTCOME_UNKNOWN}
+			return &cachepb.SetResponse{Attempt: result}, nil
+		}
 		defer s.invalidate(request)
-		return &emptypb.Empty{}, handle(group, request)
+		return new(cachepb.SetResponse), handle(group, request)
 	})
+}
+
+func isResent(request groupRequest) bool {
+	write, ok := request.(interface{ GetAttempt() *cachepb.Attempt })
+	return ok && write.GetAttempt().GetMayHaveApplied()
 }
 
 func statusOf(failure *cachepb.Failure) error {

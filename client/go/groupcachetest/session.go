@@ -48,7 +48,9 @@ type attempt struct {
 }
 
 func (s *session) run() error {
-	s.send(&cachepb.SessionResponse{Owners: &cachepb.Owners{Node: "fake", Owners: []string{"fake"}}})
+	// Clients repeat failed removals only to a node that tells its time.
+	owners := &cachepb.Owners{Node: "fake", Owners: []string{"fake"}, Time: new(cachepb.NodeTime)}
+	s.send(&cachepb.SessionResponse{Owners: owners})
 	var tasks sync.WaitGroup
 	defer tasks.Wait()
 	ctx, cancel := context.WithCancel(s.stream.Context())

@@ -79,6 +79,9 @@ func (s *store) set(r *cachepb.SetRequest) *cachepb.Failure {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	s.invalidate(key, r.SourceVersion)
+	if isResent(r) {
+		return nil
+	}
 	if known := s.versions[key]; r.GetSourceVersion() < known {
 		return fail(codes.FailedPrecondition, cachepb.ReasonOutdated, "the source version %d is known", known)
 	}
@@ -143,12 +146,14 @@ func (s *store) removeMatching(r *cachepb.RemoveMatchingRequest) *cachepb.Failur
 	return nil
 }
 
-func (s *store) flush(*cachepb.FlushRequest) *cachepb.Failure {
+func (s *store) flush(r *cachepb.FlushRequest) *cachepb.Failure {
 	s.mu.Lock()
 	defer s.mu.Unlock()
 	clear(s.entries)
 	clear(s.loads)
-	clear(s.versions)
+	if !isResent(r) {
+		clear(s.versions)
+	}
 	return nil
 }
 

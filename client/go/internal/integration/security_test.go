@@ -5,6 +5,7 @@
 package integration
 
 import (
+	"context"
 	"crypto/ed25519"
 	"crypto/rand"
 	"crypto/tls"
@@ -21,10 +22,14 @@ import (
 const (
 	readerToken  = "reader-0123456789abcdef"
 	removerToken = "remover-0123456789abcdef"
+	setterToken  = "setter-0123456789abcdef"
 	access       = `
 access:
   secretName: tokens
-  tokens: [{ name: reader, groups: [users], verbs: [Get] }, { name: remover, verbs: [Remove] }]
+  tokens:
+    - { name: reader, groups: [users], verbs: [Get] }
+    - { name: remover, verbs: [Remove] }
+    - { name: setter, verbs: [Get, Set] }
 `
 )
 
@@ -54,6 +59,7 @@ func TestTLSAndTokens(t *testing.T) {
 	tokens := t.TempDir()
 	writeFile(t, tokens, "reader", readerToken)
 	writeFile(t, tokens, "remover", removerToken)
+	writeFile(t, tokens, "setter", setterToken)
 	c := startCluster(t, 1, access, "--data-tls-dir="+certificates, "--token-dir="+tokens)
 	byIP := c.nodes[0].ip + ":" + c.port
 
@@ -85,6 +91,18 @@ func TestTLSAndTokens(t *testing.T) {
 		is(t, usersOf(client).Remove(t.Context(), "k"), groupcache.ErrPermissionDenied)
 		call(notesOf(client).Get(t.Context(), "k")).fails(t, groupcache.ErrPermissionDenied)
 		call(notesOf(client).Add(t.Context(), "k", 1)).fails(t, groupcache.ErrPermissionDenied)
+	})
+
+	t.Run("a repeat needs only the right of its call, and is lost without it", func(t *testing.T) {
+		client := c.connect(groupcache.Config{TLS: trusting, Token: setterToken})
+		users := usersOf(client)
+		ok(t, users.Set(t.Context(), "set", "old"))
+		is(t, users.Remove(t.Context(), "refused"), groupcache.ErrPermissionDenied)
+		is(t, users.Remove(canceled(), "removed"), context.Canceled)
+		is(t, users.Set(canceled(), "set", "new"), context.Canceled)
+		awaitRepeats(t, client)
+		call(users.Get(t.Context(), "set")).returns(t, "set#1")
+		equal(t, client.Stats().LostRemovals, 1)
 	})
 
 	t.Run("a changed token file takes effect", func(t *testing.T) {

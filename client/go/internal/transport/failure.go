@@ -82,6 +82,17 @@ func (f *Failure) mayBeOnItsWay() bool {
 	}
 }
 
+// isPermanent reports whether a write would be rejected again. A status without a reason may come from a proxy that is
+// restarting, and a rejected token may be replaced.
+func (f *Failure) isPermanent() bool {
+	switch f.Code {
+	case codes.InvalidArgument, codes.FailedPrecondition, codes.PermissionDenied, codes.Unimplemented:
+		return f.Reason != ""
+	default:
+		return f.Code == codes.OutOfRange || f.Reason == cachepb.ReasonGroupFull
+	}
+}
+
 // unavailable reports whether another node may succeed. All nodes would call the same loader.
 func (f *Failure) unavailable() bool {
 	return f.Code == codes.Unavailable && f.Reason != cachepb.ReasonLoaderFailed && f.Cause == nil

@@ -4,6 +4,7 @@
 //	sharedGets   concurrent Gets of one key
 //	DirectLoads  getters that run without the cluster
 //	write        the attempts of one write
+//	pending      failed removals, which are repeated
 //	pool         name resolution, reconnects and the routing table
 //	connection   one node: admission, failure detection and unary calls
 //	writeStreams the streams for the small writes of one connection
@@ -19,6 +20,7 @@ import (
 	"log/slog"
 	"net"
 	"strings"
+	"sync"
 	"sync/atomic"
 	"time"
 
@@ -45,6 +47,8 @@ type Config struct {
 	GetterLogger *slog.Logger
 	LookupHost   func(ctx context.Context, host string) ([]string, error)
 	DialContext  func(ctx context.Context, network, address string) (net.Conn, error)
+
+	DisableRepeatedRemovals bool
 }
 
 // Transport calls the nodes of one cluster. Keys and group names must have been validated.
@@ -57,6 +61,9 @@ type Transport struct {
 	busyRetries retryBudget
 	retries     atomic.Uint64
 	abandoned   abandonedWrites
+	pending     *pendingRemovals
+	repeats     sync.WaitGroup
+	stopRepeats context.CancelFunc
 }
 
 // New starts connecting in the background.
@@ -88,17 +95,25 @@ func New(config Config) (*Transport, error) {
 	if err != nil {
 		return nil, err
 	}
-	return &Transport{
+	ctx, stopRepeats := context.WithCancel(context.Background())
+	t := &Transport{
 		pool:        newPool(config, targets, tokens),
 		started:     time.Now(),
 		shared:      sharedGets{keys: make(map[sharedKey]*sharedCalls)},
 		failovers:   retryBudget{cost: failoverCost},
 		busyRetries: retryBudget{cost: busyCost},
-	}, nil
+		pending:     newPendingRemovals(config.GetterLogger),
+		stopRepeats: stopRepeats,
+	}
+	t.repeats.Go(func() { t.repeatRemovals(ctx) })
+	return t, nil
 }
 
-// Close fails all calls, and waits for the background tasks.
+// Close repeats the pending removals, fails all calls, and waits for the background tasks.
 func (t *Transport) Close() {
+	t.stopRepeats()
+	t.repeats.Wait()
+	t.pending.close()
 	t.pool.close()
 }
 

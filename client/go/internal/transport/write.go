@@ -33,6 +33,8 @@ const (
 	removal writeKind = iota
 	set
 	update
+	// It repeats the removal of a call that has failed, so it is resent from its first attempt on (A5).
+	repeat
 )
 
 type writeResponse interface {
@@ -65,20 +67,28 @@ type write struct {
 
 // Set stores a value.
 func (t *Transport) Set(ctx context.Context, request *cachepb.SetRequest) *Failure {
-	return t.write(ctx, routeOf(string(request.Key)), &write{
+	return t.write(ctx, routeOf(string(request.Key)), newSet(request))
+}
+
+func newSet(request *cachepb.SetRequest) *write {
+	return &write{
 		kind: set, method: "Set", request: request, response: new(cachepb.SetResponse),
 		attempt: &request.Attempt, keys: [][]byte{request.Key},
 		streamed: &cachepb.StreamRequest{Call: &cachepb.StreamRequest_Set{Set: request}},
-	})
+	}
 }
 
 // Remove invalidates a key.
 func (t *Transport) Remove(ctx context.Context, request *cachepb.RemoveRequest) *Failure {
-	return t.write(ctx, routeOf(string(request.Key)), &write{
+	return t.write(ctx, routeOf(string(request.Key)), newRemove(request))
+}
+
+func newRemove(request *cachepb.RemoveRequest) *write {
+	return &write{
 		kind: removal, method: "Remove", request: request, response: new(cachepb.RemoveResponse),
 		attempt: &request.Attempt, keys: [][]byte{request.Key},
 		streamed: &cachepb.StreamRequest{Call: &cachepb.StreamRequest_Remove{Remove: request}},
-	})
+	}
 }
 
 // RemoveMany invalidates keys that fit into one request.
@@ -96,10 +106,14 @@ func (t *Transport) RemoveMany(ctx context.Context, request *cachepb.RemoveManyR
 
 // Flush invalidates all keys of a group.
 func (t *Transport) Flush(ctx context.Context, request *cachepb.FlushRequest) *Failure {
-	return t.write(ctx, route{}, &write{
+	return t.write(ctx, route{}, newFlush(request))
+}
+
+func newFlush(request *cachepb.FlushRequest) *write {
+	return &write{
 		kind: removal, method: "Flush", request: request, response: new(cachepb.FlushResponse),
 		attempt: &request.Attempt,
-	})
+	}
 }
 
 // Update performs an atomic operation.
@@ -200,6 +214,8 @@ func (t *Transport) sleepUntil(ctx context.Context, until time.Time) *Failure {
 
 // sendTo sends attempts to one node until one does not expire.
 func (w *write) sendTo(ctx context.Context, deadline time.Time, c *connection) *Failure {
+	// Read before sending, because the node may learn its groups after it has answered.
+	report := c.owners.Load()
 	for {
 		if failure := w.sendOnce(ctx, deadline, c); failure != nil {
 			return failure
@@ -212,6 +228,9 @@ func (w *write) sendTo(ctx context.Context, deadline time.Time, c *connection) *
 		case result.Outcome == cachepb.AttemptOutcome_ATTEMPT_OUTCOME_EXPIRED:
 			w.keepRemaining(result.RemainingKeys)
 			w.lifetime = min(2*w.lifetime, time.Until(deadline))
+		case w.kind == repeat && (report.Node == "" || report.Time.GetProcess() != result.Time.GetProcess()):
+			// A node without a membership answers like a key-value group. Behind a proxy, the report may be another's.
+			return mayNotKnowGroup
 		default:
 			return refused
 		}
@@ -260,9 +279,13 @@ func (w *write) sendAttempt(deadline time.Time, c *connection, call func() *Fail
 	if w.doubt != nil && !expires && w.kind != removal {
 		return refused
 	}
-	*w.attempt = &cachepb.Attempt{Expiries: expiries, MayHaveApplied: w.doubt != nil}
+	if w.kind == repeat && !expires {
+		return ignoresAttempts
+	}
+	*w.attempt = &cachepb.Attempt{Expiries: expiries, MayHaveApplied: w.doubt != nil || w.kind == repeat}
 	failure := call()
-	if failure == nil || !failure.MayHaveApplied() {
+	// A repeat can only invalidate, so it leaves nothing in doubt, and no later write waits for it.
+	if failure == nil || !failure.MayHaveApplied() || w.kind == repeat {
 		return failure
 	}
 	w.doubt = failure
