@@ -13,4 +13,15 @@ export default [
     languageOptions: { parserOptions: { projectService: true } },
     rules: { "@typescript-eslint/no-floating-promises": "error", "@typescript-eslint/no-misused-promises": "error" },
   },
+  {
+    // Test runners replace these globals with fake timers, but not the exports of node:timers and node:perf_hooks.
+    files: ["src/**"],
+    rules: {
+      "no-restricted-globals": [
+        "error",
+        ...["setTimeout", "setInterval", "setImmediate", "clearTimeout", "clearInterval", "clearImmediate"],
+        ...["queueMicrotask", "performance"],
+      ],
+    },
+  },
 ];

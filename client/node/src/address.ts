@@ -1,6 +1,8 @@
 // One of the client's addresses, and the nodes that its host name stands for.
 
 import dns from "node:dns/promises";
+import { performance } from "node:perf_hooks";
+import { clearTimeout, setTimeout } from "node:timers";
 
 import { Endpoint } from "./endpoint.js";
 import { messageOf } from "./errors.js";
@@ -14,9 +16,10 @@ const OUTDATED_MS = 2 * RESOLVE_MS;
 const OUTDATED_WAIT_MS = 250;
 
 export function parseAddress(address: string, hasTls: boolean): URL {
-  const text = address.includes("://") ? address : `${hasTls ? "https" : "http"}://${address}`;
+  const name = address.replace(/^dns:\/\/\//, "");
+  const text = name.includes("://") ? name : `${hasTls ? "https" : "http"}://${name}`;
   if (!/^https?:\/\/[^/@?#]+:\d+\/?$/.test(text) || !URL.canParse(text)) {
-    throw new TypeError("each address must be HOST:PORT, optionally after http:// or https://");
+    throw new TypeError("each address must be HOST:PORT, optionally after http://, https:// or dns:///");
   }
   const url = new URL(text);
   if (hasTls && url.protocol === "http:") {

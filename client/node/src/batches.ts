@@ -3,6 +3,8 @@
 // A call never joins a batch that has started: its answer could predate a removal, by this process or another, that
 // had returned before the call began. It joins the next batch, and the node coalesces batches safely.
 
+import { clearTimeout, setTimeout } from "node:timers";
+
 /** The next batch starts when an earlier one ends, or after this time, which doubles with each running batch. */
 const FIRST_DELAY_MS = 50;
 const MAX_DELAY_MS = 1000;
@@ -30,7 +32,7 @@ export class Batches<C> {
       return;
     }
     if (state.running === 0) {
-      queueMicrotask(() => this.#start(id, state));
+      void Promise.resolve().then(() => this.#start(id, state));
     } else {
       const delay = Math.min(FIRST_DELAY_MS * 2 ** (state.running - 1), MAX_DELAY_MS);
       state.timer = setTimeout(() => this.#start(id, state), delay);

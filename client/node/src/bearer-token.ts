@@ -1,6 +1,7 @@
 // The client's bearer token, which may come from a file that changes.
 
 import { readFileSync } from "node:fs";
+import { performance } from "node:perf_hooks";
 
 import type { ClientOptions } from "./options.js";
 

@@ -6,9 +6,13 @@ import { GetSlots } from "./get-slots.js";
 import { GroupApi } from "./group-api.js";
 import { Group } from "./group.js";
 import { checkText } from "./keys.js";
-import { type ClientOptions, type Timeouts, timeoutsOf } from "./options.js";
+import { CLIENT_OPTIONS, knownOptions, TLS_OPTIONS } from "./option-names.js";
+import { bypassOf, type ClientOptions, type Timeouts, timeoutsOf } from "./options.js";
+import { Reader } from "./reader.js";
 import { Remover } from "./remover.js";
 import { Report } from "./report.js";
+import { SameTick } from "./same-tick.js";
+import { Warnings } from "./warnings.js";
 
 /** Create one and share it. It connects at its first call, and does not keep an idle process alive. */
 export class Client {
@@ -17,17 +21,20 @@ export class Client {
   readonly #cluster: Cluster;
   readonly #slots: GetSlots;
   readonly #failedRemovals: FailedRemovals | undefined;
+  readonly #bypass: () => boolean;
+  readonly #sameTick = new SameTick();
   readonly #groups = new Map<string, Group>();
 
   /** `address` is `host:port`, or several in an array or separated by commas. */
   constructor(address: string | readonly string[], options: ClientOptions = {}) {
     const addresses = Array.isArray(address) ? address.join() : (address as string);
     checkText("the address", addresses);
-    this.#options = options;
-    this.#timeouts = timeoutsOf(options);
+    this.#options = checkedOptions(options);
+    this.#timeouts = timeoutsOf(this.#options);
+    this.#bypass = bypassOf(this.#options);
     this.#slots = new GetSlots(this.#timeouts);
-    this.#cluster = new Cluster(addresses.split(","), options, this.#timeouts.nodeTimeoutMs);
-    if (options.repeatFailedRemovals ?? true) {
+    this.#cluster = new Cluster(addresses.split(","), this.#options, this.#timeouts.nodeTimeoutMs);
+    if (this.#options.repeatFailedRemovals ?? true) {
       this.#failedRemovals = new FailedRemovals(this.#cluster, this.#timeouts.writeTimeoutMs);
     }
   }
@@ -38,8 +45,9 @@ export class Client {
       checkText("the name of a group", name);
       const api = new GroupApi(name, this.#cluster, this.#slots, this.#timeouts);
       const report = new Report(name, this.#options.onWarning);
-      const remover = new Remover(api, report, this.#failedRemovals);
-      group = new Group(api, report, remover, this.#options.fallback ?? true);
+      const remover = new Remover(api, report, this.#failedRemovals, this.#options.mode === "off");
+      const reader = new Reader(api, report, this.#sameTick, this.#options.fallback ?? true);
+      group = new Group(api, report, reader, remover, this.#bypass);
       this.#groups.set(name, group);
     }
     return group;
@@ -52,4 +60,13 @@ export class Client {
   async close(): Promise<void> {
     await this.#failedRemovals?.close();
   }
+}
+
+function checkedOptions(given: ClientOptions): ClientOptions {
+  const warnings = new Warnings(given?.onWarning);
+  const options = knownOptions(given, CLIENT_OPTIONS, (message) => warnings.once(message, `new Client: ${message}`));
+  if (typeof options.tls === "object") {
+    knownOptions(options.tls, TLS_OPTIONS, (message) => warnings.once(message, `tls of new Client: ${message}`));
+  }
+  return options;
 }

@@ -3,6 +3,8 @@
 // Every request of this client is safe to resend, and to arrive late: a Get changes nothing, a removal only causes a
 // load, and a token is valid once and only until its key is removed. That is why the client never sends a PUT.
 
+import { performance } from "node:perf_hooks";
+
 import { Address, parseAddress } from "./address.js";
 import type { Endpoint } from "./endpoint.js";
 import { CacheError, messageOf } from "./errors.js";

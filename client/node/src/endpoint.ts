@@ -1,5 +1,8 @@
 // One node as the client sees it: its requests, and whether it answers.
 
+import { performance } from "node:perf_hooks";
+import { clearInterval, setInterval } from "node:timers";
+
 import type { Request, Response } from "./messages.js";
 import type { Exchange, Target, Transport } from "./transport.js";
 

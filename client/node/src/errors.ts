@@ -1,5 +1,7 @@
 // The errors of the cache. Invalid arguments are a TypeError instead.
 
+import { types } from "node:util";
+
 /**
  * - `unavailable`: no node could serve the call in time. Try again.
  * - `not-allowed`: the token is missing or invalid, or does not allow the call.
@@ -23,5 +25,6 @@ export function isUnavailable(error: unknown): error is CacheError {
 }
 
 export function messageOf(error: unknown): string {
-  return error instanceof Error ? String(error.message) : `a thrown ${typeof error}`;
+  // In a test runner's sandbox, the errors of Node.js itself are no instances of its Error.
+  return error instanceof Error || types.isNativeError(error) ? String(error.message) : `a thrown ${typeof error}`;
 }

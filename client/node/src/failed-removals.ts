@@ -1,5 +1,7 @@
 // Keeps the removals that have failed, and repeats them until they succeed.
 
+import { performance } from "node:perf_hooks";
+import { clearTimeout, setTimeout } from "node:timers";
 import { setImmediate as nextTurn } from "node:timers/promises";
 
 import type { Cluster } from "./cluster.js";

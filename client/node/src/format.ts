@@ -4,7 +4,7 @@ import { isDeepStrictEqual } from "node:util";
 
 import { decode, encode, MEDIA_TYPE } from "./encoding.js";
 import { messageOf } from "./errors.js";
-import type { ValueOptions } from "./options.js";
+import { ttlOf, type ValueOptions } from "./options.js";
 import { tagHeaders } from "./tags.js";
 
 /** The largest value that a node accepts. */
@@ -52,8 +52,9 @@ export class Format<T> {
     }
     const headers = tagHeaders(typeof tags === "function" ? tags(value) : tags);
     headers["content-type"] = this.contentType;
-    if (ttlMs !== undefined) {
-      headers["groupcache-ttl-ms"] = String(ttlMs);
+    const ttl = ttlOf(typeof ttlMs === "function" ? ttlMs(value) : ttlMs);
+    if (ttl !== undefined) {
+      headers["groupcache-ttl-ms"] = String(ttl);
     }
     return { contentType: this.contentType, body, headers };
   }
@@ -71,14 +72,14 @@ export class Format<T> {
     }
     throw new Error(
       `it is of another type or version, or for arguments of another type or order: "${contentType}" ` +
-        `instead of "${this.contentType}"`,
+        `instead of "${this.contentType}". If such arguments mean the same, convert them with the option key`,
     );
   }
 
   #bytesOf(value: T): Uint8Array {
     const { codec } = this.#options;
     if (codec === undefined) {
-      return encode(value);
+      return encodeOrAdvise(value);
     }
     // A copy, because the caller may change the value's own bytes while they are sent.
     const bytes = Buffer.from(codec.encode(value));
@@ -86,5 +87,13 @@ export class Format<T> {
       throw new TypeError("its codec does not restore it exactly");
     }
     return bytes;
+  }
+}
+
+function encodeOrAdvise(value: unknown): Uint8Array {
+  try {
+    return encode(value);
+  } catch (error) {
+    throw new TypeError(`${messageOf(error)}; return plain data, as asJson(result) does, or set the option codec`);
   }
 }

@@ -3,6 +3,9 @@
 // A token expires while its response and its result wait behind other requests, in this process or at a node. So the
 // number of slots follows the time that results take, as a congestion window does.
 
+import { performance } from "node:perf_hooks";
+import { clearImmediate, clearTimeout, setImmediate, setTimeout } from "node:timers";
+
 import { CacheError } from "./errors.js";
 import type { Timeouts } from "./options.js";
 

@@ -1,5 +1,6 @@
 // The two requests for a group from which all calls are made: a Get that offers to load, and a removal.
 
+import { performance } from "node:perf_hooks";
 import { setTimeout as sleep } from "node:timers/promises";
 
 import type { Cluster } from "./cluster.js";
@@ -7,7 +8,7 @@ import { isUnavailable } from "./errors.js";
 import type { Entry } from "./format.js";
 import type { GetSlots } from "./get-slots.js";
 import { LoadToken } from "./load-token.js";
-import { type Collection, errorOf, pathOf, problemOf, type Response } from "./messages.js";
+import { type Collection, entryOf, errorOf, pathOf, problemOf, type Response } from "./messages.js";
 import type { Timeouts } from "./options.js";
 
 /** A longer wait takes several Gets. Nodes allow 30 s, and a proxy may hide a hung node from the probes. */
@@ -86,10 +87,9 @@ export class GroupApi {
 }
 
 function answerOf(response: Response): Answer {
-  const { status, headers, body } = response;
-  if (status === 200 || status === 203) {
-    const entry = { contentType: headers["content-type"] ?? "", body };
-    return { kind: "entry", entry, ageSeconds: Number(headers.age) };
+  const entry = entryOf(response);
+  if (entry !== undefined) {
+    return { kind: "entry", entry, ageSeconds: Number(response.headers.age) };
   }
   if (["no-such-key", "loader-failed", "not-cached"].includes(problemOf(response).type)) {
     return { kind: "no value" };

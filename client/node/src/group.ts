@@ -6,12 +6,16 @@ import { Format } from "./format.js";
 import type { GroupApi } from "./group-api.js";
 import { checkText } from "./keys.js";
 import { READ_THROUGH_ONLY } from "./messages.js";
+import { CALL_OPTIONS, knownOptions, VALUE_CALL_OPTIONS, WRAP_OPTIONS } from "./option-names.js";
 import { type CallOptions, checkValueOptions, type ValueOptions, type WrapOptions } from "./options.js";
-import { Reader } from "./reader.js";
+import type { Read, Reader } from "./reader.js";
 import type { Remover } from "./remover.js";
 import type { Report, Stats } from "./report.js";
 import { checkList } from "./tags.js";
 import { Wrapped } from "./wrapped.js";
+
+/** Bounds the memory of an application that makes up names of functions at run time. */
+const MAX_NAMES = 10_000;
 
 /** A function whose results are cached. */
 export interface CachedFunction<A extends unknown[], T> {
@@ -32,13 +36,16 @@ export class Group {
   readonly #report: Report;
   readonly #reader: Reader;
   readonly #remover: Remover;
+  readonly #bypass: () => boolean;
+  readonly #names = new Set<string>();
 
   /** @internal */
-  constructor(api: GroupApi, report: Report, remover: Remover, hasFallback: boolean) {
+  constructor(api: GroupApi, report: Report, reader: Reader, remover: Remover, bypass: () => boolean) {
     this.#api = api;
     this.#report = report;
+    this.#reader = reader;
     this.#remover = remover;
-    this.#reader = new Reader(api, report, hasFallback);
+    this.#bypass = bypass;
   }
 
   /** Returns the key's value. On a miss, one caller of all processes runs `load`, which must read the source itself. */
@@ -49,10 +56,11 @@ export class Group {
   ): Promise<T> {
     checkText("a key", key);
     checkFunction(load);
-    checkValueOptions(options);
-    const { signal } = options;
-    const read = { subject: "getOrLoad", key, format: new Format(options), load: () => load(), signal };
-    return abortable(signal, () => this.#reader.read(read));
+    const known = this.#known("getOrLoad", options, VALUE_CALL_OPTIONS);
+    checkValueOptions(known);
+    const { signal } = known;
+    const read = { subject: "getOrLoad", key, format: new Format(known), load: () => load(), signal };
+    return abortable(signal, () => this.#read(read));
   }
 
   /** Caches the results of `load` by its arguments. `name` starts their keys, and must be unique in the group. */
@@ -62,8 +70,15 @@ export class Group {
     options: WrapOptions<NoInfer<A>, T> = {},
   ): CachedFunction<A, T> {
     checkFunction(load);
-    checkValueOptions(options);
-    return this.#cachedFunction(new Wrapped(name, load, options), undefined);
+    const known = this.#known(name, options, WRAP_OPTIONS);
+    checkValueOptions(known);
+    const wrapped = new Wrapped(name, load, known);
+    if (this.#names.has(name)) {
+      this.#report.mistake(name, "the name is wrapped twice, so both functions share their results");
+    } else if (this.#names.size < MAX_NAMES) {
+      this.#names.add(name);
+    }
+    return this.#cachedFunction(wrapped, undefined);
   }
 
   /**
@@ -72,25 +87,29 @@ export class Group {
    */
   async set<T>(key: string, value: T, options: ValueOptions<T> & CallOptions = {}): Promise<void> {
     checkText("a key", key);
-    checkValueOptions(options);
-    await abortable(options.signal, () => this.#set(key, value, options));
+    const known = this.#known("set", options, VALUE_CALL_OPTIONS);
+    checkValueOptions(known);
+    await abortable(known.signal, () => this.#set(key, value, known));
   }
 
   /** Once this has succeeded, no call gets the key's old value. Call it after the source has changed. */
-  async remove(key: string, { signal }: CallOptions = {}): Promise<void> {
+  async remove(key: string, options: CallOptions = {}): Promise<void> {
     checkText("a key", key);
+    const { signal } = this.#known("remove", options, CALL_OPTIONS);
     await abortable(signal, () => this.#remover.key(key));
   }
 
   /** Invalidates the values that have any of these tags. */
-  async removeTags(tags: readonly string[], { signal }: CallOptions = {}): Promise<void> {
+  async removeTags(tags: readonly string[], options: CallOptions = {}): Promise<void> {
     checkList("tags", tags);
+    const { signal } = this.#known("removeTags", options, CALL_OPTIONS);
     await abortable(signal, () => this.#remover.tags([...tags]));
   }
 
   /** Invalidates the keys that start with the prefix. */
-  async removePrefix(prefix: string, { signal }: CallOptions = {}): Promise<void> {
+  async removePrefix(prefix: string, options: CallOptions = {}): Promise<void> {
     checkText("a prefix", prefix);
+    const { signal } = this.#known("removePrefix", options, CALL_OPTIONS);
     await abortable(signal, () => this.#remover.prefix(prefix));
   }
 
@@ -98,11 +117,23 @@ export class Group {
     return { ...this.#report.stats };
   }
 
+  #known<O extends object>(subject: string, options: O, names: object): Partial<O> {
+    return knownOptions(options, names, (message) => this.#report.mistake(subject, message));
+  }
+
+  async #read<T>(read: Read<T>): Promise<T> {
+    if (!this.#bypass()) {
+      return this.#reader.read(read);
+    }
+    this.#report.stats.directLoads++;
+    return read.load();
+  }
+
   #cachedFunction<A extends unknown[], T>(
     wrapped: Wrapped<A, T>,
     signal: AbortSignal | undefined,
   ): CachedFunction<A, T> {
-    const call = (...args: A) => abortable(signal, async () => this.#reader.read(wrapped.read(args, signal)));
+    const call = (...args: A) => abortable(signal, async () => this.#read(wrapped.read(args, signal)));
     return Object.assign(call, {
       remove: async (...args: A) => this.remove(wrapped.keyOf(args).key, { signal }),
       removeAll: () => this.removePrefix(wrapped.prefix, { signal }),
@@ -112,8 +143,11 @@ export class Group {
   }
 
   async #set<T>(key: string, value: T, options: ValueOptions<T> & CallOptions): Promise<void> {
-    const encoded = new Format(options).encode(value);
+    const encoded = this.#bypass() ? undefined : new Format(options).encode(value);
     await this.#remover.key(key, READ_THROUGH_ONLY);
+    if (encoded === undefined) {
+      return;
+    }
     if (encoded.outcome === "uncacheable") {
       this.#report.uncacheable("set", encoded.reason);
       return;

@@ -1,5 +1,6 @@
 // The public interface of the package. See docs/node.md.
 
+export { asJson, type Json } from "./as-json.js";
 export { Client } from "./client.js";
 export { CacheError, type ErrorCode } from "./errors.js";
 export type { CachedFunction, Group } from "./group.js";

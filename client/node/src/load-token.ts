@@ -1,11 +1,14 @@
 // Holds a load token: renews it while the load runs, and returns it with the result.
 
+import { performance } from "node:perf_hooks";
+import { clearInterval, setInterval } from "node:timers";
+
 import type { Cluster, Reply } from "./cluster.js";
 import type { Endpoint } from "./endpoint.js";
 import { messageOf } from "./errors.js";
-import type { NewEntry } from "./format.js";
+import type { Entry, NewEntry } from "./format.js";
 import type { GetSlots } from "./get-slots.js";
-import { errorOf, type Response } from "./messages.js";
+import { entryOf, errorOf, type Response } from "./messages.js";
 
 /** So a token survives a delay of three quarters of its period. */
 const RENEWALS_PER_PERIOD = 4;
@@ -16,7 +19,8 @@ const SMALL_RESULT_BYTES = 64 * 1024;
 
 const EXPIRED =
   "its token had expired, because the load took longer than the group's loadTimeoutMilliseconds or the client's " +
-  "loadTimeoutMs, the event loop was blocked for about renewMs, or a node has stopped";
+  "loadTimeoutMs, the event loop was blocked for about renewMs, or a node has stopped. " +
+  "A function that reads its own key also waits that long";
 
 export type Delivery = { outcome: "accepted" } | { outcome: "lost"; reason: string };
 
@@ -73,7 +77,13 @@ export class LoadToken {
 
   /** Releases all waiting callers at once. Passing the token on would make them fail one after the other. */
   async fail(message: string): Promise<void> {
-    await this.#giveUp("failed", Buffer.from(message.slice(0, MAX_MESSAGE_LENGTH)));
+    await this.#giveUp("failed", {}, message);
+  }
+
+  /** The same, and returns the old entry if the waiting callers get that. Nodes of 0.6 and older never return it. */
+  async failAndGet(message: string): Promise<Entry | undefined> {
+    const response = await this.#giveUp("failed", { prefer: "return=representation" }, message);
+    return response && entryOf(response);
   }
 
   /** Passes the load to the next caller. */
@@ -81,12 +91,13 @@ export class LoadToken {
     await this.#giveUp("declined");
   }
 
-  async #giveUp(operation: string, body?: Uint8Array): Promise<void> {
+  async #giveUp(operation: string, headers = {}, message = ""): Promise<Response | undefined> {
     clearInterval(this.#renewals);
     try {
-      await this.#return(operation, {}, body);
+      return await this.#return(operation, headers, Buffer.from(message.slice(0, MAX_MESSAGE_LENGTH)));
     } catch {
       // The token expires instead.
+      return undefined;
     }
   }
 

@@ -3,6 +3,7 @@
 import type { IncomingHttpHeaders } from "node:http";
 
 import { CacheError } from "./errors.js";
+import type { Entry } from "./format.js";
 
 /**
  * Each purpose has its own connections. Otherwise Gets that wait for a load could take the connection that its result
@@ -45,6 +46,10 @@ export const READ_THROUGH_ONLY = { "groupcache-source-version": "0" };
 export function pathOf(group: string, collection: Collection, name?: string): string {
   const path = `/v1/groups/${encodeURIComponent(group)}/${collection}`;
   return name === undefined ? path : `${path}/${encodeURIComponent(name)}`;
+}
+
+export function entryOf({ status, headers, body }: Response): Entry | undefined {
+  return status === 200 || status === 203 ? { contentType: headers["content-type"] ?? "", body } : undefined;
 }
 
 export function problemOf(response: Response): Problem {

@@ -9,6 +9,13 @@ export interface ClientOptions {
   tokenFile?: string;
   /** Whether reads run their function if the cache is unavailable, instead of failing. Default: true. */
   fallback?: boolean;
+  /**
+   * Called at the start of each read and `set`, in its caller's context. If it returns true, as inside a transaction, a
+   * read runs its function without the cache, and `set` only removes.
+   */
+  bypass?: () => boolean;
+  /** With `off`, the client sends nothing: reads run their function, and writes do nothing. Default: `on`. */
+  mode?: "on" | "off";
   /** Whether a removal that has failed is repeated in the background. The call fails either way. Default: true. */
   repeatFailedRemovals?: boolean;
   /** The longest time that a load may take, and that a call waits for that of another. Default: 60,000. */
@@ -45,8 +52,8 @@ export interface Codec<T> {
 }
 
 export interface ValueOptions<T> {
-  /** Shortens the group's TTL. */
-  ttlMs?: number;
+  /** Shortens the group's TTL. With 0, nothing is stored. */
+  ttlMs?: number | ((value: T) => number);
   /** Tags for `removeTags`. */
   tags?: readonly string[] | ((value: T) => readonly string[]);
   /** Entries of another version are misses, but removals reach all versions. Change it with the value's type. */
@@ -55,7 +62,9 @@ export interface ValueOptions<T> {
   codec?: Codec<T>;
 }
 
-export interface WrapOptions<A extends unknown[], T> extends Omit<ValueOptions<T>, "tags"> {
+export interface WrapOptions<A extends unknown[], T> extends Omit<ValueOptions<T>, "tags" | "ttlMs"> {
+  /** Shortens the group's TTL. With 0, nothing is stored. */
+  ttlMs?: number | ((value: T, ...args: A) => number);
   /** Tags for `removeTags`. */
   tags?: readonly string[] | ((value: T, ...args: A) => readonly string[]);
   /** Returns the values that identify a result. Default: all arguments. */
@@ -85,8 +94,30 @@ export function timeoutsOf(options: ClientOptions): Timeouts {
   return timeouts;
 }
 
-export function checkValueOptions<T>(options: Omit<ValueOptions<T>, "tags">): void {
-  checkInteger("ttlMs", options.ttlMs ?? 0, 0, Number.MAX_SAFE_INTEGER);
+/** Returns the function that says whether a read or `set` skips the cache. */
+export function bypassOf({ bypass = () => false, mode = "on" }: ClientOptions): () => boolean {
+  if (typeof bypass !== "function") {
+    throw new TypeError("bypass must be a function");
+  }
+  if (mode !== "on" && mode !== "off") {
+    throw new TypeError(`mode must be "on" or "off", but is ${String(mode)}`);
+  }
+  return mode === "off" ? () => true : () => bypass();
+}
+
+/** Returns whole milliseconds, or `undefined` for the group's TTL. */
+export function ttlOf(ttlMs: number | undefined): number | undefined {
+  const ttl = ttlMs ?? Infinity;
+  if (typeof ttl !== "number" || !(ttl >= 0)) {
+    throw new TypeError(`ttlMs must be a number from 0 to Infinity, but is ${String(ttl)}`);
+  }
+  return ttl > Number.MAX_SAFE_INTEGER ? undefined : Math.ceil(ttl);
+}
+
+export function checkValueOptions<T>(options: Pick<WrapOptions<never, T>, "ttlMs" | "version" | "codec">): void {
+  if (typeof options.ttlMs !== "function") {
+    ttlOf(options.ttlMs);
+  }
   checkInteger("version", options.version ?? 0, 0, Number.MAX_SAFE_INTEGER);
   if (options.codec !== undefined && !/^[\w.+-]{1,64}\/[\w.+-]{1,64}$/.test(options.codec.contentType)) {
     throw new TypeError("the contentType of a codec must be a media type without parameters, such as text/plain");

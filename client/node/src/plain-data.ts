@@ -15,6 +15,14 @@ const KINDS = new Map<unknown, Kind>([
   [Uint8Array.prototype, "Uint8Array"],
 ]);
 
+/** Test runners have their own copies of these types. No other function can have the source text of a native one. */
+const NATIVE_KINDS = new Map(
+  (["Object", "Array", "Date", "Map", "Set", "Uint8Array"] as const).map((kind) => [
+    `function ${kind}() { [native code] }`,
+    kind,
+  ]),
+);
+
 /** Far below the depth at which the stack overflows. */
 export const MAX_DEPTH = 200;
 
@@ -24,7 +32,7 @@ export function kindOf(object: object): Kind {
     throw new TypeError("a Proxy is not plain data");
   }
   const prototype = Object.getPrototypeOf(object) as { constructor?: { name?: string } } | null;
-  const kind = KINDS.get(prototype);
+  const kind = KINDS.get(prototype) ?? kindInTestRunner(prototype as object);
   if (kind === undefined) {
     throw new TypeError(`an instance of ${prototype?.constructor?.name || "a class"} is not plain data`);
   }
@@ -36,6 +44,18 @@ export function kindOf(object: object): Kind {
     throw new TypeError(`a ${kind} with added properties is not plain data`);
   }
   return kind;
+}
+
+function kindInTestRunner(prototype: object): Kind | undefined {
+  // Fake timers replace the global Date with a subclass.
+  if (prototype === Date.prototype) {
+    return "Date";
+  }
+  const type: unknown = Object.getOwnPropertyDescriptor(prototype, "constructor")?.value;
+  if (typeof type !== "function" || type.prototype !== prototype) {
+    return undefined;
+  }
+  return NATIVE_KINDS.get(Function.prototype.toString.call(type));
 }
 
 function checkProperties(object: object, names: (string | symbol)[]): void {
@@ -58,10 +78,15 @@ function checkArray(array: unknown[]): void {
 
 function hasAddedProperties(object: object, kind: Kind): boolean {
   if (kind !== "Buffer" && kind !== "Uint8Array") {
-    return Reflect.ownKeys(object).length > 0;
+    // Fake timers hide their subclass behind a property of each Date.
+    const isHidden = kind === "Date" && Object.getOwnPropertyDescriptor(object, "constructor")?.enumerable === false;
+    return Reflect.ownKeys(object).length > (isHidden ? 1 : 0);
   }
   // Listing the keys would create a string for each byte. The comparison with a bare view skips the indexes.
   const { buffer, byteOffset, length } = object as Uint8Array;
-  const view = kind === "Buffer" ? Buffer.from(buffer, byteOffset, length) : new Uint8Array(buffer, byteOffset, length);
+  const view: unknown = Object.setPrototypeOf(
+    new Uint8Array(buffer, byteOffset, length),
+    Object.getPrototypeOf(object),
+  );
   return !isDeepStrictEqual(object, view);
 }

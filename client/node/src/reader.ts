@@ -8,6 +8,7 @@ import type { Entry, Format } from "./format.js";
 import type { Answer, GroupApi } from "./group-api.js";
 import type { LoadToken } from "./load-token.js";
 import type { Report } from "./report.js";
+import type { SameTick } from "./same-tick.js";
 
 /** Two builds that cannot decode each other's entries replace them only this often. */
 const MIN_AGE_TO_REPLACE_SECONDS = 10;
@@ -31,14 +32,16 @@ interface Call extends Read<unknown> {
 export class Reader {
   readonly #api: GroupApi;
   readonly #report: Report;
+  readonly #sameTick: SameTick;
   readonly #hasFallback: boolean;
   readonly #batches = new Batches<Call>((calls) => this.#serveOrReject(calls));
   /** The keys whose undecodable entries are being removed. */
   readonly #replacing = new Set<string>();
 
-  constructor(api: GroupApi, report: Report, hasFallback: boolean) {
+  constructor(api: GroupApi, report: Report, sameTick: SameTick, hasFallback: boolean) {
     this.#api = api;
     this.#report = report;
+    this.#sameTick = sameTick;
     this.#hasFallback = hasFallback;
   }
 
@@ -63,7 +66,7 @@ export class Reader {
       return;
     }
     // An abort does not cancel the Get: a token that is already on its way would hold up the other processes.
-    const answer = await this.#ask(first.key);
+    const answer = await this.#sameTick.join(this.#ask(first.key));
     const missed = calls.filter((call) => isWaiting(call) && !this.#answerFromCache(call, answer));
     const token = answer.kind === "token" ? answer.token : undefined;
     const [loader, ...others] = missed;
@@ -143,24 +146,43 @@ export class Reader {
     try {
       value = await call.load();
     } catch (error) {
-      // The function has probably failed because its own caller has left, so the next one may well succeed.
-      await (isWaiting(call) ? token?.fail(messageOf(error)) : token?.decline());
-      call.reject(error);
-      return undefined;
+      return this.#fail(call, token, error);
     }
     const encoded = call.format.encode(value);
     if (encoded.outcome === "uncacheable") {
       this.#report.uncacheable(call.subject, encoded.reason);
-      await token?.fail(`the result cannot be cached: ${encoded.reason}`);
+      await this.#returned(token?.fail(`the result cannot be cached: ${encoded.reason}`));
       call.resolve(value);
       return undefined;
     }
-    const delivery = await token?.complete(encoded.entry);
+    const delivery = await this.#returned(token?.complete(encoded.entry));
     if (delivery?.outcome === "lost") {
       this.#report.lostResult(call.subject, delivery.reason);
     }
     call.resolve(value);
     return encoded.entry;
+  }
+
+  /** Settles a call whose function has thrown. Returns the old entry if the group serves that instead. */
+  async #fail(call: Call, token: LoadToken | undefined, error: unknown): Promise<Entry | undefined> {
+    if (!isWaiting(call)) {
+      // The function has probably failed because its own caller has left, so the next one may well succeed.
+      await token?.decline();
+      call.reject(error);
+      return undefined;
+    }
+    const old = await this.#returned(token?.failAndGet(messageOf(error)));
+    if (old === undefined || this.#answer(call, old) !== undefined) {
+      call.reject(error);
+      return undefined;
+    }
+    this.#report.suppressedError(call.subject, messageOf(error));
+    return old;
+  }
+
+  /** Waits for the request that returns a token, if there is one. */
+  #returned<T>(request: Promise<T> | undefined): Promise<T> | undefined {
+    return request && this.#sameTick.join(request);
   }
 }
 

@@ -11,11 +11,13 @@ export class Remover {
   readonly #api: GroupApi;
   readonly #report: Report;
   readonly #failed: FailedRemovals | undefined;
+  readonly #isOff: boolean;
 
-  constructor(api: GroupApi, report: Report, failed: FailedRemovals | undefined) {
+  constructor(api: GroupApi, report: Report, failed: FailedRemovals | undefined, isOff: boolean) {
     this.#api = api;
     this.#report = report;
     this.#failed = failed;
+    this.#isOff = isOff;
   }
 
   key(key: string, headers = {}): Promise<void> {
@@ -31,6 +33,9 @@ export class Remover {
   }
 
   async #remove(collection: Collection, names: readonly string[], send: () => Promise<void>): Promise<void> {
+    if (this.#isOff) {
+      return;
+    }
     try {
       await send();
     } catch (error) {

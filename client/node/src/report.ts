@@ -18,6 +18,8 @@ export interface Stats {
   lostResults: number;
   /** Requests for a key that no node could serve. */
   unavailable: number;
+  /** Exceptions of functions whose callers got the old value instead, as the group's settings allow. */
+  suppressedErrors: number;
   /** Keys, tags and prefixes whose removal has failed, and is being repeated now. */
   pendingRemovals: number;
   /** Those that were given up. Their old values can be served until they expire. */
@@ -27,7 +29,7 @@ export interface Stats {
 /** Each is reported once, so that a full list does not hide the loss of that list. */
 export type LossCause = "full" | "refused" | "closed" | "exit";
 
-type Problem = "uncacheable" | "undecodable" | "lostResults" | "unavailable" | "lostRemovals";
+type Problem = "uncacheable" | "undecodable" | "lostResults" | "unavailable" | "suppressedErrors";
 
 export class Report {
   readonly stats: Stats = {
@@ -38,15 +40,19 @@ export class Report {
     undecodable: 0,
     lostResults: 0,
     unavailable: 0,
+    suppressedErrors: 0,
     pendingRemovals: 0,
     lostRemovals: 0,
   };
   readonly #group: string;
   readonly #warnings: Warnings;
+  /** Their own, so that other warnings cannot use up their limit. */
+  readonly #losses: Warnings;
 
   constructor(group: string, onWarning: WarningHandler | undefined) {
     this.#group = group;
     this.#warnings = new Warnings(onWarning);
+    this.#losses = new Warnings(onWarning);
   }
 
   uncacheable(subject: string, reason: string): void {
@@ -65,18 +71,32 @@ export class Report {
     this.#count("unavailable", "reads", `the cache is unavailable: ${reason}`);
   }
 
+  suppressedError(subject: string, reason: string): void {
+    this.#count("suppressedErrors", subject, `the old value is returned, because the function has failed: ${reason}`);
+  }
+
+  /** A mistake in the application's code, which is not counted. */
+  mistake(subject: string, message: string): void {
+    const warning = `${subject} in the group ${this.#group}: ${message}`;
+    this.#warnings.once(warning, warning);
+  }
+
   lostRemoval(cause: LossCause, reason: string): void {
-    const message = `failed removals are given up, so old values may be served until they expire: ${reason}`;
-    this.#count("lostRemovals", "writes", message, cause);
+    this.stats.lostRemovals++;
+    this.#losses.once(
+      cause,
+      `failed removals in the group ${this.#group} are given up, so old values may be served until they expire: ` +
+        `${reason}. stats().lostRemovals counts them`,
+    );
     if (cause === "exit") {
-      this.#warnings.flush();
+      this.#losses.flush();
     }
   }
 
   /** `subject` is the name of a wrapped function, or of a method of the group. */
-  #count(problem: Problem, subject: string, message: string, cause = ""): void {
+  #count(problem: Problem, subject: string, message: string): void {
     this.stats[problem]++;
     const warning = `${subject} in the group ${this.#group}: ${message}. Repeats only count in stats().${problem}`;
-    this.#warnings.once(`${problem} ${subject} ${cause}`, warning);
+    this.#warnings.once(`${problem} ${subject}`, warning);
   }
 }

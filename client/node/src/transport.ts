@@ -2,6 +2,7 @@
 
 import * as http from "node:http";
 import * as https from "node:https";
+import { clearTimeout, setTimeout } from "node:timers";
 import { createSecureContext } from "node:tls";
 
 import { BearerToken } from "./bearer-token.js";

@@ -3,7 +3,7 @@
 import { decode, encode } from "./encoding.js";
 import { Format } from "./format.js";
 import { checkFunctionName, type FunctionKey, functionKey, functionPrefix } from "./keys.js";
-import type { WrapOptions } from "./options.js";
+import type { ValueOptions, WrapOptions } from "./options.js";
 import type { Read } from "./reader.js";
 
 export class Wrapped<A extends unknown[], T> {
@@ -30,11 +30,11 @@ export class Wrapped<A extends unknown[], T> {
       }
       return functionKey(this.#name, parts);
     }
-    // With a default value or `ids.map(cached)`, one result would have several keys, and `remove` would miss some.
-    if (args.slice(this.#load.length).some((argument) => argument !== undefined)) {
+    // One result would have a key for each list, and `remove` would miss them all.
+    if (this.#load.length < 3 && isFromMap(args)) {
       throw new TypeError(
-        `${this.#name} got ${args.length} arguments, but declares ${this.#load.length} without a default value; ` +
-          "pass no others, or say with the option key which values identify a result",
+        `${this.#name} got a value, its index and their array, as from ids.map(cached); ` +
+          "use ids.map((id) => cached(id)), or say with the option key which values identify a result",
       );
     }
     return functionKey(this.#name, args);
@@ -45,7 +45,14 @@ export class Wrapped<A extends unknown[], T> {
     // The function runs later than its call, when the caller may have changed an argument.
     const needsCopy = this.#options.key === undefined && given.some((argument) => typeof argument === "object");
     const args = needsCopy ? (decode(encode(given)) as A) : given;
-    const format = new Format<T>({ ...this.#options, tags: (value) => this.#tagsOf(value, args, variant) }, variant);
+    const { ttlMs, version, codec } = this.#options;
+    const options: ValueOptions<T> = {
+      ttlMs: typeof ttlMs === "function" ? (value) => ttlMs(value, ...args) : ttlMs,
+      tags: (value) => this.#tagsOf(value, args, variant),
+      version,
+      codec,
+    };
+    const format = new Format(options, variant);
     return { subject: this.#name, key, format, load: () => this.#load.apply(undefined, args), signal };
   }
 
@@ -58,4 +65,10 @@ export class Wrapped<A extends unknown[], T> {
     const { tags = [] } = this.#options;
     return typeof tags === "function" ? tags(value, ...args) : tags;
   }
+}
+
+function isFromMap(args: unknown[]): boolean {
+  const [value, index, array] = args;
+  const hasIndex = args.length === 3 && typeof index === "number" && Array.isArray(array) && index in array;
+  return hasIndex && Object.is(array[index], value);
 }

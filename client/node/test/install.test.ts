@@ -16,13 +16,20 @@ const PACKAGE = fileURLToPath(new URL("..", import.meta.url));
 
 /** It is checked without the types of Node.js, which the package must not need. */
 const TYPED_USE = `
-import { CacheError, Client } from "groupcache-client";
+import { asJson, CacheError, Client } from "groupcache-client";
 declare global { interface AbortSignal {} }
 const length = new Client("cache:8080").group("files").wrap("length", async (text: string) => text.length);
 export const result: Promise<number> = length("a");
 export const code: string = new CacheError("invalid", "").code;
 // @ts-expect-error: the arguments keep their types.
 length.remove(1);
+declare class User { name: string; since: Date | null; friends: User[]; extra: any; save(): void }
+declare const users: Promise<User[] | undefined>;
+export const since: Promise<string | null | undefined> = asJson(users).then((all) => all?.[0]?.friends[0]?.since);
+export const extra: Promise<number> = asJson(users).then((all) => all?.[0]?.extra);
+// @ts-expect-error: JSON has no methods.
+asJson(users).then((all) => all?.[0]?.save());
+new Client("cache:8080").group("files").wrap("rows", (id: number) => [id], { ttlMs: (rows, id) => rows.length * id });
 `;
 
 const application = scratchFolder();
@@ -39,6 +46,8 @@ async function pack(): Promise<string> {
 
 before(async () => {
   writeFileSync(join(application, "package.json"), "{}");
+  // As on the page. Otherwise npm 12 refuses a Git URL.
+  writeFileSync(join(application, ".npmrc"), "allow-git=root\n");
   await run("npm", ["install", "--no-audit", "--no-fund", process.env.GROUPCACHE_PACKAGE ?? (await pack())]);
 });
 
@@ -63,6 +72,10 @@ test("both forms have types, and the package has no dependencies", async () => {
   await run(process.execPath, [...tsc, "--lib", "es2022", "--skipDefaultLibCheck", ...files]);
   const lock = JSON.parse(readFileSync(join(application, "package-lock.json"), "utf8"));
   assert.deepEqual(Object.keys(lock.packages), ["", "node_modules/groupcache-client"]);
+});
+
+test("the package has a README", () => {
+  assert.match(readFileSync(join(application, "node_modules/groupcache-client/README.md"), "utf8"), /groupcache/);
 });
 
 test("an installation from Git uses the tested compiler", () => {

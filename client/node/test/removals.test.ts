@@ -3,7 +3,7 @@
 import assert from "node:assert/strict";
 import { execFile } from "node:child_process";
 import { type TestContext, test } from "node:test";
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 import { promisify } from "node:util";
 
 import type { ClientOptions, Group } from "groupcache-client";
@@ -91,6 +91,14 @@ for (const link of ["closed", "silent"]) {
     assert.match(String(warnings), /given up.*last attempt/);
   });
 }
+
+test("close ends at the write timeout, even if slow repeats succeed", async (t) => {
+  const { client, group, proxy } = await cutOff(t, { writeTimeoutMs: 300 });
+  await assert.rejects(group.removeTags(Array.from({ length: 100 }, (_, index) => `slow ${index}`)), UNAVAILABLE);
+  proxy.handle = () => sleep(20, { status: 204, headers: {}, body: Buffer.alloc(0) });
+  await client.close();
+  assert.ok(group.stats().lostRemovals > 50);
+});
 
 test("a repeat does not free a lock that another caller has taken", async (t) => {
   const { group, mend, warnings } = await cutOff(t, {}, "locks");

@@ -25,6 +25,10 @@ invalidation: { stalenessBoundSeconds: 10 }
 groups:
   - { name: files, maxBytes: 64Mi, loader: Caller, loadTimeoutMilliseconds: 60000 }
   - { name: impatient, maxBytes: 16Mi, loader: Caller, loadTimeoutMilliseconds: 300 }
+  - { name: revalidating, maxBytes: 16Mi, loader: Caller, loadTimeoutMilliseconds: 60000,
+      ttlSeconds: 600, staleWhileRevalidateSeconds: 600 }
+  - { name: tolerant, maxBytes: 16Mi, loader: Caller, loadTimeoutMilliseconds: 60000,
+      ttlSeconds: 600, staleIfErrorSeconds: 600 }
   - { name: locks, maxBytes: 16Mi, loader: None }
 `;
 

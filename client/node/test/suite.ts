@@ -2,6 +2,9 @@
 
 import "./values.test.js";
 import "./calls.test.js";
+import "./options.test.js";
+import "./pages.test.js";
+import "./sandbox.test.js";
 import "./removals.test.js";
 import "./processes.test.js";
 import "./security.test.js";

@@ -179,7 +179,7 @@ test("keys stay the same between releases", () => {
 
 test("similar arguments never share a result, but share their removal", async () => {
   let suffix = "old";
-  const { group } = connect(ring.addresses);
+  const { group, warnings } = connect(ring.addresses);
   const cached = group.wrap("similar", (argument: unknown) => [argument, suffix]);
   const pairs = [
     [42, "42"],
@@ -202,6 +202,7 @@ test("similar arguments never share a result, but share their removal", async ()
     await cached.remove(second);
     assert.deepEqual(await cached(first), [first, "new"]);
   }
+  assert.match(String(warnings), /the option key/);
 });
 
 test("arguments that cannot be a key are refused", async () => {
@@ -215,7 +216,7 @@ test("arguments that cannot be a key are refused", async () => {
     await assert.rejects(cached.remove(1, argument), expected);
   }
   const byId = group.wrap("byId", (id: number) => id);
-  await assert.rejects(Promise.all([1].map(byId)), /got 3 arguments, but declares 1/);
+  await assert.rejects(Promise.all([1].map(byId)), /as from ids.map/);
   assert.throws(() => group.wrap("a(", mustNotRun), TypeError);
 });
 
@@ -249,7 +250,7 @@ test("invalid settings are refused with their cause", async () => {
   assert.throws(() => new Client("cache:1", { token: "" }), /token is empty/);
   assert.throws(() => new Client("cache:1", { renewMs: Infinity }), /renewMs/);
   const { group } = connect(ring.addresses);
-  await assert.rejects(group.getOrLoad("a", mustNotRun, { ttlMs: 0.5 }), /ttlMs/);
+  await assert.rejects(group.getOrLoad("a", mustNotRun, { ttlMs: -1 }), /ttlMs/);
   await assert.rejects(group.getOrLoad("a", Promise.resolve() as never), /pass a function/);
   await assert.rejects(group.removeTags("tag" as never), /array/);
   await assert.rejects(connect(ring.addresses, {}, "nope").group.getOrLoad("a", mustNotRun), { code: "unknown-group" });
