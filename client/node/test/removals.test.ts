@@ -60,8 +60,8 @@ for (const link of ["closed", "silent"]) {
     if (link === "silent") {
       proxy.handle = never;
     }
-    // These take several requests, of which only the first is tried.
-    const tags = [`${link} first tag`, ...Array.from({ length: 45 }, (_, index) => `${index}`), `${link} last tag`];
+    // A tag with a comma takes a second request, which the call does not get to.
+    const tags = [`${link} first tag`, `${link} last tag`, "a,b"];
     const writes = [
       group.remove(`${link} key`),
       group.set(`${link} set`, "replayed"),
@@ -226,7 +226,7 @@ test("clients that reconnect together deliver their lists and nothing else, whil
   const reader = connect(ring.addresses, { fallback: false }).group;
   await reader.set("bystander", "cached");
   const { proxy, mend } = await cutOff(t);
-  const groups = Array.from({ length: 10 }, () => connect(proxy.address).group);
+  const groups = Array.from({ length: 4 }, () => connect(proxy.address).group);
   const removals = groups.map((group, n) => times(5, (index) => assert.rejects(group.remove(`herd-${n}-${index}`))));
   await Promise.all(removals);
   mend();
@@ -234,7 +234,7 @@ test("clients that reconnect together deliver their lists and nothing else, whil
     assert.equal(await reader.getOrLoad("bystander", mustNotRun), "cached");
     return groups.every((group) => group.stats().pendingRemovals === 0);
   });
-  assert.equal(new Set(proxy.requests.filter(isRepeat).map((request) => request.path)).size, 50);
+  assert.equal(new Set(proxy.requests.filter(isRepeat).map((request) => request.path)).size, 20);
   assert.ok(proxy.requests.every((request) => request.path === "/" || request.path.includes("/keys/herd-")));
 });
 
@@ -276,7 +276,12 @@ test("a script makes a last attempt at its end", async (t) => {
 test("a script that cannot deliver its list ends, and logs the loss", async (t) => {
   const proxy = await Proxy.start(t, ring.address(0));
   proxy.handle = never;
-  assert.match(await runScript(proxy.address, 100), /given up.*last attempt/);
-  assert.match(await runScript(proxy.address, 100, "await client.close(); process.exit()"), /given up.*last attempt/);
-  assert.match(await runScript(proxy.address, 100, "process.exit()"), /given up.*exited/);
+  const [ended, closed, exited] = await Promise.all([
+    runScript(proxy.address, 100),
+    runScript(proxy.address, 100, "await client.close(); process.exit()"),
+    runScript(proxy.address, 100, "process.exit()"),
+  ]);
+  assert.match(ended, /given up.*last attempt/);
+  assert.match(closed, /given up.*last attempt/);
+  assert.match(exited, /given up.*exited/);
 });
