@@ -10,6 +10,7 @@ use groupcache_store::value::Key;
 
 use crate::group::{Group, RemoveError, SetError};
 
+pub use groupcache_cluster::rules::version_of_late_purge;
 pub use groupcache_cluster::write_deadlines::WriteDeadlines;
 pub use groupcache_key_value::results::Removed;
 
@@ -42,10 +43,14 @@ pub fn remove(
     group.kind.remove(keys, source_version, deadlines)
 }
 
-/// Like [`Group::flush`].
+/// Like [`Group::flush`]. With a `source_version`, the keys keep the versions that earlier Removes have stated.
 ///
 /// # Errors
 /// See [`RemoveError`].
-pub async fn flush(group: &Group, deadlines: WriteDeadlines) -> Result<(), RemoveError> {
-    group.kind.flush(deadlines).await
+pub async fn flush(
+    group: &Group,
+    source_version: Option<u64>,
+    deadlines: WriteDeadlines,
+) -> Result<(), RemoveError> {
+    group.kind.flush(source_version, deadlines).await
 }

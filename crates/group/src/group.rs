@@ -348,7 +348,7 @@ impl Group {
     /// # Errors
     /// See [`RemoveError`].
     pub async fn flush(self: &Arc<Self>, deadline: Instant) -> Result<(), RemoveError> {
-        self.kind.flush(deadline.into()).await
+        self.kind.flush(None, deadline.into()).await
     }
 
     /// Applies an atomic operation at the key's owner, in one call. A value that it stores gets `metadata`; with

@@ -98,9 +98,13 @@ impl Kind {
         }
     }
 
-    pub(crate) async fn flush(&self, deadlines: WriteDeadlines) -> Result<(), RemoveError> {
+    pub(crate) async fn flush(
+        &self,
+        source_version: Option<u64>,
+        deadlines: WriteDeadlines,
+    ) -> Result<(), RemoveError> {
         match self {
-            Kind::ReadThrough(group) => group.flush(deadlines.call).await,
+            Kind::ReadThrough(group) => group.flush(source_version, deadlines.call).await,
             Kind::KeyValue(group) => group.flush(deadlines).await,
         }
     }

@@ -549,15 +549,16 @@ impl ReadThrough {
         if self.view().is_some_and(|view| !view.go_processes().is_empty()) {
             return Err(RemoveMatchingError::GoProcesses);
         }
-        Ok(self.removes.remove_selected(PurgeTarget::Matching(selector), deadline).await?)
+        Ok(self.removes.remove_selected(PurgeTarget::Matching(selector), None, deadline).await?)
     }
 
-    /// Invalidates all keys of the group on every node; see [`Self::remove`].
+    /// Invalidates all keys of the group on every node; see [`Self::remove`]. With a `source_version`, the keys keep
+    /// the versions that earlier purges have stated.
     ///
     /// # Errors
     /// See [`RemoveError`].
-    pub async fn flush(&self, deadline: Instant) -> Result<(), RemoveError> {
-        self.removes.remove_selected(PurgeTarget::Group, deadline).await
+    pub async fn flush(&self, source_version: Option<u64>, deadline: Instant) -> Result<(), RemoveError> {
+        self.removes.remove_selected(PurgeTarget::Group, source_version, deadline).await
     }
 
     /// Replaces a cached value on all nodes by `deadline`. The group's TTL applies if it is shorter than `ttl`.

@@ -63,10 +63,11 @@ impl Removes {
     pub(crate) async fn remove_selected(
         &self,
         what: PurgeTarget,
+        source_version: Option<u64>,
         deadline: Instant,
     ) -> Result<(), RemoveError> {
         self.cache.count(Count::BroadcastsSelector);
-        self.broadcasts.run(what, None, Purpose::Remove, deadline).await
+        self.broadcasts.run(what, source_version, Purpose::Remove, deadline).await
     }
 
     pub(crate) async fn remove_keys(

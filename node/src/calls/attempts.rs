@@ -2,6 +2,7 @@
 
 use std::time::Duration;
 
+use groupcache_group::attempts::version_of_late_purge;
 use groupcache_group::group::GetError;
 use groupcache_group::simulation::{Rule, is_off};
 use groupcache_proto::cache::{self as wire, AttemptOutcome};
@@ -43,6 +44,10 @@ impl<'a> Attempt<'a> {
         };
         let expiries = if treatment == Treatment::Expiring { &attempt.expiries[..] } else { &[] };
         writer.attempt_expiry = Some(calls.calls.attempt_clock.expiry(expiries));
+        if treatment == Treatment::Invalidating {
+            // A client may repeat a removal long after its call, when a later Remove has stated a version (A5).
+            writer.implied_version = version_of_late_purge(None);
+        }
         Attempt { writer, treatment }
     }
 
@@ -118,7 +123,7 @@ pub(crate) async fn remove_many(
 ) -> Result<wire::RemoveManyResponse, CallError> {
     let wire::RemoveManyRequest { group, keys, attempt } = request;
     let attempt = Attempt::new(calls, &group, attempt.as_ref());
-    let result = match attempt.writer.remove(keys, None, deadline).await {
+    let result = match attempt.writer.remove(keys, attempt.writer.implied_version, deadline).await {
         Ok(removed) if removed.skipped.is_empty() => attempt.applied(),
         Ok(removed) => {
             let remaining_keys = removed.skipped.into_iter().map(|index| index as u32).collect();

@@ -36,6 +36,8 @@ pub(crate) struct Writer<'a> {
     name: &'a str,
     /// When the attempt of a write expires, on the groups' clock.
     pub(super) attempt_expiry: Option<Instant>,
+    /// The source version of a RemoveMany or a Flush, whose requests cannot state one.
+    pub(super) implied_version: Option<u64>,
 }
 
 /// What the holder of a fill lock does with it.
@@ -50,7 +52,7 @@ pub(crate) enum Fill {
 
 impl<'a> Writer<'a> {
     pub(crate) fn new(calls: CallerCalls<'a>, name: &'a str) -> Self {
-        Writer { calls, name, attempt_expiry: None }
+        Writer { calls, name, attempt_expiry: None, implied_version: None }
     }
 
     /// Invalidates keys on every node. Values loaded later with a source version below `source_version` are not cached.
@@ -105,7 +107,7 @@ impl<'a> Writer<'a> {
     /// Removes every key from every node.
     pub(crate) async fn flush(&self, deadline: Instant) -> Result<(), CallError> {
         let group = self.flushable()?;
-        run(deadline, attempts::flush(&group, self.deadlines(deadline))).await
+        run(deadline, attempts::flush(&group, self.implied_version, self.deadlines(deadline))).await
     }
 
     /// Stores a value on the key's owner and invalidates older values on every node.

@@ -119,3 +119,33 @@ async fn a_read_through_group_stores_no_late_value_and_accepts_any_invalidation(
     let too_large = SetRequest { attempt: Some(second), ..set("k", vec![0; (1 << 20) + 1]) };
     assert_eq!(service.set(too_large).await.unwrap_err().code(), Code::InvalidArgument);
 }
+
+/// Catches: a removal that a client repeats late, and that lets a lagging source's value be cached again.
+#[tokio::test]
+async fn only_a_first_attempt_of_remove_many_or_flush_clears_a_source_version() {
+    let source = Source::start().await;
+    let cluster = Cluster::start(2, users(source.address)).await;
+    let mut service = client(&cluster.nodes[0]).await;
+    let time = time_of(&mut service, "users").await;
+    for owner in 0..2 {
+        let key = cluster.key_of(owner, "k");
+        for is_flush in [false, true] {
+            for (may_have_applied, expected) in [(true, Err(Code::FailedPrecondition)), (false, Ok(()))] {
+                service.remove(RemoveRequest { source_version: Some(7), ..remove(&key) }).await.unwrap();
+                let group = "users".to_owned();
+                let attempt = Some(Attempt { may_have_applied, ..valid_after(time) });
+                let result = if is_flush {
+                    service.flush(FlushRequest { group, attempt }).await.unwrap().into_inner().attempt
+                } else {
+                    let request = RemoveManyRequest { group, keys: vec![remove(&key).key], attempt };
+                    service.remove_many(request).await.unwrap().into_inner().attempt
+                };
+                assert_eq!(result.unwrap().outcome(), AttemptOutcome::Applied);
+
+                let older = SetRequest { source_version: Some(1), ..set(&key, "older") };
+                let stored = service.set(older).await.map(drop).map_err(|status| status.code());
+                assert_eq!(stored, expected, "owner {owner}, flush: {is_flush}");
+            }
+        }
+    }
+}
