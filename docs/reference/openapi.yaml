@@ -148,6 +148,12 @@ paths:
         - $ref: "#/components/parameters/SurrogateKey"
         - $ref: "#/components/parameters/CacheTag"
         - { name: groupcache-load-token, in: header, description: The token from a GET, schema: { type: string } }
+        - name: Prefer
+          in: header
+          description: >-
+            With `failed`, `return=representation` asks for what the waiting callers get instead of the failure, such as
+            a stale value. Only the node that has issued the token returns it.
+          schema: { type: string }
         - name: groupcache-operation
           in: header
           required: true
@@ -161,15 +167,15 @@ paths:
         content: { application/octet-stream: {}, "*/*": {} }
       responses:
         "200":
-          description: The previous value, or for `add` the sum
-          content: { application/octet-stream: {}, text/plain: {} }
+          description: The previous value, for `add` the sum, or for `failed` the value that the waiting callers get
+          content: { application/octet-stream: {}, text/plain: {}, "*/*": {} }
         "204": { description: "`expire` succeeded, `swap` found no previous value, or a load token was accepted" }
         "400":
           $ref: "#/components/responses/Problem"
           description: The wrong kind of group, or an invalid key, header, load token or body
         "404":
           $ref: "#/components/responses/Problem"
-          description: The key of `take` or `expire` does not exist
+          description: The key of `take` or `expire` does not exist, or the callers that wait for `failed` get a cached 404
         "409":
           $ref: "#/components/responses/Problem"
           description: The value is not an integer, the sum overflows, or the load token has expired or was used

@@ -1,11 +1,13 @@
 //! Loads by callers over HTTP and unary gRPC. See "Load tokens" in `docs/design/caller-loads.md`.
 
+use std::pin::Pin;
 use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
 use futures::FutureExt;
-use futures::future::{BoxFuture, join, maybe_done};
+use futures::channel::oneshot;
+use futures::future::{BoxFuture, MaybeDone, join, maybe_done};
 use groupcache_group::caller::{self, CallerLoader, TokenAction, TokenError, TokenRequest};
 use groupcache_group::group::{GetError, Group, Served};
 use groupcache_group::loader::LoadError;
@@ -14,8 +16,8 @@ use groupcache_group::value::Key;
 use groupcache_ports::connection::Connection;
 use groupcache_ports::connection_budget::{Charge, ConnectionBudget, MULTIPLEXED_CALL_BYTES, Purpose};
 use groupcache_ports::deadlines::Timing;
-use groupcache_ports::outgoing::SendPermit;
-use tokio::time::{Instant, sleep_until};
+use groupcache_ports::outgoing::{SendPermit, UnsentResponses};
+use tokio::time::{Instant, sleep_until, timeout_at};
 
 use crate::access::rules::Verb;
 use crate::calls::incoming::BudgetExhausted;
@@ -27,6 +29,9 @@ use crate::calls::{CallError, CallerCalls};
 
 mod attempt;
 mod token;
+
+/// The ordinary Get of a caller that offers to load, which may have its answer already.
+type OwnGet = Pin<Box<MaybeDone<BoxFuture<'static, Result<Served, CallError>>>>>;
 
 /// A Get whose caller offers to load the key.
 pub(crate) struct LoadingGet {
@@ -127,7 +132,7 @@ impl<'a> TokenMiss<'a> {
             }
             // An attempt of a Get that is answered is a refresh. This caller runs it, while others get the old value.
             if let Some(attempt) = offer.accept() {
-                if let Some(charge) = charge_for_token(budget) {
+                if let Some(charge) = charge_for_token(budget, MULTIPLEXED_CALL_BYTES) {
                     return self.issue(attempt, get, charge);
                 }
                 let answer = get.as_mut().take_output().ok_or(BudgetExhausted)?;
@@ -153,7 +158,7 @@ impl<'a> TokenMiss<'a> {
     fn issue(
         self,
         attempt: TokenAttempt,
-        get: BoxFuture<'static, ()>,
+        get: OwnGet,
         charge: Charge,
     ) -> Result<AnswerOrToken<Served>, CallError> {
         let view = self.calls.calls.groups().view().ok_or(GetError::NotReady)?;
@@ -161,22 +166,40 @@ impl<'a> TokenMiss<'a> {
         let now = Instant::now();
         let mut lifetime = self.request.lifetime;
         lifetime.total = lifetime.total.min(attempt.deadline.saturating_duration_since(now));
-        let result = self.loader.tokens().issue(token.id, self.key).result(lifetime.renew_within);
+        let (to_holder, answer) = oneshot::channel();
+        let result = self.loader.tokens().issue(token.id, self.key, answer).result(lifetime.renew_within);
         let hold = attempt.hold(result, now + lifetime.total);
         tokio::spawn(async move {
-            join(hold, get).await;
+            join(hold, keep_answer(get, to_holder, charge.budget())).await;
             drop(charge);
         });
         Ok(AnswerOrToken::Token { token: token.encode(), lifetime })
     }
 }
 
+/// Keeps the Get's answer for a holder whose load fails. In a refresh, that is the old value, for as long as the token
+/// is valid, so it needs a charge.
+async fn keep_answer(
+    mut get: OwnGet,
+    to_holder: oneshot::Sender<Served>,
+    budget: &ConnectionBudget,
+) -> Option<Charge> {
+    get.as_mut().await;
+    let answer = get.as_mut().take_output()?.ok()?;
+    if answer.lacks_getter || to_holder.is_canceled() {
+        return None;
+    }
+    let charge = charge_for_token(budget, answer.bytes())?;
+    to_holder.send(answer).ok()?;
+    Some(charge)
+}
+
 /// Tokens outlive their calls, so a caller that returns none could otherwise take all memory for calls.
-fn charge_for_token(budget: &ConnectionBudget) -> Option<Charge> {
+fn charge_for_token(budget: &ConnectionBudget, bytes: usize) -> Option<Charge> {
     if !budget.allows_backlog() {
         return None;
     }
-    budget.try_charge(Purpose::Call, MULTIPLEXED_CALL_BYTES)
+    budget.try_charge(Purpose::Call, bytes)
 }
 
 fn issues_no_tokens(group: &str) -> CallError {
@@ -223,5 +246,26 @@ impl<'a> HeldToken<'a> {
         let issuer = view.member(&token.issuer).ok_or(TokenError::Expired)?;
         let call = Call { group: group.into(), version: view.version(), deadline, request };
         Ok(groups.peers().forward_token(issuer, call).await?)
+    }
+
+    /// Sends a failure, and returns what the waiting callers get instead of it, such as a stale value. Only the node
+    /// that has issued the token knows that.
+    ///
+    /// A new Get could not replace this: only one that was waiting when the load failed gets a stale value.
+    pub(crate) async fn fail_and_get(
+        self,
+        error: LoadError,
+        deadline: Instant,
+        unsent: &UnsentResponses,
+    ) -> Result<Option<(Served, Option<SendPermit>)>, CallError> {
+        let group = Arc::clone(&self.group);
+        let reader = Reader::open(self.calls, &group)?;
+        let key = self.key.to_bytes();
+        // Before the failure is sent, which ends the token and would drop its answer.
+        let answer = self.loader.tokens().take_answer(self.token.id, &self.key);
+        self.send(TokenAction::Complete(Some(Err(error))), deadline).await?;
+        let Some(answer) = answer else { return Ok(None) };
+        let Ok(Ok(answer)) = timeout_at(deadline, answer).await else { return Ok(None) };
+        reader.finish_with_permit(Read::Hit(answer), key, deadline, unsent).await.map(Some)
     }
 }

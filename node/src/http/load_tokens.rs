@@ -8,10 +8,12 @@ use axum::body::Body;
 use axum::response::Response;
 use bytes::Bytes;
 use groupcache_group::caller::TokenAction;
-use groupcache_group::loader::{Loaded, SourceAnswer};
+use groupcache_group::loader::{LoadError, Loaded, SourceAnswer};
 use groupcache_group::value::Outcome;
 use groupcache_member::configuration::MAX_VALUE_BYTES;
 use groupcache_member::wire::millis;
+use groupcache_ports::connection::Connection;
+use groupcache_ports::outgoing::AttachedPermits;
 use http::header::CACHE_CONTROL;
 use http::request::Parts;
 use http::{HeaderMap, HeaderName, HeaderValue, Method, Request, StatusCode};
@@ -21,6 +23,7 @@ use tonic::Code;
 use crate::calls::getter_results::failed;
 use crate::calls::load_tokens::{HeldToken, TokenLifetime};
 use crate::calls::{CallError, Calls};
+use crate::http::key_response::KeyResponse;
 use crate::http::problem::new_response;
 use crate::http::request::{PutOptions, number, put_options};
 use crate::http::value;
@@ -33,6 +36,9 @@ const LOAD_TIME: HeaderName = HeaderName::from_static("groupcache-load-ms");
 const RENEWAL_TIME: HeaderName = HeaderName::from_static("groupcache-renew-ms");
 
 const TOKEN: HeaderName = HeaderName::from_static("groupcache-load-token");
+
+/// RFC 7240. With `return=representation`, a failure is answered with what the waiting callers get instead of it.
+const PREFER: HeaderName = HeaderName::from_static("prefer");
 
 /// What the holder of a token reports.
 #[derive(Clone, Copy)]
@@ -113,13 +119,41 @@ pub(super) async fn complete(
         ResultKind::Loaded => TokenAction::Complete(Some(Ok(source_answer(Outcome::Value(body), options)))),
         ResultKind::NotFound => TokenAction::Complete(Some(Ok(source_answer(Outcome::NotFound, options)))),
         ResultKind::Failed => {
-            TokenAction::Complete(Some(Err(failed(Code::Unknown, &String::from_utf8_lossy(&body)))))
+            let error = failed(Code::Unknown, &String::from_utf8_lossy(&body));
+            if wants_answer(&head.headers) {
+                let connection = Connection::of(&head.extensions);
+                return Box::pin(fail_and_get(calls, token, error, deadline, &connection)).await;
+            }
+            TokenAction::Complete(Some(Err(error)))
         }
         ResultKind::Declined => TokenAction::Complete(None),
         ResultKind::StillLoading => TokenAction::Renew,
     };
     token.send(action, deadline).await?;
     Ok(no_content())
+}
+
+fn wants_answer(headers: &HeaderMap) -> bool {
+    let lines = headers.get_all(PREFER).iter().filter_map(|line| line.to_str().ok());
+    let mut preferences = lines.flat_map(|line| line.split(','));
+    preferences.any(|preference| preference.trim().eq_ignore_ascii_case("return=representation"))
+}
+
+async fn fail_and_get(
+    calls: &Calls,
+    token: HeldToken<'_>,
+    error: LoadError,
+    deadline: Instant,
+    connection: &Connection,
+) -> Result<Response, CallError> {
+    let Some((answer, permit)) = token.fail_and_get(error, deadline, &connection.unsent).await? else {
+        return Ok(no_content());
+    };
+    let mut response: Response = KeyResponse::new(&answer, calls.now(), &HeaderMap::new()).build();
+    if response.status().is_success() {
+        AttachedPermits::attach(response.extensions_mut(), permit);
+    }
+    Ok(response)
 }
 
 fn parse<'a>(

@@ -21,6 +21,7 @@ use crate::support::{Cluster, apply, channel, client, get, http, http_put, send_
 use crate::tokens::{READER, WRITER, rule, start_without_snapshot};
 
 const OFFER: &str = "groupcache-load-ms: 20000\r\n";
+const WANTS_ANSWER: &str = "prefer: return=representation\r\n";
 
 fn path(key: &str) -> String {
     format!("/v1/groups/users/keys/{key}")
@@ -51,6 +52,19 @@ impl Caller<'_> {
 
     async fn token(&self) -> String {
         token_of(&self.get(OFFER).await)
+    }
+
+    /// Caches the value `old`, and returns the token that is issued when it has expired.
+    async fn token_for_stale_value(&self) -> String {
+        self.load(&self.token().await, "groupcache-ttl-ms: 100\r\n", "old").await;
+        let began = Instant::now();
+        loop {
+            let response = self.get(OFFER).await;
+            if !response.ends_with("old") {
+                return token_of(&response);
+            }
+            assert!(began.elapsed() < TIMEOUT);
+        }
     }
 
     async fn complete(&self, token: &str, operation: &str, headers: &str, body: &str) -> String {
@@ -150,15 +164,8 @@ async fn a_failure_is_shared_and_not_found_is_cached(caller: &Caller<'_>) {
 }
 
 async fn one_caller_refreshes_a_stale_value(caller: &Caller<'_>) {
-    caller.load(&caller.token().await, "groupcache-ttl-ms: 100\r\n", "old").await;
+    let token = caller.token_for_stale_value().await;
     let began = Instant::now();
-    let token = loop {
-        let response = caller.get(OFFER).await;
-        if !response.ends_with("old") {
-            break token_of(&response);
-        }
-        assert!(began.elapsed() < TIMEOUT);
-    };
     assert_response(&caller.get(OFFER).await, 200, "old");
     caller.load(&token, "", "new").await;
     while !caller.get(OFFER).await.ends_with("new") {
@@ -233,6 +240,39 @@ async fn a_removal_keeps_the_result_out_of_the_cache(
     caller.load(&token, &tag, "new").await;
     for node in &cluster.nodes {
         assert_eq!(value(node, key).await, "new");
+    }
+}
+
+#[tokio::test]
+async fn a_holder_whose_load_fails_can_ask_for_the_stale_value() {
+    let if_error = json!({ "staleWhileRevalidateSeconds": null, "staleIfErrorSeconds": 600 });
+    let (refreshing, failing) = tokio::join!(
+        Cluster::start(2, configuration(&json!({}))),
+        Cluster::start(2, configuration(&if_error))
+    );
+    for (cluster, issuer) in [(&refreshing, 0), (&refreshing, 1), (&failing, 0), (&failing, 1)] {
+        let caller = |name: &str, returns: usize| Caller {
+            reads: &cluster.nodes[issuer],
+            returns: &cluster.nodes[returns],
+            key: cluster.key_of(0, &format!("{name}-{issuer}")),
+        };
+        let asks = caller("asks", issuer);
+        let response =
+            asks.complete(&asks.token_for_stale_value().await, "failed", WANTS_ANSWER, "down").await;
+        assert_response(&response, 200, "cache-status");
+        assert!(response.ends_with("old"), "{response}");
+
+        let silent = caller("silent", issuer);
+        let token = silent.token_for_stale_value().await;
+        assert_response(&silent.complete(&token, "failed", "", "down").await, 204, "");
+
+        let forwarded = caller("forwarded", 1 - issuer);
+        let token = forwarded.token_for_stale_value().await;
+        assert_response(&forwarded.complete(&token, "failed", WANTS_ANSWER, "down").await, 204, "");
+
+        let missing = caller("missing", issuer);
+        let token = missing.token().await;
+        assert_response(&missing.complete(&token, "failed", WANTS_ANSWER, "down").await, 204, "");
     }
 }
 

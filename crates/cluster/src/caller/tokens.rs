@@ -10,6 +10,7 @@ use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::time::{Instant, timeout_at};
 
+use crate::answer::Served;
 use crate::caller::events::GetterResult;
 use crate::expiry::after;
 use crate::loader::{LoadError, SourceAnswer};
@@ -60,15 +61,25 @@ struct OpenToken {
     key: Key,
     renewed: Instant,
     result: oneshot::Sender<GetterResult>,
+    answer: Option<oneshot::Receiver<Served>>,
 }
 
 impl LoadTokens {
-    /// Makes a token valid until it is redeemed, or the returned handle is dropped.
+    /// Makes a token valid until it is redeemed, or the returned handle is dropped. `answer` is that of the
+    /// holder's own Get.
     #[must_use]
-    pub fn issue(&self, id: TokenId, key: Key) -> IssuedToken {
+    pub fn issue(&self, id: TokenId, key: Key, answer: oneshot::Receiver<Served>) -> IssuedToken {
         let (sender, result) = oneshot::channel();
-        self.0.lock().insert(id, OpenToken { key, renewed: Instant::now(), result: sender });
+        let token = OpenToken { key, renewed: Instant::now(), result: sender, answer: Some(answer) };
+        self.0.lock().insert(id, token);
         IssuedToken { tokens: self.clone(), id, result }
+    }
+
+    /// The answer to the holder's own Get, if this process has issued the token for this key. It can be taken once.
+    #[must_use]
+    pub fn take_answer(&self, id: TokenId, key: &Key) -> Option<oneshot::Receiver<Served>> {
+        let mut tokens = self.0.lock();
+        tokens.get_mut(&id).filter(|token| token.key == *key)?.answer.take()
     }
 
     /// Ends or renews a token.
@@ -173,7 +184,8 @@ mod tests {
     async fn a_token_expires_one_period_after_its_last_renewal() {
         let tokens = LoadTokens::default();
         let issued = Instant::now();
-        let result = tokio::spawn(tokens.issue(ID, request(TokenAction::Renew).key).result(Some(PERIOD)));
+        let token = tokens.issue(ID, request(TokenAction::Renew).key, oneshot::channel().1);
+        let result = tokio::spawn(token.result(Some(PERIOD)));
         for _ in 0..20 {
             sleep(PERIOD / 2).await;
             assert_eq!(tokens.handle(request(TokenAction::Renew)).await, Ok(()));
