@@ -1,11 +1,13 @@
 //! Sends the same request to every node concurrently.
 
 use std::collections::BTreeSet;
+use std::error::Error;
+use std::io::{self, ErrorKind};
 use std::time::Duration;
 
 use anyhow::{Context, bail};
 use futures::future::join_all;
-use tokio::time::timeout;
+use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
@@ -18,12 +20,33 @@ use crate::target::Target;
 
 /// The default timeout per node.
 const DEFAULT_TIMEOUT: Duration = Duration::from_secs(5);
+/// The pause before a node that has refused the connection is tried again.
+const RETRY_INTERVAL: Duration = Duration::from_millis(200);
 
 /// Lazy connections to all nodes, which reconnect after a failure.
 pub(crate) struct Fanout<'a> {
     shared: &'a SharedArgs,
     builder: Builder,
     nodes: Vec<(String, Channel)>,
+    retries: Retries,
+}
+
+/// Retries during the first deadline of a command, because a network plugin may refuse the connections of a new pod for
+/// a moment. Later requests do not wait again for a node that is down.
+#[derive(Clone, Copy)]
+struct Retries {
+    until: Instant,
+}
+
+impl Retries {
+    /// Pauses before another attempt. Returns false if there is no time for one.
+    async fn pause(self) -> bool {
+        let has_time = Instant::now() + RETRY_INTERVAL < self.until;
+        if has_time {
+            sleep(RETRY_INTERVAL).await;
+        }
+        has_time
+    }
 }
 
 /// The response of one node.
@@ -43,13 +66,14 @@ pub(crate) struct NodeError {
 impl<'a> Fanout<'a> {
     /// Finds the nodes.
     pub(crate) async fn new(shared: &'a SharedArgs) -> anyhow::Result<Self> {
-        let Some(found) = shared.found.nodes.clone() else { return resolve(shared).await };
+        let retries = Retries { until: Instant::now() + time_limit(shared) };
+        let Some(found) = shared.found.nodes.clone() else { return resolve(shared, retries).await };
         let builder = shared.builder()?;
         let mut nodes = Vec::new();
         for (address, name) in found {
             nodes.push((name, dial_later(&builder, address)?));
         }
-        Ok(Fanout { shared, builder, nodes })
+        Ok(Fanout { shared, builder, nodes, retries })
     }
 
     /// Sends a message to every node.
@@ -59,27 +83,40 @@ impl<'a> Fanout<'a> {
         call: impl AsyncFn(Channel, Request<Q>) -> Result<Response<A>, Status>,
     ) -> Vec<Reply<A>> {
         let replies = self.nodes.iter().map(async |(address, channel)| {
-            let response = call(channel.clone(), self.builder.authorized(message.clone()));
-            Reply { address: address.clone(), answer: self.wait_for(response).await }
+            let answer = self.ask_node(channel, &message, &call).await;
+            Reply { address: address.clone(), answer }
         });
         join_all(replies).await
     }
 
-    async fn wait_for<A>(
+    async fn ask_node<Q: Clone, A>(
         &self,
-        response: impl Future<Output = Result<Response<A>, Status>>,
+        channel: &Channel,
+        message: &Q,
+        call: &impl AsyncFn(Channel, Request<Q>) -> Result<Response<A>, Status>,
     ) -> Result<A, NodeError> {
-        let time_limit = self.shared.deadline.unwrap_or(DEFAULT_TIMEOUT);
-        match timeout(time_limit, response).await {
-            Ok(Ok(response)) => Ok(response.into_inner()),
-            Ok(Err(status)) => Err(self.node_error(&status)),
-            Err(_) => Err(NodeError { message: format!("no answer within {time_limit:?}"), is_old: false }),
+        let time_limit = time_limit(self.shared);
+        loop {
+            let response = call(channel.clone(), self.builder.authorized(message.clone()));
+            let status = match timeout(time_limit, response).await {
+                Ok(Ok(response)) => return Ok(response.into_inner()),
+                Ok(Err(status)) => status,
+                Err(_) => {
+                    return Err(NodeError {
+                        message: format!("no answer within {time_limit:?}"),
+                        is_old: false,
+                    });
+                }
+            };
+            if !is_blocked(&status) || !self.retries.pause().await {
+                return Err(self.node_error(&status));
+            }
         }
     }
 
     fn node_error(&self, status: &Status) -> NodeError {
         let is_old = status.code() == Code::Unimplemented;
-        let message = match std::error::Error::source(status) {
+        let message = match status.source() {
             Some(source) => root_cause(source),
             None if is_old => "its release does not support this command; upgrade it".to_owned(),
             None if status.code() == Code::Unauthenticated => format!("{} (--token-file)", status.message()),
@@ -89,17 +126,44 @@ impl<'a> Fanout<'a> {
     }
 }
 
-async fn resolve(shared: &SharedArgs) -> anyhow::Result<Fanout<'_>> {
+fn time_limit(shared: &SharedArgs) -> Duration {
+    shared.deadline.unwrap_or(DEFAULT_TIMEOUT)
+}
+
+/// Whether the connection has failed in one of the ways in which firewalls reject or drop it.
+fn is_blocked(status: &Status) -> bool {
+    let mut cause = status.source();
+    while let Some(error) = cause {
+        if let Some(error) = error.downcast_ref::<io::Error>() {
+            return matches!(
+                error.kind(),
+                ErrorKind::ConnectionRefused
+                    | ErrorKind::HostUnreachable
+                    | ErrorKind::NetworkUnreachable
+                    | ErrorKind::PermissionDenied
+                    | ErrorKind::TimedOut
+            );
+        }
+        cause = error.source();
+    }
+    false
+}
+
+async fn resolve(shared: &SharedArgs, retries: Retries) -> anyhow::Result<Fanout<'_>> {
     let addresses = &shared.address;
     let targets = Target::parse_list(addresses).context("--address")?;
     let builder = shared.builder()?.for_targets(&targets).context("--address")?;
     let dns = Dns::new(targets);
+    let mut resolved = dns.resolve().await;
+    while resolved.is_err() && retries.pause().await {
+        resolved = dns.resolve().await;
+    }
     let mut nodes = Vec::new();
-    for address in BTreeSet::from_iter(dns.resolve().await?) {
+    for address in BTreeSet::from_iter(resolved?) {
         nodes.push((address.to_string(), dial_later(&builder.for_address(&dns, address), address)?));
     }
     if nodes.is_empty() {
         bail!("{addresses} has no address");
     }
-    Ok(Fanout { shared, builder, nodes })
+    Ok(Fanout { shared, builder, nodes, retries })
 }

@@ -1,11 +1,12 @@
 //! Tests the inspection commands against nodes that return canned responses or do not respond.
 
 use std::process::Command;
+use std::time::{Duration, Instant};
 
 use groupcache_proto::inspect::inspect_service_server::{InspectService, InspectServiceServer};
 use groupcache_proto::inspect::*;
 use serde_json::{Value, json};
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket, TcpStream};
 use tokio_stream::wrappers::TcpListenerStream;
 use tonic::{Request, Response, Status};
 
@@ -188,4 +189,30 @@ async fn ten_thousand_groups_and_hostile_keys_fit_forty_columns() {
         assert!(command.starts_with("top") || text.lines().count() < 100, "{text}");
     }
     assert!(run(&nodes, "", "hot --by loads --deadline 60s").1.contains(r"\u{1b}[2Jcart:\n0123"));
+}
+
+/// Catches: commands that fail in a new pod, whose first connections a network plugin refuses.
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_refused_connection_is_retried_until_the_deadline() {
+    let node = cluster(&[group("g", 1)]).await.remove(0);
+    // It refuses connections until it listens.
+    let port = TcpSocket::new_v4().unwrap();
+    port.bind(([127, 0, 0, 1], 0).into()).unwrap();
+    let address = [port.local_addr().unwrap().to_string()];
+    for command in ["describe", "check"] {
+        let began = Instant::now();
+        let (code, text) = run(&address, "", &format!("{command} --deadline 1s"));
+        assert!(code == 1 && text.contains("refused"), "{text}");
+        assert!(began.elapsed() >= Duration::from_millis(800), "{command} gave up early");
+    }
+
+    tokio::spawn(async move {
+        // The delay is what is tested: a refused connection leaves nothing to wait for.
+        tokio::time::sleep(Duration::from_millis(500)).await;
+        let (mut client, _) = port.listen(1).unwrap().accept().await.unwrap();
+        let mut node = TcpStream::connect(node).await.unwrap();
+        tokio::io::copy_bidirectional(&mut client, &mut node).await
+    });
+    let (code, text) = run(&address, "", "hot --deadline 60s");
+    assert_eq!(code, 0, "{text}");
 }
