@@ -8,7 +8,7 @@
 //! * [`scheduling`]: pod scheduling; [`metadata`]: user-defined labels and annotations.
 //! * [`service`]: the load-balanced Service; [`rollout`]: rolling updates.
 //! * [`management`]: the management state, and optional resources such as the PodDisruptionBudget.
-//! * [`status`]: the status subresource.
+//! * [`status`]: the status subresource; [`conditions`]: the types of its conditions.
 //! * [`manifest`]: the CRD as plain YAML and as a chart template; [`mod@reference`]: the API reference page.
 //! * [`fields`]: the list of field paths; [`schema`]: the bare schema; [`generated`]: all generated files.
 //!
@@ -21,6 +21,7 @@
 )]
 
 pub mod cluster;
+pub mod conditions;
 pub mod fields;
 pub mod generated;
 mod kubernetes;

@@ -2,7 +2,8 @@
 
 use groupcache_client::cli::check_list::Check;
 use groupcache_client::cli::check_list::Verdict::{Failed, Warning};
-use groupcache_crds::CacheCluster;
+use groupcache_crds::conditions::Severity;
+use groupcache_crds::{CacheCluster, CacheClusterStatus};
 use k8s_openapi::api::apps::v1::Deployment;
 use kube::api::ListParams;
 use kube::{Api, Client, Resource, ResourceExt};
@@ -128,23 +129,6 @@ pub(crate) fn of_cluster(cluster: &CacheCluster, waiting: Vec<String>) -> [Check
     let status = cluster.status.clone().unwrap_or_default();
     let is_behind = status.observed_generation < cluster.metadata.generation;
     let behind = is_behind.then(|| "the operator has not observed the latest spec".to_owned());
-    let having = |wanted: &[(&str, &str)]| -> Vec<String> {
-        let conditions = status
-            .conditions
-            .iter()
-            .filter(|condition| wanted.contains(&(&condition.type_, &condition.status)));
-        conditions
-            .map(|it| format!("{} is {} ({}): {}", it.type_, it.status, it.reason, it.message))
-            .collect()
-    };
-    let problems = [
-        ("Degraded", "True"),
-        ("ConfigurationApplied", "False"),
-        ("CertificatesReady", "False"),
-        ("ChangesFollowed", "False"),
-        ("FeaturesActive", "False"),
-        ("Paused", "True"),
-    ];
     let describe = format!(
         "kubectl describe gcache {} --namespace {}",
         cluster.name_any(),
@@ -154,13 +138,13 @@ pub(crate) fn of_cluster(cluster: &CacheCluster, waiting: Vec<String>) -> [Check
         Check::new(
             ["the CacheCluster is ready", "the CacheCluster is not ready"],
             Failed,
-            behind.into_iter().chain(having(&[("Ready", "False")])),
+            behind.into_iter().chain(conditions(&status, Severity::Failure)),
             format!("wait if it was just changed; otherwise see `{describe}`"),
         ),
         Check::new(
             ["the operator reports no other problem", "the operator reports a problem"],
             Warning,
-            having(&problems),
+            conditions(&status, Severity::Warning),
             format!("see `{describe}`"),
         ),
         Check::new(
@@ -170,6 +154,12 @@ pub(crate) fn of_cluster(cluster: &CacheCluster, waiting: Vec<String>) -> [Check
             "see `kubectl describe pod NAME` and `kubectl logs NAME --previous`",
         ),
     ]
+}
+
+/// Describes the conditions with this severity.
+fn conditions(status: &CacheClusterStatus, severity: Severity) -> Vec<String> {
+    let conditions = status.conditions.iter().filter(|condition| Severity::of(condition) == severity);
+    conditions.map(|it| format!("{} is {} ({}): {}", it.type_, it.status, it.reason, it.message)).collect()
 }
 
 async fn version(client: &Client) -> anyhow::Result<Check> {
@@ -198,17 +188,36 @@ mod tests {
     use serde_json::json;
 
     #[test]
-    fn a_missing_secret_is_reported_whatever_the_ready_condition_says() {
-        let condition = json!({
-            "type": "ConfigurationApplied", "status": "False", "reason": "SecretPending",
-            "message": "the Secret nope does not exist", "lastTransitionTime": "2026-01-01T00:00:00Z",
-        });
-        let mut cluster = super::CacheCluster::new("shop", serde_json::from_value(json!({})).unwrap());
-        cluster.status.get_or_insert_default().conditions.push(serde_json::from_value(condition).unwrap());
+    fn every_condition_with_a_problem_is_reported_whatever_the_ready_condition_says() {
+        for (type_, status, is_reported) in [
+            ("ConfigurationApplied", "False", true),
+            ("MeshAdmitted", "False", true),
+            ("ClientsRestricted", "False", true),
+            ("OfALaterRelease", "False", true),
+            ("Degraded", "True", true),
+            ("Paused", "True", true),
+            ("Degraded", "False", false),
+            ("Paused", "False", false),
+            ("Progressing", "False", false),
+            ("LoadersReachable", "Unknown", false),
+            ("ClientsRestricted", "True", false),
+        ] {
+            let condition = json!({
+                "type": type_, "status": status, "reason": "Reason",
+                "message": "the cause", "lastTransitionTime": "2026-01-01T00:00:00Z",
+            });
+            let mut cluster = super::CacheCluster::new("shop", serde_json::from_value(json!({})).unwrap());
+            cluster
+                .status
+                .get_or_insert_default()
+                .conditions
+                .push(serde_json::from_value(condition).unwrap());
 
-        let [_, problems, _] = super::of_cluster(&cluster, Vec::new());
+            let [_, problems, _] = super::of_cluster(&cluster, Vec::new());
 
-        assert!(format!("{problems:?}").contains("the Secret nope"), "{problems:?}");
+            let finding = format!("{type_} is {status} (Reason): the cause");
+            assert_eq!(problems.findings, Vec::from_iter(is_reported.then_some(finding)));
+        }
     }
 
     #[test]

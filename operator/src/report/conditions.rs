@@ -3,46 +3,7 @@
 use jiff::Timestamp;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{Condition, Time};
 
-/// At least one node of the ring serves.
-pub const AVAILABLE: &str = "Available";
-/// Every node agrees on the members of the ring, and none acts on a previous membership.
-pub const RING_CONVERGED: &str = "RingConverged";
-/// The cluster is converging on the spec.
-pub const PROGRESSING: &str = "Progressing";
-/// There is a failure that needs user action.
-pub const DEGRADED: &str = "Degraded";
-/// The cluster port's certificates are in use, or the spec disables TLS.
-pub const CERTIFICATES_READY: &str = "CertificatesReady";
-/// The loaders are healthy.
-pub const LOADERS_REACHABLE: &str = "LoadersReachable";
-/// The change feeds are caught up. Absent on clusters without change feeds.
-pub const CHANGES_FOLLOWED: &str = "ChangesFollowed";
-/// The cluster is paused.
-pub const PAUSED: &str = "Paused";
-/// Every node uses the groups, loaders and rules of the spec, and can mount the Secrets that it names.
-pub const CONFIGURATION_APPLIED: &str = "ConfigurationApplied";
-
-/// All guarantees for Removes, Sets and loads hold. Absent on clusters without Go peers.
-pub const PROMISES_HOLD: &str = "PromisesHold";
-/// Present only while nodes have findings about the query of a SQL loader.
-pub const QUERIES_VERIFIED: &str = "QueriesVerified";
-/// All entries of key-value groups have all of their replicas. Absent while no node reports such a group.
-pub const REPLICATED: &str = "Replicated";
-/// Present only while nodes are too old for this operator.
-pub const FEATURES_ACTIVE: &str = "FeaturesActive";
-/// No zone or host has a majority of the voters. Absent while the ring has no voters.
-pub const VOTERS_SPREAD: &str = "VotersSpread";
-/// The spec restricts who may use the data port.
-pub const CLIENTS_RESTRICTED: &str = "ClientsRestricted";
-/// Present only while clients may not use the tunnels of service meshes, although the spec does not forbid them.
-pub const MESH_ADMITTED: &str = "MeshAdmitted";
-
-/// The cluster matches its spec. A summary of the others, like the next two.
-pub const READY: &str = "Ready";
-/// The cluster does not match its spec yet. Present only while true.
-pub const RECONCILING: &str = "Reconciling";
-/// The cluster cannot match its spec without user action. Present only while true.
-pub const STALLED: &str = "Stalled";
+pub use groupcache_crds::conditions::*;
 
 /// The reasons, except those of pods, which are in [`crate::observe::pods`].
 pub mod reason {
@@ -242,7 +203,7 @@ impl Finding {
 
 #[cfg(test)]
 mod tests {
-    /// The documentation must have every reason of this file and of pods, and no others.
+    /// The documentation must have every type, every reason of this file and of pods, and no other reasons.
     #[test]
     fn the_reference_names_every_reason() {
         let read = |path: &str| {
@@ -250,12 +211,14 @@ mod tests {
             std::fs::read_to_string(path).expect("a file of this repository")
         };
         let page = read("../docs/operations/conditions.md");
-        let reasons: Vec<String> = [read("src/report/conditions.rs"), read("src/observe/pods.rs")]
-            .iter()
-            .flat_map(|source| source.lines().map(str::to_owned).collect::<Vec<_>>())
-            .filter(|line| line.trim_start().starts_with("pub const") && line.contains(": &str = \""))
-            .filter_map(|line| line.split('"').nth(1).map(str::to_owned))
-            .collect();
+        let reasons: Vec<String> =
+            ["../crds/src/conditions.rs", "src/report/conditions.rs", "src/observe/pods.rs"]
+                .map(read)
+                .iter()
+                .flat_map(|source| source.lines().map(str::to_owned).collect::<Vec<_>>())
+                .filter(|line| line.trim_start().starts_with("pub const") && line.contains(": &str = \""))
+                .filter_map(|line| line.split('"').nth(1).map(str::to_owned))
+                .collect();
         assert!(reasons.len() > 25, "{reasons:?}");
         for reason in &reasons {
             assert!(page.contains(reason.as_str()), "docs/operations/conditions.md lacks {reason}");
