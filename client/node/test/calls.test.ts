@@ -144,6 +144,27 @@ test("an exception reaches only its own caller", async () => {
   assert.deepEqual([await sameBatch, await elsewhere], ["own", "own"]);
 });
 
+for (const name of ["revalidating", "tolerant"]) {
+  test(`in a ${name} group, a function that fails gives the old value, unless that was removed`, async () => {
+    const { group, warnings } = connect(ring.addresses, {}, name);
+    let failures = 0;
+    function fail(): string {
+      failures++;
+      throw new Error("the database is down");
+    }
+    await group.set("failing", "old", { ttlMs: 1 });
+    await waitUntil(async () => {
+      assert.deepEqual(await times(2, () => group.getOrLoad("failing", fail)), ["old", "old"]);
+      return failures > 0;
+    });
+    assert.deepEqual([failures, group.stats().suppressedErrors], [1, 1]);
+    assert.match(String(warnings), /old value is returned.*the database is down/);
+    await assert.rejects(group.getOrLoad("failing", fail, { version: 2 }), /the database is down/);
+    await group.remove("failing");
+    await assert.rejects(group.getOrLoad("failing", fail), /the database is down/);
+  });
+}
+
 test("an abort ends one call, and its load still serves the others", async () => {
   const { group } = connect(ring.addresses);
   const held = new HeldLoad<string>();
@@ -322,6 +343,6 @@ test("a load that outlasts the group's timeout is returned, with a warning", asy
     assert.equal(await connect(ring.addresses, {}, "impatient").group.getOrLoad(key, () => "own"), "own");
     held.finish("slow");
     assert.equal(await slow, "slow");
-    return String(warnings).includes("loadTimeoutMilliseconds");
+    return /loadTimeoutMilliseconds.*own key/.test(String(warnings));
   });
 });
