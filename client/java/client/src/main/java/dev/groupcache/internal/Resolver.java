@@ -5,6 +5,7 @@ import io.netty.channel.socket.nio.NioDatagramChannel;
 import io.netty.channel.socket.nio.NioSocketChannel;
 import io.netty.resolver.dns.DnsNameResolver;
 import io.netty.resolver.dns.DnsNameResolverBuilder;
+import io.netty.resolver.dns.DnsNameResolverChannelStrategy;
 import io.netty.resolver.dns.NoopDnsCache;
 import io.netty.resolver.dns.NoopDnsCnameCache;
 import java.net.InetAddress;
@@ -62,6 +63,8 @@ final class Resolver {
         if (dns == null) {
             DnsNameResolverBuilder builder = new DnsNameResolverBuilder(loop.netty())
                     .datagramChannelType(NioDatagramChannel.class)
+                    // One socket would stay with a name server that is gone, until its NAT entry expires.
+                    .datagramChannelStrategy(DnsNameResolverChannelStrategy.ChannelPerResolution)
                     .socketChannelType(NioSocketChannel.class)
                     .resolveCache(NoopDnsCache.INSTANCE)
                     .cnameCache(NoopDnsCnameCache.INSTANCE)

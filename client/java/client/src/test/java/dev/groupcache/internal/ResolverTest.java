@@ -11,7 +11,9 @@ import java.net.DatagramSocket;
 import java.net.InetAddress;
 import java.net.InetSocketAddress;
 import java.nio.ByteBuffer;
+import java.util.HashSet;
 import java.util.List;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import org.junit.jupiter.api.Test;
@@ -20,7 +22,7 @@ class ResolverTest {
     private static final int LIMIT_MILLIS = 120_000;
 
     @Test
-    void eachResolutionAsksTheNameServer() throws Exception {
+    void eachResolutionAsksTheNameServerFromANewSocket() throws Exception {
         Loop loop = new Loop();
         try (DatagramSocket server = new DatagramSocket(0, InetAddress.getByName("127.0.0.1"))) {
             server.setSoTimeout(LIMIT_MILLIS);
@@ -32,20 +34,22 @@ class ResolverTest {
                             .searchDomains(List.of())
                             .optResourceEnabled(false)
                             .queryTimeoutMillis(LIMIT_MILLIS));
-            for (String ip : List.of("127.0.0.2", "127.0.0.3")) {
+            Set<Integer> ports = new HashSet<>();
+            for (String ip : List.of("127.0.0.2", "127.0.0.3", "127.0.0.4")) {
                 CompletableFuture<List<InetAddress>> resolved = resolver.resolve("cache.test");
-                answer(server, InetAddress.getByName(ip));
+                ports.add(answer(server, InetAddress.getByName(ip)));
                 assertThat(resolved.get(LIMIT_MILLIS, TimeUnit.MILLISECONDS))
                         .containsExactly(InetAddress.getByName(ip));
             }
+            assertThat(ports).hasSizeGreaterThan(1);
             resolver.close();
         } finally {
             loop.stop();
         }
     }
 
-    /** Returns the query as a response, with one A record that is valid for an hour. */
-    private static void answer(DatagramSocket server, InetAddress ip) throws IOException {
+    /** Answers with one A record that is valid for an hour, and returns the port that the query came from. */
+    private static int answer(DatagramSocket server, InetAddress ip) throws IOException {
         DatagramPacket packet = new DatagramPacket(new byte[512], 512);
         server.receive(packet);
         ByteBuffer message = ByteBuffer.wrap(packet.getData()).position(packet.getLength());
@@ -56,5 +60,6 @@ class ResolverTest {
         message.putInt(3600).putShort((short) 4).put(ip.getAddress());
         packet.setData(message.array(), 0, message.position());
         server.send(packet);
+        return packet.getPort();
     }
 }
