@@ -11,4 +11,14 @@ public interface ClientStats {
 
     /** Attempts of calls after their first. */
     long retries();
+
+    /** The keys, tags, prefixes and flushes whose removal has failed, and which the client is still repeating. */
+    default long pendingRemovals() {
+        return 0;
+    }
+
+    /** Those that it has given up: too many were pending, a node refused the repeat, or the client was closed. */
+    default long lostRemovals() {
+        return 0;
+    }
 }

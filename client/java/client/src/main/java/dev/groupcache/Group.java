@@ -222,7 +222,8 @@ public final class Group<V> {
 
     /**
      * Invalidates a key. Once it succeeds, nobody serves the old value, not even from a load that was running. Update
-     * the data source first. If it fails, repeat it until it succeeds.
+     * the data source first. If it fails in a read-through group, the client {@linkplain
+     * GroupcacheClient.Builder#repeatFailedRemovals repeats it} in the background.
      */
     public void remove(String key) {
         write(() -> requests().remove(key)).await();

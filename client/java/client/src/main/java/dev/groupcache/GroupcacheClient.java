@@ -83,7 +83,8 @@ public final class GroupcacheClient implements AutoCloseable {
     }
 
     /**
-     * Fails the calls in progress and all later ones. It waits up to a second to give back the leases of near caches.
+     * Fails the calls in progress and all later ones. It waits up to the write timeout to repeat failed removals once
+     * more, and up to a second to give back the leases of near caches.
      */
     @Override
     public void close() {
@@ -106,6 +107,16 @@ public final class GroupcacheClient implements AutoCloseable {
         public long retries() {
             return transport.retries();
         }
+
+        @Override
+        public long pendingRemovals() {
+            return transport.pendingRemovals();
+        }
+
+        @Override
+        public long lostRemovals() {
+            return transport.lostRemovals();
+        }
     }
 
     /** The configuration of a client. Invalid settings cause an {@link IllegalArgumentException}. */
@@ -116,6 +127,7 @@ public final class GroupcacheClient implements AutoCloseable {
         private Path tokenFile;
         private long readTimeout = Duration.ofSeconds(5).toNanos();
         private long writeTimeout = Duration.ofSeconds(10).toNanos();
+        private boolean repeatsFailedRemovals = true;
         private Executor executor;
         private boolean usesTls;
         private Path caCertificate;
@@ -158,6 +170,16 @@ public final class GroupcacheClient implements AutoCloseable {
         /** Limits a write. The default is 10 s, because writes can take 8 s while a node is down. */
         public Builder writeTimeout(Duration timeout) {
             this.writeTimeout = Arguments.timeout(timeout);
+            return this;
+        }
+
+        /**
+         * Sets whether the client repeats removals that have failed, and invalidates the keys of Sets that have, until
+         * that succeeds. It does by default, for up to 10,000 keys and 1,000 tags or prefixes. The call still fails,
+         * and a repeat never changes a key-value group.
+         */
+        public Builder repeatFailedRemovals(boolean isEnabled) {
+            this.repeatsFailedRemovals = isEnabled;
             return this;
         }
 
@@ -208,7 +230,8 @@ public final class GroupcacheClient implements AutoCloseable {
         }
 
         GroupcacheClient build(Link.Dialer dialer) {
-            return new GroupcacheClient(this, new Transport(targets, checkedZone(), tokens(), dialer));
+            Transport.Repeats repeats = new Transport.Repeats(repeatsFailedRemovals, writeTimeout);
+            return new GroupcacheClient(this, new Transport(targets, checkedZone(), tokens(), dialer, repeats));
         }
 
         private String checkedZone() {

@@ -42,7 +42,7 @@ final class Repairs {
             return;
         }
         transport
-                .write(new WriteRequest(Method.REMOVE, request), timeout)
+                .writeOnce(new WriteRequest(Method.REMOVE, request), timeout)
                 .result()
                 .thenAccept(result -> {
                     if (result.failure() != null) {

@@ -4,7 +4,6 @@ package dev.groupcache;
 import com.google.protobuf.MessageLite;
 import dev.groupcache.internal.WriteRequest;
 import dev.groupcache.internal.WriteResult;
-import java.util.Iterator;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.Executor;
@@ -35,7 +34,7 @@ final class Writing<R> {
         CallFuture<R> future = new CallFuture<>(executor);
         handle.state().writes.increment();
         try {
-            sendNext(future, requests.get().iterator(), null);
+            sendNext(future, requests.get(), null);
         } catch (IllegalArgumentException e) {
             fail(future, Exceptions.invalid(e));
         } catch (GroupcacheException e) {
@@ -44,19 +43,22 @@ final class Writing<R> {
         return future;
     }
 
-    private void sendNext(CallFuture<R> future, Iterator<WriteRequest> rest, MessageLite last) {
-        if (!rest.hasNext()) {
+    private void sendNext(CallFuture<R> future, List<WriteRequest> rest, MessageLite last) {
+        if (rest.isEmpty()) {
             future.succeed(convert.apply(last));
-        } else if (!future.isDone()) {
+        } else if (future.isDone()) {
+            // The call was canceled between two of its requests.
+            handle.engine().transport().repeatLater(rest);
+        } else {
             future.after(
-                    handle.engine().transport().write(rest.next(), handle.writeTimeout()),
+                    handle.engine().transport().writeFirst(rest, handle.writeTimeout()),
                     result -> afterRequest(future, rest, result, last != null));
         }
     }
 
-    private void afterRequest(CallFuture<R> future, Iterator<WriteRequest> rest, WriteResult result, boolean hasBegun) {
+    private void afterRequest(CallFuture<R> future, List<WriteRequest> rest, WriteResult result, boolean hasBegun) {
         if (result.failure() == null) {
-            sendNext(future, rest, result.response());
+            sendNext(future, rest.subList(1, rest.size()), result.response());
         } else {
             fail(future, Exceptions.of(result.failure(), null, hasBegun || result.mayHaveApplied()));
         }

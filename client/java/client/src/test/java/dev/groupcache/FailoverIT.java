@@ -11,6 +11,7 @@ import static org.assertj.core.api.Assertions.assertThat;
 
 import dev.groupcache.GroupcacheException.Kind;
 import dev.groupcache.nodes.TestCluster;
+import java.time.Duration;
 import org.junit.jupiter.api.Test;
 
 class FailoverIT {
@@ -43,7 +44,9 @@ class FailoverIT {
                 try (LoadAttempt<String> direct = Calls.attemptOf(rows.lookup("explained"))) {
                     assertThat(direct.outage().orElseThrow()).contains(cluster.address(0));
                 }
-                GroupcacheException failure = failsWith(Kind.UNAVAILABLE, () -> rows.remove("key"));
+                GroupcacheException failure = failsWith(
+                        Kind.UNAVAILABLE,
+                        () -> rows.withTimeout(Duration.ofMillis(100)).remove("key"));
                 assertThat(failure).hasMessageContaining(cluster.address(0));
                 assertThat(failure.mayHaveApplied()).isFalse();
 

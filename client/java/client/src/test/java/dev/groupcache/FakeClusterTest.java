@@ -71,6 +71,15 @@ class FakeClusterTest extends Contract {
     }
 
     @Test
+    void aSetThatFailsInAnOutageRemovesTheOldValueAfterIt() {
+        rows.set("key", "old");
+        fake.setAvailable(false);
+        failsWith(Kind.UNAVAILABLE, () -> rows.set("key", "new"));
+        fake.setAvailable(true);
+        eventually().until(() -> fake.keys("rows").isEmpty());
+    }
+
+    @Test
     void aDirectLoadIsNotSharedWithLaterCallers() {
         fake.setAvailable(false);
         Group<String> group = rows.withFallback();

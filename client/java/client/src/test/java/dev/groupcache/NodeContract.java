@@ -6,8 +6,11 @@ import static dev.groupcache.Calls.failsWith;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import dev.groupcache.GroupcacheException.Kind;
+import dev.groupcache.nodes.Relay;
 import dev.groupcache.nodes.TestCluster;
+import java.time.Duration;
 import java.util.List;
+import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 import org.junit.jupiter.api.AfterAll;
 import org.junit.jupiter.api.BeforeAll;
@@ -16,7 +19,9 @@ import org.junit.jupiter.api.Test;
 abstract class NodeContract extends Contract {
     static final int NODES = 3;
 
-    private TestCluster cluster;
+    private static final Duration BRIEF = Duration.ofMillis(100);
+
+    TestCluster cluster;
 
     abstract TestCluster startCluster();
 
@@ -65,6 +70,84 @@ abstract class NodeContract extends Contract {
             writes.get(i).accept(key);
             assertThat(near.get(key).orElse("removed")).as("after write %d", i).isNotEqualTo("old");
         }
+    }
+
+    @Test
+    void writesThatFailOnAClosedLinkInvalidateTheirKeysAfterIt() {
+        checkThatFailedWritesAreRepeated(Relay.Cut.CLOSED);
+    }
+
+    void checkThatFailedWritesAreRepeated(Relay.Cut how) {
+        Group<String> near = rows.withNearCache(1 << 20);
+        List<String> keys = Calls.numbered("cut-", 5);
+        for (String key : keys) {
+            eventually().until(() -> {
+                long before = near.stats().nearHits();
+                near.getOrLoad(key, unused -> Loaded.of("old").withTags("tag-" + key));
+                return near.stats().nearHits() > before;
+            });
+        }
+        rows.set("beside-the-cut", "kept");
+        duringCut(how, cutOff -> {
+            Group<String> writer = cutOff.group("rows", Codec.string()).withTimeout(BRIEF);
+            awaitFailures(
+                    writer.removeAsync("cut-0"),
+                    writer.removeManyAsync(List.of("cut-1")),
+                    writer.setAsync("cut-2", "new"),
+                    writer.removeTagsAsync(List.of("tag-cut-3")),
+                    writer.removePrefixesAsync(List.of("cut-4")));
+            assertThat(otherRows.getMany(keys).values()).hasSameSizeAs(keys);
+        });
+        assertThat(near.getMany(keys).values()).isEmpty();
+        assertThat(near.get("beside-the-cut")).hasValue("kept");
+    }
+
+    @Test
+    void aRepeatedFlushEmptiesAReadThroughGroupButNoRepeatChangesAKeyValueGroup() {
+        Group<String> locks = otherClient.group("notes", Codec.string());
+        rows.set("flushed", "old");
+        duringCut(Relay.Cut.CLOSED, cutOff -> {
+            Group<String> writer = cutOff.group("notes", Codec.string()).withTimeout(BRIEF);
+            awaitFailures(
+                    cutOff.group("rows", Codec.string()).withTimeout(BRIEF).flushAsync(),
+                    writer.removeAsync("cut-lock"),
+                    writer.setAsync("cut-lock", "first"),
+                    writer.removePrefixesAsync(List.of("cut")),
+                    writer.flushAsync());
+            assertThat(locks.setIfMissing("cut-lock", "second", WriteOptions.DEFAULT))
+                    .isTrue();
+        });
+        assertThat(locks.get("cut-lock")).hasValue("second");
+        assertThat(rows.get("flushed")).isEmpty();
+    }
+
+    @Test
+    void aRepeatKeepsTheSourceVersionOfALaterRemove() {
+        duringCut(Relay.Cut.CLOSED, cutOff -> {
+            Group<String> writer = cutOff.group("rows", Codec.string()).withTimeout(BRIEF);
+            awaitFailures(writer.removeManyAsync(List.of("cut-version")), writer.setAsync("cut-version", "new"));
+            rows.removeVersioned("cut-version", 5);
+        });
+        failsWith(Kind.OUTDATED, () -> rows.set("cut-version", "old", WriteOptions.DEFAULT.withSourceVersion(4)));
+    }
+
+    /** Runs the writes with a client that is cut off, and then waits until it has repeated them. */
+    private void duringCut(Relay.Cut how, Consumer<GroupcacheClient> writes) {
+        try (Relay relay = new Relay(cluster.address(0));
+                GroupcacheClient cutOff = Calls.patient(relay.address()).build()) {
+            cutOff.awaitReady(Calls.LIMIT);
+            relay.cut(how);
+            writes.accept(cutOff);
+            assertThat(cutOff.stats().pendingRemovals()).isPositive();
+            eventually().until(() -> cutOff.stats().connections() == 0);
+            relay.restore();
+            eventually().until(() -> cutOff.stats().pendingRemovals() == 0);
+            assertThat(cutOff.stats().lostRemovals()).isZero();
+        }
+    }
+
+    private static void awaitFailures(CompletableFuture<?>... calls) {
+        assertThat(calls).allSatisfy(call -> assertThat(call).failsWithin(Calls.LIMIT));
     }
 
     @Test

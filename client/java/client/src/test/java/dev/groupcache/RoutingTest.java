@@ -39,6 +39,7 @@ class RoutingTest {
                 .build();
         client = Calls.patient("127.0.0.1:1,127.0.0.1:2,127.0.0.1:3")
                 .zone("west")
+                .repeatFailedRemovals(false)
                 .build(nodes);
         rows = client.group("rows", Codec.string());
         eventually().until(() -> client.stats().connections() == 3);

@@ -38,6 +38,7 @@ final class ScriptedNodes implements Link.Dialer {
     final BlockingQueue<LeaseRequest> leaseRequests = new LinkedBlockingQueue<>();
     volatile Owners owners = Owners.getDefaultInstance();
     volatile String leaseId = "first";
+    volatile boolean tellsTime = true;
 
     record Read(Node node, SessionCalls options, BatchCall call) {
         SessionResponse.Builder answerWith(String value) {
@@ -105,9 +106,11 @@ final class ScriptedNodes implements Link.Dialer {
         @Override
         public void open(Listener streamListener) {
             listener = streamListener;
-            NodeTime.Builder time = NodeTime.newBuilder().setProcess(number);
-            respond(SessionResponse.newBuilder()
-                    .setOwners(owners.toBuilder().setNode("cache-" + number).setTime(time)));
+            Owners.Builder first = owners.toBuilder().setNode("cache-" + number);
+            if (tellsTime) {
+                first.setTime(NodeTime.newBuilder().setProcess(number));
+            }
+            respond(SessionResponse.newBuilder().setOwners(first));
         }
 
         @Override

@@ -31,7 +31,8 @@ class WritesTest {
     private static final Duration LIFETIME = Duration.ofSeconds(1);
 
     private final ScriptedNodes nodes = new ScriptedNodes();
-    private final GroupcacheClient client = Calls.patient("127.0.0.1:1").build(nodes);
+    private final GroupcacheClient client =
+            Calls.patient("127.0.0.1:1").repeatFailedRemovals(false).build(nodes);
     private final Group<String> rows = client.group("rows", Codec.string());
     private long started;
 

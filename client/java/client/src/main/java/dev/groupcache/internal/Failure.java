@@ -21,6 +21,9 @@ public record Failure(Code code, String reason, String message, long retryAfterM
 
     static final Failure NO_NODE_RESPONDS = unsent("no node responds");
 
+    static final Failure IGNORES_ATTEMPTS = unsent("the node is too old for a repeated removal");
+    static final Failure KEY_VALUE_GROUP = local(Code.INVALID_ARGUMENT, "a key-value group accepts no repeat");
+
     /** Where a call ended. */
     public enum Stage {
         /** At a node, or on the way to it or back. */
@@ -74,6 +77,15 @@ public record Failure(Code code, String reason, String message, long retryAfterM
     /** Whether another node may succeed. All nodes would call the same loader. */
     boolean isUnavailable() {
         return code == Code.UNAVAILABLE && !is(LOADER_FAILED) && stage != Stage.LOCAL;
+    }
+
+    /** Whether a write would fail in the same way later. */
+    boolean isPermanent() {
+        return switch (code) {
+            case INVALID_ARGUMENT, OUT_OF_RANGE, FAILED_PRECONDITION, UNIMPLEMENTED -> true;
+            case PERMISSION_DENIED, UNAUTHENTICATED -> true;
+            default -> is("GROUP_FULL");
+        };
     }
 
     /** A status without a reason may come from a proxy that has forwarded the write. */

@@ -82,6 +82,11 @@ final class Pool {
         return failure == null || Loop.since(failingSince) < RECONNECT_GRACE;
     }
 
+    /** A write has no fallback, so it fails at once only if the outage has lasted longer than its timeout. */
+    boolean isWorthWaitingToWrite(long timeout) {
+        return isWorthWaiting(false) || (failure.isUnavailable() && Loop.since(failingSince) < timeout);
+    }
+
     /** Runs a task after the next change of the table, or after a short time. */
     void await(Runnable task) {
         waiting.add(task);

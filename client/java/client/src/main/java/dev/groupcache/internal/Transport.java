@@ -13,21 +13,30 @@ import java.util.function.UnaryOperator;
 /** Any thread may call its methods. Keys and names must have been validated. */
 public final class Transport {
     // Longer than a connection waits for its node. It matters only if the I/O thread is stuck.
-    private static final long CLOSE_TIMEOUT_SECONDS = 10;
+    private static final long CLOSE_TIMEOUT = Loop.millis(10_000);
 
     private final Loop loop = new Loop();
     private final Pool pool;
     private final Reads reads;
     private final AbandonedWrites abandoned = new AbandonedWrites();
+    private final Repeats repeats;
+    private final PendingRemovals pending;
+    private final Repeater repeater;
     private final Set<Operation<?>> running = new HashSet<>();
     private final CompletableFuture<Void> closed = new CompletableFuture<>();
     private boolean isClosing;
 
+    /** Whether failed removals are repeated, and the timeout of each repeat. */
+    public record Repeats(boolean isEnabled, long timeout) {}
+
     /** Starts connecting in the background. */
-    public Transport(List<Target> targets, String zone, Tokens tokens, Link.Dialer dialer) {
+    public Transport(List<Target> targets, String zone, Tokens tokens, Link.Dialer dialer, Repeats repeats) {
         Resolver resolver = new Resolver(loop, UnaryOperator.identity());
         pool = new Pool(new Shared(loop, dialer, tokens), targets, zone, resolver);
         reads = new Reads(pool);
+        this.repeats = repeats;
+        pending = new PendingRemovals(repeats.timeout);
+        repeater = new Repeater(pool, abandoned, pending, repeats.timeout);
         loop.post(pool::start);
     }
 
@@ -37,9 +46,26 @@ public final class Transport {
         return submit(read, () -> reads.start(read));
     }
 
-    public Operation<WriteResult> write(WriteRequest request, long timeout) {
-        Write write = new Write(pool, abandoned, request, timeout);
+    /** Sends the first of a write's remaining requests. If that fails, the removals of all are repeated later. */
+    public Operation<WriteResult> writeFirst(List<WriteRequest> requests, long timeout) {
+        Write write = new Write(pool, abandoned, requests.get(0), timeout, failure -> {
+            if (!failure.isPermanent()) {
+                repeatLater(requests);
+            }
+        });
         return submit(write, write::start);
+    }
+
+    /** Sends a write that is not repeated if it fails. */
+    public Operation<WriteResult> writeOnce(WriteRequest request, long timeout) {
+        Write write = new Write(pool, abandoned, request, timeout, failure -> {});
+        return submit(write, write::start);
+    }
+
+    public void repeatLater(List<WriteRequest> requests) {
+        if (repeats.isEnabled) {
+            repeater.keep(requests);
+        }
     }
 
     /** Waits for a connection to a node that has a membership. */
@@ -60,10 +86,20 @@ public final class Transport {
         return pool.shared.retries.sum();
     }
 
-    /** Fails all operations, and waits until the leases are released. An interrupt does not shorten that. */
+    public long pendingRemovals() {
+        return pending.size();
+    }
+
+    public long lostRemovals() {
+        return pending.lost();
+    }
+
+    /** Fails all operations, repeats failed removals, and releases the leases. An interrupt does not shorten that. */
     public void close() {
         loop.post(this::startClosing);
-        closed.completeOnTimeout(null, CLOSE_TIMEOUT_SECONDS, TimeUnit.SECONDS).join();
+        closed.completeOnTimeout(null, repeats.timeout + CLOSE_TIMEOUT, TimeUnit.NANOSECONDS)
+                .join();
+        pending.close();
         loop.stop();
     }
 
@@ -102,6 +138,6 @@ public final class Transport {
         for (Operation<?> operation : List.copyOf(running)) {
             operation.interrupt(Failure.CLOSED);
         }
-        pool.close().thenRun(() -> closed.complete(null));
+        repeater.finish().thenCompose(finished -> pool.close()).thenRun(() -> closed.complete(null));
     }
 }

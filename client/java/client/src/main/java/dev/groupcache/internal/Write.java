@@ -6,6 +6,7 @@ import groupcache.v1.Cache;
 import groupcache.v1.Cache.AttemptResult;
 import groupcache.v1.Cache.NodeTime;
 import java.util.List;
+import java.util.function.Consumer;
 
 /** A1 to A4 are the rules in docs/design/resent-writes.md. */
 final class Write extends Operation<WriteResult> {
@@ -16,7 +17,11 @@ final class Write extends Operation<WriteResult> {
 
     private final Pool pool;
     private final AbandonedWrites abandoned;
+    private final long timeout;
+    private final Consumer<Failure> onFailed;
     private WriteRequest request;
+    // Whether it repeats a write that has failed. All its attempts are then marked as resent (A2).
+    private boolean isRepeat;
     // How long the next attempt is valid.
     private long lifetime;
     // The latest expiry of the attempts that ended without a reply.
@@ -29,12 +34,21 @@ final class Write extends Operation<WriteResult> {
     private WriteResult held;
     private Sender sender;
 
-    Write(Pool pool, AbandonedWrites abandoned, WriteRequest request, long timeout) {
+    /** {@code onFailed} runs before the caller learns of the failure. */
+    Write(Pool pool, AbandonedWrites abandoned, WriteRequest request, long timeout, Consumer<Failure> onFailed) {
         super(pool.shared.loop, timeout);
         this.pool = pool;
         this.abandoned = abandoned;
+        this.timeout = timeout;
+        this.onFailed = onFailed;
         this.request = request;
         this.lifetime = LIFETIME * (1 + request.message().getSerializedSize() / BYTES_PER_LIFETIME);
+    }
+
+    static Write repeat(Pool pool, AbandonedWrites abandoned, WriteRequest request, long timeout) {
+        Write write = new Write(pool, abandoned, request, timeout, failure -> {});
+        write.isRepeat = true;
+        return write;
     }
 
     void start() {
@@ -61,18 +75,25 @@ final class Write extends Operation<WriteResult> {
         if (Loop.until(unanswered) > 0) {
             abandoned.add(request.keys(), unanswered);
         }
-        result().complete(held == null ? new WriteResult(null, failure, doubt != null) : held);
+        complete(held == null ? new WriteResult(null, failure, doubt != null) : held);
     }
 
     private void finish(WriteResult outcome) {
         // Only a read-through group accepts a second attempt, and a late invalidation does no harm there.
         if (outcome.failure() == null && request.isRemoval()) {
-            result().complete(outcome);
+            complete(outcome);
             return;
         }
         // A3: return only when no attempt can be applied any more.
         held = outcome;
-        runAt(unanswered, () -> result().complete(outcome));
+        runAt(unanswered, () -> complete(outcome));
+    }
+
+    private void complete(WriteResult outcome) {
+        if (!isDone() && outcome.failure() != null) {
+            onFailed.accept(outcome.failure());
+        }
+        result().complete(outcome);
     }
 
     private void runAt(long time, Runnable task) {
@@ -108,14 +129,14 @@ final class Write extends Operation<WriteResult> {
             List<NodeTime> expiries = connection.clocks.reachedBy(expiry);
             // A node that has not told its time may be of a release that ignores attempts.
             expires = !expiries.isEmpty();
-            if (doubt != null && !expires && !request.isRemoval()) {
+            if (!expires && (isRepeat || (doubt != null && !request.isRemoval()))) {
                 connection.writes.release();
-                giveUp(doubt);
+                giveUp(Failure.IGNORES_ATTEMPTS);
                 return;
             }
             Cache.Attempt attempt = Cache.Attempt.newBuilder()
                     .addAllExpiries(expiries)
-                    .setMayHaveApplied(doubt != null)
+                    .setMayHaveApplied(isRepeat || doubt != null)
                     .build();
             cancelCall = connection.call(
                     connection.writes, request.method(), request.with(attempt), deadline, this::onReply);
@@ -133,7 +154,7 @@ final class Write extends Operation<WriteResult> {
 
         @Override
         boolean isWorthWaitingForConnection() {
-            return pool.isWorthWaiting(false);
+            return !isRepeat && pool.isWorthWaitingToWrite(timeout);
         }
 
         @Override
@@ -182,8 +203,16 @@ final class Write extends Operation<WriteResult> {
                     finish(new WriteResult(reply.response(), null, false));
                 }
                 case ATTEMPT_OUTCOME_EXPIRED -> sendAgain(result);
-                default -> finish(new WriteResult(null, doubt == null ? Failure.TIMED_OUT : doubt, true));
+                default -> finish(new WriteResult(null, unknownOutcome(), true));
             }
+        }
+
+        private Failure unknownOutcome() {
+            // A node without a membership gives the same answer, because it may not know the group yet.
+            if (isRepeat && !connection.owners().getNode().isEmpty()) {
+                return Failure.KEY_VALUE_GROUP;
+            }
+            return doubt == null ? Failure.TIMED_OUT : doubt;
         }
 
         /** A1. It stays with this connection if it can, which now knows the time of its node. */

@@ -25,6 +25,15 @@ public record WriteRequest(Method method, MessageLite message) {
         };
     }
 
+    /** 0 if it has none. */
+    long sourceVersion() {
+        return switch (method) {
+            case SET -> ((Cache.SetRequest) message).getSourceVersion();
+            case REMOVE -> ((Cache.RemoveRequest) message).getSourceVersion();
+            default -> 0;
+        };
+    }
+
     /** RemoveMatching has no attempt: only read-through groups accept it, where a late removal does no harm. */
     MessageLite with(Cache.Attempt attempt) {
         return switch (method) {

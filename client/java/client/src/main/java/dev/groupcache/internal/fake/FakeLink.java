@@ -55,7 +55,9 @@ final class FakeLink implements Link {
     @Override
     public void open(Listener streamListener) {
         listener = streamListener;
-        respond(SessionResponse.newBuilder().setOwners(Owners.newBuilder().setNode("fake")));
+        // Clients repeat failed removals only to a node that tells its time.
+        Owners.Builder owners = Owners.newBuilder().setNode("fake").setTime(Cache.NodeTime.getDefaultInstance());
+        respond(SessionResponse.newBuilder().setOwners(owners));
     }
 
     @Override

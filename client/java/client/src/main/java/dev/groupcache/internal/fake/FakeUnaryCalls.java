@@ -33,6 +33,8 @@ final class FakeUnaryCalls {
         if (request instanceof GetRequest get) {
             GetResponse cached = node.group(get.getGroup()).get(get.getKey());
             response = cached == null ? response : cached;
+        } else if (request instanceof SetRequest set && set.getAttempt().getMayHaveApplied()) {
+            node.group(set.getGroup()).remove(set.getKey()::equals);
         } else if (request instanceof SetRequest set) {
             long ttlMillis = set.hasTtlMs() ? set.getTtlMs() : Long.MAX_VALUE;
             node.group(set.getGroup()).set(set.getKey(), set.getValue(), set.getTagsList(), ttlMillis);
