@@ -42,6 +42,14 @@ final class CacheStore {
         return counts;
     }
 
+    String keyOf(Object key) {
+        try {
+            return keys.of(key);
+        } catch (NotCacheableException e) {
+            throw new IllegalArgumentException("the key cannot be encoded, because " + e.getMessage(), e);
+        }
+    }
+
     Optional<String> encodeKey(Object key) {
         try {
             return Optional.of(keys.of(key));

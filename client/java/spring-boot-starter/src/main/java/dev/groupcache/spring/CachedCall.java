@@ -28,6 +28,7 @@ final class CachedCall {
     private volatile boolean missed;
     private volatile boolean invoked;
     private volatile boolean ranTransaction;
+    private volatile boolean evictsAtCommit;
 
     CachedCall(Operations operations, Scope scope, EnclosingLoads enclosing, Scopes scopes) {
         this.operations = operations;
@@ -46,7 +47,7 @@ final class CachedCall {
 
     /** Returns a hit that makes the method unnecessary. */
     CompletableFuture<Optional<ValueWrapper>> start(Execution execution) {
-        return evict(operations.earlyEvictions, null, earlyEvictions::add, execution)
+        return evict(operations.earlyEvictions, null, earlyEvictions::add, scope, execution)
                 .thenCompose(evicted -> find(0, true, execution))
                 .thenCompose(hit -> {
                     missed = hit.isEmpty();
@@ -88,13 +89,42 @@ final class CachedCall {
             }
             steps = steps.thenCompose(previous -> release(execution));
         }
-        steps = steps.thenCompose(previous -> repeatEarlyEvictions(execution));
+        if (evictsAtCommit) {
+            return steps;
+        }
+        steps = Execution.andThen(steps, () -> repeatEarlyEvictions(execution));
+        return Execution.andThen(steps, () -> write(result, scope, execution));
+    }
+
+    /**
+     * Takes the method's result while its own transaction is open, and leaves the evictions to that. After the commit,
+     * listeners would run first and read old values, and an exception of theirs would skip the evictions. Another
+     * provider's cache would be evicted before the commit, so with one, all wait for {@link #finish}.
+     */
+    void evictAtCommit(Object result) {
+        Scope own = scopes.current();
+        if (own.transaction() == null || own.transaction() == scope.transaction()) {
+            return;
+        }
+        if (operations.writesOnlyToGroupcache()) {
+            if (sources.isEmpty()) {
+                earlyEvictions.forEach(own.transaction()::defer);
+            }
+            Execution.result(write(result, own, Execution.BLOCKING));
+            evictsAtCommit = true;
+        }
+    }
+
+    /** The source has changed, so each is sent even if another fails. The client repeats only what it was given. */
+    private CompletableFuture<Void> write(Object result, Scope unit, Execution execution) {
+        Object value = operations.returnType.unwrap(result);
+        CompletableFuture<Void> steps = Execution.done();
         if (invoked) {
             for (Operation put : operations.puts) {
-                steps = steps.thenCompose(previous -> put(put, value, execution));
+                steps = Execution.andThen(steps, () -> put(put, value, unit, execution));
             }
         }
-        return steps.thenCompose(previous -> evict(operations.lateEvictions, result, eviction -> {}, execution));
+        return Execution.andThen(steps, () -> evict(operations.lateEvictions, result, eviction -> {}, unit, execution));
     }
 
     /** For an exception of the method or of a step. The exception of the method is the one that its caller gets. */
@@ -199,35 +229,35 @@ final class CachedCall {
         if (source.read() != null) {
             return source.read().store(value, execution);
         }
-        return put(target.cache(), target.key(), value, execution);
+        return put(target.cache(), target.key(), value, scope, execution);
     }
 
-    private CompletableFuture<Void> put(Operation operation, Object value, Execution execution) {
+    private CompletableFuture<Void> put(Operation operation, Object value, Scope unit, Execution execution) {
         CompletableFuture<Void> steps = Execution.done();
         if (operation.applies(value) && operation.allows(value)) {
             Object key = operation.key(value);
             for (Cache cache : operation.caches()) {
-                steps = steps.thenCompose(previous -> put(cache, key, value, execution));
+                steps = Execution.andThen(steps, () -> put(cache, key, value, unit, execution));
             }
         }
         return steps;
     }
 
-    private CompletableFuture<Void> put(Cache cache, Object key, Object value, Execution execution) {
+    private CompletableFuture<Void> put(Cache cache, Object key, Object value, Scope unit, Execution execution) {
         Consumer<RuntimeException> onError = error -> errors.handleCachePutError(error, cache, key, value);
         if (!(cache instanceof GroupcacheCache ours)) {
             return elsewhere(() -> cache.put(key, value), onError);
         }
         // A value from a transaction could arrive after the eviction of a later transaction, and stay.
-        if (ranTransaction || !scope.mayWait()) {
-            return send(Eviction.ofKey(ours.store(), key, onError), execution);
+        if (ranTransaction || !unit.mayWait()) {
+            return send(Eviction.ofKey(ours.store(), key, onError), unit, execution);
         }
         return ours.set(key, value, operations.returnType.value(), onError, execution);
     }
 
     /** Sends all of them, even if one fails. */
     private CompletableFuture<Void> evict(
-            List<Operation> evictions, Object result, Consumer<Eviction> observer, Execution execution) {
+            List<Operation> evictions, Object result, Consumer<Eviction> observer, Scope unit, Execution execution) {
         if (evictions.isEmpty()) {
             return Execution.done();
         }
@@ -244,7 +274,7 @@ final class CachedCall {
                             ? Eviction.ofAll(ours.store(), onEvictError(cache, null))
                             : Eviction.ofKey(ours.store(), key, onEvictError(cache, key));
                     observer.accept(eviction);
-                    sent.add(send(eviction, execution));
+                    sent.add(send(eviction, unit, execution));
                 } else {
                     boolean immediate = definition.isBeforeInvocation();
                     sent.add(elsewhere(() -> evictElsewhere(cache, key, immediate), onEvictError(cache, key)));
@@ -259,20 +289,20 @@ final class CachedCall {
      * Beside a {@code @Cacheable}, they only force a reload, whose result stays.
      */
     private CompletableFuture<Void> repeatEarlyEvictions(Execution execution) {
-        if (!ranTransaction || !sources.isEmpty()) {
+        if (!ranTransaction || evictsAtCommit || !sources.isEmpty()) {
             return Execution.done();
         }
         List<CompletableFuture<Void>> sent = new ArrayList<>();
         for (Eviction eviction : earlyEvictions) {
-            sent.add(send(eviction, execution));
+            sent.add(send(eviction, scope, execution));
         }
         earlyEvictions.clear();
         return CompletableFuture.allOf(sent.toArray(CompletableFuture<?>[]::new));
     }
 
     /** A transaction of the method's own, such as with REQUIRES_NEW, has committed while its caller's is still open. */
-    private CompletableFuture<Void> send(Eviction eviction, Execution execution) {
-        return ranTransaction ? scope.evictNowAndAtEnd(eviction, execution) : scope.evict(eviction, execution);
+    private CompletableFuture<Void> send(Eviction eviction, Scope unit, Execution execution) {
+        return ranTransaction ? unit.evictNowAndAtEnd(eviction, execution) : unit.evict(eviction, execution);
     }
 
     private Consumer<RuntimeException> onEvictError(Cache cache, Object key) {

@@ -54,6 +54,12 @@ final class Execution {
         }
     }
 
+    /** Takes the next step even if the first has failed. The result fails if either has. */
+    static CompletableFuture<Void> andThen(CompletableFuture<Void> first, Supplier<CompletableFuture<Void>> next) {
+        CompletableFuture<Void> second = first.exceptionally(error -> null).thenCompose(ended -> next.get());
+        return CompletableFuture.allOf(first, second);
+    }
+
     /** Returns the result of a step, or throws what the step threw. */
     static <T> T result(CompletableFuture<T> step) {
         try {

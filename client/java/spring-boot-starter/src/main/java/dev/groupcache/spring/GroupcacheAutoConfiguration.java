@@ -66,14 +66,24 @@ public final class GroupcacheAutoConfiguration {
     }
 
     @Bean
+    static ClientCloser groupcacheClientCloser() {
+        return new ClientCloser();
+    }
+
+    @Bean
     static Scopes groupcacheScopes() {
         return new Scopes();
     }
 
     @Bean
     @ConditionalOnMissingBean
-    GroupcacheClient groupcacheClient(GroupcacheProperties properties, ObjectProvider<SslBundles> bundles) {
+    GroupcacheClient groupcacheClient(
+            GroupcacheProperties properties, ObjectProvider<SslBundles> bundles, Environment environment) {
         GroupcacheClient.Builder builder = GroupcacheClient.builder(String.join(",", properties.address()));
+        // Another component would break the callers of the record's public constructor.
+        Binder.get(environment)
+                .bind("groupcache.repeat-failed-removals", Boolean.class)
+                .ifBound(builder::repeatFailedRemovals);
         if (properties.zone() != null) {
             builder.zone(properties.zone());
         }

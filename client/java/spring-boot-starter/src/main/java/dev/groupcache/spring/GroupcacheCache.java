@@ -36,6 +36,16 @@ public final class GroupcacheCache implements Cache {
         return store;
     }
 
+    /**
+     * Returns the key under which the group has the entry of one of Spring's keys, for a removal that takes another
+     * way, such as a row for the change feed. For a method with several arguments, pass a {@code SimpleKey}.
+     *
+     * @throws IllegalArgumentException if the key cannot be encoded, so that it is never cached
+     */
+    public String keyOf(Object key) {
+        return store.keyOf(key);
+    }
+
     @Override
     public String getName() {
         return name;

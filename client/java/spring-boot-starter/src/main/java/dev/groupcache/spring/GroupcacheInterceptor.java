@@ -10,6 +10,7 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
+import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
 import org.springframework.aop.ProxyMethodInvocation;
 import org.springframework.aop.framework.AopProxyUtils;
@@ -30,6 +31,9 @@ import org.springframework.util.ReflectionUtils;
 final class GroupcacheInterceptor extends CacheInterceptor {
     /** Makes an expression throw if it uses {@code #result}. Spring has no public way to do that. */
     private static final Object RESULT_UNAVAILABLE = resultUnavailable();
+
+    /** The attribute of an invocation that has its blocking call. */
+    private static final String CALL = CachedCall.class.getName();
 
     private final BeanFactory beans;
     private final Map<MethodClassKey, ReturnType> returnTypes = new ConcurrentHashMap<>();
@@ -83,7 +87,21 @@ final class GroupcacheInterceptor extends CacheInterceptor {
         if (type.kind() == ReturnType.Kind.FUTURE) {
             return FutureCalls.run(call, invocation::proceed, scope.lookups(async), async);
         }
+        ((ProxyMethodInvocation) invocation).setUserAttribute(CALL, call);
         return runBlocking(call, invocation, type);
+    }
+
+    /** The advice that runs inside a method's own transaction. */
+    MethodInterceptor beforeCommit() {
+        return invocation -> {
+            Object result = invocation.proceed();
+            boolean isFinal = result == null
+                    || !(result instanceof CompletableFuture<?>) && ReturnType.adapter(result.getClass()) == null;
+            if (isFinal && ((ProxyMethodInvocation) invocation).getUserAttribute(CALL) instanceof CachedCall call) {
+                call.evictAtCommit(result);
+            }
+            return result;
+        };
     }
 
     private Object runBlocking(CachedCall call, MethodInvocation invocation, ReturnType type) throws Throwable {

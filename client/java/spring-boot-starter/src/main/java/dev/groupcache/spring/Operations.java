@@ -36,6 +36,17 @@ final class Operations {
         }
     }
 
+    boolean writesOnlyToGroupcache() {
+        for (List<Operation> kind : List.of(puts, earlyEvictions, lateEvictions)) {
+            for (Operation operation : kind) {
+                if (!operation.caches().stream().allMatch(GroupcacheCache.class::isInstance)) {
+                    return false;
+                }
+            }
+        }
+        return true;
+    }
+
     private void addReads(Operation operation) {
         if (operation.applies(null)) {
             Object key = operation.key(null);

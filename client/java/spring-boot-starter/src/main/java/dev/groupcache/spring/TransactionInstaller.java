@@ -2,7 +2,9 @@
 package dev.groupcache.spring;
 
 import org.springframework.aop.Advisor;
+import org.springframework.aop.PointcutAdvisor;
 import org.springframework.aop.framework.Advised;
+import org.springframework.aop.support.DefaultPointcutAdvisor;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.BeanPostProcessor;
 import org.springframework.transaction.ConfigurableTransactionManager;
@@ -23,6 +25,7 @@ final class TransactionInstaller implements BeanPostProcessor {
         }
         if (bean instanceof Advised proxy && !proxy.isFrozen()) {
             moveCacheOutward(proxy);
+            followIntoTransaction(proxy);
         }
         return bean;
     }
@@ -38,6 +41,21 @@ final class TransactionInstaller implements BeanPostProcessor {
                     && advisors[i - 1].getAdvice() instanceof TransactionInterceptor) {
                 proxy.removeAdvisor(i);
                 proxy.addAdvisor(i - 1, advisors[i]);
+            }
+        }
+    }
+
+    /** Cache advice that is outside the transaction advice gets a second part just inside it. */
+    private static void followIntoTransaction(Advised proxy) {
+        Advisor[] advisors = proxy.getAdvisors();
+        Advisor inner = null;
+        for (int i = 0; i < advisors.length; i++) {
+            if (advisors[i] instanceof PointcutAdvisor outer
+                    && outer.getAdvice() instanceof GroupcacheInterceptor cache) {
+                inner = new DefaultPointcutAdvisor(outer.getPointcut(), cache.beforeCommit());
+            } else if (inner != null && advisors[i].getAdvice() instanceof TransactionInterceptor) {
+                proxy.addAdvisor(i + 1, inner);
+                return;
             }
         }
     }

@@ -4,17 +4,22 @@ package dev.groupcache.spring;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import dev.groupcache.Codec;
 import dev.groupcache.FakeCluster;
+import dev.groupcache.Group;
 import dev.groupcache.GroupcacheClient;
+import dev.groupcache.GroupcacheException;
 import dev.groupcache.spring.shop.Methods;
 import dev.groupcache.spring.shop.Values;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
+import java.util.concurrent.atomic.AtomicReference;
 import java.util.function.Consumer;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
+import org.springframework.beans.factory.DisposableBean;
 import org.springframework.boot.autoconfigure.AutoConfigurationPackages;
 import org.springframework.boot.autoconfigure.ImportAutoConfiguration;
 import org.springframework.cache.Cache;
@@ -24,6 +29,7 @@ import org.springframework.cache.annotation.EnableCaching;
 import org.springframework.cache.concurrent.ConcurrentMapCacheManager;
 import org.springframework.cache.interceptor.CacheErrorHandler;
 import org.springframework.cache.interceptor.SimpleCacheErrorHandler;
+import org.springframework.cache.interceptor.SimpleKey;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.context.annotation.Import;
 import org.springframework.core.env.MapPropertySource;
@@ -115,6 +121,40 @@ class AutoConfigurationTest {
             methods.evict(9);
         });
         assertThat(failed).containsExactly(7, 8, 9);
+    }
+
+    @Test
+    void allWritesOfAMethodThatFailInAnOutageTakeEffectAfterIt() {
+        Methods methods = startWithFake(Map.of());
+        methods.both(1, () -> "old");
+        methods.brief(1, "old");
+        assertThat(fake.keys("spring")).contains("a:1", "brief:1");
+        Waiting.eventually().until(() -> fake.keys("spring").contains("ab:1"));
+        fake.setAvailable(false);
+        assertThatThrownBy(() -> methods.putAndEvict(1, "new")).isInstanceOf(GroupcacheException.class);
+        fake.setAvailable(true);
+        Waiting.eventually().until(() -> fake.keys("spring").isEmpty());
+    }
+
+    @Test
+    void theClientClosesAfterABeanThatEvictsWhileItIsDestroyed() {
+        AtomicReference<Methods> methods = new AtomicReference<>();
+        context.registerBean(DisposableBean.class, () -> () -> methods.get().evict(1));
+        methods.set(startWithFake(Map.of()));
+        methods.get().get(1, () -> "old");
+        Group<String> group = context.getBean(GroupcacheClient.class).group("spring", Codec.string());
+        assertThat(group.get("a:1")).isPresent();
+        context.close();
+        assertThat(fake.keys("spring")).isEmpty();
+        assertThatThrownBy(() -> group.get("a:1")).hasMessageContaining("closed");
+    }
+
+    @Test
+    void aCacheTellsTheKeyOfAnEntryInItsGroup() {
+        startWithFake(Map.of()).get(new SimpleKey(7L, "x"), () -> "value");
+        GroupcacheCache cache = context.getBean(GroupcacheCacheManager.class).getCache("a");
+        assertThat(fake.keys("spring")).containsExactly(cache.keyOf(new SimpleKey(7L, "x")));
+        assertThatThrownBy(() -> cache.keyOf(new Object())).isInstanceOf(IllegalArgumentException.class);
     }
 
     @Test

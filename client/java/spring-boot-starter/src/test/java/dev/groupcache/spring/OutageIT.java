@@ -7,6 +7,7 @@ import static dev.groupcache.spring.Waiting.spawn;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import dev.groupcache.GroupcacheClient;
 import dev.groupcache.GroupcacheException;
 import dev.groupcache.nodes.TestCluster;
 import dev.groupcache.spring.shop.Shop;
@@ -48,10 +49,13 @@ class OutageIT {
     void readsWorkEvictionsFailAndCachingResumes() {
         try (TestCluster cluster = TestCluster.start(1, SHORT_LEASE)) {
             cluster.kill(0);
-            try (Shop shop = new Shop(cluster.addresses(), "groupcache.write-timeout=200ms")) {
+            try (Shop shop = new Shop(
+                    cluster.addresses(), "groupcache.write-timeout=200ms", "groupcache.repeat-failed-removals=false")) {
                 assertReadsRunUncached(shop);
                 assertRequestsDoNotQueue(shop);
                 assertEvictionsFail(shop);
+                assertThat(shop.bean(GroupcacheClient.class).stats().pendingRemovals())
+                        .isZero();
                 assertThat(shop.fetch("/actuator/health")).contains("DEGRADED");
                 cluster.restart(0);
                 Deployment.awaitCaching(shop);

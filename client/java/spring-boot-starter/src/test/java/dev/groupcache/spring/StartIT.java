@@ -3,11 +3,14 @@ package dev.groupcache.spring;
 
 import static dev.groupcache.spring.Waiting.eventually;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import ch.qos.logback.classic.Logger;
 import ch.qos.logback.classic.spi.ILoggingEvent;
 import ch.qos.logback.core.AppenderBase;
 import dev.groupcache.GroupcacheClient;
+import dev.groupcache.GroupcacheException;
+import dev.groupcache.nodes.Relay;
 import dev.groupcache.spring.shop.Methods;
 import java.io.IOException;
 import java.net.InetAddress;
@@ -26,6 +29,7 @@ import org.springframework.core.env.MapPropertySource;
 
 @ExtendWith(Deployment.Shared.class)
 class StartIT {
+    private final Deployment deployment;
     private final String addresses;
     private final AnnotationConfigApplicationContext context = new AnnotationConfigApplicationContext();
     private final Logger logger = (Logger) LoggerFactory.getLogger("dev.groupcache.spring");
@@ -38,6 +42,7 @@ class StartIT {
     };
 
     StartIT(Deployment deployment) {
+        this.deployment = deployment;
         addresses = deployment.cluster().addresses();
     }
 
@@ -61,6 +66,21 @@ class StartIT {
         String key = Deployment.newKey();
         assertThat(methods.get(key, () -> "first")).isEqualTo("first");
         assertThat(methods.get(key, () -> "second")).isEqualTo("first");
+    }
+
+    @Test
+    void anEvictionThatFailsWhileTheApplicationIsCutOffTakesEffectAfterwards() {
+        String key = Deployment.newKey();
+        try (Relay relay = new Relay(deployment.cluster().address(0))) {
+            Methods methods = start(relay.address(), "spring");
+            deployment.second().methods().put(key, "old");
+            relay.cut(Relay.Cut.CLOSED);
+            assertThatThrownBy(() -> methods.evict(key)).isInstanceOf(GroupcacheException.class);
+            assertThat(deployment.first().cached("a", key)).isEqualTo("old");
+            relay.restore();
+            eventually().until(() -> deployment.first().cached("a", key) == null);
+            context.close();
+        }
     }
 
     @Test
@@ -88,8 +108,15 @@ class StartIT {
     }
 
     private Methods start(String address, String group) {
-        Map<String, Object> properties =
-                Map.of("groupcache.address", address, "groupcache.group", group, "groupcache.read-timeout", "120s");
+        Map<String, Object> properties = Map.of(
+                "groupcache.address",
+                address,
+                "groupcache.group",
+                group,
+                "groupcache.read-timeout",
+                "120s",
+                "groupcache.write-timeout",
+                "1s");
         context.getEnvironment().getPropertySources().addFirst(new MapPropertySource("test", properties));
         context.register(AutoConfigurationTest.Application.class);
         context.refresh();

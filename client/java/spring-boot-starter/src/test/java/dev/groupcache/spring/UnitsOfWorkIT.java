@@ -6,6 +6,7 @@ import static dev.groupcache.spring.Waiting.eventually;
 import static dev.groupcache.spring.Waiting.result;
 import static dev.groupcache.spring.Waiting.spawn;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import dev.groupcache.spring.Waiting.Gate;
 import dev.groupcache.spring.shop.Product;
@@ -13,6 +14,7 @@ import dev.groupcache.spring.shop.Products;
 import dev.groupcache.spring.shop.Shop;
 import jakarta.persistence.EntityManager;
 import jakarta.persistence.EntityManagerFactory;
+import java.util.ArrayList;
 import java.util.HashSet;
 import java.util.List;
 import java.util.concurrent.CompletableFuture;
@@ -138,6 +140,35 @@ class UnitsOfWorkIT {
             elsewhere(() -> assertThat(reader.name(id)).isEqualTo("old"));
         });
         assertThat(afterCommit).hasValue("new");
+    }
+
+    @Test
+    void theEvictionOfATransactionalMethodPrecedesItsListenersAndSurvivesTheirException() {
+        List<String> seen = new ArrayList<>();
+        Runnable listen =
+                () -> TransactionSynchronizationManager.registerSynchronization(new TransactionSynchronization() {
+                    @Override
+                    public void afterCommit() {
+                        elsewhere(() -> seen.add(reader.name(id)));
+                        throw new IllegalStateException("the broker is down");
+                    }
+                });
+        reader.name(id);
+        double before = removals();
+        assertThatThrownBy(() -> writer.renameAndThen(id, "new", listen)).hasMessage("the broker is down");
+        writer.renameAndThen(id, "newer", () -> {});
+        assertThat(removals()).as("each is sent once").isEqualTo(before + 2);
+        assertThatThrownBy(() -> writer.evictAndRename(id, "newest", () -> {
+                    elsewhere(() -> reader.name(id));
+                    listen.run();
+                }))
+                .hasMessage("the broker is down");
+        assertThat(seen).containsExactly("new", "newest");
+    }
+
+    private double removals() {
+        second.cache("names");
+        return second.count("cache.removals", "names");
     }
 
     @Test

@@ -82,6 +82,14 @@ public class Methods {
         return value;
     }
 
+    @CachePut(
+            cacheNames = {"a", "ab"},
+            key = "#key")
+    @CacheEvict(cacheNames = "brief", key = "#key")
+    public Object putAndEvict(Object key, Object value) {
+        return value;
+    }
+
     @CacheEvict(cacheNames = "a", key = "#key")
     public void evict(Object key) {}
 

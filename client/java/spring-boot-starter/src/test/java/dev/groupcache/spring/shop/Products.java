@@ -51,6 +51,12 @@ public class Products {
     }
 
     @CacheEvict(cacheNames = "names", key = "#id")
+    public void renameAndThen(long id, String name, Runnable beforeCommit) {
+        find(id).setName(name);
+        beforeCommit.run();
+    }
+
+    @CacheEvict(cacheNames = "names", key = "#id")
     @Transactional(propagation = Propagation.REQUIRES_NEW)
     public void renameInNewTransaction(long id, String name) {
         find(id).setName(name);
