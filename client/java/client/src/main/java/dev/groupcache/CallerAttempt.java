@@ -3,6 +3,7 @@ package dev.groupcache;
 
 import dev.groupcache.internal.Attempt;
 import dev.groupcache.internal.Failure;
+import dev.groupcache.internal.Outcome;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 
@@ -44,7 +45,12 @@ final class CallerAttempt<V> implements LoadAttempt<V> {
 
     @Override
     public CompletableFuture<Void> answered() {
-        return attempt.readResult().thenRunAsync(() -> {}, handle.engine().threads());
+        return attempt.outcome().thenRunAsync(() -> {}, handle.engine().threads());
+    }
+
+    @Override
+    public CompletableFuture<Optional<V>> servedValue() {
+        return attempt.outcome().thenApplyAsync(this::valueOf, handle.engine().threads());
     }
 
     @Override
@@ -55,5 +61,13 @@ final class CallerAttempt<V> implements LoadAttempt<V> {
     @Override
     public Optional<String> outage() {
         return Optional.ofNullable(attempt.outage());
+    }
+
+    private Optional<V> valueOf(Outcome outcome) {
+        try {
+            return Optional.ofNullable(outcome.value()).map(handle::decode);
+        } catch (GroupcacheException undecodable) {
+            return Optional.empty();
+        }
     }
 }

@@ -37,6 +37,15 @@ public interface LoadAttempt<V> extends AutoCloseable {
      */
     CompletableFuture<Void> answered();
 
+    /**
+     * Completes like {@link #answered}, with the value that the group has served to the lookup. Use it after {@link
+     * #fail}: it is then the value that was being refreshed, or an expired one within {@code staleIfErrorSeconds}. It
+     * is empty if there is none, or the codec cannot decode it.
+     */
+    default CompletableFuture<Optional<V>> servedValue() {
+        return CompletableFuture.completedFuture(Optional.empty());
+    }
+
     /** Whether the result will not be cached; see {@link LoadOutcome#DIRECT}. End such an attempt like any other. */
     boolean isDirect();
 

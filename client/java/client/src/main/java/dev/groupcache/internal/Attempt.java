@@ -57,8 +57,9 @@ public final class Attempt {
         return isDirect() ? read.outage : null;
     }
 
-    public CompletableFuture<?> readResult() {
-        return read.result();
+    /** What its read gets for the key. */
+    public CompletableFuture<Outcome> outcome() {
+        return read.result().thenApply(outcomes -> outcomes.get(index));
     }
 
     public boolean hasEnded() {
