@@ -14,28 +14,41 @@ import java.util.Collection;
 import java.util.List;
 import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.atomic.AtomicInteger;
+import java.util.function.Function;
+import java.util.function.Supplier;
 import org.springframework.core.ResolvableType;
 
 final class CacheStore {
     /** The largest value that a node accepts. */
     private static final int MAX_VALUE_BYTES = 8 << 20;
 
+    /** The default of a group's maxValueBytes. */
+    private static final int USUAL_VALUE_LIMIT = 1 << 20;
+
+    private final Function<EntryCodec, Group<Entry>> groups;
     private final Group<Entry> group;
-    // For the reads that a caller waits for. An offer fails instead, which tells the cause.
-    private final Group<Entry> withFallback;
     private final EntryCodec codec;
     private final CacheKeys keys;
     private final Duration ttl;
     private final CacheCounts counts;
+    private final Supplier<byte[]> keyPrefix;
+    private final AtomicInteger largestChecked = new AtomicInteger(USUAL_VALUE_LIMIT);
 
     /** Without a TTL, the group's applies. */
-    CacheStore(String name, Group<Entry> group, EntryCodec codec, Duration ttl) {
-        this.group = group;
-        this.withFallback = group.withFallback();
+    CacheStore(
+            String name,
+            Function<EntryCodec, Group<Entry>> groups,
+            EntryCodec codec,
+            Duration ttl,
+            ReplacedManager replaced) {
+        this.groups = groups;
+        this.group = groups.apply(codec);
         this.codec = codec;
         this.keys = new CacheKeys(name);
         this.ttl = ttl;
         this.counts = new CacheCounts(name);
+        this.keyPrefix = replaced.keyPrefixOf(name, ttl != null, counts);
     }
 
     CacheCounts counts() {
@@ -62,9 +75,25 @@ final class CacheStore {
         }
     }
 
-    Optional<Entry.Encoded> encodeValue(Object value, ResolvableType declared) {
+    /** It is empty if nothing can be cached for the key. */
+    Optional<Location> locate(Object key) {
+        byte[] prefix;
         try {
-            Entry.Encoded encoded = codec.encodeValue(value, declared);
+            prefix = keyPrefix.get();
+        } catch (RuntimeException e) {
+            counts.notCached("its key prefix threw " + e.getClass().getName());
+            return Optional.empty();
+        }
+        if (prefix.length == 0) {
+            return encodeKey(key).map(encoded -> new Location(encoded, codec, group));
+        }
+        EntryCodec restricted = codec.withKeyPrefix(prefix);
+        return encodeKey(key).map(encoded -> new Location(encoded, restricted, groups.apply(restricted)));
+    }
+
+    Optional<Entry.Encoded> encodeValue(Location at, Object value, ResolvableType declared) {
+        try {
+            Entry.Encoded encoded = at.codec().encodeValue(value, declared);
             if (encoded.bytes().length <= MAX_VALUE_BYTES) {
                 return Optional.of(encoded);
             }
@@ -76,43 +105,60 @@ final class CacheStore {
     }
 
     /** Waits for the value, or for the turn to load it. It is empty if the read has failed. */
-    CompletableFuture<Optional<Lookup<Entry>>> lookup(String key, int depth, Execution execution) {
-        Group<Entry> nested = withFallback.withDepth(depth);
+    CompletableFuture<Optional<Lookup<Entry>>> lookup(Location at, int depth, Execution execution) {
+        Group<Entry> nested = at.group().withFallback().withDepth(depth);
         return execution
-                .call(() -> nested.lookup(key), () -> nested.lookupAsync(key))
+                .call(() -> nested.lookup(at.key()), () -> nested.lookupAsync(at.key()))
                 .thenApply(Optional::of)
                 .exceptionally(this::readFailed);
     }
 
     /** Never waits for a load. */
-    CompletableFuture<Optional<Entry>> peek(String key, Execution execution) {
+    CompletableFuture<Optional<Entry>> peek(Location at, Execution execution) {
+        Group<Entry> withFallback = at.group().withFallback();
         return execution
-                .call(() -> withFallback.getIfCached(key), () -> withFallback.getIfCachedAsync(key))
+                .call(() -> withFallback.getIfCached(at.key()), () -> withFallback.getIfCachedAsync(at.key()))
                 .exceptionally(this::readFailed);
     }
 
     /** The view is null if the value was read after the attempt began. */
-    void complete(LoadAttempt<Entry> attempt, Entry.Encoded value, SourceView view) {
+    void complete(Location at, LoadAttempt<Entry> attempt, Entry.Encoded value, SourceView view) {
         try {
-            record(attempt.complete(loaded(value, view)), attempt.outage());
+            LoadOutcome outcome = attempt.complete(loaded(value, view));
+            record(outcome, attempt.outage());
+            if (outcome == LoadOutcome.SENT) {
+                attempt.answered().thenRun(() -> checkSize(at, value));
+            } else if (outcome == LoadOutcome.NOT_NEEDED) {
+                counts.notCached("its load had ended. For a slow method, raise the group's loadTimeoutMilliseconds"
+                        + " and groupcache.read-timeout");
+            }
         } catch (GroupcacheException e) {
             readFailed(e);
         }
     }
 
     /**
-     * Lets all waiters go at once. Declining would make them run in turn, and failing would eject this client. Returns
-     * false if the attempt had ended.
+     * Lets all waiters go at once. Declining would make them run in turn, and a failure would keep an old value.
+     * Returns false if the attempt had ended.
      */
     boolean release(LoadAttempt<Entry> attempt) {
         Loaded<Entry> released = Loaded.of(new Entry.Released());
         return attempt.complete(released.withTtl(Duration.ZERO)) != LoadOutcome.NOT_NEEDED;
     }
 
-    /** Stores a value unless its key was invalidated since the view began. It never fails. */
-    CompletableFuture<Void> offer(String key, Entry.Encoded value, SourceView view) {
-        return group.offer(key, loaded(value, view), view)
-                .thenAccept(outcome -> record(outcome, Optional.empty()))
+    /**
+     * Stores a value unless its key was invalidated since the view began. It never fails. It has no fallback, which
+     * would hide the cause of an outage.
+     */
+    CompletableFuture<Void> offer(Location at, Entry.Encoded value, SourceView view) {
+        return at.group()
+                .offer(at.key(), loaded(value, view), view)
+                .thenAccept(outcome -> {
+                    record(outcome, Optional.empty());
+                    if (outcome == LoadOutcome.SENT) {
+                        checkSize(at, value);
+                    }
+                })
                 .exceptionally(error -> {
                     readFailed(error);
                     return null;
@@ -163,6 +209,18 @@ final class CacheStore {
         return counted(group.removePrefixesAsync(List.of(keys.prefix())), 1);
     }
 
+    /** A node does not say that a result is over its group's limit, so each new largest one is read back. */
+    private void checkSize(Location at, Entry.Encoded value) {
+        int size = value.bytes().length;
+        if (size > largestChecked.get() && size > largestChecked.getAndAccumulate(size, Math::max)) {
+            at.group().getIfCachedAsync(at.key()).thenAccept(cached -> {
+                if (cached.isEmpty()) {
+                    counts.notCached("it has over 1 MiB, which is probably more than the group's maxValueBytes");
+                }
+            });
+        }
+    }
+
     private CompletableFuture<Void> counted(CompletableFuture<?> removal, int count) {
         return removal.thenRun(() -> counts.removals.add(count)).whenComplete((done, error) -> {
             if (error != null) {
@@ -183,8 +241,8 @@ final class CacheStore {
         if (!(Execution.cause(error) instanceof GroupcacheException failure)) {
             throw new IllegalStateException("the groupcache client has failed", Execution.cause(error));
         }
-        // A shutdown can overtake an offer.
-        if (failure.kind() != GroupcacheException.Kind.CLOSED) {
+        // A shutdown can overtake an offer. A load fails with another caller's method, which that caller reports.
+        if (failure.kind() != GroupcacheException.Kind.CLOSED && failure.kind() != GroupcacheException.Kind.LOADER) {
             counts.errors.increment();
             counts.warnOnce("methods run uncached after a read error (" + failure.kind() + ")", failure.getMessage());
         }

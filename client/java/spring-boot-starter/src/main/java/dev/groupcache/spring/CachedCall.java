@@ -39,7 +39,7 @@ final class CachedCall {
         for (Operations.Target target : operations.reads) {
             Read read = null;
             if (target.cache() instanceof GroupcacheCache cache) {
-                read = new Read(cache.store(), target.key(), scope, enclosing, operations.returnType);
+                read = new Read(cache.store(), target.location(), scope, enclosing, operations.returnType);
             }
             sources.add(new Source(target, read));
         }
@@ -77,6 +77,23 @@ final class CachedCall {
         } finally {
             ranTransaction = scopes.transactionsBegun() != before;
         }
+    }
+
+    /** For an exception of the method. Returns a value that counts as a hit, or else fails with the exception. */
+    CompletableFuture<Object> recover(Throwable error, Execution execution) {
+        Read read = firstRead();
+        if (read == null || !missed) {
+            return CompletableFuture.failedFuture(error);
+        }
+        return read.recover(Execution.cause(error), execution).thenCompose(served -> {
+            // The caller of a put must learn that its write has failed.
+            if (served.isEmpty() || hasPut()) {
+                return CompletableFuture.failedFuture(error);
+            }
+            missed = false;
+            invoked = false;
+            return CompletableFuture.completedFuture(served.get().get());
+        });
     }
 
     /** Takes the method's result, or the hit. */
@@ -166,14 +183,19 @@ final class CachedCall {
         return false;
     }
 
-    /** Only the first of our caches can have an attempt. */
     private CompletableFuture<Void> release(Execution execution) {
+        Read read = firstRead();
+        return read == null ? Execution.done() : read.release(execution);
+    }
+
+    /** Only the first of our caches can have an attempt. Null if the call reads none of them. */
+    private Read firstRead() {
         for (Source source : sources) {
             if (source.read() != null) {
-                return source.read().release(execution);
+                return source.read();
             }
         }
-        return Execution.done();
+        return null;
     }
 
     /** Waits in one cache at most. Otherwise two calls that name their caches in another order would deadlock. */
@@ -250,6 +272,7 @@ final class CachedCall {
         }
         // A value from a transaction could arrive after the eviction of a later transaction, and stay.
         if (ranTransaction || !unit.mayWait()) {
+            ours.warnThatPutsEvict();
             return send(Eviction.ofKey(ours.store(), key, onError), unit, execution);
         }
         return ours.set(key, value, operations.returnType.value(), onError, execution);

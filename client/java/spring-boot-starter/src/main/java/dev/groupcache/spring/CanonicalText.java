@@ -28,12 +28,15 @@ import java.util.Collections;
 import java.util.Currency;
 import java.util.Date;
 import java.util.HexFormat;
+import java.util.IdentityHashMap;
 import java.util.LinkedHashSet;
 import java.util.List;
 import java.util.Locale;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
+import java.util.SortedMap;
+import java.util.SortedSet;
 import java.util.UUID;
 import org.springframework.cache.interceptor.SimpleKey;
 
@@ -66,6 +69,10 @@ final class CanonicalText {
             Year.class,
             YearMonth.class,
             ZonedDateTime.class);
+
+    /** Collections of libraries for which one of the JDK's can stand in. */
+    private static final List<String> PLAIN_CONTAINERS =
+            List.of("com.google.common.collect.", "kotlin.collections.", "org.hibernate.collection.");
 
     enum Purpose {
         /** The order of sets and maps does not count, and neither do transient fields. */
@@ -114,19 +121,46 @@ final class CanonicalText {
             return value.getClass().getTypeName() + "(" + elements(value, depth) + ")";
         }
         if (value instanceof Set<?> set) {
-            return "Set(" + unordered(texts(set, depth)) + ")";
+            return "Set(" + unordered(texts(set, depth)) + ")" + beyondElements(value, depth);
         }
         if (value instanceof List<?> || value instanceof Collection<?> && Fields.isJdk(value.getClass())) {
-            return "[" + String.join(",", texts((Collection<?>) value, depth)) + "]";
+            return "[" + String.join(",", texts((Collection<?>) value, depth)) + "]" + beyondElements(value, depth);
         }
         if (value instanceof Map<?, ?> map) {
             List<String> entries = new ArrayList<>();
             for (Map.Entry<?, ?> entry : map.entrySet()) {
                 entries.add(text(entry.getKey(), depth + 1) + "=" + text(entry.getValue(), depth + 1));
             }
-            return "Map(" + unordered(entries) + ")";
+            return "Map(" + unordered(entries) + ")" + beyondElements(value, depth);
         }
         return fields(value, depth);
+    }
+
+    /** What else a copy of a collection or map needs to behave like it: how it compares keys, and its own fields. */
+    private String beyondElements(Object container, int depth) throws NotCacheableException {
+        if (purpose == Purpose.KEY) {
+            return "";
+        }
+        Class<?> type = container.getClass();
+        if (container instanceof IdentityHashMap<?, ?>
+                || container instanceof SortedMap<?, ?> map && map.comparator() != null
+                || container instanceof SortedSet<?> set && set.comparator() != null) {
+            throw new NotCacheableException("JSON does not restore how a " + type.getName() + " compares its keys");
+        }
+        if (Fields.isJdk(type) || PLAIN_CONTAINERS.stream().anyMatch(type.getName()::startsWith)) {
+            return "";
+        }
+        List<String> fields = new ArrayList<>();
+        try {
+            for (Field field : Fields.of(type)) {
+                if (!Fields.isJdk(field.getDeclaringClass())) {
+                    fields.add(text(Fields.read(field, container), depth + 1));
+                }
+            }
+        } catch (NotCacheableException e) {
+            throw new NotCacheableException("JSON does not restore the fields of " + type.getName(), e);
+        }
+        return type.getName() + "{" + String.join(",", fields) + "}";
     }
 
     /** Returns null for an object that consists of others. */

@@ -6,6 +6,7 @@ import java.io.ByteArrayInputStream;
 import java.io.IOException;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
+import java.util.Arrays;
 import java.util.Optional;
 import org.springframework.cache.support.NullValue;
 import org.springframework.core.ResolvableType;
@@ -15,16 +16,38 @@ final class EntryCodec implements Codec<Entry> {
     private static final byte STRING = 'S';
     private static final byte OPTIONAL = 'O';
     private static final byte RELEASED = 'R';
+    private static final byte KEY_PREFIX = 'P';
 
     private final ValueFormat format;
+    // What each entry starts with. It is empty without a key prefix.
+    private final byte[] header;
 
     EntryCodec(ValueFormat format) {
+        this(format, new byte[0]);
+    }
+
+    private EntryCodec(ValueFormat format, byte[] header) {
         this.format = format;
+        this.header = header;
+    }
+
+    /**
+     * Returns a codec that reads only the entries of one key prefix. The prefix is not in the key, where the evictions
+     * of release 0.6 would miss it.
+     */
+    EntryCodec withKeyPrefix(byte[] prefix) {
+        ByteBuffer start = ByteBuffer.allocate(1 + Integer.BYTES + prefix.length);
+        return new EntryCodec(
+                format, start.put(KEY_PREFIX).putInt(prefix.length).put(prefix).array());
+    }
+
+    boolean hasKeyPrefix() {
+        return header.length > 0;
     }
 
     Entry.Encoded encodeValue(Object value, ResolvableType declared) throws NotCacheableException {
         try {
-            return new Entry.Encoded(write(value, declared));
+            return new Entry.Encoded(withHeader(write(value, declared)));
         } catch (NotCacheableException e) {
             throw e;
         } catch (IOException | ClassNotFoundException | RuntimeException | StackOverflowError e) {
@@ -45,8 +68,11 @@ final class EntryCodec implements Codec<Entry> {
         if (data.length == 1 && data[0] == RELEASED) {
             return new Entry.Released();
         }
+        if (data.length < header.length || !Arrays.equals(data, 0, header.length, header, 0, header.length)) {
+            throw new NotCacheableException("it belongs to another key prefix");
+        }
         try {
-            return new Entry.Decoded(read(data, 0));
+            return new Entry.Decoded(read(data, header.length));
         } catch (NotCacheableException e) {
             throw e;
         } catch (IOException | ClassNotFoundException | RuntimeException | StackOverflowError | LinkageError e) {
@@ -84,6 +110,16 @@ final class EntryCodec implements Codec<Entry> {
             return format.read(new ByteArrayInputStream(data, start, data.length - start));
         }
         throw new NotCacheableException("it has another format");
+    }
+
+    private byte[] withHeader(byte[] data) {
+        if (header.length == 0) {
+            return data;
+        }
+        return ByteBuffer.allocate(header.length + data.length)
+                .put(header)
+                .put(data)
+                .array();
     }
 
     private static byte[] tagged(byte tag, byte[] data) {

@@ -18,9 +18,10 @@ final class FutureCalls {
             try {
                 CompletionStage<?> stage = (CompletionStage<?>) call.invoke(method);
                 Objects.requireNonNull(stage, "a cached method has returned null instead of a future");
-                return stage.thenApply(value -> value);
+                return stage.<Object>thenApply(value -> value)
+                        .exceptionallyCompose(error -> call.recover(error, async));
             } catch (Throwable e) {
-                return CompletableFuture.failedFuture(e);
+                return call.recover(e, async);
             }
         });
         return finish(call, result, async);

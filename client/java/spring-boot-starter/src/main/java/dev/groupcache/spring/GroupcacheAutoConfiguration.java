@@ -15,7 +15,6 @@ import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.boot.autoconfigure.AutoConfiguration;
-import org.springframework.boot.autoconfigure.AutoConfigurationPackages;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnMissingBean;
 import org.springframework.boot.autoconfigure.condition.ConditionalOnWebApplication;
 import org.springframework.boot.context.properties.EnableConfigurationProperties;
@@ -151,21 +150,22 @@ public final class GroupcacheAutoConfiguration {
             GroupcacheProperties properties,
             Scopes scopes,
             Execution async,
+            BootManagerReplacer replacer,
             Environment environment,
             ConfigurableListableBeanFactory beans) {
-        EntryCodec codec = new EntryCodec(format(properties, beans));
-        GroupcacheCacheManager manager = new GroupcacheCacheManager(client, properties, codec, scopes, async);
+        EntryCodec codec = new EntryCodec(format(properties, beans, environment));
+        ReplacedManager replaced = replacer.inspect(beans, environment, properties.ttl() != null);
+        GroupcacheCacheManager manager = new GroupcacheCacheManager(client, properties, codec, replaced, scopes, async);
         Binder.get(environment)
                 .bind("spring.cache.cache-names", Bindable.listOf(String.class))
                 .ifBound(names -> names.forEach(manager::getCache));
         return manager;
     }
 
-    private static ValueFormat format(GroupcacheProperties properties, ConfigurableListableBeanFactory beans) {
+    private static ValueFormat format(
+            GroupcacheProperties properties, ConfigurableListableBeanFactory beans, Environment environment) {
         List<String> packages = new ArrayList<>(properties.allowedPackages());
-        if (AutoConfigurationPackages.has(beans)) {
-            packages.addAll(AutoConfigurationPackages.get(beans));
-        }
+        packages.addAll(ScannedPackages.of(beans, environment));
         ClassLoader loader = beans.getBeanClassLoader();
         AllowedClasses allowed = new AllowedClasses(packages, loader);
         if (properties.format() == GroupcacheProperties.Format.JAVA) {

@@ -85,6 +85,10 @@ public final class GroupcacheCache implements Cache {
             Execution.result(read.store(value, Execution.BLOCKING));
             return value;
         } catch (Exception e) {
+            Optional<ValueWrapper> served = Execution.result(read.recover(e, Execution.BLOCKING));
+            if (served.isPresent()) {
+                return cast(served.get().get());
+            }
             throw new ValueRetrievalException(key, loader, e);
         } finally {
             read.release(Execution.BLOCKING);
@@ -108,8 +112,12 @@ public final class GroupcacheCache implements Cache {
             CompletableFuture<T> loading = read.within(enclosing).around(loader::get);
             return loading.thenCompose(value -> read.store(value, async).thenApply(stored -> value));
         });
-        // The copy takes a cancellation, which would otherwise skip the release.
-        return result.exceptionallyCompose(error -> read.release(async).thenCompose(released -> result))
+        // The copy takes a cancellation, which would otherwise leave the attempt open.
+        return result.exceptionallyCompose(error -> read.recover(Execution.cause(error), async)
+                        .thenCompose(served -> served.isEmpty()
+                                ? result
+                                : CompletableFuture.completedFuture(
+                                        cast(served.get().get()))))
                 .copy();
     }
 
@@ -119,19 +127,37 @@ public final class GroupcacheCache implements Cache {
         if (scope.transaction() == null) {
             Execution.result(set(key, value, ResolvableType.NONE, THROW, Execution.BLOCKING));
         } else {
+            warnThatPutsEvict();
             evict(key);
         }
+    }
+
+    /** It is a get and then a put, so several callers can find the key absent. */
+    @Override
+    public ValueWrapper putIfAbsent(Object key, Object value) {
+        store.counts().warnOnce("putIfAbsent is not atomic. For a lock, use setIfMissing in a key-value group");
+        return Cache.super.putIfAbsent(key, value);
+    }
+
+    void warnThatPutsEvict() {
+        store.counts()
+                .warnOnce("a put in a transaction, or after a query with open-in-view, evicts its key instead."
+                        + " Do not use this cache as the only store of its values");
     }
 
     /** A value that cannot be cached still has to displace the old one. */
     CompletableFuture<Void> set(
             Object key, Object value, ResolvableType type, Consumer<RuntimeException> onError, Execution execution) {
-        Optional<String> encodedKey = store.encodeKey(key);
-        Optional<Entry.Encoded> encoded = store.encodeValue(value, type);
-        if (encodedKey.isEmpty() || encoded.isEmpty()) {
+        Optional<Location> location = store.locate(key);
+        // The result of an asynchronous method can arrive on a thread that has another tenant.
+        if (execution != Execution.BLOCKING) {
+            location = location.filter(at -> !at.codec().hasKeyPrefix());
+        }
+        Optional<Entry.Encoded> encoded = location.flatMap(at -> store.encodeValue(at, value, type));
+        if (encoded.isEmpty()) {
             return Eviction.ofKey(store, key, onError).send(execution);
         }
-        return Eviction.reported(execution.resume(store.set(encodedKey.get(), encoded.get())), onError);
+        return Eviction.reported(execution.resume(store.set(location.get().key(), encoded.get())), onError);
     }
 
     @Override
@@ -163,7 +189,7 @@ public final class GroupcacheCache implements Cache {
     }
 
     private Read read(Object key, Scope scope) {
-        return new Read(store, key, scope, EnclosingLoads.current(), ReturnType.ANY);
+        return new Read(store, store.locate(key), scope, EnclosingLoads.current(), ReturnType.ANY);
     }
 
     @SuppressWarnings("unchecked")

@@ -16,9 +16,9 @@ public final class GroupcacheCacheManager implements CacheManager {
     private final GroupcacheClient client;
     private final GroupcacheProperties properties;
     private final EntryCodec codec;
+    private final ReplacedManager replaced;
     private final Scopes scopes;
     private final Execution async;
-    private final Map<String, Group<Entry>> groups = new ConcurrentHashMap<>();
     private final Map<String, GroupcacheCache> caches = new ConcurrentHashMap<>();
     private final List<Consumer<GroupcacheCache>> observers = new ArrayList<>();
 
@@ -26,15 +26,17 @@ public final class GroupcacheCacheManager implements CacheManager {
             GroupcacheClient client,
             GroupcacheProperties properties,
             EntryCodec codec,
+            ReplacedManager replaced,
             Scopes scopes,
             Execution async) {
         this.client = client;
         this.properties = properties;
         this.codec = codec;
+        this.replaced = replaced;
         this.scopes = scopes;
         this.async = async;
         // A wrong name of a group fails the start, not a request.
-        properties.groups().forEach(this::group);
+        properties.groups().forEach(group -> open(group, codec));
     }
 
     @Override
@@ -60,19 +62,15 @@ public final class GroupcacheCacheManager implements CacheManager {
         if (existing != null) {
             return existing;
         }
-        CacheStore store = new CacheStore(name, group(properties.groupOf(name)), codec, properties.ttlOf(name));
+        String group = properties.groupOf(name);
+        CacheStore store = new CacheStore(name, used -> open(group, used), codec, properties.ttlOf(name), replaced);
         GroupcacheCache cache = new GroupcacheCache(name, store, scopes, async);
         caches.put(name, cache);
         observers.forEach(observer -> observer.accept(cache));
         return cache;
     }
 
-    private Group<Entry> group(String name) {
-        return groups.computeIfAbsent(name, this::open);
-    }
-
-    private Group<Entry> open(String name) {
-        return client.group(name, codec)
-                .withNearCache(properties.nearCacheSize().toBytes());
+    private Group<Entry> open(String name, EntryCodec used) {
+        return client.group(name, used).withNearCache(properties.nearCacheSize().toBytes());
     }
 }

@@ -57,8 +57,10 @@ final class GroupcacheInterceptor extends CacheInterceptor {
         if (getCacheResolver() instanceof SimpleCacheResolver resolver
                 && !(resolver.getCacheManager() instanceof GroupcacheCacheManager)) {
             String manager = resolver.getCacheManager().getClass().getName();
-            logger.warn("The default cache manager is the application's " + manager + ". To use groupcache, remove it,"
-                    + " or set cacheManager to groupcacheCacheManager in the annotations");
+            logger.warn("The default cache manager is the application's " + manager + ", so its caches do not use"
+                    + " groupcache. To move a cache, set cacheManager to groupcacheCacheManager in all its annotations."
+                    + " Your manager's key prefixes, TTLs and serializers do not apply there: if it separates tenants,"
+                    + " first add the tenant to the keys. Do not move a cache that is the only store of its values");
         }
     }
 
@@ -112,7 +114,7 @@ final class GroupcacheInterceptor extends CacheInterceptor {
                 Execution.result(call.finish(cached, Execution.BLOCKING));
                 return cached;
             }
-            Object result = call.invoke(invocation::proceed);
+            Object result = invokeOrRecover(call, invocation, type);
             // A declared type such as Future or Object can hide that the work has only begun.
             if (result instanceof CompletableFuture<?> future) {
                 call.dropResult();
@@ -128,6 +130,19 @@ final class GroupcacheInterceptor extends CacheInterceptor {
         } catch (Throwable e) {
             call.fail(e, Execution.BLOCKING);
             throw e;
+        }
+    }
+
+    private static Object invokeOrRecover(CachedCall call, MethodInvocation invocation, ReturnType type)
+            throws Throwable {
+        try {
+            return call.invoke(invocation::proceed);
+        } catch (Throwable e) {
+            CompletableFuture<Object> served = call.recover(e, Execution.BLOCKING);
+            if (served.isCompletedExceptionally()) {
+                throw e;
+            }
+            return type.wrap(served.join());
         }
     }
 

@@ -3,14 +3,15 @@ package dev.groupcache.spring;
 
 import java.util.ArrayList;
 import java.util.List;
+import java.util.Optional;
 import org.springframework.cache.Cache;
 import org.springframework.cache.interceptor.CacheErrorHandler;
 import org.springframework.cache.interceptor.CacheEvictOperation;
 import org.springframework.cache.interceptor.CacheableOperation;
 
 final class Operations {
-    /** A key in one of the caches of a {@code @Cacheable}. */
-    record Target(Operation operation, Cache cache, Object key) {}
+    /** A key in one of the caches of a {@code @Cacheable}. Only our caches have a location. */
+    record Target(Operation operation, Cache cache, Object key, Optional<Location> location) {}
 
     final List<Target> reads = new ArrayList<>(1);
     final List<Operation> puts = new ArrayList<>();
@@ -51,7 +52,9 @@ final class Operations {
         if (operation.applies(null)) {
             Object key = operation.key(null);
             for (Cache cache : operation.caches()) {
-                reads.add(new Target(operation, cache, key));
+                Optional<Location> location =
+                        cache instanceof GroupcacheCache ours ? ours.store().locate(key) : Optional.empty();
+                reads.add(new Target(operation, cache, key, location));
             }
         }
     }

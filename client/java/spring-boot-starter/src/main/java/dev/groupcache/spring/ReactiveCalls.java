@@ -50,9 +50,10 @@ final class ReactiveCalls {
                 Object publisher = call.invoke(method);
                 Objects.requireNonNull(publisher, "a cached method has returned null instead of a publisher");
                 return collect(operations.returnType.adapter(), publisher)
-                        .contextWrite(inner -> inner.put(EnclosingLoads.class, call.loads()));
+                        .contextWrite(inner -> inner.put(EnclosingLoads.class, call.loads()))
+                        .onErrorResume(error -> await(call.recover(error, async)));
             } catch (Throwable e) {
-                return Mono.error(e);
+                return await(call.recover(e, async));
             }
         });
         return finish(call, result);

@@ -21,7 +21,8 @@ final class Read {
     private static final int OFFER_MILLIS = 250;
 
     private final CacheStore store;
-    private final String key;
+    // Null if nothing can be cached for the key.
+    private final Location at;
     private final Scope scope;
     private final EnclosingLoads enclosing;
     private final ReturnType type;
@@ -31,9 +32,9 @@ final class Read {
     private volatile String unsavedEdit;
     private volatile boolean closed;
 
-    Read(CacheStore store, Object key, Scope scope, EnclosingLoads enclosing, ReturnType type) {
+    Read(CacheStore store, Optional<Location> at, Scope scope, EnclosingLoads enclosing, ReturnType type) {
         this.store = store;
-        this.key = store.encodeKey(key).orElse(null);
+        this.at = at.orElse(null);
         this.scope = scope;
         this.enclosing = enclosing;
         this.type = type;
@@ -44,7 +45,7 @@ final class Read {
         if (bypasses() || !scope.mayWait() || scope.hasUnknownAge()) {
             return find(execution);
         }
-        return store.lookup(key, enclosing.depth(), execution)
+        return store.lookup(at, enclosing.depth(), execution)
                 .thenApply(lookup -> counted(lookup.flatMap(this::accept)));
     }
 
@@ -53,7 +54,7 @@ final class Read {
         if (bypasses()) {
             return CompletableFuture.completedFuture(counted(Optional.empty()));
         }
-        return store.peek(key, execution).thenApply(entry -> {
+        return store.peek(at, execution).thenApply(entry -> {
             Optional<ValueWrapper> hit = entry.flatMap(this::usable);
             if (hit.isEmpty()) {
                 checkForUnsavedEdits();
@@ -65,16 +66,19 @@ final class Read {
 
     /** Adds this key if this call is loading it. */
     EnclosingLoads within(EnclosingLoads outer) {
-        return attempt == null ? outer : outer.with(store, key);
+        return attempt == null ? outer : outer.with(store, at.key());
     }
 
     CompletableFuture<Void> store(Object value, Execution execution) {
+        if (closed) {
+            return Execution.done();
+        }
         if (attempt != null) {
-            Optional<Entry.Encoded> encoded = store.encodeValue(value, type.value());
+            Optional<Entry.Encoded> encoded = store.encodeValue(at, value, type.value());
             if (encoded.isEmpty()) {
                 return release(execution);
             }
-            store.complete(attempt, encoded.get(), scope.view());
+            store.complete(at, attempt, encoded.get(), scope.view());
             return awaitEnd(attempt.answered(), LOAD_END_MILLIS, execution);
         }
         if (scope.kind() == Scope.Kind.ENDING) {
@@ -91,7 +95,7 @@ final class Read {
         if (offerView == null) {
             return Execution.done();
         }
-        return store.encodeValue(value, type.value())
+        return store.encodeValue(at, value, type.value())
                 .map(encoded -> offer(encoded, execution))
                 .orElseGet(Execution::done);
     }
@@ -104,6 +108,31 @@ final class Read {
         return awaitEnd(attempt.answered(), LOAD_END_MILLIS, execution);
     }
 
+    /**
+     * Reports that the method has thrown, which leaves the entry in place. Returns the value that the group still
+     * serves, as during a refresh. Without one, each waiting caller runs its own method.
+     */
+    CompletableFuture<Optional<ValueWrapper>> recover(Throwable error, Execution execution) {
+        if (attempt == null) {
+            return CompletableFuture.completedFuture(Optional.empty());
+        }
+        // Other processes get the text, and the exception's own may have data of this caller.
+        attempt.fail(
+                new IllegalStateException("the method threw " + error.getClass().getName()));
+        CompletableFuture<Optional<Entry>> served =
+                attempt.servedValue().completeOnTimeout(Optional.empty(), LOAD_END_MILLIS, TimeUnit.MILLISECONDS);
+        return execution.resume(served).thenApply(entry -> {
+            if (entry.isEmpty() || !(error instanceof Exception)) {
+                return Optional.empty();
+            }
+            store.counts()
+                    .warnOnce(
+                            "a method threw " + error.getClass().getName() + " while the group had a value",
+                            error.getMessage());
+            return usable(entry.get());
+        });
+    }
+
     /** For a call that was canceled, even during its lookup. The next waiting caller loads the key. */
     void close() {
         closed = true;
@@ -113,15 +142,15 @@ final class Read {
     }
 
     private boolean bypasses() {
-        return key == null || scope.hasEvicted(store, key) || enclosing.includes(store, key);
+        return at == null || scope.hasEvicted(store, at.key()) || enclosing.includes(store, at.key());
     }
 
     private CompletableFuture<Void> offer(Entry.Encoded value, Execution execution) {
         if (scope.transaction() != null) {
-            scope.transaction().offerAfterCommit(store, key, value, offerView);
+            scope.transaction().offerAfterCommit(store, at, value, offerView);
             return Execution.done();
         }
-        CompletableFuture<Void> offered = store.offer(key, value, offerView);
+        CompletableFuture<Void> offered = store.offer(at, value, offerView);
         return scope.mayWait() ? awaitEnd(offered, OFFER_MILLIS, execution) : Execution.done();
     }
 
@@ -178,7 +207,7 @@ final class Read {
             return Optional.of(new SimpleValueWrapper(value));
         }
         store.counts().warnOnce("an entry is removed, because it is not a " + type.value());
-        store.remove(List.of(key));
+        store.remove(List.of(at.key()));
         return Optional.empty();
     }
 

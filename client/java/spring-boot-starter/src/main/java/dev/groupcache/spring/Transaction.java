@@ -17,7 +17,7 @@ final class Transaction {
 
     private record Place(CacheStore store, String key) {}
 
-    private record Result(Entry.Encoded value, SourceView view) {}
+    private record Result(Location at, Entry.Encoded value, SourceView view) {}
 
     private final Transaction outer;
     private final Map<CacheStore, Eviction> evictions = new LinkedHashMap<>();
@@ -53,9 +53,9 @@ final class Transaction {
         return true;
     }
 
-    synchronized void offerAfterCommit(CacheStore store, String key, Entry.Encoded value, SourceView view) {
+    synchronized void offerAfterCommit(CacheStore store, Location at, Entry.Encoded value, SourceView view) {
         if (!ended && results.size() < MAX_RESULTS && resultBytes + value.bytes().length <= MAX_RESULT_BYTES) {
-            results.put(new Place(store, key), new Result(value, view));
+            results.put(new Place(store, at.key()), new Result(at, value, view));
             resultBytes += value.bytes().length;
         }
     }
@@ -87,10 +87,10 @@ final class Transaction {
             return;
         }
         if (outer == null) {
-            place.store().offer(place.key(), result.value(), result.view());
+            place.store().offer(result.at(), result.value(), result.view());
         } else {
             // If the outer one belongs to another database, the result may have its uncommitted rows.
-            outer.offerAfterCommit(place.store(), place.key(), result.value(), result.view());
+            outer.offerAfterCommit(place.store(), result.at(), result.value(), result.view());
         }
     }
 }

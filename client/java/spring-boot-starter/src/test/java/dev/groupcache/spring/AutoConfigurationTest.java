@@ -9,7 +9,9 @@ import dev.groupcache.FakeCluster;
 import dev.groupcache.Group;
 import dev.groupcache.GroupcacheClient;
 import dev.groupcache.GroupcacheException;
+import dev.groupcache.spring.library.Foreign;
 import dev.groupcache.spring.shop.Methods;
+import dev.groupcache.spring.shop.Scanning;
 import dev.groupcache.spring.shop.Values;
 import java.util.ArrayList;
 import java.util.List;
@@ -19,6 +21,7 @@ import java.util.function.Consumer;
 import javax.sql.DataSource;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.RegisterExtension;
 import org.springframework.beans.factory.DisposableBean;
 import org.springframework.boot.autoconfigure.AutoConfigurationPackages;
 import org.springframework.boot.autoconfigure.ImportAutoConfiguration;
@@ -38,6 +41,9 @@ import org.springframework.jdbc.datasource.DriverManagerDataSource;
 import org.springframework.transaction.support.TransactionTemplate;
 
 class AutoConfigurationTest {
+    @RegisterExtension
+    final Warnings warnings = new Warnings();
+
     private final FakeCluster fake = new FakeCluster();
     private final AnnotationConfigApplicationContext context = new AnnotationConfigApplicationContext();
 
@@ -88,6 +94,7 @@ class AutoConfigurationTest {
         Methods methods = startWithFake(Map.of());
         methods.get(1, () -> "local");
         assertThat(fake.keys("spring")).isEmpty();
+        assertThat(warnings.all()).singleElement().asString().contains("tenant").doesNotContain("remove");
         methods.mixed(2, "both");
         Cache local = context.getBean(CacheManager.class).getCache("local");
         assertThat(local.get(2, String.class)).isEqualTo("both");
@@ -155,6 +162,30 @@ class AutoConfigurationTest {
         GroupcacheCache cache = context.getBean(GroupcacheCacheManager.class).getCache("a");
         assertThat(fake.keys("spring")).containsExactly(cache.keyOf(new SimpleKey(7L, "x")));
         assertThatThrownBy(() -> cache.keyOf(new Object())).isInstanceOf(IllegalArgumentException.class);
+    }
+
+    @Test
+    void valuesMayComeFromThePackagesThatTheApplicationScansButNotFromAWholeDomain() {
+        context.register(Scanning.class);
+        Methods methods = startWithFake(Map.of("modules", "org, " + Foreign.class.getPackageName() + ".**"));
+        methods.get(1, Foreign::new);
+        methods.get(2, () -> new SimpleKey(2));
+        assertThat(fake.keys("spring")).containsExactly("a:1");
+    }
+
+    @Test
+    void callsThatDoLessThanOnRedisAreReportedOnce() {
+        Methods methods = startWithFake(Map.of());
+        Cache byHand = context.getBean(CacheManager.class).getCache("ab");
+        assertThat(byHand.putIfAbsent(1, "first")).isNull();
+        assertThat(byHand.putIfAbsent(1, "second").get()).isEqualTo("first");
+        assertThat(warnings.all()).singleElement().asString().contains("putIfAbsent is not atomic");
+        DataSource database = new DriverManagerDataSource("jdbc:h2:mem:");
+        new TransactionTemplate(new DataSourceTransactionManager(database)).executeWithoutResult(status -> {
+            methods.put(1, "evicts");
+            byHand.put(1, "evicts");
+        });
+        assertThat(warnings.with("a put in a transaction")).hasSize(2);
     }
 
     @Test

@@ -14,6 +14,11 @@ record Deployment(TestCluster cluster, Shop first, Shop second) implements AutoC
     /** With long timeouts, a busy machine fails no load, and costs no node its lease. */
     static final String GROUPS = """
             - {name: spring, loader: Caller, nearCache: Leased, loadTimeoutMilliseconds: 60000}
+            - {name: refreshed, loader: Caller, loadTimeoutMilliseconds: 60000, ttlSeconds: 60,
+               staleWhileRevalidateSeconds: 600}
+            - {name: stale-if-error, loader: Caller, loadTimeoutMilliseconds: 60000, ttlSeconds: 60,
+               staleIfErrorSeconds: 600}
+            - {name: hasty, loader: Caller, loadTimeoutMilliseconds: 100}
             invalidation: {stalenessBoundSeconds: 10}
             """;
 

@@ -28,6 +28,7 @@ import org.junit.jupiter.params.ParameterizedTest;
 import org.junit.jupiter.params.provider.EnumSource;
 import org.springframework.core.ResolvableType;
 import org.springframework.util.ClassUtils;
+import org.springframework.util.LinkedCaseInsensitiveMap;
 
 class EntryCodecTest {
     private static final String APPLICATION = Values.class.getPackageName();
@@ -128,6 +129,21 @@ class EntryCodecTest {
         List<Object> cycle = new ArrayList<>();
         cycle.add(cycle);
         assertRefused(Format.JSON, cycle, "refers to itself");
+    }
+
+    @Test
+    void jsonRefusesCollectionsThatAreMoreThanTheirElements() throws Exception {
+        Values.Page page = new Values.Page();
+        page.add("tea");
+        assertThat(copy(Format.JSON, page, ResolvableType.NONE)).isInstanceOf(Values.Page.class);
+        page.total = 57;
+        assertRefused(Format.JSON, page, "does not restore");
+        // The rows of JdbcTemplate.queryForList.
+        Map<String, Object> row = new LinkedCaseInsensitiveMap<>();
+        row.put("NAME", "tea");
+        assertRefused(Format.JSON, List.of(row), "does not restore");
+        assertRefused(Format.JSON, new TreeMap<>(String.CASE_INSENSITIVE_ORDER), "compares its keys");
+        assertThat(copy(Format.JSON, new TreeMap<>(row), ResolvableType.NONE)).isEqualTo(Map.of("NAME", "tea"));
     }
 
     @ParameterizedTest

@@ -5,9 +5,6 @@ import static dev.groupcache.spring.Waiting.eventually;
 import static org.assertj.core.api.Assertions.assertThat;
 import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
-import ch.qos.logback.classic.Logger;
-import ch.qos.logback.classic.spi.ILoggingEvent;
-import ch.qos.logback.core.AppenderBase;
 import dev.groupcache.GroupcacheClient;
 import dev.groupcache.GroupcacheException;
 import dev.groupcache.nodes.Relay;
@@ -15,15 +12,12 @@ import dev.groupcache.spring.shop.Methods;
 import java.io.IOException;
 import java.net.InetAddress;
 import java.net.ServerSocket;
-import java.util.List;
 import java.util.Map;
 import java.util.Set;
-import java.util.concurrent.CopyOnWriteArrayList;
 import org.junit.jupiter.api.AfterEach;
-import org.junit.jupiter.api.BeforeEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
-import org.slf4j.LoggerFactory;
+import org.junit.jupiter.api.extension.RegisterExtension;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.core.env.MapPropertySource;
 
@@ -32,29 +26,17 @@ class StartIT {
     private final Deployment deployment;
     private final String addresses;
     private final AnnotationConfigApplicationContext context = new AnnotationConfigApplicationContext();
-    private final Logger logger = (Logger) LoggerFactory.getLogger("dev.groupcache.spring");
-    private final List<String> warnings = new CopyOnWriteArrayList<>();
-    private final AppenderBase<ILoggingEvent> appender = new AppenderBase<>() {
-        @Override
-        protected void append(ILoggingEvent event) {
-            warnings.add(event.getFormattedMessage());
-        }
-    };
+
+    @RegisterExtension
+    final Warnings warnings = new Warnings();
 
     StartIT(Deployment deployment) {
         this.deployment = deployment;
         addresses = deployment.cluster().addresses();
     }
 
-    @BeforeEach
-    void listen() {
-        appender.start();
-        logger.addAppender(appender);
-    }
-
     @AfterEach
     void close() {
-        logger.detachAppender(appender);
         context.close();
     }
 
@@ -86,7 +68,7 @@ class StartIT {
     @Test
     void anUnknownGroupIsReportedAtTheStart() {
         start(addresses, "misspelled");
-        assertThat(warnings).anyMatch(warning -> warning.contains("misspelled"));
+        assertThat(warnings.all()).anyMatch(warning -> warning.contains("misspelled"));
     }
 
     @Test
@@ -94,7 +76,7 @@ class StartIT {
         try (ServerSocket silent = new ServerSocket(0, 50, InetAddress.getByName("127.0.0.1"))) {
             String address = "127.0.0.1:" + silent.getLocalPort();
             Methods methods = start(address, "spring");
-            assertThat(warnings).anyMatch(warning -> warning.startsWith("Group") && warning.contains(address));
+            assertThat(warnings.all()).anyMatch(warning -> warning.startsWith("Group") && warning.contains(address));
             // On a slow host, the start can end before the first attempt to connect does.
             GroupcacheClient client = context.getBean(GroupcacheClient.class);
             eventually().until(() -> {
@@ -102,7 +84,7 @@ class StartIT {
                 return health.errors().get("spring").contains("does not respond");
             });
             assertThat(methods.get(1, () -> "direct")).isEqualTo("direct");
-            assertThat(warnings)
+            assertThat(warnings.all())
                     .anySatisfy(warning -> assertThat(warning).contains("Cache 'a'", address, "does not respond"));
         }
     }

@@ -90,6 +90,11 @@ public class Methods {
         return value;
     }
 
+    @CachePut(cacheNames = "a", key = "#key")
+    public CompletableFuture<Object> putFuture(Object key, CompletableFuture<Object> body) {
+        return body;
+    }
+
     @CacheEvict(cacheNames = "a", key = "#key")
     public void evict(Object key) {}
 

@@ -5,6 +5,7 @@ import java.io.Serializable;
 import java.math.BigDecimal;
 import java.nio.charset.StandardCharsets;
 import java.time.ZonedDateTime;
+import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.Set;
@@ -34,6 +35,11 @@ public final class Values {
         private static final long serialVersionUID = 1;
 
         public transient String secret;
+    }
+
+    @SuppressWarnings("serial")
+    public static final class Page extends ArrayList<String> {
+        public long total;
     }
 
     public static class Base {
