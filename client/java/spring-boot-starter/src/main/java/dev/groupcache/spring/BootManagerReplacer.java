@@ -29,11 +29,17 @@ final class BootManagerReplacer implements BeanDefinitionRegistryPostProcessor {
     private static final Log LOG = LogFactory.getLog(BootManagerReplacer.class);
     private static final String NAME = "cacheManager";
 
+    private final boolean isAdopted;
     private BeanDefinition replaced;
+
+    /** A manager that is adopted stays, too. */
+    BootManagerReplacer(boolean isAdopted) {
+        this.isAdopted = isAdopted;
+    }
 
     @Override
     public void postProcessBeanDefinitionRegistry(BeanDefinitionRegistry registry) {
-        if (!registry.containsBeanDefinition(NAME)) {
+        if (isAdopted || !registry.containsBeanDefinition(NAME)) {
             return;
         }
         String configuration = registry.getBeanDefinition(NAME).getFactoryBeanName();

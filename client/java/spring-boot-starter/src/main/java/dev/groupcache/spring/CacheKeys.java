@@ -33,11 +33,12 @@ final class CacheKeys {
     }
 
     private static String shorten(String text) {
-        if (text.length() <= MAX_CHARACTERS) {
-            return text;
-        }
+        return text.length() <= MAX_CHARACTERS ? text : hash(text.getBytes(StandardCharsets.UTF_8));
+    }
+
+    static String hash(byte[] data) {
         try {
-            byte[] hash = MessageDigest.getInstance("SHA-256").digest(text.getBytes(StandardCharsets.UTF_8));
+            byte[] hash = MessageDigest.getInstance("SHA-256").digest(data);
             return "#" + Base64.getUrlEncoder().withoutPadding().encodeToString(hash);
         } catch (NoSuchAlgorithmException e) {
             throw new IllegalStateException("every JDK has SHA-256", e);

@@ -16,7 +16,6 @@ import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Function;
-import java.util.function.Supplier;
 import org.springframework.core.ResolvableType;
 
 final class CacheStore {
@@ -26,29 +25,34 @@ final class CacheStore {
     /** The default of a group's maxValueBytes. */
     private static final int USUAL_VALUE_LIMIT = 1 << 20;
 
-    private final Function<EntryCodec, Group<Entry>> groups;
+    private final CacheLayout layout;
     private final Group<Entry> group;
-    private final EntryCodec codec;
-    private final CacheKeys keys;
+    private final Function<ValueCodec, Group<Entry>> withCodec;
     private final Duration ttl;
     private final CacheCounts counts;
-    private final Supplier<byte[]> keyPrefix;
     private final AtomicInteger largestChecked = new AtomicInteger(USUAL_VALUE_LIMIT);
 
     /** Without a TTL, the group's applies. */
     CacheStore(
-            String name,
-            Function<EntryCodec, Group<Entry>> groups,
-            EntryCodec codec,
+            CacheLayout layout,
+            Group<Entry> group,
+            Function<ValueCodec, Group<Entry>> withCodec,
             Duration ttl,
-            ReplacedManager replaced) {
-        this.groups = groups;
-        this.group = groups.apply(codec);
-        this.codec = codec;
-        this.keys = new CacheKeys(name);
+            CacheCounts counts) {
+        this.layout = layout;
+        this.group = group;
+        this.withCodec = withCodec;
         this.ttl = ttl;
-        this.counts = new CacheCounts(name);
-        this.keyPrefix = replaced.keyPrefixOf(name, ttl != null, counts);
+        this.counts = counts;
+    }
+
+    /** Adopted caches can have the same entries under several names. */
+    boolean sharesGroupWith(CacheStore other) {
+        return group.name().equals(other.group.name());
+    }
+
+    String prefix() {
+        return layout.prefix();
     }
 
     CacheCounts counts() {
@@ -57,7 +61,7 @@ final class CacheStore {
 
     String keyOf(Object key) {
         try {
-            return keys.of(key);
+            return layout.keyOf(key);
         } catch (NotCacheableException e) {
             throw new IllegalArgumentException("the key cannot be encoded, because " + e.getMessage(), e);
         }
@@ -65,7 +69,7 @@ final class CacheStore {
 
     Optional<String> encodeKey(Object key) {
         try {
-            return Optional.of(keys.of(key));
+            return Optional.of(layout.keyOf(key));
         } catch (NotCacheableException e) {
             counts.uncached.increment();
             counts.warnOnce(
@@ -77,18 +81,13 @@ final class CacheStore {
 
     /** It is empty if nothing can be cached for the key. */
     Optional<Location> locate(Object key) {
-        byte[] prefix;
         try {
-            prefix = keyPrefix.get();
-        } catch (RuntimeException e) {
-            counts.notCached("its key prefix threw " + e.getClass().getName());
+            ValueCodec codec = layout.codecOf(key);
+            return encodeKey(key).map(encoded -> new Location(encoded, codec, withCodec.apply(codec)));
+        } catch (NotCacheableException e) {
+            counts.notCached(e.getMessage());
             return Optional.empty();
         }
-        if (prefix.length == 0) {
-            return encodeKey(key).map(encoded -> new Location(encoded, codec, group));
-        }
-        EntryCodec restricted = codec.withKeyPrefix(prefix);
-        return encodeKey(key).map(encoded -> new Location(encoded, restricted, groups.apply(restricted)));
     }
 
     Optional<Entry.Encoded> encodeValue(Location at, Object value, ResolvableType declared) {
@@ -181,10 +180,11 @@ final class CacheStore {
     }
 
     CompletableFuture<Void> set(String key, Entry.Encoded value) {
-        if (Duration.ZERO.equals(ttl)) {
+        Duration lifetime = ttlOf(value);
+        if (Duration.ZERO.equals(lifetime)) {
             return remove(List.of(key));
         }
-        WriteOptions options = ttl == null ? WriteOptions.DEFAULT : WriteOptions.DEFAULT.withTtl(ttl);
+        WriteOptions options = lifetime == null ? WriteOptions.DEFAULT : WriteOptions.DEFAULT.withTtl(lifetime);
         return group.setAsync(key, value, options)
                 .thenRun(counts.puts::increment)
                 .exceptionallyCompose(error -> {
@@ -205,8 +205,8 @@ final class CacheStore {
         return counted(group.removeManyAsync(encodedKeys), encodedKeys.size());
     }
 
-    CompletableFuture<Void> clear() {
-        return counted(group.removePrefixesAsync(List.of(keys.prefix())), 1);
+    CompletableFuture<Void> clear(Collection<String> prefixes) {
+        return counted(group.removePrefixesAsync(prefixes), prefixes.size());
     }
 
     /** A node does not say that a result is over its group's limit, so each new largest one is read back. */
@@ -229,10 +229,15 @@ final class CacheStore {
         });
     }
 
-    private Loaded<Entry> loaded(Entry value, SourceView view) {
+    /** The shorter of the cache's and the value's, or null. */
+    private Duration ttlOf(Entry.Encoded value) {
+        return ttl == null || value.ttl() != null && value.ttl().compareTo(ttl) < 0 ? value.ttl() : ttl;
+    }
+
+    private Loaded<Entry> loaded(Entry.Encoded value, SourceView view) {
         Loaded<Entry> loaded = Loaded.of(value);
-        if (ttl != null) {
-            loaded = loaded.withTtl(ttl);
+        if (ttlOf(value) != null) {
+            loaded = loaded.withTtl(ttlOf(value));
         }
         return view == null ? loaded : loaded.readIn(view);
     }

@@ -20,7 +20,8 @@ record EnclosingLoads(CacheStore store, String key, EnclosingLoads outer, int de
     }
 
     boolean includes(CacheStore otherStore, String otherKey) {
-        return outer != null && (store == otherStore && key.equals(otherKey) || outer.includes(otherStore, otherKey));
+        return outer != null
+                && (key.equals(otherKey) && store.sharesGroupWith(otherStore) || outer.includes(otherStore, otherKey));
     }
 
     <T, E extends Throwable> T around(Body<T, E> body) throws E {

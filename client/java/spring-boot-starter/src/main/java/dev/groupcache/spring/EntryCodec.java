@@ -1,7 +1,6 @@
 // The bytes of an entry: a tag, and what the tag announces.
 package dev.groupcache.spring;
 
-import dev.groupcache.Codec;
 import java.io.ByteArrayInputStream;
 import java.io.IOException;
 import java.nio.ByteBuffer;
@@ -11,11 +10,10 @@ import java.util.Optional;
 import org.springframework.cache.support.NullValue;
 import org.springframework.core.ResolvableType;
 
-final class EntryCodec implements Codec<Entry> {
+final class EntryCodec implements ValueCodec {
     private static final byte NULL = 'N';
     private static final byte STRING = 'S';
     private static final byte OPTIONAL = 'O';
-    private static final byte RELEASED = 'R';
     private static final byte KEY_PREFIX = 'P';
 
     private final ValueFormat format;
@@ -41,13 +39,15 @@ final class EntryCodec implements Codec<Entry> {
                 format, start.put(KEY_PREFIX).putInt(prefix.length).put(prefix).array());
     }
 
-    boolean hasKeyPrefix() {
+    @Override
+    public boolean dependsOnThread() {
         return header.length > 0;
     }
 
-    Entry.Encoded encodeValue(Object value, ResolvableType declared) throws NotCacheableException {
+    @Override
+    public Entry.Encoded encodeValue(Object value, ResolvableType declared) throws NotCacheableException {
         try {
-            return new Entry.Encoded(withHeader(write(value, declared)));
+            return new Entry.Encoded(withHeader(write(value, declared)), null);
         } catch (NotCacheableException e) {
             throw e;
         } catch (IOException | ClassNotFoundException | RuntimeException | StackOverflowError e) {
@@ -59,20 +59,12 @@ final class EntryCodec implements Codec<Entry> {
     }
 
     @Override
-    public byte[] encode(Entry entry) {
-        return entry instanceof Entry.Encoded encoded ? encoded.bytes() : new byte[] {RELEASED};
-    }
-
-    @Override
-    public Entry decode(byte[] data) throws NotCacheableException {
-        if (data.length == 1 && data[0] == RELEASED) {
-            return new Entry.Released();
-        }
+    public Object decodeValue(byte[] data) throws NotCacheableException {
         if (data.length < header.length || !Arrays.equals(data, 0, header.length, header, 0, header.length)) {
             throw new NotCacheableException("it belongs to another key prefix");
         }
         try {
-            return new Entry.Decoded(read(data, header.length));
+            return read(data, header.length);
         } catch (NotCacheableException e) {
             throw e;
         } catch (IOException | ClassNotFoundException | RuntimeException | StackOverflowError | LinkageError e) {

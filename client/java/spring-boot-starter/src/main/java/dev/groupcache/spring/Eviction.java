@@ -2,7 +2,9 @@
 package dev.groupcache.spring;
 
 import java.util.LinkedHashMap;
+import java.util.List;
 import java.util.Map;
+import java.util.Optional;
 import java.util.concurrent.CompletableFuture;
 import java.util.function.Consumer;
 
@@ -10,13 +12,13 @@ final class Eviction {
     /** A transaction that evicts more keys of one cache clears it. */
     private static final int MAX_KEYS = 10_000;
 
-    /** No encoded key is empty. */
-    private static final String ALL = "";
-
     private final CacheStore store;
 
     /** Each key has its own error handler, because the application's may retry the keys that it is told of. */
     private final Map<String, Consumer<RuntimeException>> keys = new LinkedHashMap<>();
+
+    /** An adopted cache can have one for each tenant. */
+    private final Map<String, Consumer<RuntimeException>> prefixes = new LinkedHashMap<>();
 
     private Eviction(CacheStore store) {
         this.store = store;
@@ -24,14 +26,18 @@ final class Eviction {
 
     static Eviction ofAll(CacheStore store, Consumer<RuntimeException> onError) {
         Eviction eviction = new Eviction(store);
-        eviction.keys.put(ALL, onError);
+        eviction.prefixes.put(store.prefix(), onError);
         return eviction;
     }
 
     /** A key that cannot be encoded, such as a proxy, may equal one that can. So it evicts everything. */
     static Eviction ofKey(CacheStore store, Object key, Consumer<RuntimeException> onError) {
+        Optional<String> encoded = store.encodeKey(key);
+        if (encoded.isEmpty()) {
+            return ofAll(store, onError);
+        }
         Eviction eviction = new Eviction(store);
-        eviction.keys.put(store.encodeKey(key).orElse(ALL), onError);
+        eviction.keys.put(encoded.get(), onError);
         return eviction;
     }
 
@@ -46,17 +52,35 @@ final class Eviction {
     }
 
     void add(Eviction other) {
-        other.keys.forEach((key, onError) -> keys.put(keys.size() < MAX_KEYS ? key : ALL, onError));
+        prefixes.putAll(other.prefixes);
+        other.keys.forEach((key, onError) -> {
+            if (keys.size() >= MAX_KEYS && key.startsWith(store.prefix())) {
+                prefixes.put(store.prefix(), onError);
+            } else {
+                keys.put(key, onError);
+            }
+        });
     }
 
     boolean covers(String key) {
-        return keys.containsKey(ALL) || keys.containsKey(key);
+        return keys.containsKey(key) || isCleared(key);
     }
 
     /** Fails only if the error handler throws. */
     CompletableFuture<Void> send(Execution execution) {
-        CompletableFuture<Void> removal = keys.containsKey(ALL) ? store.clear() : store.remove(keys.keySet());
-        return reported(execution.resume(removal), error -> keys.values().forEach(onError -> onError.accept(error)));
+        List<String> rest =
+                keys.keySet().stream().filter(key -> !isCleared(key)).toList();
+        CompletableFuture<Void> removal = CompletableFuture.allOf(
+                prefixes.isEmpty() ? Execution.done() : store.clear(prefixes.keySet()),
+                rest.isEmpty() ? Execution.done() : store.remove(rest));
+        return reported(execution.resume(removal), error -> {
+            keys.values().forEach(onError -> onError.accept(error));
+            prefixes.values().forEach(onError -> onError.accept(error));
+        });
+    }
+
+    private boolean isCleared(String key) {
+        return prefixes.keySet().stream().anyMatch(key::startsWith);
     }
 
     static CompletableFuture<Void> reported(CompletableFuture<Void> write, Consumer<RuntimeException> onError) {

@@ -60,8 +60,14 @@ public final class GroupcacheAutoConfiguration {
     }
 
     @Bean
-    static BootManagerReplacer groupcacheBootManagerReplacer() {
-        return new BootManagerReplacer();
+    static BootManagerReplacer groupcacheBootManagerReplacer(Environment environment) {
+        return new BootManagerReplacer(Adoption.of(environment).isPresent());
+    }
+
+    @Bean
+    static AdoptionInstaller groupcacheAdoptionInstaller(
+            Environment environment, ConfigurableListableBeanFactory beans) {
+        return new AdoptionInstaller(Adoption.of(environment), beans);
     }
 
     @Bean

@@ -151,7 +151,7 @@ public final class GroupcacheCache implements Cache {
         Optional<Location> location = store.locate(key);
         // The result of an asynchronous method can arrive on a thread that has another tenant.
         if (execution != Execution.BLOCKING) {
-            location = location.filter(at -> !at.codec().hasKeyPrefix());
+            location = location.filter(at -> !at.codec().dependsOnThread());
         }
         Optional<Entry.Encoded> encoded = location.flatMap(at -> store.encodeValue(at, value, type));
         if (encoded.isEmpty()) {

@@ -9,6 +9,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Consumer;
+import java.util.function.Supplier;
 import org.springframework.cache.CacheManager;
 
 /** Creates each cache at its first use. A cache is a key prefix in a group, which has to be declared. */
@@ -51,6 +52,12 @@ public final class GroupcacheCacheManager implements CacheManager {
         return List.copyOf(caches.keySet());
     }
 
+    /** It has the settings and the meters of the requested name. Its name on Redis may also have a tenant. */
+    GroupcacheCache adopt(String requested, String nameOnRedis, CacheLayout layout) {
+        CacheCounts counts = getCache(requested).store().counts();
+        return new GroupcacheCache(nameOnRedis, store(requested, layout, counts), scopes, async);
+    }
+
     /** Calls the observer for each cache, now and when one is created. */
     synchronized void observe(Consumer<GroupcacheCache> observer) {
         observers.add(observer);
@@ -62,15 +69,26 @@ public final class GroupcacheCacheManager implements CacheManager {
         if (existing != null) {
             return existing;
         }
-        String group = properties.groupOf(name);
-        CacheStore store = new CacheStore(name, used -> open(group, used), codec, properties.ttlOf(name), replaced);
-        GroupcacheCache cache = new GroupcacheCache(name, store, scopes, async);
+        CacheCounts counts = new CacheCounts(name);
+        Supplier<byte[]> keyPrefix = replaced.keyPrefixOf(name, properties.ttlOf(name) != null, counts);
+        CacheLayout layout = new StandardLayout(new CacheKeys(name), codec, keyPrefix);
+        GroupcacheCache cache = new GroupcacheCache(name, store(name, layout, counts), scopes, async);
         caches.put(name, cache);
         observers.forEach(observer -> observer.accept(cache));
         return cache;
     }
 
-    private Group<Entry> open(String name, EntryCodec used) {
+    private CacheStore store(String name, CacheLayout layout, CacheCounts counts) {
+        Group<Entry> usual = open(properties.groupOf(name), codec);
+        return new CacheStore(
+                layout,
+                usual,
+                used -> used == codec ? usual : open(usual.name(), used),
+                properties.ttlOf(name),
+                counts);
+    }
+
+    private Group<Entry> open(String name, ValueCodec used) {
         return client.group(name, used).withNearCache(properties.nearCacheSize().toBytes());
     }
 }

@@ -18,6 +18,9 @@ import org.springframework.beans.factory.BeanFactory;
 import org.springframework.cache.Cache;
 import org.springframework.cache.interceptor.CacheInterceptor;
 import org.springframework.cache.interceptor.CacheOperation;
+import org.springframework.cache.interceptor.CacheOperationInvocationContext;
+import org.springframework.cache.interceptor.CacheResolver;
+import org.springframework.cache.interceptor.CacheableOperation;
 import org.springframework.cache.interceptor.SimpleCacheResolver;
 import org.springframework.cache.transaction.TransactionAwareCacheDecorator;
 import org.springframework.core.MethodClassKey;
@@ -55,12 +58,13 @@ final class GroupcacheInterceptor extends CacheInterceptor {
         async = beans.getBean(Execution.class);
         ready = true;
         if (getCacheResolver() instanceof SimpleCacheResolver resolver
-                && !(resolver.getCacheManager() instanceof GroupcacheCacheManager)) {
+                && !(resolver.getCacheManager() instanceof GroupcacheCacheManager)
+                && !beans.getBean(AdoptionInstaller.class).hasAdopted(resolver.getCacheManager())) {
             String manager = resolver.getCacheManager().getClass().getName();
             logger.warn("The default cache manager is the application's " + manager + ", so its caches do not use"
-                    + " groupcache. To move a cache, set cacheManager to groupcacheCacheManager in all its annotations."
-                    + " Your manager's key prefixes, TTLs and serializers do not apply there: if it separates tenants,"
-                    + " first add the tenant to the keys. Do not move a cache that is the only store of its values");
+                    + " groupcache. For a RedisCacheManager, set groupcache.adopt, which keeps its key prefixes, TTLs"
+                    + " and serializers. With cacheManager=groupcacheCacheManager in annotations, they do not apply, so"
+                    + " the keys must name the tenant. Do not move a cache that is the only store of its values");
         }
     }
 
@@ -91,6 +95,21 @@ final class GroupcacheInterceptor extends CacheInterceptor {
         }
         ((ProxyMethodInvocation) invocation).setUserAttribute(CALL, call);
         return runBlocking(call, invocation, type);
+    }
+
+    /** The put after a miss is no change, so it must not evict what the processes of another stage have cached. */
+    @Override
+    protected Collection<? extends Cache> getCaches(
+            CacheOperationInvocationContext<CacheOperation> context, CacheResolver resolver) {
+        Collection<? extends Cache> caches = super.getCaches(context, resolver);
+        if (!(context.getOperation() instanceof CacheableOperation)) {
+            return caches;
+        }
+        List<Cache> read = new ArrayList<>(caches.size());
+        for (Cache cache : caches) {
+            read.add(cache instanceof MigratingCache migrating ? migrating.primary() : cache);
+        }
+        return read;
     }
 
     /** The advice that runs inside a method's own transaction. */

@@ -4,4 +4,4 @@ package dev.groupcache.spring;
 import dev.groupcache.Group;
 
 /** It is made on the caller's thread, because the codec can depend on the tenant. The group uses that codec. */
-record Location(String key, EntryCodec codec, Group<Entry> group) {}
+record Location(String key, ValueCodec codec, Group<Entry> group) {}

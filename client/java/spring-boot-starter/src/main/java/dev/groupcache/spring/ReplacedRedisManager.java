@@ -43,7 +43,7 @@ record ReplacedRedisManager(CacheManager manager) implements ReplacedManager {
             }
             counts.warnOnce("its key prefix from " + SOURCES + " is not part of its keys. Callers with different"
                     + " prefixes never get each other's values, but only one of them can have a key cached. Add the"
-                    + " tenant to the key, or give each service its own group");
+                    + " tenant to the key, give each service its own group, or set groupcache.adopt");
             return prefix;
         };
     }

@@ -31,8 +31,12 @@ final class Transaction {
     }
 
     synchronized boolean hasEvicted(CacheStore store, String key) {
-        Eviction eviction = evictions.get(store);
-        return eviction != null && eviction.covers(key) || outer != null && outer.hasEvicted(store, key);
+        for (Eviction eviction : evictions.values()) {
+            if (eviction.covers(key) && eviction.store().sharesGroupWith(store)) {
+                return true;
+            }
+        }
+        return outer != null && outer.hasEvicted(store, key);
     }
 
     /** Returns false if the transaction has ended, so that the caller must send the eviction. */

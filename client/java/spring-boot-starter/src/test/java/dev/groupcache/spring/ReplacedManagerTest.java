@@ -1,6 +1,7 @@
 // What becomes of the settings of the cache manager that Boot would have created.
 package dev.groupcache.spring;
 
+import static dev.groupcache.spring.Tenants.as;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import dev.groupcache.Codec;
@@ -8,13 +9,11 @@ import dev.groupcache.FakeCluster;
 import dev.groupcache.Group;
 import dev.groupcache.GroupcacheClient;
 import dev.groupcache.spring.shop.Methods;
-import java.lang.reflect.Proxy;
 import java.time.Duration;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.Map;
 import java.util.concurrent.CompletableFuture;
-import java.util.function.Supplier;
 import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
@@ -24,15 +23,10 @@ import org.springframework.cache.CacheManager;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.core.env.MapPropertySource;
 import org.springframework.data.redis.cache.RedisCacheConfiguration;
-import org.springframework.data.redis.connection.RedisConnectionFactory;
-import org.springframework.data.redis.serializer.RedisSerializationContext.SerializationPair;
-import org.springframework.data.redis.serializer.StringRedisSerializer;
 import org.springframework.util.ClassUtils;
 import reactor.core.publisher.Mono;
 
 class ReplacedManagerTest {
-    private static final ThreadLocal<String> TENANT = new ThreadLocal<>();
-
     @RegisterExtension
     final Warnings warnings = new Warnings();
 
@@ -40,24 +34,6 @@ class ReplacedManagerTest {
     private final GroupcacheClient rawClient = fake.newClient();
     private final Group<String> raw = rawClient.group("spring", Codec.string());
     private final List<AnnotationConfigApplicationContext> contexts = new ArrayList<>();
-
-    enum TenantIn {
-        PREFIX,
-        KEY_SERIALIZER;
-
-        RedisCacheConfiguration settings() {
-            RedisCacheConfiguration defaults = RedisCacheConfiguration.defaultCacheConfig();
-            if (this == PREFIX) {
-                return defaults.computePrefixWith(name -> TENANT.get().concat(name));
-            }
-            return defaults.serializeKeysWith(SerializationPair.fromSerializer(new StringRedisSerializer() {
-                @Override
-                public byte[] serialize(String key) {
-                    return super.serialize(key.concat(TENANT.get()));
-                }
-            }));
-        }
-    }
 
     @AfterEach
     void close() {
@@ -67,7 +43,7 @@ class ReplacedManagerTest {
 
     @ParameterizedTest
     @EnumSource
-    void aTenantGetsOnlyItsOwnValues(TenantIn place) {
+    void aTenantGetsOnlyItsOwnValues(Tenants place) {
         Methods methods = start(Map.of(), place.settings());
         assertThat(as("a", () -> methods.get(1, () -> "of a"))).isEqualTo("of a");
         assertThat(as("ab", () -> methods.get(1, () -> "of ab"))).isEqualTo("of ab");
@@ -83,7 +59,7 @@ class ReplacedManagerTest {
 
     @Test
     void aPutThatEndsOnTheThreadOfAnotherTenantOnlyEvicts() {
-        Methods methods = start(Map.of(), TenantIn.PREFIX.settings());
+        Methods methods = start(Map.of(), Tenants.IN_PREFIX.settings());
         as("a", () -> methods.put(1, "old"));
         CompletableFuture<Object> body = new CompletableFuture<>();
         CompletableFuture<Object> put = as("a", () -> methods.putFuture(1, body));
@@ -134,14 +110,9 @@ class ReplacedManagerTest {
         contexts.add(context);
         context.getEnvironment().getPropertySources().addFirst(new MapPropertySource("test", properties));
         context.registerBean(GroupcacheClient.class, fake::newClient);
-        Object redis = Proxy.newProxyInstance(
-                getClass().getClassLoader(),
-                new Class<?>[] {RedisConnectionFactory.class},
-                (self, method, arguments) -> {
-                    assertThat(method.getDeclaringClass()).isEqualTo(Object.class);
-                    return method.invoke(this, arguments);
-                });
-        context.getBeanFactory().registerSingleton("redis", redis);
+        FakeRedis redis = new FakeRedis();
+        redis.isDown = true;
+        context.getBeanFactory().registerSingleton("redis", redis.connections());
         if (settings != null) {
             context.registerBean(RedisCacheConfiguration.class, () -> settings);
         }
@@ -154,14 +125,5 @@ class ReplacedManagerTest {
         String boot4 = "org.springframework.boot.cache.autoconfigure.CacheAutoConfiguration";
         String boot3 = "org.springframework.boot.autoconfigure.cache.CacheAutoConfiguration";
         return ClassUtils.resolveClassName(ClassUtils.isPresent(boot4, null) ? boot4 : boot3, null);
-    }
-
-    private static <T> T as(String tenant, Supplier<T> call) {
-        TENANT.set(tenant);
-        try {
-            return call.get();
-        } finally {
-            TENANT.remove();
-        }
     }
 }

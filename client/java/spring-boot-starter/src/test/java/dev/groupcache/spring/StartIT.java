@@ -61,7 +61,9 @@ class StartIT {
             assertThat(deployment.first().cached("a", key)).isEqualTo("old");
             relay.restore();
             eventually().until(() -> deployment.first().cached("a", key) == null);
+            GroupcacheClient client = context.getBean(GroupcacheClient.class);
             context.close();
+            assertThat(client.stats().connections()).isZero();
         }
     }
 

@@ -1,0 +1,91 @@
+// A cache that is moving from Redis to a group, while other processes may read either.
+package dev.groupcache.spring;
+
+import java.util.concurrent.Callable;
+import java.util.concurrent.CompletableFuture;
+import java.util.function.Supplier;
+import org.springframework.cache.Cache;
+
+/** Reads and puts use the primary. Each change also evicts in the secondary, even if one of the two fails. */
+record MigratingCache(Cache primary, Cache secondary) implements Cache {
+    @Override
+    public String getName() {
+        return primary.getName();
+    }
+
+    @Override
+    public Object getNativeCache() {
+        return this;
+    }
+
+    @Override
+    public ValueWrapper get(Object key) {
+        return primary.get(key);
+    }
+
+    @Override
+    public <T> T get(Object key, Class<T> type) {
+        return primary.get(key, type);
+    }
+
+    @Override
+    public <T> T get(Object key, Callable<T> loader) {
+        return primary.get(key, loader);
+    }
+
+    @Override
+    public CompletableFuture<?> retrieve(Object key) {
+        return primary.retrieve(key);
+    }
+
+    @Override
+    public <T> CompletableFuture<T> retrieve(Object key, Supplier<CompletableFuture<T>> loader) {
+        return primary.retrieve(key, loader);
+    }
+
+    @Override
+    public void put(Object key, Object value) {
+        both(() -> primary.put(key, value), () -> secondary.evict(key));
+    }
+
+    @Override
+    public ValueWrapper putIfAbsent(Object key, Object value) {
+        ValueWrapper existing = primary.putIfAbsent(key, value);
+        if (existing == null) {
+            secondary.evict(key);
+        }
+        return existing;
+    }
+
+    @Override
+    public void evict(Object key) {
+        both(() -> primary.evict(key), () -> secondary.evict(key));
+    }
+
+    @Override
+    public void clear() {
+        both(primary::clear, secondary::clear);
+    }
+
+    /** It returns false, for "not known". */
+    @Override
+    public boolean evictIfPresent(Object key) {
+        both(() -> primary.evictIfPresent(key), () -> secondary.evictIfPresent(key));
+        return false;
+    }
+
+    /** It returns false, for "not known". */
+    @Override
+    public boolean invalidate() {
+        both(primary::invalidate, secondary::invalidate);
+        return false;
+    }
+
+    private static void both(Runnable first, Runnable second) {
+        try {
+            first.run();
+        } finally {
+            second.run();
+        }
+    }
+}
