@@ -2,9 +2,12 @@
 //!
 //! glibc keeps freed memory in one arena per thread, where no other thread can use it, and seldom returns it.
 
-use std::env;
+use std::convert::Infallible;
+use std::ffi::{OsStr, OsString};
+use std::os::unix::ffi::OsStrExt;
 use std::os::unix::process::CommandExt;
 use std::process::Command;
+use std::{env, fs, io};
 
 /// * `narenas`, `bin_shards`: all threads share their free pages, but not the locks for small blocks.
 /// * `slab_sizes`: with the pages of 64 KiB on arm64, blocks of this size would share slabs of up to 448 KiB, which one
@@ -44,21 +47,43 @@ pub fn ensure_configured() {
         eprintln!("warning: cannot disable transparent huge pages: {error}");
     }
     let is_built_in = BUILT_IN.is_some() && !cfg!(target_env = "gnu") && !has_large_pages();
-    // Only this variable tells whether it has restarted, because glibc removes its own from some environments.
-    if is_built_in || env::var_os(VARIABLE).is_some() || !cfg!(target_os = "linux") {
+    if is_built_in || !cfg!(target_os = "linux") {
         return;
     }
-    let settings = settings();
-    let error = match env::current_exe() {
-        Ok(program) => {
-            let mut arguments = env::args_os();
-            let mut command = Command::new(program);
-            command.arg0(arguments.next().unwrap_or_default()).args(arguments);
-            command.envs([(VARIABLE, settings.as_str()), MMAP_THRESHOLD]).exec()
-        }
-        Err(error) => error,
-    };
-    eprintln!("warning: cannot configure the allocator: {error}; set {VARIABLE}='{settings}'");
+    let mut settings = OsString::from(settings());
+    let present = env::var_os(VARIABLE).unwrap_or_default();
+    // Only this variable tells whether it has restarted, because glibc removes its own from some environments.
+    if present.as_bytes().starts_with(settings.as_bytes()) {
+        return;
+    }
+    if !present.is_empty() {
+        // The later value of an option wins, so the user changes only those that they name.
+        settings.push(",");
+        settings.push(present);
+    }
+    let Err(error) = restart(&settings);
+    eprintln!(
+        "warning: cannot configure the allocator, so the node may exceed its memory limit: {error}; set {VARIABLE}='{}' {}={}",
+        settings.display(),
+        MMAP_THRESHOLD.0,
+        MMAP_THRESHOLD.1
+    );
+}
+
+/// Replaces this process with the same command and these settings.
+fn restart(settings: &OsStr) -> io::Result<Infallible> {
+    let program = env::current_exe()?;
+    // qemu and Valgrind put the emulated program into /proc/self, but not into /proc/thread-self.
+    if fs::read_link("/proc/thread-self/exe").is_ok_and(|running| running != program) {
+        return Err(io::Error::other("a restart would leave the emulator"));
+    }
+    // If the node was started through ld.so, that is `program`, and `env::args` lacks its arguments.
+    let line = fs::read("/proc/self/cmdline")?;
+    let line = line.strip_suffix(&[0]).unwrap_or(&line);
+    let mut arguments = line.split(|byte| *byte == 0).map(OsStr::from_bytes);
+    let mut command = Command::new(program);
+    command.arg0(arguments.next().unwrap_or_default()).args(arguments);
+    Err(command.env(VARIABLE, settings).env(MMAP_THRESHOLD.0, MMAP_THRESHOLD.1).exec())
 }
 
 fn settings() -> String {
