@@ -48,6 +48,7 @@ pub mod node;
 pub mod noise;
 pub mod operator;
 pub mod page;
+pub mod peer_firewall;
 pub mod postgres;
 pub mod program;
 pub mod promtool;

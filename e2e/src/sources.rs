@@ -3,7 +3,7 @@
 use std::net::SocketAddr;
 use std::time::Duration;
 
-use anyhow::Result;
+use anyhow::{Result, ensure};
 
 use crate::cachecluster::ClusterSpec;
 use crate::caller::Address;
@@ -13,11 +13,14 @@ use crate::counting::CountingSource;
 use crate::fleet::Fleet;
 use crate::load;
 use crate::readers;
+use crate::wait;
 
 /// Long enough for a load to overlap Removes.
 const LOAD_TIME: Duration = Duration::from_millis(5);
 /// The timeout for loading a million keys on two busy cores.
 const FILL_LIMIT: Duration = Duration::from_secs(900);
+/// The timeout for caching a few hundred keys.
+const HITS_LIMIT: Duration = Duration::from_secs(60);
 /// The calls of the checker. They are few, because the scenario shares its CPUs with all of Kubernetes.
 const CHECK_LOAD: Workload =
     Workload { keys: 4, removers: 1, readers: 1, burst: 1, pause: Duration::from_millis(20), token: None };
@@ -87,6 +90,14 @@ impl Sources {
             .run_inside(|| Ok(Check::begin(&self.counters, &fleet.data(), "counters", SLOW_CHECK_LOAD)))
     }
 
+    /// Like [`Sources::check_slowly`], at one address, such as that of a Service.
+    ///
+    /// # Errors
+    /// As [`Sources::check`].
+    pub fn check_at(&self, address: SocketAddr) -> Result<Check> {
+        self.network.run_inside(|| Ok(Check::begin(&self.counters, &[address], "counters", SLOW_CHECK_LOAD)))
+    }
+
     /// Loads the keys `key-0`, `key-1`, ... of the group `unicode`.
     ///
     /// # Errors
@@ -94,6 +105,22 @@ impl Sources {
     pub fn fill(&self, fleet: &Fleet, keys: usize) -> Result<()> {
         let nodes: Vec<SocketAddr> = fleet.data().iter().map(Address::now).collect();
         self.network.run_inside(|| readers::fill(&nodes, "unicode", keys))
+    }
+
+    /// Like [`Sources::fill`], at these nodes, and again until it causes no load. A Get may fail over from an owner
+    /// that is short of CPU time.
+    ///
+    /// # Errors
+    /// When the nodes do not cache.
+    pub fn fill_until_all_hit(&self, nodes: &[Address], keys: usize) -> Result<()> {
+        let nodes: Vec<SocketAddr> = nodes.iter().map(Address::now).collect();
+        wait::until("hits for all keys", HITS_LIMIT, || {
+            let before = self.keys.loads();
+            self.network.run_inside(|| readers::fill(&nodes, "unicode", keys))?;
+            let loads = self.keys.loads() - before;
+            ensure!(loads == 0, "{loads} of {keys} were loaded");
+            Ok(())
+        })
     }
 
     /// Like [`Sources::fill`], in batches, for very many keys with values of this many bytes.

@@ -5,6 +5,7 @@ use std::time::Duration;
 
 use groupcache_control::ledger::LedgerError;
 use groupcache_control::ledger::settle::SettlementTracker;
+use groupcache_control::peer_check::PeerCheck;
 use groupcache_control::roster::RosterTimers;
 use groupcache_control::scale_down::ScaleDown;
 use groupcache_crds::CacheCluster;
@@ -86,6 +87,8 @@ pub struct ReconcileState {
     pub nodes_asked: bool,
     /// The timers of the roster.
     pub holds: RosterTimers,
+    /// The timers of the check that nodes reach each other.
+    pub peer_check: PeerCheck,
     /// The versions that the nodes have adopted, and the running waits.
     pub settling: SettlementTracker,
     /// The operator's own certificate for the nodes.

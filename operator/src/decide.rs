@@ -7,6 +7,7 @@ pub mod canary;
 pub mod capacity;
 pub mod deferred;
 pub mod hold;
+pub mod peers;
 pub mod pinned;
 pub mod plan;
 pub mod roll;

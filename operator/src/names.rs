@@ -35,6 +35,9 @@ pub const MANAGED_BY_LABEL: &str = "app.kubernetes.io/managed-by";
 pub const MANAGED_BY: &str = "groupcache-operator";
 /// Annotation: any new value restarts the pods one by one.
 pub const RESTARTED_AT: &str = "groupcache.dev/restartedAt";
+/// The annotation on a CacheCluster that admits new nodes although they do not reach the old ones. Its value is the
+/// generation for which it applies, so that a forgotten one does not disable the check for good.
+pub const SKIP_PEER_CHECK: &str = "groupcache.dev/skipPeerCheck";
 /// Annotation: any new value replaces the CA of the cluster port's certificates.
 pub const ROTATE_CA: &str = "groupcache.dev/rotateCertificateAuthority";
 /// Pod annotation: the uid of the CacheCluster that the pod was created for. A node never changes its cluster.

@@ -8,7 +8,7 @@ pub mod ask;
 mod connect;
 mod node;
 
-use std::collections::HashMap;
+use std::collections::{HashMap, HashSet};
 use std::net::SocketAddr;
 use std::sync::Arc;
 
@@ -31,6 +31,8 @@ pub struct VersionedSnapshot {
     pub version: Version,
     /// The signed snapshot.
     pub signed: SignedSnapshot,
+    /// The uids of the pods that must not be ready. They are not in the ledger, because each node needs only its own.
+    pub held: HashSet<String>,
 }
 
 /// A node to push to.
@@ -91,7 +93,9 @@ impl Push {
             tasks: HashMap::new(),
         });
         cluster.newest.send_if_modified(|newest| {
-            let has_changed = newest.as_ref().is_none_or(|newest| newest.version != snapshot.version);
+            let has_changed = newest
+                .as_ref()
+                .is_none_or(|newest| newest.version != snapshot.version || newest.held != snapshot.held);
             if has_changed {
                 *newest = Some(Arc::new(snapshot));
             }

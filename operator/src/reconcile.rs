@@ -7,6 +7,7 @@ use std::time::Duration;
 use groupcache_control::endpoint::Endpoint;
 use groupcache_control::ledger::settle::{SettleInput, Settlement};
 use groupcache_control::ledger::{Ledger, LedgerError, ObservedVersions};
+use groupcache_control::peer_check::{PeerCheckInput, PeerCheckOutcome};
 use groupcache_control::report::{self, Report};
 use groupcache_control::roster::Roster;
 use groupcache_control::step::{Step, StepInput, step};
@@ -29,10 +30,10 @@ use crate::decide::deferred::SpecConfiguration;
 use crate::decide::pinned::PinnedDefaults;
 use crate::decide::plan::mounts::Mounts;
 use crate::decide::roll::Rollout;
-use crate::decide::{plan, room, surge};
+use crate::decide::{peers, plan, room, surge};
 use crate::ledger::{recovery, signature, store};
 use crate::names::Key;
-use crate::observe::pods::{NAME_TAKEN, Problem};
+use crate::observe::pods::{NAME_TAKEN, PodFacts, Problem};
 use crate::observe::rejected_pods;
 use crate::observe::{ClusterState, observe, version_in};
 use crate::push::{Target, VersionedSnapshot};
@@ -85,26 +86,19 @@ pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Acti
     let spec = SpecConfiguration::of(cluster, &observed.pods, &reports);
     let held = state.hold.members().and_then(|members| usize::try_from(members).ok());
     let replicas = held.unwrap_or_else(|| surge::effective_replicas(cluster, &statefulset));
-    let RingState { ledger, roster, settlement } =
+    let ring =
         update_ring(cluster, context, &observed, (&certificates, &reports), &spec, replicas, &mut state)
             .await?;
+    let RingState { ledger, roster, settlement, peers } = &ring;
 
-    errors.keep_error(store::update_metadata(&context.client, cluster, &observed.ledger, &ledger).await);
+    errors.keep_error(store::update_metadata(&context.client, cluster, &observed.ledger, ledger).await);
+
+    let pods = (observed.pods.as_slice(), &statefulset);
+    let rollout =
+        advance_rollout(cluster, context, pods, (&ring, &reports), missing, &mut state, &mut errors).await;
+    problems.extend(rollout.problems);
 
     let pinned = state.pinned.as_ref();
-    let waits = pinned.and_then(PinnedDefaults::pods_wait);
-    let mut rollout = Rollout::of(cluster, &observed.pods, &statefulset, (&ledger, &reports), waits);
-    let surge_timer =
-        state.capacity.update(cluster, &statefulset, &mut rollout, missing.as_slice(), Instant::now());
-    state.cpu_request.update(&context.recorder, cluster, &rollout).await;
-    // A quota that only leaves no room for a surge pod needs no action.
-    let has_all_pods = usize::try_from(cluster.spec.replicas).is_ok_and(|all| observed.pods.len() >= all);
-    problems.extend(missing.filter(|problem| !(has_all_pods && room::is_over_quota(problem))));
-    let hold = state.hold.update(cluster, &rollout, &ledger, &reports);
-    // A broken pod is replaced even so, because the entries may fit once it serves again.
-    let is_held = hold.problem.is_some() && rollout.next().is_some_and(|pod| pod.ready);
-    let blocked = if is_held { None } else { evict_next(cluster, context, &rollout, &mut errors).await };
-    problems.extend(hold.problem);
     let facts = Facts {
         cluster,
         defaults: &context.defaults.cluster,
@@ -113,17 +107,18 @@ pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Acti
         statefulset: &statefulset,
         pods: &observed.pods,
         leftover: &observed.leftover,
-        outdated: rollout.outdated().count(),
-        blocked: blocked.as_deref(),
+        outdated: rollout.outdated,
+        blocked: rollout.blocked.as_deref(),
         endpoints: &observed.endpoints,
-        ledger: &ledger,
-        settlement: &settlement,
+        ledger,
+        settlement,
         reports: &reports,
         guarded: &roster.guarded,
+        peers,
         problems: &problems,
         pending: &pending,
         certificates: &certificates,
-        deferred: spec.deferred(&ledger),
+        deferred: spec.deferred(ledger),
         spec_errors: spec.errors(),
         now,
     };
@@ -131,10 +126,15 @@ pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Acti
     let written = errors.keep_error(write_status(cluster, context, &status::status(&facts)).await);
 
     let waited = state.update_waiting(!facts.is_done(), cluster.metadata.generation, Instant::now());
-    let handover = state.scale_down.update(&ledger, &reports, Instant::now());
+    let handover = state.scale_down.update(ledger, &reports, Instant::now());
     context.save_state(&key, state);
-    let timers =
-        [roster.recheck_after, settlement.recheck_after(), handover, surge_timer, hold.recheck_after];
+    let timers = [
+        roster.recheck_after,
+        settlement.recheck_after(),
+        peers.recheck_after,
+        handover,
+        rollout.recheck_after,
+    ];
     let ring_timer = timers.into_iter().flatten().min();
     errors.into_result(ring_timer)?;
     Ok(next_reconcile(cluster, waited, ring_timer, written))
@@ -145,6 +145,48 @@ fn set_metrics(context: &Context, key: &Key, facts: &Facts<'_>, state: &Reconcil
     let lifetimes = certificates::lifetimes(facts.cluster, state.credentials.as_ref());
     context.metrics.set_certificates(key, facts.certificates, &lifetimes);
     context.metrics.set_membership(key, &facts.ledger.snapshot, facts.unconverged(), facts.guarded.len());
+}
+
+/// A rollout after a step.
+struct RolloutStep {
+    /// The number of pods with an old template.
+    outdated: usize,
+    /// Why the next of them may not be evicted.
+    blocked: Option<String>,
+    problems: Vec<Problem>,
+    recheck_after: Option<Duration>,
+}
+
+/// Decides about the surge pod, and evicts the next outdated pod if that loses nothing. `missing` says why there are
+/// fewer pods than desired.
+async fn advance_rollout(
+    cluster: &CacheCluster,
+    context: &Context,
+    (pods, statefulset): (&[PodFacts], &StatefulSet),
+    (ring, reports): (&RingState, &HashMap<String, Report>),
+    missing: Option<Problem>,
+    state: &mut ReconcileState,
+    errors: &mut FirstError,
+) -> RolloutStep {
+    let waits = state.pinned.as_ref().and_then(PinnedDefaults::pods_wait);
+    let mut rollout = Rollout::of(cluster, pods, statefulset, (&ring.ledger, reports), waits)
+        .stopping_at(&ring.peers.not_working);
+    let surge_timer =
+        state.capacity.update(cluster, statefulset, &mut rollout, missing.as_slice(), Instant::now());
+    state.cpu_request.update(&context.recorder, cluster, &rollout).await;
+    // A quota that only leaves no room for a surge pod needs no action.
+    let has_all_pods = usize::try_from(cluster.spec.replicas).is_ok_and(|all| pods.len() >= all);
+    let missing = missing.filter(|problem| !(has_all_pods && room::is_over_quota(problem)));
+    let hold = state.hold.update(cluster, &rollout, &ring.ledger, reports);
+    // A broken pod is replaced even so, because the entries may fit once it serves again.
+    let is_held = hold.problem.is_some() && rollout.next().is_some_and(|pod| pod.ready);
+    let blocked = if is_held { None } else { evict_next(cluster, context, &rollout, errors).await };
+    RolloutStep {
+        outdated: rollout.outdated().count(),
+        blocked,
+        problems: missing.into_iter().chain(hold.problem).collect(),
+        recheck_after: surge_timer.into_iter().chain(hold.recheck_after).min(),
+    }
 }
 
 /// Evicts the next outdated pod, unless the cluster is paused. Returns why it cannot be evicted.
@@ -253,10 +295,11 @@ struct RingState {
     ledger: Ledger,
     roster: Roster,
     settlement: Settlement,
+    peers: PeerCheckOutcome,
 }
 
-/// Updates the ring: checks what has settled, computes the roster, writes the ledger if it has changed, and pushes it
-/// to the nodes.
+/// Updates the ring: checks that the nodes reach each other and what has settled, computes the roster, writes the
+/// ledger if it has changed, and pushes it to the nodes.
 async fn update_ring(
     cluster: &CacheCluster,
     context: &Context,
@@ -284,6 +327,14 @@ async fn update_ring(
     let ledger = recovered.as_ref().or(ledger);
     // Read only now, because waiting for the nodes takes time.
     let now = Instant::now();
+    let peers = state.peer_check.update(&PeerCheckInput {
+        now,
+        ledger,
+        endpoints: &observed.endpoints,
+        reports,
+        limit: peers::hold_limit(cluster),
+        is_reported: peers::is_reported(cluster),
+    });
     let seen = StepInput {
         now,
         cluster_uid: uid,
@@ -292,6 +343,7 @@ async fn update_ring(
         endpoints: &observed.endpoints,
         reports,
         alive: &observed.alive,
+        held: &peers.held,
         replicas,
         // No pod terminates while paused, and with zero replicas there is no node to hand off to.
         staying: if cluster.spec.is_paused() || replicas == 0 { usize::MAX } else { replicas },
@@ -324,9 +376,11 @@ async fn update_ring(
     let settlement = state.settling.update(&input);
     warn_if_blocked(cluster, &ledger, &roster);
     let key = ObjectRef::from_obj(cluster);
-    context.push.publish(&key, versioned_snapshot(&ledger), targets);
+    let snapshot =
+        VersionedSnapshot { version: ledger.version(), signed: ledger.to_wire(), held: peers.held.clone() };
+    context.push.publish(&key, snapshot, targets);
     context.save_state(&key, state.clone());
-    Ok(RingState { ledger, roster, settlement })
+    Ok(RingState { ledger, roster, settlement, peers })
 }
 
 /// Adds the CA's signature, if there is a CA.
@@ -379,10 +433,6 @@ async fn stop_if_deposed(
     state.written = None;
     context.save_state(&ObjectRef::from_obj(cluster), state.clone());
     Error::Overwritten
-}
-
-fn versioned_snapshot(ledger: &Ledger) -> VersionedSnapshot {
-    VersionedSnapshot { version: ledger.version(), signed: ledger.to_wire() }
 }
 
 /// The nodes that get the ledger: all with an address, also leaving ones, which hand off to the members in it.

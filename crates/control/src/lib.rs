@@ -10,6 +10,7 @@
 //! Decisions:
 //!
 //! * [`roster`]: the members of the ring and their states.
+//! * [`peer_check`]: whether nodes reach each other, and which new ones must wait until they do.
 //! * [`ledger`]: the next membership and configuration, and when a membership has settled.
 //! * [`configuration`]: converts the settings of a spec to the node configuration, and back.
 //! * [`secrets`]: the Secret values that nodes need for databases and loaders.
@@ -25,10 +26,12 @@ pub mod configuration;
 pub mod endpoint;
 #[cfg(test)]
 mod examples;
+mod expiry;
 pub mod fit;
 pub mod handoff;
 pub mod leader;
 pub mod ledger;
+pub mod peer_check;
 pub mod quiescence;
 pub mod report;
 pub mod roster;

@@ -3,7 +3,7 @@
 use std::collections::{BTreeMap, HashMap};
 use std::sync::Arc;
 
-use groupcache_proto::cluster::HandoffProgress;
+use groupcache_proto::cluster::{Connectivity, HandoffProgress};
 use groupcache_proto::inspect::KeyValueGroup;
 use groupcache_ring::Version;
 use parking_lot::Mutex;
@@ -19,6 +19,8 @@ pub struct Report {
     pub unreachable: Option<String>,
     /// The fingerprints of its certificate and of the CAs that it trusts.
     pub fingerprints: Option<(String, String)>,
+    /// Its read lease, and the members that it has reached. `None` from a release before 0.7.
+    pub connectivity: Option<Connectivity>,
     /// Whether it is receiving a handoff from previous owners.
     pub taking_over: bool,
     /// How far its latest handoff has come.

@@ -1,8 +1,8 @@
 //! Computes the members of the ring from the endpoints, the previous members and the nodes' reports.
 //!
 //! A pod is Joining as soon as it has an address. It becomes Active, ready or not, once a membership that lists it as
-//! Joining has settled and it has acknowledged the latest version. It is Draining when it is terminating, is an
-//! excess pod, or its process is shutting down. It is removed when it is gone.
+//! Joining has settled and it has acknowledged the latest version, unless it is [held](crate::peer_check). It is
+//! Draining when it is terminating, is an excess pod, or its process is shutting down. It is removed when it is gone.
 //!
 //! A member that is not ready keeps its keys for [`HOLD_DOWN`], so that a brief stall does not trigger rebalancing. If
 //! more than half of the Active members would be lost at once, the endpoints may be wrong, so a guard keeps them for
@@ -19,6 +19,7 @@ use tokio::time::Instant;
 
 use crate::endpoint;
 use crate::endpoint::Endpoint;
+use crate::expiry::NextExpiry;
 use crate::report::Report;
 use crate::roster::hold_down::{HOLD_DOWN, HoldDown};
 
@@ -52,6 +53,8 @@ pub struct RosterInput<'a> {
     pub version: Version,
     /// The uids of the Joining and Draining pods that every acting node knows. Only these may become owners.
     pub known_joining: &'a HashSet<String>,
+    /// The uids of the pods that may not become owners, because they do not reach their peers.
+    pub held: &'a HashSet<String>,
     /// Every endpoint, from an up-to-date list.
     pub endpoints: &'a [Endpoint],
     /// The last report of each node, by pod uid.
@@ -169,7 +172,7 @@ fn may_own(
     expiry: &mut NextExpiry,
 ) -> bool {
     let uid = &endpoint.pod_uid;
-    if !input.known_joining.contains(uid) || !input.is_up_to_date(uid) {
+    if !input.known_joining.contains(uid) || !input.is_up_to_date(uid) || input.held.contains(uid) {
         return false;
     }
     if endpoint.serving {
@@ -317,31 +320,6 @@ impl RosterTimers {
     /// Removes pods that do not exist any more.
     fn retain(&mut self, present: &HashSet<&str>) {
         self.hold_downs.retain(|uid, _| present.contains(uid.as_str()));
-    }
-}
-
-/// Checks timers against the current time, and tracks the one that expires next.
-struct NextExpiry {
-    now: Instant,
-    nearest: Option<Instant>,
-}
-
-impl NextExpiry {
-    fn new(now: Instant) -> Self {
-        NextExpiry { now, nearest: None }
-    }
-
-    /// Whether a timer that expires at `end` is still running.
-    fn is_running(&mut self, end: Instant) -> bool {
-        let is_running = end > self.now;
-        if is_running {
-            self.nearest = Some(self.nearest.map_or(end, |nearest| nearest.min(end)));
-        }
-        is_running
-    }
-
-    fn nearest(&self) -> Option<Duration> {
-        self.nearest.map(|end| end.duration_since(self.now))
     }
 }
 

@@ -30,6 +30,8 @@ pub struct StepInput<'a> {
     pub reports: &'a HashMap<String, Report>,
     /// The uids of all existing pods and endpoints.
     pub alive: &'a HashSet<String>,
+    /// The uids of the pods that may not become owners; see [`peer_check`](crate::peer_check).
+    pub held: &'a HashSet<String>,
     /// The desired number of members.
     pub replicas: usize,
     /// Pods with this ordinal or higher are excess pods: they drain and hand off their entries before they stop.
@@ -81,6 +83,7 @@ pub fn step(
         before: &before,
         version: ledger.map(Ledger::version).unwrap_or_default(),
         known_joining: &known_joining,
+        held: seen.held,
         endpoints,
         reports,
         replicas: seen.replicas,

@@ -28,6 +28,7 @@ use crate::join::leader::Leader;
 use crate::long_poll;
 use crate::member_lists::MemberLists;
 use crate::membership::{Membership, Outcome, ThisProcess};
+use crate::peer_probes::PeerProbes;
 use crate::peers::{PeerVersion, TonicPeers};
 use crate::program::Program;
 use crate::replicas;
@@ -68,6 +69,8 @@ pub struct NodeControl {
     leader: Option<Arc<Leader>>,
     /// Only with a static member list.
     lists: OnceLock<MemberLists>,
+    /// Absent in simulated nodes.
+    probes: Option<Arc<PeerProbes>>,
 }
 
 impl fmt::Debug for NodeControl {
@@ -107,7 +110,14 @@ impl NodeControl {
             groups,
             leader: None,
             lists: OnceLock::new(),
+            probes: None,
         }
+    }
+
+    /// Adds the probes that an operator may ask for.
+    pub(crate) fn with_probes(mut self, probes: Arc<PeerProbes>) -> Self {
+        self.probes = Some(probes);
+        self
     }
 
     /// Adds the leader for `--join`. `draining` is shared with it.
@@ -232,12 +242,16 @@ impl NodeControl {
     }
 
     /// Offers a pushed snapshot to the membership, and builds the response.
-    fn handle_push(&self, request: ApplyRequest) -> ApplyResponse {
-        let outcome = match (self.target_mismatch(&request), request.snapshot) {
+    fn handle_push(&self, mut request: ApplyRequest) -> ApplyResponse {
+        let outcome = match (self.target_mismatch(&request), request.snapshot.take()) {
             (Some(error), _) => Outcome::Refused(vec![error]),
             (None, None) => Outcome::Refused(vec!["the snapshot is missing".to_owned()]),
             (None, Some(signed)) => self.membership.offer(signed),
         };
+        // A push with an older snapshot may come from a deposed operator.
+        if let (Outcome::Adopted | Outcome::Unchanged, Some(probes)) = (&outcome, &self.probes) {
+            probes.note_push(&request);
+        }
         match outcome {
             Outcome::Adopted => self.response(ApplyOutcome::Adopted, Vec::new()),
             Outcome::Unchanged => self.response(ApplyOutcome::Unchanged, Vec::new()),
@@ -269,6 +283,7 @@ impl NodeControl {
             handoff: Some(progress_to_wire(handoff::progress(&self.groups))),
             replicas: Some(replicas::report(self.name(), &self.groups, &self.groups.all())),
             features: FEATURES.map(i32::from).into(),
+            connectivity: self.probes.as_ref().and_then(|it| it.report(self.groups.leases().serves_now())),
             state: 0,
         };
         ApplyResponse { state: long_poll::state_hash(&response), ..response }

@@ -10,6 +10,7 @@ use std::time::Duration;
 use groupcache_group::groups::Groups;
 use groupcache_group::view::View;
 use groupcache_process::readiness::Condition;
+use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 /// Timeout, in staleness bounds. A new voter grants no leases for one bound; the rest allows for joining.
@@ -19,7 +20,8 @@ const MAX_BOUNDS: u32 = 3;
 const CHECK_INTERVAL: Duration = Duration::from_millis(20);
 
 /// Meets the condition once the node holds a lease and can vote, or after `MAX_BOUNDS` staleness bounds as a member.
-pub(crate) async fn wait(condition: Condition, groups: Arc<Groups>) {
+/// The time for which the operator holds the node does not count, because it cannot get a lease then.
+pub(crate) async fn wait(condition: Condition, groups: Arc<Groups>, is_held: watch::Receiver<bool>) {
     let mut adopted = groups.subscribe();
     while groups.view().is_none_or(|view| view.my_state().is_none()) {
         if adopted.changed().await.is_err() {
@@ -27,8 +29,11 @@ pub(crate) async fn wait(condition: Condition, groups: Arc<Groups>) {
         }
     }
     let leases = groups.leases();
-    let start = Instant::now();
+    let mut start = Instant::now();
     while !leases.serves_now() || is_starting_voter(&groups) {
+        if *is_held.borrow() {
+            start = Instant::now();
+        }
         if start.elapsed() >= leases.bound() * MAX_BOUNDS {
             if !leases.serves_now() {
                 tracing::warn!(
@@ -57,9 +62,34 @@ mod tests {
     use groupcache_group::leases::Leases;
     use groupcache_group::peer::NoPeers;
     use groupcache_process::readiness::Readiness;
+    use tokio::task::JoinHandle;
     use tokio::time::timeout;
 
     use super::*;
+
+    fn spawn_wait(
+        readiness: &Readiness,
+        groups: &Arc<Groups>,
+        is_held: &watch::Sender<bool>,
+    ) -> JoinHandle<()> {
+        tokio::spawn(wait(readiness.condition("grants", "none yet"), Arc::clone(groups), is_held.subscribe()))
+    }
+
+    /// Catches: a node that is ready the moment it is released, before it has had time to get a lease.
+    #[tokio::test(start_paused = true)]
+    async fn the_time_for_the_first_lease_starts_when_a_hold_ends() {
+        let groups = Arc::new(Groups::new(Arc::new(NoPeers), Leases::new(Clock::runtime())));
+        let readiness = Readiness::new();
+        let is_held = watch::Sender::new(true);
+        let waiting = spawn_wait(&readiness, &groups, &is_held);
+        groups.adopt(Arc::new(View::alone("a").unwrap()));
+        let longest = groups.leases().bound() * MAX_BOUNDS;
+        sleep(2 * longest).await;
+        is_held.send_replace(false);
+        timeout(longest - 2 * CHECK_INTERVAL, readiness.ready()).await.expect_err("no lease was granted");
+        timeout(4 * CHECK_INTERVAL, readiness.ready()).await.expect("it has waited long enough");
+        waiting.abort();
+    }
 
     /// Catches: a node that starts the timeout before it has a membership, and is ready before its first lease can
     /// arrive.
@@ -67,7 +97,7 @@ mod tests {
     async fn the_time_for_the_first_lease_starts_with_the_membership() {
         let groups = Arc::new(Groups::new(Arc::new(NoPeers), Leases::new(Clock::runtime())));
         let readiness = Readiness::new();
-        let waiting = tokio::spawn(wait(readiness.condition("grants", "none yet"), Arc::clone(&groups)));
+        let waiting = spawn_wait(&readiness, &groups, &watch::Sender::new(false));
         let longest = groups.leases().bound() * MAX_BOUNDS;
         sleep(2 * longest).await;
         groups.adopt(Arc::new(View::alone("a").unwrap()));
@@ -81,7 +111,7 @@ mod tests {
     async fn a_voter_with_a_lease_is_ready_only_when_it_renews_leases_itself() {
         let groups = Arc::new(Groups::new(Arc::new(NoPeers), Leases::new(Clock::runtime())));
         let readiness = Readiness::new();
-        let waiting = tokio::spawn(wait(readiness.condition("grants", "none yet"), Arc::clone(&groups)));
+        let waiting = spawn_wait(&readiness, &groups, &watch::Sender::new(false));
         groups.adopt(Arc::new(View::alone("a").unwrap()));
         let leases = groups.leases();
         let bound = groups.leases().bound();

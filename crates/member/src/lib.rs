@@ -18,7 +18,7 @@
 //! * [`metrics`]: the member's counters. [`group_metrics`]: values read from its groups at scrape time.
 //! * [`replicas`]: the report on its key-value groups.
 //! * `first_lease` and `key_value_readiness`: delay readiness until the node holds a read lease and its key-value
-//!   groups are in sync.
+//!   groups are in sync. `peer_probes`: tells the operator which members the node can connect to.
 //!
 //! A member does not talk to Kubernetes: the operator pushes memberships to it. Its connections are handled by
 //! `groupcache-ports`.
@@ -42,6 +42,7 @@ pub mod membership;
 pub mod memory;
 pub mod metrics;
 pub mod parts;
+mod peer_probes;
 pub mod peers;
 mod pool_loan;
 pub mod program;

@@ -11,7 +11,7 @@ use tokio::time::{Instant, sleep, timeout_at};
 /// The longest delay of a response.
 const MAX_WAIT: Duration = Duration::from_secs(60);
 
-/// Polling interval for state that changes without an event: certificates, Secrets, loaders, handoffs and draining.
+/// Polling interval for state that changes without an event: certificates, Secrets, loaders, handoffs and probes.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 
 /// The time for which a request allows the response to be delayed.
@@ -19,7 +19,7 @@ pub(crate) fn requested_wait(millis: u32) -> Duration {
     Duration::from_millis(millis.into()).min(MAX_WAIT)
 }
 
-/// Hashes the state in a response, without the messages of failing loaders, which may differ each time.
+/// Hashes the state in a response, without the messages of failing loaders and probes, which may differ each time.
 pub(crate) fn state_hash(answer: &ApplyResponse) -> u64 {
     let mut hasher = DefaultHasher::new();
     let version = answer.version.map(|version| (version.epoch, version.sequence));
@@ -27,6 +27,7 @@ pub(crate) fn state_hash(answer: &ApplyResponse) -> u64 {
     (answer.taking_over, answer.draining, &answer.secrets).hash(&mut hasher);
     answer.handoff.map(|handoff| handoff.percent).hash(&mut hasher);
     answer.replicas.as_ref().map(|replicas| &replicas.groups).hash(&mut hasher);
+    answer.connectivity.as_ref().map(|it| (it.has_lease, &it.reached, it.held)).hash(&mut hasher);
     for loader in &answer.loaders {
         (&loader.group, &loader.loader, loader.reach, &loader.findings).hash(&mut hasher);
     }

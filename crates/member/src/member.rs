@@ -29,6 +29,7 @@ use crate::membership::file::SnapshotFile;
 use crate::membership::{AdoptedSnapshot, Membership, Outcome};
 use crate::metrics::MemberMetrics;
 use crate::parts::{self, Parts, ProcessIdentity};
+use crate::peer_probes;
 use crate::program::Program;
 use groupcache_ports::accepting::Acceptor;
 use groupcache_ports::listener::Limits;
@@ -129,6 +130,8 @@ impl Member {
             readiness.condition("grants", "no read lease yet: it follows shortly after the membership");
         let agrees = readiness.condition("agreement", "starting");
         agrees.met();
+        let reaches_peers = readiness.condition("peers", "starting");
+        reaches_peers.met();
 
         let mut background = JoinSet::new();
         let identity = ProcessIdentity::new(config, address).await?;
@@ -156,7 +159,8 @@ impl Member {
         background.spawn(control_thread::isolate(renewals));
         background.spawn(predecessor::rule_out(Arc::clone(&parts.groups)));
         background.spawn(Arc::clone(parts.groups.pool()).balance_forever());
-        background.spawn(first_lease::wait(has_lease, Arc::clone(&parts.groups)));
+        background.spawn(first_lease::wait(has_lease, Arc::clone(&parts.groups), parts.probes.is_held()));
+        background.spawn(peer_probes::update_readiness(reaches_peers, parts.probes.is_held()));
         background.spawn(key_value_readiness::update_readiness(readiness, Arc::clone(&parts.groups)));
         if let (Some(folder), Some(reloader)) = (&config.tls_dir, parts.certificates.clone()) {
             background.spawn(reloader.follow(folder.clone(), groupcache_tls::mounted::LOOK));

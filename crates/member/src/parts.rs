@@ -22,6 +22,7 @@ use crate::join::leader::LocalStatus;
 use crate::membership::{Install, Membership, ThisProcess};
 use crate::memory::Memory;
 use crate::metrics::MemberMetrics;
+use crate::peer_probes::PeerProbes;
 use crate::peers::{PeerVersion, TonicPeers};
 use crate::pool_loan;
 use crate::program::Program;
@@ -54,6 +55,7 @@ pub struct Parts {
     pub metrics: MemberMetrics,
     /// Statistics of the gossip; `None` without `--join`.
     pub gossip: Option<GossipStats>,
+    pub(crate) probes: Arc<PeerProbes>,
 }
 
 impl Parts {
@@ -155,6 +157,9 @@ pub(crate) fn build(
         program,
         Arc::clone(&groups),
     );
+    let probes = Arc::<PeerProbes>::default();
+    background.spawn(Arc::clone(&probes).run(Arc::clone(&membership), Arc::clone(&peers)));
+    let control = control.with_probes(Arc::clone(&probes));
     let (control, gossip) = match pending_join {
         Some(pending_join) => {
             start_gossip(config, pending_join, control, peers, (&membership, &groups), background)
@@ -169,6 +174,7 @@ pub(crate) fn build(
         certificates,
         metrics,
         gossip: gossip.as_ref().map(Gossip::stats),
+        probes,
     };
     (parts, gossip, versions)
 }

@@ -10,6 +10,7 @@ mod live_configuration;
 mod mass_not_ready;
 mod operator_metrics;
 mod own_loader;
+mod peers_unreachable;
 mod plugin;
 mod ready;
 mod refused_objects;

@@ -232,6 +232,7 @@ impl Ring {
             endpoints: &endpoints,
             reports: &self.reports,
             alive: &alive,
+            held: &HashSet::new(),
             replicas,
             staying: if replicas == 0 { usize::MAX } else { replicas },
             third_owner_early: false,

@@ -2,6 +2,8 @@
 
 #![allow(clippy::unwrap_used, reason = "a test should stop at the first unexpected result")]
 
+#[cfg(all(target_os = "linux", target_env = "gnu"))]
+mod allocator;
 mod answers;
 mod attempts;
 mod authority;
@@ -53,6 +55,7 @@ mod only_if_cached;
 mod open_files;
 mod overload;
 mod owner_headers;
+mod peer_probes;
 mod ranges;
 mod redis;
 mod redis_commands;

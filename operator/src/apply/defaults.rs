@@ -12,6 +12,7 @@ use kube::runtime::reflector::ObjectRef;
 
 use crate::context::Context;
 use crate::decide::canary::{self, CanaryDecision, Candidate};
+use crate::decide::peers;
 use crate::decide::pinned::PinnedDefaults;
 use crate::decide::plan::Defaults;
 use crate::names;
@@ -127,7 +128,7 @@ fn candidate(cluster: &CacheCluster, present: &StatefulSet) -> Candidate {
         defaults: annotation(present, DEFAULTS).map(str::to_owned),
         canary_since: annotation(present, CANARY_SINCE).and_then(|since| since.parse().ok()),
         replicas: replicas(present),
-        ready: is_ready(present),
+        ready: is_ready(present) && !peers::is_reported(cluster),
         updated: is_updated(present),
         failure: degraded.next().map(|failure| failure.reason.clone()),
     }

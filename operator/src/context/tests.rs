@@ -65,7 +65,8 @@ async fn a_new_cluster_with_an_old_name_starts_without_state() {
     context.save_state(&key, state);
     let target =
         Target { name: "c-0".into(), pod_uid: "p".into(), address: "127.0.0.1:1".into(), reloader: None };
-    let snapshot = VersionedSnapshot { version: Version::new(1, 1), signed: SignedSnapshot::default() };
+    let snapshot =
+        VersionedSnapshot { version: Version::new(1, 1), signed: SignedSnapshot::default(), held: [].into() };
     context.push.publish(&key, snapshot, vec![target]);
     assert!(context.push.reports(&key).update("p", |report| report.unreachable = Some("gone".into())));
 

@@ -5,12 +5,14 @@
 
 use jiff::{SignedDuration, Timestamp};
 
-use crate::observe::pods::{CONTAINER_FAILED, CRASHING, IMAGE_PULL_FAILED, NOT_READY, OUT_OF_MEMORY};
+use crate::observe::pods::{
+    CONTAINER_FAILED, CRASHING, IMAGE_PULL_FAILED, NOT_READY, OUT_OF_MEMORY, PEERS_UNREACHABLE,
+};
 
 /// Degraded reasons that the defaults may cause. The canary blocks the other clusters for as long as it has one of
 /// them.
-const CAUSED_BY_DEFAULTS: [&str; 5] =
-    [IMAGE_PULL_FAILED, CRASHING, CONTAINER_FAILED, NOT_READY, OUT_OF_MEMORY];
+const CAUSED_BY_DEFAULTS: [&str; 6] =
+    [IMAGE_PULL_FAILED, CRASHING, CONTAINER_FAILED, NOT_READY, OUT_OF_MEMORY, PEERS_UNREACHABLE];
 /// How long a canary without such a failure blocks the others. It may be large, or its disruption budgets may forbid
 /// all evictions. After this, another canary starts too.
 const CANARY_TIMEOUT: SignedDuration = SignedDuration::from_mins(10);
@@ -37,7 +39,7 @@ pub struct Candidate {
     pub canary_since: Option<Timestamp>,
     /// The number of its pods.
     pub replicas: i32,
-    /// Whether all of them are ready.
+    /// Whether all of them are ready, and reach each other.
     pub ready: bool,
     /// Whether all of them have the current template.
     pub updated: bool,
@@ -143,7 +145,7 @@ mod tests {
     /// Catches: a wrong tag that every cluster tries in turn.
     #[test]
     fn defaults_that_do_not_run_stay_in_one_cluster() {
-        for failure in [IMAGE_PULL_FAILED, CRASHING, NOT_READY] {
+        for failure in [IMAGE_PULL_FAILED, CRASHING, NOT_READY, PEERS_UNREACHABLE] {
             let clusters = [canary("a", 600, Some(failure)), cluster("b")];
             assert_eq!(decisions(&clusters), ["b: a serves with them"], "{failure}");
         }

@@ -24,6 +24,8 @@ pub struct Capacity {
     surge: Option<Surge>,
     /// Since when a pod has been missing or unschedulable during the surge.
     short_since: Option<Instant>,
+    /// The generation of the spec that this wait is for.
+    generation: Option<i64>,
     /// Whether a pod is broken during the surge.
     is_surge_stuck: bool,
 }
@@ -60,6 +62,11 @@ impl Capacity {
             self.room.update(rollout, statefulset, problems);
         }
         rollout.without_room = self.room.pods_without();
+        if self.generation != cluster.metadata.generation {
+            // The new spec may need less room.
+            self.generation = cluster.metadata.generation;
+            self.short_since = None;
+        }
         let shortage = shortage(rollout, problems).filter(|_| current == Surge::Added);
         self.short_since = shortage.as_ref().map(|_| self.short_since.unwrap_or(now));
         let left = self.short_since.map(|since| (since + SURGE_TIMEOUT).duration_since(now));

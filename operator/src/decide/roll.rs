@@ -22,7 +22,7 @@ pub struct Rollout<'a> {
     pub update_revision: Option<&'a str>,
     /// The desired number of pods, including a surge pod.
     pub replicas: usize,
-    /// Whether all nodes agree on the ring, and none is joining, leaving or in a handoff.
+    /// Whether all nodes agree on the ring, none is joining, leaving or in a handoff, and the new ones work.
     pub at_rest: bool,
     /// The uids of nodes that reject the current membership.
     pub rejecting: HashSet<&'a str>,
@@ -67,6 +67,13 @@ impl<'a> Rollout<'a> {
             is_resizing: false,
             without_room: 0,
         }
+    }
+
+    /// Stops the rollout while a pod with the newest template is one of these, given by uid.
+    #[must_use]
+    pub fn stopping_at(mut self, not_working: &HashSet<String>) -> Self {
+        self.at_rest = self.at_rest && !self.updated().any(|pod| not_working.contains(&pod.uid));
+        self
     }
 
     /// The pods with an old template.

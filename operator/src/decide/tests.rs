@@ -1,17 +1,21 @@
 //! Runs the operator's decisions against a model of Kubernetes and the nodes, and checks that every cluster heals.
 //!
-//! Time advances in steps of a second. The nodes have a key-value group, which makes readiness depend on the most: a
-//! node is ready once it has been an owner for a while, and only while a majority of the voters run.
+//! Time advances in steps of a second. By default the nodes have a key-value group, which makes readiness depend on the
+//! most: a node is ready once it has been an owner for a while, and only while it reaches a majority of the voters.
 
-use std::collections::{BTreeMap, HashMap};
+mod peers;
+
+use std::collections::{BTreeMap, BTreeSet, HashMap};
 use std::time::Duration;
 
 use groupcache_control::endpoint::Endpoint;
 use groupcache_control::ledger::{Ledger, ObservedVersions};
+use groupcache_control::peer_check::{Health, PeerCheckInput, PeerCheckOutcome};
 use groupcache_control::quiescence::is_quiescent;
 use groupcache_control::report::{self, Applied, Report};
 use groupcache_control::step::{StepInput, step};
 use groupcache_crds::CacheCluster;
+use groupcache_proto::cluster::Connectivity;
 use groupcache_ring::State;
 use k8s_openapi::api::apps::v1::StatefulSet;
 use rand::rngs::StdRng;
@@ -20,6 +24,7 @@ use serde_json::json;
 use tokio::time::Instant;
 
 use crate::context::ReconcileState;
+use crate::decide::peers::hold_limit;
 use crate::decide::plan::disruption;
 use crate::decide::roll::Rollout;
 use crate::decide::surge::Surge;
@@ -27,6 +32,17 @@ use crate::observe::pods::{CRASHING, IMAGE_PULL_FAILED, OBJECT_REFUSED, PodFacts
 
 /// The seconds from an eviction until the pod is gone.
 const TERMINATION: u64 = 5;
+/// The seconds after which a node without key-value groups is ready without a lease.
+const FIRST_LEASE_TIMEOUT: u64 = 15;
+
+/// Which new connections between a pod and other nodes the network drops. Open ones go on.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Denied {
+    #[default]
+    Nothing,
+    Egress,
+    Ingress,
+}
 
 /// What the pods of a template do.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -37,6 +53,8 @@ enum Image {
     Crashing,
     /// The node answers the operator, but reaches no peer.
     Isolated,
+    /// The node reaches its peers, but gets no lease.
+    WithoutLease,
 }
 
 const BAD_IMAGES: [Image; 3] = [Image::Missing, Image::Crashing, Image::Isolated];
@@ -56,6 +74,30 @@ struct Pod {
     ends: Option<u64>,
     /// For how many seconds its process has been able to copy entries.
     copied: u64,
+    /// Distinguishes the boot ids of pods.
+    number: u64,
+    denied: Denied,
+    /// Whether it runs a release that neither probes nor can be held.
+    is_older: bool,
+    /// The boot ids of the processes to which its process has a connection.
+    reached: BTreeSet<u64>,
+    /// For how many seconds its process has waited for its first lease.
+    waited: u64,
+    is_ready: bool,
+}
+
+impl Pod {
+    fn boot(&self) -> u64 {
+        self.number * 1_000_000 + self.starts
+    }
+
+    fn can_connect(&self) -> bool {
+        self.image != Image::Isolated && self.denied != Denied::Egress
+    }
+
+    fn accepts_connections(&self) -> bool {
+        self.image != Image::Isolated && self.denied != Denied::Ingress
+    }
 }
 
 struct World {
@@ -69,7 +111,11 @@ struct World {
     room: u64,
     /// Whether the scheduler enforces `room`, instead of a quota.
     hosts_are_full: bool,
-    /// The seconds that a node needs to copy its entries.
+    /// What the network denies to new pods.
+    denied: Denied,
+    /// Whether new pods run an older release.
+    is_older: bool,
+    /// The seconds that a node needs to copy its entries; 0 without a key-value group.
     copy_time: u64,
     /// The replicas of the StatefulSet.
     present: i32,
@@ -79,12 +125,19 @@ struct World {
     ledger: Option<Ledger>,
     reports: HashMap<String, Report>,
     state: ReconcileState,
+    peers: PeerCheckOutcome,
 }
 
 impl World {
     /// A healthy cluster of three pods with 100 bytes each.
     fn new(copy_time: u64) -> Self {
-        let mut world = World {
+        let mut world = World::without_pods(copy_time);
+        assert!(world.heals_within(1000));
+        world
+    }
+
+    fn without_pods(copy_time: u64) -> Self {
+        World {
             began: Instant::now(),
             now: 0,
             cluster: CacheCluster::new("c", serde_json::from_str("{}").expect("a spec")),
@@ -100,9 +153,10 @@ impl World {
             ledger: None,
             reports: HashMap::new(),
             state: ReconcileState::default(),
-        };
-        assert!(world.heals_within(1000));
-        world
+            peers: PeerCheckOutcome::default(),
+            denied: Denied::Nothing,
+            is_older: false,
+        }
     }
 
     fn replicas(&self) -> usize {
@@ -114,7 +168,7 @@ impl World {
     }
 
     fn runs(&self, pod: &Pod) -> bool {
-        !pod.is_pending && pod.starts <= self.now && matches!(pod.image, Image::Good | Image::Isolated)
+        !pod.is_pending && pod.starts <= self.now && !matches!(pod.image, Image::Missing | Image::Crashing)
     }
 
     fn resize(&mut self, memory: u64) {
@@ -126,6 +180,7 @@ impl World {
         (0..seconds).any(|_| {
             self.tick();
             self.surge == Surge::Idle
+                && self.peers.health == Health::Working
                 && self.ready() == self.replicas()
                 && self.pods.len() == self.replicas()
                 && self.pods.values().all(|pod| pod.revision == self.revision && pod.image == self.image)
@@ -169,6 +224,9 @@ impl World {
                 image: self.image,
                 last_ready: now,
                 is_pending: true,
+                number: now * 10 + ordinal as u64,
+                denied: self.denied,
+                is_older: self.is_older,
                 ..Pod::default()
             };
             let pod = self.pods.entry(ordinal).or_insert(new);
@@ -182,28 +240,54 @@ impl World {
 
     fn run_nodes(&mut self) {
         let Some(ledger) = &self.ledger else { return };
-        let running: Vec<String> =
-            self.pods.values().filter(|pod| self.runs(pod)).map(|pod| pod.uid.clone()).collect();
-        let connected = self.pods.values().filter(|pod| self.runs(pod) && pod.image == Image::Good);
-        let connected: Vec<String> = connected.map(|pod| pod.uid.clone()).collect();
-        let members =
-            || ledger.snapshot.members().iter().filter(|member| connected.contains(&member.pod_uid));
-        let voters = ledger.snapshot.voters();
-        let has_lease = members().filter(|member| voters.contains(&member.name)).count() * 2 > voters.len();
+        let state =
+            |pod: &Pod| ledger.snapshot.members().iter().find(|m| m.pod_uid == pod.uid).map(|m| m.state);
+        let mut running = BTreeSet::new();
+        let mut accepting = BTreeSet::new();
+        let mut voters = Vec::new();
+        for (ordinal, pod) in self.pods.iter().filter(|(_, pod)| self.runs(pod)) {
+            running.insert(pod.boot());
+            accepting.extend((state(pod).is_some() && pod.accepts_connections()).then_some(pod.boot()));
+            let is_voter = state(pod).is_some() && ledger.snapshot.voters().contains(&format!("c-{ordinal}"));
+            voters.extend(is_voter.then_some(pod.boot()));
+        }
         self.reports.retain(|uid, _| self.pods.values().any(|pod| pod.uid == *uid));
         for pod in self.pods.values_mut() {
-            let has_keys =
-                members().any(|member| member.pod_uid == pod.uid && member.state != State::Joining);
-            pod.copied = if has_keys && has_lease { pod.copied + 1 } else { 0 };
-            if pod.copied >= self.copy_time {
+            let report = self.reports.entry(pod.uid.clone()).or_default();
+            let boot = pod.boot();
+            if !running.contains(&boot) {
+                report.unreachable = Some("refused".to_owned());
+                pod.reached.clear();
+                pod.copied = 0;
+                pod.waited = 0;
+                pod.is_ready = false;
+                continue;
+            }
+            if pod.can_connect() {
+                pod.reached.extend(accepting.iter().filter(|other| **other != boot));
+            }
+            let renewals =
+                voters.iter().filter(|voter| **voter == boot || pod.reached.contains(voter)).count();
+            let has_keys = state(pod).is_some_and(|state| state != State::Joining);
+            let has_majority = renewals * 2 > ledger.snapshot.voters().len();
+            let has_lease = has_keys && has_majority && pod.image != Image::WithoutLease;
+            let held = self.peers.held.contains(&pod.uid) && !pod.is_older;
+            pod.copied = if has_lease && pod.image == Image::Good { pod.copied + 1 } else { 0 };
+            if has_lease {
+                pod.waited = FIRST_LEASE_TIMEOUT;
+            } else if pod.waited < FIRST_LEASE_TIMEOUT {
+                pod.waited = if held { 0 } else { pod.waited + 1 };
+            }
+            pod.is_ready = !held && pod.waited >= FIRST_LEASE_TIMEOUT && pod.copied >= self.copy_time;
+            if pod.is_ready {
                 pod.last_ready = self.now;
             }
-            let report = self.reports.entry(pod.uid.clone()).or_default();
-            report.unreachable = (!running.contains(&pod.uid)).then(|| "refused".to_owned());
-            if report.unreachable.is_none() {
-                report.applied = Some(Applied { version: ledger.version(), ring_hash: 0, boot: pod.starts });
-                report.taking_over = pod.copied < self.copy_time;
-            }
+            let reached = pod.reached.iter().copied().collect();
+            let connectivity = Connectivity { has_lease, reached, held, ..Connectivity::default() };
+            report.unreachable = None;
+            report.applied = Some(Applied { version: ledger.version(), ring_hash: 0, boot });
+            report.taking_over = pod.copied < self.copy_time;
+            report.connectivity = (!pod.is_older).then_some(connectivity);
         }
     }
 
@@ -213,7 +297,7 @@ impl World {
             name: format!("c-{ordinal}"),
             uid: pod.uid.clone(),
             revision: format!("{} {:?}", pod.revision, pod.image),
-            ready: pod.copied >= self.copy_time,
+            ready: pod.is_ready,
             stuck: self.now >= pod.last_ready + 60,
             terminating: pod.ends.is_some(),
             stray: false,
@@ -224,7 +308,7 @@ impl World {
                 _ if pod.is_pending => Some(no_host()),
                 Image::Missing => Some(Problem { reason: IMAGE_PULL_FAILED, text: String::new() }),
                 Image::Crashing => Some(Problem { reason: CRASHING, text: String::new() }),
-                Image::Good | Image::Isolated => None,
+                Image::Good | Image::Isolated | Image::WithoutLease => None,
             },
         };
         self.pods.iter().map(facts).collect()
@@ -246,6 +330,14 @@ impl World {
         let endpoints: Vec<Endpoint> = pods.iter().filter(has_address).map(endpoint).collect();
         let reported = report::highest(&self.reports);
         let written = self.state.written;
+        self.peers = self.state.peer_check.update(&PeerCheckInput {
+            now,
+            ledger: self.ledger.as_ref(),
+            endpoints: &endpoints,
+            reports: &self.reports,
+            limit: hold_limit(&self.cluster),
+            is_reported: matches!(self.peers.health, Health::Failed(_)),
+        });
         let input = StepInput {
             now,
             cluster_uid: "uid".into(),
@@ -254,6 +346,7 @@ impl World {
             endpoints: &endpoints,
             reports: &self.reports,
             alive: &pods.iter().map(|pod| pod.uid.clone()).collect(),
+            held: &self.peers.held,
             replicas: self.replicas(),
             staying: if self.replicas() == 0 { usize::MAX } else { self.replicas() },
             third_owner_early: false,
@@ -284,7 +377,8 @@ impl World {
         let statefulset = self.statefulset();
         let pods = self.facts();
         let ledger = self.ledger.as_ref().expect("a ledger");
-        let mut rollout = Rollout::of(&self.cluster, &pods, &statefulset, (ledger, &self.reports), None);
+        let mut rollout = Rollout::of(&self.cluster, &pods, &statefulset, (ledger, &self.reports), None)
+            .stopping_at(&self.peers.not_working);
         let now = self.began + Duration::from_secs(self.now);
         self.state.capacity.update(&self.cluster, &statefulset, &mut rollout, problems, now);
         let Some(next) = rollout.next().filter(|next| !next.ready || self.budget_allows()) else { return };

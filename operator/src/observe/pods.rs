@@ -81,6 +81,8 @@ pub const UNSCHEDULABLE: &str = "Unschedulable";
 pub const CONTAINER_FAILED: &str = "ContainerFailed";
 /// The pod has not been ready for a while, without a known cause.
 pub const NOT_READY: &str = "NotReady";
+/// Nodes do not reach each other, or have no read lease.
+pub const PEERS_UNREACHABLE: &str = "PeersUnreachable";
 /// The pod still exists a while after its grace period.
 pub const STUCK_TERMINATING: &str = "StuckTerminating";
 /// The other pods have no room for entries that must not be evicted.

@@ -117,6 +117,8 @@ impl Task {
             expected_pod_uid: self.target.pod_uid.clone(),
             wait_ms: u32::try_from(wait.as_millis()).unwrap_or_default(),
             known_state: long_poll.map(|long_poll| long_poll.state).unwrap_or_default(),
+            probe_peers: true,
+            held: snapshot.held.contains(&self.target.pod_uid),
         };
         let limit = ANSWER_TIMEOUT + wait;
         let answer = match tokio::time::timeout(limit, client.apply(request)).await {
@@ -202,6 +204,10 @@ fn update_report(report: &mut Report, snapshot: &VersionedSnapshot, answer: Resu
         boot: answer.boot,
     });
     report.fingerprints = Some((answer.certificate.clone(), answer.authorities.clone()));
+    report.connectivity = answer.connectivity.take();
+    if let Some(connectivity) = &mut report.connectivity {
+        connectivity.probe_error = truncate(&connectivity.probe_error);
+    }
     report.taking_over = answer.taking_over;
     report.draining = answer.draining;
     report.secrets.clone_from(&answer.secrets);

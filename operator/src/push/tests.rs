@@ -20,7 +20,7 @@ fn snapshot(version: Version) -> VersionedSnapshot {
     let members = vec![Member::active("c-0", "10.0.0.1:8081")];
     let snapshot = Snapshot::new("uid", version, Version::PROVISIONAL, Vec::new(), members).expect("sound");
     let wire = convert::snapshot_to_wire(&snapshot, cluster::Configuration::default());
-    VersionedSnapshot { version, signed: convert::unsigned(&wire) }
+    VersionedSnapshot { version, signed: convert::unsigned(&wire), held: HashSet::new() }
 }
 
 fn target(name: &str, address: SocketAddr) -> Target {

@@ -5,6 +5,7 @@ use std::collections::HashMap;
 use groupcache_control::endpoint::Endpoint;
 use groupcache_control::ledger::Ledger;
 use groupcache_control::ledger::settle::Settlement;
+use groupcache_control::peer_check::PeerCheckOutcome;
 use groupcache_control::report::Report;
 use groupcache_crds::CacheCluster;
 use groupcache_crds::status::{CacheClusterStatus, Membership};
@@ -55,6 +56,8 @@ pub struct Facts<'a> {
     pub reports: &'a HashMap<String, Report>,
     /// Members that are kept in the ring although they appear lost.
     pub guarded: &'a [String],
+    /// Whether the nodes reach each other.
+    pub peers: &'a PeerCheckOutcome,
     /// Why children could not be applied.
     pub problems: &'a [Problem],
     /// The state of the certificates.
@@ -72,7 +75,7 @@ pub struct Facts<'a> {
 /// The new status. Conditions keep the time of their last change.
 #[must_use]
 pub fn status(facts: &Facts<'_>) -> CacheClusterStatus {
-    let before = facts.cluster.status.as_ref().map(|status| status.conditions.as_slice()).unwrap_or_default();
+    let before = &readiness::previous_conditions(facts.cluster);
     let generation = facts.cluster.metadata.generation;
     let mut findings = vec![
         facts.available(),
@@ -132,8 +135,8 @@ pub fn without_ledger(cluster: &CacheCluster, problems: &[Problem], now: Timesta
     if !status.conditions.iter().any(|condition| condition.type_ == AVAILABLE) {
         findings.insert(0, Finding::new(AVAILABLE, False, reason::NO_NODE_SERVES, text));
     }
-    findings.extend(readiness::readiness(&findings, &status.conditions, now));
-    let before = status.conditions.clone();
+    let before = readiness::previous_conditions(cluster);
+    findings.extend(readiness::readiness(&findings, &before, now));
     // These two conditions are present only while true.
     status.conditions.retain(|old| ![RECONCILING, STALLED].contains(&old.type_.as_str()));
     for finding in findings {
@@ -377,6 +380,7 @@ mod features;
 mod feeds;
 mod key_value;
 mod loaders;
+mod peers;
 mod progress;
 mod readiness;
 mod secured;

@@ -1144,6 +1144,13 @@ pub struct ApplyRequest {
     /// ApplyResponse.state of the last response. 0: none.
     #[prost(uint64, tag = "5")]
     pub known_state: u64,
+    /// Asks the node to probe the other members from now on, and to report its connectivity.
+    #[prost(bool, tag = "6")]
+    pub probe_peers: bool,
+    /// True while the node must not be ready, because it and the working members do not reach each other. It applies
+    /// until the next push.
+    #[prost(bool, tag = "7")]
+    pub held: bool,
 }
 /// ApplyResponse has the result and the state of the node.
 #[derive(Clone, PartialEq, ::prost::Message)]
@@ -1199,6 +1206,25 @@ pub struct ApplyResponse {
     /// `groupcache-handoff-bin` (a HandoffStatus) and `groupcache-replicas-bin`. Release 0.4 also sends those headers.
     #[prost(enumeration = "Feature", repeated, tag = "16")]
     pub features: ::prost::alloc::vec::Vec<i32>,
+    /// Absent unless ApplyRequest.probe_peers was set, and from releases before 0.7.
+    #[prost(message, optional, tag = "17")]
+    pub connectivity: ::core::option::Option<Connectivity>,
+}
+/// Connectivity tells whether a node can work with the other members.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Connectivity {
+    /// True if it holds a read lease.
+    #[prost(bool, tag = "1")]
+    pub has_lease: bool,
+    /// The boot ids of the members to which it has opened a connection at least once, in ascending order.
+    #[prost(fixed64, repeated, tag = "2")]
+    pub reached: ::prost::alloc::vec::Vec<u64>,
+    /// Why its latest probe of one of the other members failed. Empty: none did.
+    #[prost(string, tag = "3")]
+    pub probe_error: ::prost::alloc::string::String,
+    /// ApplyRequest.held of the latest push.
+    #[prost(bool, tag = "4")]
+    pub held: bool,
 }
 /// HandoffProgress describes the latest handoff to a node.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]

@@ -1,6 +1,6 @@
 //! The simulated operator. Like the real one it uses `control` for its decisions, and it can be down or replaced.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -200,6 +200,7 @@ impl Operator {
             endpoints: &endpoints,
             reports: &self.reports,
             alive: &self.pods.values().cloned().collect(),
+            held: &HashSet::new(),
             replicas: endpoints.len(),
             staying: usize::MAX,
             third_owner_early: false,

@@ -100,6 +100,7 @@ impl World {
             before: &self.members,
             version: V,
             known_joining: &self.known_joining,
+            held: &HashSet::new(),
             endpoints,
             reports: &self.reports,
             replicas: self.replicas,

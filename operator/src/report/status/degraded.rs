@@ -1,7 +1,7 @@
 //! The Degraded condition: the most serious failure that needs user action.
 
-use super::{Facts, subject};
-use crate::observe::pods::NOT_READY;
+use super::{Facts, peers, subject};
+use crate::observe::pods::{NOT_READY, PEERS_UNREACHABLE};
 use crate::report::conditions::ConditionStatus::{False, True};
 use crate::report::conditions::{DEGRADED, Finding, reason};
 
@@ -14,12 +14,16 @@ impl Facts<'_> {
         if !self.guarded.is_empty() {
             return finding(True, reason::MEMBERS_MISSING, self.missing_members());
         }
+        if let Some(text) = peers::failure(self) {
+            return finding(True, PEERS_UNREACHABLE, text);
+        }
         let stuck = self.pods.iter().filter(|pod| pod.stuck && !pod.terminating);
         let stuck: Vec<&str> = stuck.map(|pod| pod.name.as_str()).collect();
         if !stuck.is_empty() {
             let text = format!(
-                "{} not been ready for a minute or more; see the events of the pods",
-                subject(&stuck)
+                "{} not been ready for a minute or more; see the events of the pods{}",
+                subject(&stuck),
+                peers::unreachable_pod(self)
             );
             return finding(True, NOT_READY, text);
         }

@@ -1,8 +1,9 @@
 //! The Progressing condition: the scaling or rollout in progress, and why it is blocked.
 
+use groupcache_crds::CacheCluster;
 use groupcache_ring::{Member, State};
 
-use super::Facts;
+use super::{Facts, peers};
 use crate::decide::capacity::SURGE_TIMEOUT;
 use crate::decide::surge::Surge;
 use crate::observe::pods::UNSCHEDULABLE;
@@ -42,6 +43,9 @@ impl Facts<'_> {
             }
             return finding(False, reason::STALLED, text);
         }
+        if let Some(text) = peers::failure(self) {
+            return finding(False, reason::STALLED, text);
+        }
         let taking_over = self.taking_over().map(|names| format!("; handoff in progress: {names}"));
         let taking_over = taking_over.unwrap_or_default() + &self.left_behind();
         if self.pods.len() != replicas && surge == Surge::Idle {
@@ -68,6 +72,10 @@ impl Facts<'_> {
             let others = self.members().count() - active;
             return finding(True, reason::RING_CHANGING, format!("members joining or leaving: {others}"));
         }
+        // A change is complete only once all nodes work. After that, a fault counts only if it lasts.
+        if let Some(text) = peers::pending(self).filter(|_| !was_complete(self.cluster)) {
+            return finding(True, reason::WAITING_FOR_PODS, text);
+        }
         let waits = self.waits.map(|waits| format!("; {waits}")).unwrap_or_default();
         finding(False, reason::COMPLETE, format!("{replicas} nodes are in the ring{waits}{taking_over}"))
     }
@@ -93,4 +101,9 @@ impl Facts<'_> {
         let names: Vec<String> = self.members().filter_map(describe).collect();
         (!names.is_empty()).then(|| names.join(", "))
     }
+}
+
+fn was_complete(cluster: &CacheCluster) -> bool {
+    let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
+    conditions.any(|old| old.type_ == PROGRESSING && old.reason == reason::COMPLETE)
 }

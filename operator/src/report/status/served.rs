@@ -8,7 +8,7 @@ use groupcache_ring::State;
 use groupcache_settings::group::Group;
 use kube::ResourceExt;
 
-use super::{Facts, count};
+use super::{Facts, count, peers};
 use crate::names;
 
 /// The addresses for applications.
@@ -34,9 +34,12 @@ impl Facts<'_> {
         if let Some(text) = refusal.and_then(|endpoint| self.behind_reason(endpoint)) {
             return text;
         }
+        if let Some(text) = peers::failure(self) {
+            return text;
+        }
         let ready = self.pods.iter().filter(|pod| pod.ready).count();
         let active = self.in_state(State::Active).count();
-        format!("{} pods, {ready} ready, {active} own keys", self.pods.len())
+        format!("{} pods, {ready} ready, {active} own keys{}", self.pods.len(), peers::unreachable_pod(self))
     }
 
     /// Which pods of a deleted cluster must end before new ones of their names can be created.

@@ -5,6 +5,7 @@ mod deferred;
 mod feeds;
 mod key_value;
 mod loaders;
+mod peers;
 mod pending;
 mod problems;
 mod readiness;
@@ -39,6 +40,7 @@ struct World {
     configuration: Configuration,
     reports: HashMap<String, Report>,
     guarded: Vec<String>,
+    peers: PeerCheckOutcome,
     problems: Vec<Problem>,
     pending: Vec<String>,
     spec_errors: Vec<String>,
@@ -78,6 +80,7 @@ impl World {
             configuration: Configuration { staleness_bound_ms: 2000, ..Configuration::default() },
             reports: names.iter().map(|name| ((*name).to_owned(), report())).collect(),
             guarded: Vec::new(),
+            peers: PeerCheckOutcome::default(),
             problems: Vec::new(),
             pending: Vec::new(),
             spec_errors: Vec::new(),
@@ -125,6 +128,7 @@ impl World {
             settlement: &settlement,
             reports: &self.reports,
             guarded: &self.guarded,
+            peers: &self.peers,
             problems: &self.problems,
             pending: &self.pending,
             certificates: &certificates::CertificateState::Disabled,

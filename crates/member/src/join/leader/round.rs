@@ -1,5 +1,6 @@
 //! One round of the leader: it asks all live processes to follow it, and writes the next membership.
 
+use std::collections::HashSet;
 use std::time::Duration;
 
 use crate::join::gossip::process::Process;
@@ -189,6 +190,7 @@ impl Leader {
             endpoints: &endpoints,
             reports: &observation::reports(&cluster_uid, &state.statuses),
             alive: &observation::acting(ledger.as_ref(), alive, &self.gone.lock()),
+            held: &HashSet::new(),
             // There is no desired number of members, so none is excess.
             replicas: usize::MAX,
             staying: usize::MAX,

@@ -81,3 +81,29 @@ fn a_cluster_without_a_ledger_is_not_ready() {
     assert_eq!(kstatus(7, &without_ledger(&world.cluster, &problem, world.now)), "Failed");
     assert_eq!(kstatus(7, &world.status()), "Current");
 }
+
+/// Catches: `helm upgrade --wait` that fails at once with the fix, because the broken pod is still there.
+#[test]
+fn a_new_spec_gets_the_whole_deadline() {
+    for minutes_before_the_fix in [9, 10, 600] {
+        let mut world = World::healthy();
+        world.pods[2].ready = false;
+        world.pods[2].problem = Some(Problem { reason: IMAGE_PULL_FAILED, text: "ErrImagePull".into() });
+        after_minutes(&mut world, 0);
+        let before = after_minutes(&mut world, minutes_before_the_fix);
+        assert_eq!(before == "Failed", minutes_before_the_fix >= 10);
+
+        world.cluster.metadata.generation = Some(8);
+        let states = [0, 0, 9, 1, 1].map(|minutes| after_minutes(&mut world, minutes));
+        assert_eq!(states, ["InProgress", "InProgress", "InProgress", "Failed", "Failed"]);
+    }
+}
+
+/// Writes the status after this time, and returns what kstatus makes of it.
+fn after_minutes(world: &mut World, minutes: i64) -> &'static str {
+    world.now += jiff::SignedDuration::from_mins(minutes);
+    let status = world.status();
+    let state = kstatus(world.cluster.metadata.generation.expect("a generation"), &status);
+    world.cluster.status = Some(status);
+    state
+}

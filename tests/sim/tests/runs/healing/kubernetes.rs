@@ -1,6 +1,6 @@
 //! A StatefulSet, its kubelet, and an operator that decides with the real code.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::{BTreeMap, HashMap, HashSet};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -217,6 +217,7 @@ impl Kubernetes {
             endpoints: &endpoints,
             reports: &self.reports,
             alive: &alive,
+            held: &HashSet::new(),
             replicas: self.replicas,
             staying: self.replicas,
             third_owner_early: false,

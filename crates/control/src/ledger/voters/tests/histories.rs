@@ -1,6 +1,6 @@
 //! The voters of every membership that the control plane writes, over random joins, rolling updates and departures.
 
-use std::collections::{BTreeSet, HashMap};
+use std::collections::{BTreeSet, HashMap, HashSet};
 use std::time::Duration;
 
 use groupcache_ring::{Snapshot, State};
@@ -161,6 +161,7 @@ impl Cluster {
             endpoints: &self.endpoints,
             reports: &self.reports,
             alive: &self.endpoints.iter().map(|endpoint| endpoint.pod_uid.clone()).collect(),
+            held: &HashSet::new(),
             replicas: self.endpoints.len(),
             staying: usize::MAX,
             third_owner_early: false,
