@@ -35,6 +35,7 @@ jobs:
           - kubernetes-faults
           - kubernetes-handoff
           - kubernetes-rollouts
+          - kubernetes-network
           - package-libraries
           - package-images
     # The system tests need Debian and root, and create network namespaces, cgroups and mounts.

@@ -65,6 +65,15 @@ impl Release {
         program::output(&mut command, None).map(drop)
     }
 
+    /// Runs `helm test` on the installed release.
+    ///
+    /// # Errors
+    /// When the test fails.
+    pub fn test() -> Result<()> {
+        let mut command = helm("test", &settings::text("OPERATOR_NAMESPACE")?)?;
+        program::output(command.arg(settings::text("OPERATOR_DEPLOYMENT")?).arg("--logs"), None).map(drop)
+    }
+
     /// Returns to the release that was installed before.
     ///
     /// # Errors

@@ -9,6 +9,7 @@ mod control_plane;
 mod daemon;
 mod kernel;
 mod network;
+mod network_policies;
 mod node;
 pub mod plan;
 mod registry;
@@ -107,6 +108,14 @@ impl Cluster {
         let tools = tools::ensure_cluster_tools(plan.distribution, progress)?;
         let _lock = registry::lock(name, progress)?;
         boot::repair(&plan, &tools, progress)
+    }
+
+    /// Enforces NetworkPolicies from now on, until the cluster is removed.
+    ///
+    /// # Errors
+    /// When the controller cannot be built or does not start.
+    pub fn enforce_network_policies(&self, progress: &Progress) -> Result<()> {
+        network_policies::enforce(&self.plan, &self.inner_kubeconfig(), progress)
     }
 
     /// Finds a running cluster.

@@ -25,11 +25,18 @@ use crate::test::{go_client, rbac, registry, release};
 pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     let mut scenarios = Scenarios::find("kubernetes", world)?;
     let with_three_hosts = scenarios.split_off("alone::zones")?;
+    let with_policies = scenarios.split_off("alone::network_policies")?;
     if !scenarios.is_empty() {
         // Such a run also tests the operator's installation, and uses all of its permissions.
         let full_run =
             world.all && world.only.is_none() && matches!(world.part, None | Some(Part::Kubernetes));
         run_in_cluster(world, scenarios, full_run)?;
+    }
+    // After the others, which call pods from outside the cluster. Enforcement cannot be turned off.
+    if let Some(scenarios) = with_policies {
+        let progress = world.progress;
+        world.cluster()?.enforce_network_policies(progress)?;
+        run_in_cluster(world, scenarios, false)?;
     }
     if let Some(scenarios) = with_three_hosts {
         world.replace_cluster(3)?;

@@ -45,6 +45,8 @@ pub(crate) enum Part {
     KubernetesHandoff,
     /// Kubernetes scenarios: calls during rollouts and upgrades, and zones
     KubernetesRollouts,
+    /// Kubernetes scenarios: enforced NetworkPolicies, and pods that the network admits late
+    KubernetesNetwork,
     /// The crates, the minimum Rust version and the packages of the clients
     PackageLibraries,
     /// The binaries and images of a release, and their installation
@@ -70,7 +72,8 @@ impl Part {
             Self::Kubernetes
             | Self::KubernetesFaults
             | Self::KubernetesHandoff
-            | Self::KubernetesRollouts => &[Tier::Kubernetes],
+            | Self::KubernetesRollouts
+            | Self::KubernetesNetwork => &[Tier::Kubernetes],
             Self::PackageLibraries | Self::PackageImages => &[Tier::Package],
         }
     }
@@ -103,6 +106,7 @@ impl Part {
             Self::KubernetesFaults => KUBERNETES_FAULTS,
             Self::KubernetesHandoff => &["alone::full_cache", "alone::rolling_restart", "alone::scale"],
             Self::KubernetesRollouts => ROLLOUTS,
+            Self::KubernetesNetwork => &["alone::late_admission", "alone::network_policies"],
             Self::PackageLibraries => &["crates", "minimum_rust", "npm", "python"],
             Self::PackageImages => &["binaries", "install"],
         }

@@ -95,6 +95,34 @@ pub(crate) fn repair(plan: &Plan, tools: &KubernetesTools, progress: &Progress) 
     Ok(restarted)
 }
 
+/// Starts a further component unless it is running, and waits until `is_ready` succeeds.
+///
+/// # Errors
+/// When the component exits, or is not ready in time.
+pub(crate) fn add(plan: &Plan, component: Component, is_ready: impl Fn() -> Result<()>) -> Result<()> {
+    let paths = plan.paths();
+    let name = component.name.clone();
+    if !daemon::all(&paths).iter().any(|daemon| daemon.name == name && daemon.is_running()) {
+        daemon::start(component, &paths, &Cgroups::detect()?)?;
+    }
+    wait(plan, &daemon::all(&paths), &name, is_ready)
+}
+
+/// Repeats `check` until it succeeds. Fails when one of these components has exited, or after the timeout.
+fn wait(plan: &Plan, daemons: &[Daemon], what: &str, check: impl Fn() -> Result<()>) -> Result<()> {
+    let started = Instant::now();
+    loop {
+        let Err(error) = check() else { return Ok(()) };
+        for daemon in daemons {
+            daemon.check(&plan.paths())?;
+        }
+        if started.elapsed() > TIMEOUT {
+            return Err(error).with_context(|| format!("waited {} s for {what}", TIMEOUT.as_secs()));
+        }
+        thread::sleep(POLL_INTERVAL);
+    }
+}
+
 /// All restartable components, in start order. Excludes the API proxy (`host-door`), whose listener closes when it
 /// exits.
 fn components(plan: &Plan, tools: &KubernetesTools) -> Result<Vec<Component>> {
@@ -197,19 +225,8 @@ impl Boot<'_> {
         Ok(())
     }
 
-    /// Repeats `check` until it succeeds. Fails when a component has exited, or after the timeout.
     fn wait(&self, what: &str, check: impl Fn(&Self) -> Result<()>) -> Result<()> {
-        let started = Instant::now();
-        loop {
-            let Err(error) = check(self) else { return Ok(()) };
-            for daemon in &self.daemons {
-                daemon.check(&self.plan.paths())?;
-            }
-            if started.elapsed() > TIMEOUT {
-                return Err(error).with_context(|| format!("waited {} s for {what}", TIMEOUT.as_secs()));
-            }
-            thread::sleep(POLL_INTERVAL);
-        }
+        wait(self.plan, &self.daemons, what, || check(self))
     }
 
     fn kubectl<const N: usize>(&self, arguments: [&str; N]) -> Result<String> {

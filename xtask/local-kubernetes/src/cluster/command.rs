@@ -28,6 +28,9 @@ enum Action {
         /// Number of nodes of a new cluster [default: 2]
         #[arg(long)]
         nodes: Option<u8>,
+        /// Enforce NetworkPolicies, with kube-router's controller
+        #[arg(long)]
+        network_policies: bool,
     },
     /// Stop a cluster and remove everything it created, even after a crash
     Down {
@@ -86,8 +89,11 @@ enum Action {
 pub fn run(command: ClusterCommand, progress: &Progress) -> Result<()> {
     let name = &command.name;
     match command.action {
-        Action::Up { nodes } => {
+        Action::Up { nodes, network_policies } => {
             let cluster = Cluster::up(name, nodes, Distribution::quickest(), progress)?;
+            if network_policies {
+                cluster.enforce_network_policies(progress)?;
+            }
             print!("{}", status::read(name, progress)?.text()?);
             println!("  to use it:  {}", cluster.shell_setup());
             Ok(())

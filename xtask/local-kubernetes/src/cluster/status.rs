@@ -10,7 +10,7 @@ use serde_json::Value;
 use crate::cluster::boot;
 use crate::cluster::daemon;
 use crate::cluster::plan::Plan;
-use crate::cluster::{Cluster, registry, teardown};
+use crate::cluster::{Cluster, network_policies, registry, teardown};
 use crate::progress::Progress;
 use crate::tools::run;
 
@@ -54,7 +54,8 @@ struct Node {
 /// Whether all components of a cluster were started and are running.
 pub(crate) fn all_components_running(plan: &Plan) -> bool {
     let daemons = daemon::all(&plan.paths());
-    daemons.len() == CONTROL_PLANE_COMPONENTS + NODE_COMPONENTS * usize::from(plan.nodes)
+    let required = daemons.iter().filter(|daemon| !daemon.name.starts_with(network_policies::PREFIX));
+    required.count() == CONTROL_PLANE_COMPONENTS + NODE_COMPONENTS * usize::from(plan.nodes)
         && daemons.iter().all(daemon::Daemon::is_running)
 }
 

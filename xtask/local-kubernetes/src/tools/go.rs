@@ -153,6 +153,7 @@ mod tests {
             "e2e/redis-clients/go",
             "xtask/apidiff",
             "xtask/local-kubernetes/kubernetes",
+            "xtask/local-kubernetes/network-policies",
         ] {
             let text = fs::read_to_string(host::workspace().join(module).join("go.mod")).unwrap();
             let needed = text.lines().find_map(|line| line.strip_prefix("go ")).unwrap();
