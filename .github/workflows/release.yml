@@ -22,7 +22,10 @@ jobs:
       GROUPCACHE_REPOSITORY: ${{ github.server_url }}/${{ github.repository }}
     steps:
       - uses: actions/checkout@v5
-        with: { persist-credentials: false }
+        # The Python client's tests unpack earlier releases from the history.
+        with: { persist-credentials: false, fetch-depth: 0 }
+      # In a container, the checkout belongs to another user.
+      - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"
       - uses: ./.github/actions/toolchains
       - run: cargo xtask repository --check
       - run: cargo xtask test package
@@ -74,12 +77,11 @@ jobs:
     runs-on: ubuntu-24.04
     timeout-minutes: 15
     permissions:
-      id-token: write # the provenance statement
+      id-token: write # trusted publishing, and the provenance statement
     steps:
       - uses: actions/download-artifact@v4
         with: { name: package, path: package }
+      # Trusted publishing needs npm 11.5.1 or later, which comes with this release.
       - uses: actions/setup-node@v4
-        with: { node-version: 24, registry-url: "https://registry.npmjs.org" }
+        with: { node-version: 24, check-latest: true }
       - run: npm publish --provenance --access public ./package/groupcache-client-*.tgz
-        env:
-          NODE_AUTH_TOKEN: ${{ secrets.NPM_TOKEN }}

@@ -9,6 +9,7 @@ mod compatibility;
 pub(crate) mod compiled;
 mod empty_objects;
 mod examples;
+mod fresh_repository;
 mod go_client;
 mod hung_node;
 mod instructions;

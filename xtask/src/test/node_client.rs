@@ -8,6 +8,7 @@ use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{host, run};
 
 use crate::package::npm::NodePackage;
+use crate::test::fresh_repository;
 
 /// The tests include an installation from a tarball.
 pub(super) fn check(node: &Path, progress: &Progress) -> Result<()> {
@@ -25,13 +26,14 @@ pub(super) fn check(node: &Path, progress: &Progress) -> Result<()> {
     })
 }
 
-/// Installs the package from the tarball of a release, and from the last commit of this repository.
+/// Installs the package from the tarball of a release, and from a Git URL.
 pub(super) fn check_installed(node: &Path, progress: &Progress) -> Result<()> {
     let package = NodePackage::build(progress)?;
     run::output(package.command("npm").args(["run", "pretest"]))?;
     let folder = tempfile::tempdir()?;
     let tarball = package.pack(folder.path())?;
-    for source in [tarball.display().to_string(), format!("git+file://{}", host::workspace().display())] {
+    let repository = fresh_repository::create()?;
+    for source in [tarball.display().to_string(), format!("git+file://{}", repository.path().display())] {
         let mut test = package.command("node");
         test.args(["--test", "build/install.test.js"]);
         test.env("GROUPCACHE_PACKAGE", &source).env("GROUPCACHE_NODE", node);

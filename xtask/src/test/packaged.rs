@@ -16,7 +16,7 @@ use crate::package::location::Location;
 use crate::package::output::VERSION;
 use crate::test::registry::Registry;
 use crate::test::world::World;
-use crate::test::{clients, node_client, python_client};
+use crate::test::{clients, fresh_repository, node_client, python_client};
 use crate::{package, publish};
 
 const ARCHITECTURES: [Architecture; 2] = [Architecture::Amd64, Architecture::Arm64];
@@ -88,7 +88,7 @@ fn check_crates(world: &World<'_>) -> Result<()> {
     world.run(cargo::command().args(["package", "--locked", "--allow-dirty"]).args(selection))
 }
 
-/// Installs the Python client from its wheel, and from the last commit of this repository.
+/// Installs the Python client from its wheel, and from a Git URL.
 fn check_python(world: &mut World<'_>) -> Result<()> {
     tools::ensure_postgres(world.progress)?;
     let node = clients::node(world)?;
@@ -97,7 +97,8 @@ fn check_python(world: &mut World<'_>) -> Result<()> {
     let files = run::output(Command::new("python3").args(["-m", "zipfile", "--list"]).arg(&wheel))?;
     ensure!(files.contains("licenses/LICENSE"), "the wheel has no license file:\n{files}");
     ensure!(wheel.to_string_lossy().contains("manylinux_2_28"), "{} is for another glibc", wheel.display());
-    let url = format!("git+file://{}#subdirectory={}", tools::host::workspace().display(), python::CLIENT);
+    let repository = fresh_repository::create()?;
+    let url = format!("git+file://{}#subdirectory={}", repository.path().display(), python::CLIENT);
     for requirement in [wheel.display().to_string(), url] {
         let title = format!("the Python client from {requirement}");
         world.progress.step(&title, || python_client::test_installed(&requirement, &node))?;
