@@ -3,12 +3,15 @@
 #   docker compose up --build
 #   curl http://localhost:8080/v1/groups/users/keys/ada
 #
-# The first start compiles the node, which takes several minutes.
+# The first start compiles the node, which takes several minutes. Later ones compile only what has changed.
 name: groupcache
 
 services:
   cache:
-    build: { context: ., target: groupcache-node }
+    build:
+      context: .
+      target: groupcache-node
+      args: { BINARIES: groupcache-node }
     image: localhost/groupcache-node:compose
     pull_policy: build
     command: [dev, /cache.yaml, --listen=0.0.0.0, --loader=users=loader:8000]
