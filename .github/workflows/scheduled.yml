@@ -38,6 +38,7 @@ jobs:
           - kubernetes-network
           - package-libraries
           - package-images
+          - package-source
     # The system tests need Debian and root, and create network namespaces, cgroups and mounts.
     container:
       image: buildpack-deps:bookworm

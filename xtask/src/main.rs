@@ -7,6 +7,7 @@ mod demo;
 mod deny;
 mod fuzz;
 mod go_module;
+mod install;
 mod java_modules;
 mod package;
 mod publish;
@@ -41,6 +42,11 @@ struct Arguments {
 enum Command {
     /// Run a three-node cache and print results for request coalescing, invalidation and a node failure
     Demo(demo::DemoCommand),
+    /// Build and push the node and the operator, and install or upgrade the operator on your Kubernetes cluster
+    ///
+    /// Needs Linux, make, kubectl, Helm and skopeo. It checks them, the chart's values, your permissions and the
+    /// registry before it compiles.
+    Install(install::InstallCommand),
     /// Run the default test tiers, or the named ones
     Test(test::TestCommand),
     /// Install the tools that the system tests need; otherwise each tier installs its own
@@ -107,6 +113,7 @@ fn main() -> ExitCode {
     }
     let result = match arguments.command {
         Command::Demo(command) => demo::run(&command, &progress),
+        Command::Install(command) => install::run(&command, &progress),
         Command::Test(command) => test::run(&command, &progress),
         Command::Tools => test::build::install_tools(&progress),
         Command::Bench(command) => bench::run(&command, &progress),

@@ -6,7 +6,7 @@ pub(crate) mod binaries;
 mod jars;
 mod krew;
 pub(crate) mod location;
-mod manifests;
+pub(crate) mod manifests;
 pub(crate) mod npm;
 pub(crate) mod output;
 mod sbom;
@@ -17,7 +17,9 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use clap::Args;
 use groupcache_local_kubernetes::images::archive::{self, Archive, Content, append};
-use groupcache_local_kubernetes::images::build::{IMAGES, PLUGIN};
+use groupcache_local_kubernetes::images::build::{
+    IMAGES, ImageDefinition, PLUGIN, UNICODE_LOADER, release_binaries,
+};
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::distribution::Distribution;
 use groupcache_local_kubernetes::tools::{self, cargo, host, python};
@@ -78,7 +80,8 @@ pub(crate) fn write(
     progress: &Progress,
 ) -> Result<Vec<Archive>> {
     let helm = tools::ensure_clients(Distribution::quickest(), progress)?.helm;
-    let built = build.binaries(progress)?;
+    let definitions: Vec<_> = release_binaries().collect();
+    let built = build.binaries(&definitions, progress)?;
     let mut wheels = Vec::new();
     if build.binaries.is_none() {
         for target in built.iter().flat_map(|binaries| python::wheel_targets(binaries.architecture.target()))
@@ -105,7 +108,7 @@ pub(crate) fn write(
         let images = add_images(&mut output, location, &built)?;
         output.add_compressed(&output::chart_file(), &manifests::chart(location)?)?;
         output.add(INSTALL, manifests::install(&helm, &folder.join(output::chart_file()))?.as_bytes())?;
-        output.add(QUICKSTART, manifests::quickstart(location)?.as_bytes())?;
+        output.add(QUICKSTART, manifests::quickstart(&location.image(UNICODE_LOADER.image))?.as_bytes())?;
         let architectures: Vec<_> = built.iter().map(|binaries| binaries.architecture).collect();
         let clients = jars.as_ref().map(|jars| sbom::clients(&jars.libraries)).unwrap_or_default();
         output.add(&format!("groupcache-{VERSION}.cdx.json"), &sbom::write(&architectures, &clients)?)?;
@@ -136,18 +139,26 @@ fn programs(binaries: &Binaries) -> Result<Vec<u8>> {
 fn add_images(output: &mut Output, location: &Location, built: &[Binaries]) -> Result<Vec<Archive>> {
     let mut images = Vec::new();
     for definition in IMAGES {
-        let path = format!("/{}", definition.program);
-        let mut contents = Vec::new();
-        for binaries in built {
-            let mut content = Content::new(&[&path]);
-            content.add_file(&path, &binaries.folder.join(definition.program), 0o755)?;
-            contents.push((binaries.architecture.name(), content));
-        }
-        let image = archive::pack_index(location.image(definition.image), &contents)?;
+        let image = image(definition, location, built)?;
         output.add(&output::image_file(definition.image), &image.bytes)?;
         images.push(image);
     }
     let list: Vec<_> = images.iter().map(|image| format!("{}@{}\n", image.reference, image.digest)).collect();
     output.add(IMAGE_LIST, list.concat().as_bytes())?;
     Ok(images)
+}
+
+/// Packs an image for all architectures that were built.
+///
+/// # Errors
+/// When a binary cannot be read.
+pub(crate) fn image(definition: ImageDefinition, location: &Location, built: &[Binaries]) -> Result<Archive> {
+    let path = format!("/{}", definition.program);
+    let mut contents = Vec::new();
+    for binaries in built {
+        let mut content = Content::new(&[&path]);
+        content.add_file(&path, &binaries.folder.join(definition.program), 0o755)?;
+        contents.push((binaries.architecture.name(), content));
+    }
+    archive::pack_index(location.image(definition.image), &contents)
 }

@@ -86,10 +86,9 @@ pub(crate) fn push_to_registry(folder: &Path, progress: &Progress) -> Result<Vec
     tools::ensure_skopeo(progress)?;
     let mut helm = Command::new(tools::ensure_clients(Distribution::quickest(), progress)?.helm);
     for Image { registry, name, .. } in &images {
-        let to = format!("docker://{registry}/{name}:{VERSION}");
-        let mut skopeo = push::skopeo("copy", &["--all", "--preserve-digests"]);
-        skopeo.args(is_local.then_some("--dest-tls-verify=false")).current_dir(folder);
-        skopeo.arg(format!("oci-archive:{}", output::image_file(name))).arg(to);
+        let to = format!("{registry}/{name}:{VERSION}");
+        let mut skopeo = push::copy_command(&output::image_file(name), &to);
+        skopeo.current_dir(folder);
         progress.step(&format!("pushing {registry}/{name}"), || run::output(&mut skopeo))?;
     }
     helm.arg("push").arg(folder.join(output::chart_file())).arg(format!("oci://{registry}/charts"));

@@ -14,7 +14,7 @@ use crate::tools::run;
 pub const RELEASE: &str = "groupcache-operator";
 /// The operator's namespace.
 pub const NAMESPACE: &str = "groupcache-system";
-/// The operator's image is preloaded on the nodes, so it starts within seconds, except on a busy machine.
+/// The operator starts within seconds, unless its image is slow to pull or the machine is busy.
 const TIMEOUT: &str = "180s";
 
 /// The CustomResourceDefinition of CacheClusters.
@@ -48,11 +48,23 @@ pub fn operator(helm: Command, operator: &ImageRef, node: &ImageRef, progress: &
 /// As [`operator`].
 pub fn operator_from(
     chart: &Path,
-    mut helm: Command,
+    helm: Command,
     operator: &ImageRef,
     node: &ImageRef,
     values: &[(&str, &str)],
 ) -> Result<()> {
+    run::output(&mut upgrade_command(chart, helm, operator, node, values)).map(drop)
+}
+
+/// The command that [`operator_from`] runs.
+#[must_use]
+pub fn upgrade_command(
+    chart: &Path,
+    mut helm: Command,
+    operator: &ImageRef,
+    node: &ImageRef,
+    values: &[(&str, &str)],
+) -> Command {
     helm.args(["upgrade", "--install", RELEASE]).arg(chart);
     helm.args(["--namespace", NAMESPACE, "--create-namespace", "--wait", "--timeout", TIMEOUT]);
     let images = [
@@ -64,7 +76,7 @@ pub fn operator_from(
     for (value, text) in images.iter().chain(values) {
         helm.arg("--set-string").arg(format!("{value}={text}"));
     }
-    run::output(&mut helm).map(drop)
+    helm
 }
 
 /// Installs the chart without the operator's pods: only the CRD, the service account and its roles.

@@ -20,6 +20,7 @@ pub mod run;
 pub mod rust;
 
 use std::path::PathBuf;
+use std::process::Command;
 
 use anyhow::{Context, Result};
 
@@ -33,6 +34,24 @@ pub struct KubernetesClients {
     pub kubectl: PathBuf,
     /// Helm.
     pub helm: PathBuf,
+}
+
+impl KubernetesClients {
+    /// A kubectl command for a context of the user's kubeconfig.
+    #[must_use]
+    pub fn kubectl_for(&self, context: &str) -> Command {
+        let mut kubectl = Command::new(&self.kubectl);
+        kubectl.args(["--context", context]);
+        kubectl
+    }
+
+    /// A Helm command for a context of the user's kubeconfig.
+    #[must_use]
+    pub fn helm_for(&self, context: &str) -> Command {
+        let mut helm = Command::new(&self.helm);
+        helm.args(["--kube-context", context]);
+        helm
+    }
 }
 
 /// The paths of the binaries of a local cluster.
@@ -316,6 +335,18 @@ pub fn ensure_skopeo(progress: &Progress) -> Result<()> {
     apt::ensure(&[SKOPEO], progress)
 }
 
+/// Installs buildah and debootstrap if missing.
+///
+/// # Errors
+/// When they cannot be installed.
+pub fn ensure_buildah(progress: &Progress) -> Result<()> {
+    let packages = [
+        Package { name: "buildah", probe: "buildah", why: "builds the Dockerfile, without Docker" },
+        Package { name: "debootstrap", probe: "debootstrap", why: "makes the Dockerfile's base image" },
+    ];
+    apt::ensure(&packages, progress)
+}
+
 /// Installs an image registry if missing.
 ///
 /// # Errors
@@ -384,7 +415,11 @@ pub fn find_clients(progress: &Progress) -> Result<KubernetesClients> {
     }
 }
 
-fn installed_clients(find: impl Fn(&str) -> Option<PathBuf>) -> Result<KubernetesClients> {
+/// The user's own kubectl and Helm, at the paths that `find` returns.
+///
+/// # Errors
+/// When one is missing; the message names it.
+pub fn installed_clients(find: impl Fn(&str) -> Option<PathBuf>) -> Result<KubernetesClients> {
     let require =
         |name| find(name).with_context(|| format!("`{name}` is not on PATH: install it and try again"));
     Ok(KubernetesClients { kubectl: require("kubectl")?, helm: require("helm")? })

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use anyhow::{Context, Result};
+use anyhow::Result;
 use groupcache_local_kubernetes::images::build::Images;
 use groupcache_local_kubernetes::install;
 use groupcache_local_kubernetes::output::Output;
@@ -15,12 +15,7 @@ use crate::demo::results::Report;
 use crate::demo::steps;
 use crate::demo::target::{Choice, Target};
 use crate::demo::{debug_build_warning, print_results};
-use crate::quickstart::{self, ACCESS_FILE, CLUSTER_FILE};
-
-/// The name of the `CacheCluster` in `examples/quickstart`.
-const NAME: &str = "quickstart";
-/// Pods start within seconds, and later on a busy machine.
-const READY_TIMEOUT: &str = "--timeout=180s";
+use crate::quickstart::{self, ACCESS_FILE, CLUSTER_FILE, NAME};
 
 /// Installs everything, runs the demo, and leaves the cluster running.
 ///
@@ -37,11 +32,11 @@ pub(crate) fn run(choice: Choice, optimised: bool, output: Output, progress: &Pr
     progress.step("applying examples/quickstart", || {
         target.apply("loader.yaml", &images)?;
         target.apply(CLUSTER_FILE, &images)?;
-        target.apply(ACCESS_FILE, &images)?;
-        target.kubectl(&["rollout", "status", "deployment/unicode-loader", READY_TIMEOUT])?;
-        Ok(())
+        target.apply(ACCESS_FILE, &images)
     })?;
-    progress.step("waiting for the cluster", || wait_available(&target))?;
+    progress.step("waiting for the cluster", || {
+        quickstart::wait(|| target.kubectl_command(), &["condition=Available", "condition=RingConverged"])
+    })?;
     interrupt.check()?;
     let results = steps::run(&Quickstart { target: &target, images: &images }, progress);
     target.kubectl(&["delete", "--filename", &quickstart::path(ACCESS_FILE).to_string_lossy()])?;
@@ -50,26 +45,6 @@ pub(crate) fn run(choice: Choice, optimised: bool, output: Output, progress: &Pr
     print_results(&results, output, &format!("{columns}\n{}", debug_build_warning(optimised)), || {
         target.next_commands(COLD_KEY, &images)
     })
-}
-
-fn wait_available(target: &Target) -> Result<()> {
-    for condition in ["Available", "RingConverged"] {
-        let waited = target.kubectl(&[
-            "wait",
-            &format!("cachecluster/{NAME}"),
-            &format!("--for=condition={condition}"),
-            READY_TIMEOUT,
-        ]);
-        if let Err(error) = waited {
-            let state =
-                target.kubectl(&["get", &format!("cachecluster/{NAME}"), "--output", "jsonpath={.status}"]);
-            let pods = target.kubectl(&["get", "pods", "--output", "wide"]);
-            let state = state.unwrap_or_default();
-            let pods = pods.unwrap_or_default();
-            return Err(error).with_context(|| format!("CacheCluster status: {state}; pods:\n{pods}"));
-        }
-    }
-    Ok(())
 }
 
 /// The quickstart's nodes, loader and Jobs.

@@ -152,22 +152,14 @@ impl Target {
     pub(crate) fn helm(&self) -> Command {
         match self {
             Self::Local(cluster) => cluster.helm(),
-            Self::Context { name, tools, .. } => {
-                let mut helm = Command::new(&tools.helm);
-                helm.args(["--kube-context", name]);
-                helm
-            }
+            Self::Context { name, tools, .. } => tools.helm_for(name),
         }
     }
 
-    fn kubectl_command(&self) -> Command {
+    pub(crate) fn kubectl_command(&self) -> Command {
         match self {
             Self::Local(cluster) => cluster.kubectl(),
-            Self::Context { name, tools, .. } => {
-                let mut kubectl = Command::new(&tools.kubectl);
-                kubectl.args(["--context", name]);
-                kubectl
-            }
+            Self::Context { name, tools, .. } => tools.kubectl_for(name),
         }
     }
 

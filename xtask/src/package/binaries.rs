@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
-use groupcache_local_kubernetes::images::build::release_binaries;
+use groupcache_local_kubernetes::images::build::ImageDefinition;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{cargo, run, rust};
 
@@ -61,22 +61,27 @@ pub(crate) struct BuildOptions {
     pub(crate) binaries: Option<PathBuf>,
 }
 
-/// A directory with all binaries for one architecture.
-pub(super) struct Binaries {
+/// A directory with the binaries for one architecture.
+pub(crate) struct Binaries {
     pub(super) architecture: Architecture,
     pub(super) folder: PathBuf,
 }
 
 impl BuildOptions {
-    pub(super) fn binaries(&self, progress: &Progress) -> Result<Vec<Binaries>> {
-        let selected = Architecture::value_variants().iter().filter(|one| self.architectures.contains(one));
+    pub(crate) fn binaries(
+        &self,
+        definitions: &[ImageDefinition],
+        progress: &Progress,
+    ) -> Result<Vec<Binaries>> {
+        let mut selected = Architecture::value_variants().to_vec();
+        selected.retain(|one| self.architectures.contains(one));
+        if self.binaries.is_none() {
+            self.build(&selected, definitions, progress)?;
+        }
         let mut all = Vec::new();
-        for &architecture in selected {
-            let folder = match &self.binaries {
-                Some(folder) => folder.join(architecture.name()),
-                None => build(architecture, &self.profile, progress)?,
-            };
-            for path in release_binaries().map(|definition| folder.join(definition.program)) {
+        for architecture in selected {
+            let folder = self.folder(architecture)?;
+            for path in definitions.iter().map(|definition| folder.join(definition.program)) {
                 let checked =
                     fs::read(&path).map_err(Into::into).and_then(|bytes| check(&bytes, architecture));
                 checked.with_context(|| format!("cannot package {}", path.display()))?;
@@ -85,18 +90,43 @@ impl BuildOptions {
         }
         Ok(all)
     }
-}
 
-fn build(architecture: Architecture, profile: &str, progress: &Progress) -> Result<PathBuf> {
-    ensure!(cfg!(target_os = "linux"), "a release can only be built on Linux; elsewhere use the Dockerfile");
-    let mut command = cargo::for_images("build", profile, architecture.target());
-    rust::prepare_for_target(&mut command, architecture.target(), progress)?;
-    for definition in release_binaries() {
-        command.args(["--package", definition.package, "--bin", definition.program]);
+    fn build(
+        &self,
+        architectures: &[Architecture],
+        definitions: &[ImageDefinition],
+        progress: &Progress,
+    ) -> Result<()> {
+        ensure!(
+            cfg!(target_os = "linux"),
+            "a release can only be built on Linux; elsewhere use the Dockerfile"
+        );
+        // A missing cross compiler is reported before the first build.
+        let mut builds = Vec::new();
+        for &architecture in architectures {
+            let mut command = cargo::for_images("build", &self.profile, architecture.target());
+            rust::prepare_for_target(&mut command, architecture.target(), progress)?;
+            for definition in definitions {
+                command.args(["--package", definition.package, "--bin", definition.program]);
+            }
+            builds.push((architecture, command));
+        }
+        for (architecture, mut command) in builds {
+            progress.step(&format!("building for {}", architecture.name()), || {
+                run::inherit_output(&mut command)
+            })?;
+        }
+        Ok(())
     }
-    progress.step(&format!("building for {}", architecture.name()), || run::inherit_output(&mut command))?;
-    let folder = if matches!(profile, "dev" | "test") { "debug" } else { profile };
-    Ok(cargo::target_folder()?.join(architecture.target()).join(folder))
+
+    fn folder(&self, architecture: Architecture) -> Result<PathBuf> {
+        if let Some(folder) = &self.binaries {
+            return Ok(folder.join(architecture.name()));
+        }
+        let profile = self.profile.as_str();
+        let folder = if matches!(profile, "dev" | "test") { "debug" } else { profile };
+        Ok(cargo::target_folder()?.join(architecture.target()).join(folder))
+    }
 }
 
 /// Checks that a binary can run in an image of this architecture, which has no shared libraries.

@@ -65,7 +65,7 @@ impl Location {
         Ok(Self { repository: (!repository.is_empty()).then(|| repository.to_owned()), registry })
     }
 
-    pub(super) fn image(&self, name: &str) -> ImageRef {
+    pub(crate) fn image(&self, name: &str) -> ImageRef {
         ImageRef { repository: format!("{}/{name}", self.registry), tag: VERSION.to_owned() }
     }
 

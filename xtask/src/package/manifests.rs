@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use groupcache_local_kubernetes::images::archive::{REGISTRY, append};
+use groupcache_local_kubernetes::images::archive::{ImageRef, REGISTRY, append};
 use groupcache_local_kubernetes::install::{self, NAMESPACE, RELEASE};
 use groupcache_local_kubernetes::tools::run;
 use tar::Builder;
@@ -56,12 +56,11 @@ pub(super) fn install(helm: &Path, chart: &Path) -> Result<String> {
 }
 
 /// The quickstart's loader and CacheCluster in one file.
-pub(super) fn quickstart(location: &Location) -> Result<String> {
+pub(crate) fn quickstart(loader_image: &ImageRef) -> Result<String> {
     let loader = fs::read_to_string(quickstart::path("loader.yaml"))?;
     // The comment at the top explains the placeholder.
     let loader: String = loader.split_inclusive('\n').skip_while(|line| line.starts_with('#')).collect();
-    let image = location.image("groupcache-unicode-loader").to_string();
-    let loader = replace(&loader, "localhost/unicode-loader:latest", &image)?;
+    let loader = replace(&loader, "localhost/unicode-loader:latest", &loader_image.to_string())?;
     Ok(format!("{loader}---\n{}", fs::read_to_string(quickstart::path(CLUSTER_FILE))?))
 }
 
@@ -102,7 +101,7 @@ mod tests {
         assert!(files.contains_key("groupcache-operator/templates/crds/cacheclusters.yaml"));
         assert!(files.contains_key("groupcache-operator/files/cacheclusters.yaml"));
         let loader = format!("image: ghcr.io/team/cache/groupcache-unicode-loader:{VERSION}");
-        assert!(quickstart(&location).unwrap().contains(&loader));
+        assert!(quickstart(&location.image("groupcache-unicode-loader")).unwrap().contains(&loader));
     }
 
     /// Catches: a default that pulls from, or links to, the domain of the API group.

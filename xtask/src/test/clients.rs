@@ -254,9 +254,7 @@ fn check_openapi(examples: &Examples, node: &Path) -> Result<()> {
 
 /// Validates the file without a Docker engine, and has the node check the command and the file that it would get.
 fn check_compose(node: &Path, progress: &Progress) -> Result<()> {
-    let mut compose = Command::new(conda::ensure(COMPOSE, progress)?.join("docker-compose"));
-    let text = run::output(compose.args(["config", "--format=json"]).current_dir(host::workspace()))?;
-    let services = &serde_json::from_str::<Value>(&text)?["services"];
+    let services = compose_services(host::workspace(), progress)?;
     let source = |service: &str| services[service]["volumes"][0]["source"].as_str().unwrap_or_default();
     ensure!(
         Path::new(source("loader")).is_file(),
@@ -269,4 +267,11 @@ fn check_compose(node: &Path, progress: &Progress) -> Result<()> {
         .iter()
         .map(|word| if word == mounted { source("cache") } else { word.as_str().unwrap_or_default() });
     run::output(Command::new(node).args(words).arg("--check")).map(drop)
+}
+
+/// The services of the Compose file in a directory, as Compose reads them.
+pub(super) fn compose_services(folder: &Path, progress: &Progress) -> Result<Value> {
+    let mut compose = Command::new(conda::ensure(COMPOSE, progress)?.join("docker-compose"));
+    let text = run::output(compose.args(["config", "--format=json"]).current_dir(folder))?;
+    Ok(serde_json::from_str::<Value>(&text)?["services"].take())
 }

@@ -1,7 +1,9 @@
-//! The tier `package`: uses the files of a release as users do, and checks the crates and the minimum Rust version.
+//! The tier `package`: installs from the source and from a release, and checks the crates and the minimum Rust version.
 
 mod binaries;
 mod cluster;
+mod dockerfile;
+mod from_source;
 
 use std::path::Path;
 use std::process::Command;
@@ -21,7 +23,8 @@ use crate::{package, publish};
 
 const ARCHITECTURES: [Architecture; 2] = [Architecture::Amd64, Architecture::Arm64];
 /// The names of the checks, for `--only` and `--part`.
-pub(super) const CHECKS: [&str; 6] = ["crates", "minimum_rust", "npm", "python", "binaries", "install"];
+pub(super) const CHECKS: [&str; 8] =
+    ["crates", "minimum_rust", "npm", "python", "from_source", "dockerfile", "binaries", "install"];
 
 /// Runs the selected checks.
 ///
@@ -46,6 +49,12 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     }
     if is_selected("python") {
         check_python(world)?;
+    }
+    if is_selected("from_source") {
+        from_source::check(world)?;
+    }
+    if is_selected("dockerfile") {
+        dockerfile::check(world)?;
     }
     if !is_selected("binaries") && !is_selected("install") {
         return Ok(());

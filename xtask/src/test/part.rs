@@ -51,6 +51,8 @@ pub(crate) enum Part {
     PackageLibraries,
     /// The binaries and images of a release, and their installation
     PackageImages,
+    /// Installing from the source with one command, and the Dockerfile
+    PackageSource,
 }
 
 impl Part {
@@ -74,7 +76,7 @@ impl Part {
             | Self::KubernetesHandoff
             | Self::KubernetesRollouts
             | Self::KubernetesNetwork => &[Tier::Kubernetes],
-            Self::PackageLibraries | Self::PackageImages => &[Tier::Package],
+            Self::PackageLibraries | Self::PackageImages | Self::PackageSource => &[Tier::Package],
         }
     }
 
@@ -109,6 +111,7 @@ impl Part {
             Self::KubernetesNetwork => &["alone::late_admission", "alone::network_policies"],
             Self::PackageLibraries => &["crates", "minimum_rust", "npm", "python"],
             Self::PackageImages => &["binaries", "install"],
+            Self::PackageSource => &["from_source", "dockerfile"],
         }
     }
 }

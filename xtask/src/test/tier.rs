@@ -61,7 +61,7 @@ pub(crate) enum Tier {
     Kubernetes,
     /// Model checking of invalidation and key-value writes (--all)
     Model,
-    /// The files of a release on amd64, arm64 and Kubernetes, the crates, and the minimum Rust version (--all)
+    /// A release on amd64, arm64 and Kubernetes, installing from source, the crates, the minimum Rust version (--all)
     Package,
 }
 

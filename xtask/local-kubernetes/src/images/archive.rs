@@ -18,7 +18,7 @@ const MANIFEST_TYPE: &str = "application/vnd.oci.image.manifest.v1+json";
 /// The images' user. Numeric, so that Kubernetes can verify that it is not root.
 pub const USER: u32 = 65_532;
 /// The number of hex digits of the content's digest in a tag.
-pub(crate) const TAG_DIGITS: usize = 12;
+pub const TAG_DIGITS: usize = 12;
 
 /// The content of an image.
 #[derive(Debug, Default)]

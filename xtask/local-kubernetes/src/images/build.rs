@@ -37,7 +37,8 @@ pub const OPERATOR: ImageDefinition = ImageDefinition {
     package: "groupcache-operator",
     program: "groupcache-operator",
 };
-const UNICODE_LOADER: ImageDefinition = ImageDefinition {
+/// The loader of the quickstart.
+pub const UNICODE_LOADER: ImageDefinition = ImageDefinition {
     image: "groupcache-unicode-loader",
     package: "groupcache-examples",
     program: "unicode-loader",

@@ -84,20 +84,11 @@ impl Pusher {
     }
 
     fn push(self, archive: &Archive, to: &str) -> Result<()> {
-        let file = write_to_file(archive)?;
-        let path = file.path().display().to_string();
         match self {
-            Self::Skopeo => {
-                // The digest stays the same, so that the pushed image can be compared with the built one.
-                let from = format!("oci-archive:{path}");
-                let target = format!("docker://{to}");
-                let mut skopeo = skopeo("copy", &["--preserve-digests"]);
-                if is_local(to) {
-                    skopeo.arg("--dest-tls-verify=false");
-                }
-                run::output(skopeo.args([from, target])).map(drop)
-            }
+            Self::Skopeo => with_skopeo(archive, to),
             Self::Docker => {
+                let file = write_to_file(archive)?;
+                let path = file.path().display().to_string();
                 let docker =
                     |arguments: &[&str]| run::output(Command::new("docker").args(arguments)).map(drop);
                 docker(&["load", "--input", &path])?;
@@ -106,6 +97,26 @@ impl Pusher {
             }
         }
     }
+}
+
+/// Pushes an image with all of its architectures.
+///
+/// # Errors
+/// When the registry is unreachable, or rejects the image.
+pub fn with_skopeo(archive: &Archive, to: &str) -> Result<()> {
+    let file = write_to_file(archive)?;
+    run::output(&mut copy_command(&file.path().to_string_lossy(), to)).map(drop)
+}
+
+/// The command that pushes an image's file. The digest stays the same, so that it identifies the built image.
+#[must_use]
+pub fn copy_command(file: &str, to: &str) -> Command {
+    let mut skopeo = skopeo("copy", &["--quiet", "--all", "--preserve-digests"]);
+    if is_local(to) {
+        skopeo.arg("--dest-tls-verify=false");
+    }
+    skopeo.arg(format!("oci-archive:{file}")).arg(format!("docker://{to}"));
+    skopeo
 }
 
 /// A command of skopeo. It needs no policy for signatures, because the images were built on this machine.

@@ -130,11 +130,19 @@ fn rustc_field(field: &str) -> Result<String> {
 /// # Errors
 /// When one of the versions cannot be read.
 pub fn other_compiler() -> Result<Option<(String, String)>> {
+    let pinned = pinned_compiler()?;
+    let installed = rustc_field("release")?;
+    Ok((!is_release_of(&installed, &pinned)).then_some((installed, pinned)))
+}
+
+/// The version of Rust in the Dockerfile.
+///
+/// # Errors
+/// When it cannot be read.
+pub fn pinned_compiler() -> Result<String> {
     let text = std::fs::read_to_string(host::workspace().join("Dockerfile"))?;
     let pinned = text.lines().find_map(|line| line.strip_prefix("ARG RUST="));
-    let pinned = pinned.context("the Dockerfile has no line `ARG RUST=`")?;
-    let installed = rustc_field("release")?;
-    Ok((!is_release_of(&installed, pinned)).then(|| (installed, pinned.to_owned())))
+    Ok(pinned.context("the Dockerfile has no line `ARG RUST=`")?.to_owned())
 }
 
 /// Whether a release belongs to a version, as 1.95.0 belongs to 1.95.

@@ -13,7 +13,7 @@ use crate::package::output::{self, INSTALL, QUICKSTART, VERSION};
 use crate::test::registry::Registry;
 
 /// Not the cluster of the other tiers, which has images and an operator.
-const CLUSTER: &str = "groupcache-pkg";
+pub(super) const CLUSTER: &str = "groupcache-pkg";
 /// Pods start within seconds, and later on a busy machine.
 const TIMEOUT: &str = "--timeout=300s";
 const KEY: &str =
@@ -62,6 +62,13 @@ fn serve_key(cluster: &Cluster, package: &Path) -> Result<()> {
     kubectl(&["apply", "--server-side", "-f", QUICKSTART])?;
     kubectl(&["wait", "deployment/unicode-loader", "--for=condition=Available", TIMEOUT])?;
     kubectl(&["wait", "cachecluster/quickstart", "--for=condition=Available", TIMEOUT])?;
+    check_value(cluster)?;
+    kubectl(&["delete", "--cascade=foreground", TIMEOUT, "-f", QUICKSTART]).map(drop)
+}
+
+/// Reads a key from the quickstart.
+pub(super) fn check_value(cluster: &Cluster) -> Result<()> {
+    let kubectl = |arguments: &[&str]| run::output(cluster.kubectl().args(arguments));
     // The Service's endpoints and the loader's DNS name follow the pods with a delay.
     let value = (0..60).find_map(|attempt| {
         std::thread::sleep(std::time::Duration::from_secs(attempt.min(1)));
@@ -69,5 +76,5 @@ fn serve_key(cluster: &Cluster, package: &Path) -> Result<()> {
     });
     let value = value.map_or_else(|| kubectl(&["get", "--raw", KEY]), Ok)?;
     ensure!(value == "CRAB", "the cluster returned {value:?}");
-    kubectl(&["delete", "--cascade=foreground", TIMEOUT, "-f", QUICKSTART]).map(drop)
+    Ok(())
 }
