@@ -8,7 +8,7 @@ use std::time::Duration;
 use anyhow::{Result, ensure};
 use groupcache_e2e::cachecluster::{CacheCluster, NAME};
 use groupcache_e2e::kubectl::Kubectl;
-use groupcache_e2e::load::{self, PodLoad};
+use groupcache_e2e::load::PodLoad;
 use groupcache_e2e::loader::PodLoader;
 use groupcache_e2e::namespace::{Namespace, scenario};
 use groupcache_e2e::operator::Operator;
@@ -20,6 +20,9 @@ use groupcache_e2e::{page, settings, wait};
 const CACHE_POLICIES: &str = "examples/network-policies/cache.yaml";
 const OPERATOR_POLICIES: &str = "examples/network-policies/operator.yaml";
 const LIMIT: Duration = Duration::from_secs(60);
+/// Few keys, because the quickstart's loader has a timeout of one second.
+const LOAD: [&str; 6] =
+    ["--group=unicode", "--keys-from=unicode", "--keys=50", "--callers=4", "--rate=50", "--until-signal"];
 /// The policy of the example that lets the nodes connect to each other, and to their loader.
 const NODE_EGRESS: &str = "quickstart-nodes";
 
@@ -34,8 +37,10 @@ fn the_quickstart_admits_the_commands_of_the_manual_only_from_its_namespace() {
         let other = Namespace::create("stranger")?;
         let address = format!("dns:///{NAME}-members.{}", kubectl.namespace());
         for port in [8080, 8081] {
-            let refused = ctl(&other.kubectl, &format!("{address}:{port}"), "describe")?;
-            ensure!(!refused.success && refused.stdout.contains("refused"), "port {port}: {refused:?}");
+            let output = ctl(&other.kubectl, &format!("{address}:{port}"), "describe")?;
+            // The kernel limits the rate of rejections, so some connections time out instead.
+            let is_blocked = |line: &&str| line.contains("refused") || line.contains("deadline has elapsed");
+            ensure!(output.stdout.lines().filter(is_blocked).count() == 3, "port {port}: {output:?}");
         }
         Ok("the commands work in a new pod, and another namespace is refused".to_owned())
     });
@@ -57,7 +62,7 @@ fn the_examples_admit_all_that_is_needed_where_traffic_is_denied_by_default() {
         Release::test()?;
         run_commands(kubectl)?;
 
-        let load = PodLoad::start(kubectl, "callers", &cluster.address(), &load::LIMITED_CALLERS)?;
+        let load = PodLoad::start(kubectl, "callers", &cluster.address(), &LOAD)?;
         for replicas in [4, 3] {
             kubectl.run(&["scale", "gcache", NAME, &format!("--replicas={replicas}")])?;
             cluster.wait_complete(replicas)?;
