@@ -108,7 +108,6 @@ pub fn emulated(binary: &Path, target: &str, progress: &Progress) -> Result<Comm
     }
     apt::ensure(&[QEMU], progress)?;
     let mut qemu = Command::new(format!("qemu-{processor}"));
-    // With this variable a node does not restart itself, which would leave the emulator.
-    qemu.arg(binary).env("_RJEM_MALLOC_CONF", "");
+    qemu.arg(binary);
     Ok(qemu)
 }
