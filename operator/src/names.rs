@@ -36,7 +36,7 @@ pub const MANAGED_BY: &str = "groupcache-operator";
 /// Annotation: any new value restarts the pods one by one.
 pub const RESTARTED_AT: &str = "groupcache.dev/restartedAt";
 /// The annotation on a CacheCluster that admits new nodes although they do not reach the old ones. Its value is the
-/// generation for which it applies, so that a forgotten one does not disable the check for good.
+/// revision of the pod template for which it applies, so that a forgotten one does not disable the check.
 pub const SKIP_PEER_CHECK: &str = "groupcache.dev/skipPeerCheck";
 /// Annotation: any new value replaces the CA of the cluster port's certificates.
 pub const ROTATE_CA: &str = "groupcache.dev/rotateCertificateAuthority";

@@ -7,7 +7,7 @@ use std::time::Duration;
 use groupcache_control::endpoint::Endpoint;
 use groupcache_control::ledger::settle::{SettleInput, Settlement};
 use groupcache_control::ledger::{Ledger, LedgerError, ObservedVersions};
-use groupcache_control::peer_check::{PeerCheckInput, PeerCheckOutcome};
+use groupcache_control::peer_check::{HoldLimit, PeerCheckInput, PeerCheckOutcome};
 use groupcache_control::report::{self, Report};
 use groupcache_control::roster::Roster;
 use groupcache_control::step::{Step, StepInput, step};
@@ -86,9 +86,9 @@ pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Acti
     let spec = SpecConfiguration::of(cluster, &observed.pods, &reports);
     let held = state.hold.members().and_then(|members| usize::try_from(members).ok());
     let replicas = held.unwrap_or_else(|| surge::effective_replicas(cluster, &statefulset));
-    let ring =
-        update_ring(cluster, context, &observed, (&certificates, &reports), &spec, replicas, &mut state)
-            .await?;
+    let limits = (replicas, peers::hold_limit(cluster, &statefulset));
+    let ring = update_ring(cluster, context, &observed, (&certificates, &reports), &spec, limits, &mut state)
+        .await?;
     let RingState { ledger, roster, settlement, peers } = &ring;
 
     errors.keep_error(store::update_metadata(&context.client, cluster, &observed.ledger, ledger).await);
@@ -306,7 +306,7 @@ async fn update_ring(
     observed: &ClusterState,
     (certificates, reports): (&certificates::CertificateState, &HashMap<String, Report>),
     spec: &SpecConfiguration,
-    replicas: usize,
+    (replicas, hold_limit): (usize, HoldLimit),
     state: &mut ReconcileState,
 ) -> Result<RingState, Error> {
     let uid = cluster.uid().unwrap_or_default();
@@ -332,7 +332,7 @@ async fn update_ring(
         ledger,
         endpoints: &observed.endpoints,
         reports,
-        limit: peers::hold_limit(cluster),
+        limit: hold_limit,
         is_reported: peers::is_reported(cluster),
     });
     let seen = StepInput {

@@ -3,6 +3,9 @@
 //! Only nodes that an operator asks to do so probe. Each process of another member is probed until it has answered
 //! once, and then never again: a new NetworkPolicy leaves open connections alone, so this node would still work with
 //! that member. The read lease shows whether it does.
+//!
+//! A probe uses the connection that fencing needs, and leaves it open. Otherwise a node could not fence a held pod once
+//! a policy forbids new connections, and its Removes would fail.
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -40,8 +43,8 @@ pub(crate) struct PeerProbes {
 
 #[derive(Debug)]
 enum ProbeResult {
-    /// The process `boot` has answered while the membership listed the process `listed`.
-    Reached { boot: u64, listed: u64 },
+    /// This process has answered.
+    Reached { boot: u64 },
     /// The latest `count` probes have failed.
     Failed { error: String, count: u32 },
 }
@@ -66,7 +69,7 @@ impl PeerProbes {
         let mut report = Connectivity { has_lease, held: *self.is_held.borrow(), ..Connectivity::default() };
         for result in self.results.lock().values() {
             match result {
-                ProbeResult::Reached { boot, .. } => report.reached.push(*boot),
+                ProbeResult::Reached { boot } => report.reached.push(*boot),
                 ProbeResult::Failed { error, .. } => report.probe_error.clone_from(error),
             }
         }
@@ -100,11 +103,9 @@ impl PeerProbes {
         let mut unreached = Vec::new();
         for member in view.others() {
             let result = before.remove(&member.pod_uid);
-            let is_reached = match &result {
-                Some(ProbeResult::Reached { boot, listed }) => member.boot == *boot || member.boot == *listed,
-                Some(ProbeResult::Failed { .. }) | None => false,
-            };
-            if !is_reached && member.state == State::Draining {
+            let is_reached = matches!(result, Some(ProbeResult::Reached { boot }) if boot == member.boot);
+            // Connections are kept by boot id, which the membership has as soon as the operator has reached the pod.
+            if !is_reached && (member.state == State::Draining || member.boot == 0) {
                 continue;
             }
             if !is_reached {
@@ -118,10 +119,14 @@ impl PeerProbes {
     }
 
     async fn probe(&self, member: Member, peers: &TonicPeers) {
-        let answer = peers.probe(&member, Instant::now() + PROBE_TIMEOUT).await;
+        let answer = match peers.process_at(&member, Instant::now() + PROBE_TIMEOUT).await {
+            Ok((_, boot)) if boot == member.boot => Ok(boot),
+            Ok(_) => Err("another process has this address".to_owned()),
+            Err(error) => Err(error.to_string()),
+        };
         let mut results = self.results.lock();
         let result = match answer {
-            Ok(boot) => ProbeResult::Reached { boot, listed: member.boot },
+            Ok(boot) => ProbeResult::Reached { boot },
             Err(error) => {
                 let count = match results.get(&member.pod_uid) {
                     Some(ProbeResult::Failed { count, .. }) => count.saturating_add(1),

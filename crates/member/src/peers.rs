@@ -238,21 +238,6 @@ impl TonicPeers {
         Ok((process.node, process.boot))
     }
 
-    /// Opens a connection to `peer` as every first call must, and closes it again. Returns the peer's boot id.
-    ///
-    /// # Errors
-    /// If it does not answer before `until`, or another pod has its address.
-    pub(crate) async fn probe(&self, peer: &Member, until: Instant) -> Result<u64, PeerError> {
-        let mut client = self.links.unshared_client(&peer.address);
-        let answer = call_result(timeout_at(until, client.describe(wire::DescribeRequest {})).await);
-        self.local.count("describe", &answer);
-        let process = answer?.into_inner();
-        if process.pod_uid != peer.pod_uid {
-            return Err(PeerError::Refused("another pod has this address".into()));
-        }
-        Ok(process.boot)
-    }
-
     /// Tells a peer this process's boot id and address, and whether it drains.
     ///
     /// # Errors

@@ -83,15 +83,15 @@ async fn a_member_is_probed_until_it_answers_and_again_after_its_restart() {
 }
 
 #[tokio::test]
-async fn another_pod_at_the_address_of_a_member_does_not_count() {
+async fn another_process_at_the_address_of_a_member_does_not_count() {
     let a = start_pod("a").await;
     let b = start_pod("b").await;
-    let former = Member { pod_uid: "uid-of-the-former-pod".into(), ..member(&b) };
+    let former = Member { boot: member(&b).boot ^ 1, ..member(&b) };
 
     let report = until(&a, request(1, vec![member(&a), former]), |it| !it.probe_error.is_empty()).await;
 
     assert_eq!(report.reached, [0; 0]);
-    assert!(report.probe_error.ends_with("another pod has this address"), "{report:?}");
+    assert!(report.probe_error.ends_with("another process has this address"), "{report:?}");
 }
 
 /// Catches: a hold that a deposed operator ends, or that stays after a rollback of the operator.

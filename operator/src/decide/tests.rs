@@ -335,7 +335,7 @@ impl World {
             ledger: self.ledger.as_ref(),
             endpoints: &endpoints,
             reports: &self.reports,
-            limit: hold_limit(&self.cluster),
+            limit: hold_limit(&self.cluster, &self.statefulset()),
             is_reported: matches!(self.peers.health, Health::Failed(_)),
         });
         let input = StepInput {

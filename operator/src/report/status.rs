@@ -198,7 +198,8 @@ impl Facts<'_> {
         }
         let joining: Vec<&str> = self.in_state(State::Joining).map(|member| member.name.as_str()).collect();
         if !joining.is_empty() {
-            let message = format!("{} will own keys soon{}", joining.join(", "), self.settling());
+            let when = if peers::held(self).is_empty() { "soon" } else { "once the nodes reach each other" };
+            let message = format!("{} will own keys {when}{}", joining.join(", "), self.settling());
             return finding(False, reason::MEMBERS_JOINING, message);
         }
         if self.ledger.snapshot.settled() < self.ledger.membership_since {

@@ -60,7 +60,7 @@ impl Location {
                 && is_plain(&registry)
                 && !registry.contains("//")
                 && registry == registry.to_lowercase(),
-            "invalid registry {registry:?}: use a host and a path in lower case, such as registry.example/team"
+            "invalid registry {registry:?}: use a host and a path in lower case, without https://, such as registry.example/team"
         );
         Ok(Self { repository: (!repository.is_empty()).then(|| repository.to_owned()), registry })
     }

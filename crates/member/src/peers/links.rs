@@ -114,11 +114,6 @@ impl Links {
         }
     }
 
-    /// A client with a connection of its own, which closes when the client is dropped.
-    pub(super) fn unshared_client(&self, address: &str) -> ClusterServiceClient<Channel> {
-        cluster_client(connect(address, &self.dialer))
-    }
-
     /// The link to a process, which is created if there is none.
     pub(super) fn to(&self, boot: u64, address: &str) -> Arc<Link> {
         let mut links = self.by_address.lock();

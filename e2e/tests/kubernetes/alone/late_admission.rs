@@ -51,8 +51,23 @@ fn a_first_install_whose_nodes_do_not_reach_each_other_serves_but_is_never_ready
 
         drop(firewall);
         cluster.wait_condition("Ready", "True", "Complete")?;
-        Ok(format!("{}; {message}", report.summary()))
+        let removes = remove_beside_a_held_pod(kubectl, &sources)?;
+        Ok(format!("{}; {message}; {removes}", report.summary()))
     });
+}
+
+/// Forbids all new connections, starts a rollout, and removes keys at each old node. They must fence the new pod,
+/// although they could open no connection when they started.
+fn remove_beside_a_held_pod(kubectl: &Kubectl, sources: &Sources) -> Result<String> {
+    let old_nodes = Fleet::follow(kubectl, 3)?;
+    let _firewall = PeerFirewall::close(kubectl, EVERYWHERE)?;
+    let check = sources.check_slowly(&old_nodes)?;
+    kubectl.run(&["annotate", "cc", NAME, "groupcache.dev/restartedAt=now"])?;
+    CacheCluster::existing(kubectl).wait_condition("Degraded", "True", "PeersUnreachable")?;
+    let verdict = check.end();
+    verdict.ensure_none_stale()?;
+    ensure!(verdict.failed_removes == 0, "{}", verdict.summary());
+    Ok(verdict.summary())
 }
 
 /// Catches: a new node that owns keys, or gets calls, before it reaches its peers; a condition that flaps.

@@ -5,6 +5,7 @@ use groupcache_control::peer_check::Fault;
 use kube::ResourceExt;
 
 use super::*;
+use crate::decide::peers::revision;
 use crate::names::SKIP_PEER_CHECK;
 
 const CUTS: [Denied; 2] = [Denied::Egress, Denied::Ingress];
@@ -12,7 +13,6 @@ const CUTS: [Denied; 2] = [Denied::Egress, Denied::Ingress];
 fn healthy(replicas: i32) -> World {
     let mut world = World::without_pods(0);
     world.cluster.spec.replicas = replicas;
-    world.cluster.metadata.generation = Some(1);
     assert!(world.heals_within(30));
     world
 }
@@ -23,8 +23,10 @@ fn deny(world: &mut World, denied: Denied) {
     world.pods.values_mut().for_each(|pod| pod.denied = denied);
 }
 
-fn skip_the_check(world: &mut World, generation: &str) {
-    world.cluster.annotations_mut().insert(SKIP_PEER_CHECK.to_owned(), generation.to_owned());
+/// Skips the check for the current template.
+fn skip_the_check(world: &mut World) {
+    let revision = revision(&world.statefulset()).expect("a revision").to_owned();
+    world.cluster.annotations_mut().insert(SKIP_PEER_CHECK.to_owned(), revision);
 }
 
 /// The ordinals of the pods that own keys and hold a lease.
@@ -144,17 +146,14 @@ async fn a_cluster_of_one_replica_is_rolled_out_although_its_surge_pod_is_cut_of
 }
 
 #[tokio::test]
-async fn only_an_annotation_for_the_current_spec_admits_a_pod_that_the_old_ones_cannot_reach() {
+async fn only_an_annotation_for_the_current_template_admits_a_pod_that_the_old_ones_cannot_reach() {
     let mut world = healthy(3);
     world.pods.values_mut().for_each(|pod| pod.denied = Denied::Egress);
+    skip_the_check(&mut world);
     world.resize(100);
-    world.cluster.metadata.generation = Some(2);
-    for value in ["1", "true", ""] {
-        skip_the_check(&mut world, value);
-        assert!(!world.heals_within(100));
-        assert!(!is_active(&world, "c-3"), "{value}");
-    }
-    skip_the_check(&mut world, "2");
+    assert!(!world.heals_within(100));
+    assert!(!is_active(&world, "c-3"), "the annotation is that of an earlier rollout");
+    skip_the_check(&mut world);
     assert!(world.heals_within(180), "{:#?}", world.facts());
 }
 
@@ -224,10 +223,12 @@ async fn without_a_fault_in_the_network_nothing_is_slower_than_without_the_check
     ];
     for replicas in 1..=3 {
         for (kind, event) in events.iter().enumerate() {
-            let [checked, skipped] = ["", "1"].map(|annotation| {
+            let [checked, skipped] = [false, true].map(|skips| {
                 let mut world = healthy(replicas);
-                skip_the_check(&mut world, annotation);
                 event(&mut world);
+                if skips {
+                    skip_the_check(&mut world);
+                }
                 time_to_heal(world)
             });
             assert_eq!(checked, skipped, "event {kind} with {replicas} replicas");

@@ -1,8 +1,9 @@
 //! The messages about nodes that do not reach each other, or that the operator does not reach.
 
-use groupcache_control::peer_check::{Fault, Health};
+use groupcache_control::peer_check::{Fault, Health, HoldLimit};
 
 use super::Facts;
+use crate::decide::peers::{hold_limit, revision};
 use crate::names::{CLUSTER_PORT, SKIP_PEER_CHECK};
 
 /// How many faults a message lists, and how many nodes for each.
@@ -11,22 +12,27 @@ const MAX_LISTED: usize = 3;
 /// The lasting faults, with their likely cause and the remedy.
 pub(super) fn failure(facts: &Facts<'_>) -> Option<String> {
     let Health::Failed(faults) = &facts.peers.health else { return None };
+    let held = held(facts);
+    let mut faults = faults.clone();
+    // If neither side reaches the other, the new pod's one fault says more than those of all old ones.
+    faults.sort_by_key(|fault| !matches!(fault, Fault::Unreached { from, .. } if held.contains(from)));
     let mut text = format!(
-        "{}. Check that NetworkPolicies and firewalls allow port {CLUSTER_PORT} between the pods and from the operator, for both ingress and egress",
-        describe(faults)
+        "{}. Check that NetworkPolicies and firewalls allow port {CLUSTER_PORT} between the pods and from the operator, for both ingress and egress (docs/operations/network-policies.md)",
+        describe(&faults)
     );
-    let held = facts.live().filter(|endpoint| facts.peers.held.contains(&endpoint.pod_uid));
-    let mut held: Vec<String> = held.map(|endpoint| endpoint.name.clone()).collect();
-    held.sort();
     if !held.is_empty() {
-        let generation = facts.cluster.metadata.generation.unwrap_or_default();
         text = format!(
-            "waiting to admit {}: {text}. If the old pods are at fault, annotate the CacheCluster with {SKIP_PEER_CHECK}={generation}",
-            list(&held, ", ")
+            "waiting to admit {}: {text}. To replace the working pods anyway, which may stop the cache, annotate the CacheCluster with {SKIP_PEER_CHECK}={}",
+            list(&held, ", "),
+            revision(facts.statefulset).unwrap_or("REVISION")
+        );
+    } else if hold_limit(facts.cluster, facts.statefulset) == HoldLimit::Skipped {
+        text = format!(
+            "pods are admitted and replaced because of the annotation {SKIP_PEER_CHECK}, although {text}"
         );
     }
     // Last, because a long message is cut off.
-    for fault in faults {
+    for fault in &faults {
         if let Fault::Unreached { from, error, .. } = fault
             && !error.is_empty()
         {
@@ -34,6 +40,14 @@ pub(super) fn failure(facts: &Facts<'_>) -> Option<String> {
         }
     }
     Some(text)
+}
+
+/// The sorted names of the pods that are held.
+pub(super) fn held(facts: &Facts<'_>) -> Vec<String> {
+    let held = facts.live().filter(|endpoint| facts.peers.held.contains(&endpoint.pod_uid));
+    let mut names: Vec<String> = held.map(|endpoint| endpoint.name.clone()).collect();
+    names.sort();
+    names
 }
 
 /// The faults that are not lasting yet.

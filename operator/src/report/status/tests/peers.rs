@@ -18,7 +18,8 @@ fn is_ready(world: &World) -> bool {
 #[test]
 fn a_held_pod_is_named_with_the_port_the_error_and_the_annotation() {
     let world = World::healthy().with(|w| {
-        w.peers.health = Health::Failed(vec![unreached("c-2", &["c-0", "c-1"])]);
+        w.peers.health = Health::Failed(vec![unreached("c-0", &["c-2"]), unreached("c-2", &["c-0", "c-1"])]);
+        w.statefulset.status.get_or_insert_default().update_revision = Some("c-5d9f".into());
         w.peers.held.insert("c-2".into());
         w.pods[2].ready = false;
         w.pods[2].stuck = true;
@@ -29,7 +30,7 @@ fn a_held_pod_is_named_with_the_port_the_error_and_the_annotation() {
     for part in [
         "waiting to admit c-2: c-2 has not reached c-0, c-1 on port 8081",
         "NetworkPolicies",
-        "groupcache.dev/skipPeerCheck=7",
+        "groupcache.dev/skipPeerCheck=c-5d9f",
         "10.0.0.1:8081: timed out",
     ] {
         assert!(message.contains(part), "{message}");
