@@ -169,7 +169,7 @@ impl Inspector {
             zone_copies: self.calls.groups().has_zone_copies(&settings.name),
             bytes_saved: compression.as_ref().map_or(0, GroupCompression::bytes_saved),
             compression_micros: compression.map_or(0, |compression| micros(compression.total_time())),
-            feeds: self.program.feeds.states_of(&settings.name).into_iter().map(feed).collect(),
+            feeds: self.program.feeds.states_of(group).into_iter().map(feed).collect(),
             last_failed_remove: group.last_failed_remove().map(|failed| wire::FailedRemove {
                 age_ms: self.age_ms(failed.at),
                 key: failed.key.as_ref().map(Key::to_bytes),

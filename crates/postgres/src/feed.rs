@@ -6,7 +6,7 @@
 //! * `rows`: maps changed rows to keys, which [`changes`] collects. [`sources`] tells which table a row belongs to.
 //! * [`observer`]: a regular connection that checks transaction visibility and the slot's position.
 //! * [`setup`]: inspects the server. `relations` reads the catalog, `table_setup` checks the tables, and `repair`
-//!   suggests fixes.
+//!   suggests fixes. [`templates`] tells which keys the tables can produce.
 //! * [`fingerprint`] and [`history`]: detect the changes of the catalog and of the server that the stream lacks.
 //!   [`flush_marks`] lets one Flush for such a change serve all nodes.
 
@@ -37,6 +37,7 @@ mod session;
 pub mod setup;
 pub mod sources;
 mod table_setup;
+pub mod templates;
 pub mod transactions;
 
 /// The name suffix of a slot that is still being created.

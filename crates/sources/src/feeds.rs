@@ -9,6 +9,7 @@
 //!   arrive.
 //! * `fingerprints`: flushes groups after what the WAL stream lacks, such as a migration or a restore.
 //! * `standbys`: checks the lag of the standbys that loads read from.
+//! * `key_check`: checks that the key templates fit the keys in use.
 //! * `state`: whether a feed is caught up, for loaders, metrics and the operator.
 //! * `loader`: shortens TTLs while a feed is not caught up.
 
@@ -17,7 +18,7 @@ use std::sync::Arc;
 use std::sync::atomic::AtomicBool;
 
 use arc_swap::ArcSwap;
-use groupcache_group::group::Settings;
+use groupcache_group::group::{Group, Settings};
 use groupcache_group::groups::Groups;
 use groupcache_group::loader::Loader;
 use groupcache_group::view::View;
@@ -27,6 +28,7 @@ use groupcache_postgres::database::Database as Pool;
 use groupcache_postgres::feed::fingerprint::GroupQuery;
 use groupcache_postgres::feed::setup::SLOT_PREFIX;
 use groupcache_postgres::feed::sources::Sources;
+use groupcache_postgres::feed::templates::Templates;
 use groupcache_postgres::server::Server;
 use groupcache_proto::cluster::FeedState;
 use groupcache_ring::hash::xxh64;
@@ -46,6 +48,7 @@ use crate::loaders::databases::Databases;
 mod early_flush;
 mod fingerprints;
 mod following;
+mod key_check;
 mod loader;
 pub mod metrics;
 mod reading;
@@ -72,6 +75,7 @@ struct Feed {
     loads: ArcSwap<Loads>,
     standbys: Standbys,
     sources: ArcSwap<Sources>,
+    templates: ArcSwap<Templates>,
     seen: Arc<Mutex<Seen>>,
     /// The prefix of this cluster's slot names for this database.
     own_slots: String,
@@ -190,6 +194,7 @@ impl Feeds {
             loads: ArcSwap::default(),
             standbys: Standbys::default(),
             sources: ArcSwap::default(),
+            templates: ArcSwap::default(),
             seen: Arc::new(Mutex::new(Seen::new())),
             own_slots,
             slot,
@@ -212,8 +217,14 @@ impl Feeds {
     }
 
     /// The state of each feed that removes entries of this group.
-    pub fn states_of(&self, group: &str) -> Vec<FeedState> {
-        self.of_group(group).iter().map(|feed| feed.report()).collect()
+    pub fn states_of(&self, group: &Group) -> Vec<FeedState> {
+        let feeds = self.of_group(&group.settings().name);
+        let finding = key_check::finding(group, &feeds);
+        let mut states: Vec<FeedState> = feeds.iter().map(|feed| feed.report()).collect();
+        for state in &mut states {
+            state.findings.extend(finding.clone());
+        }
+        states
     }
 
     fn of_group(&self, group: &str) -> Vec<Arc<Feed>> {

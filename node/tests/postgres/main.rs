@@ -6,6 +6,7 @@
 mod connecting;
 mod connection_limits;
 mod fed_cluster;
+mod feed_keys;
 mod feed_outages;
 mod feed_random;
 mod feed_servers;

@@ -72,7 +72,7 @@ const RELATIONS: &str = "
         array_agg(not attnotnull order by attnum) as nullable,
         array_agg(coalesce((select typtype = 'd' and typoutput = any('{boolout,inet_out,bpcharout}'::regproc[])
             from pg_type where oid = atttypid), false) order by attnum) as unfit,
-        string_agg(attnum || ':' || xmin, ' ' order by attnum) as stamp, array_agg(atttypid) as types
+        string_agg(attnum || ':' || xmin, ' ' order by attnum) as stamp, array_agg(atttypid order by attnum) as types
         from pg_attribute where attrelid = c.oid and attnum > 0
         and (not c.relispartition or c.oid = any(array(select oid from listed)))) a on true
     where c.oid = any(array(select oid from down union select oid from up)) and c.relpersistence <> 't'";
@@ -243,6 +243,11 @@ impl Relation {
             types: row.try_get("types")?,
             stamp: row.try_get("stamp")?,
         })
+    }
+
+    /// The OID of a column's type.
+    pub(super) fn type_of(&self, column: &str) -> Option<u32> {
+        self.types.get(self.columns.iter().position(|other| other.name == column)?).copied()
     }
 
     /// True if the server accepts updates and deletes of it while it is published.

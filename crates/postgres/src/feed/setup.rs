@@ -12,6 +12,7 @@ use crate::feed::session::may_be_standby;
 use crate::feed::sources::Sources;
 pub use crate::feed::table_setup::Findings;
 use crate::feed::table_setup::TableSetup;
+use crate::feed::templates::Templates;
 
 /// The prefix of all slot names.
 pub const SLOT_PREFIX: &str = "groupcache_";
@@ -46,6 +47,8 @@ pub struct Setup {
     pub fingerprint: Fingerprint,
     /// Where the rows of the tables come from.
     pub sources: Sources,
+    /// Which keys their rows can have.
+    pub templates: Templates,
 }
 
 impl Setup {
@@ -81,7 +84,8 @@ impl Setup {
         }
         let fingerprint =
             Fingerprint::read(observer, feed, server.try_get("stamp")?, &relations, queries).await?;
-        Ok(Setup { findings, fingerprint, sources: Sources::new(feed, &relations) })
+        let templates = Templates::new(feed, &relations);
+        Ok(Setup { findings, fingerprint, sources: Sources::new(feed, &relations), templates })
     }
 }
 

@@ -9,6 +9,7 @@ mod feed_advice;
 mod feed_fingerprints;
 mod feed_reader;
 mod feed_support;
+mod feed_templates;
 mod inspection;
 mod limits;
 mod poolers;

@@ -119,9 +119,10 @@ pub(super) async fn compare_catalog(
 ) -> Result<Vec<String>, Failures> {
     let began = Instant::now();
     let loads = feed.loads.load_full();
-    let Setup { findings, fingerprint, sources } =
+    let Setup { findings, fingerprint, sources, templates } =
         Setup::read(observer, &feed.settings, &feed.own_slots, &loads.queries).await?;
     feed.state.set_advice(findings.advice);
+    feed.templates.store(Arc::new(templates));
     // Before the Flush: a transaction that is invalidated by the old sources must be visible by then.
     if **feed.sources.load() != sources {
         feed.sources.store(Arc::new(sources));
