@@ -5,11 +5,12 @@ use crate::tidy::tree::Tree;
 use crate::tidy::violation::Violation;
 
 /// The pages, and the languages of their blocks, to which the rule applies.
-const PAGES: [&str; 6] = [
+const PAGES: [&str; 7] = [
     "README.md",
     "docs/existing-api.md",
     "docs/from-go.md",
     "docs/grpc.md",
+    "docs/postgres-removals.md",
     "docs/reference/loaders.md",
     "docs/your-own-loader.md",
 ];
