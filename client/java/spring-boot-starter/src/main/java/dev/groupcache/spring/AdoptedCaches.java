@@ -83,6 +83,11 @@ final class AdoptedCaches implements MethodInterceptor {
         logOnce(name, "is adopted");
         GroupcacheCache ours = manager.getObject()
                 .adopt(name, original.getName(), new AdoptedLayout((RedisCache) plain, adoption.secret()));
+        AdoptedRedisCache adopted = new AdoptedRedisCache((RedisCache) plain, inStage(plain, ours), ours);
+        return original == plain ? adopted : new AdoptedDecorator(adopted, inStage(original, ours));
+    }
+
+    private Cache inStage(Cache original, GroupcacheCache ours) {
         return switch (adoption.stage()) {
             case PREPARE -> new MigratingCache(original, ours);
             case SERVE -> new MigratingCache(ours, original);

@@ -101,15 +101,13 @@ final class GroupcacheInterceptor extends CacheInterceptor {
     @Override
     protected Collection<? extends Cache> getCaches(
             CacheOperationInvocationContext<CacheOperation> context, CacheResolver resolver) {
-        Collection<? extends Cache> caches = super.getCaches(context, resolver);
-        if (!(context.getOperation() instanceof CacheableOperation)) {
-            return caches;
+        boolean isRead = context.getOperation() instanceof CacheableOperation;
+        List<Cache> caches = new ArrayList<>(1);
+        for (Cache resolved : super.getCaches(context, resolver)) {
+            Cache cache = AdoptedCache.unwrap(resolved);
+            caches.add(isRead && cache instanceof MigratingCache migrating ? migrating.primary() : cache);
         }
-        List<Cache> read = new ArrayList<>(caches.size());
-        for (Cache cache : caches) {
-            read.add(cache instanceof MigratingCache migrating ? migrating.primary() : cache);
-        }
-        return read;
+        return caches;
     }
 
     /** The advice that runs inside a method's own transaction. */
@@ -211,7 +209,7 @@ final class GroupcacheInterceptor extends CacheInterceptor {
             super(metadata, arguments, target);
             for (Cache cache : getCaches()) {
                 if (cache instanceof TransactionAwareCacheDecorator decorator
-                        && decorator.getTargetCache() instanceof GroupcacheCache ours) {
+                        && AdoptedCache.unwrap(decorator.getTargetCache()) instanceof GroupcacheCache ours) {
                     resolved.add(ours);
                 } else {
                     resolved.add(cache);

@@ -30,6 +30,7 @@ import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.extension.RegisterExtension;
 import org.springframework.cache.Cache;
 import org.springframework.cache.CacheManager;
+import org.springframework.cache.transaction.TransactionAwareCacheDecorator;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.core.env.MapPropertySource;
 import org.springframework.data.redis.RedisConnectionFailureException;
@@ -251,12 +252,35 @@ class AdoptionIT {
     }
 
     @Test
+    void aCacheKeepsItsClassInEachStage() {
+        for (String stage : List.of("prepare", "serve", "done")) {
+            Application application = start(stage);
+            RedisCache cache = (RedisCache) ((TransactionAwareCacheDecorator) application.cache("a")).getTargetCache();
+            List<Runnable> removals = List.of(
+                    () -> cache.evict(key),
+                    () -> cache.evictIfPresent(key),
+                    cache::clear,
+                    cache::invalidate,
+                    () -> cache.clear(key + "*"));
+            for (Runnable removal : removals) {
+                cache.put(key, "old");
+                assertThat(application.methods().get(key, () -> "miss")).isEqualTo("old");
+                removal.run();
+                assertThat(application.methods().get(key, () -> "new")).isEqualTo("new");
+                assertThat(cache.get(key, String.class)).isEqualTo("new");
+            }
+        }
+    }
+
+    @Test
     void bootsOwnManagerIsAdoptedWithItsPrefix() {
         Map<String, Object> properties = settings("done");
         properties.put("spring.cache.redis.key-prefix", "orders:");
-        start(properties, context -> context.getBeanFactory().registerSingleton("redis", redis.connections()))
-                .methods()
-                .put(key, "order");
+        Application application =
+                start(properties, context -> context.getBeanFactory().registerSingleton("redis", redis.connections()));
+        application.methods().put(key, "order");
+        assertThat(result(((RedisCache) application.cache("a")).retrieve(key)).get())
+                .isEqualTo("order");
         assertThat(client.group("spring", Codec.bytes()).get("~orders:a::" + key))
                 .isPresent();
     }
