@@ -22,7 +22,7 @@ export class Client {
   readonly #slots: GetSlots;
   readonly #failedRemovals: FailedRemovals | undefined;
   readonly #bypass: () => boolean;
-  readonly #sameTick = new SameTick();
+  readonly #sameTicks = { gets: new SameTick("gets"), results: new SameTick("results") };
   readonly #groups = new Map<string, Group>();
 
   /** `address` is `host:port`, or several in an array or separated by commas. */
@@ -46,7 +46,7 @@ export class Client {
       const api = new GroupApi(name, this.#cluster, this.#slots, this.#timeouts);
       const report = new Report(name, this.#options.onWarning);
       const remover = new Remover(api, report, this.#failedRemovals, this.#options.mode === "off");
-      const reader = new Reader(api, report, this.#sameTick, this.#options.fallback ?? true);
+      const reader = new Reader(api, report, this.#sameTicks, this.#options.fallback ?? true);
       group = new Group(api, report, reader, remover, this.#bypass);
       this.#groups.set(name, group);
     }

@@ -1,4 +1,4 @@
-// The two requests for a group from which all calls are made: a Get that offers to load, and a removal.
+// The requests for a group from which all calls are made: a Get, which may offer to load, and a removal.
 
 import { performance } from "node:perf_hooks";
 import { setTimeout as sleep } from "node:timers/promises";
@@ -19,7 +19,7 @@ const FIRST_PAUSE_MS = 50;
 export type Answer =
   | { kind: "entry"; entry: Entry; ageSeconds: number }
   | { kind: "token"; token: LoadToken }
-  /** Another caller's load has failed, or has ended with "not found". */
+  /** Another caller's load has failed or has ended with "not found", or no load was offered. */
   | { kind: "no value" };
 
 export class GroupApi {
@@ -38,6 +38,15 @@ export class GroupApi {
   /** Waits up to `waitMs` for another caller's load. */
   get(key: string, waitMs: number): Promise<Answer> {
     return this.#slots.run(() => this.#get(pathOf(this.group, "keys", key), performance.now() + waitMs));
+  }
+
+  /** Neither starts a load nor waits for one. */
+  async getIfCached(key: string): Promise<Answer> {
+    const path = pathOf(this.group, "keys", key);
+    const headers = { "cache-control": "only-if-cached" };
+    const request = { purpose: "get", method: "GET", path, headers, timeoutMs: MAX_GET_MS } as const;
+    const { response } = await this.#slots.run(() => this.#cluster.send(request));
+    return answerOf(response);
   }
 
   /** Repeats the removal until it succeeds, is rejected, or the write timeout has passed. */

@@ -63,6 +63,19 @@ export class Group {
     return abortable(signal, () => this.#read(read));
   }
 
+  /** Returns the key's value, or `undefined` on a miss. It neither starts a load nor waits for one. */
+  async getIfCached<T = unknown>(
+    key: string,
+    options: Pick<ValueOptions<T>, "version" | "codec"> & CallOptions = {},
+  ): Promise<T | undefined> {
+    checkText("a key", key);
+    const known = this.#known("getIfCached", options, VALUE_CALL_OPTIONS);
+    checkValueOptions(known);
+    return abortable(known.signal, async () =>
+      this.#bypass() ? undefined : this.#reader.readIfCached(key, new Format(known)),
+    );
+  }
+
   /** Caches the results of `load` by its arguments. `name` starts their keys, and must be unique in the group. */
   wrap<A extends unknown[], T>(
     name: string,

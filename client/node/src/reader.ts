@@ -8,7 +8,7 @@ import type { Entry, Format } from "./format.js";
 import type { Answer, GroupApi } from "./group-api.js";
 import type { LoadToken } from "./load-token.js";
 import type { Report } from "./report.js";
-import type { SameTick } from "./same-tick.js";
+import type { SameTicks } from "./same-tick.js";
 
 /** Two builds that cannot decode each other's entries replace them only this often. */
 const MIN_AGE_TO_REPLACE_SECONDS = 10;
@@ -32,24 +32,41 @@ interface Call extends Read<unknown> {
 export class Reader {
   readonly #api: GroupApi;
   readonly #report: Report;
-  readonly #sameTick: SameTick;
+  readonly #sameTicks: SameTicks;
   readonly #hasFallback: boolean;
   readonly #batches = new Batches<Call>((calls) => this.#serveOrReject(calls));
   /** The keys whose undecodable entries are being removed. */
   readonly #replacing = new Set<string>();
 
-  constructor(api: GroupApi, report: Report, sameTick: SameTick, hasFallback: boolean) {
+  constructor(api: GroupApi, report: Report, sameTicks: SameTicks, hasFallback: boolean) {
     this.#api = api;
     this.#report = report;
-    this.#sameTick = sameTick;
+    this.#sameTicks = sameTicks;
     this.#hasFallback = hasFallback;
   }
 
   read<T>(read: Read<T>): Promise<T> {
+    // On the path of a hit, objects are written out: V8 takes microseconds to add properties to a spread.
+    const { subject, key, format, load, signal } = read as Read<unknown>;
     return new Promise((resolve, reject) => {
-      const call = { ...(read as Read<unknown>), context: new AsyncResource("groupcache"), resolve, reject };
-      this.#batches.add(`${read.format.contentType}\n${read.key}`, call);
+      const call = { subject, key, format, load, signal, context: new AsyncResource("groupcache"), resolve, reject };
+      this.#batches.add(`${format.contentType}\n${key}`, call);
     });
+  }
+
+  async readIfCached<T>(key: string, format: Format<T>): Promise<T | undefined> {
+    const answer = await this.#sameTicks.gets.join(this.#orMiss(this.#api.getIfCached(key)));
+    if (answer.kind !== "entry") {
+      return undefined;
+    }
+    try {
+      const value = format.decode(answer.entry);
+      this.#report.stats.hits++;
+      return value;
+    } catch (error) {
+      this.#report.undecodable("getIfCached", messageOf(error));
+      return undefined;
+    }
   }
 
   async #serveOrReject(calls: Call[]): Promise<void> {
@@ -66,7 +83,8 @@ export class Reader {
       return;
     }
     // An abort does not cancel the Get: a token that is already on its way would hold up the other processes.
-    const answer = await this.#sameTick.join(this.#ask(first.key));
+    const get = this.#api.get(first.key, this.#api.timeouts.loadTimeoutMs);
+    const answer = await this.#sameTicks.gets.join(this.#orMiss(get));
     const missed = calls.filter((call) => isWaiting(call) && !this.#answerFromCache(call, answer));
     const token = answer.kind === "token" ? answer.token : undefined;
     const [loader, ...others] = missed;
@@ -84,9 +102,10 @@ export class Reader {
     }
   }
 
-  async #ask(key: string): Promise<Answer> {
+  /** With the fallback, an outage is a miss. */
+  async #orMiss(get: Promise<Answer>): Promise<Answer> {
     try {
-      return await this.#api.get(key, this.#api.timeouts.loadTimeoutMs);
+      return await get;
     } catch (error) {
       if (!isUnavailable(error)) {
         throw error;
@@ -182,7 +201,7 @@ export class Reader {
 
   /** Waits for the request that returns a token, if there is one. */
   #returned<T>(request: Promise<T> | undefined): Promise<T> | undefined {
-    return request && this.#sameTick.join(request);
+    return request && this.#sameTicks.results.join(request);
   }
 }
 

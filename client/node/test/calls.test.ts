@@ -38,6 +38,32 @@ test("a call after another client's remove does not share a hit that is under wa
   assert.deepEqual([await earlier, await later], ["old", "new"]);
 });
 
+test("getIfCached reads what is cached, and leaves loads alone", async () => {
+  const { group } = connect(ring.addresses);
+  assert.equal(await group.getIfCached("peeked"), undefined);
+  const held = new HeldLoad<string[]>();
+  const loading = group.getOrLoad("peeked", held.load, { version: 2 });
+  await held.started();
+  assert.equal(await group.getIfCached("peeked", { version: 2 }), undefined);
+  held.finish(["value"]);
+  await loading;
+  assert.deepEqual(await group.getIfCached("peeked", { version: 2 }), ["value"]);
+  assert.equal(await group.getIfCached("peeked"), undefined);
+  const { hits, loads, undecodable, unavailable } = group.stats();
+  assert.deepEqual([hits, loads, undecodable, unavailable], [1, 1, 1, 0]);
+  const bypassing = connect(ring.addresses, { bypass: () => true }).group;
+  assert.equal(await bypassing.getIfCached("peeked", { version: 2 }), undefined);
+  await group.remove("peeked");
+  assert.equal(await group.getIfCached("peeked", { version: 2 }), undefined);
+});
+
+test("getIfCached misses in an outage, unless the fallback is off", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  proxy.handle = async () => "cut";
+  assert.equal(await connect(proxy.address).group.getIfCached("key"), undefined);
+  await assert.rejects(connect(proxy.address, { fallback: false }).group.getIfCached("key"), { code: "unavailable" });
+});
+
 test("removals reach only what they name", async () => {
   const { group, warnings } = connect(ring.addresses);
   let state = "old";

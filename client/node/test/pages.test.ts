@@ -2,8 +2,8 @@
 
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
-import { test } from "node:test";
-import { setImmediate as nextTurn } from "node:timers/promises";
+import { test, type TestContext } from "node:test";
+import { setImmediate as nextTurn, setTimeout as sleep } from "node:timers/promises";
 
 import { SameTick } from "../dist/esm/same-tick.js";
 import { never } from "./proxy.js";
@@ -54,7 +54,7 @@ test("a read that waits for a load does not hold up the others of its tick", asy
 });
 
 test("a request does not wait for those of an earlier tick", async () => {
-  const sameTick = new SameTick();
+  const sameTick = new SameTick("gets");
   void sameTick.join(never());
   await nextTurn();
   assert.equal(await Promise.race([sameTick.join(Promise.resolve("answer")), nextTurn("held")]), "answer");
@@ -63,7 +63,7 @@ test("a request does not wait for those of an earlier tick", async () => {
 test("answers that keep arriving are held for 250 ms, even if the process pauses between them", async (t) => {
   let now = 0;
   t.mock.method(performance, "now", () => now);
-  const sameTick = new SameTick();
+  const sameTick = new SameTick("gets");
   const requests = Array.from({ length: 5 }, () => new HeldLoad<void>());
   let answered = 0;
   requests.forEach((request) => void sameTick.join(request.load()).then(() => answered++));
@@ -80,4 +80,33 @@ test("answers that keep arriving are held for 250 ms, even if the process pauses
     now += 100;
   }
   assert.deepEqual(seen, [0, 0, 0, 4]);
+});
+
+/** Whether the first of two answers is still held 20 ms after it has arrived, `elapsedMs` after their start. */
+async function isHeld(t: TestContext, sameTick: SameTick, elapsedMs: number): Promise<boolean> {
+  let now = 0;
+  t.mock.method(performance, "now", () => now);
+  const first = new HeldLoad<boolean>();
+  const answer = sameTick.join(first.load());
+  void sameTick.join(never());
+  await nextTurn();
+  now = elapsedMs;
+  first.finish(false);
+  await nextTurn();
+  // Timers fire in the order of their deadlines, however late the process runs.
+  const result = await Promise.race([answer, sleep(20).then(() => nextTurn(true))]);
+  await answer;
+  return result;
+}
+
+test("a short silence releases the Gets that were fast", async (t) => {
+  assert.equal(await isHeld(t, new SameTick("gets"), 1), false);
+});
+
+test("a pause of a node does not split a page that has already taken longer", async (t) => {
+  assert.equal(await isHeld(t, new SameTick("gets"), 100), true);
+});
+
+test("a pause of a node does not split the results of a page", async (t) => {
+  assert.equal(await isHeld(t, new SameTick("results"), 1), true);
 });
