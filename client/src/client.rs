@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use groupcache_proto::cache;
 use groupcache_proto::cache::cache_service_client::CacheServiceClient;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::{Instant, timeout, timeout_at};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
@@ -15,15 +15,14 @@ use crate::batcher::MAX_ANSWER_BYTES;
 use crate::client::abandoned::AbandonedWrites;
 use crate::client::direct_loads::DirectLoads;
 use crate::client::filling::InFlightFills;
+use crate::client::pending_removals::PendingRemovals;
+use crate::client::repeating::RepeatTask;
 use crate::client::retries::{Call, CallKind};
 use crate::client::shared_gets::SharedGets;
 use crate::client::undecodable::UndecodableValues;
-use crate::client::write_request::{Keys, WriteRequest};
-use crate::client::writing::WriteError;
+use crate::client::write_request::WriteRequest;
 use crate::config::Builder;
-use crate::error::{
-    ConnectError, Effect, Failure, RemoveError, is_loader_failure, is_not_started, root_cause,
-};
+use crate::error::{ConnectError, Failure, RemoveError, is_loader_failure, is_not_started, root_cause};
 pub use crate::getter::Loaded;
 use crate::getter::{MAX_DEPTH, current_depth};
 use crate::leased::LeasedCache;
@@ -43,7 +42,10 @@ mod direct_loads;
 mod filling;
 mod getting;
 mod loading;
+mod matching;
+mod pending_removals;
 mod read;
+mod repeating;
 mod retries;
 mod shared_gets;
 mod undecodable;
@@ -73,6 +75,8 @@ const MAX_DEADLINE: Duration = Duration::from_secs(365 * 24 * 60 * 60);
 #[derive(Clone, Debug)]
 pub struct Client {
     inner: Arc<Inner>,
+    /// Not in `inner`, which that task keeps alive for its last attempt.
+    repeats: Arc<RepeatTask>,
     deadline: Duration,
     change_deadline: Duration,
     loads_when_unreachable: bool,
@@ -92,6 +96,7 @@ struct Inner {
     undecodable: UndecodableValues,
     missing: InFlightFills,
     abandoned: AbandonedWrites,
+    pending: PendingRemovals,
     counters: Arc<Counters>,
 }
 
@@ -179,7 +184,7 @@ impl Client {
     }
 
     pub(crate) fn new(nodes: Nodes, leased: Option<Arc<LeasedCache>>, config: &Builder) -> Self {
-        let inner = Inner {
+        let inner = Arc::new(Inner {
             nodes,
             failovers: RetryThrottle::for_failovers(),
             busy_resends: RetryThrottle::for_busy_nodes(),
@@ -191,10 +196,12 @@ impl Client {
             undecodable: UndecodableValues::default(),
             missing: InFlightFills::default(),
             abandoned: AbandonedWrites::default(),
+            pending: PendingRemovals::new(config.repeats_removals),
             counters: Arc::default(),
-        };
+        });
         Client {
-            inner: Arc::new(inner),
+            repeats: Arc::new(RepeatTask::spawn(inner.clone(), config)),
+            inner,
             deadline: config.deadline,
             change_deadline: config.change_deadline,
             loads_when_unreachable: config.loads_when_unreachable,
@@ -210,6 +217,9 @@ impl Client {
     }
 
     /// Returns a clone whose reads and writes have this timeout. It is cheap enough to make one for each call.
+    ///
+    /// With a timeout of zero, a write fails without being sent, and its removal is
+    /// [repeated](Builder::repeat_failed_removals).
     #[must_use]
     pub fn with_deadline(&self, deadline: Duration) -> Client {
         let deadline = deadline.min(MAX_DEADLINE);
@@ -242,7 +252,7 @@ impl Client {
     ///
     /// # Errors
     /// Returns [`RemoveError::Partial`] if some nodes may still serve the old value, and [`RemoveError::Call`] for
-    /// other failures. It is safe to retry.
+    /// other failures. The client then [repeats the removal](Builder::repeat_failed_removals).
     pub async fn remove(&self, group: &str, key: impl Into<Bytes>) -> Result<(), RemoveError> {
         self.remove_versioned(group, key, None).await
     }
@@ -307,29 +317,8 @@ impl Client {
         tags: Vec<String>,
         prefixes: Vec<Bytes>,
     ) -> Result<(), RemoveError> {
-        let _write = self.inner.near.as_ref().map(NearCache::start_flush);
-        // It only invalidates, so it needs no expiry. But it must not be overtaken by an abandoned Set.
-        let deadline = Instant::now() + self.change_deadline;
-        writing::wait_for_abandoned(&self.inner, Keys::All, deadline).await?;
         let request = cache::RemoveMatchingRequest { group: group.to_owned(), tags, prefixes };
-        let call = |mut client: Service, request| async move {
-            client.remove_matching(request).await.map_err(explain_older_node)
-        };
-        let attempt = |node: Arc<Connection>, deadline| {
-            let request = request.clone();
-            async move {
-                let slot = node.write_slots.acquire(deadline).await?;
-                self.inner.send_on(&node, slot.channel.clone(), deadline, request, call).await
-            }
-        };
-        match Call::new(&self.inner, CallKind::Write, None, deadline)
-            .run(Failure::is_unavailable, attempt)
-            .await
-        {
-            Ok(_) => Ok(()),
-            Err(failure) if failure.effect() == Effect::None => Err(failure.into()),
-            Err(failure) => Err(WriteError::OutcomeUnknown(failure).into()),
-        }
+        Ok(matching::remove(&self.inner, &request, Instant::now() + self.change_deadline).await?)
     }
 
     /// Stores a value and invalidates the old one on every node.
@@ -430,6 +419,8 @@ impl Client {
             getter_calls: counters.getter_calls.get(),
             fallbacks: counters.fallbacks.get(),
             throttled: counters.throttled.get(),
+            pending_removals: self.inner.pending.len() as u64,
+            lost_removals: self.inner.pending.lost(),
         }
     }
 
@@ -442,10 +433,17 @@ impl Client {
     /// Disconnects this client and its clones. It releases the near cache's leases, so that no write waits for them,
     /// and waits up to the [deadline](Builder::deadline) for Gets and getters in flight.
     ///
+    /// If [failed removals](Builder::repeat_failed_removals) are pending, it first tries each once more. All of this
+    /// then has the [timeout for writes](Builder::change_deadline).
+    ///
     /// Dropping the last clone does the same in the background, but only while the runtime keeps running.
     pub async fn close(&self) {
+        let started = Instant::now();
+        let time_limit = if self.inner.pending.len() > 0 { self.change_deadline } else { self.deadline };
+        let _ = timeout(time_limit, self.repeats.finish()).await;
+        self.inner.pending.close();
         // The lease of an unresponsive node expires by itself.
-        let _ = timeout_at(Instant::now() + self.deadline, self.inner.nodes.close()).await;
+        let _ = timeout(time_limit.saturating_sub(started.elapsed()), self.inner.nodes.close()).await;
     }
 
     /// Waits until a node is connected.
@@ -490,16 +488,6 @@ impl Client {
 }
 
 type Service = CacheServiceClient<Channel>;
-
-/// A node that does not know RemoveMatching answers without a message.
-fn explain_older_node(status: Status) -> Status {
-    if status.code() != Code::Unimplemented || !status.message().is_empty() {
-        return status;
-    }
-    Status::unimplemented(
-        "the node runs an older release, which cannot remove by tag or prefix; finish the upgrade",
-    )
-}
 
 fn millis(time: Duration) -> u64 {
     u64::try_from(time.as_millis()).unwrap_or(u64::MAX)

@@ -40,6 +40,7 @@ pub struct Builder {
     pub(crate) leased_bytes: Option<u64>,
     pub(crate) loads_when_unreachable: bool,
     pub(crate) shares_gets: bool,
+    pub(crate) repeats_removals: bool,
     pub(crate) on_connect: Option<Arc<SocketHook>>,
     pub(crate) simulated: Option<Arc<dyn Host>>,
 }
@@ -69,6 +70,7 @@ impl Default for Builder {
             leased_bytes: None,
             loads_when_unreachable: false,
             shares_gets: true,
+            repeats_removals: true,
             on_connect: None,
             simulated: None,
         }
@@ -207,6 +209,20 @@ impl Builder {
     #[must_use]
     pub fn share_gets(mut self, enabled: bool) -> Self {
         self.shares_gets = enabled;
+        self
+    }
+
+    /// Sets whether the client repeats, in the background, the invalidation of a removal, a Flush or a Set that has
+    /// failed or whose future was dropped. Default: enabled.
+    ///
+    /// The call still fails, and the old value may be served until the repeat arrives. A repeat never stores a value,
+    /// and changes nothing in a key-value group. A call that a node has rejected for good is not repeated.
+    ///
+    /// The client keeps up to 10,000 keys and 1,000 tags or prefixes, until it is
+    /// [closed](crate::client::Client::close). It logs what it gives up, and [counts](crate::client::Client::stats) it.
+    #[must_use]
+    pub fn repeat_failed_removals(mut self, enabled: bool) -> Self {
+        self.repeats_removals = enabled;
         self
     }
 

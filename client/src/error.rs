@@ -117,8 +117,8 @@ impl From<Failure> for LookupError {
 /// An error from a Remove, Set or Flush.
 ///
 /// A failed invalidation is not rolled back: some nodes may have dropped the old value while others still serve it.
-/// Retry until the call succeeds, unless the message says that the failure is permanent. A write that has failed may
-/// have been applied, at most once, but it cannot undo a write that is called afterwards.
+/// The client [repeats it](crate::config::Builder::repeat_failed_removals), unless the failure is permanent. A write
+/// that has failed may have been applied, at most once, but it cannot undo a write that is called afterwards.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
 pub enum RemoveError {
     /// The listed nodes did not acknowledge the invalidation and may still serve the old value.
@@ -354,6 +354,20 @@ pub(crate) fn is_loader_failure(status: &Status) -> bool {
 /// True if a group that forbids eviction had no room for a write.
 pub(crate) fn is_group_full(status: &Status) -> bool {
     has_reason(status, GROUP_FULL)
+}
+
+/// True if a node has rejected a write for good. An unknown token may be about to arrive, and a status without a reason
+/// comes from a proxy or an older node.
+pub(crate) fn is_rejection(status: &Status) -> bool {
+    match status.code() {
+        Code::InvalidArgument | Code::FailedPrecondition | Code::PermissionDenied | Code::Unimplemented => {
+            status
+                .get_details_error_info()
+                .is_some_and(|info| info.domain == DOMAIN && !info.reason.is_empty())
+        }
+        Code::OutOfRange => true,
+        _ => is_group_full(status),
+    }
 }
 
 fn has_reason(status: &Status, reason: &str) -> bool {

@@ -8,7 +8,8 @@
 //! * **Deadlines and retries.** Every call has a deadline and fails over to another node once. Reads are throttled
 //!   while their node sheds load.
 //! * **Strongly consistent invalidation.** Once [`remove`](client::Client::remove), [`set`](client::Client::set) or
-//!   [`flush`](client::Client::flush) returns `Ok`, no node serves the old value.
+//!   [`flush`](client::Client::flush) returns `Ok`, no node serves the old value. One that fails is
+//!   [repeated](config::Builder::repeat_failed_removals) in the background.
 //! * **Cache-aside and atomic operations** for key-value groups (groups without a loader), such as
 //!   [`get_or_fill`](client::Client::get_or_fill) and [`compare_and_set`](client::Client::compare_and_set).
 //! * **Your own function as the loader.** [`get_or_load`](client::Client::get_or_load) runs it once per cluster.

@@ -40,11 +40,11 @@ use crate::write_slots::WriteSlots;
 use crate::write_streams::{StreamPause, WriteStreams};
 use crate::zone::Zone;
 
-/// The initial reconnect backoff. It doubles after each failure, up to [`MAX_BACKOFF`].
-const MIN_BACKOFF: Duration = Duration::from_millis(50);
+/// The initial reconnect backoff. It doubles after each failure, up to [`MAX_RECONNECT_BACKOFF`].
+const MIN_RECONNECT_BACKOFF: Duration = Duration::from_millis(50);
 
 /// The maximum reconnect backoff, which bounds how long a recovered node stays unused.
-const MAX_BACKOFF: Duration = Duration::from_secs(2);
+pub(crate) const MAX_RECONNECT_BACKOFF: Duration = Duration::from_secs(1);
 
 /// The minimum interval between address resolutions, even after failures.
 const MIN_RESOLVE_PAUSE: Duration = Duration::from_millis(250);
@@ -167,6 +167,8 @@ struct Shared {
     expected: AtomicUsize,
     /// Signals a failure, after which the addresses are resolved again: they may have changed.
     failed: Notify,
+    /// Signals a new connection.
+    connected: Notify,
     /// The last error, for messages.
     last_error: Mutex<String>,
     leased: Option<Arc<LeasedCache>>,
@@ -185,6 +187,7 @@ impl Nodes {
             }),
             expected: AtomicUsize::new(usize::MAX),
             failed: Notify::new(),
+            connected: Notify::new(),
             last_error: Mutex::new("addresses not resolved yet".to_owned()),
             leased,
         });
@@ -297,6 +300,15 @@ impl Nodes {
         timeout_at(deadline, connections.wait_for(any)).await.is_ok()
     }
 
+    /// Waits until a connection has been opened since this last returned. Only one task may call it.
+    pub(crate) async fn wait_for_new(&self) {
+        self.shared.connected.notified().await;
+    }
+
+    pub(crate) fn is_connected(&self) -> bool {
+        !self.shared.connections.borrow().open.is_empty()
+    }
+
     /// Groups the indexes of `keys` by zone replica or owner, in parts that fit into a message. Keys for which neither
     /// is connected count as having the same one.
     pub(crate) fn split_by_node(&self, group: &str, keys: &[Bytes]) -> Vec<Vec<usize>> {
@@ -397,6 +409,7 @@ impl ListEntry {
             connections.open.insert(index, node);
             connections.update_owners();
         });
+        shared.connected.notify_one();
         ListEntry { shared, place }
     }
 }
@@ -476,14 +489,14 @@ impl Dialer {
 
     /// Connects, adds the connection to the list, and reconnects whenever it breaks.
     async fn keep_connected(mut self) {
-        let mut pause = MIN_BACKOFF;
+        let mut pause = MIN_RECONNECT_BACKOFF;
         loop {
             let disconnect = match self.connect().await {
                 Ok(node) => {
                     let connected = Instant::now();
                     let disconnect = self.use_connection(Arc::new(node)).await;
-                    if connected.elapsed() > MAX_BACKOFF {
-                        pause = MIN_BACKOFF;
+                    if connected.elapsed() > MAX_RECONNECT_BACKOFF {
+                        pause = MIN_RECONNECT_BACKOFF;
                     }
                     disconnect
                 }
@@ -500,7 +513,7 @@ impl Dialer {
             }
             self.candidate = None;
             sleep(pause).await;
-            pause = (pause * 2).min(MAX_BACKOFF);
+            pause = (pause * 2).min(MAX_RECONNECT_BACKOFF);
         }
     }
 

@@ -16,6 +16,11 @@ pub struct ClientStats {
     pub fallbacks: u64,
     /// The number of reads that failed without being sent, because their node was shedding load.
     pub throttled: u64,
+    /// The number of keys, tags, prefixes and flushes that wait for a
+    /// [repeat](crate::config::Builder::repeat_failed_removals).
+    pub pending_removals: u64,
+    /// The number of those that were given up: they did not fit, were rejected, or were left when the client closed.
+    pub lost_removals: u64,
 }
 
 #[derive(Debug, Default)]

@@ -12,7 +12,7 @@ use tonic::Request;
 use tonic::metadata::{Ascii, MetadataValue};
 
 /// How often the file is reloaded. It is short enough to pick up a rotated token as soon as the nodes accept it.
-const REREAD_EVERY: Duration = Duration::from_secs(5);
+const REREAD_EVERY: Duration = Duration::from_secs(1);
 
 /// A bearer token. Cheap to clone.
 #[derive(Clone)]
@@ -47,7 +47,7 @@ impl Token {
         Ok(Token { file: None, last: Arc::new(Mutex::new((Instant::now(), header(text)?))) })
     }
 
-    /// Reads the token from a file, and reloads it every 5 seconds while in use so that it can be rotated.
+    /// Reads the token from a file, and reloads it every second while in use so that it can be rotated.
     ///
     /// # Errors
     /// Fails if the file is unreadable or does not contain a valid token. If a later reload fails, the previous token

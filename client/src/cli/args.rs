@@ -81,6 +81,8 @@ impl SharedArgs {
             Some(deadline) => Client::builder().deadline(deadline).change_deadline(deadline),
             None => Client::builder(),
         };
+        // A command reports its failure, and its user decides what follows.
+        builder = builder.repeat_failed_removals(false);
         if let Some(zone) = &self.zone {
             builder = builder.zone(zone);
         }

@@ -11,6 +11,7 @@ use prost::Message;
 use tonic::{Request, Response, Status};
 
 use crate::client::Service;
+use crate::client::pending_removals::{PendingRemovals, RemovalKind};
 use crate::error::Failure;
 
 /// A larger write would delay the others on a stream.
@@ -108,6 +109,25 @@ impl WriteRequest {
         let remaining = result.remaining_keys.iter().filter_map(|index| request.keys.get(*index as usize));
         request.keys = remaining.cloned().collect();
         request.keys.len() < before
+    }
+
+    /// Has its invalidation repeated. An update has none, because only key-value groups accept it.
+    pub(super) fn add_to(&self, pending: &PendingRemovals) {
+        match self {
+            WriteRequest::Set(set) => {
+                pending.add(RemovalKind::KeyOfSet, &set.group, &set.key, set.source_version);
+            }
+            WriteRequest::Remove(remove) => {
+                pending.add(RemovalKind::Key, &remove.group, &remove.key, remove.source_version);
+            }
+            WriteRequest::RemoveMany(remove) => {
+                for key in &remove.keys {
+                    pending.add(RemovalKind::Key, &remove.group, key, None);
+                }
+            }
+            WriteRequest::Flush(flush) => pending.add(RemovalKind::Flush, &flush.group, &[], None),
+            WriteRequest::Update(_) => {}
+        }
     }
 
     pub(super) fn with_attempt(&self, attempt: Attempt) -> Self {

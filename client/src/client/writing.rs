@@ -13,13 +13,13 @@ use tonic::Code;
 use crate::client::retries::{Call, CallKind};
 use crate::client::write_request::{self, Keys, WriteRequest, WriteResponse};
 use crate::client::{Client, Inner};
-use crate::error::{Effect, Failure, OUTCOME_UNKNOWN, RemoveError};
+use crate::error::{Effect, Failure, OUTCOME_UNKNOWN, RemoveError, is_rejection};
 use crate::nodes::{Connection, Route};
 use crate::trace::TraceContext;
 use crate::write_streams::Streamed;
 
 /// How long the first attempt of a small write is valid. A write without a reply waits this long before it returns.
-const ATTEMPT_LIFETIME: Duration = Duration::from_secs(1);
+pub(super) const ATTEMPT_LIFETIME: Duration = Duration::from_secs(1);
 
 /// A large write gets as much time again for each this many bytes.
 const BYTES_PER_LIFETIME: usize = 1 << 20;
@@ -31,6 +31,21 @@ pub(super) enum WriteError {
     NotApplied(Failure),
     /// The write may have been applied, entirely or in part.
     OutcomeUnknown(Failure),
+}
+
+impl WriteError {
+    /// False if a node has rejected the write for good.
+    pub(super) fn needs_repeat(&self) -> bool {
+        let (WriteError::NotApplied(failure) | WriteError::OutcomeUnknown(failure)) = self;
+        !matches!(failure, Failure::Status(status) if is_rejection(status))
+    }
+}
+
+impl From<WriteError> for Failure {
+    fn from(error: WriteError) -> Self {
+        let (WriteError::NotApplied(failure) | WriteError::OutcomeUnknown(failure)) = error;
+        failure
+    }
 }
 
 impl From<WriteError> for RemoveError {
@@ -46,6 +61,7 @@ impl From<WriteError> for RemoveError {
 }
 
 /// A write in progress. If it is dropped, later writes of its keys wait for its attempts instead (A4).
+/// If it is dropped or fails, its invalidation is repeated.
 struct Write<'a> {
     client: &'a Client,
     state: Mutex<WriteState>,
@@ -65,16 +81,19 @@ struct WriteState {
     may_never_expire: bool,
     /// True if an attempt has removed some of the keys before it expired.
     is_partly_applied: bool,
+    /// True until it has succeeded, or was rejected for good.
+    needs_repeat: bool,
 }
 
 /// Sends a write, and retries it once on another node where that is safe.
 pub(super) async fn write(client: &Client, request: WriteRequest) -> Result<WriteResponse, WriteError> {
     let deadline = Instant::now() + client.change_deadline;
-    wait_for_abandoned(&client.inner, request.keys(), deadline).await.map_err(WriteError::NotApplied)?;
+    let abandoned_until = client.inner.abandoned.expiry(request.keys(), Instant::now());
     let only_key = if let Keys::These([key]) = request.keys() { Some(key.clone()) } else { None };
     let route = only_key.as_deref().map(Route::Write);
 
     let write = Write::new(client, request);
+    wait_until(abandoned_until, deadline).await.map_err(WriteError::NotApplied)?;
     let call = Call::new(&client.inner, CallKind::Write, route, deadline);
     let attempt = |node, deadline| write.send_to(node, deadline);
     let result = call.run(|failure| write.may_resend(failure), attempt).await;
@@ -87,9 +106,15 @@ pub(super) async fn wait_for_abandoned(
     keys: Keys<'_>,
     deadline: Instant,
 ) -> Result<(), Failure> {
-    let Some(expiry) = client.abandoned.expiry(keys, Instant::now()) else { return Ok(()) };
-    sleep_until(expiry.min(deadline)).await;
-    if expiry < deadline { Ok(()) } else { Err(Failure::Deadline) }
+    wait_until(client.abandoned.expiry(keys, Instant::now()), deadline).await
+}
+
+/// Fails if no time is left then, so that a write without any time is never sent.
+async fn wait_until(expiry: Option<Instant>, deadline: Instant) -> Result<(), Failure> {
+    if let Some(expiry) = expiry {
+        sleep_until(expiry.min(deadline)).await;
+    }
+    if Instant::now() < deadline { Ok(()) } else { Err(Failure::Deadline) }
 }
 
 impl<'a> Write<'a> {
@@ -103,6 +128,7 @@ impl<'a> Write<'a> {
             doubt: None,
             may_never_expire: false,
             is_partly_applied: false,
+            needs_repeat: true,
         };
         Write { client, state: Mutex::new(state) }
     }
@@ -221,27 +247,30 @@ impl<'a> Write<'a> {
 
     /// A3: returns only when no attempt can be applied any more.
     async fn finish(&self, result: Result<WriteResponse, Failure>) -> Result<WriteResponse, WriteError> {
-        let unanswered = {
-            let mut state = self.state.lock();
-            // Only a read-through group accepts a second attempt, and a late invalidation does no harm there.
-            if result.is_ok() && state.request.is_removal() {
-                state.unanswered = None;
-            }
-            state.unanswered
-        };
+        let result = self.state.lock().conclude(result);
+        let unanswered = self.state.lock().unanswered;
         if let Some(expiry) = unanswered {
             sleep_until(expiry).await;
         }
-        let mut state = self.state.lock();
-        result.map_err(|failure| match state.doubt.take() {
-            Some(doubt) => WriteError::OutcomeUnknown(doubt),
-            None if state.is_partly_applied => WriteError::OutcomeUnknown(failure),
-            None => WriteError::NotApplied(failure),
-        })
+        result
     }
 }
 
 impl WriteState {
+    fn conclude(&mut self, result: Result<WriteResponse, Failure>) -> Result<WriteResponse, WriteError> {
+        // Only a read-through group accepts a second attempt, and a late invalidation does no harm there.
+        if result.is_ok() && self.request.is_removal() {
+            self.unanswered = None;
+        }
+        let result = result.map_err(|failure| match self.doubt.take() {
+            Some(doubt) => WriteError::OutcomeUnknown(doubt),
+            None if self.is_partly_applied => WriteError::OutcomeUnknown(failure),
+            None => WriteError::NotApplied(failure),
+        });
+        self.needs_repeat = result.as_ref().is_err_and(WriteError::needs_repeat);
+        result
+    }
+
     fn note_failure(&mut self, failure: &Failure, expiry: Option<Instant>) {
         match failure.effect() {
             Effect::None => return,
@@ -256,10 +285,14 @@ impl WriteState {
 impl Drop for Write<'_> {
     fn drop(&mut self) {
         let state = self.state.get_mut();
-        let Some(expiry) = state.in_flight.max(state.unanswered) else { return };
-        let now = Instant::now();
-        if expiry > now {
-            self.client.inner.abandoned.add(state.request.keys(), expiry, now);
+        if let Some(expiry) = state.in_flight.max(state.unanswered)
+            && expiry > Instant::now()
+        {
+            self.client.inner.abandoned.add(state.request.keys(), expiry, Instant::now());
+        }
+        // Only now, so that the repeat waits for that expiry, too.
+        if state.needs_repeat {
+            state.request.add_to(&self.client.inner.pending);
         }
     }
 }

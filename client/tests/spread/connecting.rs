@@ -37,8 +37,10 @@ impl Resolve for Name {
     }
 }
 
+/// It repeats no removals, because tests count the attempts of their own calls.
 pub(crate) fn quick_builder() -> Builder {
-    Client::builder().resolve_every(Duration::from_millis(10)).deadline(Duration::from_secs(10))
+    let builder = Client::builder().repeat_failed_removals(false);
+    builder.resolve_every(Duration::from_millis(10)).deadline(Duration::from_secs(10))
 }
 
 pub(crate) async fn connected(name: &Name) -> Client {

@@ -6,6 +6,7 @@ mod connecting;
 mod fallback;
 mod groupcachectl;
 mod inspect;
+mod lost_removals;
 mod proxied;
 mod secured;
 mod streamed_writes;

@@ -66,6 +66,7 @@ mod redis_scripts;
 mod redis_shared;
 mod redis_tracking;
 mod redis_watch;
+mod repeated_removals;
 mod rights;
 mod same_name;
 mod session_stub;
