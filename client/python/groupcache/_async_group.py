@@ -8,15 +8,9 @@ from typing import Generic
 from groupcache._handle import Handle
 from groupcache._native import Request
 from groupcache._reads import AsyncGetter, GetterResult, encode_keys, in_order, read_async, read_value_async
+from groupcache._sending import send_async
 from groupcache._values import Entry, K, Key, Loaded, Seconds, T, encode_key, ttl_seconds
-from groupcache._writes import (
-    invalidate_async,
-    key_removals,
-    prefix_removals,
-    send_after_commit_async,
-    send_async,
-    tag_removals,
-)
+from groupcache._writes import invalidate_async, key_removals, prefix_removals, send_after_commit_async, tag_removals
 
 
 class AsyncGroup(Generic[T]):

@@ -38,4 +38,4 @@ class BackendSlot:
     backend: Backend
     mode: Mode
     paused_until: float = 0
-    """After a failure, the removals in transactions wait for their commits until then."""
+    """After a failure, the removals in transactions are postponed until then."""

@@ -100,10 +100,10 @@ async def run_async(
 
 
 def _result(event: Done | Failure) -> Any:
-    if isinstance(event, Failure):
-        raise exception_for(event)
     for warning in event.warnings:
         logger.warning("%s", warning)
+    if isinstance(event, Failure):
+        raise exception_for(event)
     return event.value
 
 

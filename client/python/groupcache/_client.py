@@ -46,9 +46,11 @@ class Client:
         fallback: Whether getters run directly while the cluster is unavailable.
         read_timeout: How long a read waits for the cluster and for the getters of other callers.
         write_timeout: How long a write waits. An unreachable node delays it by about 5 s.
+        repeat_failed_removals: Whether the client repeats, in the background, the invalidation of a removal, a `flush`
+            or a `set` that has failed or was canceled. The call still raises. A key-value group is never changed.
         tls: Enables TLS, also with a private CA.
         token: The bearer token.
-        token_file: A file with the bearer token, which is reloaded every 5 s.
+        token_file: A file with the bearer token, which is reloaded every second.
         zone: The zone of this process. Groups with a copy in each zone are read in this one. The default is the
             environment variable GROUPCACHE_ZONE.
         transactions: Tells the client when its caller is in a database transaction.
@@ -65,6 +67,7 @@ class Client:
         fallback: bool = False,
         read_timeout: Seconds = 5,
         write_timeout: Seconds = 10,
+        repeat_failed_removals: bool = True,
         tls: Tls | None = None,
         token: str | None = None,
         token_file: str | os.PathLike[str] | None = None,
@@ -95,6 +98,7 @@ class Client:
         )
         if zone is not None:
             settings = settings.with_zone(zone)
+        settings = settings.with_repeats(repeat_failed_removals)
         self._group_stats: dict[str, GroupStats] = {}
         self._connection = Connection(settings, self._group_stats)
         self._slot = BackendSlot(OffBackend() if mode == "off" else self._connection, mode)
@@ -190,7 +194,10 @@ class Client:
         return ClientStats(groups, **self._slot.backend.stats())
 
     def close(self) -> None:
-        """Disconnects, and releases the near cache so that no removal waits for it. A later call connects again."""
+        """Disconnects, and releases the near cache so that no removal waits for it. A later call connects again.
+
+        Failed removals get a last attempt, for at most `write_timeout`. Those that are left are logged as lost.
+        """
         self._slot.backend.close()
 
     async def aclose(self) -> None:

@@ -13,7 +13,7 @@ from groupcache._backend import Call
 from groupcache._native import process_id
 from groupcache._stats import GroupStats, reset
 
-# Bounds the delay of an exit. The lease of a node that does not answer expires by itself.
+# Bounds the delay of an exit without failed removals. The lease of a node that does not answer expires by itself.
 _CLOSE_SECONDS = 2.0
 
 # Unlike a WeakSet, it can be copied while another thread adds to it.
@@ -28,6 +28,8 @@ class Connection:
         self._settings = settings
         self._group_stats = group_stats
         self._stats_pid = process_id()
+        # Of the clients that this process has closed.
+        self._lost_removals = 0
         # By process id, because servers such as uWSGI fork without running Python's hooks.
         self._clients: dict[int, _native.Client] = {}
         _connections.add(weakref.ref(self, _connections.discard))
@@ -46,11 +48,24 @@ class Connection:
 
     def stats(self) -> dict[str, int]:
         client = self._clients.get(process_id())
-        return {} if client is None else client.stats()
+        stats = {} if client is None else client.stats()
+        stats["lost_removals"] = stats.get("lost_removals", 0) + self._lost_removals
+        return stats
 
     def close(self) -> None:
         if client := self._clients.pop(process_id(), None):
-            _calls.run(client.start, _native.Request.Close(), _native.Options("", _CLOSE_SECONDS, False))
+            _calls.run(client.start, _native.Request.Close(), self._close_options(client))
+            self._lost_removals += client.stats()["lost_removals"]
+
+    def start_last_attempt(self) -> None:
+        """Lets the failed removals of several clients share one timeout. `close` must follow."""
+        if (client := self._clients.get(process_id())) and _has_pending_removals(client):
+            client.start(_native.Request.Close(), self._close_options(client), 0, _native.Waker(), 0).close()
+
+    def __del__(self) -> None:
+        # Otherwise it closes in the background, where an exit would lose the removals without a warning.
+        if any(pid == process_id() and _has_pending_removals(client) for pid, client in self._clients.items()):
+            self.close()
 
     def pause(self) -> None:
         if client := self._clients.get(process_id()):
@@ -64,12 +79,17 @@ class Connection:
         """The parent acknowledges the invalidations of these copies, so a child that served them would be stale."""
         if self._stats_pid != process_id():
             self._stats_pid = process_id()
+            self._lost_removals = 0
             for stats in self._group_stats.copy().values():
                 reset(stats)
         for pid in list(self._clients):
             if pid != process_id() and (client := self._clients.pop(pid, None)):
                 for descriptor, ports in client.sockets().items():
                     _close_inherited_socket(descriptor, ports)
+
+    def _close_options(self, client: _native.Client) -> _native.Options:
+        timeout = self._settings.write_timeout
+        return _native.Options("", timeout if _has_pending_removals(client) else min(timeout, _CLOSE_SECONDS), False)
 
     def _connect(self) -> _native.Client:
         self.discard_inherited()
@@ -80,6 +100,10 @@ class Connection:
             signals.worker_process_shutdown.connect(_at_exit)
         # Of several threads, the first one wins. The other clients close when they are dropped.
         return self._clients.setdefault(process_id(), _native.Client(self._settings))
+
+
+def _has_pending_removals(client: _native.Client) -> bool:
+    return client.stats()["pending_removals"] > 0
 
 
 def _close_inherited_socket(descriptor: int, ports: tuple[int, int]) -> None:
@@ -140,6 +164,8 @@ def _after_fork_in_child() -> None:
 
 
 def _at_exit(**_: object) -> None:
+    for connection in _open_connections():
+        connection.start_last_attempt()
     for connection in _open_connections():
         connection.close()
 

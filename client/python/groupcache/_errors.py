@@ -36,7 +36,7 @@ class LoaderError(CacheError):
 
 
 class PartialError(CacheError):
-    """Some nodes may still serve the old value. Repeat the call until it succeeds."""
+    """Some nodes may still serve the old value. The client repeats the removal in the background."""
 
 
 class OutcomeUnknownError(CacheError):

@@ -8,8 +8,9 @@ from typing import Generic
 from groupcache._handle import Handle
 from groupcache._native import Request
 from groupcache._reads import Getter, GetterResult, encode_keys, in_order, read, read_value
+from groupcache._sending import send
 from groupcache._values import Entry, K, Key, Loaded, Seconds, T, encode_key, ttl_seconds
-from groupcache._writes import invalidate, key_removals, prefix_removals, send, send_after_commit, tag_removals
+from groupcache._writes import invalidate, key_removals, prefix_removals, send_after_commit, tag_removals
 
 
 class Group(Generic[T]):

@@ -8,6 +8,7 @@ _Source = Literal["cache", "stale", "peer", "loader"]
 def process_id() -> int: ...
 
 class Settings:
+    write_timeout: float
     def __init__(
         self,
         address: str,
@@ -19,6 +20,7 @@ class Settings:
         token_file: str | None,
     ) -> None: ...
     def with_zone(self, zone: str) -> Settings: ...
+    def with_repeats(self, enabled: bool) -> Settings: ...
 
 class Client:
     def __init__(self, settings: Settings) -> None: ...
@@ -63,6 +65,7 @@ class Failure:
     is_about_key: bool
     http_status: int | None
     location: str | None
+    warnings: list[str]
     def __init__(self, kind: str, message: str) -> None: ...
 
 @dataclass(frozen=True)

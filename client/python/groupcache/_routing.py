@@ -5,18 +5,16 @@ import importlib
 import sys
 from collections.abc import Iterable
 from dataclasses import replace
-from typing import TYPE_CHECKING, Protocol
+from typing import Protocol
 from weakref import WeakKeyDictionary
 
 from groupcache._backend import BackendSlot
 from groupcache._calls import logger
+from groupcache._deferred_writes import Invalidation
 from groupcache._fake import FakeBackend, FakeCluster
 from groupcache._handle import Handle
 from groupcache._sources import OtherSessions, Sources
 from groupcache._values import T
-
-if TYPE_CHECKING:
-    from groupcache._writes import Invalidation
 
 # By test, and by the slot of the client.
 _test_caches: WeakKeyDictionary[object, dict[BackendSlot, BackendSlot]] = WeakKeyDictionary()
@@ -29,7 +27,7 @@ class Sessions(Protocol):
 
     def other_sessions(self, sources: Sources, arguments: Iterable[object]) -> OtherSessions: ...
 
-    def repeat_after_commit(self, invalidation: "Invalidation") -> None: ...
+    def repeat_after_commit(self, invalidation: Invalidation) -> None: ...
 
 
 def sqlalchemy_sessions() -> Sessions | None:

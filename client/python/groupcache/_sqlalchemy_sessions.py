@@ -21,11 +21,11 @@ from sqlalchemy.util import concurrency
 from groupcache import _sources
 from groupcache._calls import logger
 from groupcache._classes import dict_values, has_plain_dict, slot_values, slots_of
+from groupcache._deferred_writes import Invalidation, merged, postpone_write
 from groupcache._errors import CacheError, UnavailableError
 from groupcache._hooks import observer
 from groupcache._sources import OtherSessions
 from groupcache._sqlalchemy_connections import ConnectionTransaction, transaction_of
-from groupcache._writes import Invalidation, merged
 
 # Removals are kept in case a transaction writes later. One that only reads may stay open for ever.
 _MAX_EARLY_REMOVALS = 100
@@ -267,14 +267,18 @@ def _removals_of_other_contexts(transaction: Transaction) -> list[Invalidation]:
 
 def _send(writes: list[Callable[[], None]]) -> None:
     """Raises nothing, because an exception from commit() would tell its caller that nothing was committed."""
-    for write in writes:
-        try:
-            write()
-        except CacheError as error:
-            logger.error("a write after a commit has failed, so the cache may have an old value: %s", error)
-            if isinstance(error, UnavailableError):
-                # Each of the others would wait as long.
-                return
+    remaining = iter(writes)
+    try:
+        for write in remaining:
+            try:
+                write()
+            except CacheError as error:
+                logger.error("a write after a commit has failed, so the cache may have an old value: %s", error)
+                if isinstance(error, UnavailableError):
+                    break
+    finally:
+        for write in remaining:
+            postpone_write(write)
 
 
 def _watch_identity_maps() -> None:

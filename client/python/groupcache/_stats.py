@@ -53,3 +53,7 @@ class ClientStats:
     """Reads that were not sent, because their node was shedding load."""
     near_cache_entries: int = 0
     near_cache_bytes: int = 0
+    pending_removals: int = 0
+    """Keys, tags, prefixes and flushes whose removal has failed, and waits for a repeat."""
+    lost_removals: int = 0
+    """Those that were given up: they did not fit, were rejected, or were left when the client closed."""

@@ -2,56 +2,28 @@
 
 import enum
 import time
-from collections.abc import Callable, Iterable, Iterator
+from collections.abc import Iterable, Iterator
 from contextlib import contextmanager
-from dataclasses import dataclass, replace
+from dataclasses import replace
 from functools import partial
-from typing import Any
 
 from groupcache import _calls
-from groupcache._backend import BackendSlot
+from groupcache._deferred_writes import DeferredWrite, Invalidation
 from groupcache._errors import CacheError, DeadlineExceededError, UnavailableError
 from groupcache._handle import Handle
 from groupcache._native import Request
 from groupcache._routing import for_test, sqlalchemy_sessions
+from groupcache._sending import postpone, send, send_all, send_all_async
 from groupcache._values import Key, T, batches, encode_key, to_list
 
 # In an outage, each removal would hold up its transaction for a whole timeout.
 _OUTAGE_PAUSE_SECONDS = 30
 
 
-@dataclass(frozen=True, eq=False)
-class Invalidation:
-    """A removal of values that can be loaded again, so that it does no harm to repeat it. A call sends it."""
-
-    handle: Handle[Any]
-    request: Request
-
-    def __call__(self) -> None:
-        send(self.handle, self.request)
-
-
 class _Timing(enum.Enum):
     NOW = enum.auto()
     AFTER_COMMIT = enum.auto()
     IN_TEST = enum.auto()
-
-
-def merged(invalidations: Iterable[Invalidation]) -> list[Invalidation]:
-    """Joins the removals of each group's keys, and drops repeated ones."""
-    keys: dict[tuple[BackendSlot, str], tuple[Handle[Any], dict[bytes, None]]] = {}
-    others: dict[tuple[BackendSlot, str, str], Invalidation] = {}
-    for invalidation in invalidations:
-        handle = invalidation.handle
-        request = invalidation.request
-        if isinstance(request, Request.Remove | Request.RemoveMany):
-            named = [request.key] if isinstance(request, Request.Remove) else request.keys
-            keys.setdefault((handle.slot, handle.group), (handle, {}))[1].update(dict.fromkeys(named))
-        else:
-            content = [type(request), getattr(request, "tags", None), getattr(request, "prefixes", None)]
-            others[handle.slot, handle.group, repr(content)] = invalidation
-    joined = [Invalidation(handle, request) for handle, named in keys.values() for request in key_removals(named)]
-    return [*joined, *others.values()]
 
 
 def key_removals(keys: Iterable[Key]) -> list[Request]:
@@ -74,57 +46,37 @@ def _flatten(arguments: Iterable[Key | Iterable[Key]]) -> Iterator[bytes]:
             yield from map(encode_key, argument)
 
 
-def send(handle: Handle[T], request: Request) -> Any:
-    handle.stats.writes += 1
-    try:
-        return _calls.run(handle.slot.backend.start, request, handle.options)
-    except CacheError:
-        handle.stats.errors += 1
-        raise
-
-
-async def send_async(handle: Handle[T], request: Request) -> Any:
-    handle.stats.writes += 1
-    try:
-        return await _calls.run_async(handle.slot.backend.start, request, handle.options)
-    except CacheError:
-        handle.stats.errors += 1
-        raise
-
-
 def send_after_commit(handle: Handle[T], requests: list[Request]) -> None:
-    if _defer(handle, requests, _sender) is _Timing.NOW:
-        for request in requests:
-            send(handle, request)
+    if _defer(handle, requests, DeferredWrite) is _Timing.NOW:
+        send_all(handle, requests)
 
 
 async def send_after_commit_async(handle: Handle[T], requests: list[Request]) -> None:
-    if await _defer_async(handle, requests, _sender) is _Timing.NOW:
-        for request in requests:
-            await send_async(handle, request)
+    if await _defer_async(handle, requests, DeferredWrite) is _Timing.NOW:
+        await send_all_async(handle, requests)
 
 
 def invalidate(handle: Handle[T], requests: list[Request]) -> None:
     """Sends removals at once, because their change may already be committed, and again after a commit."""
     timing = _defer(_repeat_after_commit(handle, requests), requests, Invalidation)
-    if _is_due(handle, timing):
+    if _is_paused(handle, timing):
+        postpone(handle, requests)
+    elif timing is not _Timing.IN_TEST:
         with _first_attempt(handle, timing):
-            for request in requests:
-                send(handle, request)
+            send_all(handle, requests)
 
 
 async def invalidate_async(handle: Handle[T], requests: list[Request]) -> None:
     timing = await _defer_async(_repeat_after_commit(handle, requests), requests, Invalidation)
-    if _is_due(handle, timing):
+    if _is_paused(handle, timing):
+        postpone(handle, requests)
+    elif timing is not _Timing.IN_TEST:
         with _first_attempt(handle, timing):
-            for request in requests:
-                await send_async(handle, request)
+            await send_all_async(handle, requests)
 
 
-def _is_due(handle: Handle[T], timing: _Timing) -> bool:
-    if timing is _Timing.AFTER_COMMIT:
-        return time.monotonic() >= handle.slot.paused_until
-    return timing is _Timing.NOW
+def _is_paused(handle: Handle[T], timing: _Timing) -> bool:
+    return timing is _Timing.AFTER_COMMIT and time.monotonic() < handle.slot.paused_until
 
 
 @contextmanager
@@ -135,7 +87,7 @@ def _first_attempt(handle: Handle[T], timing: _Timing) -> Iterator[None]:
     except CacheError as error:
         if timing is _Timing.NOW:
             raise
-        _calls.logger.warning("a removal has failed, and is sent again only if the transaction commits: %s", error)
+        _calls.logger.warning("a removal has failed, and is sent again after the commit: %s", error)
         if isinstance(error, UnavailableError | DeadlineExceededError):
             handle.slot.paused_until = time.monotonic() + _OUTAGE_PAUSE_SECONDS
 
@@ -150,20 +102,13 @@ def _repeat_after_commit(handle: Handle[T], requests: list[Request]) -> Handle[T
     return replace(handle, transactions=None)
 
 
-Sender = Callable[[Handle[Any], Request], Callable[[], None]]
-
-
-def _sender(handle: Handle[Any], request: Request) -> Callable[[], None]:
-    return partial(send, handle, request)
-
-
-async def _defer_async(handle: Handle[T], requests: list[Request], sender: Sender) -> _Timing:
+async def _defer_async(handle: Handle[T], requests: list[Request], kind: type[DeferredWrite]) -> _Timing:
     if handle.transactions is None:
         return _Timing.NOW
-    return await handle.transactions.call_from_coroutine(partial(_defer, handle, requests, sender))
+    return await handle.transactions.call_from_coroutine(partial(_defer, handle, requests, kind))
 
 
-def _defer(handle: Handle[T], requests: list[Request], sender: Sender) -> _Timing:
+def _defer(handle: Handle[T], requests: list[Request], kind: type[DeferredWrite]) -> _Timing:
     transactions = handle.transactions
     if transactions is None:
         return _Timing.NOW
@@ -182,5 +127,5 @@ def _defer(handle: Handle[T], requests: list[Request], sender: Sender) -> _Timin
     elif not is_active:
         return _Timing.NOW
     for request in requests:
-        transactions.on_commit(sender(handle, request))
+        transactions.on_commit(kind(handle, request))
     return _Timing.AFTER_COMMIT if test is None else _Timing.IN_TEST

@@ -11,11 +11,11 @@ from django.db.backends.base.base import BaseDatabaseWrapper
 from django.db.backends.signals import connection_created
 
 from groupcache._calls import logger
+from groupcache._deferred_writes import Invalidation, postpone_write
 from groupcache._django_connections import is_in_transaction, outermost_block, test_block, used_in_transaction, watch
 from groupcache._errors import CacheError, UnavailableError
 from groupcache._transactions import Transactions
 from groupcache._values import T
-from groupcache._writes import Invalidation
 
 __all__ = ["DjangoTransactions"]
 
@@ -88,7 +88,7 @@ class _Write:
 
     def __call__(self) -> None:
         if self.errors and isinstance(self.errors[-1], UnavailableError):
-            # Each write would wait as long.
+            postpone_write(self._send)
             return
         try:
             self._send()

@@ -28,11 +28,13 @@ _CLIENT_COUNTERS = {
     "retries": "Calls that were sent again",
     "fallbacks": "Direct loads while the cluster was unavailable",
     "throttled": "Reads that were not sent, because their node was shedding load",
+    "lost_removals": "Failed removals that were given up",
 }
 _CLIENT_LEVELS = {
     "connections": "Connected nodes",
     "near_cache_entries": "Entries in the near cache",
     "near_cache_bytes": "The size of the near cache",
+    "pending_removals": "Failed removals that wait for a repeat",
 }
 
 _propagator = TraceContextTextMapPropagator()

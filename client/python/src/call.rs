@@ -11,7 +11,6 @@ use parking_lot::Mutex;
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use tokio::sync::oneshot;
-use tokio_util::task::AbortOnDropHandle;
 
 use crate::failure::Failure;
 use crate::process_local::ProcessLocal;
@@ -116,7 +115,8 @@ struct Running {
     caller: Arc<Caller>,
     /// For the getter that Python is running. Dropping it declines the load.
     reply: Mutex<Option<oneshot::Sender<GetterResults>>>,
-    _task: AbortOnDropHandle<()>,
+    /// Dropping it ends the call.
+    _cancel: oneshot::Sender<()>,
     /// Keeps the thread running, even if the client is closed meanwhile.
     runtime: Arc<Runtime>,
 }
@@ -139,13 +139,19 @@ impl Call {
         call: impl Future<Output = Result<Output, Failure>> + Send + 'static,
     ) -> Self {
         let waiting = caller.clone();
-        let task = runtime.handle.spawn(AssertUnwindSafe(call).catch_unwind().map(move |result| {
+        let (cancel, canceled) = oneshot::channel();
+        runtime.handle.spawn(async move {
+            // An aborted task may never be polled, and then the client would not know of a removal to repeat.
+            let result = tokio::select! {
+                biased;
+                result = AssertUnwindSafe(call).catch_unwind() => result,
+                _ = canceled => return,
+            };
             let result =
                 result.unwrap_or_else(|_| Err(Failure::new("failed", "the client panicked".to_owned())));
             waiting.send(Event::Ended(result));
-        }));
-        let running =
-            Running { caller, reply: Mutex::default(), _task: AbortOnDropHandle::new(task), runtime };
+        });
+        let running = Running { caller, reply: Mutex::default(), _cancel: cancel, runtime };
         Call(Some(ProcessLocal::new(running)))
     }
 }
@@ -167,7 +173,10 @@ impl Call {
                     let warnings = running.runtime.warnings.take();
                     return Done { value: output.into_py_any(py)?, warnings }.into_py_any(py);
                 }
-                Event::Ended(Err(failure)) => return failure.into_py_any(py),
+                Event::Ended(Err(mut failure)) => {
+                    failure.warnings = running.runtime.warnings.take();
+                    return failure.into_py_any(py);
+                }
             }
         }
         Ok(py.None())

@@ -76,6 +76,8 @@ impl Client {
             ("retries", stats.retries),
             ("fallbacks", stats.fallbacks),
             ("throttled", stats.throttled),
+            ("pending_removals", stats.pending_removals),
+            ("lost_removals", stats.lost_removals),
             ("near_cache_entries", near.entries),
             ("near_cache_bytes", near.bytes),
         ]))

@@ -22,6 +22,8 @@ pub(crate) struct Failure {
     is_about_key: bool,
     http_status: Option<u16>,
     location: Option<String>,
+    /// What the client has logged since the last call ended.
+    pub(crate) warnings: Vec<String>,
 }
 
 #[pymethods]

@@ -14,8 +14,11 @@ use crate::values::duration;
 
 /// Valid settings. They start no thread, so a server can create them before it forks.
 #[pyclass(frozen)]
+#[derive(Clone)]
 pub(crate) struct Settings {
     pub(crate) address: String,
+    #[pyo3(get)]
+    write_timeout: f64,
     pub(crate) builder: Builder,
 }
 
@@ -49,11 +52,15 @@ impl Settings {
         }
         let targets = Target::parse_list(&address).map_err(value_error)?;
         let builder = builder.for_targets(&targets).map_err(value_error)?;
-        Ok(Settings { address, builder })
+        Ok(Settings { address, write_timeout, builder })
     }
 
     fn with_zone(&self, zone: &str) -> Self {
-        Settings { address: self.address.clone(), builder: self.builder.clone().zone(zone) }
+        Settings { builder: self.builder.clone().zone(zone), ..self.clone() }
+    }
+
+    fn with_repeats(&self, enabled: bool) -> Self {
+        Settings { builder: self.builder.clone().repeat_failed_removals(enabled), ..self.clone() }
     }
 }
 

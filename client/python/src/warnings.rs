@@ -29,9 +29,11 @@ impl Write for Warnings {
     /// The subscriber writes each event at once.
     fn write(&mut self, line: &[u8]) -> io::Result<usize> {
         let mut warnings = self.0.lock();
-        if warnings.len() < MAX_WARNINGS {
-            warnings.push(String::from_utf8_lossy(line).trim().to_owned());
+        // The last one may report the removals that are lost at the exit.
+        if warnings.len() == MAX_WARNINGS {
+            warnings.remove(0);
         }
+        warnings.push(String::from_utf8_lossy(line).trim().to_owned());
         Ok(line.len())
     }
 
