@@ -32,7 +32,7 @@ export class Address {
   readonly #url: URL;
   readonly #transport: Transport;
   readonly #timeoutMs: number;
-  #endpoints = new Map<string, Endpoint>();
+  #endpoints: readonly Endpoint[] = [];
   #lookup: Promise<void> | undefined;
   #briefLookup: Promise<void> | undefined;
   #isResolving = false;
@@ -47,8 +47,8 @@ export class Address {
     this.failure = `no answer from DNS for ${url.hostname}`;
   }
 
-  get endpoints(): Endpoint[] {
-    return [...this.#endpoints.values()];
+  get endpoints(): readonly Endpoint[] {
+    return this.#endpoints;
   }
 
   /** Starts a lookup if one is due. Returns what a request should wait for, which never takes over the node timeout. */
@@ -70,7 +70,7 @@ export class Address {
     try {
       // Unlike `resolve`, `lookup` uses the search domains, which the short name of a Service needs.
       const found = await dns.lookup(this.#url.hostname.replace(/^\[|\]$/g, ""), { all: true });
-      this.#endpoints = new Map(found.map(({ address }) => [address, this.#endpointAt(address)]));
+      this.#endpoints = [...new Set(found.map(({ address }) => address))].map((ip) => this.#endpointAt(ip));
     } catch (error) {
       // The known nodes may outlive an outage of DNS.
       this.failure = messageOf(error);
@@ -80,7 +80,8 @@ export class Address {
   }
 
   #endpointAt(ip: string): Endpoint {
-    return this.#endpoints.get(ip) ?? new Endpoint({ url: this.#url, ip }, this.#transport, this.#timeoutMs);
+    const known = this.#endpoints.find((endpoint) => endpoint.ip === ip);
+    return known ?? new Endpoint({ url: this.#url, ip }, this.#transport, this.#timeoutMs);
   }
 }
 

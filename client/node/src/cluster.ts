@@ -117,7 +117,8 @@ export class Cluster {
   }
 
   #endpoints(): Endpoint[] {
-    return this.#addresses.flatMap((address) => address.endpoints);
+    // Several times as fast as flatMap.
+    return ([] as Endpoint[]).concat(...this.#addresses.map((address) => address.endpoints));
   }
 
   #whyNoAttempt(): string {

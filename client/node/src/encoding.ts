@@ -76,11 +76,14 @@ function fromJson(json: unknown, seen: object[]): unknown {
   if (!Array.isArray(json)) {
     return restoreProperties(json, seen);
   }
-  const [type, ...items] = json as unknown[];
+  const type: unknown = json[0];
+  const items: unknown[] = json.slice(1);
   if (type === "Array") {
-    const array = remember<unknown[]>([], seen);
-    items.forEach((item) => array.push(fromJson(item, seen)));
-    return array;
+    remember(items, seen);
+    for (let index = 0; index < items.length; index++) {
+      items[index] = fromJson(items[index], seen);
+    }
+    return items;
   }
   if (type === "Set") {
     const set = remember(new Set(), seen);
@@ -135,8 +138,12 @@ function fromTypeAndItem(type: unknown, item: unknown, seen: object[]): unknown 
 /** JSON.parse has made each name an own property, so an assignment to "__proto__" changes no prototype. */
 function restoreProperties(parsed: object, seen: object[]): object {
   const object = remember(parsed as Record<string, unknown>, seen);
-  for (const name of Object.keys(object)) {
-    object[name] = fromJson(object[name], seen);
+  // V8 reads properties fastest in this kind of loop.
+  for (const name in object) {
+    const item = object[name];
+    if (typeof item === "object" && item !== null && Object.hasOwn(object, name)) {
+      object[name] = fromJson(item, seen);
+    }
   }
   return object;
 }

@@ -20,12 +20,16 @@ export class Endpoint {
   #silentTicks = 0;
   #probe: Promise<void> | undefined;
   #isHung = false;
-  #failedAt = -Infinity;
+  #failedAt: number | undefined;
 
   constructor(target: Target, transport: Transport, timeoutMs: number) {
     this.#target = target;
     this.#transport = transport;
     this.#timeoutMs = timeoutMs;
+  }
+
+  get ip(): string {
+    return this.#target.ip;
   }
 
   get name(): string {
@@ -38,7 +42,7 @@ export class Endpoint {
   }
 
   get isHealthy(): boolean {
-    return !this.#isHung && performance.now() - this.#failedAt >= AVOID_MS;
+    return !this.#isHung && (this.#failedAt === undefined || performance.now() - this.#failedAt >= AVOID_MS);
   }
 
   /** The probe that is under way. */

@@ -54,24 +54,33 @@ export class Transport {
       method: request.method,
       path: request.path,
       // Node.js also takes the name for TLS from the host header.
-      headers: { ...request.headers, ...this.#token.headers(), host: url.host },
+      headers: Object.assign({ host: url.host }, request.headers, this.#token.headers()),
     });
     if (request.purpose === "probe" || request.purpose === "repeat") {
       outgoing.on("socket", (socket) => socket.unref());
     }
     let fail: Exchange["fail"] = () => {};
+    const timer = setTimeout(() => fail(new Error("timed out")), request.timeoutMs).unref();
     const response = new Promise<Response>((resolve, reject) => {
       // A request that waits for a connection reports its destruction only when it gets one.
       fail = (error) => {
-        reject(error);
+        clearTimeout(timer);
+        reject(explain(error));
         outgoing.destroy();
       };
-      outgoing.on("error", (error) => reject(explain(error)));
-      outgoing.on("response", (incoming) => void read(incoming).then(resolve, reject));
+      outgoing.on("error", fail);
+      outgoing.on("response", (incoming) => {
+        const chunks: Buffer[] = [];
+        incoming.on("data", (chunk: Buffer) => chunks.push(chunk));
+        incoming.on("error", fail);
+        incoming.on("end", () => {
+          clearTimeout(timer);
+          resolve({ status: incoming.statusCode ?? 0, headers: incoming.headers, body: Buffer.concat(chunks) });
+        });
+      });
     });
-    const timer = setTimeout(() => fail(new Error("timed out")), request.timeoutMs).unref();
     outgoing.end(request.body);
-    return { response: response.finally(() => clearTimeout(timer)), fail };
+    return { response, fail };
   }
 
   #agent(isSecure: boolean, purpose: Purpose): http.Agent {
@@ -93,15 +102,4 @@ function explain(error: NodeJS.ErrnoException): Error {
     return new Error("it does not answer in HTTP, so it is not the cache's data port, or it requires TLS");
   }
   return error;
-}
-
-function read(incoming: http.IncomingMessage): Promise<Response> {
-  return new Promise((resolve, reject) => {
-    const chunks: Buffer[] = [];
-    incoming.on("data", (chunk: Buffer) => chunks.push(chunk));
-    incoming.on("error", reject);
-    incoming.on("end", () => {
-      resolve({ status: incoming.statusCode ?? 0, headers: incoming.headers, body: Buffer.concat(chunks) });
-    });
-  });
 }
