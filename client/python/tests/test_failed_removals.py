@@ -132,6 +132,7 @@ def test_invalidations_in_an_outage_are_repeated_although_their_transaction_roll
             for prefix in "other", "row":
                 writer.group("users").remove_prefixes(prefix)
             transaction.set_rollback(True)
+        assert writer.stats().groups["users"].errors == 1
         check_repeats(link, writer, cached)
 
 

@@ -1,6 +1,7 @@
 //! Sends removals by tag or prefix.
 
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use groupcache_proto::cache::RemoveMatchingRequest;
 use tokio::time::Instant;
@@ -60,14 +61,19 @@ pub(super) async fn send(
     let call = |mut service: Service, request| async move {
         service.remove_matching(request).await.map_err(explain_older_node)
     };
+    let may_have_applied = &AtomicBool::new(false);
     let attempt = |node: Arc<Connection>, deadline| async move {
         let slot = node.write_slots.acquire(deadline).await?;
-        client.send_on(&node, slot.channel.clone(), deadline, request.clone(), call).await
+        let reply = client.send_on(&node, slot.channel.clone(), deadline, request.clone(), call).await;
+        if reply.as_ref().is_err_and(|failure| failure.effect() != Effect::None) {
+            may_have_applied.store(true, Ordering::Relaxed);
+        }
+        reply
     };
     match Call::new(client, CallKind::Write, None, deadline).run(Failure::is_unavailable, attempt).await {
         Ok(_) => Ok(()),
-        Err(failure) if failure.effect() == Effect::None => Err(WriteError::NotApplied(failure)),
-        Err(failure) => Err(WriteError::OutcomeUnknown(failure)),
+        Err(failure) if may_have_applied.load(Ordering::Relaxed) => Err(WriteError::OutcomeUnknown(failure)),
+        Err(failure) => Err(WriteError::NotApplied(failure)),
     }
 }
 

@@ -64,6 +64,15 @@ async fn removals_beyond_the_limits_are_counted_and_logged_once() {
     assert_eq!(log.count("too many are pending"), 1);
 }
 
+/// Python tells an outage by that, and then stops waiting for each removal of a transaction.
+#[tokio::test(start_paused = true)]
+async fn a_removal_by_tag_that_reaches_no_node_has_a_known_outcome() {
+    let (_log, _capturing) = Log::capture();
+    let client = cut_off(Client::builder()).await;
+
+    assert!(!client.remove_tags("g", ["t"]).await.unwrap_err().is_outcome_unknown());
+}
+
 #[tokio::test(start_paused = true)]
 async fn close_gives_up_within_the_write_timeout() {
     let (log, _capturing) = Log::capture();
