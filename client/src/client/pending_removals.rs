@@ -3,6 +3,7 @@
 //! `docs/design/resent-writes.md` states the rules, A6 and A8.
 
 use std::collections::{HashMap, VecDeque};
+use std::fmt::Display;
 use std::sync::Arc;
 
 use bytes::Bytes;
@@ -102,7 +103,7 @@ impl PendingRemovals {
         let added = self.list.lock().add(removal, source_version.unwrap_or(0));
         match added {
             Ok(()) => self.added.notify_one(),
-            Err(loss) => self.lose(1, loss, &format!("group {group:?}")),
+            Err(loss) => self.lose(1, loss, format_args!("group {group:?}")),
         }
     }
 
@@ -148,7 +149,7 @@ impl PendingRemovals {
         list.is_closed = true;
         drop(list);
         if left > 0 {
-            self.lose(left, Loss::Closed, &format!("{left} pending"));
+            self.lose(left, Loss::Closed, format_args!("{left} pending"));
         }
     }
 
@@ -160,7 +161,7 @@ impl PendingRemovals {
         self.list.lock().lost
     }
 
-    fn lose(&self, count: usize, loss: Loss, detail: &str) {
+    fn lose(&self, count: usize, loss: Loss, detail: impl Display) {
         let mut list = self.list.lock();
         list.lost += count as u64;
         if list.logged.contains(&loss) {

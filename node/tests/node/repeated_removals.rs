@@ -259,6 +259,22 @@ async fn repeats_back_off_to_between_one_and_two_seconds() {
 }
 
 #[tokio::test]
+async fn a_reconnection_ends_the_backoff() {
+    let cluster = start_cluster(1, configuration()).await;
+    let link = Link::to(&cluster);
+    let client = link.connect().await;
+    link.close();
+    client.remove("rows", "k").await.unwrap_err();
+    fast_forward(Duration::from_secs(4)).await;
+    let sent = client.attempts().sent;
+
+    link.restore();
+    client.wait_for_any(TIMEOUT).await.unwrap();
+    sleep(Duration::from_millis(1)).await;
+    assert!(client.attempts().sent > sent);
+}
+
+#[tokio::test]
 async fn a_rejected_call_is_not_repeated_and_a_rejected_repeat_is_lost() {
     let source = Source::start().await;
     let (cluster, _tokens) = start_with_tokens(&source).await;
@@ -317,25 +333,34 @@ async fn closing_on_a_silent_link_takes_at_most_the_write_timeout() {
     assert_eq!(client.stats().lost_removals, 100);
 }
 
-#[test]
-fn a_million_failed_removals_take_bounded_memory_and_flush_nothing() {
-    let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
-    let cluster = runtime.block_on(start_cluster(1, configuration()));
-    let client = runtime.block_on(connect(Client::builder(), &cluster));
-    runtime.block_on(read(&client, "unrelated", "kept"));
-    let hasty = client.with_deadline(Duration::ZERO);
-    let fail_removals = async {
-        for call in 0..1_000 {
-            let keys = (0..1_000).map(|key| Bytes::from(format!("{call:050}{key:050}"))).collect();
-            hasty.remove_many("rows", keys).await.unwrap_err();
-        }
-    };
+mod long {
+    use super::*;
 
-    let allocated = allocation_counter::measure(|| runtime.block_on(fail_removals));
+    #[test]
+    fn a_million_failed_removals_take_bounded_memory_and_flush_nothing() {
+        let runtime = tokio::runtime::Builder::new_current_thread().enable_all().build().unwrap();
+        let cluster = runtime.block_on(start_cluster(1, configuration()));
+        let client = runtime.block_on(connect(Client::builder(), &cluster));
+        runtime.block_on(read(&client, "unrelated", "kept"));
+        let hasty = client.with_deadline(Duration::ZERO);
+        let fail_removals = async {
+            let mut key = [0; 100];
+            for call in 0..1_000_u32 {
+                let mut keys = Vec::new();
+                for number in call * 1_000..(call + 1) * 1_000 {
+                    key[..4].copy_from_slice(&number.to_le_bytes());
+                    keys.push(Bytes::copy_from_slice(&key));
+                }
+                hasty.remove_many("rows", keys).await.unwrap_err();
+            }
+        };
 
-    assert!(allocated.bytes_max < 3 << 20, "{allocated:?}");
-    assert_eq!(client.stats().pending_removals, 10_000);
-    assert_eq!(client.stats().lost_removals, 990_000);
-    runtime.block_on(until(|| client.stats().pending_removals < 9_900));
-    assert_eq!(runtime.block_on(read(&client, "unrelated", "loaded again")), "kept");
+        let allocated = allocation_counter::measure(|| runtime.block_on(fail_removals));
+
+        assert!(allocated.bytes_max < 3 << 20, "{allocated:?}");
+        assert_eq!(client.stats().pending_removals, 10_000);
+        assert_eq!(client.stats().lost_removals, 990_000);
+        runtime.block_on(until(|| client.stats().pending_removals < 9_900));
+        assert_eq!(runtime.block_on(read(&client, "unrelated", "loaded again")), "kept");
+    }
 }
