@@ -34,8 +34,12 @@ fn main() -> Result<()> {
     };
     tracing_subscriber::fmt().with_writer(std::io::stderr).init();
     let runtime = tokio::runtime::Builder::new_multi_thread().worker_threads(2).enable_all().build()?;
+    let write_timeout = match std::env::var("WRITE_TIMEOUT_MS") {
+        Ok(millis) => Duration::from_millis(millis.parse()?),
+        Err(_) => TIMEOUT,
+    };
     let builder =
-        Client::builder().deadline(TIMEOUT).change_deadline(TIMEOUT).connect_timeout(CONNECT_TIMEOUT);
+        Client::builder().deadline(TIMEOUT).change_deadline(write_timeout).connect_timeout(CONNECT_TIMEOUT);
     let client = runtime.block_on(builder.leased_near_cache(near_bytes.parse()?).connect(addresses))?;
     runtime.block_on(client.wait_for_all(CONNECT_TIMEOUT));
     println!("ready");

@@ -12,7 +12,8 @@ use groupcache_history::operation::{Call, Outcome, Reply};
 use groupcache_history::recorder::{Recorder, Started};
 use serde_json::{Value, json};
 
-use crate::driver::{self, ANSWER_LIMIT, Driver, Language};
+use crate::contract::{Feature, Language};
+use crate::driver::{self, ANSWER_LIMIT, Driver};
 use crate::scenario::format_count;
 use crate::wait;
 
@@ -39,7 +40,6 @@ enum Kind {
 /// The applications of all groups.
 pub struct ClientHistories {
     started: Instant,
-    languages: &'static [Language],
     groups: Vec<RecordedGroup>,
     /// The calls that have failed, with their errors.
     failed_calls: Mutex<Vec<String>>,
@@ -48,7 +48,7 @@ pub struct ClientHistories {
 struct RecordedGroup {
     name: &'static str,
     kind: Kind,
-    /// One for each language.
+    /// One for each language that supports the kind.
     drivers: Vec<Driver>,
     recorder: Mutex<Recorder>,
 }
@@ -72,19 +72,29 @@ impl ClientHistories {
     ///
     /// # Errors
     /// When one does not connect.
-    pub fn start(scenario: &str, addresses: &str, languages: &'static [Language]) -> Result<Self> {
+    pub fn start(scenario: &str, addresses: &str, languages: &[Language]) -> Result<Self> {
         let mut groups = Vec::new();
         for (name, kind) in [("loaded", Kind::ReadThrough), ("two", Kind::Owned), ("all", Kind::Replicated)] {
             let mut drivers = Vec::new();
             for &language in languages {
+                if kind != Kind::ReadThrough && !language.supports(Feature::KeyValue) {
+                    continue;
+                }
                 // So every value comes from a Set.
                 let source = driver::source(|_| "missing".to_owned());
                 let log = format!("{scenario}-{name}");
                 drivers.push(Driver::start_for(name, &log, language, addresses, NEAR_BYTES, source)?);
             }
-            groups.push(RecordedGroup { name, kind, drivers, recorder: Mutex::new(Recorder::new(SLOTS)) });
+            if !drivers.is_empty() {
+                groups.push(RecordedGroup {
+                    name,
+                    kind,
+                    drivers,
+                    recorder: Mutex::new(Recorder::new(SLOTS)),
+                });
+            }
         }
-        Ok(ClientHistories { started: Instant::now(), languages, groups, failed_calls: Mutex::default() })
+        Ok(ClientHistories { started: Instant::now(), groups, failed_calls: Mutex::default() })
     }
 
     /// Makes calls while `faults` runs, and then reads every key once more.
@@ -162,11 +172,8 @@ impl ClientHistories {
             };
             let recorder = lock(&group.recorder);
             if let Some((key, violation)) = recorder.first_violation(&guarantee) {
-                bail!(
-                    "key-{key} of the group {}, with clients {:?}: {violation}",
-                    group.name,
-                    self.languages
-                );
+                let languages: Vec<Language> = group.drivers.iter().map(|driver| driver.language).collect();
+                bail!("key-{key} of the group {}, with clients {languages:?}: {violation}", group.name);
             }
             calls += recorder.operations().count() as u64;
         }
@@ -185,7 +192,7 @@ impl ClientHistories {
             if let Some(started) = started
                 && let Err(error) = self.call(group, client, started)
             {
-                let language = self.languages[client];
+                let language = group.drivers[client].language;
                 let failure = format!("{} of {language:?} in {}: {error:#}", started.call, group.name);
                 lock(&self.failed_calls).push(failure);
             }
@@ -234,7 +241,8 @@ impl RecordedGroup {
 fn parse(call: Call, words: &str) -> Reply {
     match (call, words) {
         (Call::Set(..) | Call::Delete, "") => Reply::Done,
-        (_, "missing") => Reply::Value(None),
+        // Node.js has no "not found", so its getter gives the callers that wait for it an empty value.
+        (_, "missing" | "=") => Reply::Value(None),
         _ => Reply::Value(Some(words.trim_start_matches('=').parse().unwrap_or(-1))),
     }
 }

@@ -2,6 +2,7 @@
 
 use std::collections::HashMap;
 use std::io::{BufRead, BufReader, PipeWriter, Write, pipe};
+use std::path::Path;
 use std::process::Command;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::sync::mpsc::{self, Receiver, Sender};
@@ -12,6 +13,7 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, anyhow, ensure};
 
 use crate::child_process::ChildProcess;
+use crate::contract::Language;
 use crate::settings;
 
 /// The group that drivers use by default.
@@ -20,31 +22,12 @@ pub const GROUP: &str = "app";
 /// Longer than the timeouts of a driver's calls.
 pub const ANSWER_LIMIT: Duration = Duration::from_secs(30);
 
-/// The language of a client library.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub enum Language {
-    /// `client/`
-    Rust,
-    /// `client/go/`
-    Go,
-    /// `client/python/`. A getter runs in the task of its call, so the call does not end before it.
-    Python,
-    /// `client/java/client/`
-    Java,
-    /// `client/go/` of release 0.3, the first that had it. Its driver lacks the newer commands.
-    PreviousGo,
-}
-
-/// The clients of this release that start quickly. Most scenarios of CI use only these.
-pub const LANGUAGES: [Language; 3] = [Language::Rust, Language::Go, Language::Python];
-
-/// All clients of this release.
-pub const ALL_LANGUAGES: [Language; 4] = [Language::Rust, Language::Go, Language::Python, Language::Java];
-
 type Callback = Box<dyn FnOnce(Result<String>) + Send>;
 
 /// A running driver; killed when dropped.
 pub struct Driver {
+    /// Its client library.
+    pub language: Language,
     process: Mutex<ChildProcess>,
     pipes: Arc<Pipes>,
     next_id: AtomicU64,
@@ -120,6 +103,22 @@ impl Driver {
         Self::launch(command, scenario, language, loads)
     }
 
+    /// Starts a driver without a near cache, whose writes fail after this time. Nobody answers its getters.
+    ///
+    /// # Errors
+    /// When it does not connect.
+    pub fn start_writer(
+        group: &str,
+        scenario: &str,
+        language: Language,
+        addresses: &str,
+        timeout: Duration,
+    ) -> Result<Self> {
+        let mut command = command_for(language)?;
+        command.args([addresses, group, "0"]).env("WRITE_TIMEOUT_MS", timeout.as_millis().to_string());
+        Self::launch(command, scenario, language, mpsc::channel().0)
+    }
+
     fn launch(command: Command, scenario: &str, language: Language, loads: Sender<Load>) -> Result<Self> {
         let (stdin, input) = pipe()?;
         let (output, stdout) = pipe()?;
@@ -129,7 +128,7 @@ impl Driver {
         let pipes = Arc::new(Pipes { input: Mutex::new(Some(input)), unanswered: Mutex::default() });
         let reader = pipes.clone();
         thread::spawn(move || lines.for_each(|line| reader.dispatch(&line, &loads)));
-        Ok(Driver { process: Mutex::new(process), pipes, next_id: AtomicU64::new(0) })
+        Ok(Driver { language, process: Mutex::new(process), pipes, next_id: AtomicU64::new(0) })
     }
 
     /// Sends a command, and returns its id. `callback` gets the words after `ok`, unless the process ends first.
@@ -160,7 +159,7 @@ impl Driver {
         self.pipes.write(&format!("{} cancel\n", call.id));
     }
 
-    /// The number of hits in its near cache.
+    /// The number of hits in its near cache, or in the nodes if it has none.
     ///
     /// # Errors
     /// When it does not answer.
@@ -185,7 +184,7 @@ impl Driver {
     ///
     /// # Errors
     /// When it does not exit successfully.
-    pub fn stop(self) -> Result<()> {
+    pub fn stop(&self) -> Result<()> {
         lock(&self.pipes.input).take();
         let status = lock(&self.process).wait(ANSWER_LIMIT)?;
         ensure!(status.success(), "the driver ended with {status}");
@@ -256,7 +255,9 @@ fn command_for(language: Language) -> Result<Command> {
         Language::Rust => Ok(Command::new(settings::path("RUST_DRIVER")?)),
         Language::Go => Ok(Command::new(settings::path("GO_DRIVER")?)),
         Language::Python => python_command(),
-        Language::Java => java_command(),
+        Language::Java => Ok(java_command(&settings::path("JAVA_DRIVER")?.join("*"), "Driver")),
+        Language::Node => node_command(),
+        Language::Spring => Ok(java_command(&settings::path("SPRING_CLASS_PATH")?, "SpringDriver")),
         Language::PreviousGo => Ok(Command::new(settings::path("PREVIOUS_GO_DRIVER")?)),
     }
 }
@@ -269,12 +270,18 @@ fn python_command() -> Result<Command> {
     Ok(python)
 }
 
-fn java_command() -> Result<Command> {
+fn node_command() -> Result<Command> {
+    let mut node = Command::new(settings::path("NODE_JS")?);
+    node.arg(settings::path("NODE_DRIVER")?);
+    Ok(node)
+}
+
+fn java_command(class_path: &Path, class: &str) -> Command {
     let mut java = Command::new("java");
     // The first two shorten its start. Without the third, each JVM that is killed would leave a file behind.
     java.args(["-XX:TieredStopAtLevel=1", "-XX:+UseSerialGC", "-XX:-UsePerfData", "--class-path"]);
-    java.arg(settings::path("JAVA_DRIVER")?.join("*")).arg("dev.groupcache.driver.Driver");
-    Ok(java)
+    java.arg(class_path).arg(format!("dev.groupcache.driver.{class}"));
+    java
 }
 
 fn lock<T>(mutex: &Mutex<T>) -> MutexGuard<'_, T> {

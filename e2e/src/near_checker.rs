@@ -1,4 +1,4 @@
-//! Checks P13: drivers read keys from their near caches, while others change and invalidate them.
+//! Checks P1 and P13: drivers read keys, mostly from their near caches, while others change and invalidate them.
 
 use std::collections::HashSet;
 use std::sync::atomic::{AtomicBool, AtomicU64, Ordering::SeqCst};
@@ -9,6 +9,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 
+use crate::contract::Feature;
 use crate::driver::{self, Driver, Load};
 use crate::scenario::format_count;
 
@@ -70,16 +71,18 @@ impl NearChecker {
         });
     }
 
-    /// Changes one key again and again, and invalidates it in every way.
+    /// Changes one key again and again, and invalidates it in every way that the writer has.
     pub fn write_until(&self, is_over: &AtomicBool, writer: &Driver, key: usize) {
+        let has_tags = writer.language.supports(Feature::Tags);
+        let flushes = key == KEYS - 1 && writer.language.supports(Feature::Flush);
         while !is_over.load(SeqCst) {
             let version = self.versions[key].fetch_add(1, SeqCst) + 1;
             let command = match version % 4 {
-                0 if key == KEYS - 1 => "flush".to_owned(),
-                0 => format!("remove-prefix {key:02}"),
-                1 => format!("remove {key:02}"),
+                0 if flushes => "flush".to_owned(),
+                0 if has_tags => format!("remove-prefix {key:02}"),
                 2 => format!("set {key:02} s{version}"),
-                _ => format!("remove-tag tag-{key:02}"),
+                3 if has_tags => format!("remove-tag tag-{key:02}"),
+                _ => format!("remove {key:02}"),
             };
             let started = Instant::now();
             let result = writer.run(&command);

@@ -2,6 +2,7 @@
 
 import asyncio
 import itertools
+import os
 import sys
 import time
 from contextlib import suppress
@@ -133,7 +134,8 @@ async def serve(driver: Driver) -> None:
 
 
 def main(addresses: str, group: str, near_bytes: str) -> None:
-    client = Client(addresses, near_cache_bytes=int(near_bytes), read_timeout=CALL_TIMEOUT, write_timeout=CALL_TIMEOUT)
+    write_timeout = int(os.environ.get("WRITE_TIMEOUT_MS", CALL_TIMEOUT * 1000)) / 1000
+    client = Client(addresses, near_cache_bytes=int(near_bytes), read_timeout=CALL_TIMEOUT, write_timeout=write_timeout)
     deadline = time.monotonic() + CONNECT_TIMEOUT
     with suppress(UnavailableError):
         client.ready(CONNECT_TIMEOUT)

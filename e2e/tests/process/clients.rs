@@ -1,26 +1,30 @@
 //! The clients run one getter per cluster, whatever happens to the caller that runs it.
 //!
 //! 1,000 callers in 10 processes load one key, with each client of `drivers/README.md`. The getter fails, hangs, is
-//! canceled or is killed; after a kill, another takes over within 0.5 s.
+//! canceled or is killed; after a kill, another takes over within 0.5 s, or in Node.js once its token expires.
 //!
 //! Guarantee: P4.
 
 mod cpu_quota;
 mod direct_writes;
+mod failed_refreshes;
+mod failed_removals;
 mod fleet;
 mod frozen;
 mod getters;
-mod java;
 mod late_writes;
+mod postgres_removals;
 mod proxies;
 mod rolling_restart;
 mod stale_reads;
 
 use std::sync::mpsc::{self, Receiver};
+use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use groupcache_e2e::driver::{ANSWER_LIMIT, Call, Driver, GROUP, LANGUAGES, Language, Load};
+use groupcache_e2e::contract::{Feature, Language, ONE_GETTER};
+use groupcache_e2e::driver::{ANSWER_LIMIT, Call, Driver, GROUP, Load};
 use groupcache_e2e::node::Nodes;
 use groupcache_e2e::scenario::{Scenario, format_time};
 use serde_json::{Value, json};
@@ -35,6 +39,9 @@ const LOAD: Duration = Duration::from_millis(500);
 
 /// How soon another caller must take over a load.
 const TAKEOVER: Duration = Duration::from_millis(500);
+
+/// A load token lasts this long without a renewal. Nothing else tells the nodes that a Node.js process has died.
+const TOKEN_RENEWAL: Duration = Duration::from_secs(2);
 
 fn configuration(bound_seconds: u64) -> Value {
     json!({
@@ -171,7 +178,8 @@ impl Application {
         load.answer(|_| "=value");
         ensure_all(calls.iter().flatten(), "=value")?;
         self.ensure_no_load(Duration::ZERO)?;
-        ensure!(takeover < TAKEOVER, "the next getter started after {takeover:?}");
+        let limit = if self.language == Language::Node { TOKEN_RENEWAL + TAKEOVER } else { TAKEOVER };
+        ensure!(takeover < limit, "the next getter started after {takeover:?}");
         Ok(takeover)
     }
 }
@@ -184,13 +192,37 @@ fn ensure_all<'a>(calls: impl IntoIterator<Item = &'a Call>, expected: &str) -> 
     Ok(())
 }
 
+/// Runs a check for all languages at the same time. Returns their summaries, or the errors of all that fail.
+fn for_each_at_once(
+    languages: &[Language],
+    check: impl Fn(Language) -> Result<String> + Sync,
+) -> Result<String> {
+    let mut summaries = Vec::new();
+    let mut errors = Vec::new();
+    thread::scope(|scope| {
+        let check = &check;
+        let threads: Vec<_> =
+            languages.iter().map(|&language| scope.spawn(move || check(language))).collect();
+        for (language, thread) in languages.iter().zip(threads) {
+            match thread.join().expect("a check panicked") {
+                Ok(summary) => summaries.push(format!("{language:?}: {summary}")),
+                Err(error) => errors.push(format!("{language:?}: {error:#}")),
+            }
+        }
+    });
+    ensure!(errors.is_empty(), "{}", errors.join("\n"));
+    Ok(summaries.join("; "))
+}
+
 fn check(language: Language, nodes: &Nodes) -> Result<String> {
     let mut application = Application::start(language, nodes)?;
     application.shares_a_value().context("a cold key")?;
-    application.shares_an_error().context("a failing getter")?;
-    application.survives_a_cancellation().context("a canceled caller")?;
     application.outruns_a_hung_getter().context("a hung getter")?;
-    application.loads_many_keys().context("many keys")?;
+    if language.supports(Feature::Sessions) {
+        application.shares_an_error().context("a failing getter")?;
+        application.survives_a_cancellation().context("a canceled caller")?;
+        application.loads_many_keys().context("many keys")?;
+    }
     let takeover = application.survives_a_kill().context("a killed process")?;
     Ok(format!("{} in {language:?}", format_time(takeover)))
 }
@@ -198,7 +230,7 @@ fn check(language: Language, nodes: &Nodes) -> Result<String> {
 /// Catches: waiters that each repeat a failed load, wait for a dead caller, or fail with a canceled one.
 #[test]
 fn a_thousand_callers_in_ten_processes_run_one_getter() {
-    run(&LANGUAGES).unwrap();
+    run(&ONE_GETTER.selected()).unwrap();
 }
 
 fn run(languages: &[Language]) -> Result<()> {

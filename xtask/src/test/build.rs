@@ -48,7 +48,7 @@ pub(crate) fn install_tools(progress: &Progress) -> Result<()> {
         checks::install_tools(progress)?;
         compatibility::install_tools(progress)?;
         tools::ensure_valgrind(progress)?;
-        // First, because it also builds the Java driver for the scenarios.
+        // First, because it also builds the drivers of Java and Spring for the scenarios.
         clients::install_tools(progress)?;
         process::install_tools(runs_in_ci, progress)?;
         Release::Oldest.ensure(progress)?;

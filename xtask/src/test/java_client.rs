@@ -1,37 +1,34 @@
-//! Checks the Java client and its starter, as part of the tier `clients`, and builds the driver for the scenarios.
+//! Checks the Java client and its starter, as part of the tier `clients`, and builds the drivers for the scenarios.
 
-use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::atomic::{AtomicBool, Ordering};
+use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::previous_release::PREVIOUS;
 use groupcache_local_kubernetes::tools::{cargo, host, run};
 
-use crate::java_modules::{CLIENT, jar, maven};
+use crate::java_modules::{self, CLIENT, STARTER, jar, maven};
 use crate::test::server::{self, curl};
 
-/// The modules of scenarios that start the driver.
-pub(super) const SCENARIOS: [&str; 7] = [
-    "clients::direct_writes",
-    "clients::getters::large",
-    "clients::java",
-    "clients::late_writes::long",
-    "clients::proxies::traefik",
-    "clients::rolling_restart",
-    "clients::stale_reads",
-];
-
 const PAGE: &str = "docs/java.md";
+
+/// The goal that writes the libraries of each module into its `target/class-path`.
+const WRITE_CLASS_PATH: [&str; 3] = [
+    "org.apache.maven.plugins:maven-dependency-plugin:3.8.1:build-classpath",
+    "-Dmdep.outputFile=target/class-path",
+    "-DincludeScope=runtime",
+];
 
 /// Whether this process has built the client's jars. Maven would relocate their libraries again in each build.
 static IS_BUILT: AtomicBool = AtomicBool::new(false);
 
 /// Downloads and compiles what [`check`] needs, so that this is done before the tests in real time.
 pub(super) fn prepare(progress: &Progress) -> Result<()> {
-    let build = || run::output(maven(progress)?.args(["--quiet", "verify", "-DskipTests"]));
+    let build =
+        || run::output(maven(progress)?.args(["--quiet", "verify", "-DskipTests"]).args(WRITE_CLASS_PATH));
     progress.step("building the Java libraries", build)?;
     IS_BUILT.store(true, Ordering::Relaxed);
     Ok(())
@@ -47,18 +44,24 @@ pub(super) fn check(node: &Path, progress: &Progress) -> Result<()> {
     progress.step(&format!("the first example of {PAGE}"), || check_example(node))
 }
 
-/// Returns a directory with the jars of the client and of the driver.
-pub(super) fn build_driver(progress: &Progress) -> Result<PathBuf> {
+/// Returns the settings for the drivers of Java and Spring.
+pub(super) fn build_drivers(progress: &Progress) -> Result<[(&'static str, PathBuf); 2]> {
     if !IS_BUILT.load(Ordering::Relaxed) {
         let mut package = maven(progress)?;
-        package.args(["--quiet", "--projects", CLIENT, "package", "-DskipTests"]);
-        progress.step("building the driver of the Java client", || run::output(&mut package))?;
+        package.args(["--quiet", "--projects", STARTER, "--also-make", "package", "-DskipTests"]);
+        progress.step("building the drivers of Java and Spring", || {
+            run::output(package.args(WRITE_CLASS_PATH))
+        })?;
     }
     let folder = cargo::target_folder()?.join("java-driver");
     fs::create_dir_all(&folder)?;
     fs::copy(jar(CLIENT, ""), folder.join("client.jar"))?;
     fs::copy(jar(CLIENT, "-tests"), folder.join("driver.jar"))?;
-    Ok(folder)
+    let starter = java_modules::folder().join(STARTER).join("target");
+    let libraries = fs::read_to_string(starter.join("class-path"))?;
+    let own = [starter.join("test-classes"), jar(STARTER, "")];
+    let class_path = env::join_paths(own.into_iter().chain(env::split_paths(&libraries)))?;
+    Ok([("JAVA_DRIVER", folder), ("SPRING_CLASS_PATH", class_path.into())])
 }
 
 /// Runs it outside the workspace, with the page's configuration and nothing but the jar.

@@ -23,7 +23,7 @@ pub(crate) enum Part {
     Transport,
     /// 1,000 seeds over the real transport, for near caches with direct writes
     TransportDirect,
-    /// The process scenarios of CI, with release binaries
+    /// The process scenarios of CI, with release binaries and all client libraries
     Process,
     /// Process scenarios: the client libraries under faults
     ProcessClients,
@@ -123,7 +123,7 @@ pub(crate) fn runs_in_ci(module: &str) -> bool {
 
 const CLIENTS: &[&str] = &[
     "clients::direct_writes",
-    "clients::java",
+    "clients::failed_removals::long",
     "clients::late_writes::long",
     "clients::rolling_restart",
     "clients::stale_reads::long",

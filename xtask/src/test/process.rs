@@ -12,7 +12,7 @@ use crate::go_module;
 use crate::test::compiled::{Build, Compiled};
 use crate::test::scenarios::Scenarios;
 use crate::test::world::World;
-use crate::test::{java_client, python_client};
+use crate::test::{java_client, node_client, python_client};
 
 const TRAEFIK: &str = "traefik=3.7";
 
@@ -48,8 +48,12 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         scenarios.set("RUST_DRIVER", world.compiled(Build::Main)?.program("driver")?);
         scenarios.set("PYTHON_DRIVER", host::workspace().join("client/python/tests/driver.py"));
         scenarios.set("PYTHON_PATH", python_client::assemble(world)?);
+        if world.all {
+            scenarios.set("CLIENTS", "all");
+        }
     }
     if scenarios.has("clients::direct_writes")
+        || scenarios.has("clients::failed_removals::long")
         || scenarios.has("clients::stale_reads::releases")
         || scenarios.has("compression::long")
         || scenarios.has("upgrade")
@@ -100,9 +104,8 @@ pub(crate) fn install_tools(
     if runs("clients") {
         let build = || build_go_driver(&go_module::folder(), "go-driver");
         settings.push(("GO_DRIVER", progress.step("building the driver of the Go client", build)?));
-    }
-    if java_client::SCENARIOS.iter().any(|module| runs(module)) {
-        settings.push(("JAVA_DRIVER", java_client::build_driver(progress)?));
+        settings.extend(java_client::build_drivers(progress)?);
+        settings.extend(node_client::build_driver(progress)?);
     }
     if runs("clients::stale_reads") {
         let title = "building the driver of the previous Go client";
@@ -114,7 +117,7 @@ pub(crate) fn install_tools(
     if runs("connections") || runs("traces::from_go") {
         settings.push(("LANGUAGES", tools::ensure_languages(progress)?));
     }
-    if runs("existing_api") || runs("clients::proxies") || runs("clients::java") {
+    if runs("existing_api") || runs("clients::proxies") {
         tools::ensure_nginx(progress)?;
     }
     if runs("frameworks") || runs("existing_api") {

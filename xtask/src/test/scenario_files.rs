@@ -83,6 +83,17 @@ pub(crate) mod tests {
         }
     }
 
+    /// Catches: a wrong value that is read once, in a scenario whose header names no guarantee.
+    #[test]
+    fn a_scenario_that_reads_values_is_never_retried() {
+        let retried = modules_with("retries =");
+        for file in all_files().iter().filter(|file| retried.contains(&file.module)) {
+            for reader in ["driver::", "checker::", "load::", "caller::", "/keys/", "node.get("] {
+                assert!(!file.text.contains(reader), "{} has {reader}, but is retried", file.module);
+            }
+        }
+    }
+
     #[test]
     fn every_module_in_the_configuration_of_nextest_exists() {
         let files = all_files();

@@ -55,7 +55,13 @@ func main() {
 	if err != nil {
 		log.Fatal(err)
 	}
-	client, err := groupcache.New(groupcache.Config{Address: os.Args[1], ReadTimeout: callTimeout, WriteTimeout: callTimeout})
+	writeTimeout := callTimeout
+	if millis, isSet := os.LookupEnv("WRITE_TIMEOUT_MS"); isSet {
+		if writeTimeout, err = time.ParseDuration(millis + "ms"); err != nil {
+			log.Fatal(err)
+		}
+	}
+	client, err := groupcache.New(groupcache.Config{Address: os.Args[1], ReadTimeout: callTimeout, WriteTimeout: writeTimeout})
 	if err != nil {
 		log.Fatal(err)
 	}

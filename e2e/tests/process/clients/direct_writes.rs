@@ -13,8 +13,9 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use groupcache_e2e::checker::Check;
+use groupcache_e2e::contract::DIRECT_WRITES;
 use groupcache_e2e::counting::CountingSource;
-use groupcache_e2e::driver::{self, ALL_LANGUAGES, Driver};
+use groupcache_e2e::driver::{self, Driver};
 use groupcache_e2e::key_value::wait_until_healed;
 use groupcache_e2e::near_checker::{KEYS, NearChecker};
 use groupcache_e2e::node::Nodes;
@@ -102,14 +103,14 @@ fn use_near_caches(checker: &Arc<NearChecker>, drivers: &[Driver], is_over: &Ato
             scope.spawn(move || checker.write_until(is_over, driver, key));
         }
         for key in (0..KEYS).cycle().take_while(|_| !is_over.load(Ordering::Relaxed)) {
-            for (language, driver) in ALL_LANGUAGES.iter().zip(drivers) {
-                checker.read(driver, format!("the {language:?} client"), key);
+            for driver in drivers {
+                checker.read(driver, format!("the {:?} client", driver.language), key);
             }
             thread::sleep(READ_PAUSE);
         }
     });
-    for (language, driver) in ALL_LANGUAGES.iter().zip(drivers) {
-        ensure!(driver.hits()? > 0, "the {language:?} client had no hits in its near cache");
+    for driver in drivers {
+        ensure!(driver.hits()? > 0, "the {:?} client had no hits in its near cache", driver.language);
     }
     checker.verdict()
 }
@@ -121,7 +122,7 @@ fn run(duration: Duration) -> Result<String> {
     wait_until_healed(&nodes.nodes)?;
     let checker = Arc::new(NearChecker::default());
     let mut drivers = Vec::new();
-    for (language, zone) in ALL_LANGUAGES.into_iter().zip(ZONES.into_iter().step_by(2).cycle()) {
+    for (language, zone) in DIRECT_WRITES.supported().into_iter().zip(ZONES.into_iter().step_by(2).cycle()) {
         drivers.push(Driver::start_in(
             zone,
             NAME,

@@ -7,7 +7,8 @@ mod hundred;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use groupcache_e2e::driver::{self, ANSWER_LIMIT, Call, Driver, LANGUAGES, Language};
+use groupcache_e2e::contract::{FLEET, Language};
+use groupcache_e2e::driver::{self, ANSWER_LIMIT, Call, Driver};
 use groupcache_e2e::node::Nodes;
 use groupcache_e2e::scenario::{Scenario, format_time};
 use groupcache_e2e::wait;
@@ -58,10 +59,10 @@ fn remove_after_death(holder: Driver, writer: &Driver) -> Result<String> {
 /// Catches: long leases; writes that queue behind those which wait for a dead client.
 #[test]
 fn a_dead_process_delays_only_the_removes_of_its_copies_and_briefly() {
-    kill_holders(&LANGUAGES).unwrap();
+    kill_holders(&FLEET.selected()).unwrap();
 }
 
-pub(super) fn kill_holders(languages: &[Language]) -> Result<()> {
+fn kill_holders(languages: &[Language]) -> Result<()> {
     const NAME: &str = "clients_fleet_deaths";
     let scenario = Scenario::begin(NAME);
     let nodes = Nodes::start_with(NAME, 3, &configuration(BOUND_SECONDS))?;
@@ -94,7 +95,7 @@ fn read_all(drivers: &[Driver]) -> Result<u64> {
     Ok(100 * hits / (drivers.len() * SHARED_KEYS) as u64)
 }
 
-pub(super) fn share_keys(name: &'static str, processes: usize, languages: &[Language]) -> Result<()> {
+fn share_keys(name: &'static str, processes: usize, languages: &[Language]) -> Result<()> {
     let scenario = Scenario::begin(name);
     let mut configuration = configuration(BOUND_SECONDS);
     configuration["resources"]["limits"]["memory"] = "128Mi".into();
@@ -118,5 +119,5 @@ pub(super) fn share_keys(name: &'static str, processes: usize, languages: &[Lang
 /// Catches: a directory that needs a record for each copy; copies that are lost while their process is idle.
 #[test]
 fn sixteen_processes_keep_the_same_keys_from_a_small_node() {
-    share_keys("clients_fleet_hits", 16, &LANGUAGES).unwrap();
+    share_keys("clients_fleet_hits", 16, &FLEET.selected()).unwrap();
 }

@@ -7,7 +7,8 @@ use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use groupcache_e2e::driver::{self, ANSWER_LIMIT, Call, Driver, GROUP, LANGUAGES, Language};
+use groupcache_e2e::contract::{FROZEN, Language};
+use groupcache_e2e::driver::{self, ANSWER_LIMIT, Call, Driver, GROUP};
 use groupcache_e2e::node::Nodes;
 use groupcache_e2e::scenario::{Scenario, format_time};
 use groupcache_e2e::wait;
@@ -83,10 +84,10 @@ fn check(language: Language, nodes: &Nodes) -> Result<String> {
 /// its lease when it is closed.
 #[test]
 fn a_frozen_client_delays_only_its_own_keys_and_only_once() {
-    run(&LANGUAGES).unwrap();
+    run(&FROZEN.selected()).unwrap();
 }
 
-pub(super) fn run(languages: &[Language]) -> Result<()> {
+fn run(languages: &[Language]) -> Result<()> {
     let scenario = Scenario::begin(NAME);
     let nodes = Nodes::start_with(NAME, 3, &configuration(BOUND_SECONDS))?;
     nodes.wait_serving()?;

@@ -6,7 +6,8 @@ use std::sync::mpsc::{self, Receiver};
 use std::thread;
 
 use anyhow::{Context, Result, ensure};
-use groupcache_e2e::driver::{self, ANSWER_LIMIT, Call, Driver, LANGUAGES, Language, Load};
+use groupcache_e2e::contract::{GETTERS, Language};
+use groupcache_e2e::driver::{self, ANSWER_LIMIT, Call, Driver, Load};
 use groupcache_e2e::node::Nodes;
 use groupcache_e2e::scenario::Scenario;
 use groupcache_e2e::wait;
@@ -83,12 +84,8 @@ fn load_nested(language: Language, nodes: &Nodes, keys: usize, users: usize) -> 
 /// Catches: calls of getters that queue behind the calls which wait for them.
 #[test]
 fn a_burst_of_getters_that_read_the_cache_does_not_deadlock() {
-    nest(&LANGUAGES);
-}
-
-pub(super) fn nest(languages: &[Language]) {
     // A node runs at most 4,096 misses of one stream.
-    run(languages, "clients_getters_nested", 20_000, |language, nodes| {
+    run(&GETTERS.selected(), "clients_getters_nested", 20_000, |language, nodes| {
         load_nested(language, nodes, 4_200, 10)
     });
 }
@@ -96,11 +93,7 @@ pub(super) fn nest(languages: &[Language]) {
 /// Catches: waiters that take a slot each.
 #[test]
 fn the_waiters_of_one_key_do_not_block_another() {
-    pass_waiters(&LANGUAGES);
-}
-
-pub(super) fn pass_waiters(languages: &[Language]) {
-    run(languages, "clients_getters_waiters", 20_000, |language, nodes| {
+    run(&GETTERS.selected(), "clients_getters_waiters", 20_000, |language, nodes| {
         let (driver, loads) = start(language, nodes)?;
         let waiters: Vec<Call> = (0..BURST).map(|_| driver.send("get slow")).collect();
         let slow = next(&loads)?;
@@ -117,11 +110,7 @@ pub(super) fn pass_waiters(languages: &[Language]) {
 /// Catches: a key that is never cached, because its getter takes longer than its callers wait.
 #[test]
 fn keeps_the_result_of_an_impatient_caller() {
-    outlast_the_caller(&LANGUAGES);
-}
-
-pub(super) fn outlast_the_caller(languages: &[Language]) {
-    run(languages, "clients_getters_impatient", 20_000, |language, nodes| {
+    run(&GETTERS.selected(), "clients_getters_impatient", 20_000, |language, nodes| {
         let (driver, loads) = start(language, nodes)?;
         let load = wait::until("a getter that outlasts its call", ANSWER_LIMIT, || {
             let call = driver.send("get-within key 200");
@@ -144,12 +133,8 @@ pub(super) fn outlast_the_caller(languages: &[Language]) {
 /// Catches: a process whose getters hang, and which is still given the loads of others.
 #[test]
 fn a_build_whose_getter_hangs_is_passed_over() {
-    pass_a_bad_build(&LANGUAGES);
-}
-
-pub(super) fn pass_a_bad_build(languages: &[Language]) {
     const KEYS: usize = 50;
-    run(languages, "clients_getters_bad_build", 2_000, |language, nodes| {
+    run(&GETTERS.selected(), "clients_getters_bad_build", 2_000, |language, nodes| {
         let (bad, unanswered) = start(language, nodes)?;
         let mut healthy = Vec::new();
         for _ in 0..4 {
@@ -178,11 +163,7 @@ pub(super) fn pass_a_bad_build(languages: &[Language]) {
 /// Catches: reads that fail until the TTL ends; builds that evict each other's value with each read.
 #[test]
 fn a_build_loads_a_value_that_it_cannot_decode() {
-    change_the_type(&LANGUAGES);
-}
-
-pub(super) fn change_the_type(languages: &[Language]) {
-    run(languages, "clients_getters_changed_type", 20_000, |language, nodes| {
+    run(&GETTERS.selected(), "clients_getters_changed_type", 20_000, |language, nodes| {
         let old = start_with(language, nodes, |_| "=seven".to_owned())?;
         let new = start_with(language, nodes, |_| "=7".to_owned())?;
         ensure_all([&old.send("get key")], "=seven")?;
@@ -197,12 +178,8 @@ pub(super) fn change_the_type(languages: &[Language]) {
 /// Catches: a fallback that sends every read to the source, or shares a load that began before the read.
 #[test]
 fn an_outage_runs_one_getter_per_key_at_a_time() {
-    fall_back(&LANGUAGES);
-}
-
-pub(super) fn fall_back(languages: &[Language]) {
     const KEYS: usize = 10;
-    run(languages, "clients_getters_outage", 20_000, |language, nodes| {
+    run(&GETTERS.selected(), "clients_getters_outage", 20_000, |language, nodes| {
         let (driver, loads) = start(language, nodes)?;
         nodes.nodes[0].process()?.signal("KILL")?;
         nodes.nodes[0].process()?.wait(ANSWER_LIMIT)?;

@@ -11,7 +11,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::Result;
 use groupcache_e2e::client_histories::ClientHistories;
-use groupcache_e2e::driver::{LANGUAGES, Language};
+use groupcache_e2e::contract::{LATE_WRITES, Language};
 use groupcache_e2e::fault::Fault;
 use groupcache_e2e::key_value::wait_until_healed;
 use groupcache_e2e::lan::Lan;
@@ -73,7 +73,7 @@ fn disconnect_with(proxy: &LateProxy, delays: Delays) {
 /// Injects each disruption, and repeats them until `duration` has passed.
 fn record(
     name: &str,
-    languages: &'static [Language],
+    languages: &[Language],
     disruptions: &[Disruption],
     duration: Duration,
 ) -> Result<String> {
@@ -104,16 +104,16 @@ fn record(
 }
 
 /// The environment can set another duration.
-fn run(name: &'static str, languages: &'static [Language], disruptions: Vec<Disruption>, duration: Duration) {
+fn run(name: &'static str, languages: Vec<Language>, disruptions: Vec<Disruption>, duration: Duration) {
     let scenario = Scenario::begin(name);
     let duration = settings::number("SECONDS").map_or(duration, Duration::from_secs);
     // Runs on its own thread, because a thread cannot leave a network namespace that it has entered.
-    let thread = thread::spawn(move || record(name, languages, &disruptions, duration));
+    let thread = thread::spawn(move || record(name, &languages, &disruptions, duration));
     scenario.end(&thread.join().expect("the scenario's thread panicked").expect("the scenario failed"));
 }
 
 /// Catches: a first attempt that is applied after its retry and a later write; a retry of a write that was applied.
 #[test]
 fn no_write_undoes_a_later_one() {
-    run("clients_late_writes", &LANGUAGES, BASIC.into(), Duration::ZERO);
+    run("clients_late_writes", LATE_WRITES.selected(), BASIC.into(), Duration::ZERO);
 }

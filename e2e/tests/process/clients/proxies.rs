@@ -1,4 +1,6 @@
 //! Getters and near caches work behind nginx with its default settings, which cut streams.
+//!
+//! Guarantee: P13.
 
 mod traefik;
 
@@ -9,7 +11,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use groupcache_e2e::driver::{self, ANSWER_LIMIT, Driver, LANGUAGES, Language};
+use groupcache_e2e::contract::{Language, PROXIES};
+use groupcache_e2e::driver::{self, ANSWER_LIMIT, Driver};
 use groupcache_e2e::node::Nodes;
 use groupcache_e2e::scenario::{Scenario, format_time};
 use groupcache_e2e::wait;
@@ -105,10 +108,10 @@ fn run_through(
 /// Catches: Removes that wait for the lease of a cut stream; reads that fail with it, or are stale after it.
 #[test]
 fn streams_that_nginx_cuts_cost_no_read_and_delay_no_remove() {
-    cut_streams(&LANGUAGES).unwrap();
+    cut_streams(&PROXIES.selected()).unwrap();
 }
 
-pub(super) fn cut_streams(languages: &[Language]) -> Result<()> {
+fn cut_streams(languages: &[Language]) -> Result<()> {
     const NAME: &str = "clients_proxies_nginx";
     let scenario = Scenario::begin(NAME);
     let nodes = start_nodes(NAME, 2)?;
@@ -129,10 +132,10 @@ fn check_large_value(driver: &Driver) -> Result<()> {
 /// Catches: a value above the proxy's limit that fails without a cause; probes that the proxy answers itself.
 #[test]
 fn nginx_hides_neither_its_limit_nor_a_hung_node() {
-    exceed_limits(&LANGUAGES).unwrap();
+    exceed_limits(&PROXIES.selected()).unwrap();
 }
 
-pub(super) fn exceed_limits(languages: &[Language]) -> Result<()> {
+fn exceed_limits(languages: &[Language]) -> Result<()> {
     const NAME: &str = "clients_proxies_limits";
     let scenario = Scenario::begin(NAME);
     let mut nodes = start_nodes(NAME, 1)?;

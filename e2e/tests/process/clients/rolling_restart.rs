@@ -8,7 +8,7 @@ use std::thread;
 
 use anyhow::{Result, ensure};
 use groupcache_e2e::client_histories::ClientHistories;
-use groupcache_e2e::driver::ALL_LANGUAGES;
+use groupcache_e2e::contract::LATE_WRITES;
 use groupcache_e2e::key_value::wait_until_healed;
 use groupcache_e2e::lan::Lan;
 use groupcache_e2e::node::{Discovery, Nodes};
@@ -25,7 +25,7 @@ fn restart_all(name: &str, discovery: Discovery) -> Result<String> {
     let configuration = ClientHistories::configuration(BOUND_SECONDS);
     let mut nodes = Nodes::start_binary(&binary, &lan.nodes, name, &configuration, discovery)?;
     wait_until_healed(&nodes.nodes)?;
-    let histories = ClientHistories::start(name, &nodes.addresses(), &ALL_LANGUAGES)?;
+    let histories = ClientHistories::start(name, &nodes.addresses(), &LATE_WRITES.supported())?;
     histories.record(|| {
         for node in 0..NODES {
             nodes.stop(node)?;

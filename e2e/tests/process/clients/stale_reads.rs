@@ -1,6 +1,6 @@
-//! No near cache returns a removed value while clients and nodes are killed, frozen, partitioned, restarted and scaled.
+//! No client returns a removed value while clients and nodes are killed, frozen, partitioned, restarted and scaled.
 //!
-//! Guarantee: P13.
+//! Guarantees: P1, P13.
 
 mod long;
 mod releases;
@@ -11,7 +11,8 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
-use groupcache_e2e::driver::{ALL_LANGUAGES, ANSWER_LIMIT, Driver, Language};
+use groupcache_e2e::contract::{Feature, Language, STALE_READS};
+use groupcache_e2e::driver::{ANSWER_LIMIT, Driver};
 use groupcache_e2e::fault::Fault;
 use groupcache_e2e::key_value::wait_until_healed;
 use groupcache_e2e::lan::Lan;
@@ -26,7 +27,7 @@ use crate::clients::{NEAR_BYTES, configuration};
 const BOUND_SECONDS: u64 = 2;
 /// Longer than a lease, plus the purge timeout after which a node is fenced.
 const LONG: Duration = Duration::from_millis(3500);
-const READ_PAUSE: Duration = Duration::from_millis(20);
+const READ_PAUSE: Duration = Duration::from_millis(30);
 
 #[derive(Clone, Copy, Debug)]
 enum Disruption {
@@ -73,10 +74,10 @@ struct Applications {
 }
 
 impl Applications {
-    fn start(name: &'static str, nodes: &Nodes) -> Result<Self> {
+    fn start(name: &'static str, languages: Vec<Language>, nodes: &Nodes) -> Result<Self> {
         let proxies = nodes.data().into_iter().map(Proxy::to).collect::<Result<_, _>>()?;
         let mut all = Applications { name, checker: Arc::default(), proxies, clients: Vec::new() };
-        for language in ALL_LANGUAGES.into_iter().chain([Language::PreviousGo]) {
+        for language in languages {
             let writer = Driver::start(name, language, &nodes.addresses(), NEAR_BYTES, all.checker.source())?;
             let victim = Mutex::new(all.start_victim(language)?);
             all.clients.push(Clients { language, writer, victim });
@@ -166,15 +167,40 @@ impl Applications {
     }
 }
 
-/// Injects each disruption, and repeats them until `duration` has passed. The environment can set another duration.
+/// Checks the clients that share their entries together, and each of the others by itself.
 fn run(
     name: &'static str,
+    languages: Vec<Language>,
+    count: usize,
+    discovery: Discovery,
+    disruptions: &[Disruption],
+    duration: Duration,
+) {
+    let mut sharing = Vec::new();
+    for language in languages {
+        if language.supports(Feature::PlainEntries) {
+            sharing.push(language);
+        } else {
+            run_together(name, vec![language], count, discovery, disruptions.to_vec(), duration);
+        }
+    }
+    if !sharing.is_empty() {
+        sharing.push(Language::PreviousGo);
+        run_together(name, sharing, count, discovery, disruptions.to_vec(), duration);
+    }
+}
+
+/// Injects each disruption, and repeats them until `duration` has passed. The environment can set another duration.
+fn run_together(
+    name: &'static str,
+    languages: Vec<Language>,
     count: usize,
     discovery: Discovery,
     disruptions: Vec<Disruption>,
     duration: Duration,
 ) {
     let scenario = Scenario::begin(name);
+    println!("{languages:?}");
     let duration = settings::number("SECONDS").map_or(duration, Duration::from_secs);
     // Runs on its own thread, because a thread cannot leave a network namespace that it has entered.
     let thread = thread::spawn(move || -> Result<String> {
@@ -184,7 +210,7 @@ fn run(
         let mut nodes =
             Nodes::start_binary(&binary, &lan.nodes, name, &configuration(BOUND_SECONDS), discovery)?;
         wait_until_healed(&nodes.nodes)?;
-        let applications = Applications::start(name, &nodes)?;
+        let applications = Applications::start(name, languages, &nodes)?;
         let started = Instant::now();
         let mut round = 0;
         let workload = |is_over: &AtomicBool| {
@@ -204,10 +230,7 @@ fn run(
             applications.wait_for_progress()
         })?;
         let hits = applications.clients.iter().map(|clients| clients.writer.hits()).sum::<Result<u64>>()?;
-        Ok(format!(
-            "{count} nodes, {round} faults: {verdict}; {} near cache hits in the writers",
-            format_count(hits)
-        ))
+        Ok(format!("{count} nodes, {round} faults: {verdict}; {} hits in the writers", format_count(hits)))
     });
     scenario.end(&thread.join().expect("the scenario's thread panicked").expect("the scenario failed"));
 }
@@ -215,5 +238,5 @@ fn run(
 /// Catches: a client that serves copies without a lease; a write that succeeds before clients have dropped theirs.
 #[test]
 fn near_caches_return_no_removed_value_through_faults() {
-    run("clients_stale_reads", 3, Discovery::List, BASIC.into(), Duration::ZERO);
+    run("clients_stale_reads", STALE_READS.selected(), 3, Discovery::List, &BASIC, Duration::ZERO);
 }

@@ -4,7 +4,7 @@
 
 use std::time::Duration;
 
-use groupcache_e2e::driver::ALL_LANGUAGES;
+use groupcache_e2e::contract::LATE_WRITES;
 use groupcache_e2e::fault::Fault;
 
 use crate::clients::late_writes::{BASIC, Disruption, run};
@@ -24,5 +24,5 @@ fn no_write_undoes_a_later_one_for_ten_minutes() {
         Disruption::Node(Fault::Pause(Duration::from_millis(1500))),
     ];
     disruptions.extend(BASIC);
-    run("clients_late_writes_long", &ALL_LANGUAGES, disruptions, Duration::from_secs(600));
+    run("clients_late_writes_long", LATE_WRITES.supported(), disruptions, Duration::from_secs(600));
 }

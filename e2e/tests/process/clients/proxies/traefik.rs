@@ -1,11 +1,14 @@
 //! Getters and near caches work behind Traefik, which ends every request after a minute.
+//!
+//! Guarantee: P13.
 
 use std::fs;
 use std::net::TcpStream;
 use std::process::Command;
 
 use groupcache_e2e::child_process::ChildProcess;
-use groupcache_e2e::driver::{ALL_LANGUAGES, ANSWER_LIMIT};
+use groupcache_e2e::contract::PROXIES;
+use groupcache_e2e::driver::ANSWER_LIMIT;
 use groupcache_e2e::scenario::Scenario;
 use groupcache_e2e::{ports, settings, wait};
 use serde_json::{Value, json};
@@ -37,5 +40,5 @@ fn streams_that_traefik_cuts_cost_no_read_and_delay_no_remove() {
     wait::until("Traefik to listen", ANSWER_LIMIT, || Ok(TcpStream::connect(address)?)).unwrap();
 
     let ended_streams = || traefik.log_text().matches("POST /groupcache.v1.SessionService").count();
-    scenario.end(&run_through(NAME, &ALL_LANGUAGES, &nodes, address, 1, ended_streams).unwrap());
+    scenario.end(&run_through(NAME, &PROXIES.supported(), &nodes, address, 1, ended_streams).unwrap());
 }

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use groupcache_e2e::contract::STALE_READS;
 use groupcache_e2e::fault::Fault;
 use groupcache_e2e::node::Discovery;
 
@@ -29,5 +30,12 @@ fn near_caches_return_no_removed_value_for_ten_minutes() {
         Disruption::Node(Fault::InboundCut(LONG)),
     ];
     disruptions.extend(BASIC);
-    run("clients_stale_reads_long", 4, Discovery::Gossip, disruptions, Duration::from_secs(600));
+    run(
+        "clients_stale_reads_long",
+        STALE_READS.supported(),
+        4,
+        Discovery::Gossip,
+        &disruptions,
+        Duration::from_secs(600),
+    );
 }

@@ -4,6 +4,7 @@
 
 use std::time::Duration;
 
+use groupcache_e2e::contract::RELEASES;
 use groupcache_e2e::fault::Fault;
 use groupcache_e2e::node::Discovery;
 
@@ -23,5 +24,12 @@ fn near_caches_return_no_removed_value_through_a_rollback_and_an_upgrade() {
         [Disruption::CutClients(LONG), Disruption::KillClients, ROLL_BACK],
         [UPGRADE, UPGRADE, UPGRADE],
     ];
-    run("clients_stale_reads_releases", 3, Discovery::List, rounds.concat(), Duration::ZERO);
+    run(
+        "clients_stale_reads_releases",
+        RELEASES.selected(),
+        3,
+        Discovery::List,
+        &rounds.concat(),
+        Duration::ZERO,
+    );
 }

@@ -1,0 +1,146 @@
+// Turns lines on the standard input into calls of annotated methods, for the scenarios that all clients share.
+package dev.groupcache.driver;
+
+import static java.nio.charset.StandardCharsets.UTF_8;
+
+import dev.groupcache.Codec;
+import dev.groupcache.GroupcacheClient;
+import dev.groupcache.spring.GroupcacheAutoConfiguration;
+import java.io.BufferedReader;
+import java.io.IOException;
+import java.io.InputStreamReader;
+import java.io.PrintStream;
+import java.time.Duration;
+import java.util.List;
+import java.util.Map;
+import java.util.concurrent.CompletableFuture;
+import java.util.concurrent.ConcurrentHashMap;
+import java.util.concurrent.Executor;
+import java.util.concurrent.Executors;
+import java.util.concurrent.atomic.AtomicLong;
+import java.util.function.Supplier;
+import org.springframework.boot.autoconfigure.ImportAutoConfiguration;
+import org.springframework.cache.annotation.CacheEvict;
+import org.springframework.cache.annotation.CachePut;
+import org.springframework.cache.annotation.Cacheable;
+import org.springframework.cache.annotation.EnableCaching;
+import org.springframework.context.annotation.AnnotationConfigApplicationContext;
+import org.springframework.context.annotation.Import;
+import org.springframework.core.env.MapPropertySource;
+
+/** e2e/drivers/README.md describes the lines. */
+public final class SpringDriver {
+    private static final String CACHE = "driver";
+    private static final String CALL_TIMEOUT_MS = "20000";
+    // On a busy host, a JVM takes many seconds for its first connection.
+    private static final Duration START_TIMEOUT = Duration.ofMinutes(2);
+    private static final PrintStream OUTPUT = System.out;
+
+    private final Service service;
+    private final GroupcacheClient client;
+    private final String group;
+    private final Executor threads = Executors.newCachedThreadPool();
+    private final AtomicLong lastLoad = new AtomicLong();
+    private final Map<String, CompletableFuture<String>> getters = new ConcurrentHashMap<>();
+
+    @EnableCaching
+    @Import(Service.class)
+    @ImportAutoConfiguration(GroupcacheAutoConfiguration.class)
+    static class Application {}
+
+    static class Service {
+        @Cacheable(cacheNames = CACHE, key = "#key")
+        public String get(String key, Supplier<String> source) {
+            return source.get();
+        }
+
+        @CachePut(cacheNames = CACHE, key = "#key")
+        public String set(String key, String value) {
+            return value;
+        }
+
+        @CacheEvict(CACHE)
+        public void remove(String key) {}
+
+        @CacheEvict(cacheNames = CACHE, allEntries = true)
+        public void flush() {}
+    }
+
+    private SpringDriver(Service service, GroupcacheClient client, String group) {
+        this.service = service;
+        this.client = client;
+        this.group = group;
+    }
+
+    /** Takes ADDRESSES GROUP NEAR_BYTES. */
+    public static void main(String[] arguments) throws IOException {
+        // The log would go to the standard output.
+        System.setOut(System.err);
+        Map<String, Object> properties = Map.of(
+                "groupcache.address", arguments[0],
+                "groupcache.group", arguments[1],
+                "groupcache.near-cache-size", arguments[2],
+                "groupcache.read-timeout", CALL_TIMEOUT_MS,
+                "groupcache.write-timeout", System.getenv().getOrDefault("WRITE_TIMEOUT_MS", CALL_TIMEOUT_MS));
+        try (AnnotationConfigApplicationContext context = new AnnotationConfigApplicationContext()) {
+            context.getEnvironment().getPropertySources().addFirst(new MapPropertySource("driver", properties));
+            context.register(Application.class);
+            context.refresh();
+            GroupcacheClient client = context.getBean(GroupcacheClient.class);
+            client.awaitReady(START_TIMEOUT);
+            new SpringDriver(context.getBean(Service.class), client, arguments[1]).serve();
+        }
+        System.exit(0);
+    }
+
+    private void serve() throws IOException {
+        OUTPUT.println("ready");
+        BufferedReader input = new BufferedReader(new InputStreamReader(System.in, UTF_8));
+        for (String line = input.readLine(); line != null; line = input.readLine()) {
+            List<String> words = List.of(line.split(" "));
+            if (words.get(1).equals("loaded")) {
+                getters.remove(words.get(0)).complete(words.get(2));
+            } else {
+                threads.execute(() -> answer(words.get(0), words.get(1), words.subList(2, words.size())));
+            }
+        }
+    }
+
+    private void answer(String id, String verb, List<String> arguments) {
+        try {
+            OUTPUT.println(id + " ok" + call(verb, arguments));
+        } catch (RuntimeException e) {
+            OUTPUT.println(id + " error " + e.toString().replace('\n', ' '));
+        }
+    }
+
+    /** Returns the words of the answer, each after a space. */
+    private String call(String verb, List<String> arguments) {
+        switch (verb) {
+            case "get" -> {
+                String value = service.get(arguments.get(0), () -> load(arguments.get(0)));
+                return value == null ? " missing" : " =" + value;
+            }
+            case "hits" -> {
+                return " " + client.group(group, Codec.bytes()).stats().nearHits();
+            }
+            case "set" -> service.set(arguments.get(0), arguments.get(1));
+            case "remove" -> service.remove(arguments.get(0));
+            case "flush" -> service.flush();
+            default -> throw new IllegalArgumentException("unknown command " + verb);
+        }
+        return "";
+    }
+
+    private String load(String key) {
+        String id = Long.toString(lastLoad.incrementAndGet());
+        CompletableFuture<String> answer = new CompletableFuture<>();
+        getters.put(id, answer);
+        OUTPUT.println("load " + id + " " + key);
+        String result = answer.join();
+        if (result.equals("failed")) {
+            throw new IllegalStateException("the source failed");
+        }
+        return result.equals("missing") ? null : result.substring(1);
+    }
+}
