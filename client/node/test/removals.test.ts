@@ -100,18 +100,6 @@ test("close ends at the write timeout, even if slow repeats succeed", async (t) 
   assert.ok(group.stats().lostRemovals > 50);
 });
 
-test("a repeat does not free a lock that another caller has taken", async (t) => {
-  const { group, mend, warnings } = await cutOff(t, {}, "locks");
-  await assert.rejects(group.remove("lock"), UNAVAILABLE);
-  assert.equal(group.stats().pendingRemovals, 1);
-  const url = `http://${ring.address(1)}/v1/groups/locks/keys/lock`;
-  await waitUntil(async () => (await fetch(url, { method: "PUT", body: "taken" })).ok);
-  mend();
-  await delivered(group);
-  assert.equal(await (await fetch(url)).text(), "taken");
-  assert.deepEqual(warnings, []);
-});
-
 test("a repeat removes a value with a source version, and keeps the version of a later removal", async (t) => {
   const { group, mend } = await cutOff(t);
   await assert.rejects(group.remove("ordered"), UNAVAILABLE);

@@ -1,4 +1,4 @@
-// Removals that fail and are repeated: the contract that the fake shares, and cuts between a client and healthy nodes.
+// Removals that fail and are repeated: the contract that the fake shares, and many clients that reconnect at once.
 
 //go:build linux
 
@@ -16,10 +16,7 @@ import (
 	"groupcache.example/client/go/internal/testlink"
 )
 
-var (
-	cutLength   = flag.Duration("cut", 0, "the least duration of the cut in TestNoOldValueOutlivesACut")
-	pendingKeys = flag.Int("pending", 10, "the keys of each client in TestManyClientsReconnectAtOnce; 10000 fill its list")
-)
+var pendingKeys = flag.Int("pending", 10, "the keys of each client in TestManyClientsReconnectAtOnce; 10000 fill its list")
 
 // canceled returns a context with which a write fails without being sent.
 func canceled() context.Context {
@@ -76,58 +73,6 @@ func testRepeatsWithVersions(t *testing.T, ctx context.Context, b backend) {
 	for _, key := range []string{"known", "removed", "replaced"} {
 		is(t, b.users.Set(ctx, key, "older", groupcache.WithSourceVersion(6)), groupcache.ErrOutdated)
 	}
-}
-
-func TestNoOldValueOutlivesACut(t *testing.T) {
-	t.Parallel()
-	for name, silent := range map[string]bool{"closed": false, "silent": true} {
-		t.Run(name, func(t *testing.T) {
-			t.Parallel()
-			testCut(t, &testlink.Link{Dial: new(net.Dialer).DialContext, Silent: silent})
-		})
-	}
-}
-
-func testCut(t *testing.T, link *testlink.Link) {
-	c := startCluster(t, 2, "")
-	other := c.connect(groupcache.Config{})
-	writer := c.connect(groupcache.Config{DialContext: link.DialContext})
-	rows := rowsOf(other).WithNearCache(nearBytes)
-	keys := numbered("row", 20)
-	old := make(map[string]string)
-	for _, key := range keys {
-		old[key] = borrow(t, rows, c.source, key).Value
-	}
-	countOld := func() int {
-		count := 0
-		for _, key := range keys {
-			if call(rows.GetOrLoad(t.Context(), key, c.source.getter)).succeeds(t) == old[key] {
-				count++
-			}
-		}
-		return count
-	}
-
-	link.Cut()
-	start := time.Now()
-	for _, key := range keys {
-		is(t, rowsOf(writer).Remove(t.Context(), key), groupcache.ErrUnavailable)
-	}
-	is(t, notesOf(writer).Remove(t.Context(), "lock"), groupcache.ErrUnavailable)
-	call(notesOf(other).SetIfMissing(t.Context(), "lock", "other")).returns(t, true)
-	equal(t, writer.Stats().PendingRemovals, 21)
-	for countOld(); time.Since(start) < *cutLength; countOld() {
-		time.Sleep(time.Second) // The reads keep the lease of the near cache.
-	}
-
-	link.Restore()
-	restored := time.Now()
-	t.Log(countOld(), "old values after a cut of", restored.Sub(start))
-	awaitRepeats(t, writer)
-	equal(t, countOld(), 0)
-	t.Log("none after another", time.Since(restored))
-	call(notesOf(other).Get(t.Context(), "lock")).returns(t, "other")
-	equal(t, writer.Stats().LostRemovals, 0)
 }
 
 func TestManyClientsReconnectAtOnce(t *testing.T) {

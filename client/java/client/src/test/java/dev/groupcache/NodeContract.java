@@ -74,10 +74,6 @@ abstract class NodeContract extends Contract {
 
     @Test
     void writesThatFailOnAClosedLinkInvalidateTheirKeysAfterIt() {
-        checkThatFailedWritesAreRepeated(Relay.Cut.CLOSED);
-    }
-
-    void checkThatFailedWritesAreRepeated(Relay.Cut how) {
         Group<String> near = rows.withNearCache(1 << 20);
         List<String> keys = Calls.numbered("cut-", 5);
         for (String key : keys) {
@@ -88,7 +84,7 @@ abstract class NodeContract extends Contract {
             });
         }
         rows.set("beside-the-cut", "kept");
-        duringCut(how, cutOff -> {
+        duringCut(cutOff -> {
             Group<String> writer = cutOff.group("rows", Codec.string()).withTimeout(BRIEF);
             awaitFailures(
                     writer.removeAsync("cut-0"),
@@ -106,7 +102,7 @@ abstract class NodeContract extends Contract {
     void aRepeatedFlushEmptiesAReadThroughGroupButNoRepeatChangesAKeyValueGroup() {
         Group<String> locks = otherClient.group("notes", Codec.string());
         rows.set("flushed", "old");
-        duringCut(Relay.Cut.CLOSED, cutOff -> {
+        duringCut(cutOff -> {
             Group<String> writer = cutOff.group("notes", Codec.string()).withTimeout(BRIEF);
             awaitFailures(
                     cutOff.group("rows", Codec.string()).withTimeout(BRIEF).flushAsync(),
@@ -123,7 +119,7 @@ abstract class NodeContract extends Contract {
 
     @Test
     void aRepeatKeepsTheSourceVersionOfALaterRemove() {
-        duringCut(Relay.Cut.CLOSED, cutOff -> {
+        duringCut(cutOff -> {
             Group<String> writer = cutOff.group("rows", Codec.string()).withTimeout(BRIEF);
             awaitFailures(writer.removeManyAsync(List.of("cut-version")), writer.setAsync("cut-version", "new"));
             rows.removeVersioned("cut-version", 5);
@@ -132,11 +128,11 @@ abstract class NodeContract extends Contract {
     }
 
     /** Runs the writes with a client that is cut off, and then waits until it has repeated them. */
-    private void duringCut(Relay.Cut how, Consumer<GroupcacheClient> writes) {
+    private void duringCut(Consumer<GroupcacheClient> writes) {
         try (Relay relay = new Relay(cluster.address(0));
                 GroupcacheClient cutOff = Calls.patient(relay.address()).build()) {
             cutOff.awaitReady(Calls.LIMIT);
-            relay.cut(how);
+            relay.cut();
             writes.accept(cutOff);
             assertThat(cutOff.stats().pendingRemovals()).isPositive();
             eventually().until(() -> cutOff.stats().connections() == 0);

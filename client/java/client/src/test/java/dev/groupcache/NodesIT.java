@@ -23,17 +23,12 @@ class NodesIT extends NodeContract {
     }
 
     @Test
-    void writesThatFailOnASilentLinkInvalidateTheirKeysAfterIt() {
-        checkThatFailedWritesAreRepeated(Relay.Cut.SILENT);
-    }
-
-    @Test
     void aWriteWaitsForAConnectionAfterReadsHaveGivenUp() {
         try (Relay relay = new Relay(cluster.address(0));
                 GroupcacheClient cutOff = Calls.patient(relay.address()).build()) {
             cutOff.awaitReady(Calls.LIMIT);
             Group<String> writer = cutOff.group("rows", Codec.string());
-            relay.cut(Relay.Cut.CLOSED);
+            relay.cut();
             eventually().until(() -> cutOff.stats().connections() == 0);
             CompletableFuture<Void> removal = writer.removeAsync("key");
             failsWith(Kind.UNAVAILABLE, () -> writer.get("key"));

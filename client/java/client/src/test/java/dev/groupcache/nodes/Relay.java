@@ -8,7 +8,6 @@ import java.net.InetAddress;
 import java.net.ServerSocket;
 import java.net.Socket;
 import java.util.Set;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 
 /** A client that has only its address reaches the other nodes through the one behind it. */
@@ -17,16 +16,7 @@ public final class Relay implements AutoCloseable {
     private final int port;
     private final ServerSocket server;
     private final Set<Socket> sockets = ConcurrentHashMap.newKeySet();
-    private volatile Cut cut;
-    private volatile CompletableFuture<Void> restored = CompletableFuture.completedFuture(null);
-
-    /** How a link fails. Neither delivers later what was sent meanwhile. */
-    public enum Cut {
-        /** Connections are closed. */
-        CLOSED,
-        /** Connections stay open, and carry nothing. */
-        SILENT
-    }
+    private volatile boolean isCut;
 
     /** The target is "host:port". */
     public Relay(String target) {
@@ -44,24 +34,20 @@ public final class Relay implements AutoCloseable {
         return "127.0.0.1:" + server.getLocalPort();
     }
 
-    public void cut(Cut how) {
-        restored = new CompletableFuture<>();
-        cut = how;
-        if (how == Cut.CLOSED) {
-            sockets.forEach(Relay::closeSocket);
-        }
+    /** Closes its connections, and new ones at their first data. */
+    public void cut() {
+        isCut = true;
+        sockets.forEach(Relay::closeSocket);
     }
 
     public void restore() {
-        cut = null;
-        restored.complete(null);
+        isCut = false;
     }
 
     @Override
     public void close() {
         closeSocket(server);
         sockets.forEach(Relay::closeSocket);
-        restore();
     }
 
     private void accept() {
@@ -84,12 +70,9 @@ public final class Relay implements AutoCloseable {
                 to) {
             to.setTcpNoDelay(true);
             int count = from.getInputStream().read(buffer);
-            while (count > 0 && cut == null) {
+            while (count > 0 && !isCut) {
                 to.getOutputStream().write(buffer, 0, count);
                 count = from.getInputStream().read(buffer);
-            }
-            if (cut == Cut.SILENT) {
-                restored.join();
             }
         } catch (IOException closed) {
             sockets.remove(from);

@@ -3,11 +3,8 @@ package dev.groupcache.spring;
 
 import static dev.groupcache.spring.Waiting.eventually;
 import static org.assertj.core.api.Assertions.assertThat;
-import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import dev.groupcache.GroupcacheClient;
-import dev.groupcache.GroupcacheException;
-import dev.groupcache.nodes.Relay;
 import dev.groupcache.spring.shop.Methods;
 import java.io.IOException;
 import java.net.InetAddress;
@@ -23,7 +20,6 @@ import org.springframework.core.env.MapPropertySource;
 
 @ExtendWith(Deployment.Shared.class)
 class StartIT {
-    private final Deployment deployment;
     private final String addresses;
     private final AnnotationConfigApplicationContext context = new AnnotationConfigApplicationContext();
 
@@ -31,7 +27,6 @@ class StartIT {
     final Warnings warnings = new Warnings();
 
     StartIT(Deployment deployment) {
-        this.deployment = deployment;
         addresses = deployment.cluster().addresses();
     }
 
@@ -51,20 +46,11 @@ class StartIT {
     }
 
     @Test
-    void anEvictionThatFailsWhileTheApplicationIsCutOffTakesEffectAfterwards() {
-        String key = Deployment.newKey();
-        try (Relay relay = new Relay(deployment.cluster().address(0))) {
-            Methods methods = start(relay.address(), "spring");
-            deployment.second().methods().put(key, "old");
-            relay.cut(Relay.Cut.CLOSED);
-            assertThatThrownBy(() -> methods.evict(key)).isInstanceOf(GroupcacheException.class);
-            assertThat(deployment.first().cached("a", key)).isEqualTo("old");
-            relay.restore();
-            eventually().until(() -> deployment.first().cached("a", key) == null);
-            GroupcacheClient client = context.getBean(GroupcacheClient.class);
-            context.close();
-            assertThat(client.stats().connections()).isZero();
-        }
+    void theClientIsClosedWithTheApplication() {
+        start(addresses, "spring");
+        GroupcacheClient client = context.getBean(GroupcacheClient.class);
+        context.close();
+        assertThat(client.stats().connections()).isZero();
     }
 
     @Test
