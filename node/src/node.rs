@@ -16,7 +16,7 @@ use groupcache_member::parts::Parts;
 use groupcache_member::program::Program;
 use groupcache_ports::client_queue::ClientQueue;
 use groupcache_ports::listener::Limits;
-use groupcache_ports::port::{Port, bind};
+use groupcache_ports::listener::port::{Port, bind};
 use groupcache_process::admin::Admin;
 use groupcache_process::process_metrics::ProcessMetrics;
 use groupcache_process::readiness::{Condition, Readiness};

@@ -49,11 +49,11 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use groupcache_group::primary::Interpreter;
 use groupcache_member::metrics::ConnectionMetrics;
+use groupcache_memory::connection_budget::{Charge, Purpose};
 use groupcache_ports::accepting::{Acceptor, Opening};
-use groupcache_ports::admission::Admission;
 use groupcache_ports::client_queue::CURRENT_CONNECTION;
-use groupcache_ports::connection_budget::{Charge, Purpose};
 use groupcache_ports::io::BoxedIo;
+use groupcache_ports::listener::admission::Admission;
 use groupcache_ports::listener::{self, FIRST_BYTES_TIMEOUT, Limits, PortShutdown};
 use groupcache_ports::outgoing::{Outgoing, UnsentResponses};
 use groupcache_ports::poll_on_wake::poll_on_wake;
@@ -158,7 +158,8 @@ impl RedisServer {
                     }
                 });
                 let served = pin!(CURRENT_CONNECTION.scope(accepted.queued, served));
-                listener::run_unless_stalled(served, unsent.stalled(), &limits).await;
+                listener::run_unless_stalled(served, unsent.stalled(), accepted.address, &limits, &metrics)
+                    .await;
             }
         };
         // Every purge wakes this task for the tracker.

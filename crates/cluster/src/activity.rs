@@ -63,6 +63,14 @@ impl Activity {
         Activity { stride: AtomicU8::new(stride(1)), notes: Box::new(Mutex::new(notes)) }
     }
 
+    /// The memory of the records.
+    pub fn bytes(&self) -> usize {
+        let notes = self.notes.lock();
+        let failures = notes.last_loads.iter().flatten().filter_map(|(_, load)| load.result.as_ref().err());
+        let failure_bytes: usize = failures.map(|message| message.len()).sum();
+        notes.recent.bytes() + size_of_val(&notes.last_loads[..]) + failure_bytes
+    }
+
     /// Counts a hit, and returns whether it is sampled. If so, call [`Activity::note_sampled_hit`]. `entry` is any
     /// number whose low bits differ between entries.
     #[inline(always)]

@@ -70,6 +70,11 @@ impl RecentKeys {
         noted & REPEATED != 0 && self.is_recent(noted, hash, now)
     }
 
+    /// The memory of the table.
+    pub fn bytes(&self) -> usize {
+        self.slots.get().map_or(0, |slots| size_of_val(&**slots))
+    }
+
     fn is_recent(&self, noted: u64, hash: u64, now: Instant) -> bool {
         let age = self.time(now).wrapping_sub(noted) & TIME_MASK;
         noted != 0 && tag(noted) == tag(hash) && u128::from(age) <= self.window.as_millis()

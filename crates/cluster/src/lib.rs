@@ -18,6 +18,8 @@
 
 pub mod activity;
 pub mod answer;
+#[doc(hidden)]
+pub mod batch;
 pub mod budget;
 pub mod caller;
 pub mod clock;

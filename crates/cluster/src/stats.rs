@@ -364,6 +364,11 @@ impl Counters {
         }
     }
 
+    /// The memory of the sets.
+    pub fn bytes(&self) -> usize {
+        size_of_val(&*self.per_thread)
+    }
+
     /// Counts one event.
     #[inline]
     pub fn add(&self, count: Count) {

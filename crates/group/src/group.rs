@@ -20,6 +20,7 @@ use groupcache_cluster::stats::{Sizes, Stats};
 use groupcache_cluster::view::View;
 use groupcache_key_value::Engine;
 use groupcache_key_value::results::{Applied, Returning};
+use groupcache_memory::account::MemoryAccount;
 use groupcache_read_through::{ReadThrough, TooManyChanges};
 use groupcache_store::metadata::Metadata;
 use groupcache_store::scale::Scale;
@@ -72,7 +73,7 @@ impl Group {
         peers: Arc<dyn Peers>,
         leases: Arc<Leases>,
     ) -> Arc<Self> {
-        Self::scaled(settings, loader, peers, leases, Scale::FULL)
+        Self::scaled(settings, loader, peers, leases, Scale::FULL, &MemoryAccount::unlimited())
     }
 
     pub(crate) fn scaled(
@@ -81,9 +82,10 @@ impl Group {
         peers: Arc<dyn Peers>,
         leases: Arc<Leases>,
         scale: Scale,
+        memory: &MemoryAccount,
     ) -> Arc<Self> {
         let kind = if loader.knows_values() {
-            Kind::ReadThrough(ReadThrough::new(settings, loader, peers, leases, scale))
+            Kind::ReadThrough(ReadThrough::new(settings, loader, peers, leases, scale, memory))
         } else {
             Kind::KeyValue(KeyValue::new(settings, peers, leases, scale))
         };

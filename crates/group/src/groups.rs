@@ -17,6 +17,7 @@ use groupcache_cluster::purges::{Purge, PurgeNotifier};
 use groupcache_cluster::simulation::watch;
 use groupcache_cluster::view::View;
 use groupcache_key_value::LeaseEnd;
+use groupcache_memory::account::MemoryAccount;
 use groupcache_read_through::{Lender, Replication, Throttle};
 use groupcache_ring::Version;
 use parking_lot::Mutex;
@@ -40,6 +41,7 @@ pub struct Groups {
     roles: Roles,
     pub(crate) restrictor: Restrictor,
     pool: Arc<Pool>,
+    memory: MemoryAccount,
     /// The policies for the groups that the next configuration creates, by name.
     policies: Mutex<HashMap<Arc<str>, Policies>>,
     /// Held while the groups or their view change.
@@ -87,9 +89,22 @@ impl Groups {
             roles: Roles::default(),
             restrictor: Restrictor::default(),
             pool: Arc::default(),
+            memory: MemoryAccount::unlimited(),
             policies: Mutex::default(),
             update_lock: Mutex::new(()),
         }
+    }
+
+    /// Makes the groups that are created later charge this account.
+    #[must_use]
+    pub fn with_memory(self, memory: MemoryAccount) -> Self {
+        Groups { memory, ..self }
+    }
+
+    /// The account for the memory that the groups take beside their entries.
+    #[must_use]
+    pub fn memory(&self) -> &MemoryAccount {
+        &self.memory
     }
 
     /// This node's lease state.
@@ -304,7 +319,14 @@ impl Groups {
                 group.configure(settings, loader);
                 group.clone()
             } else {
-                let group = Group::scaled(settings, loader, self.peers.clone(), self.leases.clone(), scale);
+                let group = Group::scaled(
+                    settings,
+                    loader,
+                    self.peers.clone(),
+                    self.leases.clone(),
+                    scale,
+                    &self.memory,
+                );
                 group.kind.read_through().inspect(|group| group.set_throttle(self.handoff_throttle.clone()));
                 group.kind.read_through().inspect(|group| group.set_lender(self.lender.clone()));
                 group.kind.read_through().inspect(|group| self.restrictor.add(group));

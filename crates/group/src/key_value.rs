@@ -162,6 +162,11 @@ impl KeyValue {
         inspect::sizes(&self.engine.caches())
     }
 
+    /// The memory of the tables beside the entries.
+    pub(crate) fn table_bytes(&self) -> usize {
+        self.engine.table_bytes() + self.activity.bytes() + self.counters.bytes()
+    }
+
     pub(crate) fn hot_keys(&self) -> Vec<HotKey> {
         let rates = self.activity.hot_keys(self.leases.clock().now());
         rates.into_iter().map(|rates| inspect::hot_key(rates, |key| self.explain(key))).collect()

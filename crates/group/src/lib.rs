@@ -87,6 +87,7 @@ mod key_value;
 mod kind;
 pub mod leases;
 pub mod lending;
+pub mod memory;
 pub mod pool;
 pub mod primary;
 pub mod roles;

@@ -1,91 +1,366 @@
-//! Measures what groups really allocate. It is a binary of its own, because it replaces the allocator.
+//! Compares what groups really allocate with what they count. It is a binary of its own, because it replaces the
+//! allocator.
+//!
+//! Guarantee: P6.
 #![allow(clippy::unwrap_used, reason = "a test should stop at the first unexpected result")]
 
+use std::future::pending;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
 use std::time::Duration;
 
-use groupcache_group::Scale;
-use groupcache_group::group::{Group, Origin, Settings};
+use groupcache_group::compression::caches_of;
+use groupcache_group::group::{Group, Origin, Settings, ValueBudget};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::Leases;
-use groupcache_group::loader::{FnLoader, Loaded, Loader};
+use groupcache_group::loader::{FnLoader, LoadRequest, Loaded, Loader};
+use groupcache_group::memory;
 use groupcache_group::peer::NoPeers;
+use groupcache_group::selector::Selector;
+use groupcache_group::value::Key;
 use groupcache_group::view::View;
+use groupcache_memory::account::MemoryAccount;
+use groupcache_memory::budget::{GroupId, Reservation, Use};
+use groupcache_memory::connection_budget::Purpose;
+use groupcache_memory::table_budget::Table;
+use groupcache_store::cache::Dictionary;
+use rand::rngs::SmallRng;
+use rand::{RngExt, SeedableRng};
 use tokio::runtime::{Builder, Runtime};
-use tokio::time::{Instant, advance};
+use tokio::time::{Instant, sleep};
 
-/// An equal share of 70% of 128 MiB among 64 groups.
-const MAX_BYTES: u64 = (89 << 20) / 64;
+const MIB: u64 = 1 << 20;
 
-/// What the count of allocations lacks for each group: the allocator's rounding and gaps, and the node's metrics.
-const UNSEEN_BYTES: u64 = 160 << 10;
+/// The budgets of the node.
+const GROUPS_BYTES: u64 = 64 * MIB;
+const TABLES_BYTES: u64 = MIB;
+const CONNECTIONS_BYTES: u64 = 16 * MIB;
+const CLASS_BYTES: u64 = 2 * MIB;
 
-/// Only allocations of this thread are counted.
-fn runtime() -> Runtime {
-    groupcache_group::pack_medium_entries();
-    Builder::new_current_thread().enable_time().start_paused(true).build().unwrap()
+/// What may be allocated but not counted, once nothing is about to be freed.
+const MAX_UNCOUNTED_BYTES: u64 = 2 * MIB;
+
+/// The same within a step: the values of one call, and a table while it moves to a larger allocation.
+const MAX_UNCOUNTED_PEAK_BYTES: u64 = 7 * MIB;
+
+/// What a port charges for a waiting Get.
+const CALL_BYTES: usize = 8 << 10;
+
+const LARGE_BYTES: usize = 100_000;
+const RATIOS: [usize; 3] = [1, 5, 100];
+const TTL: Duration = Duration::from_secs(20);
+const LOAD_TIMEOUT: Duration = Duration::from_secs(5);
+
+/// Compresses a value by the ratio in its first byte.
+struct FixedRatio;
+
+impl Dictionary for FixedRatio {
+    fn compress(&self, value: &[u8], output: &mut Vec<u8>) -> bool {
+        output.extend_from_slice(&value[..value.len() / usize::from(value[0])]);
+        true
+    }
+
+    fn decompress(&self, compressed: &[u8], length: usize) -> Option<Vec<u8>> {
+        Some(vec![*compressed.first()?; length])
+    }
+
+    fn memory(&self) -> u64 {
+        0
+    }
 }
 
-fn start(count: usize) -> Groups {
-    let groups = Groups::new(Arc::new(NoPeers), Leases::standalone());
-    let lengths = AtomicUsize::new(0);
-    let loader: Arc<dyn Loader> = Arc::new(FnLoader::new("zeros", move |_| {
-        let length = 400 + lengths.fetch_add(7, Ordering::Relaxed) % 400;
-        async move { Ok(Loaded::value(vec![0; length])) }
-    }));
-    let group = |number| (Settings::new(&format!("g{number}"), MAX_BYTES), loader.clone());
-    groups.configure((0..count).map(group).collect());
-    groups.adopt(Arc::new(View::alone("a").unwrap()));
-    groups
+/// The values of one call, as a port reserves them.
+struct ReservedValues(Reservation);
+
+impl ValueBudget for ReservedValues {
+    fn holds(&mut self, bytes: usize) -> bool {
+        bytes as u64 <= CLASS_BYTES && self.0.try_grow(Use::WaitingValue, bytes as u64)
+    }
 }
 
-/// Loads more than fits, and has hits, in two periods of the statistics.
-async fn fill(group: &Arc<Group>) {
-    for period in 0..2 {
-        advance(Duration::from_secs(31)).await;
-        for number in 0..3_000 {
-            let key = format!("key-{period}-{number}");
-            for _ in 0..3 {
-                group.get(&key, Origin::Client, Instant::now() + Duration::from_secs(60)).await.unwrap();
+/// The key of a value that has this size and compresses by this ratio.
+fn key(bytes: usize, ratio: usize, number: usize) -> Key {
+    Key::new(format!("{bytes}-{ratio}-{number}"), 100).unwrap()
+}
+
+fn value_of(key: &Key) -> Vec<u8> {
+    let mut parts = str::from_utf8(key.as_bytes()).unwrap().split('-');
+    let bytes = parts.next().unwrap().parse().unwrap();
+    vec![parts.next().unwrap().parse().unwrap(); bytes]
+}
+
+fn deadline() -> Instant {
+    Instant::now() + 2 * LOAD_TIMEOUT
+}
+
+/// A node without ports. Only the allocations of this thread are counted, so it runs on no other.
+struct Node {
+    runtime: Runtime,
+    groups: Arc<Groups>,
+    is_hanging: Arc<AtomicBool>,
+    /// The single Gets that have ended with a value.
+    answered: Arc<AtomicUsize>,
+    next_key: usize,
+    allocated: i64,
+}
+
+impl Node {
+    /// The groups share the memory equally.
+    fn start(count: u64) -> Self {
+        groupcache_group::pack_medium_entries();
+        let runtime = Builder::new_current_thread().enable_time().start_paused(true).build().unwrap();
+        let is_hanging = Arc::<AtomicBool>::default();
+        let mut groups = None;
+        let allocated = allocation_counter::measure(|| {
+            let _context = runtime.enter();
+            groups = Some(start_groups(count, &is_hanging));
+        });
+        let groups = groups.unwrap();
+        let answered = Arc::default();
+        Node { runtime, groups, is_hanging, answered, next_key: 0, allocated: allocated.bytes_current }
+    }
+
+    fn counted(&self) -> u64 {
+        memory::usage(&self.groups).into_iter().map(|(_, bytes)| bytes).sum()
+    }
+
+    /// Runs some work and lets a second pass. Fails if more was allocated than counted, or counted than the node has.
+    fn step(&mut self, name: &str, work: impl Future<Output = ()>) {
+        let counted_before = self.counted();
+        let step = allocation_counter::measure(|| {
+            self.runtime.block_on(async {
+                work.await;
+                sleep(Duration::from_millis(1_100)).await;
+            });
+        });
+        let peak = u64::try_from(self.allocated).unwrap() + step.bytes_max;
+        self.allocated += step.bytes_current;
+        let allocated = u64::try_from(self.allocated).unwrap();
+        let counted = self.counted();
+        let usage = memory::usage(&self.groups);
+        assert!(
+            allocated <= counted + MAX_UNCOUNTED_BYTES,
+            "{name}: {allocated} bytes are allocated: {usage:?}"
+        );
+        let most = counted.max(counted_before) + MAX_UNCOUNTED_PEAK_BYTES;
+        assert!(peak <= most, "{name}: {peak} bytes were allocated at the peak: {usage:?}");
+        let limit = GROUPS_BYTES + TABLES_BYTES + CONNECTIONS_BYTES + CLASS_BYTES;
+        assert!(counted <= limit, "{name}: {counted} bytes are counted: {usage:?}");
+    }
+
+    fn new_keys(&mut self, count: usize, bytes: usize, ratio: usize) -> Vec<Key> {
+        self.next_key += count;
+        (self.next_key - count..self.next_key).map(|number| key(bytes, ratio, number)).collect()
+    }
+
+    /// Loads the keys, one at a time.
+    fn load(&mut self, group: &Arc<Group>, keys: &[Key]) {
+        self.step("loads", async {
+            for key in keys {
+                group.get(key, Origin::Client, deadline()).await.unwrap();
+            }
+        });
+    }
+
+    /// Loads more than fits, in values of all sizes and ratios.
+    fn fill(&mut self, group: &Arc<Group>) {
+        let part = usize::try_from(group.settings().max_bytes).unwrap() / 8;
+        while group.stats().evictions == 0 {
+            for ratio in RATIOS {
+                let mut keys = self.new_keys(part / 8_000, 500, ratio);
+                keys.extend(self.new_keys(part / LARGE_BYTES + 1, LARGE_BYTES, ratio));
+                self.load(group, &keys);
             }
         }
     }
-    assert!(group.stats().evictions > 0);
+
+    /// Starts a Get for each key, as far as a port would admit them.
+    fn start_gets(&mut self, group: &Arc<Group>, keys: &[Key]) {
+        let connections = self.groups.memory().connections.clone();
+        let answered = self.answered.clone();
+        self.step("Gets", async {
+            for key in keys {
+                let Some(charge) = connections.try_charge(Purpose::Call, CALL_BYTES) else { return };
+                let group = group.clone();
+                let key = key.clone();
+                let answered = answered.clone();
+                tokio::spawn(async move {
+                    let result = group.get(key, Origin::Client, deadline()).await;
+                    answered.fetch_add(usize::from(result.is_ok()), Ordering::Relaxed);
+                    drop(charge);
+                });
+            }
+        });
+    }
+
+    /// Starts several GetMany calls for the same keys.
+    fn start_batches(&mut self, group: &Arc<Group>, keys: &[Key], calls: usize) {
+        let values = self.groups.memory().waiting_values.clone();
+        let keys = Arc::<[Key]>::from(keys);
+        self.step("GetMany", async {
+            for _ in 0..calls {
+                let group = group.clone();
+                let keys = keys.clone();
+                let budget = ReservedValues(values.empty_reservation(GroupId::default()));
+                tokio::spawn(async move {
+                    let results = group.serve_many(keys, Origin::Client, deadline(), budget).await;
+                    assert!(!results.is_empty());
+                });
+            }
+        });
+    }
+
+    fn remove_keys(&mut self, group: &Arc<Group>, count: usize, source_version: Option<u64>) {
+        let keys = self.new_keys(count, 0, 1);
+        self.step("Removes", async {
+            for keys in keys.chunks(1_000) {
+                group.remove(keys.to_vec(), source_version, deadline()).await.unwrap();
+            }
+        });
+    }
+
+    fn remove_tags(&mut self, group: &Arc<Group>, count: usize) {
+        let keys = self.new_keys(count, 0, 1);
+        self.step("removals by tag and prefix", async {
+            for keys in keys.chunks(500) {
+                let prefixes: Vec<_> = keys.iter().map(Key::to_bytes).collect();
+                let tags = prefixes.iter().map(|name| String::from_utf8(name.to_vec()).unwrap()).collect();
+                group.remove_matching(Selector::new(tags, prefixes).unwrap(), deadline()).await.unwrap();
+            }
+        });
+    }
+
+    fn wait(&mut self, time: Duration) {
+        for _ in 0..time.as_secs() {
+            self.step("waiting", async {});
+        }
+    }
+
+    fn set_hanging(&self, is_hanging: bool) {
+        self.is_hanging.store(is_hanging, Ordering::Relaxed);
+    }
 }
 
-/// What the first of these groups allocates when it is full, and how many entries it then has.
-fn measure_full_group(count: usize) -> (u64, u64) {
-    let runtime = runtime();
-    let _context = runtime.enter();
-    let mut groups = None;
-    let empty = allocation_counter::measure(|| groups = Some(start(count)));
-    let group = groups.as_ref().unwrap().get("g0").unwrap();
-    let filled = allocation_counter::measure(|| runtime.block_on(fill(&group)));
-    let bytes = u64::try_from(empty.bytes_current / i64::try_from(count).unwrap() + filled.bytes_current);
-    (bytes.unwrap(), group.sizes().main_entries)
+fn start_groups(count: u64, is_hanging: &Arc<AtomicBool>) -> Arc<Groups> {
+    let account = MemoryAccount::new(CLASS_BYTES);
+    account.connections.set_limit(CONNECTIONS_BYTES);
+    account.tables.set_guaranteed(TABLES_BYTES);
+    let groups = Arc::new(Groups::new(Arc::new(NoPeers), Leases::standalone()).with_memory(account));
+    let is_hanging = is_hanging.clone();
+    let loader: Arc<dyn Loader> = Arc::new(FnLoader::new("source", move |request: LoadRequest| {
+        let is_hanging = is_hanging.load(Ordering::Relaxed);
+        async move {
+            if is_hanging {
+                pending::<()>().await;
+            }
+            Ok(Loaded::value(value_of(&request.key)))
+        }
+    }));
+    let mut configured = Vec::new();
+    for number in 0..count {
+        let mut settings = Settings::new(&format!("g{number}"), GROUPS_BYTES / count);
+        settings.ttl = Some(TTL);
+        settings.stale_if_error = Duration::from_secs(3_600);
+        settings.load_timeout = LOAD_TIMEOUT;
+        configured.push((settings, loader.clone()));
+    }
+    groups.configure(configured);
+    groups.adopt(Arc::new(View::alone("a").unwrap()));
+    for group in groups.all() {
+        assert!(caches_of(&group).unwrap().0.compression().adopt(Arc::new(FixedRatio)));
+    }
+    tokio::spawn(memory::make_room_forever(groups.clone()));
+    groups
+}
+
+/// One random kind of traffic for one group.
+fn random_calls(node: &mut Node, group: &Arc<Group>, random: &mut SmallRng) {
+    let ratio = RATIOS[random.random_range(0..RATIOS.len())];
+    match random.random_range(0..5) {
+        0 => node.remove_keys(group, 20_000, random.random_bool(0.5).then_some(7)),
+        1 => node.remove_tags(group, 20_000),
+        2 => {
+            // A miss, and then many hits.
+            let cached = node.new_keys(1, LARGE_BYTES, ratio);
+            node.load(group, &cached);
+            let mut keys = node.new_keys(1, 500, ratio);
+            keys.extend(vec![cached[0].clone(); 999]);
+            node.start_batches(group, &keys, 8);
+        }
+        3 => {
+            let keys = node.new_keys(1_000, 500, ratio);
+            node.set_hanging(true);
+            node.start_batches(group, &keys, 16);
+            node.set_hanging(false);
+            node.wait(LOAD_TIMEOUT);
+        }
+        _ => {
+            let keys = node.new_keys(200, LARGE_BYTES, ratio);
+            node.load(group, &keys);
+            node.wait(TTL);
+            node.set_hanging(true);
+            node.start_gets(group, &keys);
+            node.start_batches(group, &keys, 2);
+            node.set_hanging(false);
+            node.wait(LOAD_TIMEOUT);
+        }
+    }
+}
+
+/// Catches: a table or a copy that grows with traffic, and holds no charge.
+#[test]
+fn full_groups_count_what_they_allocate_under_any_calls() {
+    for count in [1, 8, 64] {
+        let mut node = Node::start(count);
+        let groups = node.groups.all();
+        for group in &groups {
+            node.fill(group);
+        }
+        let mut random = SmallRng::seed_from_u64(count);
+        for _ in 0..30 {
+            let group = &groups[random.random_range(0..groups.len())];
+            random_calls(&mut node, group, &mut random);
+        }
+    }
 }
 
 /// Catches: a table that each group allocates at its full size, before it is used.
 #[test]
 fn an_unused_group_among_many_takes_little() {
-    let runtime = runtime();
-    let _context = runtime.enter();
-    let mut groups = None;
-    let memory = allocation_counter::measure(|| groups = Some(start(64)));
+    let node = Node::start(64);
     // Up to 32 KiB of it are counters for each core.
-    assert!(memory.bytes_current / 64 < 112 << 10, "{memory:?}");
+    assert!(node.allocated / 64 < 112 << 10, "{}", node.allocated);
 }
 
-/// Catches: memory of a group that neither its budget nor the node's plan counts.
+/// Catches: loads that each keep a plain copy of their expired value, and stale values that are lost without it.
 #[test]
-fn a_full_group_takes_what_the_node_plans_for_it() {
-    let mut entries = Vec::new();
-    for count in [1, 64] {
-        let (allocated, held) = measure_full_group(count);
-        let planned = MAX_BYTES + Scale::of_group(MAX_BYTES, count).uncounted_bytes();
-        assert!(allocated + UNSEEN_BYTES <= planned, "one of {count} groups allocates {allocated} bytes");
-        entries.push(held);
+fn stale_values_are_served_when_many_loads_time_out() {
+    let mut node = Node::start(1);
+    let group = node.groups.get("g0").unwrap();
+    let keys = node.new_keys(1_200, LARGE_BYTES, 5);
+    node.load(&group, &keys);
+    node.wait(TTL);
+    node.set_hanging(true);
+    node.start_gets(&group, &keys);
+    node.wait(LOAD_TIMEOUT);
+    assert_eq!(node.answered.load(Ordering::Relaxed), keys.len());
+}
+
+/// Catches: tables without a ceiling, entries that make no room for them, and records that are never freed.
+#[test]
+fn entries_make_room_for_invalidations_and_get_it_back() {
+    let mut node = Node::start(8);
+    let groups = node.groups.all();
+    for group in &groups {
+        node.fill(group);
     }
-    assert!(entries[1] > entries[0] / 2, "the tables leave too little for entries: {entries:?}");
+    for group in &groups {
+        node.remove_keys(group, 50_000, None);
+        node.remove_tags(group, 50_000);
+        let invalidations = node.groups.memory().tables.bytes(Table::Invalidations) as u64;
+        assert!((MIB..GROUPS_BYTES / 4).contains(&invalidations), "{invalidations}");
+        assert!(node.counted() <= GROUPS_BYTES + TABLES_BYTES + MIB, "{:?}", memory::usage(&node.groups));
+    }
+    node.wait(Duration::from_secs(80));
+    assert_eq!(node.groups.memory().tables.bytes(Table::Invalidations), 0);
 }

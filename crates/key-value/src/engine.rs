@@ -90,6 +90,12 @@ impl Engine {
         let _ = self.node.interpreter.set(interpreter);
     }
 
+    /// The memory of the tables beside the entries.
+    #[must_use]
+    pub fn table_bytes(&self) -> usize {
+        self.node.replica.table_bytes() + self.node.recent_keys.bytes()
+    }
+
     /// Tells the other nodes about this process.
     pub fn set_role(&self, role: Role) {
         self.node.local.set_role(role, self.node.now());

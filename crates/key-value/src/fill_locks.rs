@@ -15,6 +15,9 @@ use tokio::time::Instant;
 /// The most keys with a lock on one node.
 const MAX_LOCKS: usize = 16_384;
 
+/// What a lock takes apart from its key. Most of that is its channel.
+const LOCK_BYTES: usize = 640;
+
 /// The most locks of one key whose values are accepted: the current one, and those that have expired.
 const MAX_HOLDERS: usize = 17;
 
@@ -88,6 +91,11 @@ impl FillLock {
 }
 
 impl FillLocks {
+    /// The memory of the locks. Those that callers have abandoned stay until the table is full.
+    pub(crate) fn bytes(&self) -> usize {
+        self.locks.keys().map(|key| LOCK_BYTES + key.as_bytes().len()).sum()
+    }
+
     pub(crate) fn acquire(&mut self, key: &Key, id: u64, duration: Duration, now: Instant) -> Acquisition {
         if self.early_releases.contains(&id) {
             return Acquisition::Refused;

@@ -328,6 +328,12 @@ impl Replica {
         self.table.stats()
     }
 
+    /// The memory of the fill locks and the directory of hot copies.
+    pub(crate) fn table_bytes(&self) -> usize {
+        let state = self.state.lock();
+        state.fill_locks.bytes() + state.log.as_ref().map_or(0, Log::directory_bytes)
+    }
+
     fn now(&self) -> Instant {
         self.leases.clock().now()
     }

@@ -7,6 +7,7 @@ use groupcache_group::group::{Eviction, Group};
 use groupcache_group::groups::Groups;
 use groupcache_group::health::{self, Health};
 use groupcache_group::leases::suspension::SuspensionEnd;
+use groupcache_group::memory;
 use groupcache_group::prediction::MEMORY_FACTORS;
 use groupcache_group::stats;
 use groupcache_process::metrics::Metric;
@@ -112,6 +113,30 @@ const RING_METRICS: &[(Metric, Reader)] = &[
                 .iter()
                 .map(|group| (vec![group.settings().name.to_string()], group.settings().max_bytes))
                 .collect()
+        },
+    ),
+    (
+        Metric::read(
+            "groupcache_memory_bytes",
+            &[(
+                "use",
+                &[
+                    "entries",
+                    "near_caches",
+                    "invalidations",
+                    "change_feeds",
+                    "group_tables",
+                    "loads",
+                    "requests",
+                    "responses",
+                    "calls",
+                    "connections",
+                ],
+            )],
+            "Memory that the node has counted, by use. The process itself and its code come on top of the sum",
+        ),
+        |groups| {
+            memory::usage(groups).into_iter().map(|(name, bytes)| (vec![name.to_owned()], bytes)).collect()
         },
     ),
     (

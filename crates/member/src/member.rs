@@ -33,7 +33,7 @@ use crate::peer_probes;
 use crate::program::Program;
 use groupcache_ports::accepting::Acceptor;
 use groupcache_ports::listener::Limits;
-use groupcache_ports::port::{Port, bind};
+use groupcache_ports::listener::port::{Port, bind};
 use groupcache_ports::secured;
 use groupcache_ports::shared_port::{self, ApplicationPort};
 
@@ -159,6 +159,7 @@ impl Member {
         background.spawn(control_thread::isolate(renewals));
         background.spawn(predecessor::rule_out(Arc::clone(&parts.groups)));
         background.spawn(Arc::clone(parts.groups.pool()).balance_forever());
+        background.spawn(groupcache_group::memory::make_room_forever(Arc::clone(&parts.groups)));
         background.spawn(first_lease::wait(has_lease, Arc::clone(&parts.groups), parts.probes.is_held()));
         background.spawn(peer_probes::update_readiness(reaches_peers, parts.probes.is_held()));
         background.spawn(key_value_readiness::update_readiness(readiness, Arc::clone(&parts.groups)));

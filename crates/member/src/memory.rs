@@ -3,10 +3,9 @@
 use std::fmt;
 use std::fs;
 
-use groupcache_group::Scale;
-pub use groupcache_ports::budget::{Budget, GroupId, Reservation, Use};
-use groupcache_ports::connection_budget::ConnectionBudget;
-pub use groupcache_ports::memory_account::MemoryAccount;
+pub use groupcache_memory::account::MemoryAccount;
+pub use groupcache_memory::budget::{Budget, GroupId, Reservation, Use};
+use groupcache_memory::connection_budget::ConnectionBudget;
 use groupcache_process::process_metrics::host_memory_bytes;
 use thiserror::Error;
 
@@ -24,10 +23,10 @@ const PROCESS_BYTES: u64 = 6 << 20;
 /// The memory of a worker thread: its stack, and the free blocks that the allocator keeps for it.
 const WORKER_BYTES: u64 = 384 << 10;
 
-/// The hit ratio predictor of a group takes about 1/32 of the group's memory, within these bounds.
-const PREDICTOR_DIVISOR: u64 = 32;
-const MIN_PREDICTOR_BYTES: u64 = 64 << 10;
-const MAX_PREDICTOR_BYTES: u64 = 1 << 20;
+/// Tables are guaranteed 1/8 of what the groups leave of their share, but between these fractions of the limit.
+const TABLES_DIVISOR: u64 = 8;
+const MIN_TABLES_DIVISOR: u64 = 128;
+const MAX_TABLES_DIVISOR: u64 = 16;
 
 /// However much the groups take, connections get 1/16 of the limit, and at least this much.
 const MIN_CONNECTIONS_DIVISOR: u64 = 16;
@@ -91,21 +90,20 @@ impl Memory {
         left.max(self.limit / MIN_CONNECTIONS_DIVISOR).max(MIN_CONNECTIONS_BYTES)
     }
 
-    fn beside_connections(&self, groups: &[u64], workers: usize) -> u64 {
-        let group_bytes = groups.iter().copied().fold(0, u64::saturating_add);
-        let predictor =
-            |bytes: &u64| (bytes / PREDICTOR_DIVISOR).clamp(MIN_PREDICTOR_BYTES, MAX_PREDICTOR_BYTES);
-        let most = self.groups / PREDICTOR_DIVISOR + MIN_PREDICTOR_BYTES * groups.len() as u64;
-        let predictors = groups.iter().map(predictor).sum::<u64>().min(most);
-        let process = PROCESS_BYTES + WORKER_BYTES * workers as u64 + predictors + self.tables(groups);
-        group_bytes.min(self.groups) + self.guaranteed_in_flight() + process
+    /// What tables may take beside groups of these sizes, before entries have to make room.
+    #[must_use]
+    pub fn tables(&self, groups: &[u64]) -> u64 {
+        let unassigned = self.groups - self.group_bytes(groups);
+        (unassigned / TABLES_DIVISOR).clamp(self.limit / MIN_TABLES_DIVISOR, self.limit / MAX_TABLES_DIVISOR)
     }
 
-    /// What the groups' tables take beyond their budgets.
-    fn tables(&self, groups: &[u64]) -> u64 {
-        let of_group = |bytes: &u64| Scale::of_group(*bytes, groups.len()).uncounted_bytes();
-        // Each pooled group may grow to the whole pool, but its tables are for its share.
-        groups.iter().map(of_group).sum::<u64>().min(Scale::max_uncounted_bytes(self.groups, groups.len()))
+    fn beside_connections(&self, groups: &[u64], workers: usize) -> u64 {
+        let process = PROCESS_BYTES + WORKER_BYTES * workers as u64;
+        self.group_bytes(groups) + self.tables(groups) + self.guaranteed_in_flight() + process
+    }
+
+    fn group_bytes(&self, groups: &[u64]) -> u64 {
+        groups.iter().copied().fold(0, u64::saturating_add).min(self.groups)
     }
 
     fn guaranteed_in_flight(&self) -> u64 {
@@ -247,10 +245,10 @@ mod tests {
     #[test]
     fn connections_get_what_the_groups_leave() {
         let memory = Memory::of(Some(256 << 20), None, None, 85);
-        assert_eq!([16, 179, 217].map(|groups| memory.connections(&[groups << 20], 8) >> 20), [180, 35, 16]);
-        assert_eq!(memory.connections(&[179 << 20], 32) >> 20, 27);
-        assert_eq!(memory.connections(&[32 << 20; 5], 8) >> 20, 45);
-        assert_eq!(memory.connections(&[2 << 20; 64], 8) >> 20, 75);
+        assert_eq!([16, 179, 217].map(|groups| memory.connections(&[groups << 20], 8) >> 20), [168, 33, 16]);
+        assert_eq!(memory.connections(&[179 << 20], 32) >> 20, 25);
+        assert_eq!(memory.connections(&[32 << 20; 5], 8) >> 20, 47);
+        assert_eq!(memory.connections(&[2 << 20; 64], 8) >> 20, 72);
     }
 
     proptest! {

@@ -26,11 +26,11 @@ use crate::peer_probes::PeerProbes;
 use crate::peers::{PeerVersion, TonicPeers};
 use crate::pool_loan;
 use crate::program::Program;
+use groupcache_memory::connection_budget::ConnectionBudget;
 use groupcache_ports::accepting::Acceptor;
-use groupcache_ports::connection_budget::ConnectionBudget;
+use groupcache_ports::listener::port::Port;
 use groupcache_ports::listener::{self, Limits};
 use groupcache_ports::outgoing::Outgoing;
-use groupcache_ports::port::Port;
 use groupcache_ports::secured;
 use groupcache_ports::serving::Endpoints;
 
@@ -120,7 +120,8 @@ pub(crate) fn build(
 ) -> (Parts, Option<Gossip>, mpsc::Receiver<PeerVersion>) {
     let clock = program.clock();
     let (version_sender, versions) = mpsc::channel(VERSION_QUEUE);
-    let peers = Arc::new(TonicPeers::new(
+    let account = program.memory_account(&config.memory);
+    let peers = TonicPeers::new(
         Arc::clone(&me.name),
         me.boot,
         secured::dialer(certificates.as_ref()),
@@ -128,15 +129,16 @@ pub(crate) fn build(
         version_sender.clone(),
         metrics.peers.clone(),
         clock.clone(),
-    ));
+    );
+    let peers = Arc::new(peers.with_memory(account.connections.clone()));
     let all_peers = program.peers(Arc::clone(&peers), clock.clone());
-    let groups = Arc::new(Groups::new(all_peers, Leases::new(clock)));
+    let groups = Arc::new(Groups::new(all_peers, Leases::new(clock)).with_memory(account.clone()));
     // Nodes with different static lists share no voters, who could tell them of each other's restrictions.
     if config.fixed.is_none() {
         groups.leases().enable_direct_writes(DirectTiming::default());
     }
     groups.roles().set_machine(&config.machine);
-    let outgoing = Outgoing::of(program.memory_account(&config.memory));
+    let outgoing = Outgoing::of(account);
     let connections = outgoing.connections().clone();
     if config.memory.fills_container() {
         connections.cover_sockets();
@@ -203,6 +205,7 @@ fn installer(
             if groups.pool().contains(&group.name) { memory.groups } else { group.max_bytes }
         };
         let sizes: Vec<u64> = configured.iter().map(|(group, _)| max_size(group)).collect();
+        groups.memory().tables.set_guaranteed(memory.tables(&sizes));
         let rest = memory.connections(&sizes, workers);
         let lending_bytes = if lends { memory.lending(rest) } else { 0 };
         groups.lender().set_budget(lending_bytes);

@@ -15,6 +15,7 @@ use groupcache_group::peer::{
     Answer, Call, FetchOutcome, KeyValueAnswer, PeerError, Peers, RelayRequest, Reply, Request,
 };
 use groupcache_group::trace::{self, Headers, KeyValue, Span, SpanKind};
+use groupcache_memory::connection_budget::ConnectionBudget;
 use groupcache_ports::dialing::Dialer;
 use groupcache_proto::cluster::{self as wire, SignedSnapshot};
 use groupcache_ring::{Member, Version};
@@ -112,8 +113,16 @@ impl TonicPeers {
             ["fetch", "purge", "key_value"].map(|call| metrics.requests.with([call, "ok"]));
         let links = Links::new(boot, dialer, metrics.clone());
         let agreement = Agreement::default();
-        let local = LocalNode { name, boot, idle_timeout, versions, metrics, clock, agreement };
+        let memory = ConnectionBudget::unlimited();
+        let local = LocalNode { name, boot, idle_timeout, versions, metrics, clock, agreement, memory };
         TonicPeers { local, links, fetched, purged, key_value_sent }
+    }
+
+    /// Charges what calls keep in memory to this budget.
+    #[must_use]
+    pub fn with_memory(mut self, memory: ConnectionBudget) -> Self {
+        self.local.memory = memory;
+        self
     }
 
     /// Whether the other nodes have the same static membership.

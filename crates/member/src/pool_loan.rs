@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_group::pool::Pool;
-use groupcache_ports::connection_budget::ConnectionBudget;
+use groupcache_memory::connection_budget::ConnectionBudget;
 use tokio::time::{sleep, timeout};
 
 /// The time between two rounds: while the loan grows, and otherwise.

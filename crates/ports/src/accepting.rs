@@ -11,8 +11,11 @@ use socket2::{SockRef, TcpKeepalive};
 use tokio::net::{TcpListener, TcpStream};
 
 use crate::client_queue::QueuedWaker;
-use crate::connection_budget::ConnectionBudget;
 use crate::io::{BoxedIo, Io, Socket};
+use groupcache_memory::connection_budget::ConnectionBudget;
+
+#[cfg(target_os = "linux")]
+mod send_buffer;
 
 /// Idle time before the first TCP keepalive probe.
 const KEEPALIVE_IDLE: Duration = Duration::from_secs(20);
@@ -88,7 +91,7 @@ pub(crate) fn prepare_socket(stream: TcpStream, budget: ConnectionBudget) -> Box
     }
     #[cfg(target_os = "linux")]
     if budget.covers_sockets() {
-        return Box::new(crate::send_buffer::BoundedSocket::new(stream, budget));
+        return Box::new(send_buffer::BoundedSocket::new(stream, budget));
     }
     Box::new(stream)
 }

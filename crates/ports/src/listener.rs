@@ -4,8 +4,9 @@
 
 use std::future::Future;
 use std::io;
+use std::net::SocketAddr;
 use std::pin::{Pin, pin};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use futures::FutureExt;
@@ -16,25 +17,31 @@ use tokio::time::{Instant, sleep, sleep_until, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::accepting::{Accepted, Acceptor, Opening};
-use crate::admission::Admission;
-pub use crate::admission::PortShutdown;
-use crate::call_tasks::CallTasks;
 use crate::client_queue::{CURRENT_CONNECTION, QueuedWaker};
 use crate::connection::Connection;
-use crate::connection_budget::{Charge, Purpose};
 use crate::frame_size::LARGE_FRAME_BYTES;
-use crate::http1_connection;
-use crate::http2_connection::Http2Connection;
+use crate::http1;
+use crate::http2::call_tasks::CallTasks;
+use crate::http2::connection::Http2Connection;
+use crate::http2::refused_streams::RefusedStreams;
+use crate::http2::unread_input::{UnreadInput, WINDOW_BYTES};
+use crate::http2::write_coalescing::CoalescingStream;
+use crate::listener::admission::Admission;
+pub use crate::listener::admission::PortShutdown;
 use crate::metrics::ConnectionMetrics;
 use crate::outgoing::{Outgoing, UnsentResponses};
 use crate::poll_on_wake::poll_on_wake;
 use crate::preface::{self, PeekedStream, Protocol};
 use crate::refusal;
-use crate::refused_streams::RefusedStreams;
 use crate::serving::{ConnectionService, Endpoints, FramedCalls, LastUse, MAX_HEAD_BYTES, Served};
-use crate::unread_input::{UnreadInput, WINDOW_BYTES};
 use crate::waiting_calls::WaitingCalls;
-use crate::write_coalescing::CoalescingStream;
+use groupcache_memory::connection_budget::{Charge, Purpose};
+use groupcache_process::log_limiter::LogLimiter;
+
+pub mod admission;
+pub mod client_listener;
+pub mod port;
+mod queued_socket;
 
 /// How long a new connection may take to open and to send the bytes that identify its protocol.
 pub const FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(5);
@@ -150,7 +157,7 @@ async fn serve_connection(opening: Opening, mut charge: Charge, port: Arc<OpenPo
         }
         (Protocol::Http2, _) => serve_http2(stream, http_service(connection, queued, &port), &port).boxed(),
     };
-    run_unless_stalled(Pin::new(&mut served), unsent.stalled(), limits).await;
+    run_unless_stalled(Pin::new(&mut served), unsent.stalled(), address, limits, metrics).await;
 }
 
 fn http_service(
@@ -185,7 +192,7 @@ async fn serve_frames(
 async fn serve_http1(stream: PeekedStream, service: ConnectionService, port: &OpenPort) {
     let Served { connection, last_use, queued, .. } = service.served();
     let shut_down = CancellationToken::new();
-    let http = pin!(http1_connection::serve(stream, &service, &shut_down));
+    let http = pin!(http1::serve(stream, &service, &shut_down));
     let until = poll_on_wake(async {
         wait_for_close(port, queued.as_deref()).await;
         // From now on each response contains `Connection: close`. Otherwise the connection could end just as the
@@ -234,19 +241,29 @@ fn limit_http2(http: &mut http2::Builder<CallTasks>, limits: Limits) {
         .max_send_buf_size(MAX_SEND_BUFFER_BYTES);
 }
 
+/// Names each host with slow readers once a minute.
+static SLOW_READER_WARNINGS: LazyLock<LogLimiter> =
+    LazyLock::new(|| LogLimiter::new(Duration::from_secs(60)));
+
 /// Runs a connection until it ends, or aborts it if its client stops reading. The connection is borrowed, because the
 /// future of an `async fn` stores its arguments twice.
 pub async fn run_unless_stalled(
     connection: Pin<&mut impl Future<Output = ()>>,
     stalled: impl Future<Output = ()>,
+    client: Option<SocketAddr>,
     limits: &Limits,
+    metrics: &ConnectionMetrics,
 ) {
     tokio::select! {
         biased;
         () = connection => {}
         // Its calls and their responses are dropped.
         () = poll_on_wake(stalled) => {
-            tracing::debug!(port = limits.port, "closed a connection because its client is not reading");
+            metrics.count_slow_reader(limits.port);
+            if SLOW_READER_WARNINGS.is_due(client.map(|address| address.ip())) {
+                let client = client.map(tracing::field::display);
+                tracing::warn!(port = limits.port, client, "closed a connection because its client is not reading");
+            }
         }
     }
 }

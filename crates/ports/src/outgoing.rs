@@ -17,19 +17,19 @@ use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
-use crate::budget::{Budget, GroupId, IfLate, Reservation, Use};
-use crate::connection_budget::{Charge, ConnectionBudget, Purpose};
 use crate::frame_size::DEFAULT_FRAME_BYTES;
-use crate::memory_account::MemoryAccount;
 use crate::outgoing::body::TrackedBody;
 use crate::outgoing::calls::{ExtraCalls, RunningCall};
+use groupcache_memory::account::MemoryAccount;
+use groupcache_memory::budget::{Budget, GroupId, IfLate, Reservation, Use};
+use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
 
 mod body;
 pub mod buffered;
 pub(super) mod calls;
 mod write;
 
-pub use crate::budget::PermitError;
+pub use groupcache_memory::budget::PermitError;
 
 /// Smaller responses need no permit, and are only tracked if their client does not read.
 pub const SMALL_BYTES: usize = 4 << 10;

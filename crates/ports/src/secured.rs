@@ -7,9 +7,9 @@ use groupcache_tls::handshake::{accept, connect};
 use groupcache_tls::reloader::Reloader;
 
 use crate::accepting::{Accepted, Acceptor, Opening, TLS_BYTES};
-use crate::connection_budget::ConnectionBudget;
 use crate::dialing::Dialer;
 use crate::io::BoxedIo;
+use groupcache_memory::connection_budget::ConnectionBudget;
 
 /// Accepts callers whose certificate the reloader's current credentials trust. Without a reloader, accepts every
 /// connection without TLS.

@@ -23,19 +23,22 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, sleep_until};
 use tonic::Status;
 
-use crate::call_tasks::{CallTasks, Placement};
 use crate::client_queue::QueuedWaker;
 use crate::connection::Connection;
 use crate::deadlines::{self, Refusal, Refuse};
-use crate::finish_on_drop::FinishOnDrop;
 use crate::http1_messages::{PlainRequest, Responses};
-use crate::http2_connection::MESSAGE_TIMEOUT;
+use crate::http2::call_tasks::{CallTasks, Placement};
+use crate::http2::connection::MESSAGE_TIMEOUT;
+use crate::http2::refused_streams::RefusedStreams;
+use crate::http2::unread_input::UnreadInput;
 use crate::io::BoxedIo;
 use crate::outgoing::calls::RunningCall;
 use crate::peeked_body::PeekedBody;
-use crate::refused_streams::RefusedStreams;
-use crate::removal_body::RemovalBody;
-use crate::unread_input::UnreadInput;
+use crate::serving::finish_on_drop::FinishOnDrop;
+use crate::serving::removal_body::RemovalBody;
+
+pub mod finish_on_drop;
+mod removal_body;
 
 /// Maximum size of a request head.
 pub(super) const MAX_HEAD_BYTES: u32 = 16 << 10;

@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::accepting::{Acceptor, Opening, accepted_tcp};
-use crate::connection_budget::ConnectionBudget;
+use groupcache_memory::connection_budget::ConnectionBudget;
 
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;

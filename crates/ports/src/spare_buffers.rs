@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::task::coop::unconstrained;
 use tokio::time::{Sleep, sleep};
 
-use crate::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
 
 /// How long buffers are reused. Allocating new ones this often costs less than resetting a timer for each request.
 const LIFETIME: Duration = Duration::from_secs(1);

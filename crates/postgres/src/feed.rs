@@ -173,6 +173,17 @@ impl Reader {
         self.transactions.pending_flushes()
     }
 
+    /// The memory of the transactions that have not been received completely.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
+        self.transactions.bytes()
+    }
+
+    /// Frees the keys of the in-progress transactions, which then flush their groups when they commit.
+    pub fn shrink(&mut self) {
+        self.transactions.shrink();
+    }
+
     /// Confirms all transactions up to the LSN `end`, so that the server does not send them again.
     pub fn confirm(&mut self, end: u64) {
         self.session.confirm(end);

@@ -62,7 +62,8 @@ impl Collector for ProcessMetrics {
     }
 }
 
-/// The memory that the process uses; `None` if the system does not report it.
+/// The memory that the process uses; `None` if the system does not report it. On Linux it omits the code, which the
+/// kernel reclaims before it kills a process.
 #[must_use]
 pub fn resident_bytes() -> Option<u64> {
     system::resident_bytes()

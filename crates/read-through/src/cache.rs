@@ -27,6 +27,7 @@ use groupcache_cluster::settings::{NearCache, Policies, QuorumLoss, Settings};
 use groupcache_cluster::simulation::{self, Rule, USES_BLOCKING_THREADS, is_off, watch};
 use groupcache_cluster::stats::{Count, FreedEntries, Sizes, Stats};
 use groupcache_cluster::view::View;
+use groupcache_memory::account::MemoryAccount;
 use groupcache_ring::Version;
 use groupcache_store::cache::{Cache, Caches, Usage};
 use groupcache_store::freshness::AgingPolicy;
@@ -58,7 +59,7 @@ use crate::ttl::Ttls;
 use crate::withdrawals::Withdrawals;
 
 /// From this size on, a second copy of a value costs more than a lookup.
-const SHARED_VALUE_BYTES: usize = 256 << 10;
+pub(crate) const SHARED_VALUE_BYTES: usize = 256 << 10;
 
 /// The limit on concurrent loads per group and node, and likewise on fetches. Each is a task of a few kilobytes.
 /// Further callers are told to retry later.
@@ -103,6 +104,7 @@ pub(crate) struct LocalCache {
     pub(crate) state: ArcSwap<GroupState>,
     /// It never changes: the generations cannot move to another number of stripes while flights refer to them.
     pub(crate) scale: Scale,
+    pub(crate) memory: MemoryAccount,
     /// Held while the state is replaced by one that is derived from it.
     pub(crate) update_lock: Mutex<()>,
     pub(crate) adopted: watch::Sender<Version>,
@@ -115,7 +117,7 @@ pub(crate) struct LocalCache {
     pub(crate) recorder: Recorder,
     pub(crate) predictor: Predictor,
     pub(crate) insert_meter: InsertMeter,
-    marks: Marks,
+    pub(crate) marks: Marks,
     pub(crate) withdrawals: Withdrawals,
     pub(crate) grant_policy: GrantPolicy,
     freed: FreedEntries,
@@ -134,6 +136,7 @@ impl LocalCache {
         peers: Arc<dyn Peers>,
         leases: Arc<Leases>,
         scale: Scale,
+        memory: &MemoryAccount,
     ) -> Arc<Self> {
         let now = leases.clock().now();
         let caches = maintained(settings.new_caches(false).scaled(scale), &leases);
@@ -144,7 +147,8 @@ impl LocalCache {
         Arc::new(LocalCache {
             name: settings.name.clone(),
             scale,
-            generations: Generations::new(now, effect, scale),
+            memory: memory.clone(),
+            generations: Generations::new(now, effect, scale, &memory.tables),
             state: ArcSwap::from_pointee(GroupState {
                 named: settings.named(true),
                 settings: Arc::new(settings),
@@ -169,13 +173,13 @@ impl LocalCache {
             recorder: Recorder::new(leases.clock().clone(), scale),
             predictor: Predictor::new(now),
             insert_meter: InsertMeter::default(),
-            marks: Marks::default(),
-            withdrawals: Withdrawals::default(),
+            marks: Marks::new(scale),
+            withdrawals: Withdrawals::new(scale),
             grant_policy: GrantPolicy::default(),
             freed: FreedEntries::default(),
             peers,
             leases,
-            tombstones: Arc::new(Tombstones::new(hasher.clone())),
+            tombstones: Arc::new(Tombstones::new(hasher.clone(), &memory.tables)),
             hasher,
             loans: GroupLoans::default(),
             purge_notifier: OnceLock::new(),

@@ -43,7 +43,7 @@ pub(crate) mod context;
 pub(crate) struct Fetches {
     cache: Arc<LocalCache>,
     loads: Arc<Loads>,
-    recent_requests: RecentKeys,
+    pub(crate) recent_requests: RecentKeys,
 }
 
 impl Fetches {
@@ -422,7 +422,7 @@ impl Fetches {
     /// Caches a fetched entry as this zone's copy, or as a hot copy if the key is requested often enough. Returns
     /// whether it is cached.
     fn keep_copy(&self, miss: &Miss, context: &FetchContext, entry: &Item, now: Instant) -> bool {
-        let KeyRequest { key, hash, purge_state } = &miss.request;
+        let KeyRequest { key, hash, purge_state, .. } = &miss.request;
         let (kind, asked) = match miss.coverage {
             Coverage::Grant(end) if Timestamp::of(now) < end => {
                 (CacheKind::Hot, Asked::Granted(*purge_state, end))
@@ -451,7 +451,8 @@ impl Fetches {
         for miss in misses.iter_mut().filter(|miss| has_grant(miss)) {
             self.give_up_grant(miss);
         }
-        let requests = key_requests(&self.cache, misses.iter().map(|miss| miss.request.key.clone()));
+        let memory = misses.iter().find_map(|miss| miss.request.memory.as_ref());
+        let requests = key_requests(&self.cache, misses.iter().map(|miss| miss.request.key.clone()), memory);
         let state = self.cache.state.load_full();
         let mut loads = Vec::new();
         let mut waiters = Vec::with_capacity(misses.len());

@@ -42,6 +42,9 @@ pub use waiting::Waiter;
 /// Shards of the table, each with a lock of its own.
 const SHARDS: usize = shards(64);
 
+/// A shard keeps room for this many flights, so that ordinary misses do not allocate it again.
+const KEPT_CAPACITY: usize = 7;
+
 /// A table of loads or of fetches. The two never share a table: two nodes that each consider the other a key's owner
 /// would deadlock.
 pub struct Flights<T> {
@@ -207,6 +210,18 @@ impl<T: Clone + Send + Sync + 'static> Flights<T> {
     /// The number of flights that have not ended, including forgotten ones.
     pub fn running(&self) -> usize {
         self.running.load(Ordering::Relaxed)
+    }
+
+    /// Frees the capacity that a burst of flights has left, and returns the memory of the table without its flights.
+    pub(crate) fn shrink(&self) -> usize {
+        let mut bytes = size_of_val(&*self.shards);
+        for shard in &self.shards {
+            for table in &mut *shard.0.lock() {
+                table.shrink_to(KEPT_CAPACITY, |flight| flight.hash);
+                bytes += table.allocation_size();
+            }
+        }
+        bytes
     }
 
     /// Locks the shard of the key with this hash.

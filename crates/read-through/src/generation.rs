@@ -21,7 +21,8 @@
 //!
 //! All of this is per key, so a purge never affects the copies or flights of other keys. The table of purged keys is
 //! bounded. A full stripe evicts its oldest record, which then applies to all keys without a record. If its window was
-//! still open, the whole stripe inherits the window, and this is counted.
+//! still open, the whole stripe inherits the window, and this is counted. A stripe is also full if it would have to
+//! grow while the node's tables are at their ceiling.
 //!
 //! Lock order: a stripe's lock is taken first and alone. Only store operations, checks of tombstones and atomics run
 //! under it.
@@ -29,6 +30,7 @@
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use groupcache_memory::table_budget::{Table, TableBudget, TableCharge};
 use groupcache_store::scale::Scale;
 use groupcache_store::timestamp::Timestamp;
 use thiserror::Error;
@@ -42,12 +44,15 @@ use groupcache_cluster::rules;
 /// Locks of one group at full scale: enough that writers on 64 cores rarely wait for each other. They take 128 KiB.
 const STRIPES: usize = shards(1024);
 
-/// Purged keys on record in one stripe. All stripes together hold 32,768 open windows or versions, in some 2 MiB.
+/// Purged keys on record in one stripe. All stripes together hold 32,768 open windows or versions, in 4 MiB.
 const MAX_RECORDS: usize = 32;
 
 /// The limit while records are pinned by pending Sets: more than all nodes of a large cluster run concurrently. They
-/// take at most 10 MiB.
+/// take at most 16 MiB.
 const MAX_AWAITED: usize = 128;
+
+/// What a record takes, with the allocator's rounding and the gaps that growing stripes leave in the heap.
+const RECORD_BYTES: usize = size_of::<PurgeRecord>() + 40;
 
 /// The number of purges of a stripe at some moment. Only generations of the same key may be compared.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, PartialOrd, Ord)]
@@ -109,6 +114,8 @@ pub struct TooManyChanges;
 pub(crate) struct Generations {
     stripes: Box<[Stripe]>,
     overflows: AtomicU64,
+    /// For the records of all stripes.
+    charge: TableCharge,
 }
 
 /// One lock and the purges that it guards, on cache lines of their own.
@@ -150,6 +157,10 @@ struct PurgeRecord {
 }
 
 impl PurgeRecord {
+    fn has_version(&self) -> bool {
+        self.min_version > Some(0)
+    }
+
     /// True if a purge has specified a higher version than this one. A result without a version is never outdated.
     fn outdates(&self, version: Option<u64>) -> bool {
         version.zip(self.min_version).is_some_and(|(version, min)| version < min)
@@ -180,7 +191,7 @@ impl OpenUntil {
 
 impl Generations {
     /// A process begins as if every key had just been purged: all windows and lags are open (K4).
-    pub(crate) fn new(now: Instant, effect: PurgeEffect, scale: Scale) -> Self {
+    pub(crate) fn new(now: Instant, effect: PurgeEffect, scale: Scale, tables: &TableBudget) -> Self {
         let effect = rules::initial_window(effect);
         let count = scale.apply(STRIPES);
         let stripe = || {
@@ -196,7 +207,7 @@ impl Generations {
             Stripe(Mutex::new(purges))
         };
         let stripes = (0..count).map(|_| stripe()).collect();
-        Generations { stripes, overflows: AtomicU64::new(0) }
+        Generations { stripes, overflows: AtomicU64::new(0), charge: tables.charge(Table::Invalidations) }
     }
 
     /// The state for a load or fetch of the key that starts now.
@@ -247,7 +258,7 @@ impl Generations {
         drop_copies: impl FnOnce(),
     ) -> Generation {
         let mut purges = self.stripe(hash).lock();
-        if !purges.record_purge(hash, now, effect) {
+        if !purges.record_purge(hash, now, effect, &self.charge) {
             self.overflows.fetch_add(1, Ordering::Relaxed);
         }
         drop_copies();
@@ -312,7 +323,7 @@ impl Generations {
         // This opens no window, because no node has anything older to fetch. The stated version stays.
         let min_version = record.and_then(|record| record.min_version);
         let effect = PurgeEffect { min_version, ..PurgeEffect::default() };
-        if !purges.record_purge(hash, now, effect) {
+        if !purges.record_purge(hash, now, effect, &self.charge) {
             self.overflows.fetch_add(1, Ordering::Relaxed);
         }
         put();
@@ -369,6 +380,21 @@ impl Generations {
         self.overflows.load(Ordering::Relaxed)
     }
 
+    /// Frees the records without a version whose window and lag had ended by this time.
+    pub(crate) fn trim(&self, ended_by: Instant) {
+        if self.charge.bytes() == 0 {
+            return;
+        }
+        for stripe in &self.stripes {
+            stripe.0.lock().trim(ended_by, &self.charge);
+        }
+    }
+
+    /// The memory beside the records, which hold a charge of their own.
+    pub(crate) fn fixed_bytes(&self) -> usize {
+        size_of_val(&*self.stripes)
+    }
+
     fn stripe(&self, hash: u64) -> &Mutex<StripePurges> {
         // Their number is a power of two.
         &self.stripes[hash as usize & (self.stripes.len() - 1)].0
@@ -382,7 +408,7 @@ impl StripePurges {
     }
 
     /// Records a purge. Returns false if this evicted an open window, which then applies to the whole stripe.
-    fn record_purge(&mut self, hash: u64, now: Instant, effect: PurgeEffect) -> bool {
+    fn record_purge(&mut self, hash: u64, now: Instant, effect: PurgeEffect, charge: &TableCharge) -> bool {
         self.count += 1;
         let purged = self.count;
         let open = OpenUntil::from(now, effect);
@@ -399,9 +425,37 @@ impl StripePurges {
             return true;
         }
         let previous = self.floor;
-        let had_space = self.records.len() < MAX_RECORDS || self.drop_record(now);
+        let may_grow = self.records.len() < self.records.capacity() || charge.may_grow();
+        let had_space = (may_grow && self.records.len() < MAX_RECORDS) || self.drop_record(now, may_grow);
+        let before = self.record_bytes();
         self.records.push(PurgeRecord { hash, purged, previous, open, min_version, awaits_store, at });
+        charge.resize_part(before, self.record_bytes());
         had_space
+    }
+
+    fn record_bytes(&self) -> usize {
+        self.records.capacity() * RECORD_BYTES
+    }
+
+    fn trim(&mut self, ended_by: Instant, charge: &TableCharge) {
+        for at in (0..self.records.len()).rev() {
+            let record = &self.records[at];
+            if record.open.is_closed(ended_by) && !record.has_version() {
+                self.merge_record(at);
+            }
+        }
+        let before = self.record_bytes();
+        let length = self.records.len();
+        self.records.shrink_to(if length == 0 { 0 } else { length.next_power_of_two() });
+        charge.resize_part(before, self.record_bytes());
+    }
+
+    /// Removes a record. Its purge then applies to all keys without one.
+    fn merge_record(&mut self, at: usize) -> PurgeRecord {
+        let dropped = self.records.swap_remove(at);
+        self.floor = self.floor.max(dropped.purged);
+        self.floor_lag = self.floor_lag.max(dropped.open.lag);
+        dropped
     }
 
     /// Evicts the least useful record: preferably one whose window has closed, then one without a version (which is
@@ -410,21 +464,21 @@ impl StripePurges {
     ///
     /// Its purge then applies to all keys without a record, so older flights still fail the generation check. The only
     /// cost is that older results for those keys are not cached either.
-    fn drop_record(&mut self, now: Instant) -> bool {
+    fn drop_record(&mut self, now: Instant, may_grow: bool) -> bool {
         let need = |record: &PurgeRecord| {
             let is_open = !record.open.is_closed(now);
-            (is_open && record.awaits_store, is_open, record.min_version > Some(0), record.purged)
+            (is_open && record.awaits_store, is_open, record.has_version(), record.purged)
         };
         let least = (0..self.records.len()).min_by_key(|at| need(&self.records[*at]));
         let Some(at) = least else { return true };
         let (is_awaited, is_open, has_version, _) = need(&self.records[at]);
         let limit = if is_awaited { MAX_AWAITED } else { MAX_RECORDS };
-        if (is_open || has_version) && self.records.len() < limit * self.weight {
+        // A Set would fail without its record, so that one stays even at the ceiling.
+        let stays = is_awaited || (may_grow && (is_open || has_version));
+        if stays && self.records.len() < limit * self.weight {
             return true;
         }
-        let dropped = self.records.swap_remove(at);
-        self.floor = self.floor.max(dropped.purged);
-        self.floor_lag = self.floor_lag.max(dropped.open.lag);
+        let dropped = self.merge_record(at);
         if is_open {
             self.open.extend(dropped.open);
         }

@@ -8,9 +8,10 @@
 use std::sync::Arc;
 
 use groupcache_cluster::activity::recent::Event;
-use groupcache_cluster::answer::{GetError, Origin, Served};
+use groupcache_cluster::answer::{GetError, Origin, ServeError, Served};
 use groupcache_cluster::stats::Count;
 use groupcache_cluster::{caller, rules, simulation};
+use groupcache_memory::connection_budget::Charge;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
@@ -20,7 +21,7 @@ use crate::fetch::context::FetchContext;
 use crate::flight::{WaitError, Waiter};
 use crate::flight_outcome::FlightOutcome;
 use crate::load::Loads;
-use crate::miss::{PerKey, answer_rejected, is_outdated, key_requests};
+use crate::miss::{PerKey, answer_in_place_of_error, answer_rejected, is_outdated, key_requests};
 use crate::owners::{Forwarding, is_mine};
 use crate::recorder::{GetResult, count_for_answer, count_for_result};
 use crate::refresh::Refreshes;
@@ -31,8 +32,8 @@ const MAX_GETTER_RESTARTS: usize = 8;
 /// A Get that has missed the cache.
 pub(crate) enum PendingGet {
     Waiting(Waiter<FlightOutcome>),
-    /// No flight could be started. The result is an error, or a stale entry in its place.
-    Rejected(Box<GetResult>),
+    /// No flight could be started. The result is this error, or a stale entry in its place.
+    Rejected(Key, Box<GetError>),
 }
 
 /// Decides whether a key is served stale, loaded or fetched.
@@ -86,7 +87,7 @@ impl Gets {
     }
 
     fn join_flight(&self, key: Key, origin: Origin, deadline: Instant) -> PendingGet {
-        match self.join_flights([key], origin, deadline).pop() {
+        match self.join_flights([key], origin, deadline, None).pop() {
             Some(pending) => pending,
             None => unreachable!("there is one result for each key"),
         }
@@ -101,14 +102,15 @@ impl Gets {
         keys: impl IntoIterator<Item = Key>,
         origin: Origin,
         deadline: Instant,
+        memory: Option<&Arc<Charge>>,
     ) -> PerKey<PendingGet> {
         // The generations are read before the view: see `load_conditions`.
-        let requests = key_requests(&self.cache, keys);
+        let requests = key_requests(&self.cache, keys, memory);
         let state = self.cache.state.load_full();
         let Some(view) = &state.view else {
             return requests
-                .iter()
-                .map(|_| PendingGet::Rejected(Box::new(Err(GetError::NotReady.into()))))
+                .into_iter()
+                .map(|request| PendingGet::Rejected(request.key, Box::new(GetError::NotReady)))
                 .collect();
         };
         let now = self.cache.leases.clock().now();
@@ -145,10 +147,7 @@ impl Gets {
                         misses.push(miss);
                     }
                 }
-                Err(error) => {
-                    let result = answer_rejected(&self.cache, request, origin, error);
-                    pending.push(PendingGet::Rejected(Box::new(result)));
-                }
+                Err(error) => pending.push(PendingGet::Rejected(request.key.clone(), Box::new(error))),
             }
         }
         self.loads.spawn_loads(new_loads);
@@ -169,7 +168,7 @@ impl Gets {
     ) -> (GetResult, Count) {
         let mut waiter = match pending {
             PendingGet::Waiting(waiter) => waiter,
-            PendingGet::Rejected(result) => return with_count(*result),
+            PendingGet::Rejected(key, error) => return self.reject(&key, origin, *error),
         };
         let key = waiter.key().clone();
         let started = waiter.checkpoint;
@@ -188,8 +187,10 @@ impl Gets {
                 _ if is_outdated => {}
                 FlightOutcome::Answered(answer) if joined => return (Ok(answer), Count::Joined),
                 FlightOutcome::Answered(answer) => return with_count(Ok(answer)),
-                FlightOutcome::Failed(error) if joined => return (Err(error), Count::Joined),
-                FlightOutcome::Failed(error) => return with_count(Err(error)),
+                FlightOutcome::Failed(error) => {
+                    let result = self.stale_or(error, &key, origin);
+                    return if joined { (result, Count::Joined) } else { with_count(result) };
+                }
                 FlightOutcome::NoGetter => {
                     // A getter may have been offered just after the flight has looked for one.
                     let has_getter = self.cache.state.load().getters.is_offered(&key);
@@ -201,9 +202,21 @@ impl Gets {
             }
             waiter = match self.join_flight(key.clone(), origin, deadline) {
                 PendingGet::Waiting(waiter) => waiter,
-                PendingGet::Rejected(result) => return with_count(*result),
+                PendingGet::Rejected(key, error) => return self.reject(&key, origin, *error),
             };
         }
+    }
+
+    fn reject(&self, key: &Key, origin: Origin, error: GetError) -> (GetResult, Count) {
+        with_count(answer_rejected(&self.cache, key, origin, error))
+    }
+
+    /// The result of a failed flight. What the source has said about the key itself is never replaced.
+    fn stale_or(&self, error: ServeError, key: &Key, origin: Origin) -> GetResult {
+        if error.status.is_about_key {
+            return Err(error);
+        }
+        answer_in_place_of_error(&self.cache, key, origin).ok_or(error)
     }
 
     /// The result for a key that no caller has loaded. A peer is told why, because it may have a getter.

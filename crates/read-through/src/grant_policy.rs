@@ -52,6 +52,10 @@ impl GrantPolicy {
         self.purges.fetch_add(keys as u64, Ordering::Relaxed);
     }
 
+    pub(crate) fn bytes(&self) -> usize {
+        self.bursts.get().map_or(0, |bursts| size_of_val(&*bursts.0))
+    }
+
     /// Counts the fetch, and returns true if it should request a grant.
     pub(crate) fn wants_grant(&self, fetch: HotFetch, counters: &Counters) -> bool {
         !self.is_write_heavy(fetch, counters) || self.bursts.get_or_init(Bursts::new).count(fetch)

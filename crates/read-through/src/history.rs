@@ -14,7 +14,7 @@ use groupcache_store::value::Key;
 use crate::cache::LocalCache;
 
 /// The TTL starts when a result arrives, so the age of its view adds to how stale it can be without a Remove.
-const MAX_VIEW_AGE: Duration = Duration::from_secs(60);
+pub(crate) const MAX_VIEW_AGE: Duration = Duration::from_secs(60);
 
 /// Lets the group's current loader ask for this, if its callers load its values.
 pub(crate) fn connect_getters(cache: &Arc<LocalCache>) {

@@ -8,6 +8,7 @@
 //! * `refresh`, `fetch`, `load`, `peek`: where an entry comes from. `miss`: starts and ends their flights.
 //! * `set`, `remove`: coordinate an invalidation. `purge`: its step on each node. `sweep`: frees hidden entries.
 //! * `handoff`, `handoff_source`: move entries after a ring change. `inspect`: diagnostics.
+//! * `tables`: measures and trims what a group takes beside its entries.
 //! * `restrict`: drops the entries that direct writes would miss.
 //! * `ttl_change`, `ttl`: apply a shorter TTL to existing entries. `steps`: splits up background work.
 //! * `loan`: whether a client may keep an answer.
@@ -56,6 +57,7 @@ mod state;
 mod steps;
 mod sweep;
 mod sync;
+mod tables;
 mod tombstones;
 mod ttl;
 mod ttl_change;
@@ -73,3 +75,4 @@ pub use lending::table::LendingStats;
 pub use purge::{Purged, StoreError};
 pub use read_through::ReadThrough;
 pub use replica_set::{ReplicaSet, Replication};
+pub use tables::GroupTables;

@@ -39,7 +39,7 @@ mod revalidation;
 const DEADLINE_EXCEEDED: i32 = 4;
 
 /// The limit on concurrent loader calls for one batch of misses: what a caller with as many single Gets would cause.
-const CONCURRENT_CALLS: usize = 64;
+pub(crate) const CONCURRENT_CALLS: usize = 64;
 
 /// The size limit for the keys in one call of the loader: enough for a thousand of the longest keys, and far
 /// below the limit of gRPC servers.
@@ -337,13 +337,18 @@ impl Loads {
         if !Arc::ptr_eq(loader, &state.loader) {
             purge_state.generation = request.purge_state.generation;
         }
+        let budget = &self.cache.memory.connections;
         LoadConditions {
             purge_state,
             sent_at,
             serves: state.serves(sent_at),
             is_asked: state.is_asked_by_peers(&request.key),
             may_hold: state.may_hold_load(&request.key),
-            revalidation: if is_alone { Revalidation::of(&request.key, &state, sent_at) } else { None },
+            revalidation: if is_alone {
+                Revalidation::of(&request.key, &state, budget, sent_at)
+            } else {
+                None
+            },
         }
     }
 

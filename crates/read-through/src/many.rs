@@ -3,24 +3,35 @@
 use std::borrow::Borrow;
 use std::collections::hash_map::Entry as Slot;
 use std::collections::{BTreeMap, HashMap};
+use std::sync::Arc;
 
 use groupcache_cluster::activity::recent::Event;
 use groupcache_cluster::answer::{GetError, Origin, ServeError, Served};
+use groupcache_cluster::batch::{Batch, value_bytes};
 use groupcache_cluster::budget::ValueBudget;
 use groupcache_cluster::hit::FromHit;
 use groupcache_cluster::key_list::KeyList;
 use groupcache_cluster::loader::LoadError;
 use groupcache_cluster::stats::{Count, GetInProgress};
+use groupcache_memory::connection_budget::{Charge, Purpose};
 use groupcache_store::value::{IntoKey, Key, KeyError};
 use tokio::time::Instant;
 
 use crate::cache::LocalCache;
-use crate::get::{Gets, deadline_exceeded};
-use crate::many::batch::{Batch, value_bytes};
-use crate::miss::PerKey;
+use crate::get::{Gets, PendingGet, deadline_exceeded};
+use crate::load::CONCURRENT_CALLS;
+use crate::miss::{PerKey, no_memory};
 use crate::recorder::{GetResult, count_for_answer, miss_count};
+use crate::state::{GroupState, LookupTime};
 
-mod batch;
+/// What a call keeps of each of its keys while it waits.
+const KEY_BYTES: usize = size_of::<BatchKey<'_>>() + 2 * size_of::<usize>();
+
+/// What a missing key takes in addition: its flight, its miss, and the future that waits for it.
+const MISSING_KEY_BYTES: usize = 2 << 10;
+
+/// The task of a call to the loader.
+const LOADER_CALL_BYTES: usize = 4 << 10;
 
 /// One key of a GetMany.
 enum BatchKey<'a> {
@@ -126,18 +137,22 @@ where
     if keys.iter().flatten().any(|key| gets.cache.needs_new_lease(key, origin)) {
         gets.cache.wait_for_lease(deadline).await;
     }
-    let (mut batch_keys, mut misses) = look_up_all(gets, results, keys, origin);
+    let (mut batch_keys, misses) = look_up_all(gets, results, keys, origin, &mut budget);
     let mut batch = Batch::new(batch_keys.iter().map(BatchKey::bytes).collect(), &mut budget);
-    // If the cached values already exhaust the budget, the keys after them are not loaded.
-    discard_all(batch_keys.split_off(batch.len()));
-    misses.truncate(batch_keys.iter().filter(|key| matches!(key, BatchKey::Missing(_))).count());
-    let late = deadline <= Instant::now();
-    let pending = if late { PerKey::new() } else { gets.join_flights(misses, origin, deadline) };
+    let memory = charge_for_waiting(&gets.cache, batch_keys.len(), &misses);
+    let pending = if misses.is_empty() || deadline <= Instant::now() {
+        PerKey::new()
+    } else if memory.is_some() {
+        gets.join_flights(misses, origin, deadline, memory.as_ref())
+    } else {
+        let error = no_memory(&gets.cache, misses.len());
+        misses.into_iter().map(|key| PendingGet::Rejected(key, Box::new(error.clone()))).collect()
+    };
     let flights = places_by_flight(&batch_keys).into_iter().zip(pending);
     let flights = flights.map(|(places, pending)| (places, gets.wait(pending, origin, deadline)));
     let flight_results = batch.collect_results(flights.collect()).await;
     let mut flight_results = flight_results.into_iter();
-    let answered = batch.len();
+    let answered = batch.answerable();
     discard_all(batch_keys.split_off(answered));
     let mut results = Vec::<GetResult>::with_capacity(answered);
     for key in batch_keys {
@@ -154,13 +169,28 @@ where
     results
 }
 
+/// The charge for a call that waits for these missing keys; `None` if the memory is not free.
+fn charge_for_waiting(cache: &LocalCache, keys: usize, misses: &[Key]) -> Option<Arc<Charge>> {
+    if misses.is_empty() {
+        return None;
+    }
+    let missing: usize = misses.iter().map(|key| MISSING_KEY_BYTES + key.as_bytes().len()).sum();
+    let calls = misses.len().div_ceil(cache.state.load().loader.max_keys().max(1));
+    let bytes = keys * KEY_BYTES + missing + calls.min(CONCURRENT_CALLS) * LOADER_CALL_BYTES;
+    cache.memory.connections.try_charge(Purpose::Batch, bytes).map(Arc::new)
+}
+
 /// Looks up the keys that follow the `first` results. Also returns the missing ones: each once, in order.
-fn look_up_all(
-    gets: &Gets,
+///
+/// It stops at the first value that exceeds the budget, so no later one is decompressed, and no later key is loaded.
+fn look_up_all<'a>(
+    gets: &'a Gets,
     first: Vec<GetResult>,
     keys: Vec<Result<Key, KeyError>>,
     origin: Origin,
-) -> (Vec<BatchKey<'_>>, Vec<Key>) {
+    budget: &mut impl ValueBudget,
+) -> (Vec<BatchKey<'a>>, Vec<Key>) {
+    let mut bytes: usize = first.iter().map(value_bytes).sum();
     let state = gets.cache.state.load();
     let now = gets.cache.leases.clock().now();
     let lookup_time = state.lookup_time(origin);
@@ -169,26 +199,20 @@ fn look_up_all(
     let mut batch_keys: Vec<_> = first.into_iter().map(BatchKey::Answered).collect();
     batch_keys.reserve(keys.len());
     for key in keys {
-        let key = match key {
-            Ok(key) => key,
-            Err(error) => {
-                batch_keys.push(BatchKey::Answered(Err(LoadError::invalid_key(error).into())));
-                continue;
+        let (key, get) = match look_up(gets, &state, key, origin, lookup_time, now) {
+            Lookup::Missing(key, get) => (key, get),
+            Lookup::Answered(result) => {
+                bytes += value_bytes(&result);
+                let fits = budget.holds(bytes);
+                if fits || batch_keys.is_empty() {
+                    batch_keys.push(BatchKey::Answered(result));
+                }
+                if fits {
+                    continue;
+                }
+                break;
             }
         };
-        if let Some(at) = lookup_time
-            && let Some(answer) = gets.cache.cached_at(&state, key.as_bytes(), origin, at)
-        {
-            batch_keys.push(BatchKey::Answered(Ok(answer)));
-            continue;
-        }
-        gets.cache.recorder.note(Event::Get, &key, origin, gets.cache.leases.clock().now());
-        let get = GetInProgress::one_of_many(&gets.cache.recorder.counters, miss_count(origin));
-        if let Some(answer) = gets.refreshes.answer_and_refresh(&key, origin, now) {
-            get.end_with(count_for_answer(&answer));
-            batch_keys.push(BatchKey::Answered(Ok(answer)));
-            continue;
-        }
         match firsts.entry(key) {
             Slot::Occupied(first) => batch_keys.push(BatchKey::Repeated(*first.get(), get)),
             Slot::Vacant(first) => {
@@ -199,6 +223,38 @@ fn look_up_all(
         }
     }
     (batch_keys, misses)
+}
+
+/// What the cache has for one key of a GetMany.
+enum Lookup<'a> {
+    Answered(GetResult),
+    Missing(Key, GetInProgress<'a>),
+}
+
+fn look_up<'a>(
+    gets: &'a Gets,
+    state: &GroupState,
+    key: Result<Key, KeyError>,
+    origin: Origin,
+    lookup_time: Option<LookupTime>,
+    now: Instant,
+) -> Lookup<'a> {
+    let key = match key {
+        Ok(key) => key,
+        Err(error) => return Lookup::Answered(Err(LoadError::invalid_key(error).into())),
+    };
+    if let Some(at) = lookup_time
+        && let Some(answer) = gets.cache.cached_at(state, key.as_bytes(), origin, at)
+    {
+        return Lookup::Answered(Ok(answer));
+    }
+    gets.cache.recorder.note(Event::Get, &key, origin, gets.cache.leases.clock().now());
+    let get = GetInProgress::one_of_many(&gets.cache.recorder.counters, miss_count(origin));
+    if let Some(answer) = gets.refreshes.answer_and_refresh(&key, origin, now) {
+        get.end_with(count_for_answer(&answer));
+        return Lookup::Answered(Ok(answer));
+    }
+    Lookup::Missing(key, get)
 }
 
 /// Passes the leading hits to `see`. If they are all the keys, this counts as the GetMany.

@@ -8,6 +8,7 @@ use groupcache_cluster::expiry::after;
 use groupcache_cluster::loader::LoadError;
 use groupcache_cluster::rules;
 use groupcache_cluster::stats::Count;
+use groupcache_memory::connection_budget::Charge;
 use groupcache_store::metadata::StoredTags;
 use groupcache_store::timestamp::Timestamp;
 use groupcache_store::value::{Entry, Key, Outcome};
@@ -33,6 +34,8 @@ pub(crate) struct KeyRequest {
     pub(crate) key: Key,
     pub(crate) hash: u64,
     pub(crate) purge_state: PurgeState,
+    /// Covers the keys of a GetMany until the last of their flights has ended. A single Get has the charge of its call.
+    pub(crate) memory: Option<Arc<Charge>>,
 }
 
 /// A key whose load or fetch this node has started. End it with [`finish_miss`]: if it is dropped, the Gets that
@@ -40,7 +43,7 @@ pub(crate) struct KeyRequest {
 pub(crate) struct Miss {
     pub(crate) request: KeyRequest,
     pub(crate) flight: FlightLeader<FlightOutcome>,
-    /// The cached entry, which may be answered if the flight fails.
+    /// The entry that was cached when the flight began.
     pub(crate) stale: Option<FoundEntry>,
     /// Set if that entry may replace an error: then the Gets do not wait in a queue beyond this time.
     pub(crate) wait_limit: Option<Instant>,
@@ -81,15 +84,20 @@ pub(crate) fn latest_deadline(misses: &[Miss]) -> Instant {
 }
 
 /// Records the state of the keys' purges for flights that start now.
-pub(crate) fn key_requests(cache: &LocalCache, keys: impl IntoIterator<Item = Key>) -> PerKey<KeyRequest> {
+pub(crate) fn key_requests(
+    cache: &LocalCache,
+    keys: impl IntoIterator<Item = Key>,
+    memory: Option<&Arc<Charge>>,
+) -> PerKey<KeyRequest> {
     let now = cache.leases.clock().now();
-    keys.into_iter().map(|key| key_request(cache, key, now)).collect()
+    let request = |key| KeyRequest { memory: memory.cloned(), ..key_request(cache, key, now) };
+    keys.into_iter().map(request).collect()
 }
 
 /// The same for one key.
 pub(crate) fn key_request(cache: &LocalCache, key: Key, now: Instant) -> KeyRequest {
     let hash = cache.hasher.hash_one(&key);
-    KeyRequest { purge_state: cache.purge_state(hash, now), hash, key }
+    KeyRequest { purge_state: cache.purge_state(hash, now), hash, key, memory: None }
 }
 
 /// Joins the key's flight or starts one. `older`: for a refresh, when the load of the current entry started; only a
@@ -118,17 +126,17 @@ pub(crate) fn join_or_start(
     // The third lookup: the key's previous flight may have ended since the second one, and the key would be loaded
     // twice.
     let now = cache.leases.clock().now();
-    let found = cache.state.load().find(request.key.as_bytes(), origin, now);
-    if let Some(answer) = found.as_ref().and_then(|found| found.fresh_answer(older, now)) {
+    let state = cache.state.load();
+    let found = state.find(request.key.as_bytes(), origin, now);
+    if let Some(found) = found.as_ref().filter(|found| found.is_fresh_after(older, now))
+        && let Some(answer) = state.answer(found, now)
+    {
         flight.finish(FlightOutcome::Answered(answer));
         return Ok((waiter, None));
     }
     let mut wait_limit = None;
-    if let Some(found) = &found {
-        let settings = cache.settings();
-        if found.may_replace_error(&settings, now) {
-            wait_limit = Some(after(Instant::now(), settings.load_timeout));
-        }
+    if found.as_ref().is_some_and(|found| found.may_replace_error(&state.settings, now)) {
+        wait_limit = Some(after(Instant::now(), state.settings.load_timeout));
     }
     Ok((
         waiter,
@@ -160,20 +168,36 @@ fn overloaded(cache: &LocalCache, what: &str) -> GetError {
     GetError::Load(LoadError::Overloaded { message: message.into(), retry_after: RETRY_AFTER })
 }
 
-/// Answers a Get for which no flight could start: with a stale entry if that is allowed, else with the error.
-pub(crate) fn answer_rejected(
-    cache: &LocalCache,
-    request: &KeyRequest,
-    origin: Origin,
-    error: GetError,
-) -> GetResult {
-    let now = cache.leases.clock().now();
-    let found = cache.state.load().find(request.key.as_bytes(), origin, now);
-    stale_answer(cache, request, found.as_ref(), &error, now).ok_or(error.into())
+/// The error for the keys of a GetMany that have no memory to wait in. Counts it.
+pub(crate) fn no_memory(cache: &LocalCache, keys: usize) -> GetError {
+    cache.count_many(Count::LoadsShed, keys as u64);
+    let message =
+        format!("group {}: no memory is free for {keys} more missing keys at this node", cache.name);
+    GetError::Load(LoadError::Overloaded { message: message.into(), retry_after: RETRY_AFTER })
 }
 
-/// Ends a miss. All Gets that wait for its flight get the outcome, or a stale entry in place of a failure.
-pub(crate) fn finish_miss(cache: &LocalCache, miss: Miss, mut outcome: FlightOutcome) {
+/// Answers a Get for which no flight could start: with a stale entry if that is allowed, else with the error.
+pub(crate) fn answer_rejected(cache: &LocalCache, key: &Key, origin: Origin, error: GetError) -> GetResult {
+    let answer = answer_in_place_of_error(cache, key, origin).ok_or(error)?;
+    cache.count(Count::StaleOnError);
+    Ok(answer)
+}
+
+/// The key's entry, if the settings and the source allow it in place of an error. Each Get looks it up when it is about
+/// to answer, so a purged entry is gone (P1), and many failed flights do not hold their values at once.
+pub(crate) fn answer_in_place_of_error(cache: &LocalCache, key: &Key, origin: Origin) -> Option<Served> {
+    let state = cache.state.load();
+    if state.settings.stale_if_error.is_zero() {
+        return None;
+    }
+    let now = cache.leases.clock().now();
+    let found = state.find(key.as_bytes(), origin, now)?;
+    let is_usable = found.is_fresh(now) || found.may_replace_error(&state.settings, now);
+    if is_usable { state.answer(&found, now) } else { None }
+}
+
+/// Ends a miss. All Gets that wait for its flight get the outcome.
+pub(crate) fn finish_miss(cache: &LocalCache, miss: Miss, outcome: FlightOutcome) {
     let Miss { request, flight, stale, .. } = miss;
     if let Some(cached) = &stale {
         note_if_withdrawn(cache, request.hash, cached, &outcome);
@@ -182,11 +206,18 @@ pub(crate) fn finish_miss(cache: &LocalCache, miss: Miss, mut outcome: FlightOut
         let now = cache.leases.clock().now();
         if failed.status.is_about_key {
             withdraw(cache, &request, now);
-        } else if let Some(answer) = stale_answer(cache, &request, stale.as_ref(), &failed.error, now) {
-            outcome = FlightOutcome::Answered(answer);
+        } else if stale.is_some() && has_stale_entry(cache, &request.key, now) {
+            tracing::debug!(group = %cache.name, error = %failed.error, "answering a stale value instead of an error");
+            cache.count(Count::StaleOnError);
         }
     }
     flight.finish(outcome);
+}
+
+fn has_stale_entry(cache: &LocalCache, key: &Key, now: Instant) -> bool {
+    let state = cache.state.load();
+    let found = state.find(key.as_bytes(), Origin::Client, now);
+    found.is_some_and(|found| found.may_replace_error(&state.settings, now))
 }
 
 /// Records it if a refresh has found that a value which other zones may have copied is gone, or may not be cached.
@@ -197,7 +228,7 @@ fn note_if_withdrawn(cache: &LocalCache, hash: u64, cached: &FoundEntry, outcome
         FlightOutcome::NoGetter => false,
     };
     let state = cache.state.load();
-    if !is_withdrawn || !state.has_zone_copies() || cached.entry.item().value().is_none() {
+    if !is_withdrawn || !state.has_zone_copies() || !cached.entry.has_value {
         return;
     }
     let now = cache.leases.clock().now();
@@ -209,7 +240,7 @@ fn note_if_withdrawn(cache: &LocalCache, hash: u64, cached: &FoundEntry, outcome
 }
 
 /// Drops the value of a key that the source no longer gives out, as if it had answered "no such key".
-fn withdraw(cache: &LocalCache, KeyRequest { key, hash, purge_state }: &KeyRequest, now: Instant) {
+fn withdraw(cache: &LocalCache, KeyRequest { key, hash, purge_state, .. }: &KeyRequest, now: Instant) {
     // A previous owner's copy is withdrawn, too.
     cache.note_loaded(*hash, now);
     cache.note_withdrawn(*hash, now);
@@ -218,31 +249,4 @@ fn withdraw(cache: &LocalCache, KeyRequest { key, hash, purge_state }: &KeyReque
         let absent = Entry { outcome: Outcome::NotFound, loaded: now, expires: None, source_version: None };
         cache.remove_older(key, *hash, &absent, purge_state.generation);
     }
-}
-
-/// The stale entry that was found as the flight began, if the settings and the source allow it in place of an error,
-/// and the key was not purged since (P1).
-fn stale_answer(
-    cache: &LocalCache,
-    request: &KeyRequest,
-    found: Option<&FoundEntry>,
-    error: &GetError,
-    now: Instant,
-) -> Option<Served> {
-    let found = found?;
-    if !found.may_replace_error(&cache.settings(), now) {
-        return None;
-    }
-    let generation = request.purge_state.generation;
-    let version = found.entry.source_version();
-    let purge = cache.tombstones.matching(request.key.as_bytes(), found.entry.tags());
-    let may_serve = cache.generations.if_current(request.hash, generation, version, || {
-        cache.state.load().serves(now) && !purge.is_after(request.purge_state.checkpoint.at)
-    });
-    if may_serve != Some(true) {
-        return None;
-    }
-    tracing::debug!(group = %cache.name, %error, "answered a stale value instead of an error");
-    cache.count(Count::StaleOnError);
-    Some(found.answer(now))
 }

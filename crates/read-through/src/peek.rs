@@ -74,8 +74,7 @@ pub(crate) async fn serve_without_loading(
     }
     // The fast path skips entries that are due for a refresh.
     let now = cache.leases.clock().now();
-    let found = cache.state.load().find(key.as_bytes(), Origin::Client, now);
-    if let Some(answer) = found.and_then(|found| found.fresh_answer(None, now)) {
+    if let Some(answer) = cache.state.load().fresh_answer(key.as_bytes(), Origin::Client, now) {
         return Ok(Some(answer));
     }
     let view = cache.view().ok_or(GetError::NotReady)?;

@@ -101,6 +101,13 @@ impl Predictor {
         }
     }
 
+    /// The memory of the simulations.
+    pub(crate) fn bytes(&self) -> usize {
+        let simulation = self.simulation.lock();
+        let repeated = simulation.repeated.capacity() * size_of::<u16>();
+        REPEAT_COUNTERS + repeated + simulation.miniatures.bytes() as usize
+    }
+
     /// Whether a hit in the main cache has to be passed to [`Predictor::note_hit`].
     #[inline(always)]
     pub(crate) fn samples_hit(&self, hash: u64) -> bool {

@@ -25,6 +25,7 @@ use groupcache_cluster::settings::{Policies, Settings};
 use groupcache_cluster::stats::{Count, Sizes, Stats};
 use groupcache_cluster::view::View;
 use groupcache_cluster::write_deadlines::WriteDeadlines;
+use groupcache_memory::account::MemoryAccount;
 use groupcache_store::cache::Caches;
 use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::scale::Scale;
@@ -52,7 +53,7 @@ use crate::{inspect, loan, many, peek, purge, restrict, set, ttl_change};
 /// A read-through group on one node.
 pub struct ReadThrough {
     cache: Arc<LocalCache>,
-    gets: Gets,
+    pub(crate) gets: Gets,
     removes: Arc<Removes>,
     handoff: Handoff,
     source: HandoffSource,
@@ -74,8 +75,9 @@ impl ReadThrough {
         peers: Arc<dyn Peers>,
         leases: Arc<Leases>,
         scale: Scale,
+        memory: &MemoryAccount,
     ) -> Arc<Self> {
-        let cache = LocalCache::new(settings, loader, peers, leases, scale);
+        let cache = LocalCache::new(settings, loader, peers, leases, scale, memory);
         connect_getters(&cache);
         Arc::new(ReadThrough {
             gets: Gets::new(cache.clone()),
@@ -89,7 +91,9 @@ impl ReadThrough {
     /// Creates a group for a standalone process, which owns every key.
     #[must_use]
     pub fn alone(settings: Settings, loader: Arc<dyn Loader>) -> Arc<Self> {
-        let group = Self::new(settings, loader, Arc::new(NoPeers), Leases::standalone(), Scale::FULL);
+        let memory = MemoryAccount::unlimited();
+        let group =
+            Self::new(settings, loader, Arc::new(NoPeers), Leases::standalone(), Scale::FULL, &memory);
         match View::alone("alone") {
             Ok(view) => group.adopt(Arc::new(view)),
             Err(errors) => unreachable!("a membership of one fixed name has no faults: {errors:?}"),
@@ -149,8 +153,8 @@ impl ReadThrough {
         let state = self.cache.state.load();
         let now = self.cache.leases.clock().now();
         let found = state.find(key, origin, now)?;
-        let is_usable = found.is_fresh(now) || may_serve_stale(&state, found.entry.key(), &found, now);
-        is_usable.then(|| found.answer(now))
+        let is_usable = found.is_fresh(now) || may_serve_stale(&state, &found.entry.key, &found, now);
+        if is_usable { state.answer(&found, now) } else { None }
     }
 
     /// Gets several keys, and returns the results of as many leading keys as fit the budget, at least one.

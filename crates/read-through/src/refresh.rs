@@ -50,7 +50,7 @@ pub(crate) fn may_serve_stale(state: &GroupState, key: &Key, found: &FoundEntry,
     // A stale entry in main is not used if the key has moved away: its new owner refreshes it. A Get with a
     // getter has to reach the owner, which answers at once and needs the getter for its refresh.
     let usable = is_mine || ((!main || state.is_zone_replica(key)) && !state.getters.is_offered(key));
-    let limit = stale_while_revalidate(&state.settings, &found.entry.metadata());
+    let limit = stale_while_revalidate(&state.settings, found.entry.stale_while_revalidate);
     usable && found.entry.freshness.is_stale_within(limit, now)
 }
 
@@ -88,6 +88,10 @@ impl Refreshes {
     ) -> Option<Served> {
         let state = self.cache.state.load_full();
         let found = state.find(key.as_bytes(), origin, now)?;
+        if !found.is_fresh(now) && !may_serve_stale(&state, key, &found, now) {
+            return None;
+        }
+        let answer = state.answer(&found, now)?;
         if found.is_fresh(now) {
             if found.source == Source::Main && state.view().is_some_and(|view| is_mine(view, key)) {
                 self.refresh(key, &found, now);
@@ -103,13 +107,10 @@ impl Refreshes {
                 // The getter is on offer only until this Get returns, so the Get itself goes to the owner.
                 return None;
             }
-            return Some(found.answer(now));
-        }
-        if may_serve_stale(&state, key, &found, now) {
+        } else {
             self.refresh(key, &found, now);
-            return Some(found.answer(now));
         }
-        None
+        Some(answer)
     }
 
     /// Starts a refresh of a cached entry if one is due.
@@ -145,8 +146,8 @@ impl Refreshes {
         tokio::spawn(async move {
             let result = waiter.wait(deadline).await;
             let failed = match &result {
-                // A stale answer of the owner is not a failure: the owner is refreshing the entry itself.
-                Ok(FlightOutcome::Answered(answer)) => mine && answer.source == Source::Stale,
+                // Even a stale answer of the owner is not a failure: the owner is refreshing the entry itself.
+                Ok(FlightOutcome::Answered(_)) => false,
                 Ok(FlightOutcome::Failed(error)) => !error.status.is_about_key,
                 Ok(FlightOutcome::NoGetter) | Err(_) => true,
             };
@@ -214,7 +215,7 @@ impl Refreshes {
         );
         let (waiter, mut miss) = joined.ok()?;
         if let Some(miss) = &mut miss {
-            // A stale answer instead of the error would hide the failure.
+            // No Get waits for it, so its failure must not count as a stale answer.
             miss.stale.take_if(|cached| !cached.is_fresh(now));
         }
         let mut context = FetchContext::new(&state, view, true);

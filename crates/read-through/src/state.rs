@@ -3,7 +3,7 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use groupcache_cluster::answer::{Origin, Source};
+use groupcache_cluster::answer::{Origin, Served, Source};
 use groupcache_cluster::hit::FromHit;
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::loader::Loader;
@@ -204,17 +204,36 @@ impl GroupState {
         if !self.may_serve_to(origin, now) {
             return None;
         }
-        let main = self.caches.main.find(key, now).map(|entry| FoundEntry { entry, source: Source::Main });
+        let main =
+            self.caches.main.describe(key, now).map(|entry| FoundEntry { entry, source: Source::Main });
         if origin == Origin::Peer || main.as_ref().is_some_and(|found| found.is_fresh(now)) {
             return main;
         }
-        let hot = self.caches.hot.find(key, now).map(|entry| FoundEntry { entry, source: Source::Hot });
+        let hot = self.caches.hot.describe(key, now).map(|entry| FoundEntry { entry, source: Source::Hot });
         match (main, hot) {
             (Some(main), Some(hot)) if main.entry.freshness.loaded() >= hot.entry.freshness.loaded() => {
                 Some(main)
             }
             (main, hot) => hot.or(main),
         }
+    }
+
+    /// The answer with the value of an entry that this state has just found; `None` if it has gone since. A peer that
+    /// gets a stale one may answer with it, but keeps no copy, because it has expired.
+    pub(crate) fn answer(&self, found: &FoundEntry, now: Instant) -> Option<Served> {
+        let present = self.cache_of(found).find(found.entry.key.as_bytes(), now)?;
+        if !present.freshness.is_expired(now) {
+            return Some(Served::new(present.item(), found.source, true));
+        }
+        // The caller has decided that a stale entry will do, but only for the one that it has seen.
+        let is_same = present.freshness.loaded() == found.entry.freshness.loaded();
+        (is_same && !found.is_fresh(now)).then(|| Served::new(present.item(), Source::Stale, true))
+    }
+
+    /// The key's answer if it is fresh, also if it is due for a refresh.
+    pub(crate) fn fresh_answer(&self, key: &[u8], origin: Origin, now: Instant) -> Option<Served> {
+        let found = self.find(key, origin, now)?;
+        if found.is_fresh(now) { self.answer(&found, now) } else { None }
     }
 
     /// The cache in which the entry was found.
@@ -226,8 +245,8 @@ impl GroupState {
     /// only for a short time, and never uses it as stale.
     pub(crate) fn aging_policy(&self, kind: CacheKind, key: &Key, metadata: &Metadata) -> AgingPolicy {
         let policy = AgingPolicy {
-            stale: stale_while_revalidate(&self.settings, metadata)
-                .max(stale_if_error(&self.settings, metadata)),
+            stale: stale_while_revalidate(&self.settings, metadata.stale_while_revalidate())
+                .max(stale_if_error(&self.settings, metadata.stale_if_error())),
             early_percent: self.settings.early_refresh_percent,
         };
         if policy == AgingPolicy::default() {

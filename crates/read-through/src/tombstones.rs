@@ -7,17 +7,20 @@
 //! still. Tags and prefixes are identified by a 64-bit hash. Two with the same hash share their purges, which is safe.
 //!
 //! The tables are bounded. A full one merges its older tombstones into one that matches whatever any of them could.
+//! A table is also full if it would have to grow while the node's tables are at their ceiling.
 //!
 //! Lock order: the lock is taken last, also under the store's locks.
 
-use std::collections::{BTreeMap, HashMap};
+use std::collections::BTreeMap;
 use std::time::Duration;
 
 use ahash::RandomState;
 use groupcache_cluster::selector::Selector;
+use groupcache_memory::table_budget::{Table, TableBudget, TableCharge};
 use groupcache_store::cache::Invalidations;
 use groupcache_store::metadata::StoredTags;
 use groupcache_store::timestamp::{AtomicTimestamp, Timestamp};
+use hashbrown::HashMap;
 use parking_lot::RwLock;
 use tokio::time::Instant;
 
@@ -30,6 +33,9 @@ const MAX_UNSWEPT: usize = 100_000;
 
 /// The least number of new tombstones between two merges, each of which visits the whole table.
 const MERGE_INTERVAL: usize = MAX_TOMBSTONES / 4;
+
+/// A table may grow to this many even at the ceiling.
+const MIN_TOMBSTONES: usize = 256;
 
 /// The last of some purges. The default is that there was none.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -77,6 +83,7 @@ pub(crate) struct Tombstones {
     tables: RwLock<Tables>,
     clock: AtomicTimestamp,
     hasher: RandomState,
+    charge: TableCharge,
 }
 
 #[derive(Default)]
@@ -101,8 +108,9 @@ struct TombstoneTable {
 }
 
 impl Tombstones {
-    pub(crate) fn new(hasher: RandomState) -> Self {
-        Tombstones { tables: RwLock::default(), clock: AtomicTimestamp::default(), hasher }
+    pub(crate) fn new(hasher: RandomState, budget: &TableBudget) -> Self {
+        let charge = budget.charge(Table::Invalidations);
+        Tombstones { tables: RwLock::default(), clock: AtomicTimestamp::default(), hasher, charge }
     }
 
     /// A checkpoint after all purges so far, whose entries are hidden by now, and before all later ones.
@@ -129,20 +137,36 @@ impl Tombstones {
         let now = Timestamp::of(now());
         let tombstone = Tombstone { at: self.clock.advance(now), window_end: now.after(window) };
         let unswept = unswept.unwrap_or(tombstone.at);
+        let may_grow = self.charge.may_grow();
         let mut merged = None;
         for tag in selector.tags() {
-            merged = merged.max(tables.tags.insert(self.hash(tag.as_bytes()), tombstone, unswept));
+            merged = merged.max(tables.tags.insert(self.hash(tag.as_bytes()), tombstone, unswept, may_grow));
         }
         for prefix in selector.prefixes() {
-            merged = merged.max(tables.prefixes.insert(self.hash(prefix), tombstone, unswept));
+            merged = merged.max(tables.prefixes.insert(self.hash(prefix), tombstone, unswept, may_grow));
             tables.prefix_lengths.insert(prefix.len(), tombstone.at);
         }
         if merged.is_some() {
-            tables.prefix_lengths.retain(|_, last| *last > tables.prefixes.merged.at);
+            tables.forget_merged_lengths();
         }
+        self.charge.resize(tables.bytes());
         tables.count += selector.tags().len() + selector.prefixes().len();
         hide(tombstone.at);
         merged
+    }
+
+    /// Merges the tombstones that are swept, and whose window and lag had ended by this time.
+    pub(crate) fn trim(&self, ended_by: Instant, lag: Duration, unswept: Option<Timestamp>) {
+        let ended_by = Timestamp::of(ended_by);
+        let is_obsolete = |tombstone: Tombstone| {
+            tombstone.window_end.max(tombstone.lag_end(lag)) < ended_by
+                && unswept.is_none_or(|unswept| tombstone.at < unswept)
+        };
+        let tables = &mut *self.tables.write();
+        tables.tags.merge_if(is_obsolete);
+        tables.prefixes.merge_if(is_obsolete);
+        tables.forget_merged_lengths();
+        self.charge.resize(tables.bytes());
     }
 
     /// The number of tags and prefixes purged so far.
@@ -183,25 +207,54 @@ impl Invalidations for Tombstones {
     }
 }
 
+impl Tables {
+    fn bytes(&self) -> usize {
+        self.tags.by_hash.allocation_size() + self.prefixes.by_hash.allocation_size()
+    }
+
+    fn forget_merged_lengths(&mut self) {
+        self.prefix_lengths.retain(|_, last| *last > self.prefixes.merged.at);
+    }
+}
+
 impl TombstoneTable {
     fn find(&self, hashes: impl Iterator<Item = u64>) -> Tombstone {
         hashes.filter_map(|hash| self.by_hash.get(&hash).copied()).fold(self.merged, Tombstone::merge)
     }
 
     /// Returns the time of the merged tombstone if the table was full.
-    fn insert(&mut self, hash: u64, tombstone: Tombstone, unswept: Timestamp) -> Option<Timestamp> {
+    fn insert(
+        &mut self,
+        hash: u64,
+        tombstone: Tombstone,
+        unswept: Timestamp,
+        may_grow: bool,
+    ) -> Option<Timestamp> {
         self.last = self.last.merge(tombstone);
         let present = self.by_hash.entry(hash).or_default();
         *present = present.merge(tombstone);
-        let is_full = self.by_hash.len() > MAX_TOMBSTONES.max(self.kept + MERGE_INTERVAL);
-        is_full.then(|| self.merge_older(unswept))
+        let length = self.by_hash.len();
+        if !may_grow && length >= self.by_hash.capacity().max(MIN_TOMBSTONES) {
+            return Some(self.merge_older(unswept, length / 2, length - length / 4));
+        }
+        let is_full = length > MAX_TOMBSTONES.max(self.kept + MERGE_INTERVAL);
+        is_full.then(|| self.merge_older(unswept, MAX_TOMBSTONES / 2, MAX_UNSWEPT))
     }
 
-    fn merge_older(&mut self, unswept: Timestamp) -> Timestamp {
+    fn merge_if(&mut self, is_obsolete: impl Fn(Tombstone) -> bool) {
+        for (_, tombstone) in self.by_hash.extract_if(|_, tombstone| is_obsolete(*tombstone)) {
+            self.merged = self.merged.merge(tombstone);
+        }
+        self.kept = self.kept.min(self.by_hash.len());
+        self.by_hash.shrink_to_fit();
+    }
+
+    /// Keeps the newest `usual` tombstones, or all that are unswept if those are at most `max_unswept`.
+    fn merge_older(&mut self, unswept: Timestamp, usual: usize, max_unswept: usize) -> Timestamp {
         // Drained and refilled, because a table with deleted slots grows instead of reusing them.
         let mut all: Vec<(u64, Tombstone)> = self.by_hash.drain().collect();
         let needed = all.iter().filter(|(_, tombstone)| tombstone.at >= unswept).count();
-        self.kept = if needed > MAX_UNSWEPT { MAX_TOMBSTONES / 2 } else { needed.max(MAX_TOMBSTONES / 2) };
+        self.kept = if needed > max_unswept { usual } else { needed.max(usual) };
         let excess = all.len() - self.kept;
         all.select_nth_unstable_by_key(excess, |(hash, tombstone)| (tombstone.at, *hash));
         let (older, newer) = all.split_at(excess);
@@ -209,5 +262,56 @@ impl TombstoneTable {
         self.by_hash.shrink_to(self.kept.max(MAX_TOMBSTONES));
         self.by_hash.extend(newer.iter().copied());
         self.merged.at
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use bytes::Bytes;
+
+    use super::*;
+
+    const WINDOW: Duration = Duration::from_secs(1);
+
+    /// Purges a prefix, and returns the time of that.
+    fn purge(tombstones: &Tombstones, prefix: &str, unswept: Option<Timestamp>, now: Instant) -> Timestamp {
+        let selector =
+            Selector::new(Vec::new(), vec![Bytes::from(prefix.to_owned())]).expect("a valid prefix");
+        let mut time = Timestamp::MIN;
+        tombstones.add(&selector, WINDOW, unswept, || now, |at| time = at);
+        time
+    }
+
+    fn last_purge(tombstones: &Tombstones, key: &str) -> Timestamp {
+        tombstones.matching(key.as_bytes(), StoredTags::UNKNOWN).at
+    }
+
+    /// Catches: a trim that forgets a purge, or hides unrelated entries by merging an unswept one.
+    #[test]
+    fn a_trim_merges_only_swept_tombstones() {
+        let tombstones = Tombstones::new(RandomState::new(), &TableBudget::unlimited());
+        let now = Instant::now();
+        let swept = purge(&tombstones, "a", None, now);
+        let unswept = purge(&tombstones, "b", None, now);
+        tombstones.trim(now + 2 * WINDOW, 2 * WINDOW, Some(unswept));
+        assert_eq!(last_purge(&tombstones, "c"), Timestamp::MIN, "the source may still lag");
+        tombstones.trim(now + 2 * WINDOW, Duration::ZERO, Some(unswept));
+        assert_eq!(["a", "b", "c"].map(|key| last_purge(&tombstones, key)), [swept, unswept, swept]);
+    }
+
+    #[test]
+    fn at_the_ceiling_a_table_stops_growing_but_forgets_no_purge() {
+        let budget = TableBudget::unlimited();
+        budget.set_guaranteed(0);
+        budget.set_ceiling(0, 1);
+        let tombstones = Tombstones::new(RandomState::new(), &budget);
+        let now = Instant::now();
+        let first = purge(&tombstones, "first", None, now);
+        let times: Vec<_> =
+            (0..5_000).map(|n| purge(&tombstones, &format!("{n}:"), Some(first), now)).collect();
+        assert!(budget.bytes(Table::Invalidations) < 16 << 10);
+        for (number, time) in times.into_iter().enumerate() {
+            assert!(last_purge(&tombstones, &format!("{number}:key")) >= time);
+        }
     }
 }

@@ -4,15 +4,23 @@
 //! nothing here is forgotten early. Keys share slots instead, which costs only a needless load.
 
 use groupcache_cluster::leases::Leases;
+use groupcache_store::scale::Scale;
 use tokio::time::Instant;
 
 use crate::marks::Marks;
 
 /// For each slot, until when copies of a withdrawn value may exist.
-#[derive(Default)]
 pub(crate) struct Withdrawals(Marks);
 
 impl Withdrawals {
+    pub(crate) fn new(scale: Scale) -> Self {
+        Withdrawals(Marks::new(scale))
+    }
+
+    pub(crate) fn bytes(&self) -> usize {
+        self.0.bytes()
+    }
+
     /// Records that the key's copies are outdated, and that they have expired by `end`.
     pub(crate) fn note(&self, hash: u64, end: Instant, leases: &Leases) {
         self.0.mark(hash, leases.second(end));

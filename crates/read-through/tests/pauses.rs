@@ -14,6 +14,7 @@ use groupcache_cluster::peer::{
 };
 use groupcache_cluster::settings::Settings;
 use groupcache_cluster::view::View;
+use groupcache_memory::account::MemoryAccount;
 use groupcache_read_through::ReadThrough;
 use groupcache_ring::{Member, Snapshot, Version};
 use groupcache_store::metadata::Metadata;
@@ -64,7 +65,14 @@ fn start(names: &[&str], peers: Arc<HealthyPeers>, clock: Clock) -> (Arc<ReadThr
         leases.add_lease(voter, term, leases.clock().now(), LONG, || (), |_| ());
     }
     let loader = Arc::new(FnLoader::new("none", |_| async { Ok(Loaded::not_found()) }));
-    let group = ReadThrough::new(Settings::new("g", 1 << 20), loader, peers, leases.clone(), Scale::FULL);
+    let group = ReadThrough::new(
+        Settings::new("g", 1 << 20),
+        loader,
+        peers,
+        leases.clone(),
+        Scale::FULL,
+        &MemoryAccount::unlimited(),
+    );
     group.adopt(view);
     (group, leases)
 }

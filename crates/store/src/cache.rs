@@ -57,7 +57,7 @@ mod writer;
 pub use classes::pack_medium_entries;
 pub use compression::{Compression, CompressionStatus, Form};
 pub use dictionaries::{COMPRESSIBLE_BYTES, CompressedTotals, CompressedValue, DICTIONARY_SLOTS, Dictionary};
-pub use entry::{Hit, StoredEntry};
+pub use entry::{EntrySummary, Hit, StoredEntry};
 pub use expired::{Expired, Listing};
 pub use hiding::Invalidations;
 pub use limits::Limits;
@@ -65,7 +65,7 @@ pub use manual::ManualCache;
 pub use recency::Victim;
 pub use record::{PreparedEntry, Record};
 pub use signals::Demand;
-pub use size::Size;
+pub use size::{CacheMemory, Size};
 pub use store::Position;
 pub use usage::Usage;
 
@@ -228,6 +228,11 @@ impl Cache {
         Some(StoredEntry { key, item, freshness })
     }
 
+    /// Like [`Cache::find`], but it neither copies nor decompresses the value, nor keeps it in memory.
+    pub fn describe(&self, key: &[u8], now: Instant) -> Option<EntrySummary> {
+        self.read(key, |entry| (!entry.freshness().is_dead(now)).then(|| EntrySummary::of(entry)))
+    }
+
     /// The key's entry if it has not expired. This does not count as a use of the entry.
     pub fn peek(&self, key: &[u8], now: Instant) -> Option<Item> {
         self.copy(key, |entry| (!entry.freshness().is_expired(now)).then_some(())).map(|(item, ())| item)
@@ -239,7 +244,7 @@ impl Cache {
     }
 
     /// Returns true to the one caller that has to refresh the entry now: see [`Freshness::claim_refresh`].
-    pub fn claim_refresh(&self, found: &StoredEntry, time: Duration, now: Instant) -> bool {
+    pub fn claim_refresh(&self, found: &EntrySummary, time: Duration, now: Instant) -> bool {
         let claim = |freshness: &mut Freshness| freshness.claim_refresh(time, now);
         // The first check spares the stale hits during a refresh the write lock.
         found.freshness.is_refresh_due(now)
@@ -247,7 +252,7 @@ impl Cache {
     }
 
     /// See [`Freshness::postpone_refresh`]. Does nothing if the entry was replaced meanwhile.
-    pub fn postpone_refresh(&self, found: &StoredEntry, pause: Duration, now: Instant) {
+    pub fn postpone_refresh(&self, found: &EntrySummary, pause: Duration, now: Instant) {
         let postpone = |freshness: &mut Freshness| freshness.postpone_refresh(pause, now);
         self.store.change_refresh(found.key.as_bytes(), found.freshness.loaded(), postpone);
     }
@@ -525,18 +530,32 @@ impl Caches {
         }
     }
 
-    /// Adapts new caches to the scale of their group. Below the full one, the node has no memory to spare for the
-    /// group: less spare capacity goes uncounted, and the main cache pays for the tables that cannot shrink.
+    /// Adapts new caches to the scale of their group: a smaller one leaves less spare capacity uncounted.
     #[must_use]
     pub fn scaled(self, scale: Scale) -> Self {
-        if scale != Scale::FULL {
-            self.hot.store.write(|writer| writer.scale_uncounted_bytes(scale));
-            self.main.store.write(|writer| {
-                writer.scale_uncounted_bytes(scale);
-                writer.count_group_tables();
-            });
+        for cache in self.both() {
+            cache.store.write(|writer| writer.scale_uncounted_bytes(scale));
         }
         self
+    }
+
+    /// Makes the main cache leave this much of its limit free for tables, up to a third.
+    pub fn make_room_for_tables(&self, bytes: u64) {
+        let before = self.main.store.write(|writer| std::mem::replace(&mut writer.state.table_bytes, bytes));
+        if bytes > before {
+            self.changes.notify_one();
+        }
+    }
+
+    /// The memory of both caches, without the room for tables.
+    pub fn memory(&self) -> CacheMemory {
+        let main = self.main.store.write(|writer| writer.memory());
+        let hot = self.hot.store.write(|writer| writer.memory());
+        CacheMemory {
+            counted: main.counted + hot.counted,
+            spare: main.spare + hot.spare,
+            allocated: main.allocated + hot.allocated,
+        }
     }
 
     /// Changes the limits. A cache that is over its new limit stops growing, and [`Caches::maintain`] shrinks it.

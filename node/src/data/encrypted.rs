@@ -5,10 +5,10 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use futures::future::BoxFuture;
+use groupcache_memory::connection_budget::ConnectionBudget;
 use groupcache_ports::accepting::{Accepted, Acceptor, Opening, TLS_BYTES};
-use groupcache_ports::client_listener::{ClientListener, Encryption};
 use groupcache_ports::client_queue::ClientQueue;
-use groupcache_ports::connection_budget::ConnectionBudget;
+use groupcache_ports::listener::client_listener::{ClientListener, Encryption};
 use groupcache_tls::reloader::{Reloader, Renewable};
 use groupcache_tls::server_certificate::{ServerCertificate, accept};
 use tokio::net::TcpListener;

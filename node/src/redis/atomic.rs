@@ -9,7 +9,7 @@ use std::sync::Arc;
 use groupcache_group::group::{GetError, Update};
 use groupcache_group::primary::{Decided, Program};
 use groupcache_group::value::Entry;
-use groupcache_ports::connection_budget::{ConnectionBudget, Purpose};
+use groupcache_memory::connection_budget::{ConnectionBudget, Purpose};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 

@@ -3,7 +3,7 @@
 //! They cannot be sent as they are found, because the reply starts with their number.
 
 use bytes::Bytes;
-use groupcache_ports::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
 
 /// A list of this length is never refused: programs rely on it, however little memory is free.
 const ALWAYS_LISTED: usize = 100_000;

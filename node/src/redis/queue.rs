@@ -13,7 +13,7 @@ use ahash::RandomState;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use groupcache_group::concurrent::Concurrent;
-use groupcache_ports::connection_budget::{Charge, ConnectionBudget, MULTIPLEXED_CALL_BYTES, Purpose};
+use groupcache_memory::connection_budget::{Charge, ConnectionBudget, MULTIPLEXED_CALL_BYTES, Purpose};
 use groupcache_ports::outgoing::SMALL_BYTES;
 use tokio::time::Instant;
 

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 
 use bytes::Bytes;
-use groupcache_ports::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
 use parking_lot::Mutex;
 
 /// The memory of a script in addition to its text.

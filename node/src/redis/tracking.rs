@@ -20,7 +20,7 @@ use groupcache_group::groups::Groups;
 use groupcache_group::peer::PurgeTarget;
 use groupcache_group::purges::Purge;
 use groupcache_group::roles::Listening;
-use groupcache_ports::connection_budget::ConnectionBudget;
+use groupcache_memory::connection_budget::ConnectionBudget;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::sync::broadcast::Receiver;

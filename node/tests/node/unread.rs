@@ -139,6 +139,7 @@ async fn a_client_that_does_not_read_loses_its_connection() {
         tokio::time::resume();
         drop(unread);
     }
+    assert_eq!(metric(&cluster.nodes[0], r#"groupcache_slow_readers_total{port="data"}"#).await, 2);
     assert_eq!(value(&cluster.nodes[0], "k").await, "k");
 }
 

@@ -99,7 +99,7 @@ fn of_ring(nodes: &[StatusResponse], silent: usize) -> Vec<Check> {
             ["every node has memory to spare", "a node is close to its memory limit"],
             Warning,
             per_node(nodes, low_memory),
-            "raise the memory limit, or lower the groups' maxBytes",
+            "see its metric groupcache_memory_bytes; raise the memory limit, or lower memory.cachePercent",
         ),
     ]
 }

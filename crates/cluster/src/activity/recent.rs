@@ -105,6 +105,12 @@ impl Recent {
         Recent { hasher, buckets, periods: Default::default(), times: None }
     }
 
+    /// The memory of the sketches.
+    pub(super) fn bytes(&self) -> usize {
+        let sketches = self.periods.iter().flat_map(|period| &period.sketches).flatten();
+        sketches.map(|sketch| sketch.mem_bytes(Vec::capacity)).sum()
+    }
+
     /// Starts a new period if the current one is over. Restarts the averaging time if there are no events.
     pub(super) fn advance(&mut self, now: Instant) {
         let is_empty = self.periods.iter().flat_map(|period| &period.sketches).all(Option::is_none);

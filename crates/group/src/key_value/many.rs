@@ -2,8 +2,8 @@
 
 use std::borrow::Borrow;
 
-use futures::{StreamExt, stream};
 use groupcache_cluster::answer::{Origin, ServeError, Served};
+use groupcache_cluster::batch::{Batch, value_bytes};
 use groupcache_cluster::budget::ValueBudget;
 use groupcache_cluster::hit::FromHit;
 use groupcache_cluster::key_list::KeyList;
@@ -58,12 +58,38 @@ where
         has_room
     });
     if has_room && !is_complete {
-        let get = |at: usize| serve_one(group, &keys[at], origin, deadline);
         // Boxed, so that a call with only hits does not reserve space for it.
-        let mut rest = Box::pin(stream::iter(hits..keys.len()).map(get).buffered(CONCURRENT_GETS));
-        while rest.next().await.is_some_and(&mut add) {}
+        Box::pin(serve_rest(group, &keys[hits..], origin, deadline, &mut results, &mut budget)).await;
     }
     results
+}
+
+/// Adds the results of these keys, as far as they fit. A value counts as soon as it arrives, even before its turn.
+async fn serve_rest<K: Borrow<[u8]> + Sync>(
+    group: &KeyValue,
+    keys: &[K],
+    origin: Origin,
+    deadline: Instant,
+    results: &mut Vec<Result<Served, ServeError>>,
+    budget: &mut dyn ValueBudget,
+) where
+    for<'k> &'k K: IntoKey,
+{
+    for keys in keys.chunks(CONCURRENT_GETS) {
+        let first = results.len();
+        let mut bytes: Vec<usize> = results.iter().map(value_bytes).collect();
+        bytes.resize(first + keys.len(), 0);
+        let mut gets = Vec::with_capacity(keys.len());
+        for (at, key) in keys.iter().enumerate() {
+            gets.push((vec![first + at], async move { (serve_one(group, key, origin, deadline).await, ()) }));
+        }
+        let mut batch = Batch::new(bytes, budget);
+        let arrived = batch.collect_results(gets).await;
+        results.extend(arrived.into_iter().map_while(|result| Some(result?.0)));
+        if results.len() < first + keys.len() {
+            return;
+        }
+    }
 }
 
 async fn serve_one(

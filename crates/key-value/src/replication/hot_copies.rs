@@ -29,6 +29,10 @@ impl HotCopyDirectory {
         lent == key
     }
 
+    pub(crate) fn bytes(&self) -> u64 {
+        self.bytes
+    }
+
     pub(crate) fn borrowers(&self, hash: u64) -> &[usize] {
         self.keys.get(&hash).map_or(&[], |(_, borrowers)| borrowers)
     }

@@ -179,6 +179,11 @@ impl Log {
         self.streams[node].push(Queued::Memory(message));
     }
 
+    /// The memory of the directory of hot copies.
+    pub(crate) fn directory_bytes(&self) -> usize {
+        self.hot_copies.bytes() as usize
+    }
+
     pub(crate) fn is_lent(&self, hash: u64, key: &Key) -> bool {
         self.hot_copies.is_lent(hash, key)
     }

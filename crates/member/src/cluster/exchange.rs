@@ -25,8 +25,8 @@ use crate::cluster::permits::{parked_with_permit, with_permit};
 use crate::cluster::{Attempt, ClusterServer};
 use crate::response_memory::value_bytes;
 use crate::wire::{LARGE_BYTES, MEDIUM_BYTES, RequestMessage, StreamMessage, error_status, requested_group};
+use groupcache_memory::connection_budget::{Charge, MULTIPLEXED_CALL_BYTES, Purpose};
 use groupcache_ports::connection::Connection;
-use groupcache_ports::connection_budget::{Charge, MULTIPLEXED_CALL_BYTES, Purpose};
 use groupcache_ports::outgoing::{AttachedPermits, SMALL_BYTES, SendPermit, UnsentResponses};
 use groupcache_ports::poll_on_wake::poll_on_wake;
 

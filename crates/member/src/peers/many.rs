@@ -3,6 +3,7 @@
 use std::sync::atomic::Ordering;
 
 use groupcache_group::peer::{Answer, FetchManyRequest, FetchOutcome, PeerError, Reply};
+use groupcache_memory::connection_budget::Purpose;
 use groupcache_proto::cluster as wire;
 use groupcache_ring::Version;
 use tokio::time::Instant;
@@ -45,6 +46,7 @@ async fn fetch_many_over(
         .await?
         .into_inner();
     let mut many = Reply { version: Version::PROVISIONAL, answer: Vec::new() };
+    let mut memory = to.local.memory.charge(Purpose::Load);
     while many.answer.len() < count {
         let message = match to.link.detector.receive(messages.message(), idle_timeout, deadline).await {
             Ok(Some(message)) => message,
@@ -60,11 +62,20 @@ async fn fetch_many_over(
         let part = wire::FetchManyRequest::read_answer(message, to.local.clock.now()).ok_or_else(invalid)?;
         many.version = part.version;
         to.note_answer(part.version);
+        let bytes: usize = part.answer.iter().map(outcome_bytes).sum();
         many.answer.extend(part.answer);
+        // Without memory to wait with these values, they go to their callers now.
+        if bytes > 0 && !memory.try_resize(memory.bytes() + bytes) {
+            break;
+        }
         idle_timeout = Instant::now() + to.local.idle_timeout.next;
     }
     if many.answer.len() > count {
         return Err(PeerError::Refused(format!("too many responses for {count} keys").into()));
     }
     Ok(many)
+}
+
+fn outcome_bytes(outcome: &FetchOutcome) -> usize {
+    if let FetchOutcome::Found(answer) = outcome { answer.bytes() } else { 0 }
 }

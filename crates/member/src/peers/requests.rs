@@ -4,6 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use groupcache_group::peer::{self, PeerError, Reply, Request};
+use groupcache_memory::connection_budget::{Charge, Purpose};
 use groupcache_proto::cluster as wire;
 use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
 use groupcache_proto::cluster::exchange_response::Answer;
@@ -82,10 +83,11 @@ fn read_answer<M: StreamMessage>(to: &Target<'_>, answer: Answer) -> Result<Repl
     to.read_answer::<M>(M::unwrap_answer(answer).map_err(unexpected_answer)?)
 }
 
-/// A value that holds a permit until it is written or dropped.
+/// A value that holds a permit and a charge until it is written or dropped.
 struct UnwrittenValue {
     value: Bytes,
     _permit: OwnedSemaphorePermit,
+    _memory: Charge,
 }
 
 impl AsRef<[u8]> for UnwrittenValue {
@@ -100,8 +102,10 @@ async fn store_large(to: &Target<'_>, mut message: wire::StoreRequest) -> Result
     let permit = timeout_at(to.deadline, Arc::clone(&to.link.unwritten_stores).acquire_owned()).await;
     let permit = permit.ok().and_then(Result::ok).ok_or(PeerError::DeadlineExceeded)?;
     if let Some(entry) = &mut message.value {
-        entry.value =
-            Bytes::from_owner(UnwrittenValue { value: std::mem::take(&mut entry.value), _permit: permit });
+        let value = std::mem::take(&mut entry.value);
+        let mut memory = to.local.memory.charge(Purpose::Load);
+        memory.resize(value.len());
+        entry.value = Bytes::from_owner(UnwrittenValue { value, _permit: permit, _memory: memory });
     }
     let answer = to.link.exchange.ask_with(Priority::UrgentBulk, message.into_call(), to.deadline).await?;
     read_answer::<wire::StoreRequest>(to, answer)

@@ -9,8 +9,8 @@ use tokio::time::{advance, pause, resume};
 
 use super::*;
 use crate::accepting::{Accepted, Acceptor};
-use crate::client_listener::{ClientListener, Encryption};
-use crate::connection_budget::ConnectionBudget;
+use crate::listener::client_listener::{ClientListener, Encryption};
+use groupcache_memory::connection_budget::ConnectionBudget;
 
 /// The open connections, and the numbers of those that were woken.
 #[derive(Default)]

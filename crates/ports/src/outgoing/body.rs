@@ -10,10 +10,10 @@ use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use tokio::time::{Sleep, sleep};
 
-use crate::connection_budget::Charge;
 use crate::outgoing::calls::RunningCall;
 use crate::outgoing::{AttachedPermits, SMALL_BYTES, SendPermit, SendProgress, UnsentResponses};
 use crate::peeked_body::size_after;
+use groupcache_memory::connection_budget::Charge;
 
 /// How often a paused stream checks whether it may continue.
 const PAUSE: Duration = Duration::from_millis(20);

@@ -5,8 +5,8 @@ use std::time::Duration;
 
 use tokio::time::{Instant, timeout};
 
-use crate::budget::{GroupId, IfLate, Reservation, Use};
 use crate::outgoing::{PermitError, SMALL_BYTES, SendPermit, UnsentResponses};
+use groupcache_memory::budget::{GroupId, IfLate, Reservation, Use};
 
 /// How long a permit is held for a value that is fetched again. A slow fetch may be waiting for a loader or a getter
 /// that reads another large value here.

@@ -9,9 +9,9 @@ use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
 
-use crate::byte_counter::{ByteCounter, CountedBytes};
-use crate::connection_budget::{Charge, Purpose};
 use crate::outgoing::{SendProgress, UnsentResponses};
+use groupcache_memory::byte_counter::{ByteCounter, CountedBytes};
+use groupcache_memory::connection_budget::{Charge, Purpose};
 
 /// The memory charged per call: its stream, task, request and a small response.
 const CALL_BYTES: usize = 16 << 10;

@@ -89,6 +89,16 @@ impl Transactions {
         flushes
     }
 
+    pub(super) fn bytes(&self) -> usize {
+        let running: usize = self.running.values().map(|(open, _)| open.changes.size()).sum();
+        running + self.committed.as_ref().map_or(0, |(_, open)| open.changes.size())
+    }
+
+    /// Replaces the keys of the in-progress transactions with flushes of their groups.
+    pub(super) fn shrink(&mut self) {
+        self.running.values_mut().for_each(|(open, _)| open.changes.shrink());
+    }
+
     /// Processes one message, and returns the transaction that it completes, if any.
     pub(super) fn take(&mut self, body: Bytes, is_cut: bool) -> Result<Option<Transaction>, TryGetError> {
         let in_stream = self.stream.is_some();
@@ -110,10 +120,8 @@ impl Transactions {
             }
             Output::StreamStop => {
                 self.stream = None;
-                if self.running.values().map(|(open, _)| open.changes.size()).sum::<usize>()
-                    > MAX_RUNNING_BYTES
-                {
-                    self.running.values_mut().for_each(|(open, _)| open.changes.shrink());
+                if self.bytes() > MAX_RUNNING_BYTES {
+                    self.shrink();
                 }
             }
             Output::StreamCommit { transaction, end } => {

@@ -13,7 +13,7 @@ pub(super) fn host_memory_bytes() -> Option<u64> {
 }
 
 pub(super) fn resident_bytes() -> Option<u64> {
-    Some(number::<u64>(&fs::read_to_string("/proc/self/status").ok()?, "VmRSS:")? * 1024)
+    Some(number::<u64>(&fs::read_to_string("/proc/self/status").ok()?, "RssAnon:")? * 1024)
 }
 
 pub(super) fn read() -> Option<Reading> {

@@ -2,6 +2,7 @@
 
 use std::sync::Arc;
 
+use groupcache_memory::table_budget::TableBudget;
 use groupcache_store::scale::Scale;
 use shuttle::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use shuttle::{check_pct, check_random, future, thread};
@@ -33,7 +34,8 @@ struct World {
 
 impl World {
     fn new() -> Arc<Self> {
-        let generations = Generations::new(Instant::now(), PurgeEffect::default(), Scale::FULL);
+        let generations =
+            Generations::new(Instant::now(), PurgeEffect::default(), Scale::FULL, &TableBudget::unlimited());
         let key = Key::new("k", 9).unwrap();
         let flights = Arc::new(Flights::new(16));
         Arc::new(World { flights, generations, key, source: Arc::default(), asking: Arc::default() })

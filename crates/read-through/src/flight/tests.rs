@@ -3,6 +3,7 @@
 use std::future::pending;
 use std::time::Duration;
 
+use groupcache_memory::table_budget::TableBudget;
 use groupcache_store::scale::Scale;
 use tokio::sync::Notify;
 use tokio::time::timeout_at;
@@ -36,7 +37,8 @@ struct Fixture {
 
 impl Fixture {
     fn new(limit: usize) -> Self {
-        let generations = Generations::new(Instant::now(), PurgeEffect::default(), Scale::FULL);
+        let generations =
+            Generations::new(Instant::now(), PurgeEffect::default(), Scale::FULL, &TableBudget::unlimited());
         Fixture { flights: Arc::new(Flights::new(limit)), generations, key: Key::new("k", 9).unwrap() }
     }
 

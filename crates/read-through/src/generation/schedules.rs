@@ -55,7 +55,7 @@ enum Caller {
 impl World {
     fn new() -> Arc<Self> {
         let now = Instant::now();
-        let generations = Generations::new(now, BOUNDS, Scale::FULL);
+        let generations = Generations::new(now, BOUNDS, Scale::FULL, &TableBudget::unlimited());
         Arc::new(World { now, generations, source: AtomicU64::new(0), held: Mutex::new(None) })
     }
 

@@ -14,7 +14,7 @@ const OF_A_SET: PurgeEffect = PurgeEffect { store_follows: true, ..BOUNDS };
 
 fn after_the_first_window() -> (Generations, Instant) {
     let born = Instant::now();
-    (Generations::new(born, BOUNDS, Scale::FULL), born + SECOND)
+    (Generations::new(born, BOUNDS, Scale::FULL, &TableBudget::unlimited()), born + SECOND)
 }
 
 fn is_current(generations: &Generations, hash: u64, start: PurgeState) -> bool {
@@ -34,7 +34,7 @@ fn a_table_with_few_stripes_keeps_as_many_windows_and_versions() {
     let keys = (STRIPES * MAX_RECORDS) as u64;
     let versioned = PurgeEffect { min_version: Some(7), ..PurgeEffect::default() };
     for (effect, kept) in [(BOUNDS, keys), (versioned, keys), (PurgeEffect::default(), keys / 16)] {
-        let generations = Generations::new(born, BOUNDS, Scale::of_group(0, 64));
+        let generations = Generations::new(born, BOUNDS, Scale::of_group(0, 64), &TableBudget::unlimited());
         for hash in 0..keys {
             generations.purge(hash, now, effect, || ());
         }
@@ -46,7 +46,7 @@ fn a_table_with_few_stripes_keeps_as_many_windows_and_versions() {
 #[test]
 fn a_process_begins_with_an_open_window() {
     let born = Instant::now();
-    let generations = Generations::new(born, BOUNDS, Scale::FULL);
+    let generations = Generations::new(born, BOUNDS, Scale::FULL, &TableBudget::unlimited());
     assert!(generations.purge_state(7, born).in_window);
     assert!(!generations.purge_state(7, born + SECOND).in_window);
 }
@@ -172,7 +172,7 @@ fn raising_all_generations_invalidates_all_running_loads() {
 fn a_source_lags_after_a_purge_and_after_the_start() {
     let lag = PurgeEffect { lag: SECOND * 5, ..BOUNDS };
     let born = Instant::now();
-    let generations = Generations::new(born, lag, Scale::FULL);
+    let generations = Generations::new(born, lag, Scale::FULL, &TableBudget::unlimited());
     assert!(
         generations.purge_state(7, born + SECOND * 4).in_lag,
         "a process begins as if all keys had been purged"
@@ -263,4 +263,40 @@ fn a_purge_without_a_version_forgets_the_stated_version() {
         purge();
         assert!(accepts_version(&generations, 7, Some(1), now) && !generations.is_outdated(7, Some(1)));
     }
+}
+
+/// Catches: a table that grows beyond the ceiling, forgets a purge for that, or makes a Set fail.
+#[test]
+fn at_the_ceiling_purges_are_merged_but_sets_keep_their_records() {
+    let tables = TableBudget::unlimited();
+    tables.set_guaranteed(0);
+    tables.set_ceiling(0, 1);
+    let now = Instant::now();
+    let generations = Generations::new(now, BOUNDS, Scale::FULL, &tables);
+    let same_stripe = |number: u64| number * STRIPES as u64;
+    let start = generations.purge_state(0, now);
+    let sets: Vec<_> = (0..6).map(|n| generations.purge(same_stripe(n), now, OF_A_SET, || ())).collect();
+    for number in 6..100 {
+        generations.purge(same_stripe(number), now, BOUNDS, || ());
+    }
+    assert_eq!(tables.bytes(Table::Invalidations), 8 * RECORD_BYTES);
+    assert!((0..100).all(|number| !is_current(&generations, same_stripe(number), start)));
+    for (number, generation) in (0..).zip(sets) {
+        assert_eq!(generations.store(same_stripe(number), generation, None, now, || ()), Ok(true));
+    }
+}
+
+/// Catches: a trim that lets a load from before a purge be cached, or that drops a version or an open window.
+#[test]
+fn a_trim_frees_only_closed_records_without_a_version() {
+    let (generations, now) = after_the_first_window();
+    let start = generations.purge_state(1, now);
+    generations.purge(1, now, BOUNDS, || ());
+    generations.purge(2, now, PurgeEffect { min_version: Some(7), ..BOUNDS }, || ());
+    generations.purge(3, now + SECOND, BOUNDS, || ());
+    generations.trim(now + SECOND);
+    assert_eq!(generations.charge.bytes(), 2 * RECORD_BYTES);
+    assert!(!is_current(&generations, 1, start));
+    assert!(!accepts_version(&generations, 2, Some(6), now + SECOND));
+    assert!(generations.purge_state(3, now + SECOND).in_window);
 }

@@ -31,7 +31,7 @@ use crate::state::CacheKind;
 use crate::steps::for_each_yielding;
 
 /// Memory is freed for this many pages, because several arrive at a time and their entries may be above average.
-const PAGES_OF_HEADROOM: usize = 8;
+pub(super) const PAGES_OF_HEADROOM: usize = 8;
 
 /// How long a donor may take to answer one call.
 pub(super) const CALL_TIMEOUT: Duration = Duration::from_secs(2);

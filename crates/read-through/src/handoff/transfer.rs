@@ -10,7 +10,7 @@ use groupcache_store::cache::Demand;
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::handoff::pull::{CALL_TIMEOUT, PAUSE, PullError, Puller};
+use crate::handoff::pull::{CALL_TIMEOUT, PAGES_OF_HEADROOM, PAUSE, PullError, Puller};
 use crate::handoff_source::STALL_TIMEOUT;
 
 /// How often a long transfer logs its progress.
@@ -67,12 +67,13 @@ impl<'a> Transfer<'a> {
             if cursor.is_none() {
                 return Ok(());
             }
-            self.wait_for_compression().await;
+            self.wait_for_compression(page.keys.len()).await;
         }
     }
 
     /// Has the cache compressed if the remaining entries will not fit. Waiting for an eviction would lose some.
-    async fn wait_for_compression(&self) {
+    /// Pauses only while the next pages, which have about this many keys, do not fit.
+    async fn wait_for_compression(&self, page_keys: usize) {
         let caches = self.puller.cache.state.load().caches.clone();
         let pending = self.progress.lock().pending;
         // The first pages may have only a few hot keys, which say little about the other values.
@@ -81,7 +82,11 @@ impl<'a> Transfer<'a> {
             caches.compression().request();
         }
         let end = after(Instant::now(), MAX_TRAINING_WAIT);
-        while caches.compression().demand() == Demand::Urgent && Instant::now() < end {
+        let next_entries = pending.min((page_keys * PAGES_OF_HEADROOM) as u64);
+        while caches.compression().demand() == Demand::Urgent
+            && !caches.main.has_space_for(next_entries)
+            && Instant::now() < end
+        {
             sleep(PAUSE).await;
         }
     }

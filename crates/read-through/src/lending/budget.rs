@@ -37,6 +37,13 @@ impl Budget {
         self.eighth() * 5 / RECORD_BYTES
     }
 
+    /// The memory of this many records, and of the invalidations in progress.
+    pub(super) fn used(&self, records: usize) -> usize {
+        records * RECORD_BYTES
+            + self.unsent.load(Ordering::Relaxed)
+            + self.unacknowledged.load(Ordering::Relaxed)
+    }
+
     /// Tags only save writes some waiting, so they must not displace many keys.
     pub(super) fn max_tag_records(&self) -> usize {
         self.max_records() / 4

@@ -78,6 +78,12 @@ impl Lender {
         self.budget.set_limit(usize::try_from(bytes).unwrap_or(usize::MAX));
     }
 
+    /// The part of that memory which is in use.
+    #[must_use]
+    pub fn bytes(&self) -> u64 {
+        self.budget.used(self.directory.get().map_or(0, Directory::records)) as u64
+    }
+
     /// The current numbers.
     #[must_use]
     pub fn stats(&self) -> LendingStats {

@@ -10,11 +10,13 @@ use std::time::Duration;
 use groupcache_cluster::answer::Origin;
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::loader::SourceAnswer;
+use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
 use groupcache_store::cache::Caches;
 use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
+use crate::cache::SHARED_VALUE_BYTES;
 use crate::state::GroupState;
 
 /// How long after its expiry a value is still revalidated, unless it is evicted, which happens to expired entries
@@ -26,11 +28,12 @@ pub(super) struct Revalidation {
     pub(super) cached: Item,
     /// The caches in which it was found.
     caches: Weak<Caches>,
+    _memory: Charge,
 }
 
 impl Revalidation {
-    /// The key's value in the main cache, fresh or expired, if it can be revalidated.
-    pub(super) fn of(key: &Key, state: &GroupState, now: Instant) -> Option<Self> {
+    /// The key's value in the main cache, fresh or expired, if it can be revalidated and there is memory to keep it.
+    pub(super) fn of(key: &Key, state: &GroupState, budget: &ConnectionBudget, now: Instant) -> Option<Self> {
         // Removes may have missed the entries of a node without a lease, even if it serves them to its own clients.
         if !state.may_serve_to(Origin::Peer, now) {
             return None;
@@ -38,7 +41,13 @@ impl Revalidation {
         let cached = state.caches.main.with_validators(key.as_bytes())?;
         let is_usable = cached.loaded >= state.revalidates_since
             && cached.expires.is_none_or(|expires| now < after(expires, MAX_EXPIRED_TIME));
-        is_usable.then(|| Revalidation { cached, caches: Arc::downgrade(&state.caches) })
+        if !is_usable {
+            return None;
+        }
+        // The store shares a large value, and does not evict it meanwhile.
+        let copied = if cached.bytes() < SHARED_VALUE_BYTES { cached.bytes() } else { 0 };
+        let memory = budget.try_charge(Purpose::Load, copied)?;
+        Some(Revalidation { cached, caches: Arc::downgrade(&state.caches), _memory: memory })
     }
 
     /// Fills the cached value into an answer that is "not modified".

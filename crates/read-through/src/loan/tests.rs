@@ -9,6 +9,7 @@ use groupcache_cluster::loader::{FnLoader, Loaded};
 use groupcache_cluster::peer::{NoPeers, PurgeTarget};
 use groupcache_cluster::settings::{Policies, Settings};
 use groupcache_cluster::view::View;
+use groupcache_memory::account::MemoryAccount;
 use groupcache_store::scale::Scale;
 use groupcache_store::value::Key;
 use tokio::time::advance;
@@ -55,7 +56,14 @@ impl World {
         let ttl = Some(Duration::from_secs(TTL_SECONDS));
         let settings = Settings { ttl, aliases: vec!["alias".into()], ..Settings::new("g", 1 << 20) };
         let loader = Arc::new(FnLoader::new("none", |_| async { Ok(Loaded::not_found()) }));
-        let cache = LocalCache::new(settings, loader, Arc::new(NoPeers), Leases::standalone(), Scale::FULL);
+        let cache = LocalCache::new(
+            settings,
+            loader,
+            Arc::new(NoPeers),
+            Leases::standalone(),
+            Scale::FULL,
+            &MemoryAccount::unlimited(),
+        );
         cache.adopt(Arc::new(View::alone("a").unwrap()), || ());
         let lender = Lender::new(cache.leases.clone());
         cache.loans.set_lender(lender.clone());

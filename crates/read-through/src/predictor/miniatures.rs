@@ -67,6 +67,10 @@ impl Miniatures {
         self.threshold as f64 / u64::MAX as f64
     }
 
+    pub(super) fn bytes(&self) -> u64 {
+        self.caches.iter().map(|caches| caches.memory().allocated).sum()
+    }
+
     pub(super) fn fewest_entries(&self) -> u64 {
         self.caches.get(HALF).map_or(0, |caches| caches.main.entries())
     }

@@ -57,7 +57,14 @@ impl World {
             }
         });
         let settings = Settings { hot_percent: 0, ..Settings::new("g", 64 << 10) };
-        let group = ReadThrough::new(settings, Arc::new(loader), Arc::new(NoPeers), granted(), Scale::FULL);
+        let group = ReadThrough::new(
+            settings,
+            Arc::new(loader),
+            Arc::new(NoPeers),
+            granted(),
+            Scale::FULL,
+            &MemoryAccount::unlimited(),
+        );
         group.adopt(view(1, "alone"));
         Arc::new(World { group, source, asked, soon: Instant::now() + Duration::from_secs(3600) })
     }
@@ -71,7 +78,7 @@ impl World {
 
     /// A Get whose caller cancels, perhaps before anything is sent.
     fn leave(&self) {
-        let pending = self.group.gets.join_flights([key()], Origin::Client, self.soon);
+        let pending = self.group.gets.join_flights([key()], Origin::Client, self.soon, None);
         thread::yield_now();
         drop(pending);
     }

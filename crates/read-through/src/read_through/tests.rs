@@ -212,7 +212,7 @@ async fn a_flight_looks_up_the_cache_again_before_it_loads_or_fetches() {
     assert!(group.cache.keep(CacheKind::Main, &key, hash, &entry.into(), Asked::Source(purge_state)));
     let state = group.cache.state.load_full();
     let in_a_second = Instant::now() + Duration::from_secs(1);
-    let request = &key_requests(&group.cache, [key])[0];
+    let request = &key_requests(&group.cache, [key], None)[0];
     let load = group.gets.loads.join_or_start_load(request, &state, Origin::Client, None);
     let fetch = group.gets.fetches.join_or_start_fetch(request, &state, Origin::Client, true, Instant::now());
     for joined in [load, fetch] {
@@ -242,6 +242,7 @@ async fn running_flights_do_not_keep_a_replaced_cache_in_memory() {
         Arc::new(SilentPeers),
         Leases::standalone(),
         Scale::FULL,
+        &MemoryAccount::unlimited(),
     );
     let version = Version::new(1, 1);
     let members = vec![Member::active("a", "h:1"), Member::active("b", "h:2")];
@@ -280,7 +281,14 @@ async fn a_time_that_the_clock_cannot_count_is_no_limit() {
     let loader = Arc::new(FnLoader::new("any", |_| async { Ok(Loaded::value("v")) }));
     let end = Duration::MAX;
     let settings = Settings { load_timeout: end, purge_timeout: end, ..Settings::new("g", 8 << 20) };
-    let group = ReadThrough::new(settings, loader, Arc::new(NoPeers), Leases::standalone(), Scale::FULL);
+    let group = ReadThrough::new(
+        settings,
+        loader,
+        Arc::new(NoPeers),
+        Leases::standalone(),
+        Scale::FULL,
+        &MemoryAccount::unlimited(),
+    );
     group.adopt(view(1, "alone"));
     let in_a_second = Instant::now() + Duration::from_secs(1);
     assert!(group.get(key(0), Origin::Client, in_a_second).await.is_ok());

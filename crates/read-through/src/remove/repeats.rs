@@ -12,6 +12,7 @@ use groupcache_cluster::expiry::after;
 use groupcache_cluster::peer::PurgeTarget;
 use groupcache_cluster::rules;
 use groupcache_cluster::stats::Count;
+use groupcache_memory::table_budget::{Table, TableCharge};
 use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
@@ -44,6 +45,8 @@ const MAX_KEYS: usize = 256;
 pub(super) struct Repeats {
     cache: Arc<LocalCache>,
     queue: Mutex<RepeatQueue>,
+    /// Changes under the lock of the queue.
+    charge: TableCharge,
 }
 
 #[derive(Default)]
@@ -106,7 +109,8 @@ impl RepeatQueue {
 
 impl Repeats {
     pub(super) fn new(cache: Arc<LocalCache>) -> Arc<Self> {
-        Arc::new(Repeats { cache, queue: Mutex::default() })
+        let charge = cache.memory.tables.charge(Table::Invalidations);
+        Arc::new(Repeats { cache, queue: Mutex::default(), charge })
     }
 
     /// Repeats a Remove later. A Set is repeated without its value, which may be outdated by then.
@@ -121,9 +125,11 @@ impl Repeats {
     }
 
     fn push(&self, remove: Unfinished) {
-        if remove.attempts == MAX_ATTEMPTS || !self.queue.lock().push(remove) {
+        let mut queue = self.queue.lock();
+        if remove.attempts == MAX_ATTEMPTS || !self.charge.may_grow() || !queue.push(remove) {
             self.cache.count(Count::RepeatsAbandoned);
         }
+        self.charge.resize(queue.bytes);
     }
 
     /// The Removes to start now; `None` if none is left, which ends the task.
@@ -135,6 +141,7 @@ impl Repeats {
             queue.pop();
             self.cache.count(Count::RepeatsAbandoned);
         }
+        self.charge.resize(queue.bytes);
         if queue.removes.is_empty() {
             *queue = RepeatQueue::default();
             return None;

@@ -10,6 +10,7 @@ use futures::future::BoxFuture;
 use futures::stream::FuturesUnordered;
 use futures::{FutureExt, StreamExt};
 use groupcache_group::groups::Groups;
+use groupcache_memory::table_budget::{Table, TableCharge};
 use groupcache_postgres::error::Error;
 use groupcache_postgres::feed::Reader;
 use groupcache_postgres::feed::changes::Changes;
@@ -60,20 +61,24 @@ struct Removed {
 }
 
 /// Transactions that await invalidation, in commit order.
-#[derive(Default)]
 struct Waiting {
     /// They can complete out of order.
     transactions: VecDeque<(Arc<Transaction>, Stage)>,
-    bytes: usize,
+    charge: TableCharge,
 }
 
 impl Waiting {
+    fn new(charge: TableCharge) -> Self {
+        Waiting { transactions: VecDeque::new(), charge }
+    }
+
     fn has_capacity(&self) -> bool {
-        self.transactions.len() < MAX_WAITING && self.bytes < MAX_WAITING_BYTES
+        let has_memory = self.charge.bytes() < MAX_WAITING_BYTES && self.charge.may_grow();
+        self.transactions.is_empty() || (self.transactions.len() < MAX_WAITING && has_memory)
     }
 
     fn add(&mut self, transaction: Transaction) {
-        self.bytes += transaction.changes.size();
+        self.charge.resize_part(0, transaction.changes.size());
         self.transactions.push_back((Arc::new(transaction), Stage::Queued));
     }
 
@@ -100,7 +105,7 @@ impl Waiting {
         let mut confirmed = None;
         while let Some((transaction, _)) = self.transactions.pop_front_if(|(_, stage)| *stage == Stage::Done)
         {
-            self.bytes -= transaction.changes.size();
+            self.charge.resize_part(transaction.changes.size(), 0);
             confirmed = Some(transaction.end);
         }
         confirmed
@@ -172,7 +177,9 @@ async fn remove_changes(
     flushes: &PendingFlushes,
     slot_limit: &AtomicU64,
 ) -> Result<Infallible, Failures> {
-    let mut waiting = Waiting::default();
+    let tables = &groups.memory().tables;
+    let mut waiting = Waiting::new(tables.charge(Table::ChangeFeeds));
+    let incomplete = tables.charge(Table::ChangeFeeds);
     let mut pause = Duration::ZERO;
     let mut ticks = ticks();
     let mut removals = FuturesUnordered::<BoxFuture<'_, Result<Removed, Failures>>>::new();
@@ -181,6 +188,10 @@ async fn remove_changes(
     let mut is_due = false;
     loop {
         reader.set_sources(feed.sources.load_full());
+        incomplete.resize(reader.bytes());
+        if !incomplete.may_grow() {
+            reader.shrink();
+        }
         tokio::select! {
             Some(removed) = removals.next() => {
                 let removed = removed?;

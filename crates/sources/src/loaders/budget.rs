@@ -3,13 +3,18 @@
 //! No load waits while it holds a reservation: it either reserves once, or trades its reservation for a larger one.
 
 use std::panic::AssertUnwindSafe;
+use std::pin::pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
+use std::time::Duration;
 
 use groupcache_group::loader::{ReservedMemory, SourceAnswer};
 use groupcache_group::value::Outcome;
 pub use groupcache_member::memory::Reservation;
 use groupcache_member::memory::{Budget, GroupId, MemoryAccount, Use};
+use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
+use tokio::sync::{Mutex, MutexGuard};
+use tokio::time::timeout;
 
 use crate::loaders::stopwatch::own_wait;
 
@@ -24,12 +29,19 @@ const QUEUED_LOADS: u64 = 384;
 /// The large flow-control window of a gRPC call: a value of the default maximum size arrives in one round trip.
 pub(crate) const LARGE_WINDOW_BYTES: u32 = (1 << 20) + (64 << 10);
 
+/// A load from an HTTP loader, with the task and the buffers of its connection. Those grow once it has read a large value.
+const CONNECTION_BYTES: usize = 48 << 10;
+
+/// How often a load looks for that memory. Nothing queues for the budget for connections.
+const RETRY_INTERVAL: Duration = Duration::from_millis(50);
+
 /// The memory for the loads of a node. Cheap to clone; clones share it.
 #[derive(Clone, Debug)]
 pub struct LoadMemory {
     loads: Budget,
     /// They are counted apart, because a call keeps its window while it waits for a reservation.
     windows: Budget,
+    connections: ConnectionBudget,
     groups: Arc<AtomicU64>,
 }
 
@@ -38,6 +50,14 @@ pub struct LoadMemory {
 pub struct GroupBudget {
     memory: LoadMemory,
     group: GroupId,
+    /// Held by the one load that runs although no memory is free for its connection.
+    overdraft: Arc<Mutex<()>>,
+}
+
+/// The memory for the connection of a load.
+pub(crate) struct ConnectionMemory<'a> {
+    _charge: Charge,
+    _overdraft: Option<MutexGuard<'a, ()>>,
 }
 
 impl LoadMemory {
@@ -53,6 +73,7 @@ impl LoadMemory {
         LoadMemory {
             loads: account.loads.clone(),
             windows: account.loader_windows.clone(),
+            connections: account.connections.clone(),
             groups: Arc::default(),
         }
     }
@@ -60,7 +81,8 @@ impl LoadMemory {
     /// Adds a group, which holds nothing yet. A replaced loader's stalled loads do not count against its successor.
     #[must_use]
     pub fn group(&self) -> GroupBudget {
-        GroupBudget { memory: self.clone(), group: GroupId(self.groups.fetch_add(1, Ordering::Relaxed)) }
+        let group = GroupId(self.groups.fetch_add(1, Ordering::Relaxed));
+        GroupBudget { memory: self.clone(), group, overdraft: Arc::default() }
     }
 
     /// The number of loads of one group that the node has the memory to queue.
@@ -87,6 +109,31 @@ impl GroupBudget {
         }
     }
 
+    /// Waits for the memory for a load that needs a connection of its own. The limit on loads is per group, and does
+    /// not bound the memory of a node whose many groups all wait for their sources.
+    ///
+    /// One load of each group runs in any case, so sources that hang cannot stop the others.
+    pub(crate) async fn charge_connection(&self) -> ConnectionMemory<'_> {
+        let mut charge = self.memory.connections.charge(Purpose::Load);
+        if charge.try_resize(CONNECTION_BYTES) {
+            return ConnectionMemory { _charge: charge, _overdraft: None };
+        }
+        let overdraft = own_wait(self.wait_for_connection(&mut charge)).await;
+        charge.resize(CONNECTION_BYTES);
+        ConnectionMemory { _charge: charge, _overdraft: overdraft }
+    }
+
+    /// Returns when the charge has grown, or with the group's overdraft.
+    async fn wait_for_connection(&self, charge: &mut Charge) -> Option<MutexGuard<'_, ()>> {
+        let mut overdraft = pin!(self.overdraft.lock());
+        while !charge.try_resize(CONNECTION_BYTES) {
+            if let Ok(overdraft) = timeout(RETRY_INTERVAL, &mut overdraft).await {
+                return Some(overdraft);
+            }
+        }
+        None
+    }
+
     /// The memory for a call with a window of [`LARGE_WINDOW_BYTES`], if it is free.
     pub(crate) fn try_large_window(&self) -> Option<Reservation> {
         self.memory.windows.try_reserve(Use::LoaderWindow, self.group, LARGE_WINDOW_BYTES.into())
@@ -108,10 +155,7 @@ pub(crate) fn attach(reserved: Reservation, mut answer: SourceAnswer) -> SourceA
 
 #[cfg(test)]
 mod tests {
-    use std::time::Duration;
-
     use futures::FutureExt;
-    use tokio::time::timeout;
 
     use super::*;
 
@@ -120,6 +164,23 @@ mod tests {
     /// Takes values of one mebibyte until the next would have to wait.
     fn fill(group: &GroupBudget) -> Vec<Reservation> {
         std::iter::from_fn(|| group.reserve(MIB).now_or_never()).collect()
+    }
+
+    /// Catches: loads that fail, or never start, because those of other groups have taken the memory.
+    #[tokio::test(start_paused = true)]
+    async fn without_memory_for_connections_each_group_runs_one_load_at_a_time() {
+        let account = MemoryAccount::new(MIB);
+        account.connections.set_limit(MIB);
+        let memory = LoadMemory::of(&account);
+        let hanging = memory.group();
+        let healthy = memory.group();
+        let held: Vec<_> = std::iter::from_fn(|| hanging.charge_connection().now_or_never()).collect();
+        assert_eq!(held.len(), 15);
+        let _first = healthy.charge_connection().await;
+        let mut second = pin!(healthy.charge_connection());
+        assert!(timeout(Duration::from_secs(1), &mut second).await.is_err());
+        drop(held);
+        assert!(timeout(Duration::from_secs(1), second).await.is_ok());
     }
 
     #[tokio::test(start_paused = true)]

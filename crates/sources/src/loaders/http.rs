@@ -260,7 +260,11 @@ impl Source for HttpLoader {
         cached: Metadata,
         route: &'a Route<'a>,
     ) -> BoxFuture<'a, Result<SourceAnswer, Failure>> {
-        Box::pin(self.request_value(request, cached, route))
+        Box::pin(async move {
+            let _memory = self.budget.charge_connection().await;
+            // Boxed apart, so that a load that waits for memory does not hold this large future.
+            Box::pin(self.request_value(request, cached, route)).await
+        })
     }
 
     fn finding(&self) -> Option<String> {

@@ -1,7 +1,10 @@
 //! What lookups return: copies of an entry that outlive the store's lock.
 
+use std::time::Duration;
+
 use bytes::Bytes;
 
+use crate::cache::record::Record;
 use crate::freshness::Freshness;
 use crate::metadata::{Item, Metadata, StoredTags};
 use crate::timestamp::Timestamp;
@@ -43,6 +46,34 @@ impl StoredEntry {
     /// The source's version of the entry.
     pub fn source_version(&self) -> Option<u64> {
         self.item.source_version
+    }
+}
+
+/// What decides how an entry may be used. It lacks the value, so it is cheap to keep during a load.
+#[derive(Clone, Debug)]
+pub struct EntrySummary {
+    /// The key.
+    pub key: Key,
+    /// How the entry ages.
+    pub freshness: Freshness,
+    /// False for "no such key".
+    pub has_value: bool,
+    /// The source's limit on serving it during a refresh.
+    pub stale_while_revalidate: Option<Duration>,
+    /// The source's limit on serving it in place of a failure.
+    pub stale_if_error: Option<Duration>,
+}
+
+impl EntrySummary {
+    pub(super) fn of(record: &Record<'_>) -> Self {
+        let metadata = record.metadata();
+        EntrySummary {
+            key: record.key(),
+            freshness: record.freshness(),
+            has_value: record.value_len().is_some(),
+            stale_while_revalidate: metadata.stale_while_revalidate(),
+            stale_if_error: metadata.stale_if_error(),
+        }
     }
 }
 

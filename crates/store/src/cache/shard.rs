@@ -49,6 +49,11 @@ impl Shards {
         Shards { shards: (0..1 << bits).map(|number| Padded(RwLock::new(shard(number)))).collect(), hasher }
     }
 
+    /// The memory of the shards without any entry.
+    pub(super) fn fixed_bytes(&self) -> usize {
+        size_of_val(&*self.shards)
+    }
+
     pub(super) fn get(&self, number: u64) -> Option<&RwLock<Shard>> {
         Some(&self.shards.get(usize::try_from(number).ok()?)?.0)
     }

@@ -12,6 +12,17 @@ pub struct Size {
     pub entries: u64,
 }
 
+/// The memory that caches take.
+#[derive(Clone, Copy, Debug)]
+pub struct CacheMemory {
+    /// The entries and dictionaries, which count against the limit.
+    pub counted: u64,
+    /// What is allocated beyond that.
+    pub spare: u64,
+    /// What is allocated for entries, whatever they are charged with.
+    pub allocated: u64,
+}
+
 impl Size {
     /// No bytes and no entries.
     pub const ZERO: Size = Size { bytes: 0, entries: 0 };

@@ -11,7 +11,7 @@ use crate::cache::place::Place;
 use crate::cache::queues::Queues;
 use crate::cache::record::{PreparedEntry, Record};
 use crate::cache::shard::{Shard, Shards};
-use crate::cache::size::Size;
+use crate::cache::size::{CacheMemory, Size};
 use crate::cache::usage::{Queue, UseCounter};
 use crate::metadata::Item;
 use crate::scale::Scale;
@@ -21,12 +21,8 @@ use crate::value::{Entry, Key, Outcome};
 /// This much spare capacity is not counted, so that what fits into a small cache depends on its entries alone.
 pub(super) const UNCOUNTED_BYTES: usize = 256 << 10;
 
-/// What a group takes beside its caches even at the smallest [`Scale`]: the predictor, sketches, locks and metrics, and
-/// the gaps that its growing pages leave in the heap.
-const GROUP_TABLE_BYTES: u64 = 384 << 10;
-
-/// They count for at most this fraction of the entries' memory, so that a tiny cache still holds some.
-const GROUP_TABLE_SHARE: u64 = 2;
+/// The node's tables count for at most this fraction of the entries' memory, so that a tiny cache still holds some.
+const TABLE_SHARE: u64 = 2;
 
 /// The state behind the lock that only writes take.
 pub(super) struct WriteState {
@@ -47,8 +43,8 @@ pub(super) struct WriteState {
     reserved_bytes: u64,
     /// The spare capacity that is not counted.
     uncounted_bytes: usize,
-    /// The memory of the group's tables that this store pays for.
-    table_bytes: u64,
+    /// The memory of the node's tables that this store makes room for.
+    pub(super) table_bytes: u64,
     /// The memory of all shards.
     allocated: usize,
     samples: u64,
@@ -94,21 +90,37 @@ pub(super) struct Writer<'a> {
 impl Writer<'_> {
     /// The size of the store. The charges assume full pages and an average index, so what is allocated may be more.
     pub(super) fn size(&self) -> Size {
-        let queues = &self.state.queues;
-        let allocated =
-            (self.state.allocated + queues.allocated()).saturating_sub(self.state.uncounted_bytes);
-        let stored = queues.bytes().max(allocated as u64);
-        let tables = self.state.table_bytes.min(stored / GROUP_TABLE_SHARE);
-        let compression = self.state.dictionary_bytes + self.state.reserved_bytes;
-        Size { bytes: stored + tables + compression, entries: queues.entries() as u64 }
+        let stored = self.stored_bytes();
+        let bytes = stored + self.state.table_bytes.min(stored / TABLE_SHARE) + self.compression_bytes();
+        Size { bytes, entries: self.state.queues.entries() as u64 }
+    }
+
+    /// What the store takes, without the tables that it makes room for.
+    pub(super) fn memory(&self) -> CacheMemory {
+        let stored = self.stored_bytes();
+        let allocated = (self.allocated() + self.shards.fixed_bytes()) as u64;
+        CacheMemory {
+            counted: stored + self.compression_bytes(),
+            spare: allocated.saturating_sub(stored),
+            allocated,
+        }
+    }
+
+    fn allocated(&self) -> usize {
+        self.state.allocated + self.state.queues.allocated()
+    }
+
+    fn stored_bytes(&self) -> u64 {
+        let allocated = self.allocated().saturating_sub(self.state.uncounted_bytes);
+        self.state.queues.bytes().max(allocated as u64)
+    }
+
+    fn compression_bytes(&self) -> u64 {
+        self.state.dictionary_bytes + self.state.reserved_bytes
     }
 
     pub(super) fn scale_uncounted_bytes(&mut self, scale: Scale) {
         self.state.uncounted_bytes = scale.apply(UNCOUNTED_BYTES);
-    }
-
-    pub(super) fn count_group_tables(&mut self) {
-        self.state.table_bytes = GROUP_TABLE_BYTES;
     }
 
     pub(super) fn reserve(&mut self, bytes: u64) {

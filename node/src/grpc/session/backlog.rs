@@ -8,7 +8,7 @@ use futures::future::{AbortHandle, BoxFuture, abortable};
 use futures::{FutureExt, StreamExt};
 use groupcache_group::concurrent::Concurrent;
 use groupcache_group::group::GetError;
-use groupcache_ports::connection_budget::{Charge, MULTIPLEXED_CALL_BYTES, Purpose};
+use groupcache_memory::connection_budget::{Charge, MULTIPLEXED_CALL_BYTES, Purpose};
 use groupcache_ports::outgoing::UnsentResponses;
 use tokio::time::{Instant, Sleep, sleep_until};
 

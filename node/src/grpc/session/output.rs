@@ -3,7 +3,7 @@
 use std::collections::{HashSet, VecDeque};
 use std::mem;
 
-use groupcache_ports::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
 use groupcache_ports::outgoing::AttachedPermits;
 use groupcache_proto::cache as wire;
 use groupcache_proto::cache::batch_answer::Answer;

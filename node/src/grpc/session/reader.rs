@@ -7,7 +7,7 @@ use std::{mem, vec};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use groupcache_ports::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
 use groupcache_ports::outgoing::SMALL_BYTES;
 use groupcache_proto::cache as wire;
 use groupcache_proto::cache::batch_call::Wanted;

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use groupcache_ports::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
 use groupcache_ring::hash::xxh64;
 use tokio::time::{Duration, Instant};
 

@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use groupcache_group::group::Group;
-use groupcache_ports::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
 use groupcache_settings::redis_port::RedisPort;
 use tokio::sync::Notify;
 

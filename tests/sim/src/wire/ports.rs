@@ -3,8 +3,8 @@
 use std::io;
 
 use futures::future::BoxFuture;
+use groupcache_memory::connection_budget::ConnectionBudget;
 use groupcache_ports::accepting::{Accepted, Acceptor, Opening};
-use groupcache_ports::connection_budget::ConnectionBudget;
 use groupcache_ports::dialing::Dialer;
 use groupcache_ports::io::BoxedIo;
 use turmoil::net::{TcpListener, TcpStream};

@@ -4,6 +4,7 @@ use groupcache_cluster::leases::Leases;
 use groupcache_cluster::loader::{FnLoader, Loaded};
 use groupcache_cluster::peer::{NoPeers, PurgeTarget};
 use groupcache_cluster::settings::Settings;
+use groupcache_memory::account::MemoryAccount;
 use groupcache_ring::{Snapshot, Version};
 use groupcache_store::cache::Usage;
 use groupcache_store::scale::Scale;
@@ -33,7 +34,14 @@ async fn receiver() -> Puller {
     let settings =
         Settings { max_keys: Some(1), hot_percent: 0, max_key_bytes: 20, ..Settings::new("g", 1 << 20) };
     let loader = Arc::new(FnLoader::new("none", |_| async { Ok(Loaded::not_found()) }));
-    let cache = LocalCache::new(settings, loader, Arc::new(NoPeers), Leases::standalone(), Scale::FULL);
+    let cache = LocalCache::new(
+        settings,
+        loader,
+        Arc::new(NoPeers),
+        Leases::standalone(),
+        Scale::FULL,
+        &MemoryAccount::unlimited(),
+    );
     let members = vec![Member::active("donor", "d:1"), Member::active("me", "m:1")];
     let version = Version::new(1, 1);
     let snapshot = Snapshot::new("u", version, version, Vec::new(), members).unwrap();

@@ -15,23 +15,23 @@ use http_body::{Frame, SizeHint};
 use parking_lot::Mutex;
 
 use self::ReadState::{Behind, Ended, Reading, Waiting};
-use crate::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
 
 /// The flow-control window of a connection, and so the most that is buffered.
-pub(super) const WINDOW_BYTES: u32 = 1 << 20;
+pub(crate) const WINDOW_BYTES: u32 = 1 << 20;
 
 /// A connection with less is never paused, so that its pings and window updates are read.
 const MIN_PAUSED_BYTES: usize = 4 << 10;
 
 /// The unread input of one connection.
-pub(super) struct UnreadInput {
+pub(crate) struct UnreadInput {
     charge: Mutex<Charge>,
     /// The number of request bodies that may have some.
     bodies: AtomicUsize,
 }
 
 impl UnreadInput {
-    pub(super) fn new(budget: &ConnectionBudget) -> Arc<Self> {
+    pub(crate) fn new(budget: &ConnectionBudget) -> Arc<Self> {
         Arc::new(UnreadInput {
             charge: Mutex::new(budget.charge(Purpose::Call)),
             bodies: AtomicUsize::new(0),
@@ -39,14 +39,14 @@ impl UnreadInput {
     }
 
     /// Records a read from the socket.
-    pub(super) fn note_received(&self, bytes: usize) {
+    pub(crate) fn note_received(&self, bytes: usize) {
         if self.has_any() {
             self.update(|unread| unread + bytes);
         }
     }
 
     /// Whether the connection must stop reading, because there is no memory for more.
-    pub(super) fn is_full(&self) -> bool {
+    pub(crate) fn is_full(&self) -> bool {
         if !self.has_any() {
             return false;
         }
@@ -55,7 +55,7 @@ impl UnreadInput {
     }
 
     /// Follows the reads of a request body.
-    pub(super) fn track(self: &Arc<Self>, inner: Body) -> Body {
+    pub(crate) fn track(self: &Arc<Self>, inner: Body) -> Body {
         let reader = Reader { input: Arc::clone(self), state: Mutex::new(Behind), task: AtomicWaker::new() };
         self.bodies.fetch_add(1, Ordering::Relaxed);
         Body::new(RequestBody { inner, reader: Arc::new(reader) })

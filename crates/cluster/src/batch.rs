@@ -2,20 +2,20 @@
 
 use futures::StreamExt;
 use futures::future::{AbortHandle, abortable};
-use groupcache_cluster::answer::Served;
-use groupcache_cluster::budget::ValueBudget;
-use groupcache_cluster::concurrent::Concurrent;
-use groupcache_cluster::stats::Count;
 
-use crate::recorder::GetResult;
+use crate::answer::{ServeError, Served};
+use crate::budget::ValueBudget;
+use crate::concurrent::Concurrent;
+
+type GetResult = Result<Served, ServeError>;
 
 /// The bytes of the value and its metadata in a result.
-pub(super) fn value_bytes(result: &GetResult) -> usize {
+pub fn value_bytes(result: &GetResult) -> usize {
     result.as_ref().map_or(0, Served::bytes)
 }
 
 /// The keys of one call that can still be answered: the longest prefix whose values fit the budget.
-pub(super) struct Batch<'a> {
+pub struct Batch<'a> {
     /// Bytes of each key's value; 0 until it has arrived.
     bytes: Vec<usize>,
     total: usize,
@@ -24,14 +24,14 @@ pub(super) struct Batch<'a> {
 
 impl<'a> Batch<'a> {
     /// A batch of keys with the bytes of their cached values, 0 for missing keys.
-    pub(super) fn new(bytes: Vec<usize>, budget: &'a mut dyn ValueBudget) -> Self {
+    pub fn new(bytes: Vec<usize>, budget: &'a mut dyn ValueBudget) -> Self {
         let mut batch = Batch { total: bytes.iter().sum(), bytes, budget };
         batch.drop_excess();
         batch
     }
 
     /// How many keys can still be answered.
-    pub(super) fn len(&self) -> usize {
+    pub fn answerable(&self) -> usize {
         self.bytes.len()
     }
 
@@ -57,14 +57,14 @@ impl<'a> Batch<'a> {
 
     /// Waits for the flights, each of which answers the keys at its positions, and returns their results in order. A
     /// flight is dropped as soon as its keys no longer fit the budget, so that one slow key does not delay the rest.
-    pub(super) async fn collect_results<F>(
+    pub async fn collect_results<T, F>(
         &mut self,
         flights: Vec<(Vec<usize>, F)>,
-    ) -> Vec<Option<(GetResult, Count)>>
+    ) -> Vec<Option<(GetResult, T)>>
     where
-        F: Future<Output = (GetResult, Count)>,
+        F: Future<Output = (GetResult, T)>,
     {
-        let mut results: Vec<Option<(GetResult, Count)>> = flights.iter().map(|_| None).collect();
+        let mut results: Vec<Option<(GetResult, T)>> = flights.iter().map(|_| None).collect();
         let mut places = Vec::with_capacity(results.len());
         let mut abort_handles = Vec::with_capacity(results.len());
         let mut running = Concurrent::default();
@@ -83,7 +83,7 @@ impl<'a> Batch<'a> {
             let bytes = value_bytes(&end.0);
             results[index] = Some(end);
             self.set_value_bytes(&places[index], bytes);
-            let answerable = places.partition_point(|at| at[0] < self.len());
+            let answerable = places.partition_point(|at| at[0] < self.answerable());
             if answerable < abort_handles.len() {
                 abort_handles.drain(answerable..).for_each(|handle: AbortHandle| handle.abort());
                 results[answerable..].fill_with(|| None);
@@ -101,12 +101,12 @@ mod tests {
     fn the_first_keys_whose_values_fit_together_are_answered() {
         let mut budget = 10;
         let mut batch = Batch::new(vec![0, 4, 0, 4, 0, 4], &mut budget);
-        assert_eq!(batch.len(), 5, "the last value has none");
+        assert_eq!(batch.answerable(), 5, "the last value has none");
         batch.set_value_bytes(&[0, 4], 1);
-        assert_eq!(batch.len(), 5);
+        assert_eq!(batch.answerable(), 5);
         batch.set_value_bytes(&[2], 1);
-        assert_eq!(batch.len(), 4, "the value that is asked for twice is answered twice");
+        assert_eq!(batch.answerable(), 4, "the value that is asked for twice is answered twice");
         batch.set_value_bytes(&[0], 100);
-        assert_eq!(batch.len(), 1, "the first always fits");
+        assert_eq!(batch.answerable(), 1, "the first always fits");
     }
 }

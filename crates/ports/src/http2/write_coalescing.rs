@@ -11,10 +11,10 @@ use std::task::{Context, Poll, ready};
 use parking_lot::Mutex;
 use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 
+use crate::http2::paced_input::{PacedInput, ReadProgress};
+use crate::http2::unread_input::UnreadInput;
 use crate::outgoing::calls::HeldAnswer;
 use crate::outgoing::{SMALL_BYTES, UnsentResponses};
-use crate::paced_input::{PacedInput, ReadProgress};
-use crate::unread_input::UnreadInput;
 
 /// Maximum bytes to buffer. Beyond that, writes wait until the kernel accepts the data.
 const MAX_BYTES: usize = 16 << 10;
@@ -23,7 +23,7 @@ const MAX_BYTES: usize = 16 << 10;
 const KEPT_BYTES: usize = 2 << 10;
 
 /// A stream that buffers small writes until [`CoalescingStream::poll_send`]. Cheap to clone; clones share it.
-pub(super) struct CoalescingStream<S>(Arc<Mutex<Inner<S>>>);
+pub(crate) struct CoalescingStream<S>(Arc<Mutex<Inner<S>>>);
 
 struct Inner<S> {
     stream: S,
@@ -44,7 +44,7 @@ impl<S> Clone for CoalescingStream<S> {
 
 impl<S: AsyncWrite + Unpin> CoalescingStream<S> {
     /// The stream of a connection with these responses.
-    pub(super) fn new(stream: S, responses: UnsentResponses, input: Arc<UnreadInput>) -> Self {
+    pub(crate) fn new(stream: S, responses: UnsentResponses, input: Arc<UnreadInput>) -> Self {
         let inner = Inner {
             stream,
             input: PacedInput::new(responses.clone(), input),
@@ -62,12 +62,12 @@ impl<S: AsyncWrite + Unpin> CoalescingStream<S> {
     }
 
     /// Charges for what was read, before a call in the same task consumes it.
-    pub(super) fn note_input(&self) {
+    pub(crate) fn note_input(&self) {
         self.0.lock().input.charge();
     }
 
     /// Sends everything that was written.
-    pub(super) fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
+    pub(crate) fn poll_send(&self, cx: &mut Context<'_>) -> Poll<io::Result<()>> {
         let mut inner = self.0.lock();
         inner.input.charge();
         ready!(inner.poll_write_buffered(cx))?;

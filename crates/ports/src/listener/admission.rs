@@ -11,10 +11,10 @@ use tokio_util::sync::CancellationToken;
 use tokio_util::task::TaskTracker;
 
 use crate::accepting::{Acceptor, Opening};
-use crate::connection_budget::{Charge, ConnectionBudget, Purpose};
 use crate::metrics::ConnectionMetrics;
 use crate::poll_on_wake::poll_on_wake;
 use crate::refusal::{self, RefuseConnection};
+use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
 
 /// The memory of a connection without buffers.
 const CONNECTION_BYTES: usize = 8 << 10;

@@ -1,4 +1,4 @@
-//! The account for all memory in flight: one total, divided into classes.
+//! The account for all memory beside cached entries. That in flight is one total, divided into classes.
 //!
 //! Each class has a guaranteed part, so that none can starve another. The rest of the total is the budget for
 //! connections, from which a class borrows up to its own limit.
@@ -7,7 +7,8 @@
 //! nodes that fetch from each other would each hold the memory that their answer to the other needs.
 
 use crate::budget::{Budget, Use};
-use crate::connection_budget::ConnectionBudget;
+use crate::connection_budget::{ConnectionBudget, Purpose};
+use crate::table_budget::{Table, TableBudget};
 
 /// The budgets of a node. Cheap to clone; clones share them.
 #[derive(Clone, Debug)]
@@ -26,6 +27,8 @@ pub struct MemoryAccount {
     pub peer_responses: Budget,
     /// Connections, their calls and their buffers, and what the classes borrow. It has no limit until one is set.
     pub connections: ConnectionBudget,
+    /// The tables of groups and feeds. They have no ceiling until one is set.
+    pub tables: TableBudget,
 }
 
 impl MemoryAccount {
@@ -44,7 +47,34 @@ impl MemoryAccount {
             client_responses: Budget::borrowing(class_bytes, half, &connections),
             peer_responses: Budget::borrowing(class_bytes, quarter, &connections),
             connections,
+            tables: TableBudget::unlimited(),
         }
+    }
+
+    /// An account for groups without ports, which only counts.
+    #[must_use]
+    pub fn unlimited() -> Self {
+        MemoryAccount::new(u32::MAX.into())
+    }
+
+    /// The bytes that are charged now, by use. Each counts once: what a class has borrowed is in that class.
+    #[must_use]
+    pub fn usage(&self) -> [(&'static str, u64); 8] {
+        let used = |purpose| self.connections.used_for(purpose) as u64;
+        let table = |table| self.tables.bytes(table) as u64;
+        let loads = self.loads.taken() + self.loader_windows.taken();
+        let values =
+            self.waiting_values.taken() + self.client_responses.taken() + self.peer_responses.taken();
+        [
+            ("invalidations", table(Table::Invalidations)),
+            ("change_feeds", table(Table::ChangeFeeds)),
+            ("group_tables", table(Table::Groups)),
+            ("loads", loads + used(Purpose::Load) + used(Purpose::Batch)),
+            ("requests", self.requests.taken()),
+            ("responses", values + used(Purpose::Output) + used(Purpose::Socket)),
+            ("calls", used(Purpose::Call) + used(Purpose::RefusedStreams)),
+            ("connections", used(Purpose::Client) + used(Purpose::Spare)),
+        ]
     }
 
     /// The most that all classes hold without borrowing: their guaranteed parts and their reserves. Only a single value
@@ -74,7 +104,6 @@ mod tests {
 
     use super::*;
     use crate::budget::{GroupId, Reservation};
-    use crate::connection_budget::Purpose;
 
     const MIB: u64 = 1 << 20;
     const CLASS_BYTES: u64 = 8 * MIB;

@@ -8,7 +8,7 @@ use tokio::net::TcpListener;
 use tokio::task::JoinHandle;
 use tokio::time::{Instant, timeout_at};
 
-use crate::admission::PortShutdown;
+use crate::listener::admission::PortShutdown;
 
 /// The listen backlog. With the default of 128, a burst of new clients waits a second for retransmissions.
 pub(crate) const BACKLOG: usize = 1024;

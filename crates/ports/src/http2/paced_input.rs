@@ -10,9 +10,9 @@ use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
 use crate::frame_size::ClientSettings;
+use crate::http2::read_ahead::ReadAhead;
+use crate::http2::unread_input::UnreadInput;
 use crate::outgoing::UnsentResponses;
-use crate::read_ahead::ReadAhead;
-use crate::unread_input::UnreadInput;
 
 /// The input per turn while memory is short. It is charged after the turn, so the connection cannot pause sooner.
 const LOW_BUDGET_READ_BYTES: usize = 2 << 10;

@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use crate::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
 
 /// How long the library keeps a record, and how many it keeps at most. hyper has no settings for these.
 const RECORD_LIFETIME: Duration = Duration::from_secs(1);
@@ -20,7 +20,7 @@ const RECORD_BYTES: usize = 512;
 const FREE_RECORDS: usize = 2;
 
 /// The refusals of one connection.
-pub(super) struct RefusedStreams {
+pub(crate) struct RefusedStreams {
     /// At most this many records existed after the last refusal.
     records: usize,
     last: Instant,
@@ -28,12 +28,12 @@ pub(super) struct RefusedStreams {
 }
 
 impl RefusedStreams {
-    pub(super) fn new(budget: &ConnectionBudget) -> Self {
+    pub(crate) fn new(budget: &ConnectionBudget) -> Self {
         RefusedStreams { records: 0, last: Instant::now(), table: budget.charge(Purpose::RefusedStreams) }
     }
 
     /// Counts a refusal if there is memory for its record; otherwise returns false.
-    pub(super) fn try_add(&mut self) -> bool {
+    pub(crate) fn try_add(&mut self) -> bool {
         let fits = self.table.try_resize(self.table_bytes(self.records_with_next()));
         if fits {
             self.add();
@@ -42,7 +42,7 @@ impl RefusedStreams {
     }
 
     /// Counts a refusal, even beyond the limit.
-    pub(super) fn add(&mut self) {
+    pub(crate) fn add(&mut self) {
         self.records = self.records_with_next();
         self.last = Instant::now();
         self.table.resize(self.table_bytes(self.records));

@@ -19,7 +19,6 @@ use tokio::io::AsyncWriteExt;
 use tokio::task::coop::unconstrained;
 use tokio_util::sync::CancellationToken;
 
-use crate::connection_budget::Purpose;
 use crate::http1_messages::{PlainRequest, Responses};
 use crate::outgoing::SMALL_BYTES;
 use crate::poll_on_wake::poll_on_wake;
@@ -29,6 +28,7 @@ use crate::serving::{
     ConnectionService, Handler, Hits, MAX_HEAD_BYTES, MissOutcome, PlainMiss, Served, with_connection_close,
 };
 use crate::spare_buffers::SpareBuffers;
+use groupcache_memory::connection_budget::Purpose;
 
 mod hyper_fallback;
 

@@ -10,14 +10,14 @@ use tokio::io::AsyncWrite;
 use tokio::runtime::Handle;
 use tokio::time::{Sleep, sleep};
 
-use crate::call_tasks::{Call, CallTasks};
-use crate::paced_input::ReadProgress;
-use crate::wake_flags::{Part, WakeFlags};
-use crate::write_coalescing::CoalescingStream;
+use crate::http2::call_tasks::{Call, CallTasks};
+use crate::http2::paced_input::ReadProgress;
+use crate::http2::wake_flags::{Part, WakeFlags};
+use crate::http2::write_coalescing::CoalescingStream;
 
 /// How long a call may wait for its message in the connection's task. Clients send the message together with the head
 /// of the call, or right after it.
-pub(super) const MESSAGE_TIMEOUT: Duration = Duration::from_millis(5);
+pub(crate) const MESSAGE_TIMEOUT: Duration = Duration::from_millis(5);
 
 /// How often a connection and its streaming call take turns before other tasks may run.
 const MAX_TURNS: usize = 4;
@@ -33,7 +33,7 @@ struct StreamingCall {
 }
 
 /// Drives a connection until it ends.
-pub(super) struct Http2Connection<C, S> {
+pub(crate) struct Http2Connection<C, S> {
     http: C,
     /// The stream of `http`.
     stream: CoalescingStream<S>,
@@ -45,7 +45,7 @@ pub(super) struct Http2Connection<C, S> {
 }
 
 impl<C, S> Http2Connection<C, S> {
-    pub(super) fn new(http: C, stream: CoalescingStream<S>, tasks: CallTasks) -> Self {
+    pub(crate) fn new(http: C, stream: CoalescingStream<S>, tasks: CallTasks) -> Self {
         Http2Connection { http, stream, tasks, timeout: None, streaming: None }
     }
 
@@ -63,7 +63,7 @@ impl<C, S> Http2Connection<C, S> {
 
 impl<C: GracefulConnection + Unpin, S> Http2Connection<C, S> {
     /// Stops accepting calls, and closes the connection once the current ones finish.
-    pub(super) fn shut_down(mut self: Pin<&mut Self>) {
+    pub(crate) fn shut_down(mut self: Pin<&mut Self>) {
         Pin::new(&mut self.http).graceful_shutdown();
     }
 }

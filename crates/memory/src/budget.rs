@@ -1,4 +1,4 @@
-//! The budget of one class of the [memory account](crate::memory_account), and reservations from it.
+//! The budget of one class of the [memory account](crate::account), and reservations from it.
 //!
 //! `claim` has the rules for each use of memory, `queues` the order of those who wait, and `backlog` decides who may
 //! join a queue. Nobody may wait for a budget while holding a reservation from it, so no cycle of waits can form.
@@ -34,10 +34,12 @@ pub enum PermitError {
 
 /// What happens to a call that will probably miss its deadline.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum IfLate {
+pub enum IfLate {
+    /// It is rejected at once.
     Reject,
     /// It is rejected even if it would be in time, unless its queue is empty: waiting calls take too much memory.
     RejectUnlessFirst,
+    /// It waits until its deadline.
     Wait,
 }
 
@@ -56,7 +58,8 @@ pub struct Reservation {
 
 impl Budget {
     /// A budget of `limit` bytes, all of which are guaranteed.
-    pub(crate) fn new(limit: u64) -> Self {
+    #[must_use]
+    pub fn new(limit: u64) -> Self {
         let limit = limit.max(MIN_LIMIT);
         Budget(Arc::new(Mutex::new(Queues::new(limit, limit, None))))
     }
@@ -87,7 +90,8 @@ impl Budget {
     }
 
     /// Whether a call is waiting for memory.
-    pub(crate) fn has_waiting(&self) -> bool {
+    #[must_use]
+    pub fn has_waiting(&self) -> bool {
         self.0.lock().waiting > 0
     }
 
@@ -122,7 +126,10 @@ impl Budget {
     }
 
     /// Reserves memory for a response, and waits for it at most until the deadline.
-    pub(crate) async fn reserve_response(
+    ///
+    /// # Errors
+    /// See [`PermitError`].
+    pub async fn reserve_response(
         &self,
         group: GroupId,
         bytes: u64,
@@ -155,7 +162,8 @@ impl Reservation {
     }
 
     /// The group that it counts for.
-    pub(crate) fn group(&self) -> GroupId {
+    #[must_use]
+    pub fn group(&self) -> GroupId {
         self.claim.group
     }
 

@@ -16,15 +16,15 @@ use parking_lot::Mutex;
 use crate::outgoing::UnsentResponses;
 
 /// A call in the connection's task.
-pub(super) type Call = Box<dyn Future<Output = ()> + Send + Unpin>;
+pub(crate) type Call = Box<dyn Future<Output = ()> + Send + Unpin>;
 
 /// Runs the calls of one connection. Cheap to clone; clones share it.
 #[derive(Clone)]
-pub(super) struct CallTasks(Arc<Shared>);
+pub(crate) struct CallTasks(Arc<Shared>);
 
 /// Where a call starts.
 #[derive(Default)]
-pub(super) enum Placement {
+pub(crate) enum Placement {
     #[default]
     OwnTask,
     /// In the connection's task. It moves to its own unless it completes immediately or is waiting for its message.
@@ -50,7 +50,7 @@ struct Shared {
 
 impl CallTasks {
     /// The tasks of the connection with these responses.
-    pub(super) fn new(unsent: UnsentResponses) -> Self {
+    pub(crate) fn new(unsent: UnsentResponses) -> Self {
         CallTasks(Arc::new(Shared {
             unsent,
             next_call: Mutex::default(),
@@ -63,28 +63,28 @@ impl CallTasks {
     }
 
     /// Sets where the next call starts. Later ones get their own tasks again.
-    pub(super) fn place_next(&self, placement: Placement) {
+    pub(crate) fn place_next(&self, placement: Placement) {
         *self.0.next_call.lock() = placement;
     }
 
     /// A stream of Gets that has not been polled yet.
-    pub(super) fn take_streaming(&self) -> Option<Call> {
+    pub(crate) fn take_streaming(&self) -> Option<Call> {
         self.0.streaming.lock().take()
     }
 
     /// The number of streams of Gets that have not ended.
-    pub(super) fn open_streams(&self) -> usize {
+    pub(crate) fn open_streams(&self) -> usize {
         Arc::strong_count(&self.0.open_streams) - 1
     }
 
     /// Waits in the connection's task, which polls this call again when it has read more.
-    pub(super) fn wait_here<T>(&self) -> Poll<T> {
+    pub(crate) fn wait_here<T>(&self) -> Poll<T> {
         self.0.waits.store(true, Ordering::Relaxed);
         Poll::Pending
     }
 
     /// Moves the call that is being polled to its own task.
-    pub(super) async fn leave(&self) {
+    pub(crate) async fn leave(&self) {
         let mut has_left = false;
         poll_fn(|_| {
             if mem::replace(&mut has_left, true) {
@@ -97,12 +97,12 @@ impl CallTasks {
     }
 
     /// The number of calls that wait for their messages.
-    pub(super) fn waiting(&self) -> usize {
+    pub(crate) fn waiting(&self) -> usize {
         self.0.waiting.lock().len()
     }
 
     /// Polls the calls that are waiting for their messages. Returns whether any has stopped waiting.
-    pub(super) fn poll_waiting(&self) -> bool {
+    pub(crate) fn poll_waiting(&self) -> bool {
         let calls = mem::take(&mut *self.0.waiting.lock());
         let before = calls.len();
         let waiting: Vec<Call> = calls.into_iter().filter_map(|call| self.poll_here(call)).collect();
@@ -112,7 +112,7 @@ impl CallTasks {
     }
 
     /// Drops the calls that wait for their messages.
-    pub(super) fn cancel_waiting(&self) {
+    pub(crate) fn cancel_waiting(&self) {
         drop(mem::take(&mut *self.0.waiting.lock()));
     }
 

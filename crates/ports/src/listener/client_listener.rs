@@ -18,9 +18,9 @@ use tokio::time::Instant;
 
 use crate::accepting::{Accepted, Acceptor, Opening, prepare_socket};
 use crate::client_queue::{ClientQueue, QueuedWaker};
-use crate::connection_budget::ConnectionBudget;
-use crate::port::BACKLOG;
-use crate::queued_socket::{QueuedPort, QueuedSocket};
+use crate::listener::port::BACKLOG;
+use crate::listener::queued_socket::{QueuedPort, QueuedSocket};
+use groupcache_memory::connection_budget::ConnectionBudget;
 
 /// A turn accepts this many connections, and one more for every [`WAITING_PER_ACCEPT`] in the queue.
 const ACCEPTS_PER_TURN: usize = 16;

@@ -15,8 +15,8 @@ use tokio::io::{AsyncRead, AsyncWrite, ReadBuf};
 use tokio::net::TcpStream;
 use tokio::task::AbortHandle;
 
-use crate::connection_budget::{Charge, ConnectionBudget, Purpose};
 use crate::io::Socket;
+use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
 
 /// The unsent bytes that a socket takes without a charge. With fewer, a fast network would wait for this process.
 const LOW_WATER_BYTES: usize = 64 << 10;

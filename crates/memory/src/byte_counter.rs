@@ -5,38 +5,44 @@ use std::sync::atomic::{AtomicUsize, Ordering};
 
 /// A total of bytes. Cheap to clone; clones share it.
 #[derive(Clone, Debug, Default)]
-pub(crate) struct ByteCounter(Arc<AtomicUsize>);
+pub struct ByteCounter(Arc<AtomicUsize>);
 
 /// A part of a total, which counts until it is dropped.
 #[derive(Debug, Default)]
-pub(crate) struct CountedBytes {
+pub struct CountedBytes {
     counter: ByteCounter,
     bytes: usize,
 }
 
 impl ByteCounter {
-    pub(crate) fn total(&self) -> usize {
+    /// The sum of all parts.
+    #[must_use]
+    pub fn total(&self) -> usize {
         self.0.load(Ordering::Relaxed)
     }
 
     /// A part of no bytes yet.
-    pub(crate) fn part(&self) -> CountedBytes {
+    #[must_use]
+    pub fn part(&self) -> CountedBytes {
         CountedBytes { counter: self.clone(), bytes: 0 }
     }
 }
 
 impl CountedBytes {
-    pub(crate) fn bytes(&self) -> usize {
+    /// Its size.
+    #[must_use]
+    pub fn bytes(&self) -> usize {
         self.bytes
     }
 
-    pub(crate) fn resize(&mut self, bytes: usize) {
+    /// Changes the size.
+    pub fn resize(&mut self, bytes: usize) {
         let _ = self.try_resize(bytes, |_| true);
     }
 
     /// Changes the size. It grows only if `fits` accepts the new total; otherwise this returns false.
     #[must_use]
-    pub(crate) fn try_resize(&mut self, bytes: usize, fits: impl FnOnce(usize) -> bool) -> bool {
+    pub fn try_resize(&mut self, bytes: usize, fits: impl FnOnce(usize) -> bool) -> bool {
         let total = &self.counter.0;
         if bytes > self.bytes {
             let more = bytes - self.bytes;

@@ -16,6 +16,13 @@ const RESERVE_DIVISOR: usize = 16;
 /// Other nodes may exceed the budget by 1/8, so that clients cannot cut a node off from its cluster.
 const PEER_OVERDRAFT_DIVISOR: usize = 8;
 
+/// Loads and batches may each always take 1/16 of the budget, so that idle connections cannot stop them.
+const MIN_LOADS_DIVISOR: usize = 16;
+
+/// Beyond that, batches take at most half of what the other uses leave, and loads two thirds. So a source that hangs
+/// stops neither invalidations nor new connections.
+const LOADS_PER_FREE_BYTE: usize = 2;
+
 /// Empty buffers may take 1/8 of the budget.
 const SPARE_DIVISOR: usize = 8;
 
@@ -47,6 +54,12 @@ pub enum Purpose {
     Peer,
     /// A call in progress, or an incomplete request.
     Call,
+    /// What a load or a call to another node holds, beside the values that a class covers.
+    Load,
+    /// The keys of a GetMany that waits for loads.
+    Batch,
+    /// The tables for which the caches have no room.
+    Tables,
     /// What an HTTP/2 connection keeps of the streams that it has refused.
     RefusedStreams,
     /// Encoded responses that have no send permit.
@@ -70,6 +83,9 @@ struct Counters {
     loan: AtomicUsize,
     connections: ByteCounter,
     calls: ByteCounter,
+    loads: ByteCounter,
+    batches: ByteCounter,
+    tables: ByteCounter,
     refused_streams: ByteCounter,
     output: ByteCounter,
     sockets: ByteCounter,
@@ -150,6 +166,9 @@ impl ConnectionBudget {
     pub fn taken(&self) -> usize {
         self.used_for(Purpose::Client)
             + self.used_for(Purpose::Call)
+            + self.used_for(Purpose::Load)
+            + self.used_for(Purpose::Batch)
+            + self.used_for(Purpose::Tables)
             + self.used_for(Purpose::RefusedStreams)
             + self.used_for(Purpose::Output)
             + self.used_for(Purpose::Socket)
@@ -183,17 +202,19 @@ impl ConnectionBudget {
     }
 
     /// Whether a connection may take optional memory that it cannot return.
-    pub(crate) fn is_mostly_free(&self) -> bool {
+    #[must_use]
+    pub fn is_mostly_free(&self) -> bool {
         self.taken() < self.limit() / MOSTLY_FREE_DIVISOR
     }
 
     /// Whether so much output is unsent that streams must pause.
-    pub(crate) fn is_congested(&self) -> bool {
+    #[must_use]
+    pub fn is_congested(&self) -> bool {
         self.used_for(Purpose::Output) > self.free().max(self.limit() / RESERVE_DIVISOR)
     }
 
     /// Waits until a connection or a call is refused.
-    pub(crate) async fn shortage(&self) {
+    pub async fn shortage(&self) {
         self.0.shortage.notified().await;
     }
 
@@ -205,7 +226,7 @@ impl ConnectionBudget {
         self.limit().saturating_sub(self.taken())
     }
 
-    fn used_for(&self, purpose: Purpose) -> usize {
+    pub(crate) fn used_for(&self, purpose: Purpose) -> usize {
         self.counter(purpose).total()
     }
 
@@ -213,6 +234,9 @@ impl ConnectionBudget {
         match purpose {
             Purpose::Client | Purpose::Peer => &self.0.connections,
             Purpose::Call => &self.0.calls,
+            Purpose::Load => &self.0.loads,
+            Purpose::Batch => &self.0.batches,
+            Purpose::Tables => &self.0.tables,
             Purpose::RefusedStreams => &self.0.refused_streams,
             Purpose::Output => &self.0.output,
             Purpose::Socket => &self.0.sockets,
@@ -233,7 +257,10 @@ impl ConnectionBudget {
         match purpose {
             Purpose::Client => self.is_low(),
             Purpose::Peer => self.taken() > self.ceiling(),
-            Purpose::Call | Purpose::Output => self.taken() > limit,
+            Purpose::Call | Purpose::Output | Purpose::Tables => self.taken() > limit,
+            Purpose::Load | Purpose::Batch if self.used_for(purpose) <= limit / MIN_LOADS_DIVISOR => false,
+            Purpose::Load => self.used_for(purpose) / LOADS_PER_FREE_BYTE > self.free(),
+            Purpose::Batch => self.used_for(purpose) > self.free(),
             Purpose::RefusedStreams => self.used_for(purpose) > limit / REFUSED_STREAMS_DIVISOR,
             Purpose::Socket => self.free() < limit / SOCKET_RESERVE_DIVISOR,
             Purpose::Borrowed => {
@@ -267,7 +294,7 @@ impl Charge {
     }
 
     /// Counts the same bytes for another purpose.
-    pub(crate) fn set_purpose(&mut self, purpose: Purpose) {
+    pub fn set_purpose(&mut self, purpose: Purpose) {
         if purpose != self.purpose {
             let mut moved = self.budget.charge(purpose);
             moved.resize(self.bytes());
@@ -300,7 +327,7 @@ impl Charge {
 
     /// Like [`Self::try_resize`], by `more` bytes.
     #[must_use]
-    pub(crate) fn try_grow(&mut self, more: usize) -> bool {
+    pub fn try_grow(&mut self, more: usize) -> bool {
         self.try_resize(self.bytes() + more)
     }
 
@@ -368,5 +395,17 @@ mod tests {
         assert_eq!(budget.wanted_loan(), 1 << 20);
         drop(backlog);
         assert_eq!(budget.wanted_loan(), 0);
+    }
+
+    /// Catches: a source that hangs and so stops all calls, and idle connections that stop all loads.
+    #[test]
+    fn loads_leave_room_for_calls_and_have_a_part_of_their_own() {
+        let budget = ConnectionBudget::unlimited();
+        budget.set_limit(16 << 20);
+        let fill = |purpose| std::iter::from_fn(|| budget.try_charge(purpose, 1 << 20)).collect::<Vec<_>>();
+        let charges = [fill(Purpose::Batch), fill(Purpose::Load), fill(Purpose::Call)];
+        assert_eq!(charges.map(|charges| charges.len()), [8, 5, 3]);
+        let charges = [fill(Purpose::Client), fill(Purpose::Load)];
+        assert_eq!(charges.map(|charges| charges.len()), [15, 1]);
     }
 }

@@ -5,9 +5,9 @@
 
 use tokio::io::ReadBuf;
 
-use crate::connection_budget::{Charge, ConnectionBudget, Purpose};
 use crate::frame_size::{DEFAULT_FRAME_BYTES, FRAME_HEADER_BYTES, LARGE_FRAME_BYTES, LENGTH_BYTES};
 use crate::preface;
+use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
 
 /// The calls for which the charge of every connection has room.
 const INITIAL_CAPACITY: usize = 4;
