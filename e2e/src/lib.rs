@@ -14,6 +14,7 @@ pub mod child_process;
 pub mod client_histories;
 pub mod cluster_network;
 pub mod collector;
+pub mod compressible;
 pub mod contract;
 pub mod counting;
 pub mod delayed_write;

@@ -43,6 +43,8 @@ pub struct Node {
     proxy: Option<Proxy>,
     /// Its network namespace, if it has one.
     host: Option<LanHost>,
+    /// The file through which it joins a cgroup of its own.
+    cgroup: Option<PathBuf>,
     zone: Option<String>,
     ports: Ports,
     process: Option<ChildProcess>,
@@ -118,6 +120,23 @@ impl Nodes {
             1,
             configuration,
         )
+    }
+
+    /// Starts one node in each of these cgroups, with these flags.
+    ///
+    /// # Errors
+    /// When one does not get ready.
+    pub fn start_in_each(
+        cgroups: &[Cgroup],
+        flags: &[&str],
+        scenario: &str,
+        configuration: &Value,
+    ) -> Result<Self> {
+        let mut nodes = Vec::new();
+        for (name, cgroup) in ('a'..).zip(cgroups) {
+            nodes.push(Node { cgroup: Some(cgroup.members_file()), ..Node::on_loopback(&name.to_string())? });
+        }
+        Self::launch_all(&current_binary()?, flags, scenario, nodes, configuration, Discovery::List)
     }
 
     fn start_on_loopback(
@@ -224,7 +243,15 @@ impl Nodes {
         let redis = ports::free(u16::try_from(addresses.len())?)?;
         let node = |((name, &[data, cluster, admin]), redis): ((char, &[SocketAddr; 3]), SocketAddr)| {
             let ports = Ports { data, cluster, admin, redis };
-            Node { name: name.to_string(), proxy: None, host: None, zone: None, ports, process: None }
+            Node {
+                name: name.to_string(),
+                proxy: None,
+                host: None,
+                cgroup: None,
+                zone: None,
+                ports,
+                process: None,
+            }
         };
         let nodes = ('a'..).zip(addresses).zip(redis).map(node).collect();
         let flags = ["--memory-limit", MEMORY_LIMIT];
@@ -331,9 +358,14 @@ impl Nodes {
             ],
         };
         let node = &mut self.nodes[index];
-        let mut command = match &node.host {
-            Some(host) => host.command(binary),
-            None => Command::new(binary),
+        let mut command = match (&node.host, &node.cgroup) {
+            (Some(host), _) => host.command(binary),
+            (None, Some(members)) => {
+                let mut shell = Command::new("sh");
+                shell.args(["-c", r#"echo $$ > "$0" && exec "$@""#]).arg(members).arg(binary);
+                shell
+            }
+            (None, None) => Command::new(binary),
         };
         // An IPv6 node gets its addresses as in a pod: its own without a port, and 0.0.0.0 to listen on.
         let peer = node.peer_address();
@@ -380,6 +412,7 @@ impl Node {
             name: host.name.clone(),
             proxy: None,
             host: Some(host.clone()),
+            cgroup: None,
             zone: None,
             ports,
             process: None,
@@ -392,7 +425,15 @@ impl Node {
     /// When no ports are free.
     pub fn on_loopback(name: &str) -> Result<Self> {
         let ports = Ports::free()?;
-        Ok(Node { name: name.to_owned(), proxy: None, host: None, zone: None, ports, process: None })
+        Ok(Node {
+            name: name.to_owned(),
+            proxy: None,
+            host: None,
+            cgroup: None,
+            zone: None,
+            ports,
+            process: None,
+        })
     }
 
     /// The address that other nodes use.

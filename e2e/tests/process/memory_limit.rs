@@ -6,6 +6,7 @@
 
 mod large_pages;
 mod long;
+mod mix;
 
 use std::fs;
 use std::io::{self, Read, Write};

@@ -149,6 +149,7 @@ const LOAD: &[&str] = &[
     "memory::mixed",
     "memory_limit::large_pages",
     "memory_limit::long",
+    "memory_limit::mix::long",
     "overload::latency",
 ];
 
