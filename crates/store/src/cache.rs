@@ -230,7 +230,7 @@ impl Cache {
 
     /// Like [`Cache::find`], but it neither copies nor decompresses the value, nor keeps it in memory.
     pub fn describe(&self, key: &[u8], now: Instant) -> Option<EntrySummary> {
-        self.read(key, |entry| (!entry.freshness().is_dead(now)).then(|| EntrySummary::of(entry)))
+        self.read(key, |entry| (!entry.freshness().is_dead(now)).then(|| entry.summary()))
     }
 
     /// The key's entry if it has not expired. This does not count as a use of the entry.

@@ -29,7 +29,7 @@ const QUEUED_LOADS: u64 = 384;
 /// The large flow-control window of a gRPC call: a value of the default maximum size arrives in one round trip.
 pub(crate) const LARGE_WINDOW_BYTES: u32 = (1 << 20) + (64 << 10);
 
-/// A load from an HTTP loader, with the task and the buffers of its connection. Those grow once it has read a large value.
+/// A load from an HTTP loader, with the task and the buffers of its connection. They grow for a large value.
 const CONNECTION_BYTES: usize = 48 << 10;
 
 /// How often a load looks for that memory. Nothing queues for the budget for connections.

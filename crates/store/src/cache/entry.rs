@@ -4,7 +4,6 @@ use std::time::Duration;
 
 use bytes::Bytes;
 
-use crate::cache::record::Record;
 use crate::freshness::Freshness;
 use crate::metadata::{Item, Metadata, StoredTags};
 use crate::timestamp::Timestamp;
@@ -62,19 +61,6 @@ pub struct EntrySummary {
     pub stale_while_revalidate: Option<Duration>,
     /// The source's limit on serving it in place of a failure.
     pub stale_if_error: Option<Duration>,
-}
-
-impl EntrySummary {
-    pub(super) fn of(record: &Record<'_>) -> Self {
-        let metadata = record.metadata();
-        EntrySummary {
-            key: record.key(),
-            freshness: record.freshness(),
-            has_value: record.value_len().is_some(),
-            stale_while_revalidate: metadata.stale_while_revalidate(),
-            stale_if_error: metadata.stale_if_error(),
-        }
-    }
 }
 
 /// The part of an entry that is read under the store's lock. It is small, because it is moved several times on its way

@@ -11,7 +11,7 @@ use bytes::Bytes;
 use crate::cache::classes::{Buffer, Class, HEADER_BYTES};
 use crate::cache::content_types::{self, ShortField};
 use crate::cache::dictionaries::{CompressedValue, plain_length, slot_of};
-use crate::cache::entry::{Age, Hit};
+use crate::cache::entry::{Age, EntrySummary, Hit};
 use crate::cache::usage::{Queue, Usage, UseCounter, idle_time};
 use crate::freshness::Freshness;
 use crate::metadata::{Item, Metadata, StoredTags, has_validators};
@@ -244,6 +244,17 @@ impl<'a> Record<'a> {
     /// See [`Age`].
     pub(super) fn age(&self) -> Age {
         (self.source_version(), self.loaded())
+    }
+
+    pub(super) fn summary(&self) -> EntrySummary {
+        let metadata = self.metadata();
+        EntrySummary {
+            key: self.key(),
+            freshness: self.freshness(),
+            has_value: self.value_len().is_some(),
+            stale_while_revalidate: metadata.stale_while_revalidate(),
+            stale_if_error: metadata.stale_if_error(),
+        }
     }
 
     pub(super) fn has_validators(&self) -> bool {
