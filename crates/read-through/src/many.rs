@@ -31,7 +31,7 @@ const KEY_BYTES: usize = size_of::<BatchKey<'_>>() + 2 * size_of::<usize>();
 const MISSING_KEY_BYTES: usize = 2 << 10;
 
 /// The task of a call to the loader.
-const LOADER_CALL_BYTES: usize = 4 << 10;
+const LOADER_CALL_BYTES: usize = 8 << 10;
 
 /// One key of a GetMany.
 enum BatchKey<'a> {

@@ -29,8 +29,8 @@ const QUEUED_LOADS: u64 = 384;
 /// The large flow-control window of a gRPC call: a value of the default maximum size arrives in one round trip.
 pub(crate) const LARGE_WINDOW_BYTES: u32 = (1 << 20) + (64 << 10);
 
-/// A load from an HTTP loader, with the task and the buffers of its connection. They grow for a large value.
-const CONNECTION_BYTES: usize = 48 << 10;
+/// A load from an HTTP loader, with the task and the buffers of its connection, and their gaps in the heap.
+const CONNECTION_BYTES: usize = 64 << 10;
 
 /// How often a load looks for that memory. Nothing queues for the budget for connections.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
@@ -175,7 +175,7 @@ mod tests {
         let hanging = memory.group();
         let healthy = memory.group();
         let held: Vec<_> = std::iter::from_fn(|| hanging.charge_connection().now_or_never()).collect();
-        assert_eq!(held.len(), 15);
+        assert_eq!(held.len(), 11);
         let _first = healthy.charge_connection().await;
         let mut second = pin!(healthy.charge_connection());
         assert!(timeout(Duration::from_secs(1), &mut second).await.is_err());

@@ -42,6 +42,9 @@ const HANG_TIME: Duration = Duration::from_secs(7);
 const PROCESS_MIB: f64 = 20.0;
 const GAP_SHARE: f64 = 0.08;
 
+/// The same under load, when the highest charges may fall between two readings.
+const PEAK_GAP_SHARE: f64 = 0.12;
+
 /// The size of a run.
 #[derive(Clone, Copy, Debug)]
 struct Setup {
@@ -186,8 +189,8 @@ fn read(node: &Node, pid: u32) -> Result<Reading> {
     Ok(Reading { resident, counted: sum(node, "groupcache_memory_bytes")? / MIB })
 }
 
-fn ensure_counted(reading: Reading) -> Result<()> {
-    ensure!(reading.resident <= reading.counted * (1.0 + GAP_SHARE) + PROCESS_MIB, "{reading:?}");
+fn ensure_counted(reading: Reading, gap_share: f64) -> Result<()> {
+    ensure!(reading.resident <= reading.counted * (1.0 + gap_share) + PROCESS_MIB, "{reading:?}");
     Ok(())
 }
 
@@ -205,13 +208,13 @@ fn run(name: &str, setup: Setup) -> Result<String> {
     })?;
     cluster.fill()?;
     let peak = cluster.run_mix(&pids)?;
-    ensure_counted(peak).context("at the peak")?;
+    ensure_counted(peak, PEAK_GAP_SHARE).context("at the peak")?;
     // Charges for calls are generous, and could hide a table that holds none.
     let idle = wait::until("an idle node to count its memory", TIMEOUT, || {
         let calls = cluster.nodes.nodes[0].metric("groupcache_connections_bytes")?;
         ensure!(calls < Some(2.0 * MIB), "{calls:?} bytes are charged for connections");
         let idle = read(&cluster.nodes.nodes[0], pids[0])?;
-        ensure_counted(idle).map(|()| idle)
+        ensure_counted(idle, GAP_SHARE).map(|()| idle)
     })?;
     cluster.for_each_entry(|redis, key, value| {
         let reply = redis.call(&["GET", key])?;
