@@ -97,12 +97,12 @@ impl Refreshes {
                 self.refresh(key, &found, now);
             } else if !is_zone_copy(&state, key, &found) {
                 // Another node refreshes this entry. Until it expires, its hits are answered on the fast path.
-                state.cache_of(&found).claim_refresh(&found.entry, found.time_left(now), now);
+                state.cache_of(&found).claim_refresh_of(&found.entry, found.time_left(now), now);
             } else if state.getters.loader().is_none() {
                 self.refresh(key, &found, now);
             } else if origin == Origin::Client
                 && state.getters.is_offered(key)
-                && state.caches.main.claim_refresh(&found.entry, zone_retry_pause(&found, now), now)
+                && state.caches.main.claim_refresh_of(&found.entry, zone_retry_pause(&found, now), now)
             {
                 // The getter is on offer only until this Get returns, so the Get itself goes to the owner.
                 return None;
@@ -121,7 +121,7 @@ impl Refreshes {
             return;
         }
         let time = self.cache.settings().load_timeout.saturating_add(FETCH_MARGIN);
-        if !self.cache.state.load().cache_of(found).claim_refresh(&found.entry, time, now) {
+        if !self.cache.state.load().cache_of(found).claim_refresh_of(&found.entry, time, now) {
             return;
         }
         let Ok(permit) = self.permits.clone().try_acquire_owned() else {
@@ -163,7 +163,7 @@ impl Refreshes {
 
     /// Lets the next refresh of the entry start only after a pause.
     fn postpone_refresh(&self, found: &FoundEntry, pause: Duration, now: Instant) {
-        self.cache.state.load().cache_of(found).postpone_refresh(&found.entry, pause, now);
+        self.cache.state.load().cache_of(found).postpone_refresh_of(&found.entry, pause, now);
     }
 
     /// Sets when the owner is asked again, if the zone copy is still an old one. It is looked up anew, because the

@@ -244,7 +244,7 @@ impl Cache {
     }
 
     /// Returns true to the one caller that has to refresh the entry now: see [`Freshness::claim_refresh`].
-    pub fn claim_refresh(&self, found: &EntrySummary, time: Duration, now: Instant) -> bool {
+    pub fn claim_refresh_of(&self, found: &EntrySummary, time: Duration, now: Instant) -> bool {
         let claim = |freshness: &mut Freshness| freshness.claim_refresh(time, now);
         // The first check spares the stale hits during a refresh the write lock.
         found.freshness.is_refresh_due(now)
@@ -252,9 +252,21 @@ impl Cache {
     }
 
     /// See [`Freshness::postpone_refresh`]. Does nothing if the entry was replaced meanwhile.
-    pub fn postpone_refresh(&self, found: &EntrySummary, pause: Duration, now: Instant) {
+    pub fn postpone_refresh_of(&self, found: &EntrySummary, pause: Duration, now: Instant) {
         let postpone = |freshness: &mut Freshness| freshness.postpone_refresh(pause, now);
         self.store.change_refresh(found.key.as_bytes(), found.freshness.loaded(), postpone);
+    }
+
+    /// The same as [`Cache::claim_refresh_of`].
+    #[deprecated(since = "0.7.0", note = "use `describe` and `claim_refresh_of`")]
+    pub fn claim_refresh(&self, found: &StoredEntry, time: Duration, now: Instant) -> bool {
+        self.claim_refresh_of(&found.summary(), time, now)
+    }
+
+    /// The same as [`Cache::postpone_refresh_of`].
+    #[deprecated(since = "0.7.0", note = "use `describe` and `postpone_refresh_of`")]
+    pub fn postpone_refresh(&self, found: &StoredEntry, pause: Duration, now: Instant) {
+        self.postpone_refresh_of(&found.summary(), pause, now);
     }
 
     /// One step of a scan, which visits up to about 1,000 entries, hidden ones too. Returns the position of the next

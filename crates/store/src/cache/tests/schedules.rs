@@ -95,7 +95,9 @@ fn one_of_several_callers_claims_a_refresh() {
         let policy = AgingPolicy { stale: minute, early_percent: 0 };
         caches.main.insert(caches.main.prepare(&key("a"), &item, policy, 0, now).unwrap(), now);
         let callers = [caches.clone(), caches.clone(), caches].map(|caches| {
-            spawn(move || caches.main.claim_refresh(&caches.main.describe(b"a", now).unwrap(), minute, now))
+            spawn(move || {
+                caches.main.claim_refresh_of(&caches.main.describe(b"a", now).unwrap(), minute, now)
+            })
         });
         let claims = callers.map(|caller| caller.join().unwrap());
         assert_eq!(claims.iter().filter(|claimed| **claimed).count(), 1);
