@@ -5,7 +5,7 @@ import { performance } from "node:perf_hooks";
 
 import type { ClientOptions } from "./options.js";
 
-const RELOAD_MS = 5000;
+const RELOAD_MS = 1000;
 
 export class BearerToken {
   readonly #file: string | undefined;

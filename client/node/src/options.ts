@@ -5,7 +5,7 @@ export interface ClientOptions {
   tls?: TlsOptions;
   /** The bearer token. */
   token?: string;
-  /** A file with the bearer token, which is read again every 5 s. */
+  /** A file with the bearer token, which is read again every second. */
   tokenFile?: string;
   /** Whether reads run their function if the cache is unavailable, instead of failing. Default: true. */
   fallback?: boolean;

@@ -57,6 +57,6 @@ test("a wrong token is an error, and a token file is read again", async (t) => {
 
   writeFileSync(tokenFile, `${TOKEN}\n`);
   const now = performance.now.bind(performance);
-  t.mock.method(performance, "now", () => now() + 5000);
+  t.mock.method(performance, "now", () => now() + 1000);
   await group.remove("token");
 });
