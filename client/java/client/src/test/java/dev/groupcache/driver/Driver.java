@@ -56,9 +56,10 @@ public final class Driver {
     /** Takes ADDRESSES GROUP NEAR_BYTES. */
     public static void main(String[] arguments) throws IOException, InterruptedException {
         loadClasses();
+        String writeMillis = System.getenv("WRITE_TIMEOUT_MS");
         try (GroupcacheClient client = GroupcacheClient.builder(arguments[0])
                 .readTimeout(CALL_TIMEOUT)
-                .writeTimeout(CALL_TIMEOUT)
+                .writeTimeout(writeMillis == null ? CALL_TIMEOUT : Duration.ofMillis(Long.parseLong(writeMillis)))
                 .build()) {
             Driver driver = new Driver(client, arguments[1], Long.parseLong(arguments[2]));
             client.awaitReady(START_TIMEOUT);
