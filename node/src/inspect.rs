@@ -9,6 +9,7 @@ use std::time::Duration;
 use groupcache_group::direct::DirectWrites;
 use groupcache_group::explanation::HotKey;
 use groupcache_group::group::Group;
+use groupcache_group::stats::Stats;
 use groupcache_group::value::Key;
 use groupcache_member::cluster::control::Control;
 use groupcache_member::config::Config;
@@ -29,6 +30,9 @@ pub(crate) mod service;
 
 /// The number of hot keys reported for each of the three rates.
 const HOT_KEYS: usize = 32;
+
+/// The number of keys with a missed Remove reported for each group.
+const MISSED_REMOVES: usize = 16;
 
 /// Reads the state of a node. Cheap to clone.
 #[derive(Clone)]
@@ -175,7 +179,20 @@ impl Inspector {
                 key: failed.key.as_ref().map(Key::to_bytes),
                 reason: failed.reason,
             }),
+            audit: self.audit_status(group, &stats),
         }
+    }
+
+    fn audit_status(&self, group: &Group, stats: &Stats) -> Option<wire::AuditStatus> {
+        let missed = group.audit_report()?.missed.into_iter().take(MISSED_REMOVES).map(|missed| {
+            wire::MissedRemove { age_ms: self.age_ms(missed.at), key: missed.key, is_cut: missed.is_cut }
+        });
+        Some(wire::AuditStatus {
+            comparisons: stats.audit_comparisons,
+            missed: stats.audit_missed,
+            unstable: stats.audit_unstable,
+            missed_removes: missed.collect(),
+        })
     }
 
     /// The hit ratio curves of those groups that have a loader.
@@ -217,6 +234,8 @@ impl Inspector {
             tags: known.metadata.tags().map(str::to_owned).collect(),
             tags_unknown: known.metadata.has_unknown_tags(),
             waiting: known.waiting as u64,
+            missed_remove_age_ms: known.missed_remove.map(|at| self.age_ms(at)),
+            audit_comparisons: group.audit_report().map(|_| group.stats().audit_comparisons),
             not_cached: known.not_cached.map(|reason| wire::NotCached {
                 code: reason.code().to_owned(),
                 message: reason.to_string(),

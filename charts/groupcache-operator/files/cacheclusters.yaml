@@ -530,6 +530,17 @@ spec:
                       maxItems: 8
                       type: array
                       x-kubernetes-list-type: set
+                    auditPercent:
+                      description: |-
+                        Percentage of entries that are loaded again early and compared, to find values that have changed without a
+                        Remove. Each adds one or two loads. A cached function in Python, Node.js or Spring runs in a caller, who waits;
+                        Node.js and Spring clients of 0.6 also pass its error on. Requires `ttlSeconds`. Defaults to 0, which disables
+                        the audit.
+                      format: int32
+                      maximum: 100.0
+                      minimum: 0.0
+                      nullable: true
+                      type: integer
                     compression:
                       description: Whether a read-through group compresses its values once they no longer fit. Defaults to `Enabled`.
                       enum:
@@ -762,6 +773,9 @@ spec:
                   - fieldPath: .earlyRefreshPercent
                     message: 'earlyRefreshPercent must be set together with ttlSeconds: a value that does not expire is never refreshed'
                     rule: self.earlyRefreshPercent == 0 || has(self.ttlSeconds)
+                  - fieldPath: .auditPercent
+                    message: 'auditPercent must be set only in a read-through group with ttlSeconds: an audit reloads a value within its TTL'
+                    rule: '!has(self.auditPercent) || self.auditPercent == 0 || (has(self.ttlSeconds) && !(has(self.loader) ? self.loader == ''None'' : self.mode == ''Replicated'' && !has(self.loaderName)))'
                 maxItems: 64
                 type: array
                 x-kubernetes-list-map-keys:

@@ -11,6 +11,7 @@ use crate::cli::inspect::responses::NodeResponses;
 use crate::cli::output::Outcome;
 
 pub mod args;
+mod audit;
 mod checks;
 mod explain;
 mod hot;

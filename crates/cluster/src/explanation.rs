@@ -1,4 +1,4 @@
-//! Diagnostics: a group's hottest keys, and why a key is or is not cached.
+//! Diagnostics: a group's hottest keys, its failed and missed Removes, and why a key is or is not cached.
 
 use std::sync::Arc;
 use std::time::Duration;
@@ -49,6 +49,8 @@ pub struct Explanation {
     pub waiting: usize,
     /// Why the key is not cached; `None` if this node serves a fresh entry for it.
     pub not_cached: Option<NotCached>,
+    /// When the audit last found that the key had changed without a Remove, if that is still on record.
+    pub missed_remove: Option<Instant>,
 }
 
 /// A completed load.
@@ -82,6 +84,36 @@ impl FailedRemove {
     #[must_use]
     pub fn new(at: Instant, key: Option<Key>, reason: String) -> Self {
         FailedRemove { at, key, reason }
+    }
+}
+
+/// What the audit of a group has found on this node. Its counters are in [`Stats`](crate::stats::Stats).
+#[derive(Clone, Debug, Default, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct AuditReport {
+    /// The percentage of entries that it samples.
+    pub percent: u32,
+    /// The last keys whose Remove was missed, the newest first.
+    pub missed: Vec<MissedRemove>,
+}
+
+/// A key whose value has changed at the source without a Remove.
+#[derive(Clone, Debug, PartialEq, Eq)]
+#[non_exhaustive]
+pub struct MissedRemove {
+    /// When the audit found that.
+    pub at: Instant,
+    /// The key.
+    pub key: Bytes,
+    /// True if `key` is truncated to 1,024 bytes.
+    pub is_cut: bool,
+}
+
+impl MissedRemove {
+    #[doc(hidden)]
+    #[must_use]
+    pub fn new(at: Instant, key: Bytes) -> Self {
+        MissedRemove { at, key, is_cut: false }
     }
 }
 

@@ -32,6 +32,18 @@ pub trait Loader: Send + Sync + 'static {
         None
     }
 
+    /// How many loads the source takes at once right now; 0 while it fails. A wrapper passes the call on.
+    #[doc(hidden)]
+    fn capacity(&self) -> usize {
+        usize::MAX
+    }
+
+    /// True while a change feed of the source is not caught up, so that invalidations arrive late.
+    #[doc(hidden)]
+    fn has_late_feed(&self) -> bool {
+        false
+    }
+
     /// Admission control: waits until the load may be sent. Until then the load is cancelled with its last waiter,
     /// without reaching the source. Only loaders that limit their concurrency need to implement this. The future is
     /// dropped when no Get waits any more: by `request.deadline`, unless a Get with a later deadline joins.

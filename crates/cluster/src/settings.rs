@@ -30,6 +30,9 @@ pub struct Policies {
     pub always_broadcast: bool,
     /// Whether a node compresses the values of a read-through group. The embedded library never does.
     pub compression: bool,
+    /// The percentage of a read-through group's entries that are compared with the source, to find missed Removes.
+    /// Entries without a TTL never are.
+    pub audit_percent: u32,
 }
 
 impl Policies {
@@ -42,6 +45,7 @@ impl Policies {
             zone_copies: group.has_zone_copies(),
             always_broadcast: false,
             compression: group.compresses(),
+            audit_percent: group.audit_percent.unwrap_or_default().unsigned_abs(),
         }
     }
 
@@ -61,6 +65,12 @@ impl Policies {
     #[must_use]
     pub fn with_zone_copies(self, zone_copies: bool) -> Self {
         Policies { zone_copies, ..self }
+    }
+
+    /// Sets [`Policies::audit_percent`].
+    #[must_use]
+    pub fn with_audit_percent(self, audit_percent: u32) -> Self {
+        Policies { audit_percent, ..self }
     }
 
     /// Sets [`Policies::always_broadcast`].

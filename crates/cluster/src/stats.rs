@@ -141,6 +141,12 @@ counters! {
     Offered => offered, "groupcache_offered_total": "Keys that previous owners offered to this node for handoff";
     TakenOver => taken_over, "groupcache_taken_over_total": "Entries that this node received by handoff after a ring change";
     LeftBehind => left_behind, "groupcache_handoff_left_behind_total": "Entries lost in handoffs to this node, because not all fit or their previous owner stopped responding";
+    AuditComparisons => audit_comparisons, "groupcache_audit_comparisons_total": "Cached entries that the audit has compared with the source";
+    AuditSame => audit_same: "Comparisons of the audit that found no difference";
+    AuditRemoved => audit_removed: "Differences that the audit found before their Remove arrived";
+    AuditMissed => audit_missed: "Differences that the audit found, and for which no Remove arrived";
+    AuditUnstable => audit_unstable: "Differences that the audit found in values that differ between loads, or only in the order of their bytes";
+    AuditInconclusive => audit_inconclusive: "Differences that the audit found, but could not judge";
 }
 
 /// The current size of a group's caches.
@@ -258,6 +264,14 @@ const COMBINED_METRICS: &[Metric] = &[
                 s.broadcasts_version,
                 s.broadcasts_selector,
             ]
+        },
+    },
+    Metric {
+        name: "groupcache_audit_outcomes_total",
+        labels: &[GROUP, ("outcome", &["same", "removed", "missed", "unstable", "inconclusive"])],
+        help: "Comparisons of the audit by outcome: same, removed (a Remove followed), missed (none did), unstable (loads differ from each other) or inconclusive",
+        read: |s, _| {
+            vec![s.audit_same, s.audit_removed, s.audit_missed, s.audit_unstable, s.audit_inconclusive]
         },
     },
     Metric {

@@ -5,7 +5,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use groupcache_cluster::explanation::{Explanation, FailedRemove, HotKey};
+use groupcache_cluster::explanation::{AuditReport, Explanation, FailedRemove, HotKey};
 use groupcache_cluster::hit::without_metadata;
 use groupcache_cluster::key_list::KeyList;
 use groupcache_cluster::leases::Leases;
@@ -696,6 +696,12 @@ impl Group {
     #[must_use]
     pub fn last_failed_remove(&self) -> Option<FailedRemove> {
         either!(&self.kind, group => group.last_failed_remove())
+    }
+
+    /// What the audit has found on this node; `None` if the group has none. See [`Policies::audit_percent`].
+    #[must_use]
+    pub fn audit_report(&self) -> Option<AuditReport> {
+        groupcache_read_through::audit_report(self.kind.read_through()?)
     }
 
     #[deprecated(note = "renamed to `is_key_value`")]

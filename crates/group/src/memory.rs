@@ -131,7 +131,7 @@ fn caches_of(group: &Group) -> Arc<Caches> {
 
 fn table_bytes(group: &Group) -> usize {
     let tables = match &group.kind {
-        Kind::ReadThrough(group) => GroupTables(group).measure(),
+        Kind::ReadThrough(group) => GroupTables(group).shrink_and_measure(),
         Kind::KeyValue(group) => group.table_bytes(),
     };
     GROUP_BYTES + tables + caches_of(group).memory().spare as usize

@@ -38,6 +38,7 @@ use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
+use crate::audit_schedule;
 use crate::flight::Flights;
 use crate::flight_outcome::FlightOutcome;
 use crate::generation::{Generation, Generations, PurgeEffect, PurgeState};
@@ -53,6 +54,7 @@ use crate::previous_rings::{PREVIOUS_RING_LIFETIME, PreviousRings};
 use crate::recorder::Recorder;
 use crate::replica_set::ReplicaSet;
 use crate::state::{CacheKind, GroupState, LookupTime};
+use crate::suspects::Suspects;
 use crate::sync::Mutex;
 use crate::tombstones::{Tombstone, Tombstones};
 use crate::ttl::Ttls;
@@ -120,6 +122,7 @@ pub(crate) struct LocalCache {
     pub(crate) marks: Marks,
     pub(crate) withdrawals: Withdrawals,
     pub(crate) grant_policy: GrantPolicy,
+    pub(crate) suspects: Suspects,
     freed: FreedEntries,
     pub(crate) peers: Arc<dyn Peers>,
     pub(crate) leases: Arc<Leases>,
@@ -176,6 +179,7 @@ impl LocalCache {
             marks: Marks::new(scale),
             withdrawals: Withdrawals::new(scale),
             grant_policy: GrantPolicy::default(),
+            suspects: Suspects::new(scale),
             freed: FreedEntries::default(),
             peers,
             leases,
@@ -591,6 +595,9 @@ impl LocalCache {
         };
         let prepared = match asked {
             Asked::Granted(_, end) if !is_off(Rule::EndGrants) => prepared.usable_until(end),
+            _ if kind == CacheKind::Main => {
+                audit_schedule::schedule(prepared, &state, &self.suspects, key, hash, entry)
+            }
             _ => prepared,
         };
         let bytes = prepared.stored_bytes();

@@ -15,13 +15,14 @@ use groupcache_memory::connection_budget::Charge;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
+use crate::audit::Audit;
 use crate::cache::LocalCache;
 use crate::fetch::Fetches;
 use crate::fetch::context::FetchContext;
 use crate::flight::{WaitError, Waiter};
 use crate::flight_outcome::FlightOutcome;
 use crate::load::Loads;
-use crate::miss::{PerKey, answer_in_place_of_error, answer_rejected, is_outdated, key_requests};
+use crate::miss::{PerKey, answer_in_place_of_error, is_outdated, key_requests};
 use crate::owners::{Forwarding, is_mine};
 use crate::recorder::{GetResult, count_for_answer, count_for_result};
 use crate::refresh::Refreshes;
@@ -47,8 +48,8 @@ pub(crate) struct Gets {
 }
 
 impl Gets {
-    pub(crate) fn new(cache: Arc<LocalCache>) -> Self {
-        let loads = Loads::new(cache.clone());
+    pub(crate) fn new(cache: Arc<LocalCache>, audit: Audit) -> Self {
+        let loads = Loads::new(cache.clone(), audit);
         let fetches = Fetches::new(cache.clone(), loads.clone());
         let refreshes = Refreshes::new(cache.clone(), loads.clone(), fetches.clone());
         Gets { cache, loads, fetches, refreshes, forwarding: Forwarding::Never }
@@ -207,8 +208,13 @@ impl Gets {
         }
     }
 
+    /// Answers a Get for which no flight could start.
     fn reject(&self, key: &Key, origin: Origin, error: GetError) -> (GetResult, Count) {
-        with_count(answer_rejected(&self.cache, key, origin, error))
+        let result = self.stale_or(error.into(), key, origin);
+        if result.is_ok() {
+            self.cache.count(Count::StaleOnError);
+        }
+        with_count(result)
     }
 
     /// The result of a failed flight. What the source has said about the key itself is never replaced.

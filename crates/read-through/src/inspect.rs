@@ -78,6 +78,7 @@ pub(crate) fn explain(cache: &LocalCache, key: &Key) -> Explanation {
     // A fetch that has fallen back to a load waits for it, and must not count again.
     explanation.waiting = flights.into_iter().flatten().max().unwrap_or_default();
     explanation.not_cached = not_cached;
+    explanation.missed_remove = cache.suspects.missed_at(hash);
     explanation
 }
 

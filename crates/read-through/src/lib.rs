@@ -6,6 +6,7 @@
 //!
 //! * `many`, `get`: the steps of a GetMany and of a Get, in order. Start reading at `get`.
 //! * `refresh`, `fetch`, `load`, `peek`: where an entry comes from. `miss`: starts and ends their flights.
+//! * `audit`: compares loaded values with cached ones, to find missed Removes. `audit_report`: its findings.
 //! * `set`, `remove`: coordinate an invalidation. `purge`: its step on each node. `sweep`: frees hidden entries.
 //! * `handoff`, `handoff_source`: move entries after a ring change. `inspect`: diagnostics.
 //! * `tables`: measures and trims what a group takes beside its entries.
@@ -13,6 +14,7 @@
 //! * `ttl_change`, `ttl`: apply a shorter TTL to existing entries. `steps`: splits up background work.
 //! * `loan`: whether a client may keep an answer.
 //! * `cache`: this node's entries. `predictor`: their hit ratio at other sizes. `insert_meter`: how fast they grow.
+//! * `audit_schedule`: when an entry is audited. `suspects`, `fingerprint`: what the audit remembers.
 //! * `lending`: the leases and copies of clients.
 //! * `state`: its view and settings. `recorder`: counters and activity.
 //! * `replica_set`: the nodes that a direct write reaches. `marks`: the keys that other nodes may have, too.
@@ -21,8 +23,12 @@
 //! * `tombstones`: the same check for purges of tags and prefixes.
 //! * `sync`: locks and tasks that a model checker can replace.
 
+mod audit;
+mod audit_report;
+mod audit_schedule;
 mod cache;
 mod fetch;
+mod fingerprint;
 pub mod flight;
 mod flight_outcome;
 pub mod generation;
@@ -55,6 +61,7 @@ mod set;
 mod stale;
 mod state;
 mod steps;
+mod suspects;
 mod sweep;
 mod sync;
 mod tables;
@@ -63,6 +70,7 @@ mod ttl;
 mod ttl_change;
 mod withdrawals;
 
+pub use audit_report::audit_report;
 pub use generation::TooManyChanges;
 pub use handoff::throttle::Throttle;
 pub use handoff_source::{leading_items, most_recently_used};

@@ -22,6 +22,7 @@ use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::task::coop::unconstrained;
 use tokio::time::{Instant, timeout_at};
 
+use crate::audit::{Audit, AuditedLoad};
 use crate::cache::{Asked, LocalCache};
 use crate::flight::{FlightLeader, JoinPolicy, spawn_flights, start_span, while_active};
 use crate::flight_outcome::FlightOutcome;
@@ -90,12 +91,13 @@ impl LoadConditions {
 pub(crate) struct Loads {
     cache: Arc<LocalCache>,
     peeks: Peeks,
+    audit: Audit,
     oversize_warning: Once,
 }
 
 impl Loads {
-    pub(crate) fn new(cache: Arc<LocalCache>) -> Arc<Self> {
-        Arc::new(Loads { peeks: Peeks::new(cache.clone()), cache, oversize_warning: Once::new() })
+    pub(crate) fn new(cache: Arc<LocalCache>, audit: Audit) -> Arc<Self> {
+        Arc::new(Loads { peeks: Peeks::new(cache.clone()), cache, audit, oversize_warning: Once::new() })
     }
 
     /// Joins or starts the key's load. A load started without a lease can be joined only until it is sent (K3).
@@ -374,6 +376,11 @@ impl Loads {
         let PurgeState { in_lag, checkpoint, generation, .. } = conditions.purge_state;
         let in_lag =
             in_lag || self.cache.tombstone_of(key, &entry).is_in_lag(checkpoint.at, settings.source_lag);
+        // A result with a TTL of 0 may be a client's marker instead of the source's value.
+        if !in_lag && !entry.is_expired(now) {
+            let LoadConditions { sent_at, purge_state, .. } = *conditions;
+            self.audit.examine(&AuditedLoad { key, hash, item: &entry, sent_at, purge_state });
+        }
         let mut is_retained = false;
         let not_kept = if !rules::may_keep_started(conditions.serves) {
             Some(NotCached::NotServing)

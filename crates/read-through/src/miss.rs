@@ -19,7 +19,6 @@ use crate::cache::{LocalCache, MAX_FLIGHTS};
 use crate::flight::{FlightLeader, Flights, JoinPolicy, LateJoin, TooManyFlights, Waiter};
 use crate::flight_outcome::FlightOutcome;
 use crate::generation::PurgeState;
-use crate::recorder::GetResult;
 use crate::stale::FoundEntry;
 
 /// The retry delay for callers that were rejected because of too many flights.
@@ -174,13 +173,6 @@ pub(crate) fn no_memory(cache: &LocalCache, keys: usize) -> GetError {
     let message =
         format!("group {}: no memory is free for {keys} more missing keys at this node", cache.name);
     GetError::Load(LoadError::Overloaded { message: message.into(), retry_after: RETRY_AFTER })
-}
-
-/// Answers a Get for which no flight could start: with a stale entry if that is allowed, else with the error.
-pub(crate) fn answer_rejected(cache: &LocalCache, key: &Key, origin: Origin, error: GetError) -> GetResult {
-    let answer = answer_in_place_of_error(cache, key, origin).ok_or(error)?;
-    cache.count(Count::StaleOnError);
-    Ok(answer)
 }
 
 /// The key's entry, if the settings and the source allow it in place of an error. Each Get looks it up when it is about

@@ -32,6 +32,7 @@ use groupcache_store::scale::Scale;
 use groupcache_store::value::{IntoKey, Key};
 use tokio::time::Instant;
 
+use crate::audit::Audit;
 use crate::cache::LocalCache;
 use crate::get::Gets;
 use crate::handoff::Handoff;
@@ -79,9 +80,10 @@ impl ReadThrough {
     ) -> Arc<Self> {
         let cache = LocalCache::new(settings, loader, peers, leases, scale, memory);
         connect_getters(&cache);
+        let removes = Removes::new(cache.clone());
         Arc::new(ReadThrough {
-            gets: Gets::new(cache.clone()),
-            removes: Removes::new(cache.clone()),
+            gets: Gets::new(cache.clone(), Audit::new(cache.clone(), removes.clone())),
+            removes,
             handoff: Handoff::new(cache.clone()),
             source: HandoffSource::new(cache.clone()),
             cache,

@@ -4,6 +4,8 @@
 //! generation check, and Gets may join it. A refresh from the owner is a separate fetch without fallback: a node never
 //! calls the loader to refresh a key that it does not own, even if the owner is gone.
 //!
+//! An audit is an early refresh that no Get needs. So it waits while the source is busy, and is not repeated if it fails.
+//!
 //! The owner sees no hits on a zone copy. So a copy that is due is fetched again: the first fetch starts the owner's
 //! early refresh, and a later one brings the result.
 
@@ -18,6 +20,7 @@ use groupcache_store::value::Key;
 use tokio::sync::Semaphore;
 use tokio::time::Instant;
 
+use crate::audit_schedule;
 use crate::cache::LocalCache;
 use crate::fetch::Fetches;
 use crate::fetch::context::{FETCH_MARGIN, FetchContext};
@@ -124,6 +127,12 @@ impl Refreshes {
         if !self.cache.state.load().cache_of(found).claim_refresh_of(&found.entry, time, now) {
             return;
         }
+        let audit_ahead =
+            if mine { audit_schedule::time_ahead(&self.cache.state.load(), found, now) } else { None };
+        if audit_ahead.is_some() && !self.has_room_for_audit() {
+            self.postpone_refresh(found, SOURCE_RETRY_PAUSE, now);
+            return;
+        }
         let Ok(permit) = self.permits.clone().try_acquire_owned() else {
             self.cache.count(Count::LoadsShed);
             self.postpone_refresh(found, SOURCE_RETRY_PAUSE, now);
@@ -143,6 +152,7 @@ impl Refreshes {
         let refreshes = self.clone();
         let key = key.clone();
         let found = found.clone();
+        let started = now;
         tokio::spawn(async move {
             let result = waiter.wait(deadline).await;
             let failed = match &result {
@@ -155,10 +165,21 @@ impl Refreshes {
                 refreshes.cache.count(Count::RefreshFailures);
             }
             let now = refreshes.cache.leases.clock().now();
-            refreshes.postpone_refresh(&found, pause, now);
+            // Callers decline for reasons of their own, so the next one may still run the audit.
+            let is_declined = matches!(result, Ok(FlightOutcome::NoGetter));
+            match audit_ahead {
+                Some(ahead) if !is_declined => refreshes.postpone_refresh(&found, ahead, started),
+                _ => refreshes.postpone_refresh(&found, pause, now),
+            }
             refreshes.postpone_zone_refresh(&key, now);
             drop(permit);
         });
+    }
+
+    /// True if an audit leaves half of the capacity to ordinary loads and refreshes.
+    fn has_room_for_audit(&self) -> bool {
+        self.permits.available_permits() > MAX_REFRESHES / 2
+            && self.cache.load_flights.running() < self.cache.state.load().loader.capacity().div_ceil(2)
     }
 
     /// Lets the next refresh of the entry start only after a pause.

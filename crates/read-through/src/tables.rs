@@ -5,6 +5,8 @@
 
 use std::time::Duration;
 
+use groupcache_cluster::stats::Count;
+
 use crate::history::MAX_VIEW_AGE;
 use crate::read_through::ReadThrough;
 
@@ -13,9 +15,9 @@ use crate::read_through::ReadThrough;
 pub struct GroupTables<'a>(pub &'a ReadThrough);
 
 impl GroupTables<'_> {
-    /// The bytes of the tables that hold no charge of their own.
+    /// Shrinks the tables of flights, and returns the bytes of the tables that hold no charge of their own.
     #[must_use]
-    pub fn measure(self) -> usize {
+    pub fn shrink_and_measure(self) -> usize {
         let cache = &self.0.gets.cache;
         cache.generations.fixed_bytes()
             + cache.load_flights.shrink()
@@ -25,6 +27,7 @@ impl GroupTables<'_> {
             + cache.marks.bytes()
             + cache.withdrawals.bytes()
             + cache.grant_policy.bytes()
+            + cache.suspects.bytes()
             + cache.predictor.bytes()
             + cache.recorder.activity.bytes()
             + cache.recorder.counters.bytes()
@@ -35,6 +38,8 @@ impl GroupTables<'_> {
     pub fn trim(self) {
         let cache = &self.0.gets.cache;
         let settings = cache.settings();
+        let given_up = cache.suspects.trim(cache.leases.clock().now());
+        cache.count_many(Count::AuditInconclusive, given_up as u64);
         let for_views = if cache.memory.tables.is_low() { Duration::ZERO } else { MAX_VIEW_AGE };
         let age = settings.load_timeout.saturating_add(for_views);
         let Some(ended_by) = cache.leases.clock().now().checked_sub(age) else { return };

@@ -120,6 +120,11 @@ const WAS_KEY_VALUE: &str = "(has(oldSelf.loader) ? oldSelf.loader == 'None' : o
         "message": "earlyRefreshPercent must be set together with ttlSeconds: a value that does not expire is never refreshed",
         "fieldPath": ".earlyRefreshPercent",
     },
+    {
+        "rule": format!("!has(self.auditPercent) || self.auditPercent == 0 || (has(self.ttlSeconds) && !{IS_KEY_VALUE})"),
+        "message": "auditPercent must be set only in a read-through group with ttlSeconds: an audit reloads a value within its TTL",
+        "fieldPath": ".auditPercent",
+    },
 ]))]
 pub struct Group {
     /// Name by which clients address the group: 1 to 63 letters, digits, `.`, `_` and `-`.
@@ -181,6 +186,14 @@ pub struct Group {
     #[serde(default)]
     #[schemars(range(min = 0, max = MAX_EARLY_REFRESH_PERCENT))]
     pub early_refresh_percent: i32,
+
+    /// Percentage of entries that are loaded again early and compared, to find values that have changed without a
+    /// Remove. Each adds one or two loads. A cached function in Python, Node.js or Spring runs in a caller, who waits;
+    /// Node.js and Spring clients of 0.6 also pass its error on. Requires `ttlSeconds`. Defaults to 0, which disables
+    /// the audit.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    #[schemars(range(min = 0, max = 100))]
+    pub audit_percent: Option<i32>,
 
     /// Maximum replication lag of the data source, in seconds. For this long after a Remove or a node's start, loaded
     /// values are returned but not cached. Set it if the loader reads from read replicas. Defaults to 0.
@@ -405,6 +418,11 @@ impl Group {
         });
         errors.require(!self.has_zone_copies() || (self.mode == Mode::Owned && !self.is_key_value()), || {
             format!("{path}.zoneCopies may be Enabled only in an Owned read-through group")
+        });
+        let audit_percent = self.audit_percent.unwrap_or_default();
+        errors.require_range(path, "auditPercent", audit_percent, (0, 100));
+        errors.require(audit_percent == 0 || (self.ttl_seconds.is_some() && !self.is_key_value()), || {
+            format!("{path}.auditPercent must be set only in a read-through group with ttlSeconds")
         });
         if let Some(timeout) = self.load_timeout_milliseconds {
             errors.require(self.is_loaded_by_callers(), || {

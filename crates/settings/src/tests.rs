@@ -57,7 +57,7 @@ fn every_error_is_reported() {
 loaders: [{ name: a, http: { url: 'http://a/{key}' }, grpc: { target: 'a:1' } }, { name: Bad_Name }, { name: a, http: { url: 'ftp://x/{key}' } }]
 groups:
 - { name: users, maxBytes: 64Mi, loaderName: c, aliases: [names], hotCachePercent: 51, sourceLagSeconds: 301 }
-- { name: names, maxBytes: 0, maxKeyBytes: 8193, earlyRefreshPercent: -1 }
+- { name: names, maxBytes: 0, maxKeyBytes: 8193, earlyRefreshPercent: -1, auditPercent: 101 }
 - { name: a b, loaderName: a, maxBytes: 64Mi, maxValueBytes: 9Mi, aliases: [''] }
 ",
         &[
@@ -73,6 +73,8 @@ groups:
             "groups[names].maxValueBytes must not be greater",
             "groups[names].maxKeyBytes is 8193; it must be 1 to 8192",
             "groups[names].earlyRefreshPercent is -1",
+            "groups[names].auditPercent is 101; it must be 0 to 100",
+            "groups[names].auditPercent must be set only in a read-through group with ttlSeconds",
             "groups[names].loaderName must be set: there are 3 loaders",
             "groups[\"a b\"].name must be 1 to 63",
             "groups[\"a b\"].maxValueBytes is 9Mi; it must be at most 8388608",

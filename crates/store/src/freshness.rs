@@ -72,6 +72,14 @@ impl Freshness {
         self.stale = ENDS_EARLY;
     }
 
+    /// Makes the first use after this time refresh the entry, unless an earlier one does.
+    pub(crate) fn refresh_by(&mut self, time: Timestamp) {
+        if self.expires != Timestamp::NEVER && !self.ends_early() {
+            let rounded_up = time.units_since(self.expires, REFRESH_UNIT).saturating_add(1);
+            self.next_refresh = self.next_refresh.min(rounded_up);
+        }
+    }
+
     pub(crate) fn ends_early(&self) -> bool {
         self.stale == ENDS_EARLY
     }

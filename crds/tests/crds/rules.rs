@@ -95,6 +95,10 @@ fn invalid_objects_are_rejected_with_the_field_and_the_rule() {
             "earlyRefreshPercent must be set together with ttlSeconds",
         ),
         (
+            &[("/spec/groups/0/auditPercent", json!(1))],
+            "auditPercent must be set only in a read-through group with ttlSeconds",
+        ),
+        (
             &[("/spec/groups/0/loaderName", json!("nobody"))],
             "groups[].loaderName must name an entry of loaders",
         ),

@@ -118,6 +118,37 @@ pub struct GroupStatus {
     /// The time that compressing, decompressing and training have taken, in microseconds.
     #[prost(uint64, tag = "17")]
     pub compression_micros: u64,
+    /// Absent unless it has an auditPercent.
+    #[prost(message, optional, tag = "18")]
+    pub audit: ::core::option::Option<AuditStatus>,
+}
+/// AuditStatus is what the audit of a group has found at one node.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct AuditStatus {
+    /// The entries that it has compared with the source.
+    #[prost(uint64, tag = "1")]
+    pub comparisons: u64,
+    /// Those that had changed without a Remove.
+    #[prost(uint64, tag = "2")]
+    pub missed: u64,
+    /// Those whose loads differ from each other, so that a missed Remove cannot be told.
+    #[prost(uint64, tag = "3")]
+    pub unstable: u64,
+    /// The last 16 keys whose Remove was missed, the newest first.
+    #[prost(message, repeated, tag = "4")]
+    pub missed_removes: ::prost::alloc::vec::Vec<MissedRemove>,
+}
+/// MissedRemove is a key whose value has changed at the source without a Remove.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct MissedRemove {
+    /// Milliseconds since the audit found that.
+    #[prost(uint64, tag = "1")]
+    pub age_ms: u64,
+    #[prost(bytes = "bytes", tag = "2")]
+    pub key: ::prost::bytes::Bytes,
+    /// True if `key` is truncated to 1,024 bytes.
+    #[prost(bool, tag = "3")]
+    pub is_cut: bool,
 }
 /// FeedStatus is the state of a change feed at one node.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
@@ -255,6 +286,12 @@ pub struct ExplainResponse {
     /// In a read-through group, the nodes that every write of the key reaches. Empty from older nodes.
     #[prost(string, repeated, tag = "10")]
     pub replicas: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// Milliseconds since the audit last found that the key had changed without a Remove. Absent: that is not on record.
+    #[prost(uint64, optional, tag = "11")]
+    pub missed_remove_age_ms: ::core::option::Option<u64>,
+    /// The entries of the group that the audit has compared on this node. Absent: the group has no auditPercent.
+    #[prost(uint64, optional, tag = "12")]
+    pub audit_comparisons: ::core::option::Option<u64>,
 }
 /// LastRequest is a GET that was sent to an HTTP loader.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

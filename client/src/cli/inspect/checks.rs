@@ -10,7 +10,7 @@ use crate::cli::check_list::Check;
 use crate::cli::check_list::Verdict::{Failed, Warning};
 use crate::cli::inspect::responses::NodeResponses;
 use crate::cli::inspect::stats::totals;
-use crate::cli::inspect::{voters, writes};
+use crate::cli::inspect::{audit, voters, writes};
 use crate::cli::screen::{millis, size, time};
 
 /// Failed Removes older than this are not reported.
@@ -64,6 +64,7 @@ pub(super) fn of(nodes: &NodeResponses<StatusResponse>) -> Vec<Check> {
     checks.extend(voters::checks(&nodes.answers));
     checks.extend(writes::check(&nodes.answers));
     checks.extend(of_groups(&nodes.answers));
+    checks.extend(audit::checks(&nodes.answers));
     checks.extend(of_queries(&nodes.answers));
     checks.extend(of_feeds(&nodes.answers));
     checks

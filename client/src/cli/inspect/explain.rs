@@ -10,6 +10,7 @@ use serde_json::{Value, json};
 use tonic::codegen::http::StatusCode;
 
 use crate::cli::fanout::Fanout;
+use crate::cli::inspect::audit;
 use crate::cli::inspect::responses::{NodeResponses, service};
 use crate::cli::output::{Outcome, Output, bytes_field};
 use crate::cli::screen::{Screen, millis, size, time};
@@ -98,6 +99,9 @@ pub(super) async fn explain(
     if let Some(request) = loading_node.and_then(|node| node.last_request.as_ref()) {
         screen.item("Request:    ", &format!("GET {}", request.url));
         screen.item("Response:   ", &describe_response(request));
+    }
+    if let Some(audit) = audit::describe_key(&nodes.answers) {
+        screen.item("Audit:      ", &audit);
     }
     screen.space();
     screen.table(["NODE", "COPY", ">AGE", ">TTL", ">WAITING", ">SIZE"], nodes.answers.iter().map(node_row));
@@ -198,6 +202,7 @@ fn node_json(node: &ExplainResponse) -> Value {
         "last_load": last_load,
         "last_request": node.last_request.as_ref().map(|request| json!({ "url": request.url, "status": request.status })),
         "waiting": node.waiting,
+        "missed_remove_age_ms": node.missed_remove_age_ms,
         "reason": node.not_cached.as_ref().map(reason_json),
     })
 }

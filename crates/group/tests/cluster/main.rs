@@ -5,6 +5,8 @@
 #![allow(clippy::unwrap_used, reason = "a test should stop at the first unexpected result")]
 
 mod abandoned;
+mod audit;
+mod audit_under_load;
 mod batches;
 mod callers;
 mod direct;

@@ -70,6 +70,10 @@ pub(crate) struct Source {
     started: watch::Sender<usize>,
     /// Whether every load takes a random time.
     pub(crate) random_delays: AtomicBool,
+    /// Whether the value of a single load has its key as its tag.
+    pub(crate) tags_with_key: AtomicBool,
+    pub(crate) capacity: AtomicUsize,
+    pub(crate) has_late_feed: AtomicBool,
 }
 
 impl Default for Source {
@@ -91,6 +95,9 @@ impl Default for Source {
             hold_answers: watch::Sender::new(false),
             started: watch::Sender::new(0),
             random_delays: AtomicBool::new(false),
+            tags_with_key: AtomicBool::new(false),
+            capacity: AtomicUsize::new(usize::MAX),
+            has_late_feed: AtomicBool::new(false),
         }
     }
 }
@@ -203,6 +210,14 @@ impl Loader for Source {
         "source"
     }
 
+    fn capacity(&self) -> usize {
+        self.capacity.load(Ordering::Relaxed)
+    }
+
+    fn has_late_feed(&self) -> bool {
+        self.has_late_feed.load(Ordering::Relaxed)
+    }
+
     fn admit<'a>(&'a self, _: &'a LoadRequest) -> BoxFuture<'a, Result<Admission, LoadError>> {
         Box::pin(async {
             self.hold_admission.subscribe().wait_for(|hold| !hold).await.unwrap();
@@ -226,7 +241,11 @@ impl Loader for Source {
     ) -> BoxFuture<'_, Result<SourceAnswer, SourceError>> {
         Box::pin(async move {
             self.conditional_loads.fetch_add(cached.has_validators().into(), Ordering::SeqCst);
-            let answer = self.describe(self.load(request).await)?;
+            let key = request.key.clone();
+            let mut answer = self.describe(self.load(request).await)?;
+            if self.tags_with_key.load(Ordering::Relaxed) {
+                answer.metadata.set_source_tags([key.as_bytes()]);
+            }
             let is_unchanged = cached.has_validators() && cached.etag() == answer.metadata.etag();
             Ok(if is_unchanged { SourceAnswer::not_modified(answer.ttl, answer.metadata) } else { answer })
         })

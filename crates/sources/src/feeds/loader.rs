@@ -48,6 +48,14 @@ impl Loader for TtlCappingLoader {
         self.loader.as_any()
     }
 
+    fn capacity(&self) -> usize {
+        self.loader.capacity()
+    }
+
+    fn has_late_feed(&self) -> bool {
+        !self.feeds.iter().all(|feed| feed.state.is_caught_up())
+    }
+
     fn admit<'a>(&'a self, request: &'a LoadRequest) -> BoxFuture<'a, Result<Admission, LoadError>> {
         self.loader.admit(request)
     }

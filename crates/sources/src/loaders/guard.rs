@@ -497,6 +497,10 @@ impl Loader for Guard {
         self.source.name()
     }
 
+    fn capacity(&self) -> usize {
+        if self.is_paused() || matches!(self.health(), Health::Fails(..)) { 0 } else { self.permits.limit() }
+    }
+
     fn admit<'a>(&'a self, request: &'a LoadRequest) -> BoxFuture<'a, Result<Admission, LoadError>> {
         Box::pin(async { self.enqueue(&request.key, &|| request.deadline, &|| 1).await })
     }

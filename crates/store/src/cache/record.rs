@@ -398,6 +398,13 @@ impl<'a> PreparedEntry<'a> {
         self
     }
 
+    /// Makes the first use after this time refresh the entry, unless an earlier one does, or the entry never expires.
+    #[must_use]
+    pub fn refreshed_by(mut self, time: Timestamp) -> Self {
+        self.freshness.refresh_by(time);
+        self
+    }
+
     /// Charges the entry with these bytes instead of its own, so that a simulation need not store values.
     #[must_use]
     pub fn with_charge(self, bytes: u64) -> Self {

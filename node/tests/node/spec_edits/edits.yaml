@@ -56,6 +56,7 @@ edits:
   groups[].staleIfErrorSeconds: { to: 30 }
   groups[].staleWhileRevalidateSeconds: { to: 30 }
   groups[].earlyRefreshPercent: { to: 10 }
+  groups[].auditPercent: { to: 10 }
   groups[].sourceLagSeconds: { to: 1 }
   groups[].abandonedLoads: { to: Cancel }
   groups[].onQuorumLoss: { to: ServeStale }

@@ -1,0 +1,182 @@
+//! The audit: finds values that have changed at the source without a Remove. See `docs/design/audit.md`.
+//!
+//! 1. The owner refreshes a sample of its entries early (`audit_schedule`), and compares the result with the entry.
+//! 2. If they differ, the key is a suspect for a grace period, in which its Remove may still arrive.
+//! 3. The first load after that gives the verdict.
+
+use std::sync::Arc;
+use std::time::Duration;
+
+use groupcache_cluster::answer::Origin;
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::stats::Count;
+use groupcache_store::metadata::{Item, Metadata};
+use groupcache_store::value::Key;
+use tokio::time::Instant;
+
+use crate::audit_schedule::sample;
+use crate::cache::LocalCache;
+use crate::fingerprint::Fingerprint;
+use crate::generation::PurgeState;
+use crate::owners::is_mine;
+use crate::remove::Removes;
+use crate::state::GroupState;
+use crate::suspects::Suspect;
+
+/// How long after a change its Remove may arrive, beside the source's lag.
+const GRACE_PERIOD: Duration = Duration::from_secs(30);
+
+/// The timeout for the Remove of a missed key: enough to fence a node.
+const REMOVE_TIMEOUT: Duration = Duration::from_secs(10);
+
+/// The result of a load, and the state when the load was sent.
+pub(crate) struct AuditedLoad<'a> {
+    pub(crate) key: &'a Key,
+    pub(crate) hash: u64,
+    pub(crate) item: &'a Item,
+    pub(crate) sent_at: Instant,
+    pub(crate) purge_state: PurgeState,
+}
+
+/// What a difference turns out to be.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Verdict {
+    /// A purge came within the grace period, or one that is no longer on record may have.
+    Removed,
+    /// The source has kept the new value, and no purge came.
+    Missed,
+    /// The value has changed again, as one with a timestamp does.
+    Unstable,
+    /// This node cannot tell.
+    Inconclusive,
+}
+
+/// Compares the results of a group's loads.
+pub(crate) struct Audit {
+    cache: Arc<LocalCache>,
+    removes: Arc<Removes>,
+}
+
+impl Audit {
+    pub(crate) fn new(cache: Arc<LocalCache>, removes: Arc<Removes>) -> Self {
+        Audit { cache, removes }
+    }
+
+    /// Examines a result before it replaces the cached entry.
+    pub(crate) fn examine(&self, load: &AuditedLoad<'_>) {
+        let state = self.cache.state.load();
+        let now = self.cache.leases.clock().now();
+        // Without a lease, this node may have missed a Remove that was sent.
+        if state.policies.audit_percent == 0
+            || !state.may_serve_to(Origin::Peer, now)
+            || !state.view().is_some_and(|view| is_mine(view, load.key))
+        {
+            return;
+        }
+        if let Some(suspect) = self.cache.suspects.get(load.hash) {
+            let Some(verdict) = self.judge(&state, &suspect, load, now) else { return };
+            if self.cache.suspects.remove(load.hash) {
+                self.record(verdict, load, now);
+            }
+            // Otherwise a value with a timestamp would be a suspect for ever.
+            if matches!(verdict, Verdict::Missed | Verdict::Unstable) {
+                return;
+            }
+        }
+        self.compare(&state, load, now);
+    }
+
+    /// Compares the result with the cached entry, if that is a sample.
+    fn compare(&self, state: &GroupState, load: &AuditedLoad<'_>, now: Instant) {
+        let main = &state.caches.main;
+        let Some(summary) = main.describe(load.key.as_bytes(), now) else { return };
+        if sample(state, load.hash, summary.freshness.loaded().instant()).is_none() {
+            return;
+        }
+        let Some(old) = main.find(load.key.as_bytes(), now) else { return };
+        let old = old.item();
+        if old.loaded > load.sent_at
+            || load.item.source_version.is_some_and(|new| Some(new) < old.source_version)
+        {
+            return;
+        }
+        if old.outcome == load.item.outcome {
+            self.cache.count(Count::AuditComparisons);
+            self.cache.count(Count::AuditSame);
+            return;
+        }
+        let old_value = Fingerprint::of(&old, &self.cache.hasher);
+        let new_value = Fingerprint::of(load.item, &self.cache.hasher);
+        if !old_value.is_comparable_with(new_value) {
+            return;
+        }
+        self.cache.count(Count::AuditComparisons);
+        if old_value == new_value {
+            return self.record(Verdict::Unstable, load, now);
+        }
+        let suspect = Suspect {
+            sent_at: load.sent_at,
+            purge_state: load.purge_state,
+            due: after(now, GRACE_PERIOD + state.settings.source_lag),
+            // A copy, because the original may share its buffer with a large value.
+            old_metadata: Metadata::from_encoded(old.metadata.encoded().to_vec().into()),
+            new_value,
+        };
+        if !self.cache.suspects.insert(load.hash, suspect) {
+            self.record(Verdict::Inconclusive, load, now);
+        }
+    }
+
+    /// The verdict that this load allows; `None` while the grace period lasts.
+    fn judge(
+        &self,
+        state: &GroupState,
+        suspect: &Suspect,
+        load: &AuditedLoad<'_>,
+        now: Instant,
+    ) -> Option<Verdict> {
+        // The key may have had another owner meanwhile, whose Remove has skipped this node.
+        if state.since >= suspect.sent_at {
+            return Some(Verdict::Inconclusive);
+        }
+        let by_key = self.cache.generations.purge_state(load.hash, now).last_purge;
+        let by_tag = self.cache.tombstones.matching(load.key.as_bytes(), suspect.old_metadata.stored_tags());
+        if by_key > suspect.purge_state.generation || by_tag.is_after(suspect.purge_state.checkpoint.at) {
+            return Some(Verdict::Removed);
+        }
+        if load.sent_at < suspect.due {
+            return None;
+        }
+        let value = Fingerprint::of(load.item, &self.cache.hasher);
+        if state.loader.has_late_feed() || !value.is_comparable_with(suspect.new_value) {
+            Some(Verdict::Inconclusive)
+        } else if value == suspect.new_value {
+            Some(Verdict::Missed)
+        } else {
+            Some(Verdict::Unstable)
+        }
+    }
+
+    fn record(&self, verdict: Verdict, load: &AuditedLoad<'_>, now: Instant) {
+        match verdict {
+            Verdict::Removed => self.cache.count(Count::AuditRemoved),
+            Verdict::Unstable => self.cache.count(Count::AuditUnstable),
+            Verdict::Inconclusive => self.cache.count(Count::AuditInconclusive),
+            Verdict::Missed => {
+                self.cache.suspects.note_missed(load.key, load.hash, now);
+                self.cache.count(Count::AuditMissed);
+                self.remove_everywhere(load.key.compact());
+            }
+        }
+    }
+
+    /// Other nodes and clients may still have the old value.
+    fn remove_everywhere(&self, key: Key) {
+        let removes = self.removes.clone();
+        tokio::spawn(async move {
+            // Version 0 keeps the source version that the key's last Remove has stated. A failure is counted and
+            // repeated like that of any Remove.
+            let _ = removes.remove_keys(vec![key], Some(0), after(Instant::now(), REMOVE_TIMEOUT)).await;
+        });
+    }
+}
