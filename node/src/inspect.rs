@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_group::direct::DirectWrites;
-use groupcache_group::explanation::HotKey;
+use groupcache_group::explanation::{HotKey, MissedRemove};
 use groupcache_group::group::Group;
 use groupcache_group::stats::Stats;
 use groupcache_group::value::Key;
@@ -31,8 +31,8 @@ pub(crate) mod service;
 /// The number of hot keys reported for each of the three rates.
 const HOT_KEYS: usize = 32;
 
-/// The number of keys with a missed Remove reported for each group.
-const MISSED_REMOVES: usize = 16;
+/// The limit on the keys with a missed Remove of one group, so that the status of many groups fits into a message.
+const MISSED_KEY_BYTES: usize = 16 << 10;
 
 /// Reads the state of a node. Cheap to clone.
 #[derive(Clone)]
@@ -184,14 +184,19 @@ impl Inspector {
     }
 
     fn audit_status(&self, group: &Group, stats: &Stats) -> Option<wire::AuditStatus> {
-        let missed = group.audit_report()?.missed.into_iter().take(MISSED_REMOVES).map(|missed| {
-            wire::MissedRemove { age_ms: self.age_ms(missed.at), key: missed.key, is_cut: missed.is_cut }
-        });
+        let mut missed_removes = Vec::new();
+        let mut bytes = 0;
+        for MissedRemove { at, key, is_cut, .. } in group.audit_report()?.missed {
+            bytes += key.len();
+            if bytes > MISSED_KEY_BYTES {
+                break;
+            }
+            missed_removes.push(wire::MissedRemove { age_ms: self.age_ms(at), key, is_cut });
+        }
         Some(wire::AuditStatus {
             comparisons: stats.audit_comparisons,
-            missed: stats.audit_missed,
             unstable: stats.audit_unstable,
-            missed_removes: missed.collect(),
+            missed_removes,
         })
     }
 
@@ -235,6 +240,7 @@ impl Inspector {
             tags_unknown: known.metadata.has_unknown_tags(),
             waiting: known.waiting as u64,
             missed_remove_age_ms: known.missed_remove.map(|at| self.age_ms(at)),
+            next_audit_ms: known.next_audit.map(|at| millis(at.saturating_duration_since(self.calls.now()))),
             audit_comparisons: group.audit_report().map(|_| group.stats().audit_comparisons),
             not_cached: known.not_cached.map(|reason| wire::NotCached {
                 code: reason.code().to_owned(),

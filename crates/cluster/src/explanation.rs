@@ -51,6 +51,8 @@ pub struct Explanation {
     pub not_cached: Option<NotCached>,
     /// When the audit last found that the key had changed without a Remove, if that is still on record.
     pub missed_remove: Option<Instant>,
+    /// From when a Get on this node makes the audit compare the entry with the source, if that is planned.
+    pub next_audit: Option<Instant>,
 }
 
 /// A completed load.

@@ -4,6 +4,7 @@
 use std::time::Duration;
 
 use ahash::RandomState;
+use groupcache_cluster::answer::Origin;
 use groupcache_store::cache::PreparedEntry;
 use groupcache_store::timestamp::Timestamp;
 use groupcache_store::value::{Entry, Key};
@@ -17,6 +18,9 @@ use crate::suspects::Suspects;
 /// A younger entry is not audited: its Set may have come just before the commit at the source, whose old value the
 /// refresh would bring back.
 const MIN_AGE: Duration = Duration::from_secs(5);
+
+/// The times of refreshes are rounded, so one that is less early than this is an ordinary one.
+const MIN_TIME_AHEAD: Duration = Duration::from_millis(10);
 
 /// The hash of a key is random already, so this needs no secret seeds.
 const MIXER: RandomState = RandomState::with_seeds(1, 2, 3, 4);
@@ -53,6 +57,15 @@ pub(crate) fn schedule<'a>(
     prepared.refreshed_by(Timestamp::of(now).after(earliest + (latest - earliest).mul_f64(random)))
 }
 
+/// From when a read starts an audit of the key's entry; `None` if none is planned.
+pub(crate) fn next_audit(state: &GroupState, key: &Key, now: Instant) -> Option<Instant> {
+    let found = state.find(key.as_bytes(), Origin::Peer, now)?;
+    let due = found.entry.freshness.plain_hits_end().unless_never()?.max(now);
+    let is_planned =
+        state.view().is_some_and(|view| is_mine(view, key)) && time_ahead(state, &found, due).is_some();
+    is_planned.then_some(due)
+}
+
 /// If only the audit wants the owner's entry refreshed now: the time until an ordinary refresh or load is due.
 pub(crate) fn time_ahead(state: &GroupState, found: &FoundEntry, now: Instant) -> Option<Duration> {
     if state.policies.audit_percent == 0 {
@@ -60,5 +73,5 @@ pub(crate) fn time_ahead(state: &GroupState, found: &FoundEntry, now: Instant) -
     }
     let left = found.time_left(now);
     let ttl = left + now.saturating_duration_since(found.entry.freshness.loaded().instant());
-    left.checked_sub(ttl / 100 * state.settings.early_refresh_percent).filter(|time| !time.is_zero())
+    left.checked_sub(ttl / 100 * state.settings.early_refresh_percent).filter(|time| *time > MIN_TIME_AHEAD)
 }

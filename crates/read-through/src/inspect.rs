@@ -8,6 +8,7 @@ use groupcache_cluster::view::{Place, View};
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
+use crate::audit_schedule::next_audit;
 use crate::cache::LocalCache;
 use crate::owners::is_mine;
 use crate::replica_set::Replication;
@@ -79,6 +80,7 @@ pub(crate) fn explain(cache: &LocalCache, key: &Key) -> Explanation {
     explanation.waiting = flights.into_iter().flatten().max().unwrap_or_default();
     explanation.not_cached = not_cached;
     explanation.missed_remove = cache.suspects.missed_at(hash);
+    explanation.next_audit = next_audit(&state, key, now);
     explanation
 }
 

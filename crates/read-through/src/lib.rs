@@ -11,7 +11,8 @@
 //! * `handoff`, `handoff_source`: move entries after a ring change. `inspect`: diagnostics.
 //! * `tables`: measures and trims what a group takes beside its entries.
 //! * `restrict`: drops the entries that direct writes would miss.
-//! * `ttl_change`, `ttl`: apply a shorter TTL to existing entries. `steps`: splits up background work.
+//! * `ttl_change`, `ttl`: apply a shorter TTL to existing entries. `audit_start`: the same for an audit.
+//! * `steps`: splits up background work.
 //! * `loan`: whether a client may keep an answer.
 //! * `cache`: this node's entries. `predictor`: their hit ratio at other sizes. `insert_meter`: how fast they grow.
 //! * `audit_schedule`: when an entry is audited. `suspects`, `fingerprint`: what the audit remembers.
@@ -26,6 +27,7 @@
 mod audit;
 mod audit_report;
 mod audit_schedule;
+mod audit_start;
 mod cache;
 mod fetch;
 mod fingerprint;

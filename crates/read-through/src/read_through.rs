@@ -49,7 +49,7 @@ use crate::refresh::may_serve_stale;
 use crate::remove::Removes;
 use crate::replica_set::{ReplicaSet, Replication};
 use crate::ttl::Ttls;
-use crate::{inspect, loan, many, peek, purge, restrict, set, ttl_change};
+use crate::{audit_start, inspect, loan, many, peek, purge, restrict, set, ttl_change};
 
 /// A read-through group on one node.
 pub struct ReadThrough {
@@ -247,9 +247,13 @@ impl ReadThrough {
         }
     }
 
-    /// Sets whether the group lends values, keeps zone copies and takes part in direct writes.
+    /// Sets whether the group lends values, keeps zone copies, takes part in direct writes and is audited.
     pub fn set_policies(&self, policies: Policies) {
+        let audits_more = policies.audit_percent > self.cache.state.load().policies.audit_percent;
         self.cache.set_policies(policies);
+        if audits_more {
+            audit_start::sample_cached_entries(self.cache.clone());
+        }
     }
 
     /// True if the group keeps a copy of each key in every zone that reads it.

@@ -4,7 +4,7 @@
 //! generation check, and Gets may join it. A refresh from the owner is a separate fetch without fallback: a node never
 //! calls the loader to refresh a key that it does not own, even if the owner is gone.
 //!
-//! An audit is an early refresh that no Get needs. So it waits while the source is busy, and is not repeated if it fails.
+//! An audit is an early refresh that no Get needs. So it waits while the source is busy, and a failure ends it.
 //!
 //! The owner sees no hits on a zone copy. So a copy that is due is fetched again: the first fetch starts the owner's
 //! early refresh, and a later one brings the result.

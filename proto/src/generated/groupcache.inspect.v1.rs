@@ -128,14 +128,11 @@ pub struct AuditStatus {
     /// The entries that it has compared with the source.
     #[prost(uint64, tag = "1")]
     pub comparisons: u64,
-    /// Those that had changed without a Remove.
-    #[prost(uint64, tag = "2")]
-    pub missed: u64,
     /// Those whose loads differ from each other, so that a missed Remove cannot be told.
-    #[prost(uint64, tag = "3")]
+    #[prost(uint64, tag = "2")]
     pub unstable: u64,
-    /// The last 16 keys whose Remove was missed, the newest first.
-    #[prost(message, repeated, tag = "4")]
+    /// The last keys whose Remove was missed, the newest first: at most 256, and 16 KiB.
+    #[prost(message, repeated, tag = "3")]
     pub missed_removes: ::prost::alloc::vec::Vec<MissedRemove>,
 }
 /// MissedRemove is a key whose value has changed at the source without a Remove.
@@ -292,6 +289,9 @@ pub struct ExplainResponse {
     /// The entries of the group that the audit has compared on this node. Absent: the group has no auditPercent.
     #[prost(uint64, optional, tag = "12")]
     pub audit_comparisons: ::core::option::Option<u64>,
+    /// Milliseconds until a Get at this node makes the audit compare `copy` with the source. Absent: that is not planned.
+    #[prost(uint64, optional, tag = "13")]
+    pub next_audit_ms: ::core::option::Option<u64>,
 }
 /// LastRequest is a GET that was sent to an HTTP loader.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

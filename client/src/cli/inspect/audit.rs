@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use groupcache_proto::inspect::{AuditStatus, ExplainResponse, MissedRemove, StatusResponse};
+use groupcache_proto::inspect::{AuditStatus, ExplainResponse, StatusResponse};
 use groupcache_proto::inspection::printable;
 
 use crate::cli::check_list::Check;
@@ -23,7 +23,7 @@ pub(super) fn checks(nodes: &[StatusResponse]) -> Vec<Check> {
             ["the audit has found no missed Remove in the last hour", "values have changed without a Remove"],
             Warning,
             missed_removes(&groups),
-            "the audit has removed these keys; find the code that changes their data, and add a Remove after its commit",
+            "the audit has removed these keys, and --output json lists all; find the code that changes their data, and add a Remove after its commit",
         ),
         Check::new(
             [
@@ -32,21 +32,34 @@ pub(super) fn checks(nodes: &[StatusResponse]) -> Vec<Check> {
             ],
             Warning,
             groups.iter().filter_map(|(name, audit)| why_blind(name, audit)),
-            "it needs keys that are read again at their owner within the TTL, and values without timestamps or random parts",
+            "wait for up to one TTL, or raise auditPercent; it needs keys that are read again at their owner, and values without timestamps or random parts",
         ),
     ]
 }
 
-/// What the audit knows of one key; `None` if its group has none.
-pub(super) fn describe_key(nodes: &[ExplainResponse]) -> Option<String> {
+/// What the audit knows of one key; `None` in a key-value group.
+pub(super) fn describe_key(nodes: &[ExplainResponse], owner: &str) -> Option<String> {
     let findings = nodes.iter().filter_map(|node| Some((node.missed_remove_age_ms?, &node.node)));
     if let Some((age_ms, node)) = findings.min() {
         return Some(format!("it had changed without a Remove; {node} removed it {} ago", millis(age_ms)));
     }
-    match nodes.iter().filter_map(|node| node.audit_comparisons).reduce(u64::saturating_add)? {
-        0 => Some("no entry of this group has been compared yet".to_owned()),
-        count => Some(format!("no missed Remove is on record; comparisons in this group: {count}")),
-    }
+    let Some(comparisons) = nodes.iter().filter_map(|node| node.audit_comparisons).max() else {
+        let is_read_through = nodes.iter().any(|node| !node.replicas.is_empty());
+        return is_read_through
+            .then(|| "off; set the group's auditPercent to find missed Removes".to_owned());
+    };
+    let Some(at_owner) = nodes.iter().find(|node| node.node == owner) else {
+        return Some(format!("unknown: its owner {owner} is not among the nodes that answered (--address)"));
+    };
+    let so_far = match comparisons {
+        0 => "no entry of this group has been compared yet",
+        _ => "no missed Remove is on record",
+    };
+    Some(match at_owner.next_audit_ms {
+        Some(0) => format!("{so_far}; the next read at its owner compares it with the source"),
+        Some(ms) => format!("{so_far}; in {}, a read at its owner compares it with the source", millis(ms)),
+        None => format!("{so_far}, and no comparison of this key is planned"),
+    })
 }
 
 /// The audit of each group, summed over the nodes.
@@ -56,39 +69,27 @@ fn totals(nodes: &[StatusResponse]) -> BTreeMap<&str, AuditStatus> {
         let Some(audit) = &group.audit else { continue };
         let total = totals.entry(&group.name).or_default();
         total.comparisons += audit.comparisons;
-        total.missed += audit.missed;
         total.unstable += audit.unstable;
         total.missed_removes.extend(audit.missed_removes.iter().cloned());
     }
     totals
 }
 
-/// One finding for each group, so that a group with many keys does not hide the others.
+/// One finding for each key. The groups take turns, because the text output shows only the first findings.
 fn missed_removes(groups: &BTreeMap<&str, AuditStatus>) -> Vec<String> {
     let mut findings = Vec::new();
     for (name, audit) in groups {
         let mut recent: Vec<_> = audit.missed_removes.iter().filter(|key| key.age_ms <= RECENT_MS).collect();
         recent.sort_by_key(|key| key.age_ms);
-        let Some(newest) = recent.first() else { continue };
-        findings.push(format!(
-            "group {name}: {} of {} comparisons, the last one {} ago. Recent keys: {}",
-            audit.missed,
-            audit.comparisons,
-            millis(newest.age_ms),
-            list_keys(&recent)
-        ));
+        for (turn, missed) in recent.into_iter().enumerate() {
+            let end = if missed.is_cut { "..." } else { "" };
+            let key = printable(&missed.key);
+            let finding = format!("group {name}, {} ago: {key}{end}", millis(missed.age_ms));
+            findings.push((turn, missed.age_ms, finding));
+        }
     }
-    findings
-}
-
-fn list_keys(missed: &[&MissedRemove]) -> String {
-    const SHOWN_KEYS: usize = 10;
-    let mut keys = Vec::new();
-    for key in missed.iter().take(SHOWN_KEYS) {
-        let end = if key.is_cut { "..." } else { "" };
-        keys.push(format!("{}{end}", printable(&key.key)));
-    }
-    keys.join(", ")
+    findings.sort();
+    findings.into_iter().map(|(_, _, finding)| finding).collect()
 }
 
 fn why_blind(name: &str, audit: &AuditStatus) -> Option<String> {
@@ -106,7 +107,7 @@ fn why_blind(name: &str, audit: &AuditStatus) -> Option<String> {
 
 #[cfg(test)]
 mod tests {
-    use groupcache_proto::inspect::GroupStatus;
+    use groupcache_proto::inspect::{GroupStatus, MissedRemove};
 
     use super::*;
 
@@ -121,7 +122,7 @@ mod tests {
 
     fn with_missed(key: &'static str, age_ms: u64) -> Option<AuditStatus> {
         let missed_removes = vec![MissedRemove { age_ms, key: key.into(), is_cut: false }];
-        Some(AuditStatus { comparisons: 10, missed: 1, unstable: 0, missed_removes })
+        Some(AuditStatus { comparisons: 10, unstable: 0, missed_removes })
     }
 
     #[test]
@@ -132,8 +133,23 @@ mod tests {
             with_missed("old", RECENT_MS + 1),
             None,
         ];
-        let expected = r"group users: 3 of 30 comparisons, the last one 2s ago. Recent keys: b\u{1b}, a";
-        assert_eq!(findings(nodes), [vec![expected], vec![]]);
+        let expected = vec![r"group users, 2s ago: b\u{1b}", "group users, 9s ago: a"];
+        assert_eq!(findings(nodes), [expected, vec![]]);
+    }
+
+    #[test]
+    fn only_the_owner_can_say_that_no_remove_of_a_key_was_missed() {
+        let mut node = ExplainResponse {
+            node: "a".to_owned(),
+            replicas: vec!["a".to_owned()],
+            ..ExplainResponse::default()
+        };
+        assert!(describe_key(std::slice::from_ref(&node), "a").unwrap().starts_with("off; set"));
+        node.audit_comparisons = Some(5);
+        node.next_audit_ms = Some(3_000);
+        let nodes = [node];
+        assert!(describe_key(&nodes, "b").unwrap().starts_with("unknown: its owner b"));
+        assert!(describe_key(&nodes, "a").unwrap().starts_with("no missed Remove is on record; in 3s"));
     }
 
     #[test]

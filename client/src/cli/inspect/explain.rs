@@ -100,7 +100,7 @@ pub(super) async fn explain(
         screen.item("Request:    ", &format!("GET {}", request.url));
         screen.item("Response:   ", &describe_response(request));
     }
-    if let Some(audit) = audit::describe_key(&nodes.answers) {
+    if let Some(audit) = owners.first().and_then(|owner| audit::describe_key(&nodes.answers, owner)) {
         screen.item("Audit:      ", &audit);
     }
     screen.space();
@@ -203,6 +203,7 @@ fn node_json(node: &ExplainResponse) -> Value {
         "last_request": node.last_request.as_ref().map(|request| json!({ "url": request.url, "status": request.status })),
         "waiting": node.waiting,
         "missed_remove_age_ms": node.missed_remove_age_ms,
+        "next_audit_ms": node.next_audit_ms,
         "reason": node.not_cached.as_ref().map(reason_json),
     })
 }

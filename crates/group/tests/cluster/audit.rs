@@ -99,6 +99,24 @@ async fn a_change_without_a_remove_is_named_after_the_grace_period_and_removed_e
 }
 
 #[tokio::test(start_paused = true)]
+async fn an_entry_that_is_stale_before_the_audit_is_turned_on_is_found() {
+    let cluster = Cluster::with_settings(2, expiring()).await;
+    let key = cluster.key_owned_by(&[0]);
+    read(&cluster, 0, &key).await;
+    cluster.source.bump(&key);
+    sleep(TTL / 4).await;
+    let before = cluster.group(0).explain(&key);
+    cluster.group(0).set_policies(Policies::default().with_audit_percent(100));
+    sleep(SECOND).await;
+    let after = cluster.group(0).explain(&key);
+    assert!(before.next_audit.is_none() && after.next_audit.is_some());
+    assert_eq!(after.copy, before.copy);
+    read_until_audit(&cluster, &key).await;
+    read_for(&cluster, &key, GRACE + 2 * SECOND).await;
+    assert_eq!(verdicts(&cluster), [0, 1, 0, 0]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn any_removal_of_the_old_value_within_the_grace_period_clears_a_suspect() {
     for removal in ["key", "tag", "prefix", "set", "flush"] {
         let (cluster, key) = with_suspect().await;
