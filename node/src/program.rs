@@ -9,7 +9,7 @@ use groupcache_group::peer::Peers;
 use groupcache_group::view::View;
 use groupcache_member::configuration::{LoaderSettings, ValidConfiguration};
 use groupcache_member::memory::{Memory, MemoryAccount};
-use groupcache_member::peers::TonicPeers;
+use groupcache_member::peers::PeerClient;
 use groupcache_member::program::{Groups, OwnGroups, Program};
 use groupcache_ports::client_queue::ClientQueue;
 use groupcache_proto::cluster::{FeedState, LoaderState};
@@ -173,7 +173,7 @@ impl Program for NodeProgram {
         self.clock.clone()
     }
 
-    fn peers(&self, nodes: Arc<TonicPeers>, clock: Clock) -> Arc<dyn Peers> {
+    fn peers(&self, nodes: Arc<PeerClient>, clock: Clock) -> Arc<dyn Peers> {
         Arc::new(NodesAndGoProcesses::new(nodes, Arc::clone(&self.go), clock))
     }
 }

@@ -29,7 +29,7 @@ use crate::long_poll;
 use crate::member_lists::MemberLists;
 use crate::membership::{Membership, Outcome, ThisProcess};
 use crate::peer_probes::PeerProbes;
-use crate::peers::{PeerVersion, TonicPeers};
+use crate::peers::{PeerClient, PeerVersion};
 use crate::program::Program;
 use crate::replicas;
 use crate::wire::pages::progress_to_wire;
@@ -48,7 +48,7 @@ const OTHER_SOURCES: usize = 3;
 /// Answers requests about this node's membership, and keeps it up to date with that of its peers.
 pub struct NodeControl {
     membership: Arc<Membership>,
-    peers: Arc<TonicPeers>,
+    peers: Arc<PeerClient>,
     versions: mpsc::Sender<PeerVersion>,
     draining: Arc<AtomicBool>,
     /// The boot ids of the members that have announced their shutdown.
@@ -84,7 +84,7 @@ impl NodeControl {
     #[must_use]
     pub fn new(
         membership: Arc<Membership>,
-        peers: Arc<TonicPeers>,
+        peers: Arc<PeerClient>,
         versions: mpsc::Sender<PeerVersion>,
         address: String,
         certificates: Option<Reloader>,

@@ -23,7 +23,7 @@ use crate::membership::{Install, Membership, ThisProcess};
 use crate::memory::Memory;
 use crate::metrics::MemberMetrics;
 use crate::peer_probes::PeerProbes;
-use crate::peers::{PeerVersion, TonicPeers};
+use crate::peers::{PeerClient, PeerVersion};
 use crate::pool_loan;
 use crate::program::Program;
 use groupcache_memory::connection_budget::ConnectionBudget;
@@ -121,7 +121,7 @@ pub(crate) fn build(
     let clock = program.clock();
     let (version_sender, versions) = mpsc::channel(VERSION_QUEUE);
     let account = program.memory_account(&config.memory);
-    let peers = TonicPeers::new(
+    let peers = PeerClient::new(
         Arc::clone(&me.name),
         me.boot,
         secured::dialer(certificates.as_ref()),
@@ -185,7 +185,7 @@ pub(crate) fn build(
 /// must know their groups.
 fn installer(
     groups: Arc<Groups>,
-    peers: Arc<TonicPeers>,
+    peers: Arc<PeerClient>,
     program: Arc<dyn Program>,
     memory: Memory,
     connections: ConnectionBudget,
@@ -221,7 +221,7 @@ fn start_gossip(
     config: &Config,
     pending_join: PendingJoin,
     control: NodeControl,
-    peers: Arc<TonicPeers>,
+    peers: Arc<PeerClient>,
     (membership, groups): (&Arc<Membership>, &Arc<Groups>),
     background: &mut JoinSet<()>,
 ) -> (NodeControl, Option<Gossip>) {

@@ -21,7 +21,7 @@ use tokio::sync::watch;
 use tokio::time::{Instant, sleep};
 
 use crate::membership::Membership;
-use crate::peers::TonicPeers;
+use crate::peers::PeerClient;
 
 /// The timeout of a probe, including the connection and its handshake.
 const PROBE_TIMEOUT: Duration = Duration::from_secs(3);
@@ -78,7 +78,7 @@ impl PeerProbes {
     }
 
     /// Probes the other members once the operator has asked for it, until the future is dropped.
-    pub(crate) async fn run(self: Arc<Self>, membership: Arc<Membership>, peers: Arc<TonicPeers>) {
+    pub(crate) async fn run(self: Arc<Self>, membership: Arc<Membership>, peers: Arc<PeerClient>) {
         // `self` has the sender, so the channel cannot close during the wait.
         let _ = self.is_requested.subscribe().wait_for(|is_requested| *is_requested).await;
         let mut snapshots = membership.subscribe();
@@ -118,7 +118,7 @@ impl PeerProbes {
         unreached
     }
 
-    async fn probe(&self, member: Member, peers: &TonicPeers) {
+    async fn probe(&self, member: Member, peers: &PeerClient) {
         let answer = match peers.process_at(&member, Instant::now() + PROBE_TIMEOUT).await {
             Ok((_, boot)) if boot == member.boot => Ok(boot),
             Ok(_) => Err("another process has this address".to_owned()),

@@ -87,7 +87,7 @@ pub struct PeerVersion {
 
 /// Makes the calls to other nodes.
 #[derive(Debug)]
-pub struct TonicPeers {
+pub struct PeerClient {
     local: LocalNode,
     links: Links,
     /// Cached counters for the successful calls of the most frequent kinds.
@@ -96,7 +96,7 @@ pub struct TonicPeers {
     key_value_sent: Counter,
 }
 
-impl TonicPeers {
+impl PeerClient {
     /// Creates a client that calls as process `boot` of the node `name`, using `dialer`. Versions seen from peers are
     /// sent to `versions`. `clock` is the groups' clock.
     #[must_use]
@@ -115,7 +115,7 @@ impl TonicPeers {
         let agreement = Agreement::default();
         let memory = ConnectionBudget::unlimited();
         let local = LocalNode { name, boot, idle_timeout, versions, metrics, clock, agreement, memory };
-        TonicPeers { local, links, fetched, purged, key_value_sent }
+        PeerClient { local, links, fetched, purged, key_value_sent }
     }
 
     /// Charges what calls keep in memory to this budget.
@@ -297,7 +297,7 @@ pub fn code<T>(answer: &Result<T, PeerError>) -> &'static str {
     }
 }
 
-impl Peers for TonicPeers {
+impl Peers for PeerClient {
     fn call<'a>(&'a self, peer: &'a Member, call: Call) -> BoxFuture<'a, Result<Reply, PeerError>> {
         let span = Span::start(SpanKind::Client, || span_name(&call.request));
         if !span.is_in_trace() {

@@ -13,7 +13,7 @@ use groupcache_proto::cluster::{FeedState, LoaderState};
 use crate::clock::boot_time;
 use crate::configuration::ValidConfiguration;
 use crate::memory::{Memory, MemoryAccount};
-use crate::peers::TonicPeers;
+use crate::peers::PeerClient;
 
 /// The groups of a member, each with its loader.
 pub type Groups = Vec<(Settings, Arc<dyn Loader>)>;
@@ -56,7 +56,7 @@ pub trait Program: Send + Sync + 'static {
     }
 
     /// The client for all key owners, for hosts where some owners are not nodes. `clock` is the groups' clock.
-    fn peers(&self, nodes: Arc<TonicPeers>, clock: Clock) -> Arc<dyn Peers> {
+    fn peers(&self, nodes: Arc<PeerClient>, clock: Clock) -> Arc<dyn Peers> {
         drop(clock);
         nodes
     }

@@ -34,10 +34,10 @@ pub(crate) mod pages;
 pub(crate) mod relay;
 
 /// Larger values use a separate call on another connection, so that they do not delay small responses.
-pub(crate) const LARGE_BYTES: usize = 64 << 10;
+pub(crate) const MAX_SMALL_BYTES: usize = 64 << 10;
 
 /// Fetched values above this size use yet another connection, so that they do not delay those of medium size.
-pub(crate) const MEDIUM_BYTES: usize = 512 << 10;
+pub(crate) const MAX_MEDIUM_BYTES: usize = 512 << 10;
 
 /// The header fields common to all calls.
 #[derive(Debug)]

@@ -15,7 +15,7 @@ use groupcache_group::peer::{
     PurgeTarget, RelayRequest, Reply, Request, StoreRequest,
 };
 use groupcache_group::value::{Key, Outcome};
-use groupcache_member::peers::{TonicPeers, code};
+use groupcache_member::peers::{PeerClient, code};
 use groupcache_proto::family::SetRequest;
 use groupcache_ring::Member;
 use groupcache_settings::go_peers::Library;
@@ -34,7 +34,7 @@ const PARALLEL_REQUESTS: usize = 16;
 /// Calls nodes and Go processes.
 #[derive(Debug)]
 pub(crate) struct NodesAndGoProcesses {
-    nodes: Arc<TonicPeers>,
+    nodes: Arc<PeerClient>,
     go: Arc<GoPeers>,
     clock: Clock,
 }
@@ -42,7 +42,7 @@ pub(crate) struct NodesAndGoProcesses {
 impl NodesAndGoProcesses {
     /// `clock` is the clock of the groups, for the times of entries.
     #[must_use]
-    pub(crate) fn new(nodes: Arc<TonicPeers>, go: Arc<GoPeers>, clock: Clock) -> Self {
+    pub(crate) fn new(nodes: Arc<PeerClient>, go: Arc<GoPeers>, clock: Clock) -> Self {
         NodesAndGoProcesses { nodes, go, clock }
     }
 

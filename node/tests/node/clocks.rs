@@ -17,7 +17,7 @@ use groupcache_group::view::View;
 use groupcache_member::cluster;
 use groupcache_member::cluster::control::Control;
 use groupcache_member::metrics::PeerMetrics;
-use groupcache_member::peers::TonicPeers;
+use groupcache_member::peers::PeerClient;
 use groupcache_node::access::Access;
 use groupcache_node::calls::Calls;
 use groupcache_node::calls::incoming::Incoming;
@@ -111,7 +111,7 @@ async fn serve_cluster_port(groups: Arc<Groups>, control: Arc<dyn Control>) -> S
 fn peers(clock: Clock) -> Arc<dyn Peers> {
     let (versions, _) = mpsc::channel(1);
     let metrics = PeerMetrics::default();
-    Arc::new(TonicPeers::new("x".into(), 1, Dialer::tcp(), long_idle_timeout(), versions, metrics, clock))
+    Arc::new(PeerClient::new("x".into(), 1, Dialer::tcp(), long_idle_timeout(), versions, metrics, clock))
 }
 
 /// Asserts that by this clock the entry has just been loaded.

@@ -16,7 +16,7 @@ use groupcache_group::value::{Entry, Key, Outcome};
 use groupcache_launcher::ports::free_port;
 use groupcache_member::cluster::control::Control;
 use groupcache_member::metrics::PeerMetrics;
-use groupcache_member::peers::{IdleTimeout, TonicPeers};
+use groupcache_member::peers::{IdleTimeout, PeerClient};
 use groupcache_ports::dialing::Dialer;
 use groupcache_ports::frames::HELLO;
 use groupcache_proto::cluster::{ApplyRequest, ApplyResponse, SignedSnapshot};
@@ -38,7 +38,7 @@ const LARGE: usize = 512 << 10;
 /// Calls other nodes on behalf of a node `x`.
 pub(crate) fn peers(idle_timeout: IdleTimeout) -> Arc<dyn Peers> {
     let (versions, _) = mpsc::channel(1);
-    Arc::new(TonicPeers::new(
+    Arc::new(PeerClient::new(
         "x".into(),
         1,
         Dialer::tcp(),

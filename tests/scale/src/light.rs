@@ -18,7 +18,7 @@ use groupcache_member::control::NodeControl;
 use groupcache_member::member;
 use groupcache_member::membership::{Membership, ThisProcess};
 use groupcache_member::metrics::MemberMetrics;
-use groupcache_member::peers::TonicPeers;
+use groupcache_member::peers::PeerClient;
 use groupcache_member::program::OwnGroups;
 use groupcache_node::start::config::Config;
 use groupcache_ports::listener::{self, Limits, PortShutdown};
@@ -58,7 +58,7 @@ impl LightNode {
         // Announcements are not read: a stub node gets memberships only from the operator.
         let (announcements, _) = mpsc::channel(1);
         let dialer = secured::dialer(certificates.as_ref());
-        let peers = Arc::new(TonicPeers::new(
+        let peers = Arc::new(PeerClient::new(
             Arc::clone(&me.name),
             me.boot,
             dialer,

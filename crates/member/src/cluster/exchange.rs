@@ -24,7 +24,9 @@ use crate::cluster::pending_answer::{PendingAnswer, Progress};
 use crate::cluster::permits::{parked_with_permit, with_permit};
 use crate::cluster::{Attempt, ClusterServer};
 use crate::response_memory::value_bytes;
-use crate::wire::{LARGE_BYTES, MEDIUM_BYTES, RequestMessage, StreamMessage, error_status, requested_group};
+use crate::wire::{
+    MAX_MEDIUM_BYTES, MAX_SMALL_BYTES, RequestMessage, StreamMessage, error_status, requested_group,
+};
 use groupcache_memory::connection_budget::{Charge, MULTIPLEXED_CALL_BYTES, Purpose};
 use groupcache_ports::connection::Connection;
 use groupcache_ports::outgoing::{AttachedPermits, SMALL_BYTES, SendPermit, UnsentResponses};
@@ -153,7 +155,7 @@ impl Exchange {
             self.continue_fetch(id, PendingAnswer::begin(Box::pin(answer)));
             return None;
         }
-        let max_bytes = if fetch.on_large_stream { MEDIUM_BYTES } else { LARGE_BYTES };
+        let max_bytes = if fetch.on_large_stream { MAX_MEDIUM_BYTES } else { MAX_SMALL_BYTES };
         let max_bytes = max_bytes.max(fetch.max_value_bytes as usize);
         let mut attempt = if fetch.on_large_stream { Attempt::Repeated } else { Attempt::First };
         let cached = match attempt {
@@ -184,7 +186,7 @@ impl Exchange {
     /// Handles a call immediately, or as soon as its response is ready.
     fn answer<M: StreamMessage>(&mut self, id: u64, message: M) -> Option<wire::ExchangeResponse> {
         let mut answer: BoxFuture<'static, (u64, CallEvent)> = Box::pin(
-            self.final_reply(message, LARGE_BYTES, Attempt::First).map(move |reply| (id, reply.into())),
+            self.final_reply(message, MAX_SMALL_BYTES, Attempt::First).map(move |reply| (id, reply.into())),
         );
         if let Some((id, event)) = (&mut answer).now_or_never() {
             return self.handle_event(id, event);
@@ -196,7 +198,7 @@ impl Exchange {
     /// Like [`Exchange::answer`], but a call that waits ends when its caller cancels it.
     fn key_value(&mut self, id: u64, message: wire::KeyValueRequest) -> Option<wire::ExchangeResponse> {
         // Boxed first, because each wrapper would copy the large future.
-        let mut answer = Box::pin(self.final_reply(message, LARGE_BYTES, Attempt::First));
+        let mut answer = Box::pin(self.final_reply(message, MAX_SMALL_BYTES, Attempt::First));
         if let Some(reply) = (&mut answer).now_or_never() {
             return self.handle_event(id, reply.into());
         }
@@ -363,7 +365,7 @@ fn large_reply(
 /// The notice for a large value that is cached.
 fn large_notice(bytes: usize, hit: bool) -> wire::Large {
     let value_bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-    wire::Large { ticket: 0, hit, fits_large_stream: bytes <= MEDIUM_BYTES, value_bytes }
+    wire::Large { ticket: 0, hit, fits_large_stream: bytes <= MAX_MEDIUM_BYTES, value_bytes }
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "it ends a Result")]

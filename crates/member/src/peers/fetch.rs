@@ -10,7 +10,7 @@ use crate::peers::links::MAX_BULK_BYTES;
 use crate::peers::target::Target;
 use crate::peers::{IdleTimeout, MARGIN, MAX_CONCURRENT_CALLS, acquire};
 use crate::wire::fetches::fetched;
-use crate::wire::{MEDIUM_BYTES, StreamMessage};
+use crate::wire::{MAX_MEDIUM_BYTES, StreamMessage};
 
 type Fetched = Reply<FetchOutcome>;
 
@@ -63,7 +63,7 @@ async fn fetch_expecting_medium(
     message: wire::FetchRequest,
 ) -> Result<StreamAnswer, PeerError> {
     let _permit = acquire(&to.link.call_permits, to.deadline).await?;
-    let call = wire::FetchRequest { max_value_bytes: MEDIUM_BYTES as u32, ..message }.into_call();
+    let call = wire::FetchRequest { max_value_bytes: MAX_MEDIUM_BYTES as u32, ..message }.into_call();
     to.link.exchange.fetch_sized(ValueSize::Medium, call, to.local.idle_timeout, to.deadline).await
 }
 
@@ -80,7 +80,7 @@ async fn fetch_large(
     mut large: wire::Large,
 ) -> Result<Fetched, PeerError> {
     let _permit = acquire(&to.link.call_permits, to.deadline).await?;
-    if large.fits_large_stream || (1..=MEDIUM_BYTES).contains(&(large.value_bytes as usize)) {
+    if large.fits_large_stream || (1..=MAX_MEDIUM_BYTES).contains(&(large.value_bytes as usize)) {
         match fetch_again(to, request, ValueSize::Medium, large.ticket).await? {
             StreamAnswer::Large(grown) => large = grown,
             answer => return read_answer(to, answer),
@@ -106,7 +106,7 @@ async fn fetch_again(
     ticket: u64,
 ) -> Result<StreamAnswer, PeerError> {
     let max_value_bytes = match size {
-        ValueSize::Medium => MEDIUM_BYTES as u32,
+        ValueSize::Medium => MAX_MEDIUM_BYTES as u32,
         ValueSize::Large => u32::MAX,
     };
     let message =

@@ -13,7 +13,7 @@ use crate::peers::links::MAX_BULK_BYTES;
 use crate::peers::stream_error::StreamError;
 use crate::peers::target::Target;
 use crate::peers::{MARGIN, acquire, call_result};
-use crate::wire::{LARGE_BYTES, StreamMessage};
+use crate::wire::{MAX_SMALL_BYTES, StreamMessage};
 
 pub(super) async fn send(to: &Target<'_>, request: &KeyValueRequest) -> Result<Reply, PeerError> {
     let without_body = |answer| Ok(Reply { version: Version::PROVISIONAL, answer: Answer::KeyValue(answer) });
@@ -22,7 +22,7 @@ pub(super) async fn send(to: &Target<'_>, request: &KeyValueRequest) -> Result<R
         true => None,
         false => Some(acquire(&to.link.call_permits, to.deadline).await?),
     };
-    let priority = match (request.is_urgent, request.body.len() > LARGE_BYTES) {
+    let priority = match (request.is_urgent, request.body.len() > MAX_SMALL_BYTES) {
         (false, false) => Priority::Normal,
         (true, false) => Priority::Urgent,
         (false, true) => Priority::Bulk,

@@ -9,9 +9,9 @@ use groupcache_ring::Member;
 use tonic::{Code, Status};
 
 use crate::member_lists::{ListAnswer, ListClient};
-use crate::peers::TonicPeers;
+use crate::peers::PeerClient;
 
-impl ListClient for TonicPeers {
+impl ListClient for PeerClient {
     fn compare<'a>(&'a self, node: &'a Member, report: ListReport) -> BoxFuture<'a, ListAnswer> {
         let node = self.current(node);
         let mut client = self.links.to(node.boot, &node.address).members.clone();

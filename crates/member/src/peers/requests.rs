@@ -17,7 +17,7 @@ use crate::peers::many::fetch_many;
 use crate::peers::target::Target;
 use crate::peers::{MARGIN, acquire, call_result, fetch, key_value};
 use crate::wire::invalidation::{PurgeCall, as_client_copies};
-use crate::wire::{LARGE_BYTES, MethodMessage, StreamMessage};
+use crate::wire::{MAX_SMALL_BYTES, MethodMessage, StreamMessage};
 
 /// Sends any request. Separate gRPC calls are boxed: their futures are several times larger
 /// than those of stream calls, which would otherwise pay for allocating and moving them.
@@ -37,7 +37,7 @@ pub(super) async fn send(to: &Target<'_>, request: Request) -> Result<Reply, Pee
         }
         Request::Store(request) => {
             let _permit = acquire(purge_permits, to.deadline).await?;
-            if request.entry.value_bytes() > LARGE_BYTES {
+            if request.entry.value_bytes() > MAX_SMALL_BYTES {
                 return Box::pin(store_large(to, to.message(MARGIN, &request))).await;
             }
             over_stream::<wire::StoreRequest>(to, &request).await

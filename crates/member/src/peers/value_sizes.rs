@@ -4,7 +4,7 @@ use std::sync::atomic::{AtomicU8, Ordering};
 
 use groupcache_ring::hash::xxh64;
 
-use crate::wire::{LARGE_BYTES, MEDIUM_BYTES};
+use crate::wire::{MAX_MEDIUM_BYTES, MAX_SMALL_BYTES};
 
 /// After this many medium values in a row, the next one is expected to be one, too. If it is small, it only waits
 /// behind the medium ones that are in flight.
@@ -35,7 +35,7 @@ impl Streak<'_> {
     /// Records the size of a fetched value.
     pub(super) fn note(self, bytes: usize) {
         let before = self.0.load(Ordering::Relaxed);
-        let is_medium = bytes > LARGE_BYTES && bytes <= MEDIUM_BYTES;
+        let is_medium = bytes > MAX_SMALL_BYTES && bytes <= MAX_MEDIUM_BYTES;
         let after = if is_medium { STREAK.min(before + 1) } else { 0 };
         // Most fetches change nothing, and must not take the cache line from the other workers.
         if after != before {
@@ -53,12 +53,12 @@ mod tests {
     fn only_a_streak_of_medium_values_is_expected_to_continue() {
         let sizes = ValueSizes::default();
         let streak = sizes.of("pages");
-        for other in [0, LARGE_BYTES, MEDIUM_BYTES + 1] {
+        for other in [0, MAX_SMALL_BYTES, MAX_MEDIUM_BYTES + 1] {
             for _ in 0..STREAK {
                 assert!(!streak.expects_medium());
-                streak.note(MEDIUM_BYTES);
+                streak.note(MAX_MEDIUM_BYTES);
             }
-            streak.note(LARGE_BYTES + 1);
+            streak.note(MAX_SMALL_BYTES + 1);
             assert!(streak.expects_medium());
             streak.note(other);
         }

@@ -15,7 +15,7 @@ use groupcache_member::cluster::control::Control;
 use groupcache_member::control::NodeControl;
 use groupcache_member::membership::{Install, Membership, ThisProcess};
 use groupcache_member::metrics::MemberMetrics;
-use groupcache_member::peers::{IdleTimeout, TonicPeers};
+use groupcache_member::peers::{IdleTimeout, PeerClient};
 use groupcache_member::program::OwnGroups;
 use groupcache_node::access::Access;
 use groupcache_node::calls::Calls;
@@ -82,7 +82,7 @@ pub async fn run(shared: Arc<Shared>, host: Arc<Mutex<WireHost>>) -> turmoil::Re
     let metrics = MemberMetrics::default();
     let (announcements, receiver) = mpsc::channel(ANNOUNCEMENTS);
     let clock = Clock::runtime();
-    let peers = Arc::new(TonicPeers::new(
+    let peers = Arc::new(PeerClient::new(
         Arc::clone(&me.name),
         boot,
         dialer(),
@@ -154,7 +154,7 @@ fn limits(port: &'static str) -> Limits {
 }
 
 /// Installs a snapshot as the real node does, but with the simulated source instead of its loaders.
-fn install(groups: &Arc<Groups>, peers: &Arc<TonicPeers>, shared: &Arc<Shared>, slot: usize) -> Install {
+fn install(groups: &Arc<Groups>, peers: &Arc<PeerClient>, shared: &Arc<Shared>, slot: usize) -> Install {
     let groups = Arc::clone(groups);
     let peers = Arc::clone(peers);
     let loads = LoadMetrics::default();

@@ -8,7 +8,7 @@ use groupcache_proto::cluster::{FollowRequest, FollowResponse, SignedSnapshot};
 use groupcache_ring::Member;
 use tokio::time::Instant;
 
-use crate::peers::TonicPeers;
+use crate::peers::PeerClient;
 
 /// Timeout of a call, so that a frozen process does not delay the ring.
 const CALL_TIMEOUT: Duration = Duration::from_millis(500);
@@ -26,7 +26,7 @@ pub trait LeaderClient: Send + Sync + 'static {
     fn snapshot<'a>(&'a self, process: &'a Process) -> BoxFuture<'a, Option<SignedSnapshot>>;
 }
 
-impl LeaderClient for TonicPeers {
+impl LeaderClient for PeerClient {
     fn follow<'a>(
         &'a self,
         process: &'a Process,
@@ -34,7 +34,7 @@ impl LeaderClient for TonicPeers {
     ) -> BoxFuture<'a, Option<FollowResponse>> {
         Box::pin(async move {
             let result =
-                TonicPeers::follow(self, &member(process), request, Instant::now() + CALL_TIMEOUT).await;
+                PeerClient::follow(self, &member(process), request, Instant::now() + CALL_TIMEOUT).await;
             result
                 .inspect_err(|error| tracing::debug!(node = process.name, %error, "a process has not responded to the leader"))
                 .ok()
@@ -43,7 +43,7 @@ impl LeaderClient for TonicPeers {
 
     fn snapshot<'a>(&'a self, process: &'a Process) -> BoxFuture<'a, Option<SignedSnapshot>> {
         Box::pin(async move {
-            let result = TonicPeers::snapshot(self, &member(process), Instant::now() + CALL_TIMEOUT).await;
+            let result = PeerClient::snapshot(self, &member(process), Instant::now() + CALL_TIMEOUT).await;
             result.ok().flatten()
         })
     }
