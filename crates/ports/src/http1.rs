@@ -25,7 +25,8 @@ use crate::poll_on_wake::poll_on_wake;
 use crate::preface::{PeekedStream, Protocol};
 use crate::refusal;
 use crate::serving::{
-    ConnectionService, Handler, Hits, MAX_HEAD_BYTES, MissOutcome, PlainMiss, Served, with_connection_close,
+    ConnectionService, Handler, Hits, MAX_HEAD_BYTES, MissOutcome, PlainMiss, PlainOutcome, Served,
+    with_connection_close,
 };
 use crate::spare_buffers::SpareBuffers;
 use groupcache_memory::connection_budget::Purpose;
@@ -278,9 +279,10 @@ fn answer_arrived(
         else {
             return Next::SwitchToHyper;
         };
-        let answered =
-            if request.is_get { hits.answer_plain(&request, responses) } else { Err(Handler::default()) };
-        if let Err(handler) = answered {
+        if !request.is_get {
+            return Next::Slow { bytes, handler: Handler::default() };
+        }
+        if let PlainOutcome::Deferred(handler) = hits.answer_plain(&request, responses) {
             return Next::Slow { bytes, handler };
         }
         stream.consume(bytes);

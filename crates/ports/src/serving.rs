@@ -61,6 +61,16 @@ pub enum MissOutcome {
     Router(Extensions),
 }
 
+/// What the fast path has done with a plain request.
+#[derive(Debug)]
+#[must_use]
+pub enum PlainOutcome {
+    /// It has appended the response.
+    Answered,
+    /// It leaves the request to this handler.
+    Deferred(Handler),
+}
+
 /// What answers a plain request that is not a small hit.
 pub enum Handler {
     /// A future, which has not started yet.
@@ -87,11 +97,8 @@ pub trait Hits: Send + Sync + 'static {
     /// must arrive; the caller retries when the connection has read more. It may peek only at the bodies of reads.
     fn answer(&self, request: &mut Request<PeekedBody>) -> Poll<Option<Response<SmallBody>>>;
 
-    /// The same for a GET that has not gone through hyper. Appends its response, whose body is small.
-    ///
-    /// # Errors
-    /// What must answer the request instead.
-    fn answer_plain(&self, request: &PlainRequest<'_>, responses: &mut Responses) -> Result<(), Handler>;
+    /// The same for a GET that has not gone through hyper. Appends its response, if the body is small.
+    fn answer_plain(&self, request: &PlainRequest<'_>, responses: &mut Responses) -> PlainOutcome;
 
     /// Continues a request for which [`Self::answer`] had no response, from the extensions that it has added. `None`
     /// if the router must handle it.

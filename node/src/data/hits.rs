@@ -18,7 +18,7 @@ use groupcache_ports::deadlines::{self, GRPC_TIMEOUT, Timing, is_grpc};
 use groupcache_ports::http1_messages::{PlainRequest, Responses};
 use groupcache_ports::outgoing::SMALL_BYTES;
 use groupcache_ports::peeked_body::PeekedBody;
-use groupcache_ports::serving::{Handler, Hits, SmallBody};
+use groupcache_ports::serving::{Handler, Hits, PlainOutcome, SmallBody};
 use groupcache_proto::cache::GetRequest;
 use http::header::{AUTHORIZATION, IF_MODIFIED_SINCE, IF_NONE_MATCH, IF_RANGE, RANGE};
 use http::{Extensions, HeaderMap, HeaderName, HeaderValue, Method, Request, Response, Uri};
@@ -142,13 +142,14 @@ impl Hits for CachedKeys {
         matches!(method, Some("Remove" | "RemoveMany" | "RemoveMatching" | "Flush"))
     }
 
-    fn answer_plain(&self, request: &PlainRequest<'_>, responses: &mut Responses) -> Result<(), Handler> {
+    fn answer_plain(&self, request: &PlainRequest<'_>, responses: &mut Responses) -> PlainOutcome {
         let since = traces::sampled_since(|name| request.header(name));
-        let mut headers = request.headers(&HTTP_HEADERS).ok_or_else(Handler::default)?;
+        let Some(mut headers) = request.headers(&HTTP_HEADERS) else { return to_router() };
         if since.is_some() {
-            headers.extend(request.headers(&traces::HEADERS).ok_or_else(Handler::default)?);
+            let Some(trace_headers) = request.headers(&traces::HEADERS) else { return to_router() };
+            headers.extend(trace_headers);
         }
-        let get = HttpGet::parse(&request.uri, &headers).ok_or_else(Handler::default)?;
+        let Some(get) = HttpGet::parse(&request.uri, &headers) else { return to_router() };
         let span = since.map(|since| (since, Call::HTTP_GET));
         match self.look_up(&headers, &get.group, &get.key, get.timeout, span) {
             Lookup::SmallHit(hit) => KeyResponse::new(&hit, self.calls.now(), &headers).write(responses),
@@ -163,17 +164,22 @@ impl Hits for CachedKeys {
                     timing: Timing::now(get.timeout),
                     headers,
                 };
-                return Err(Handler::Miss(Box::pin(miss.respond())));
+                return PlainOutcome::Deferred(Handler::Miss(Box::pin(miss.respond())));
             }
             Lookup::Begun { read, .. } => {
                 let mut extensions = Extensions::new();
                 extensions.insert(read);
-                return Err(Handler::Router(extensions));
+                return PlainOutcome::Deferred(Handler::Router(extensions));
             }
-            Lookup::NotBegun => return Err(Handler::default()),
+            Lookup::NotBegun => return to_router(),
         }
-        Ok(())
+        PlainOutcome::Answered
     }
+}
+
+/// Leaves all steps of a request to the router.
+fn to_router() -> PlainOutcome {
+    PlainOutcome::Deferred(Handler::default())
 }
 
 impl CachedKeys {

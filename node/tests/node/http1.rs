@@ -10,7 +10,7 @@ use axum::Router;
 use axum::body::Body;
 use groupcache_ports::http1_messages::{PlainRequest, Responses};
 use groupcache_ports::peeked_body::PeekedBody;
-use groupcache_ports::serving::{Endpoints, Handler, Hits, SmallBody};
+use groupcache_ports::serving::{Endpoints, Handler, Hits, PlainOutcome, SmallBody};
 use http::{Extensions, Request, Response};
 use regex::Regex;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
@@ -37,10 +37,12 @@ impl Hits for Counted {
         self.0.answer(request)
     }
 
-    fn answer_plain(&self, request: &PlainRequest<'_>, responses: &mut Responses) -> Result<(), Handler> {
-        self.0.answer_plain(request, responses)?;
-        self.1.fetch_add(1, Ordering::Relaxed);
-        Ok(())
+    fn answer_plain(&self, request: &PlainRequest<'_>, responses: &mut Responses) -> PlainOutcome {
+        let outcome = self.0.answer_plain(request, responses);
+        if matches!(outcome, PlainOutcome::Answered) {
+            self.1.fetch_add(1, Ordering::Relaxed);
+        }
+        outcome
     }
 }
 
@@ -228,10 +230,10 @@ impl Hits for LargeValues {
         Poll::Ready(None)
     }
 
-    fn answer_plain(&self, _: &PlainRequest<'_>, _: &mut Responses) -> Result<(), Handler> {
+    fn answer_plain(&self, _: &PlainRequest<'_>, _: &mut Responses) -> PlainOutcome {
         let mut extensions = Extensions::new();
         extensions.insert(Arc::new(()));
-        Err(Handler::Router(extensions))
+        PlainOutcome::Deferred(Handler::Router(extensions))
     }
 }
 
