@@ -65,8 +65,15 @@ impl CallWriter {
         }
     }
 
-    /// Writes the queued calls, batched with those that other tasks queue meanwhile. No task relies on another to
-    /// write, because that one may not be polled for a long time, for example while its own client is not reading.
+    /// Writes the queued calls, batched with those that other tasks queue meanwhile:
+    ///
+    /// 1. Task A queues a call, makes `writes` odd, and yields.
+    /// 2. Task B queues a call, finds the same odd number, and yields.
+    /// 3. Whichever continues or is cancelled first makes the number even, and writes both calls.
+    /// 4. The other one finds that the number has changed, and writes nothing.
+    ///
+    /// B must not leave step 3 to A, which may not be polled for a long time, for example while its own client is not
+    /// reading.
     pub(super) async fn write_soon(&self) {
         let write = PendingWrite { writer: self, number: self.writes.fetch_or(1, Ordering::AcqRel) | 1 };
         yield_now().await;
@@ -76,7 +83,8 @@ impl CallWriter {
     /// Writes as many queued calls as the connection accepts.
     pub(super) fn write(&self) -> io::Result<()> {
         loop {
-            // If another task is writing, it rechecks the queue before it stops.
+            // Task A holds the writer and has emptied the queue. Task B queues a call, finds no writer, and returns
+            // here. A then looks at the queue again, under the lock that B has just held, and writes B's call.
             let Some(mut writer) = self.slot.lock().writer.take() else { return Ok(()) };
             let written = writer.write(&mut Context::from_waker(&self.reader));
             let mut slot = self.slot.lock();

@@ -78,13 +78,21 @@ impl Seen {
 }
 
 /// Compares the server of a new connection with the previous one. Returns its identity.
+///
+/// Each of these sequences leaves a cached value that no change in the stream removes, so the groups are flushed:
+///
+/// * A load caches a row. The server crashes or is restored, and loses the transaction that wrote it. The feed connects
+///   again, and the server does not continue the history that this node knows.
+/// * This node starts, and cannot connect. The server is restored. This node takes over older entries from a node that
+///   then leaves. It connects at last, and has no history to compare (`was_blind`).
+/// * The address of the loads leads to another server. A load caches a row from there. The address leads back before
+///   the feed connects, so only the pool's record of the servers that it reached shows it (`has_strayed`).
 pub(super) async fn compare_server(feed: &Feed, observer: &Observer) -> Result<Identity, Failures> {
     let run = observer.run().await?;
     let slot = observer.slot(&feed.slot).await?;
     let loads = feed.loads.load();
     let mut seen = feed.seen.lock();
     let former = seen.history.identity();
-    // A node that could not connect for long may have taken over entries from nodes that knew an older state.
     let was_blind = former.is_none() && seen.has_failed && seen.created.elapsed() > MAX_LAG;
     let continues = seen.history.continue_with(run, slot);
     let mut reached = std::mem::take(&mut seen.strangers);
