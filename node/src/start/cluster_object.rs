@@ -58,7 +58,7 @@ impl ClusterFile {
 
     /// What is valid, but probably a mistake.
     pub(crate) fn warnings(&self) -> Vec<String> {
-        let mut warnings = stray_fields::warnings(&self.object["spec"], "spec");
+        let mut warnings = stray_fields::warnings(&self.object["spec"], schema::spec(), "spec");
         warnings.extend(self.settings.warnings());
         warnings
     }
@@ -178,7 +178,7 @@ fn invalid(object: &Value, form: Form, errors: &[String]) -> anyhow::Error {
         (Form::Object, None) => format!("the {KIND}"),
     };
     // An ignored field is often the cause of the errors.
-    let mut lines = stray_fields::warnings(&object["spec"], "spec");
+    let mut lines = stray_fields::warnings(&object["spec"], schema::spec(), "spec");
     lines.extend_from_slice(errors);
     anyhow!("{subject} is invalid:\n* {}", lines.join("\n* "))
 }

@@ -127,7 +127,7 @@ pub(crate) fn short_form(documents: &[Value]) -> anyhow::Result<Option<ShortFile
         return Ok(None);
     }
     let settings = short::parse(document)?;
-    let mut warnings = stray_fields::warnings(document, "");
+    let mut warnings = stray_fields::warnings(document, &short::field_names(), "");
     warnings.extend(settings.warnings());
     Ok(Some(ShortFile { settings, warnings }))
 }
@@ -220,6 +220,18 @@ loaders: [{ name: people, http: { url: 'http://people/{key}' } }]
             let error = parse(&format!("{loaders}\n{rest}")).unwrap_err().to_string();
             assert!(error.contains("write loaderName: people"), "{error}");
         }
+    }
+
+    #[test]
+    fn the_short_form_warns_only_about_the_empty_fields_that_it_does_not_know() {
+        let document = serde_json::json!({
+            "groups": [{"name": "users", "loader": "people", "maxBytes": "64Mi", "ttl": null, "negativeTt": null}],
+            "loaders": [{"name": "people", "http": {"url": "http://people/{key}"}}],
+        });
+        let warnings = short_form(&[document]).unwrap().unwrap().warnings;
+        let ignored: Vec<_> = warnings.iter().filter(|warning| warning.contains("without a value")).collect();
+        assert_eq!(ignored.len(), 1, "{warnings:?}");
+        assert!(ignored[0].contains("did you mean negativeTtl?"), "{warnings:?}");
     }
 
     /// Catches: a TTL that is dropped silently.

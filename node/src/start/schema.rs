@@ -4,7 +4,7 @@
 //!
 //! The definition is generated from the types in `crates/settings/` and `crds/`, so nothing is defined twice.
 
-mod hints;
+pub(super) mod hints;
 mod structure;
 
 use std::sync::LazyLock;
@@ -18,9 +18,14 @@ const SCHEMA: &str = include_str!("schema/cachecluster.json");
 static PARSED: LazyLock<Value> = LazyLock::new(|| serde_json::from_str(SCHEMA).unwrap_or_default());
 static RULES: LazyLock<CompiledSchema> = LazyLock::new(|| compile_schema(&PARSED));
 
+/// The schema of a `spec`.
+pub(crate) fn spec() -> &'static Value {
+    &PARSED["properties"]["spec"]
+}
+
 /// The schemas of the fields of a `spec`, by name.
 pub(crate) fn spec_fields() -> &'static Value {
-    &PARSED["properties"]["spec"]["properties"]
+    &spec()["properties"]
 }
 
 /// Validates an object, and returns it with the CRD's defaults applied.

@@ -117,6 +117,24 @@ fn has_field_of_spec(object: &Value, short_fields: &[Field], spec_fields: &Value
     })
 }
 
+/// A schema with only the names of the fields.
+pub(super) fn field_names() -> Value {
+    names_of(FILE)
+}
+
+fn names_of(fields: &[Field]) -> Value {
+    let mut properties = Map::new();
+    for (name, _, form) in fields {
+        let schema = match form {
+            Form::Fields(inner) => names_of(inner),
+            Form::List(inner) => json!({"items": names_of(inner)}),
+            _ => json!({}),
+        };
+        properties.insert((*name).to_owned(), schema);
+    }
+    json!({"properties": properties})
+}
+
 /// Converts a document into settings.
 ///
 /// # Errors

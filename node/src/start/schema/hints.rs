@@ -18,7 +18,7 @@ pub(super) fn with(error: String, hint: Option<String>) -> String {
 }
 
 /// The hint for a field that is not among the `known` ones. `outer` is the schema one level up.
-pub(super) fn unknown_field(name: &str, known: &Map<String, Value>, outer: &Value) -> Option<String> {
+pub(crate) fn unknown_field(name: &str, known: &Map<String, Value>, outer: &Value) -> Option<String> {
     if outer["properties"].get(name).is_some() {
         return Some(format!("{name} belongs one level up: indent it less"));
     }
