@@ -20,7 +20,7 @@ use thiserror::Error;
 use crate::access::metrics::AccessMetrics;
 use crate::access::rules::{Token, Verb, allows};
 use crate::access::tokens::{Digest, Tokens};
-use crate::names::shortened;
+use crate::names::{group_list, shortened};
 
 pub mod metrics;
 pub mod rules;
@@ -75,14 +75,18 @@ pub enum Denied {
     #[error("unknown token: the configuration does not name it, or it was replaced")]
     Unknown,
     /// The token does not allow this request.
-    #[error("the token {token:?} does not allow {verb} in the group {group:?}")]
+    #[error(
+        "the token {token:?} does not allow {verb} in the group {group:?}; it allows {verb} in {allowed}"
+    )]
     NotAllowed {
         /// The token's name.
-        token: String,
+        token: Box<str>,
         /// The requested operation.
         verb: Verb,
         /// The requested group.
-        group: String,
+        group: Box<str>,
+        /// The groups that the token's rules name for this verb. They do not show whether the requested one exists.
+        allowed: Box<str>,
     },
 }
 
@@ -203,7 +207,13 @@ impl Access {
 
     /// Like [`Access::allow`], for a canonical name and without counting a rejection. Selects what a caller is shown.
     pub(crate) fn permits(&self, caller: Option<&Caller>, verb: Verb, group: &str) -> bool {
-        self.token_check.as_ref().is_none_or(|check| check.allow(caller, verb, group, || None).is_ok())
+        self.token_check.as_ref().is_none_or(|check| check.permits(caller, &[verb], group))
+    }
+
+    /// Like [`Access::permits`], for at least one verb.
+    pub(crate) fn permits_any(&self, caller: Option<&Caller>, group: &str) -> bool {
+        let verbs = [Verb::Get, Verb::Set, Verb::Remove];
+        self.token_check.as_ref().is_none_or(|check| check.permits(caller, &verbs, group))
     }
 
     /// Checks that the caller has a token that is still valid, if one is required.
@@ -289,9 +299,36 @@ impl TokenCheck {
         }
         match first_rule {
             Some(_) if allowed => Ok(()),
-            Some(rule) => Err(Denied::NotAllowed { token: rule.name.clone(), verb, group: shortened(group) }),
+            Some(rule) => Err(Denied::NotAllowed {
+                token: rule.name.as_str().into(),
+                verb,
+                group: shortened(group).into(),
+                allowed: self.groups_of(rules, caller, verb),
+            }),
             None => Err(Denied::Unknown),
         }
+    }
+
+    /// True if the caller may use one of the verbs in the group with this canonical name.
+    fn permits(&self, caller: Option<&Caller>, verbs: &[Verb], group: &str) -> bool {
+        let policy = self.policy.load();
+        match (policy.as_deref(), caller) {
+            (Some(AccessPolicy::Open), _) => true,
+            (Some(AccessPolicy::Rules(rules)), Some(caller)) => {
+                self.rules_of(rules, caller).any(|rule| verbs.iter().any(|verb| allows(rule, *verb, group)))
+            }
+            _ => false,
+        }
+    }
+
+    /// Lists the groups that the caller's rules name for a verb.
+    #[cold]
+    fn groups_of(&self, rules: &[Token], caller: &Caller, verb: Verb) -> Box<str> {
+        let mut names = Vec::new();
+        for rule in self.rules_of(rules, caller).filter(|rule| rule.verbs.contains(&verb)) {
+            names.extend(rule.groups.iter().flatten().map(String::as_str));
+        }
+        group_list(names)
     }
 
     /// The rules of the caller's token. Several names may have the same token.

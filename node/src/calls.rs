@@ -20,7 +20,7 @@ use crate::calls::attempt_clock::AttemptClock;
 use crate::calls::getter_metrics::GetterMetrics;
 use crate::calls::incoming::Incoming;
 use crate::calls::zone_metrics::ZoneMetrics;
-use crate::names::shortened;
+use crate::names::{group_list, shortened};
 use crate::overload::shedder::Shedder;
 
 mod attempt_clock;
@@ -185,10 +185,18 @@ impl CallerCalls<'_> {
             return Err(CallError::PendingGroup(name.to_owned()));
         }
         if is_group_name(name) {
-            return Err(CallError::UnknownGroup(name.to_owned()));
+            return Err(CallError::UnknownGroup { name: name.to_owned(), usable: self.usable_groups() });
         }
         let name = shortened(name);
         Err(CallError::Invalid(format!("invalid group name {name:?}: use 1 to 63 of [A-Za-z0-9._-]")))
+    }
+
+    /// Lists the groups in which the caller may make any call. It must not learn of the others.
+    fn usable_groups(&self) -> Box<str> {
+        let mut names: Vec<Arc<str>> =
+            self.calls.groups.all().iter().map(|group| Arc::clone(&group.settings().name)).collect();
+        names.retain(|name| self.calls.access.permits_any(self.caller.as_ref(), name));
+        group_list(names.iter().map(|name| &**name).collect())
     }
 
     /// Lists up to `limit` keys of each key-value group in hash order, starting at the hash `from`. `name` maps a group

@@ -69,7 +69,12 @@ fn a_token_allows_its_verbs_in_its_groups_and_nothing_else() {
         assert_eq!(may(&access, token, verb, group).is_ok(), allowed, "{token} {verb} {group}");
     }
     let error = may(&access, APP, Verb::Get, "orders").unwrap_err().to_string();
-    assert_eq!(error, r#"the token "app" does not allow Get in the group "orders""#);
+    assert_eq!(
+        error,
+        r#"the token "app" does not allow Get in the group "orders"; it allows Get in "users""#
+    );
+    let error = may(&access, APP, Verb::Remove, "users").unwrap_err().to_string();
+    assert!(error.ends_with("it allows Remove in no group"), "{error}");
 }
 
 #[test]

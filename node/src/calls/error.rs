@@ -36,8 +36,16 @@ pub enum CallError {
     #[error("the group {0} has flush: Forbidden; remove keys by name, or change that setting")]
     FlushForbidden(Arc<str>),
     /// The configuration has no such group.
-    #[error("there is no group {0:?} in this cluster; groups are defined in spec.groups")]
-    UnknownGroup(String),
+    #[error(
+        "there is no group {name:?} in this cluster; groups are defined in spec.groups, \
+         and this caller may use {usable}"
+    )]
+    UnknownGroup {
+        /// The requested group.
+        name: String,
+        /// The groups in which the caller may make any call.
+        usable: Box<str>,
+    },
     /// The group is in the spec, but not in effect yet.
     #[error(
         "the group {0:?} is waiting for a Secret; the CacheCluster's condition ConfigurationApplied says why"

@@ -62,7 +62,7 @@ pub fn error_codes(error: &CallError) -> ErrorCodes {
         CallError::FlushForbidden(_) => {
             (Code::PermissionDenied, 403, Reason::FlushForbidden, "Flush is forbidden")
         }
-        CallError::UnknownGroup(_) | CallError::PendingGroup(_) => {
+        CallError::UnknownGroup { .. } | CallError::PendingGroup(_) => {
             (Code::FailedPrecondition, 400, Reason::UnknownGroup, "There is no such group")
         }
         CallError::Partial(_) => (Code::Unavailable, 503, Reason::Partial, "Not every node acknowledged"),

@@ -41,7 +41,7 @@ impl GoPeerServer {
 /// galaxycache has a code of its own for an unknown galaxy: its processes then load the key themselves.
 fn peer_status(error: &CallError) -> Status {
     match error {
-        CallError::UnknownGroup(_) | CallError::PendingGroup(_) => {
+        CallError::UnknownGroup { .. } | CallError::PendingGroup(_) => {
             Status::invalid_argument(error.to_string())
         }
         error => status(error),

@@ -41,8 +41,11 @@ pub(super) enum Reply {
 /// named and must not learn of.
 pub(super) fn message_of(error: &CallError) -> String {
     match error {
-        CallError::Denied(Denied::NotAllowed { token, verb, .. }) => {
-            format!("the token {token:?} does not allow {verb} in a group that this command uses")
+        CallError::Denied(Denied::NotAllowed { token, verb, allowed, .. }) => {
+            format!(
+                "the token {token:?} does not allow {verb} in a group that this command uses; \
+                 it allows {verb} in {allowed}"
+            )
         }
         error => error.to_string(),
     }

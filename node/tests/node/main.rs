@@ -82,6 +82,7 @@ mod streams;
 mod support;
 mod tags;
 mod tokens;
+mod unknown_groups;
 mod unread;
 mod updates;
 mod virtual_time;

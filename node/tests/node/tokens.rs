@@ -202,7 +202,10 @@ async fn a_token_allows_only_the_calls_of_its_rule_and_new_rules_apply_immediate
     assert_eq!(allowed(&make_every_call(node, OTHER, "orders").await), reads);
 
     let refused = client(node).await.remove(authorized(READER, remove("k"))).await.unwrap_err();
-    assert_eq!(refused.message(), r#"the token "reader" does not allow Remove in the group "users""#);
+    assert_eq!(
+        refused.message(),
+        r#"the token "reader" does not allow Remove in the group "users"; it allows Remove in no group"#
+    );
     let info = tonic_types::StatusExt::get_details_error_info(&refused).unwrap();
     assert_eq!(info.reason, "NOT_ALLOWED");
     let bearer = |token: &str| format!("authorization: Bearer {token}\r\n");

@@ -29,7 +29,7 @@ fn every_status_fits_into_the_headers_that_clients_accept() {
             CallError::Get(GetError::Load(overloaded)),
             CallError::Invalid(text.clone()),
             CallError::Encoded(text.clone()),
-            CallError::UnknownGroup(text.clone()),
+            CallError::UnknownGroup { name: text.clone(), usable: text.as_str().into() },
         ] {
             let status = status(&error);
             assert!(status.message().len() > 900, "{status:?}");
