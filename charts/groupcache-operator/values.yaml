@@ -107,12 +107,12 @@ dashboard:
     grafana_dashboard: "1"
   annotations: {}
 
-# The operator uses 58 MiB for 100 three-node clusters and 152 MiB for 300 (see docs/scale.md). For more clusters, raise
+# The request covers 100 three-node clusters with room to spare (see docs/scale.md). For more clusters, raise
 # both the request and the limit: under memory pressure, pods that exceed their request are killed first.
 resources:
   requests:
     cpu: 20m
-    memory: 64Mi
+    memory: 96Mi
   limits:
     memory: 192Mi
 

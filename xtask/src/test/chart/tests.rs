@@ -16,6 +16,21 @@ fn every_value_of_the_chart_is_rendered_by_some_test() {
     assert_eq!(self::unrendered("a:\n  # why\n  b: 1\nreplicas: 2\n"), ["a.b"]);
 }
 
+/// Under memory pressure, pods that exceed their request are killed first.
+#[test]
+fn the_memory_request_exceeds_the_peak_for_100_clusters_by_a_quarter() {
+    let page = fs::read_to_string(host::workspace().join("docs/scale.md")).unwrap();
+    let row = page.lines().find(|line| line.starts_with("| 100 × 3 |")).unwrap();
+    let peak: u32 =
+        row.split('|').find_map(|cell| cell.trim().strip_suffix(" MiB")).unwrap().parse().unwrap();
+
+    let values = fs::read_to_string(install::chart().join("values.yaml")).unwrap();
+    let (_, requests) = values.split_once("\nresources:\n  requests:\n").unwrap();
+    let memory = requests.lines().find_map(|line| line.trim().strip_prefix("memory: ")).unwrap();
+    let request: u32 = memory.strip_suffix("Mi").unwrap().parse().unwrap();
+    assert!(request >= peak + peak / 4, "{request} MiB are requested, and {peak} MiB were measured");
+}
+
 /// Catches: an Artifact Hub example that differs from the tested one.
 #[test]
 fn artifact_hub_shows_a_tested_example() {
