@@ -44,6 +44,7 @@ pub mod load;
 pub mod load_causes;
 pub mod loader;
 pub mod log;
+pub mod metrics;
 pub mod namespace;
 pub mod near_checker;
 pub mod node;

@@ -16,6 +16,7 @@ use std::time::Duration;
 use anyhow::{Context, Result, ensure};
 use groupcache_e2e::child_process::ChildProcess;
 use groupcache_e2e::documents::{self, Documents, KINDS};
+use groupcache_e2e::metrics::Metrics;
 use groupcache_e2e::scenario::Scenario;
 use groupcache_e2e::{dev_cluster, http, ports, program, settings, wait};
 use serde_json::{Value, json};
@@ -34,38 +35,6 @@ const FIELDS: u64 = 120;
 const KEYS_PER_STEP: usize = 200;
 /// A handoff sends the most used keys first. These are too few to build a dictionary from.
 const HOT_KEYS: usize = 8;
-
-/// The metrics of a node at one moment.
-struct Metrics(String);
-
-impl Metrics {
-    fn at(admin: SocketAddr) -> Result<Self> {
-        Ok(Metrics(http::send("GET", admin, "/metrics")?.body))
-    }
-
-    /// The sum of the series of `groupcache_NAME` whose labels contain this text.
-    fn sum(&self, name: &str, label: &str) -> Result<f64> {
-        let prefix = format!("groupcache_{name}{{");
-        let series = self.0.lines().filter_map(|line| line.strip_prefix(&prefix)?.split_once("} "));
-        let values: Vec<&str> =
-            series.filter(|(labels, _)| labels.contains(label)).map(|(_, value)| value).collect();
-        ensure!(!values.is_empty(), "there is no {name} with {label:?}");
-        values.into_iter().map(|value| Ok(value.parse::<f64>()?)).sum()
-    }
-
-    fn of_group(&self, name: &str, group: &str) -> Result<f64> {
-        self.sum(name, &format!("group=\"{group}\""))
-    }
-
-    fn total(&self, name: &str) -> Result<f64> {
-        self.sum(name, "")
-    }
-
-    /// The ratio of the values that are compressed.
-    fn ratio(&self) -> Result<f64> {
-        Ok(self.total("compressed_plain_bytes")? / self.total("compressed_stored_bytes")?.max(1.0))
-    }
-}
 
 /// Waits until a node has been offered entries, and has copied them.
 fn wait_for_handoff(admin: SocketAddr, limit: Duration) -> Result<Metrics> {
@@ -169,7 +138,11 @@ impl Cluster {
     /// Checks that `groupcachectl status` and the metrics show the gain and its cost. Returns the ratio.
     fn check_reports(&self) -> Result<f64> {
         let metrics = Metrics::at(self.admin(0))?;
-        ensure!(metrics.ratio()? >= 2.0, "the metrics show a ratio of {}", metrics.ratio()?);
+        ensure!(
+            metrics.compression_ratio()? >= 2.0,
+            "the metrics show a ratio of {}",
+            metrics.compression_ratio()?
+        );
         for work in ["compress", "decompress", "train"] {
             let labels = format!("group=\"{COMPRESSED}\",work=\"{work}\"");
             ensure!(metrics.sum("compression_seconds_total", &labels)? > 0.0, "no time to {work}");
@@ -209,7 +182,11 @@ impl Cluster {
         })?;
         let left_behind = metrics.of_group("handoff_left_behind_total", COMPRESSED)?;
         ensure!(left_behind < 0.005 * keys.len() as f64, "{left_behind} of {} did not fit", keys.len());
-        ensure!(metrics.ratio()? >= 2.0, "the new node has a ratio of {}", metrics.ratio()?);
+        ensure!(
+            metrics.compression_ratio()? >= 2.0,
+            "the new node has a ratio of {}",
+            metrics.compression_ratio()?
+        );
 
         // A node on a busy machine may be without its lease for a moment, and then finds nothing.
         let mut lost = keys.to_vec();

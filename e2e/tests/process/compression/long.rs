@@ -15,12 +15,13 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, ensure};
 use groupcache_e2e::cgroup::Cgroup;
 use groupcache_e2e::documents::{Documents, KINDS};
+use groupcache_e2e::metrics::Metrics;
 use groupcache_e2e::node::{Node, Nodes};
 use groupcache_e2e::scenario::{Scenario, format_count};
 use groupcache_e2e::{load, settings, wait};
 use serde_json::{Value, json};
 
-use super::{FIELDS, Metrics, remove, wait_for_handoff};
+use super::{FIELDS, remove, wait_for_handoff};
 use crate::joined::wait_for_owners;
 use crate::memory::peak;
 
@@ -97,7 +98,7 @@ impl Application {
                 ensure!(
                     started.elapsed() < LIMIT,
                     "{next} {kind} have a ratio of {}",
-                    metrics(node)?.ratio()?
+                    metrics(node)?.compression_ratio()?
                 );
                 self.read_in_parallel(&nodes.data(), kind, next..next + KEYS_PER_STEP)?;
                 next += KEYS_PER_STEP;
@@ -163,7 +164,7 @@ fn fill_restart_and_roll_back(name: &str, groups: u64) -> Result<String> {
         let plain_bytes = metrics.total("compressed_plain_bytes")?;
         Ok(share_used(metrics)? > 0.95 && plain_bytes > 2.0 * CACHE_BYTES as f64)
     })?;
-    let first_ratio = metrics(&nodes.nodes[0])?.ratio()?;
+    let first_ratio = metrics(&nodes.nodes[0])?.compression_ratio()?;
     let filled = peak(&mut nodes)?;
 
     // The next dictionary is built while the cache is full.
@@ -178,7 +179,7 @@ fn fill_restart_and_roll_back(name: &str, groups: u64) -> Result<String> {
         Ok(())
     })?;
     let loaded = application.fill(&nodes, kind, changed, |metrics| Ok(share_used(metrics)? > 0.8))?;
-    let ratio = metrics(&nodes.nodes[0])?.ratio()?;
+    let ratio = metrics(&nodes.nodes[0])?.compression_ratio()?;
     ensure!(ratio >= 2.0, "the ratio has fallen from {first_ratio:.1} to {ratio:.1}");
 
     let sample = application.cached(nodes.data()[0], kind, (0..loaded).step_by(SAMPLE_STEP))?;

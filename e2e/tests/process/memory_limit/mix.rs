@@ -16,10 +16,11 @@ use std::time::{Duration, Instant};
 use anyhow::{Context, Result, ensure};
 use groupcache_e2e::cgroup::Cgroup;
 use groupcache_e2e::compressible::CompressibleSource;
+use groupcache_e2e::metrics::Metrics;
 use groupcache_e2e::node::{Node, Nodes};
 use groupcache_e2e::redis::Connection;
 use groupcache_e2e::scenario::Scenario;
-use groupcache_e2e::{http, noise, wait};
+use groupcache_e2e::{noise, wait};
 use serde_json::json;
 
 use callers::{Caller, Kind, TIMEOUT};
@@ -105,8 +106,8 @@ impl Cluster {
         let mut caller = self.caller(0)?;
         let end = Instant::now() + TIMEOUT * (self.setup.limit_mib / 64) as u32;
         for node in &self.nodes.nodes {
-            while sum(node, "groupcache_cache_bytes")? < full
-                || sum(node, "groupcache_compressed_plain_bytes")? < 1.5 * full
+            while metrics(node)?.total("cache_bytes")? < full
+                || metrics(node)?.total("compressed_plain_bytes")? < 1.5 * full
             {
                 ensure!(Instant::now() < end, "the cache does not fill");
                 caller.load_large_values(200)?;
@@ -170,15 +171,9 @@ impl Cluster {
     }
 }
 
-/// The sum of all series of a metric.
-fn sum(node: &Node, name: &str) -> Result<f64> {
+fn metrics(node: &Node) -> Result<Metrics> {
     let [_, _, admin] = node.addresses();
-    let text = http::send("GET", admin, "/metrics")?.body;
-    let mut sum = 0.0;
-    for line in text.lines().filter_map(|line| line.strip_prefix(name)?.strip_prefix('{')) {
-        sum += line.rsplit(' ').next().context("a value")?.parse::<f64>()?;
-    }
-    Ok(sum)
+    Metrics::at(admin)
 }
 
 fn read(node: &Node, pid: u32) -> Result<Reading> {
@@ -186,7 +181,7 @@ fn read(node: &Node, pid: u32) -> Result<Reading> {
     let line =
         status.lines().find_map(|line| line.strip_prefix("RssAnon:")).context("the node was killed")?;
     let resident = line.trim().trim_end_matches(" kB").parse::<f64>()? / 1024.0;
-    Ok(Reading { resident, counted: sum(node, "groupcache_memory_bytes")? / MIB })
+    Ok(Reading { resident, counted: metrics(node)?.total("memory_bytes")? / MIB })
 }
 
 fn ensure_counted(reading: Reading, gap_share: f64) -> Result<()> {
