@@ -14,6 +14,38 @@ pub fn value_bytes(result: &GetResult) -> usize {
     result.as_ref().map_or(0, Served::bytes)
 }
 
+/// Counts the values of one call against its budget, in the order of their keys.
+pub struct Tally<B> {
+    bytes: usize,
+    is_full: bool,
+    budget: B,
+}
+
+impl<B: ValueBudget> Tally<B> {
+    /// Starts without values.
+    pub fn new(budget: B) -> Self {
+        Tally { bytes: 0, is_full: false, budget }
+    }
+
+    /// Counts the next result, and returns whether the call keeps it: if it fits, or is that of the first key.
+    #[inline]
+    pub fn admit(&mut self, result: &GetResult, is_first: bool) -> bool {
+        self.bytes += value_bytes(result);
+        self.is_full = !self.budget.holds(self.bytes);
+        !self.is_full || is_first
+    }
+
+    /// True if the last result has exceeded the budget, so that no more may follow.
+    pub fn is_full(&self) -> bool {
+        self.is_full
+    }
+
+    /// The budget, for a [`Batch`] that continues the call.
+    pub fn into_budget(self) -> B {
+        self.budget
+    }
+}
+
 /// The keys of one call that can still be answered: the longest prefix whose values fit the budget.
 pub struct Batch<'a> {
     /// Bytes of each key's value; 0 until it has arrived.
@@ -57,9 +89,11 @@ impl<'a> Batch<'a> {
 
     /// Waits for the flights, each of which answers the keys at its positions, and returns their results in order. A
     /// flight is dropped as soon as its keys no longer fit the budget, so that one slow key does not delay the rest.
+    /// At most `window` flights run at a time, and the next one starts when any of them ends.
     pub async fn collect_results<T, F>(
         &mut self,
         flights: Vec<(Vec<usize>, F)>,
+        window: usize,
     ) -> Vec<Option<(GetResult, T)>>
     where
         F: Future<Output = (GetResult, T)>,
@@ -68,13 +102,19 @@ impl<'a> Batch<'a> {
         let mut places = Vec::with_capacity(results.len());
         let mut abort_handles = Vec::with_capacity(results.len());
         let mut running = Concurrent::default();
-        for (index, (at, flight)) in flights.into_iter().enumerate() {
-            let (flight, handle) = abortable(async move { (index, flight.await) });
-            places.push(at);
-            abort_handles.push(handle);
-            running.push(flight);
-        }
-        while let Some(ended) = running.next().await {
+        let mut waiting = flights.into_iter().enumerate();
+        loop {
+            while running.len() < window
+                && let Some((index, (at, flight))) = waiting.next()
+            {
+                if at[0] < self.answerable() {
+                    let (flight, handle) = abortable(async move { (index, flight.await) });
+                    places.push(at);
+                    abort_handles.push(handle);
+                    running.push(flight);
+                }
+            }
+            let Some(ended) = running.next().await else { break };
             // An error means that the flight was dropped.
             let Ok((index, end)) = ended else { continue };
             if index >= abort_handles.len() {

@@ -7,7 +7,7 @@ use std::sync::Arc;
 
 use groupcache_cluster::activity::recent::Event;
 use groupcache_cluster::answer::{GetError, Origin, ServeError, Served};
-use groupcache_cluster::batch::{Batch, value_bytes};
+use groupcache_cluster::batch::{Batch, Tally, value_bytes};
 use groupcache_cluster::budget::ValueBudget;
 use groupcache_cluster::hit::FromHit;
 use groupcache_cluster::key_list::KeyList;
@@ -75,26 +75,6 @@ fn discard_all(keys: Vec<BatchKey<'_>>) {
     }
 }
 
-/// The results for the leading keys of a call, as many as fit the budget.
-struct FirstResults<R> {
-    results: Vec<GetResult>,
-    bytes: usize,
-    budget: R,
-    is_full: bool,
-}
-
-impl<R: ValueBudget> FirstResults<R> {
-    /// Adds the next result if it fits or is the first. Returns whether more may follow.
-    fn add(&mut self, result: GetResult) -> bool {
-        self.bytes += value_bytes(&result);
-        self.is_full = !self.budget.holds(self.bytes) && !self.results.is_empty();
-        if !self.is_full {
-            self.results.push(result);
-        }
-        !self.is_full
-    }
-}
-
 /// Serves the keys of a GetMany, as many as fit the budget.
 pub(crate) async fn serve<K: Borrow<[u8]> + Sync>(
     gets: &Gets,
@@ -109,22 +89,29 @@ where
     if origin == Origin::Client {
         gets.cache.count(Count::GetManys);
     }
-    let mut first =
-        FirstResults { results: Vec::with_capacity(keys.len()), bytes: 0, budget, is_full: false };
-    let (hits, _) = see_first_hits(&gets.cache, keys, origin, |hit| first.add(Ok(hit)));
+    let mut results = Vec::with_capacity(keys.len());
+    let mut tally = Tally::new(budget);
+    let (hits, _) = see_first_hits(&gets.cache, keys, origin, |hit| {
+        let result = Ok(hit);
+        if tally.admit(&result, results.is_empty()) {
+            results.push(result);
+        }
+        !tally.is_full()
+    });
     let rest = &keys[hits..];
     // Boxed, so that a call with only hits does not reserve space for the future.
-    if first.is_full || rest.is_empty() {
-        first.results
+    if tally.is_full() || rest.is_empty() {
+        results
     } else {
-        Box::pin(get_together(gets, first, rest, origin, deadline)).await
+        Box::pin(get_together(gets, results, tally, rest, origin, deadline)).await
     }
 }
 
-/// Answers the `rest` of the keys.
+/// Answers the `rest` of the keys, which follow the `first` results.
 async fn get_together<K: Borrow<[u8]> + Sync>(
     gets: &Gets,
-    FirstResults { results, mut budget, .. }: FirstResults<impl ValueBudget>,
+    first: Vec<GetResult>,
+    mut tally: Tally<impl ValueBudget>,
     rest: &[K],
     origin: Origin,
     deadline: Instant,
@@ -137,20 +124,23 @@ where
     if keys.iter().flatten().any(|key| gets.cache.needs_new_lease(key, origin)) {
         gets.cache.wait_for_lease(deadline).await;
     }
-    let (mut batch_keys, misses) = look_up_all(gets, results, keys, origin, &mut budget);
+    let (mut batch_keys, misses) = look_up_all(gets, first, keys, origin, &mut tally);
+    let mut budget = tally.into_budget();
     let mut batch = Batch::new(batch_keys.iter().map(BatchKey::bytes).collect(), &mut budget);
     let memory = charge_for_waiting(&gets.cache, batch_keys.len(), &misses);
-    let pending = if misses.is_empty() || deadline <= Instant::now() {
-        PerKey::new()
-    } else if memory.is_some() {
-        gets.join_flights(misses, origin, deadline, memory.as_ref())
-    } else {
-        let error = no_memory(&gets.cache, misses.len());
-        misses.into_iter().map(|key| PendingGet::Rejected(key, Box::new(error.clone()))).collect()
+    let pending = match &memory {
+        WaitingMemory::NotNeeded => PerKey::new(),
+        _ if deadline <= Instant::now() => PerKey::new(),
+        WaitingMemory::Charged(charge) => gets.join_flights(misses, origin, deadline, Some(charge)),
+        WaitingMemory::Exhausted => {
+            let error = no_memory(&gets.cache, misses.len());
+            misses.into_iter().map(|key| PendingGet::Rejected(key, Box::new(error.clone()))).collect()
+        }
     };
     let flights = places_by_flight(&batch_keys).into_iter().zip(pending);
     let flights = flights.map(|(places, pending)| (places, gets.wait(pending, origin, deadline)));
-    let flight_results = batch.collect_results(flights.collect()).await;
+    // The flights run already, so all are awaited at once.
+    let flight_results = batch.collect_results(flights.collect(), usize::MAX).await;
     let mut flight_results = flight_results.into_iter();
     let answered = batch.answerable();
     discard_all(batch_keys.split_off(answered));
@@ -169,15 +159,25 @@ where
     results
 }
 
-/// The charge for a call that waits for these missing keys; `None` if the memory is not free.
-fn charge_for_waiting(cache: &LocalCache, keys: usize, misses: &[Key]) -> Option<Arc<Charge>> {
+/// The memory for a call while it waits for its missing keys.
+enum WaitingMemory {
+    /// No key is missing.
+    NotNeeded,
+    Charged(Arc<Charge>),
+    Exhausted,
+}
+
+fn charge_for_waiting(cache: &LocalCache, keys: usize, misses: &[Key]) -> WaitingMemory {
     if misses.is_empty() {
-        return None;
+        return WaitingMemory::NotNeeded;
     }
     let missing: usize = misses.iter().map(|key| MISSING_KEY_BYTES + key.as_bytes().len()).sum();
     let calls = misses.len().div_ceil(cache.state.load().loader.max_keys().max(1));
     let bytes = keys * KEY_BYTES + missing + calls.min(CONCURRENT_CALLS) * LOADER_CALL_BYTES;
-    cache.memory.connections.try_charge(Purpose::Batch, bytes).map(Arc::new)
+    match cache.memory.connections.try_charge(Purpose::Batch, bytes) {
+        Some(charge) => WaitingMemory::Charged(Arc::new(charge)),
+        None => WaitingMemory::Exhausted,
+    }
 }
 
 /// Looks up the keys that follow the `first` results. Also returns the missing ones: each once, in order.
@@ -188,9 +188,8 @@ fn look_up_all<'a>(
     first: Vec<GetResult>,
     keys: Vec<Result<Key, KeyError>>,
     origin: Origin,
-    budget: &mut impl ValueBudget,
+    tally: &mut Tally<impl ValueBudget>,
 ) -> (Vec<BatchKey<'a>>, Vec<Key>) {
-    let mut bytes: usize = first.iter().map(value_bytes).sum();
     let state = gets.cache.state.load();
     let now = gets.cache.leases.clock().now();
     let lookup_time = state.lookup_time(origin);
@@ -202,15 +201,13 @@ fn look_up_all<'a>(
         let (key, get) = match look_up(gets, &state, key, origin, lookup_time, now) {
             Lookup::Missing(key, get) => (key, get),
             Lookup::Answered(result) => {
-                bytes += value_bytes(&result);
-                let fits = budget.holds(bytes);
-                if fits || batch_keys.is_empty() {
+                if tally.admit(&result, batch_keys.is_empty()) {
                     batch_keys.push(BatchKey::Answered(result));
                 }
-                if fits {
-                    continue;
+                if tally.is_full() {
+                    break;
                 }
-                break;
+                continue;
             }
         };
         match firsts.entry(key) {

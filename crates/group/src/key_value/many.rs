@@ -3,7 +3,7 @@
 use std::borrow::Borrow;
 
 use groupcache_cluster::answer::{Origin, ServeError, Served};
-use groupcache_cluster::batch::{Batch, value_bytes};
+use groupcache_cluster::batch::{Batch, Tally, value_bytes};
 use groupcache_cluster::budget::ValueBudget;
 use groupcache_cluster::hit::FromHit;
 use groupcache_cluster::key_list::KeyList;
@@ -36,28 +36,23 @@ pub(crate) async fn serve<K: Borrow<[u8]> + Sync>(
     keys: &[K],
     origin: Origin,
     deadline: Instant,
-    mut budget: impl ValueBudget,
+    budget: impl ValueBudget,
 ) -> Vec<Result<Served, ServeError>>
 where
     for<'k> &'k K: IntoKey,
 {
     group.counters.add_many(Count::GetManys, u64::from(origin == Origin::Client));
     let mut results = Vec::with_capacity(keys.len());
-    let mut bytes = 0;
-    let mut add = |result: Result<Served, ServeError>| {
-        bytes += result.as_ref().map_or(0, Served::bytes);
-        let fits = budget.holds(bytes) || results.is_empty();
-        if fits {
+    let mut tally = Tally::new(budget);
+    let (hits, is_complete) = group.engine.cached_first(keys, origin, |hit| {
+        let result = Ok(hit);
+        if tally.admit(&result, results.is_empty()) {
             results.push(result);
         }
-        fits
-    };
-    let mut has_room = true;
-    let (hits, is_complete) = group.engine.cached_first(keys, origin, |hit| {
-        has_room = add(Ok(hit));
-        has_room
+        !tally.is_full()
     });
-    if has_room && !is_complete {
+    if !tally.is_full() && !is_complete {
+        let mut budget = tally.into_budget();
         // Boxed, so that a call with only hits does not reserve space for it.
         Box::pin(serve_rest(group, &keys[hits..], origin, deadline, &mut results, &mut budget)).await;
     }
@@ -75,21 +70,16 @@ async fn serve_rest<K: Borrow<[u8]> + Sync>(
 ) where
     for<'k> &'k K: IntoKey,
 {
-    for keys in keys.chunks(CONCURRENT_GETS) {
-        let first = results.len();
-        let mut bytes: Vec<usize> = results.iter().map(value_bytes).collect();
-        bytes.resize(first + keys.len(), 0);
-        let mut gets = Vec::with_capacity(keys.len());
-        for (at, key) in keys.iter().enumerate() {
-            gets.push((vec![first + at], async move { (serve_one(group, key, origin, deadline).await, ()) }));
-        }
-        let mut batch = Batch::new(bytes, budget);
-        let arrived = batch.collect_results(gets).await;
-        results.extend(arrived.into_iter().map_while(|result| Some(result?.0)));
-        if results.len() < first + keys.len() {
-            return;
-        }
+    let first = results.len();
+    let mut bytes: Vec<usize> = results.iter().map(value_bytes).collect();
+    bytes.resize(first + keys.len(), 0);
+    let mut gets = Vec::with_capacity(keys.len());
+    for (at, key) in keys.iter().enumerate() {
+        gets.push((vec![first + at], async move { (serve_one(group, key, origin, deadline).await, ()) }));
     }
+    let mut batch = Batch::new(bytes, budget);
+    let arrived = batch.collect_results(gets, CONCURRENT_GETS).await;
+    results.extend(arrived.into_iter().map_while(|result| Some(result?.0)));
 }
 
 async fn serve_one(

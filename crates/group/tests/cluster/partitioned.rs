@@ -119,6 +119,52 @@ async fn a_missing_key_costs_one_call_to_its_owner() {
     assert_eq!(reasons, [Some(NotCached::NotOwner), Some(NotCached::NotSet)]);
 }
 
+/// A cluster in which fetches from n2 are held, with a key of n2 followed by 200 of n1.
+async fn cluster_with_slow_first_key() -> (Cluster, Vec<Key>) {
+    let cluster = Cluster::key_value_cluster(3, owned(1)).await;
+    let keys = [cluster.keys_owned_by(&[2], 1), cluster.keys_owned_by(&[1], 200)].concat();
+    cluster.put_all(&keys, "one").await;
+    cluster.network.hold(Message::Fetch, "n2");
+    (cluster, keys)
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_get_many_fetches_64_keys_at_a_time_and_a_slow_one_does_not_hold_up_the_next() {
+    let (cluster, keys) = cluster_with_slow_first_key().await;
+    cluster.network.hold(Message::Fetch, "n1");
+    let call = cluster.spawn_get_many(0, &keys, default_deadline());
+    // The paused clock advances only when every task waits.
+    sleep(Duration::from_millis(1)).await;
+    assert_eq!(cluster.network.count(Message::Fetch, "n1"), 63);
+
+    cluster.network.release(Message::Fetch, "n1");
+    sleep(Duration::from_millis(1)).await;
+    assert_eq!(cluster.network.count(Message::Fetch, "n1"), 200);
+    assert!(!call.is_finished());
+
+    cluster.network.release(Message::Fetch, "n2");
+    let results = call.await.unwrap();
+    assert_eq!(results.len(), keys.len());
+    assert!(results.iter().all(|result| result.as_ref().unwrap().entry.value().is_some()));
+}
+
+#[tokio::test(start_paused = true)]
+async fn values_that_wait_behind_a_slow_key_count_against_the_budget_of_a_get_many() {
+    let (cluster, keys) = cluster_with_slow_first_key().await;
+    let group = cluster.group(0);
+    let ten_values = 10 * "one".len();
+    let release = async {
+        sleep(Duration::from_millis(1)).await;
+        cluster.network.release(Message::Fetch, "n2");
+    };
+    let (results, ()) =
+        tokio::join!(group.get_many(&keys, Origin::Client, default_deadline(), ten_values), release);
+    assert_eq!(results.len(), 10);
+    assert!(results.iter().all(|result| result.as_ref().unwrap().entry.value().is_some()));
+    let fetches = cluster.network.count(Message::Fetch, "n1");
+    assert!(fetches <= 64 + 10, "{fetches} fetches");
+}
+
 #[tokio::test(start_paused = true)]
 async fn keys_are_counted_by_the_deadline_without_gets_also_if_an_owner_is_unresponsive() {
     let cluster = Cluster::key_value_cluster(3, owned(1)).await;
