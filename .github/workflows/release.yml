@@ -11,9 +11,24 @@ jobs:
   test:
     uses: ./.github/workflows/ci.yml
 
+  # The training runs the node, so it needs a machine of its architecture. `package` optimizes the node for amd64.
+  arm64-node:
+    runs-on: ubuntu-24.04-arm
+    timeout-minutes: 120
+    container: buildpack-deps:bookworm
+    steps:
+      - uses: actions/checkout@v5
+        with: { persist-credentials: false }
+      - uses: dtolnay/rust-toolchain@master
+        with: { toolchain: "1.95", components: llvm-tools }
+      - run: cargo xtask optimize
+      - uses: actions/upload-artifact@v4
+        with: { name: arm64-node, path: target/optimized/groupcache-node, if-no-files-found: error }
+
   package:
+    needs: arm64-node
     runs-on: ubuntu-24.04
-    timeout-minutes: 180
+    timeout-minutes: 300
     container:
       image: buildpack-deps:bookworm
       options: --privileged --cgroupns=host --init
@@ -29,7 +44,9 @@ jobs:
       - uses: ./.github/actions/toolchains
       - run: cargo xtask repository --check
       - run: cargo xtask test package
-      - run: cargo xtask package
+      - uses: actions/download-artifact@v4
+        with: { name: arm64-node, path: target/arm64-node }
+      - run: cargo xtask package --node target/arm64-node/groupcache-node
       - uses: actions/upload-artifact@v4
         with: { name: package, path: target/package, if-no-files-found: error }
 

@@ -98,7 +98,8 @@ pub(crate) struct BenchCommand {
     /// Output format of each benchmark
     #[arg(long, value_enum, default_value_t = Output::Text)]
     output: Output,
-    /// Replace the results in tests/bench/results.md, and update the pages that show them. Needs root
+    /// Replace the results in tests/bench/results.md, and update the pages that show them. Measures the node of
+    /// `cargo xtask optimize`. Needs root
     #[arg(long, conflicts_with_all = ["quick", "output"])]
     write: bool,
 }

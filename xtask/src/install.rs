@@ -36,6 +36,9 @@ pub(crate) struct InstallCommand {
     /// Make a debug build, which compiles faster but is too slow for production
     #[arg(long)]
     debug: bool,
+    /// Install the node of `cargo xtask optimize`, as in a release. It needs less CPU time, but takes longer to build
+    #[arg(long, conflicts_with = "debug")]
+    optimized: bool,
     /// The architectures to build for [default: those of the cluster's Linux nodes]
     #[arg(long = "arch", value_name = "LIST", value_enum, value_delimiter = ',')]
     architectures: Vec<Architecture>,
@@ -79,7 +82,13 @@ pub(crate) fn run(command: &InstallCommand, progress: &Progress) -> Result<()> {
     })?;
 
     let profile = if command.debug { "dev" } else { "release" };
-    let build = BuildOptions { architectures, profile: profile.to_owned(), binaries: None };
+    let build = BuildOptions {
+        architectures,
+        profile: profile.to_owned(),
+        binaries: None,
+        plain: !command.optimized,
+        nodes: Vec::new(),
+    };
     let built = build.binaries(&definitions, progress)?;
     let push = |definition: ImageDefinition| {
         let title = format!("pushing {}", definition.image);

@@ -72,6 +72,11 @@ enum Command {
     Cluster(cluster::command::ClusterCommand),
     /// Build the images and load them into a local cluster
     Images(images::command::ImagesCommand),
+    /// Build the node with profile-guided optimization, as in a release, and write target/optimized/groupcache-node
+    ///
+    /// Builds the node twice, and between the builds runs it through the workload in tests/training. Needs Linux, and
+    /// rustup's component llvm-tools or micromamba.
+    Optimize,
     /// Write the repository's URL into the manifests, the Go import path and the pages, before the first release
     Repository(repository::RepositoryCommand),
     /// Write the files of a release: images, Helm chart, install.yaml, binaries, krew manifest, SBOM and checksums
@@ -121,6 +126,7 @@ fn main() -> ExitCode {
         Command::Scale(command) => scale::run(&command, &progress),
         Command::Cluster(command) => cluster::command::run(command, &progress),
         Command::Images(command) => images::command::run(&command, &progress),
+        Command::Optimize => images::optimize::node(&progress).map(|node| println!("{}", node.display())),
         Command::Repository(command) => repository::run(&command),
         Command::Package(command) => package::run(&command, &progress),
         Command::Publish(command) => publish::run(&command, &progress),

@@ -128,7 +128,7 @@ fn wheel(target: &str, profile: &str, progress: &Progress) -> Result<(String, Ve
 fn programs(binaries: &Binaries) -> Result<Vec<u8>> {
     let mut tar = Builder::new(Vec::new());
     for program in PROGRAMS {
-        let bytes = fs::read(binaries.folder.join(program))?;
+        let bytes = fs::read(binaries.path(program))?;
         append(&mut tar, &format!("groupcache-{VERSION}/{program}"), &bytes, 0o755)?;
     }
     let license = fs::read(host::workspace().join("LICENSE"))?;
@@ -157,7 +157,7 @@ pub(crate) fn image(definition: ImageDefinition, location: &Location, built: &[B
     let mut contents = Vec::new();
     for binaries in built {
         let mut content = Content::new(&[&path]);
-        content.add_file(&path, &binaries.folder.join(definition.program), 0o755)?;
+        content.add_file(&path, &binaries.path(definition.program), 0o755)?;
         contents.push((binaries.architecture.name(), content));
     }
     archive::pack_index(location.image(definition.image), &contents)

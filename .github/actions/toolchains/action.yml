@@ -7,7 +7,7 @@ runs:
       with:
         # The version in the Dockerfile, with which warnings and instruction counts are enforced.
         toolchain: "1.95"
-        components: clippy, rustfmt
+        components: clippy, rustfmt, llvm-tools
         targets: aarch64-unknown-linux-gnu, aarch64-unknown-linux-musl, x86_64-unknown-linux-musl
     - uses: actions/setup-go@v6
       with:

@@ -5,5 +5,6 @@ pub mod build;
 pub mod command;
 pub mod docker;
 pub(crate) mod libraries;
+pub mod optimize;
 pub mod push;
 pub mod python;

@@ -12,6 +12,7 @@ pub mod grpc_examples;
 pub mod host;
 pub mod interrupt;
 pub mod languages;
+pub mod llvm;
 pub(crate) mod network_policies;
 pub mod pgbouncer;
 pub mod previous_release;

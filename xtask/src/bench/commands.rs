@@ -5,6 +5,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 use groupcache_local_kubernetes::images::build::{self, NODE};
+use groupcache_local_kubernetes::images::optimize;
 use groupcache_local_kubernetes::output::Output;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{self, cargo, conda, go, go_bench, host, python, run};
@@ -68,11 +69,14 @@ impl<'a> Commands<'a> {
         })
     }
 
-    /// The node of the images, unless the user has named another. It is not built together with the benchmark, whose
-    /// dependencies would turn on features of tokio and axum that the images lack.
+    /// The node of the images, or with `--write` that of a release, unless the user has named another. It is not built
+    /// together with the benchmark, whose dependencies would turn on features of tokio and axum that the images lack.
     pub(super) fn node(&mut self) -> Result<PathBuf> {
         if let Some(node) = &self.node {
             return Ok(std::path::absolute(node)?);
+        }
+        if self.options.write {
+            return Ok(self.node.insert(optimize::node(self.progress)?).clone());
         }
         let mut programs = build::programs(&[NODE], self.progress)?;
         let node = programs.remove(NODE.program).context("the node was not built")?;

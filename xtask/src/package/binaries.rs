@@ -5,7 +5,8 @@ use std::path::PathBuf;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
-use groupcache_local_kubernetes::images::build::ImageDefinition;
+use groupcache_local_kubernetes::images::build::{ImageDefinition, NODE};
+use groupcache_local_kubernetes::images::optimize;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{cargo, run, rust};
 
@@ -59,12 +60,38 @@ pub(crate) struct BuildOptions {
     /// Build nothing, not even the client libraries, and take static binaries from FOLDER/amd64 and FOLDER/arm64
     #[arg(long, value_name = "FOLDER")]
     pub(crate) binaries: Option<PathBuf>,
+    /// Do not run `cargo xtask optimize` for the node of this machine's architecture
+    #[arg(long)]
+    pub(crate) plain: bool,
+    /// Take this node for its architecture, such as one that was optimized on another machine. Repeatable
+    #[arg(long = "node", value_name = "FILE")]
+    pub(crate) nodes: Vec<PathBuf>,
 }
 
-/// A directory with the binaries for one architecture.
+/// The binaries for one architecture.
 pub(crate) struct Binaries {
     pub(super) architecture: Architecture,
-    pub(super) folder: PathBuf,
+    folder: PathBuf,
+    node: NodeSource,
+}
+
+/// Where the node of an architecture comes from.
+#[derive(Debug, PartialEq, Eq)]
+enum NodeSource {
+    /// The directory of the other binaries.
+    Folder,
+    /// `cargo xtask optimize`, which has yet to run.
+    Optimize,
+    File(PathBuf),
+}
+
+impl Binaries {
+    pub(super) fn path(&self, program: &str) -> PathBuf {
+        match &self.node {
+            NodeSource::File(node) if program == NODE.program => node.clone(),
+            _ => self.folder.join(program),
+        }
+    }
 }
 
 impl BuildOptions {
@@ -73,27 +100,51 @@ impl BuildOptions {
         definitions: &[ImageDefinition],
         progress: &Progress,
     ) -> Result<Vec<Binaries>> {
-        let mut selected = Architecture::value_variants().to_vec();
-        selected.retain(|one| self.architectures.contains(one));
+        let mut all = self.plan(&cargo::host_target()?)?;
         if self.binaries.is_none() {
-            self.build(&selected, definitions, progress)?;
+            self.build(&mut all, definitions, progress)?;
         }
-        let mut all = Vec::new();
-        for architecture in selected {
-            let folder = self.folder(architecture)?;
-            for path in definitions.iter().map(|definition| folder.join(definition.program)) {
-                let checked =
-                    fs::read(&path).map_err(Into::into).and_then(|bytes| check(&bytes, architecture));
+        for binaries in &all {
+            for path in definitions.iter().map(|definition| binaries.path(definition.program)) {
+                let checked = fs::read(&path)
+                    .map_err(Into::into)
+                    .and_then(|bytes| check(&bytes, binaries.architecture));
                 checked.with_context(|| format!("cannot package {}", path.display()))?;
             }
-            all.push(Binaries { architecture, folder });
         }
         Ok(all)
     }
 
+    /// Where the binaries of each selected architecture will be.
+    fn plan(&self, host_target: &str) -> Result<Vec<Binaries>> {
+        let mut all = Vec::new();
+        for &architecture in Architecture::value_variants() {
+            if self.architectures.contains(&architecture) {
+                // The training runs the node.
+                let can_train = architecture.target() == host_target;
+                let node =
+                    if self.optimizes() && can_train { NodeSource::Optimize } else { NodeSource::Folder };
+                all.push(Binaries { architecture, folder: self.folder(architecture)?, node });
+            }
+        }
+        for node in &self.nodes {
+            let bytes = fs::read(node).with_context(|| format!("reading {}", node.display()))?;
+            let binaries = all.iter_mut().find(|binaries| check(&bytes, binaries.architecture).is_ok());
+            let binaries = binaries.with_context(|| {
+                format!("{} is not a static binary for a selected architecture", node.display())
+            })?;
+            binaries.node = NodeSource::File(node.clone());
+        }
+        Ok(all)
+    }
+
+    fn optimizes(&self) -> bool {
+        !self.plain && self.profile == "release" && self.binaries.is_none()
+    }
+
     fn build(
         &self,
-        architectures: &[Architecture],
+        all: &mut [Binaries],
         definitions: &[ImageDefinition],
         progress: &Progress,
     ) -> Result<()> {
@@ -103,13 +154,24 @@ impl BuildOptions {
         );
         // A missing cross compiler is reported before the first build.
         let mut builds = Vec::new();
-        for &architecture in architectures {
+        for Binaries { architecture, node, .. } in &*all {
             let mut command = cargo::for_images("build", &self.profile, architecture.target());
             rust::prepare_for_target(&mut command, architecture.target(), progress)?;
             for definition in definitions {
-                command.args(["--package", definition.package, "--bin", definition.program]);
+                // The packages decide the features of shared crates, so the node's is always selected.
+                command.args(["--package", definition.package]);
+                if definition.program != NODE.program || *node == NodeSource::Folder {
+                    command.args(["--bin", definition.program]);
+                }
             }
-            builds.push((architecture, command));
+            if self.optimizes() && *node == NodeSource::Folder {
+                let name = architecture.name();
+                progress.say(&format!("the node for {name} is a plain build: this machine cannot train it"));
+            }
+            builds.push((*architecture, command));
+        }
+        for binaries in all.iter_mut().filter(|binaries| binaries.node == NodeSource::Optimize) {
+            binaries.node = NodeSource::File(optimize::node(progress)?);
         }
         for (architecture, mut command) in builds {
             progress.step(&format!("building for {}", architecture.name()), || {
@@ -150,6 +212,8 @@ fn check(binary: &[u8], architecture: Architecture) -> Result<()> {
 
 #[cfg(test)]
 mod tests {
+    use clap::Parser;
+
     use super::*;
 
     /// An arm64 ELF header, followed by one program header of this type.
@@ -160,6 +224,43 @@ mod tests {
             bytes[at] = byte;
         }
         bytes
+    }
+
+    #[derive(Parser)]
+    struct Arguments {
+        #[command(flatten)]
+        options: BuildOptions,
+    }
+
+    /// The sources of the nodes, on an amd64 machine.
+    fn nodes(flags: &[&str]) -> Result<Vec<NodeSource>> {
+        let arguments = Arguments::try_parse_from(["package"].iter().chain(flags))?;
+        let plan = arguments.options.plan(Architecture::Amd64.target())?;
+        Ok(plan.into_iter().map(|binaries| binaries.node).collect())
+    }
+
+    #[test]
+    fn a_release_optimizes_the_node_that_this_machine_can_run() {
+        assert_eq!(nodes(&[]).unwrap(), [NodeSource::Optimize, NodeSource::Folder]);
+        for flag in ["--plain", "--profile=dev", "--binaries=elsewhere"] {
+            assert_eq!(nodes(&[flag]).unwrap(), [NodeSource::Folder, NodeSource::Folder], "{flag}");
+        }
+    }
+
+    #[test]
+    fn a_given_node_is_packaged_for_its_architecture() {
+        let file = tempfile::NamedTempFile::new().unwrap();
+        fs::write(&file, binary(1)).unwrap();
+        let flag = format!("--node={}", file.path().display());
+
+        let [amd64, arm64] = nodes(&[&flag]).unwrap().try_into().unwrap();
+
+        assert_eq!(amd64, NodeSource::Optimize);
+        let binaries = Binaries { architecture: Architecture::Arm64, folder: "built".into(), node: arm64 };
+        assert_eq!(binaries.path(NODE.program), file.path());
+        assert_eq!(binaries.path("groupcachectl"), PathBuf::from("built/groupcachectl"));
+        let error = nodes(&[&flag, "--arch=amd64"]).unwrap_err();
+        assert!(error.to_string().contains("a selected architecture"), "{error}");
     }
 
     #[test]

@@ -69,6 +69,8 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         architectures: ARCHITECTURES.to_vec(),
         profile: "release".to_owned(),
         binaries: world.binaries.clone(),
+        plain: false,
+        nodes: Vec::new(),
     };
     let images = package::write(folder.path(), &location, &build, progress)?;
     // Binaries from elsewhere may be debug builds, which are several times larger.

@@ -143,6 +143,7 @@ mod tests {
             "python",
             "scale",
             "sim",
+            "training",
             "xtask",
         ];
         assert_eq!(names, expected.map(|name| format!("groupcache-{name}")));

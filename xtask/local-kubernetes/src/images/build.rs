@@ -89,14 +89,6 @@ impl Images {
     }
 }
 
-/// Builds all images and imports them into every node of a cluster.
-///
-/// # Errors
-/// When a build fails, or a node rejects an image.
-pub fn build_and_import(cluster: &Cluster, progress: &Progress) -> Result<Images> {
-    import(cluster, &archives(&IMAGES, progress)?, progress)
-}
-
 /// Builds all images with debug binaries, which is faster.
 ///
 /// # Errors

@@ -1,5 +1,6 @@
 //! `cargo xtask images`: builds the images, and imports, saves or pushes them.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::path::{Path, PathBuf};
 
@@ -8,8 +9,8 @@ use clap::Args;
 
 use crate::cluster::{Cluster, DEFAULT_NAME};
 use crate::images::archive::Archive;
-use crate::images::build::{self, Images};
-use crate::images::{push, python};
+use crate::images::build::{self, IMAGES, Images, NODE};
+use crate::images::{optimize, push, python};
 use crate::progress::Progress;
 
 /// The options of `cargo xtask images`.
@@ -30,6 +31,9 @@ pub struct ImagesCommand {
     /// Build only the image that runs loaders written in Python
     #[arg(long, conflicts_with = "registry")]
     python: bool,
+    /// Put the node of `cargo xtask optimize` into its image, as in a release. It takes longer to build
+    #[arg(long, conflicts_with = "python")]
+    optimized: bool,
 }
 
 /// Runs the command, and prints one line for each image, beginning with its name.
@@ -38,10 +42,10 @@ pub struct ImagesCommand {
 /// When a build fails, or the images cannot be imported, written or pushed.
 pub fn run(command: &ImagesCommand, progress: &Progress) -> Result<()> {
     if let Some(folder) = &command.save {
-        return save(folder, &archives(command.python, progress)?);
+        return save(folder, &archives(command, progress)?);
     }
     if let Some(registry) = &command.registry {
-        let archives = build::archives(&build::IMAGES, progress)?;
+        let archives = project_images(command, progress)?;
         show(push::to_registry(&archives, registry, command.tag.as_deref(), progress)?);
         return Ok(());
     }
@@ -51,7 +55,7 @@ pub fn run(command: &ImagesCommand, progress: &Progress) -> Result<()> {
         println!("{}", python::load(&cluster, progress)?);
         return Ok(());
     }
-    show(build::build_and_import(&cluster, progress)?);
+    show(build::import(&cluster, &project_images(command, progress)?, progress)?);
     Ok(())
 }
 
@@ -62,11 +66,22 @@ fn show(images: Images) {
     }
 }
 
-fn archives(python: bool, progress: &Progress) -> Result<Vec<Archive>> {
-    if python {
+fn archives(command: &ImagesCommand, progress: &Progress) -> Result<Vec<Archive>> {
+    if command.python {
         return Ok(vec![python::archive(progress)?]);
     }
-    Ok(build::archives(&build::IMAGES, progress)?.into_values().collect())
+    Ok(project_images(command, progress)?.into_values().collect())
+}
+
+fn project_images(command: &ImagesCommand, progress: &Progress) -> Result<BTreeMap<&'static str, Archive>> {
+    if !command.optimized {
+        return build::archives(&IMAGES, progress);
+    }
+    let node = optimize::node(progress)?;
+    let others: Vec<_> = IMAGES.into_iter().filter(|definition| definition.program != NODE.program).collect();
+    let mut programs = build::programs(&others, progress)?;
+    programs.insert(NODE.program, node);
+    build::pack(&IMAGES, &programs, progress)
 }
 
 fn save(folder: &Path, archives: &[Archive]) -> Result<()> {

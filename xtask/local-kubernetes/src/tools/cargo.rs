@@ -105,7 +105,7 @@ pub fn target_folder() -> Result<PathBuf> {
 }
 
 /// Adds static linking to the user's flags, because the images have no C library.
-fn static_flags(user_flags: &str) -> String {
+pub(crate) fn static_flags(user_flags: &str) -> String {
     format!("{user_flags} -C target-feature=+crt-static").trim().to_owned()
 }
 
@@ -118,7 +118,7 @@ pub fn host_target() -> Result<String> {
 }
 
 /// A field of `rustc -vV`, such as `release`.
-fn rustc_field(field: &str) -> Result<String> {
+pub(crate) fn rustc_field(field: &str) -> Result<String> {
     let output = run::output(Command::new("rustc").arg("-vV"))?;
     let value = output.lines().find_map(|line| line.strip_prefix(field)?.strip_prefix(": "));
     Ok(value.with_context(|| format!("`rustc -vV` prints no {field}"))?.to_owned())
