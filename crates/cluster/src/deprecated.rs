@@ -57,8 +57,9 @@ impl Leases {
 }
 
 impl LeaseHolder {
-    #[deprecated(note = "renamed to `add_lease`")]
+    #[deprecated(note = "use `add_lease_at`")]
     #[doc(hidden)]
+    #[allow(deprecated, reason = "both names are released")]
     pub fn add_grant(&mut self, voter: &str, term: u64, sent: Instant, length: Duration) {
         self.add_lease(voter, term, sent, length);
     }

@@ -7,7 +7,8 @@
 //!
 //! [`lease_holder`] is the state machine of this node's lease, and [`voter`] tracks the renewals that it grants.
 //! `purge_log` has the voter's logs, and [`suspension`] decides whether they are enough.
-//! `restrictions` lets the voter allow direct writes. All groups of a node share one lease.
+//! `restrictions` lets the voter allow direct writes, and `own_restriction` is what this node reports for them. All
+//! groups of a node share one lease.
 //!
 //! Internal: shared between this project's crates, with no stable API.
 
@@ -43,6 +44,7 @@ mod clock_pause;
 pub mod departed;
 pub mod lease_holder;
 pub mod other_lists;
+mod own_restriction;
 mod purge_log;
 pub mod renewal_wait;
 mod restrictions;
@@ -191,10 +193,8 @@ impl Leases {
         let mut lease_holder = self.lease_holder.lock();
         let now = self.clock.now();
         let served = self.serves(now);
-        let has_expired = lease_holder.expire_if_due(now);
         let was_joining = lease_holder.is_joining();
-        let may_not_cache = lease_holder.adopt(view);
-        if has_expired || may_not_cache {
+        if lease_holder.adopt_at(view, now) {
             self.stop_serving(expire);
             return;
         }
@@ -270,10 +270,7 @@ impl Leases {
     ) {
         let mut lease_holder = self.lease_holder.lock();
         let now = self.clock.now();
-        if lease_holder.expire_if_due(now) {
-            self.stop_serving(expire);
-        }
-        lease_holder.add_lease(by, term, sent, length);
+        lease_holder.add_lease_at(by, term, sent, length, now, || self.stop_serving(expire));
         if let Some(seen) = self.other_lists.last_majority() {
             lease_holder.note_other_list(seen);
         }

@@ -18,6 +18,7 @@ use tokio::time::Instant;
 
 use crate::direct::{PlacementId, Restriction, RestrictionReport};
 use crate::expiry::after;
+use crate::leases::own_restriction::OwnRestriction;
 use crate::leases::suspension::{DropReason, Suspension, SuspensionEnd};
 use crate::peer::LogCursor;
 use crate::rules;
@@ -38,7 +39,7 @@ pub enum Acquired {
 /// The voters to request renewals from, and the view to request them under.
 #[derive(Clone, Debug)]
 pub struct HeartbeatPlan {
-    /// The term to pass to [`LeaseHolder::add_lease`] with the answers.
+    /// The term to pass to [`Leases::add_lease`](crate::leases::Leases::add_lease) with the answers.
     pub term: u64,
     /// The version of the view.
     pub version: Version,
@@ -71,9 +72,7 @@ pub struct LeaseHolder {
     term: u64,
     /// When each voter's renewal expires.
     leases: HashMap<String, Instant>,
-    /// The same for the renewals that have confirmed `report` (D4, D5).
-    confirmed: HashMap<String, Instant>,
-    report: RestrictionReport,
+    restriction: OwnRestriction,
     /// How far this node has read the log of each voter.
     cursors: HashMap<String, LogCursor>,
     state: LeaseState,
@@ -89,15 +88,14 @@ impl LeaseHolder {
             view: None,
             term: 0,
             leases: HashMap::new(),
-            confirmed: HashMap::new(),
-            report: RestrictionReport::default(),
+            restriction: OwnRestriction::default(),
             cursors: HashMap::new(),
             state: LeaseState::Starting,
         }
     }
 
     /// Sets the bound for new renewals. If it is lower, existing renewals end with the next view: see
-    /// [`LeaseHolder::adopt`].
+    /// [`LeaseHolder::adopt_at`].
     pub fn set_bound(&mut self, bound: Duration) {
         self.lowered |= bound < self.bound;
         self.bound = bound;
@@ -110,13 +108,26 @@ impl LeaseHolder {
     }
 
     /// Adopts a view. If the memberships in effect change, serving pauses until the lease is renewed under the
-    /// new view (G2). Returns true if this node may cache nothing under it, which ends its lease. Call
-    /// [`LeaseHolder::expire_if_due`] first, because a suspension starts from the view under which the lease expired.
+    /// new view (G2). Returns true if the lease has ended: it has expired, or this node may cache nothing under the
+    /// view.
     ///
     /// Renewals stay valid if a version changes only the configuration, addresses or processes. They end if the bound
     /// was lowered, because this node may have missed the version that lowered it, and a voter that granted the old
     /// bound and has since restarted knows only the lower one.
+    pub fn adopt_at(&mut self, view: &Arc<View>, now: Instant) -> bool {
+        // First, because a suspension starts from the view under which the lease expired.
+        let has_expired = self.expire_if_due(now);
+        let may_not_cache = self.replace_view(view);
+        has_expired || may_not_cache
+    }
+
+    #[deprecated(note = "use `adopt_at`, which first ends an expired lease")]
+    #[doc(hidden)]
     pub fn adopt(&mut self, view: &Arc<View>) -> bool {
+        self.replace_view(view)
+    }
+
+    fn replace_view(&mut self, view: &Arc<View>) -> bool {
         let lowered = std::mem::take(&mut self.lowered);
         let same = !lowered && self.view.as_ref().is_some_and(|before| before.has_same_quorum(view));
         if !same {
@@ -124,13 +135,8 @@ impl LeaseHolder {
             self.discard_renewals();
         }
         // At once, because voters take the members of a heartbeat's version for those of its placement (D4).
-        if let Restriction::Active(placement) = self.report.restriction
-            && self
-                .view
-                .as_ref()
-                .is_some_and(|before| before.snapshot().members() != view.snapshot().members())
-        {
-            self.set_restriction(Restriction::Lifting(placement));
+        if self.view.as_ref().is_some_and(|before| before.snapshot().members() != view.snapshot().members()) {
+            self.restriction.begin_lifting();
         }
         let expire = !view.may_keep();
         if expire {
@@ -193,9 +199,30 @@ impl LeaseHolder {
         }
     }
 
-    /// Records a renewal that counts from `sent`, when the heartbeat was sent (G3). Call [`LeaseHolder::expire_if_due`]
-    /// first.
+    /// Records a renewal that counts from `sent`, when the heartbeat was sent (G3). If the lease has expired by `now`,
+    /// it calls `expire` first, which must suspend all groups: a renewal never bridges a gap (S1).
+    pub fn add_lease_at(
+        &mut self,
+        voter: &str,
+        term: u64,
+        sent: Instant,
+        length: Duration,
+        now: Instant,
+        expire: impl FnOnce(),
+    ) {
+        if self.expire_if_due(now) {
+            expire();
+        }
+        self.record_renewal(voter, term, sent, length);
+    }
+
+    #[deprecated(note = "use `add_lease_at`, which first ends an expired lease")]
+    #[doc(hidden)]
     pub fn add_lease(&mut self, voter: &str, term: u64, sent: Instant, length: Duration) {
+        self.record_renewal(voter, term, sent, length);
+    }
+
+    fn record_renewal(&mut self, voter: &str, term: u64, sent: Instant, length: Duration) {
         if term != self.term {
             return;
         }
@@ -211,55 +238,53 @@ impl LeaseHolder {
     /// Discards the renewal from a voter that has fenced this node.
     pub fn revoke(&mut self, voter: &str) {
         self.leases.remove(voter);
-        self.confirmed.remove(voter);
+        self.restriction.revoke(voter);
     }
 
     fn discard_renewals(&mut self) {
         self.leases.clear();
-        self.confirmed.clear();
+        self.restriction.discard_confirmations();
     }
 
     pub(super) fn report(&self) -> RestrictionReport {
-        self.report
+        self.restriction.report()
     }
 
     /// Records that a renewal has confirmed the restriction that its heartbeat reported.
     pub(super) fn confirm(&mut self, voter: &str, term: u64, report: RestrictionReport, expires: Instant) {
         if term == self.term
-            && report == self.report
             && let Some(renewed) = self.leases.get(voter)
         {
-            self.confirmed.insert(voter.to_owned(), expires.min(*renewed));
+            self.restriction.confirm(voter, report, expires.min(*renewed));
         }
     }
 
     pub(super) fn restrict(&mut self, placement: PlacementId) {
-        self.set_restriction(Restriction::Active(placement));
+        self.restriction.set(Restriction::Active(placement));
     }
 
     /// Asks to end the restriction. Returns true once it has ended (D5).
     pub(super) fn lift_restriction(&mut self) -> bool {
-        match self.report.restriction {
-            Restriction::None => return true,
-            Restriction::Active(placement) => self.set_restriction(Restriction::Lifting(placement)),
-            Restriction::Lifting(_) => {}
+        if self.report().restriction == Restriction::None {
+            return true;
         }
-        if self.majorities_until(&self.confirmed).is_none() {
+        self.restriction.begin_lifting();
+        if self.confirmed_until().is_none() {
             return false;
         }
-        self.set_restriction(Restriction::None);
+        self.restriction.set(Restriction::None);
         true
     }
 
-    fn set_restriction(&mut self, restriction: Restriction) {
-        self.confirmed.clear();
-        self.report = RestrictionReport { restriction, sequence: self.report.sequence + 1 };
+    /// Until when majorities have confirmed the current report.
+    fn confirmed_until(&self) -> Option<Instant> {
+        self.majorities_until(self.restriction.confirmations())
     }
 
     /// Until when this node may coordinate direct writes (D4).
     pub(super) fn direct_until(&self) -> Option<Instant> {
-        match self.report.restriction {
-            Restriction::Active(_) => self.majorities_until(&self.confirmed),
+        match self.report().restriction {
+            Restriction::Active(_) => self.confirmed_until(),
             Restriction::None | Restriction::Lifting(_) => None,
         }
     }
@@ -347,8 +372,7 @@ impl LeaseHolder {
         until.min()?
     }
 
-    /// Returns true if the lease has expired. The caller must then suspend all groups before it records another renewal
-    /// (S1).
+    /// Returns true if the lease has expired. The caller must then suspend all groups (S1).
     pub fn expire_if_due(&mut self, now: Instant) -> bool {
         let due = self.covered_until().is_some_and(|covered_until| covered_until <= now);
         if due {

@@ -118,7 +118,7 @@ impl World {
         let voters: Vec<_> =
             (0..count).map(|n| (clock(n), Voter::new(clock(n).at(Duration::ZERO), FIRST_BOUND))).collect();
         let mut lease_holder = LeaseHolder::new(FIRST_BOUND);
-        lease_holder.adopt(&view(LEASE_HOLDER, &names));
+        lease_holder.adopt_at(&view(LEASE_HOLDER, &names), Instant::now());
         World {
             // A predecessor's renewals have expired.
             time: FIRST_BOUND * 2,
@@ -193,8 +193,7 @@ impl World {
             }
             Message::Lease { by, term, sent, length } => {
                 let (clock, lease_holder) = &mut self.lease_holder;
-                lease_holder.expire_if_due(clock.at(self.time));
-                lease_holder.add_lease(&self.names[by], term, sent, length);
+                lease_holder.add_lease_at(&self.names[by], term, sent, length, clock.at(self.time), || {});
                 lease_holder.acquire(clock.at(self.time));
                 lease_holder.update_coverage();
             }
@@ -371,11 +370,13 @@ fn a_lease_with_a_longer_bound_ends_with_the_next_view() {
     // Until when two renewals, one from each view, allow the node to serve. `next`: the bound of the second view.
     let covered = |next: Duration| {
         let mut lease_holder = LeaseHolder::new(60 * second);
-        lease_holder.adopt(&view);
-        lease_holder.add_lease("g0", lease_holder.heartbeat_plan().unwrap().term, now, 60 * second);
+        lease_holder.adopt_at(&view, now);
+        let term = lease_holder.heartbeat_plan().unwrap().term;
+        lease_holder.add_lease_at("g0", term, now, 60 * second, now, || {});
         lease_holder.set_bound(next);
-        lease_holder.adopt(&view);
-        lease_holder.add_lease("g1", lease_holder.heartbeat_plan().unwrap().term, now, next);
+        lease_holder.adopt_at(&view, now);
+        let term = lease_holder.heartbeat_plan().unwrap().term;
+        lease_holder.add_lease_at("g1", term, now, next, now, || {});
         lease_holder.update_coverage()
     };
     assert_eq!(covered(second), None);
@@ -469,4 +470,32 @@ async fn no_call_waits_for_a_renewal_after_a_pause_of_the_clock_has_ended_the_le
     leases.check_clock("a", Duration::from_secs(60), sent, || {});
 
     assert!(!leases.are_awaited() && !leases.renewal_wait().has_begun());
+}
+
+/// The holder of a lease from the only voter, `g0`, that expires [`FIRST_BOUND`] after `start`.
+fn holder_since(start: Instant, view: &Arc<View>) -> LeaseHolder {
+    let mut lease_holder = LeaseHolder::new(FIRST_BOUND);
+    lease_holder.adopt_at(view, start);
+    let term = lease_holder.heartbeat_plan().unwrap().term;
+    lease_holder.add_lease_at("g0", term, start, FIRST_BOUND, start, || {});
+    assert!(lease_holder.acquire(start).is_some());
+    lease_holder
+}
+
+#[test]
+fn a_renewal_or_a_view_first_ends_a_lease_that_has_expired() {
+    let view = view(LEASE_HOLDER, &["g0".to_owned()]);
+    let start = Instant::now();
+    for (now, is_late) in [(start + FIRST_BOUND / 2, false), (start + FIRST_BOUND, true)] {
+        let mut renewed = holder_since(start, &view);
+        let term = renewed.heartbeat_plan().unwrap().term;
+        let mut has_expired = false;
+        renewed.add_lease_at("g0", term, now, FIRST_BOUND, now, || has_expired = true);
+        assert_eq!(has_expired, is_late);
+        assert_eq!(renewed.covered_until().is_none(), is_late);
+
+        let mut adopting = holder_since(start, &view);
+        assert_eq!(adopting.adopt_at(&view, now), is_late);
+        assert_eq!(adopting.covered_until().is_none(), is_late);
+    }
 }
