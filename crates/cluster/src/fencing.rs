@@ -7,7 +7,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use groupcache_ring::Member;
 use tokio::runtime::Handle;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use crate::leases::Leases;
 use crate::peer::{BarRequest, Call, PeerError, Peers, RemoveId, Reply};
@@ -64,9 +64,7 @@ impl FenceClient {
         let voter = voter.clone();
         // A lease covers all groups of a node.
         let call = Call { group: "".into(), version, deadline, request };
-        Box::pin(async move {
-            timeout_at(deadline, peers.ask(&voter, call)).await.unwrap_or(Err(PeerError::DeadlineExceeded))
-        })
+        Box::pin(async move { peers.ask(&voter, call).await })
     }
 }
 

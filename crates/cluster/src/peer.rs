@@ -12,7 +12,7 @@ use groupcache_ring::{Member, Version};
 use groupcache_store::metadata::Item;
 use groupcache_store::value::Entry;
 use thiserror::Error;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::caller::{TokenError, TokenRequest};
 use crate::handoff::{Page, PageRequest};
@@ -200,8 +200,11 @@ pub struct Reply<A = Answer> {
 }
 
 /// Sends calls to other nodes. `Groups::answer` answers them there.
+///
+/// Every call must end by its deadline, because callers set no timer of their own. An implementation that has no timers
+/// uses [`with_deadline`].
 pub trait Peers: Send + Sync + 'static {
-    /// Sends a call to `peer`, and returns its answer before the call's deadline. It never retries and never forwards.
+    /// Sends a call to `peer`, and returns its answer. It never retries and never forwards.
     fn call<'a>(&'a self, peer: &'a Member, call: Call) -> BoxFuture<'a, Result<Reply, PeerError>>;
 
     /// Asks `peer` for a page of a handoff, in the same way.
@@ -263,6 +266,14 @@ impl dyn Peers {
             Ok(Reply { version, answer })
         }
     }
+}
+
+/// Ends a call at its deadline.
+pub fn with_deadline<'a, T>(
+    deadline: Instant,
+    call: impl Future<Output = Result<T, PeerError>> + Send + 'a,
+) -> BoxFuture<'a, Result<T, PeerError>> {
+    Box::pin(async move { timeout_at(deadline, call).await.unwrap_or(Err(PeerError::DeadlineExceeded)) })
 }
 
 /// Why a peer call failed. Callers react differently to each variant.

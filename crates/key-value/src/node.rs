@@ -15,7 +15,7 @@ use groupcache_cluster::stats::Counters;
 use groupcache_ring::Member;
 use tokio::sync::Semaphore;
 use tokio::sync::futures::Notified;
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 
 use crate::layout::Epoch;
 use crate::layout::local_status::LocalStatus;
@@ -150,8 +150,7 @@ impl Node {
         request: &Request,
         time: Duration,
     ) -> Result<Response, SendError> {
-        let deadline = after(Instant::now(), time);
-        timeout_at(deadline, self.send(to, request, deadline)).await.unwrap_or(Err(SendError::TimedOut))
+        self.send(to, request, after(Instant::now(), time)).await
     }
 
     /// Holds commands for a node back until it answers a poll.

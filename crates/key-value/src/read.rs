@@ -8,7 +8,7 @@ use groupcache_cluster::stats::{Count, GetInProgress};
 use groupcache_ring::hash::xxh64;
 use groupcache_store::metadata::Item;
 use groupcache_store::value::{Entry, Key, Outcome};
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use crate::layout::Epoch;
 use crate::node::Node;
@@ -174,10 +174,7 @@ async fn fetch(node: &Node, hop: &Hop, key: &Key, deadline: Instant) -> Fetched 
         deadline,
         request: FetchRequest { key: key.clone(), options: FetchOptions::default() },
     };
-    let Ok(reply) = timeout_at(deadline, node.peers.ask(hop.member(), call)).await else {
-        return Fetched::Failed;
-    };
-    match reply.map(|reply| reply.answer) {
+    match node.peers.ask(hop.member(), call).await.map(|reply| reply.answer) {
         Ok(FetchOutcome::Found(answer)) if answer.entry.value().is_some() => {
             Fetched::Value(answer.into_item())
         }

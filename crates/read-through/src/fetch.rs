@@ -21,7 +21,7 @@ use groupcache_ring::{Member, Version};
 use groupcache_store::metadata::Item;
 use groupcache_store::timestamp::Timestamp;
 use smallvec::smallvec;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use crate::cache::{Asked, LocalCache};
 use crate::fetch::call_time::CallTime;
@@ -325,9 +325,7 @@ impl Fetches {
         let fetch =
             FetchManyRequest { keys: misses.iter().map(|miss| miss.request.key.clone()).collect(), options };
         // Boxed, so that the task of a single fetch is small.
-        let outcomes =
-            Box::pin(timeout_at(deadline, self.fetch_many(owner, version, fetch, getters, deadline)));
-        let outcomes = outcomes.await.unwrap_or(Err(PeerError::DeadlineExceeded))?;
+        let outcomes = Box::pin(self.fetch_many(owner, version, fetch, getters, deadline)).await?;
         let keys = misses.len();
         if (1..=keys).contains(&outcomes.len()) {
             return Ok(outcomes.into());

@@ -20,7 +20,7 @@ use groupcache_cluster::view::{Place, View};
 use groupcache_ring::{Member, Version};
 use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
-use tokio::time::{Instant, timeout_at};
+use tokio::time::Instant;
 
 use crate::cache::{Asked, LocalCache, time_before_load};
 use crate::flight_outcome::FlightOutcome;
@@ -85,7 +85,7 @@ pub(crate) async fn serve_without_loading(
         let start = Instant::now();
         let limit = start + (deadline.saturating_duration_since(start) / 2).min(MAX_OWNER_TIME);
         let call = cache.call_to_peer(view.version(), limit, PeekRequest { key: key.clone() });
-        if let Ok(Ok(reply)) = timeout_at(limit, cache.peers.ask(owner, call)).await {
+        if let Ok(reply) = cache.peers.ask(owner, call).await {
             return Ok(reply.answer.map(|item| Served::new(item, Source::Peer, false)));
         }
     }
@@ -260,8 +260,7 @@ impl Peeks {
     ) -> Vec<PendingPeek> {
         let mut missing = Vec::new();
         while !peeks.is_empty() {
-            let peeked = timeout_at(context.deadline, self.request_entries(owner, &peeks, context)).await;
-            let peeked = peeked.unwrap_or(Err(PeerError::DeadlineExceeded));
+            let peeked = self.request_entries(owner, &peeks, context).await;
             self.peer_health.record(&owner.name, &peeked, self.cache.leases.clock().now());
             let entries = match peeked {
                 Ok(entries) => entries,

@@ -10,7 +10,7 @@ use groupcache_cluster::clock::Clock;
 use groupcache_cluster::leases::Leases;
 use groupcache_cluster::loader::{FnLoader, Loaded};
 use groupcache_cluster::peer::{
-    Answer, Call, PeerError, Peers, PurgeOutcome, PurgeReport, PurgeTarget, Reply, Request,
+    Answer, Call, PeerError, Peers, PurgeOutcome, PurgeReport, PurgeTarget, Reply, Request, with_deadline,
 };
 use groupcache_cluster::settings::Settings;
 use groupcache_cluster::view::View;
@@ -35,7 +35,7 @@ struct HealthyPeers {
 
 impl Peers for HealthyPeers {
     fn call<'a>(&'a self, _: &'a Member, call: Call) -> BoxFuture<'a, Result<Reply, PeerError>> {
-        Box::pin(async move {
+        with_deadline(call.deadline, async move {
             assert!(matches!(call.request, Request::Purge(_)), "{call:?}");
             self.purges.fetch_add(1, Ordering::SeqCst);
             sleep(Duration::from_millis(10)).await;

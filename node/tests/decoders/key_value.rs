@@ -10,7 +10,7 @@ use groupcache_group::groups::Groups;
 use groupcache_group::leases::Leases;
 use groupcache_group::loader::NoLoader;
 use groupcache_group::peer::{
-    Answer, Call, KeyValueAnswer, KeyValueRequest, PeerError, Peers, Reply, Request,
+    Answer, Call, KeyValueAnswer, KeyValueRequest, PeerError, Peers, Reply, Request, with_deadline,
 };
 use groupcache_group::value::Key;
 use groupcache_group::view::View;
@@ -37,7 +37,7 @@ struct FixedResponse(Bytes);
 
 impl Peers for FixedResponse {
     fn call<'a>(&'a self, _: &'a Member, call: Call) -> BoxFuture<'a, Result<Reply, PeerError>> {
-        Box::pin(async move {
+        with_deadline(call.deadline, async move {
             sleep(ROUND_TRIP).await;
             Ok(Reply {
                 version: call.version,

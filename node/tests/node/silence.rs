@@ -4,17 +4,22 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use bytes::Bytes;
 use futures::future::join_all;
-use groupcache_group::peer::{Call, HeartbeatRequest, PeerError};
+use groupcache_group::handoff::PageRequest;
+use groupcache_group::peer::{
+    Ask, BarRequest, Call, ClientCopiesRequest, HeartbeatRequest, KeyValueRequest, PeekManyRequest,
+    PeekRequest, PeerError, RemoveId,
+};
 use groupcache_member::peers::IdleTimeout;
 use groupcache_node::node::Node;
 use groupcache_process::shutdown::{Shutdown, ShutdownResult};
 use groupcache_ring::{Member, Version};
 use tokio::net::TcpListener;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, timeout, timeout_at};
 
 use crate::streams::{
-    call, default_deadline, fetch_many_request, fetch_request, fetched_value, long_idle_timeout, peers,
+    call, default_deadline, fetch_many_request, fetch_request, fetched_value, key, long_idle_timeout, peers,
     purge_request, start_behind_proxy,
 };
 use crate::support::{Source, apply, config, snapshot, users};
@@ -160,6 +165,36 @@ async fn an_unresponsive_connection_is_replaced() {
     }
     proxy.release();
     peers.ask(&a, purge_request("k")).await.unwrap();
+}
+
+/// Callers set no timer of their own.
+#[tokio::test]
+async fn calls_to_an_unresponsive_node_end_at_their_deadline() {
+    virtual_time::start();
+    let silent = TcpListener::bind("127.0.0.1:0").await.unwrap();
+    let a = Member::active("a", silent.local_addr().unwrap().to_string());
+    let peers = peers(long_idle_timeout());
+    let requests = [
+        fetch_request("k").request.into_request(),
+        fetch_many_request(&["k", "l"]).request.into_request(),
+        purge_request("k").request.into_request(),
+        ClientCopiesRequest { id: RemoveId(1) }.into_request(),
+        PeekRequest { key: key("k") }.into_request(),
+        PeekManyRequest { keys: vec![key("k"), key("l")] }.into_request(),
+        HeartbeatRequest::default().into_request(),
+        BarRequest { id: RemoveId(1), nodes: ["b".to_owned()].into(), lift: false }.into_request(),
+        KeyValueRequest { body: Bytes::from_static(b"k"), is_urgent: true }.into_request(),
+        KeyValueRequest { body: vec![0; 1 << 20].into(), is_urgent: false }.into_request(),
+    ];
+    let deadline = Instant::now() + Duration::from_millis(100);
+    let calls = join_all(requests.map(|request| peers.ask(&a, Call { deadline, ..call(request) })));
+    let page = peers.list_page(&a, Call { deadline, ..call(PageRequest { ring_hash: 1, cursor: None }) });
+    let ended = timeout_at(deadline + Duration::from_millis(500), async { tokio::join!(calls, page) });
+    let (answers, page) = ended.await.expect("a call has outlived its deadline");
+    for (number, answer) in answers.into_iter().enumerate() {
+        assert_eq!(answer.unwrap_err(), PeerError::DeadlineExceeded, "request {number}");
+    }
+    assert_eq!(page.unwrap_err(), PeerError::DeadlineExceeded);
 }
 
 /// Fails if keepalives extend the deadline.

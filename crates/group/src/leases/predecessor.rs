@@ -12,7 +12,7 @@ use groupcache_cluster::fencing::reachable_voters;
 use groupcache_cluster::peer::{Call, HeartbeatRequest};
 use groupcache_cluster::view::View;
 use groupcache_ring::{Member, Version};
-use tokio::time::{Instant, timeout, timeout_at};
+use tokio::time::{Instant, timeout};
 
 use crate::groups::Groups;
 
@@ -59,7 +59,7 @@ async fn ask<'a>(groups: &Groups, view: &View, voter: &'a Member) -> Option<&'a 
     // A heartbeat of this version gets no renewal, for which Removes that fence this node would have to wait.
     let version = Version::PROVISIONAL;
     let call = Call { group: "".into(), version, deadline, request: HeartbeatRequest::default() };
-    let reply = timeout_at(deadline, groups.peers().ask(voter, call)).await.ok()?.ok()?;
+    let reply = groups.peers().ask(voter, call).await.ok()?;
     // A newer membership may have voters that this node does not know.
     (reply.answer.rules_out_predecessor && reply.version <= view.version()).then_some(&voter.name)
 }

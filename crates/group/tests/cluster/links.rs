@@ -11,12 +11,11 @@ use groupcache_group::handoff::{self, Page, PageRequest};
 use groupcache_group::leases::{DEFAULT_BOUND, Leases, heartbeats};
 use groupcache_group::loader::{Loader, NoLoader};
 use groupcache_group::peer::{
-    Answer, Call, FetchOutcome, KeyValueAnswer, PeerError, Peers, Process, PurgeRequest, RelayRequest, Reply,
-    Request,
+    Answer, Call, FetchOutcome, KeyValueAnswer, PeerError, Peers, Process, RelayRequest, Reply, Request,
+    with_deadline,
 };
 use groupcache_group::view::View;
 use groupcache_ring::Member;
-use tokio::time::timeout_at;
 
 use crate::network::{Cluster, Message, Network, view};
 use crate::partitioned::KEY_VALUE_ALIAS;
@@ -76,12 +75,7 @@ impl Peers for NetworkPeers {
     }
 
     fn call<'a>(&'a self, peer: &'a Member, call: Call) -> BoxFuture<'a, Result<Reply, PeerError>> {
-        let deadline = call.deadline;
-        let has_no_other_timeout = matches!(
-            &call.request,
-            Request::Fetch(_) | Request::Store(_) | Request::Purge(PurgeRequest { placement: Some(_), .. })
-        );
-        let answer = Box::pin(async move {
+        with_deadline(call.deadline, async move {
             let (request, reply) = kinds(&call.request);
             let is_refused =
                 self.network.crashed.lock().contains(&peer.name) && !self.network.is_isolated(&self.me);
@@ -121,13 +115,7 @@ impl Peers for NetworkPeers {
                 reply.log = None;
             }
             answer
-        });
-        if !has_no_other_timeout {
-            return answer;
-        }
-        Box::pin(
-            async move { timeout_at(deadline, answer).await.unwrap_or(Err(PeerError::DeadlineExceeded)) },
-        )
+        })
     }
 
     /// The peer gets no getter, so it needs a source of its own.
@@ -136,7 +124,7 @@ impl Peers for NetworkPeers {
         peer: &'a Member,
         call: Call<RelayRequest>,
     ) -> BoxFuture<'a, Result<Vec<FetchOutcome>, PeerError>> {
-        Box::pin(async move {
+        with_deadline(call.deadline, async move {
             self.deliver(Message::Relay, &peer.name).await?;
             let Call { group, version, deadline, request } = call;
             let fetch = Call { group, version, deadline, request: request.fetch };
@@ -149,7 +137,7 @@ impl Peers for NetworkPeers {
         peer: &'a Member,
         call: Call<PageRequest>,
     ) -> BoxFuture<'a, Result<Page, PeerError>> {
-        Box::pin(async move {
+        with_deadline(call.deadline, async move {
             self.deliver(Message::Keys, &peer.name).await?;
             self.exchange_memberships(&peer.name);
             handoff::list_page(&self.network.node(&peer.name), &self.me, call).await

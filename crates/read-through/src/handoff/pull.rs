@@ -19,7 +19,7 @@ use groupcache_store::cache::Record;
 use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
 use thiserror::Error;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep};
 
 use crate::cache::{Asked, LocalCache};
 use crate::generation::PurgeState;
@@ -102,8 +102,7 @@ impl Puller {
         let (view, member) = self.find_donor(donor)?;
         let deadline = after(Instant::now(), CALL_TIMEOUT);
         let call = self.cache.call_to_peer(view.version(), deadline, PeekManyRequest { keys });
-        let reply = timeout_at(deadline, self.cache.peers.ask(&member, call)).await;
-        let reply = reply.unwrap_or(Err(PeerError::DeadlineExceeded))?;
+        let reply = self.cache.peers.ask(&member, call).await?;
         if reply.version >= view.version() { Ok(reply.answer) } else { Err(PullError::Behind) }
     }
 

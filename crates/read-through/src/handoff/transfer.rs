@@ -4,11 +4,10 @@ use std::time::Duration;
 
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::handoff::{Cursor, Page, PageRequest, Progress};
-use groupcache_cluster::peer::PeerError;
 use groupcache_cluster::stats::Count;
 use groupcache_store::cache::Demand;
 use parking_lot::Mutex;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep};
 
 use crate::handoff::pull::{CALL_TIMEOUT, PAGES_OF_HEADROOM, PAUSE, PullError, Puller};
 use crate::handoff_source::STALL_TIMEOUT;
@@ -119,8 +118,7 @@ impl<'a> Transfer<'a> {
         let deadline = after(Instant::now(), CALL_TIMEOUT);
         let request = PageRequest { ring_hash: view.ring_hash(), cursor };
         let call = cache.call_to_peer(view.version(), deadline, request);
-        let page = timeout_at(deadline, cache.peers.list_page(&member, call)).await;
-        let page = page.unwrap_or(Err(PeerError::DeadlineExceeded))?;
+        let page = cache.peers.list_page(&member, call).await?;
         let without_space = self.puller.pull(self.donor, &page.keys).await?;
         Ok(CopiedPage { page, without_space })
     }

@@ -8,7 +8,7 @@ use std::time::Duration;
 use futures::future::BoxFuture;
 use groupcache_cluster::answer::Source;
 use groupcache_cluster::loader::{FnLoader, LoadRequest, Loaded, SourceAnswer, SourceError};
-use groupcache_cluster::peer::{Call, PeerError, PurgeTarget, Reply};
+use groupcache_cluster::peer::{Call, PeerError, PurgeTarget, Reply, with_deadline};
 use groupcache_ring::Member;
 use groupcache_ring::Version;
 use groupcache_store::metadata::Metadata;
@@ -227,8 +227,8 @@ async fn a_flight_looks_up_the_cache_again_before_it_loads_or_fetches() {
 struct SilentPeers;
 
 impl Peers for SilentPeers {
-    fn call<'a>(&'a self, _: &'a Member, _: Call) -> BoxFuture<'a, Result<Reply, PeerError>> {
-        Box::pin(std::future::pending())
+    fn call<'a>(&'a self, _: &'a Member, call: Call) -> BoxFuture<'a, Result<Reply, PeerError>> {
+        with_deadline(call.deadline, std::future::pending())
     }
 }
 

@@ -128,7 +128,7 @@ async fn wait_for_member(scope: &Scope, clients: &RemoteClients, report: impl Fn
         }
         let deadline = after(Instant::now(), remaining().min(scope.window));
         let call = cache.call_to_peer(scope.view.version(), deadline, ClientCopiesRequest { id: scope.id });
-        if let Ok(Ok(reply)) = timeout_at(deadline, cache.peers.ask(member, call)).await {
+        if let Ok(reply) = cache.peers.ask(member, call).await {
             let ClientCopies::Held(_, keys) = reply.answer else { break };
             report(keys);
         }

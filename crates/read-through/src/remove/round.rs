@@ -19,7 +19,7 @@ use groupcache_cluster::rules;
 use groupcache_cluster::view::{MembershipsInEffect, Place, View};
 use groupcache_ring::Member;
 use groupcache_store::value::Key;
-use tokio::time::{Instant, sleep, sleep_until, timeout_at};
+use tokio::time::{Instant, sleep, sleep_until};
 
 use crate::owners::is_mine;
 use crate::purge;
@@ -304,17 +304,15 @@ impl Rounds {
         let call = cache.call_to_peer(scope.view.version(), limit.deadline, request);
         Box::pin(async move {
             loop {
-                let purge = cache.peers.ask(&member, call.clone());
-                let ack = match timeout_at(limit.deadline, purge).await {
-                    Ok(Ok(Reply { version, answer: ack })) => {
+                let ack = match cache.peers.ask(&member, call.clone()).await {
+                    Ok(Reply { version, answer: ack }) => {
                         cache.leases.note_alive(Process { node: &member.name, boot: ack.boot });
                         match ack.outcome {
                             PurgeOutcome::Purged(report) => Ok(Reply { version, answer: report }),
                             PurgeOutcome::UnknownGroup => Err(unknown_group_error()),
                         }
                     }
-                    Ok(Err(error)) => Err(error),
-                    Err(_) => Err(PeerError::DeadlineExceeded),
+                    Err(error) => Err(error),
                 };
                 let retries = || limit.allows_retry(&cache, &member.name);
                 match ack {

@@ -13,7 +13,7 @@ use groupcache_group::group::{Group, Origin, RemoveError, Settings};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::{Leases, heartbeats};
 use groupcache_group::loader::{FnLoader, Loaded};
-use groupcache_group::peer::{Call, PeerError, Peers, Reply};
+use groupcache_group::peer::{Call, PeerError, Peers, Reply, with_deadline};
 use groupcache_group::value::Key;
 use groupcache_group::view::View;
 use groupcache_proto::cluster::ListReport;
@@ -211,7 +211,7 @@ impl Peers for Link {
             Some(_) => Err(PeerError::Refused("the lists differ".into())),
             None => Err(PeerError::Unreachable("no connection".into())),
         };
-        Box::pin(async move { groups?.answer(&self.me, call, usize::MAX).await })
+        with_deadline(call.deadline, async move { groups?.answer(&self.me, call, usize::MAX).await })
     }
 }
 

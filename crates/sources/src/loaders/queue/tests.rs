@@ -10,7 +10,7 @@ use groupcache_group::group::{GetError, Group, Origin, Settings, Source};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::{Leases, heartbeats};
 use groupcache_group::loader::{FnLoader, LoadError, LoadRequest, Loaded, Loader};
-use groupcache_group::peer::{Call, PeerError, Peers, Reply};
+use groupcache_group::peer::{Call, PeerError, Peers, Reply, with_deadline};
 use groupcache_group::view::View;
 use groupcache_ring::{Member, Ring, Snapshot, Version};
 use groupcache_settings::loader::Concurrency;
@@ -33,7 +33,7 @@ struct DirectPeers {
 
 impl Peers for DirectPeers {
     fn call<'a>(&'a self, peer: &'a Member, call: Call) -> BoxFuture<'a, Result<Reply, PeerError>> {
-        Box::pin(self.nodes.get().unwrap()[&peer.name].answer(&self.me, call, usize::MAX))
+        with_deadline(call.deadline, self.nodes.get().unwrap()[&peer.name].answer(&self.me, call, usize::MAX))
     }
 }
 

@@ -11,12 +11,12 @@ use groupcache_group::group::{Mode, Settings};
 use groupcache_group::groups::Groups;
 use groupcache_group::leases::{DEFAULT_BOUND, Leases, heartbeats};
 use groupcache_group::loader::{Loader, NoLoader};
-use groupcache_group::peer::{self, Call, PeerError, Peers, Reply};
+use groupcache_group::peer::{self, Call, PeerError, Peers, Reply, with_deadline};
 use groupcache_group::view::View;
 use groupcache_ring::{Member, Snapshot, State};
 use parking_lot::Mutex;
 use tokio::task::AbortHandle;
-use tokio::time::{Instant, sleep, timeout_at};
+use tokio::time::{Instant, sleep};
 
 const LATENCY: Duration = Duration::from_millis(1);
 
@@ -41,13 +41,12 @@ impl DirectPeers {
 
 impl Peers for DirectPeers {
     fn call<'a>(&'a self, peer: &'a Member, call: Call) -> BoxFuture<'a, Result<Reply, PeerError>> {
-        Box::pin(async move {
+        with_deadline(call.deadline, async move {
             sleep(LATENCY).await;
             let (boot, groups) =
                 self.connect(&peer.name).ok_or(PeerError::Unreachable("no process".into()))?;
             let asker = peer::Process { node: &self.name, boot: self.boot };
-            let reply = timeout_at(call.deadline, groups.answer(asker, call, usize::MAX)).await;
-            let mut reply = reply.map_err(|_| PeerError::DeadlineExceeded)??;
+            let mut reply = groups.answer(asker, call, usize::MAX).await?;
             if let peer::Answer::Purge(ack) = &mut reply.answer {
                 ack.boot = boot;
             }
