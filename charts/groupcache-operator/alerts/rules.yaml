@@ -248,6 +248,18 @@ groups:
         annotations:
           summary: "more than 10% of Removes for group {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.cluster }} are failing"
           runbook_url: docs/operations/alerts.md#groupcacheremovesfail
+      # A deploy that changes values causes findings for up to one TTL, while a forgotten Remove recurs, however rarely it
+      # is sampled. So this measures their duration, not their number. Each makes the inner query true for an hour, and
+      # 15 steps need three separate findings, or a burst of an hour and a half.
+      - alert: GroupcacheRemovesMissed
+        expr: |
+          count_over_time(
+            (sum by (namespace, cluster, group) (increase(groupcache_audit_outcomes_total{outcome="missed"}[1h])) > 0)[1d:10m]
+          ) >= 15
+        labels: { severity: warning }
+        annotations:
+          summary: "values of group {{ $labels.group }} of {{ $labels.namespace }}/{{ $labels.cluster }} keep changing without a Remove: groupcachectl check names recent keys"
+          runbook_url: docs/operations/alerts.md#groupcacheremovesmissed
       # A failover or the restart of a node restores the replicas in less time.
       - alert: GroupcacheReplicasMissing
         expr: max by (namespace, cluster, group) (groupcache_key_value_missing_replicas) > 0

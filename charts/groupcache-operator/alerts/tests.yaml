@@ -198,7 +198,7 @@ tests:
     interval: 5m
     input_series:
       - { series: 'groupcache_operator_cluster_condition{instance="op-0", pod="op-0", namespace="shop", cluster="c", type="Paused", status="True", reason="Paused"}', values: "1x100 stale" }
-      - { series: 'groupcache_operator_cluster_condition{instance="op-1", pod="op-1", namespace="shop", cluster="c", type="Paused", status="True", reason="Paused"}', values: "_x102 1x300" }
+      - { series: 'groupcache_operator_cluster_condition{instance="op-1", pod="op-1", namespace="shop", cluster="c", type="Paused", status="True", reason="Paused"}', values: "_x102 1x12" }
       - { series: 'groupcache_operator_cluster_condition{instance="op-0", namespace="shop", cluster="d", type="Paused", status="False", reason="Managed"}', values: "1x400" }
     alert_rule_test:
       - eval_time: 23h
@@ -535,3 +535,45 @@ tests:
       - eval_time: 19m
         alertname: GroupcacheNodeOverloaded
         exp_alerts: []
+
+  - name: missed Removes fire if they recur, also rarely and across restarts, and a burst of an hour does not
+    interval: 5m
+    input_series:
+      - { series: 'groupcache_audit_outcomes_total{namespace="shop", cluster="c", instance="a", group="steady", outcome="missed"}', values: "0+10x48 480x120" }
+      # One finding after 1, 7 and 13 hours: before a restart, after it, and in a pod with another address.
+      - { series: 'groupcache_audit_outcomes_total{namespace="shop", cluster="c", instance="a", group="rare", outcome="missed"}', values: "0x11 1x35 0x35 1x35" }
+      - { series: 'groupcache_audit_outcomes_total{namespace="shop", cluster="c", instance="b", group="rare", outcome="missed"}', values: "_x120 0x35 1x12" }
+      # The restart resets the counter, which is no finding.
+      - { series: 'groupcache_audit_outcomes_total{namespace="shop", cluster="c", instance="a", group="deployed", outcome="missed"}', values: "0x12 500+500x11 6000x50 0x100" }
+      - { series: 'groupcache_audit_outcomes_total{namespace="shop", cluster="c", instance="b", group="deployed", outcome="missed"}', values: "0x12 500+500x11 6000x150" }
+      - { series: 'groupcache_audit_outcomes_total{namespace="shop", cluster="c", instance="a", group="timestamps", outcome="unstable"}', values: "0+10x170" }
+      - { series: 'groupcache_audit_outcomes_total{namespace="shop", cluster="c", instance="a", group="timestamps", outcome="missed"}', values: "0x170" }
+    alert_rule_test:
+      - eval_time: 2h
+        alertname: GroupcacheRemovesMissed
+        exp_alerts: []
+      - eval_time: 3h
+        alertname: GroupcacheRemovesMissed
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: shop, cluster: c, group: steady }
+            exp_annotations:
+              summary: "values of group steady of shop/c keep changing without a Remove: groupcachectl check names recent keys"
+              runbook_url: docs/operations/alerts.md#groupcacheremovesmissed
+      - eval_time: 12h
+        alertname: GroupcacheRemovesMissed
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: shop, cluster: c, group: steady }
+            exp_annotations:
+              summary: "values of group steady of shop/c keep changing without a Remove: groupcachectl check names recent keys"
+              runbook_url: docs/operations/alerts.md#groupcacheremovesmissed
+      - eval_time: 14h
+        alertname: GroupcacheRemovesMissed
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: shop, cluster: c, group: rare }
+            exp_annotations:
+              summary: "values of group rare of shop/c keep changing without a Remove: groupcachectl check names recent keys"
+              runbook_url: docs/operations/alerts.md#groupcacheremovesmissed
+          - exp_labels: { severity: warning, namespace: shop, cluster: c, group: steady }
+            exp_annotations:
+              summary: "values of group steady of shop/c keep changing without a Remove: groupcachectl check names recent keys"
+              runbook_url: docs/operations/alerts.md#groupcacheremovesmissed
