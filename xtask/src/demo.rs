@@ -1,5 +1,6 @@
 //! `cargo xtask demo`: runs a small cache, locally or on Kubernetes, and prints the results.
 
+mod audit;
 mod cache;
 mod http;
 mod jobs;
@@ -18,6 +19,7 @@ use groupcache_local_kubernetes::tools::cargo::Profile;
 use groupcache_local_kubernetes::tools::interrupt::Interrupt;
 use groupcache_local_kubernetes::tools::{self, cargo};
 
+use crate::demo::audit::ForgottenRemove;
 use crate::demo::local::LocalNodes;
 use crate::demo::results::Results;
 use crate::demo::target::Choice;
@@ -87,9 +89,14 @@ pub(crate) fn run(command: &DemoCommand, progress: &Progress) -> Result<()> {
         }
         return Ok(());
     }
-    let nodes =
-        progress.step("starting three nodes and a loader", || LocalNodes::start(node, groupcachectl, &[]))?;
-    let results = steps::run(&nodes, progress)?;
+    let forgotten = progress.step("changing a value without a Remove, behind nodes with an audit", || {
+        ForgottenRemove::begin(node, groupcachectl)
+    })?;
+    let nodes = progress
+        .step("starting three other nodes and a loader", || LocalNodes::start(node, groupcachectl, &[]))?;
+    let mut results = steps::run(&nodes, progress)?;
+    let title = "waiting for the audit, which allows 30 s for a Remove";
+    results.missed_remove = Some(progress.step(title, || forgotten.wait_until_named())?);
     print_results(&results, command.output, debug_build_warning(command.release), || {
         local::next_commands(node)
     })

@@ -8,9 +8,9 @@ use std::path::{Path, PathBuf};
 use std::process::{ChildStdin, Command, Stdio};
 use std::sync::{Mutex, PoisonError};
 use std::thread;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, bail};
+use anyhow::{Context, Result, bail, ensure};
 use groupcache_launcher::process::Process;
 use groupcache_local_kubernetes::tools::run;
 use minreq::Method;
@@ -33,6 +33,9 @@ const KUBERNETES_DEMO: &str = "cargo xtask demo --kubernetes";
 
 /// How long Gets run before a node is killed.
 const BEFORE_KILL: Duration = Duration::from_millis(800);
+
+/// The timeout of [`wait_for`]: longer than the audit's grace period, and shorter than the TTL of the PostgreSQL demo.
+const WAIT_LIMIT: Duration = Duration::from_secs(60);
 
 /// The `groupcache-node dev` process, which runs all nodes and the loader. Killed on drop.
 pub(crate) struct LocalNodes {
@@ -98,6 +101,13 @@ impl LocalNodes {
         Ok(nodes)
     }
 
+    /// A `groupcachectl` that calls these nodes, and prints JSON.
+    pub(crate) fn groupcachectl(&self) -> Command {
+        let mut command = Command::new(&self.groupcachectl);
+        command.args(["--address", &self.data_addresses.join(","), "--output=json"]);
+        command
+    }
+
     fn path(key: &str) -> String {
         format!("/v1/groups/unicode/keys/{key}")
     }
@@ -105,15 +115,8 @@ impl LocalNodes {
 
 impl DemoCache for LocalNodes {
     fn send_gets(&self, traffic: Traffic, meanwhile: &mut dyn FnMut() -> Result<()>) -> Result<Report> {
-        let mut command = Command::new(&self.groupcachectl);
-        command.args([
-            "--address",
-            &self.data_addresses.join(","),
-            "--output=json",
-            "load",
-            "--quiet",
-            "--group=unicode",
-        ]);
+        let mut command = self.groupcachectl();
+        command.args(["load", "--quiet", "--group=unicode"]);
         match traffic {
             Traffic::Herd => command.args(["--cold-key", COLD_KEY, "--concurrent=1000"]),
             Traffic::Zipf => command.args(["--keys-from=unicode", "--keys=10000", "--callers=32"]),
@@ -170,6 +173,23 @@ impl DemoCache for LocalNodes {
     fn removes(&self) -> usize {
         100
     }
+}
+
+/// Repeats a check, with this pause, until the nodes have done something.
+///
+/// # Errors
+/// When the check fails, or they do not do it in time.
+pub(crate) fn wait_for(
+    action: &str,
+    pause: Duration,
+    mut is_done: impl FnMut() -> Result<bool>,
+) -> Result<()> {
+    let began = Instant::now();
+    while !is_done()? {
+        ensure!(began.elapsed() < WAIT_LIMIT, "the nodes did not {action} within {} s", WAIT_LIMIT.as_secs());
+        thread::sleep(pause);
+    }
+    Ok(())
 }
 
 /// The first data port and the first metrics port of ranges that are free for all nodes.

@@ -2,10 +2,9 @@
 
 use std::hash::{BuildHasher, RandomState};
 use std::path::Path;
-use std::thread::sleep;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result};
 use groupcache_launcher::ports;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::host;
@@ -15,7 +14,7 @@ use minreq::Method;
 use serde_json::{Value, json};
 
 use crate::demo::http;
-use crate::demo::local::LocalNodes;
+use crate::demo::local::{LocalNodes, wait_for};
 use crate::demo::steps::NODES;
 
 /// The cluster's manifest. It refers to the database, table, role and publication below.
@@ -35,8 +34,7 @@ const ROW: &str = "/v1/groups/users/keys/1";
 const GETS: usize = 1_000;
 const COMMITS: usize = 20;
 
-/// Timeout for the change feed to catch up or to invalidate a row. Shorter than the row's TTL.
-const LIMIT: Duration = Duration::from_secs(60);
+/// The time between two checks. It limits the precision of the delays.
 const PAUSE: Duration = Duration::from_millis(1);
 
 /// The results of the PostgreSQL demo.
@@ -59,7 +57,7 @@ pub(crate) fn run(node: &Path, groupcachectl: &Path, progress: &Progress) -> Res
         let file = host::workspace().join(FILE).display().to_string();
         let loader = format!("--loader=users={}", server.client.address);
         let nodes = LocalNodes::start(node, groupcachectl, &[&file, &loader])?;
-        wait_for("catch up with the change feed", || {
+        wait_for("catch up with the change feed", PAUSE, || {
             Ok(sum(&nodes, "groupcache_feed_whole")? == NODES as u64)
         })?;
         Ok(nodes)
@@ -67,7 +65,7 @@ pub(crate) fn run(node: &Path, groupcachectl: &Path, progress: &Progress) -> Res
     let get = |at: usize| http::send(Method::Get, &nodes.data_addresses[at % NODES], ROW, "");
     let before = progress.step("1,000 Gets of one row, spread over all nodes", || {
         // On a busy machine, the first database login can exceed the load timeout.
-        wait_for("load the row", || Ok(get(0).is_ok()))?;
+        wait_for("load the row", PAUSE, || Ok(get(0).is_ok()))?;
         (2..GETS).try_for_each(|at| get(at).map(drop))?;
         get(0)
     })?;
@@ -77,7 +75,8 @@ pub(crate) fn run(node: &Path, groupcachectl: &Path, progress: &Progress) -> Res
         server.client.run_in(DATABASE, &format!("update users set name = '{name}' where id = 1"))?;
         let committed = Instant::now();
         let name = json!(name).to_string();
-        (0..NODES).try_for_each(|at| wait_for("return the new row", || Ok(get(at)?.contains(&name))))?;
+        (0..NODES)
+            .try_for_each(|at| wait_for("return the new row", PAUSE, || Ok(get(at)?.contains(&name))))?;
         Ok(committed.elapsed())
     };
     let mut delays: Vec<Duration> = progress
@@ -110,15 +109,6 @@ fn sum(nodes: &LocalNodes, metric: &str) -> Result<u64> {
         }
     }
     Ok(sum)
-}
-
-fn wait_for(action: &str, mut is_done: impl FnMut() -> Result<bool>) -> Result<()> {
-    let began = Instant::now();
-    while !is_done()? {
-        ensure!(began.elapsed() < LIMIT, "the nodes did not {action} within {} s", LIMIT.as_secs());
-        sleep(PAUSE);
-    }
-    Ok(())
 }
 
 impl PostgresResults {

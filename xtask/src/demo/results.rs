@@ -21,6 +21,8 @@ pub(crate) struct Results {
     pub(crate) after_pause: Option<AfterPause>,
     /// Gets during which a node was killed.
     pub(crate) node_killed: Report,
+    /// What `groupcachectl check` says about a change without a Remove; `None` on Kubernetes.
+    pub(crate) missed_remove: Option<String>,
 }
 
 /// The number of Removes, and of the Gets that verified them on every node.
@@ -94,6 +96,10 @@ impl Results {
         line("Gets while a node was killed", grouped(self.node_killed.number("/gets")));
         line("  errors", grouped(self.node_killed.number("/errors")));
         line("  max latency", ms(&self.node_killed, "max"));
+        if let Some(finding) = &self.missed_remove {
+            text.push_str("  A change without a Remove, as `groupcachectl check` reports it\n");
+            writeln!(text, "    {finding}").unwrap_or_default();
+        }
         text
     }
 
@@ -113,6 +119,7 @@ impl Results {
             "removes": {"succeeded": succeeded, "checked": checked, "stale": stale},
             "after_pause": self.after_pause.map(|after| json!({"keys": after.keys, "loads": after.loads})),
             "node_killed": {"report": self.node_killed.0},
+            "missed_remove": self.missed_remove,
             "promises_kept": self.check_guarantees().is_ok(),
         })
     }
@@ -166,6 +173,7 @@ mod tests {
             removes,
             after_pause: Some(AfterPause { keys: 123, loads: 0 }),
             node_killed: report(0),
+            missed_remove: Some("U+1F980".to_owned()),
         }
     }
 
@@ -173,7 +181,7 @@ mod tests {
     fn the_table_shows_every_result() {
         let table = results(0, 1).table();
 
-        for expected in ["1,000", "70.0 %", "12.0 ms", "0.8 ms", "90.0 ms", " 7\n", " 123\n"] {
+        for expected in ["1,000", "70.0 %", "12.0 ms", "0.8 ms", "90.0 ms", " 7\n", " 123\n", "U+1F980"] {
             assert!(table.contains(expected), "{expected} is not in\n{table}");
         }
     }

@@ -50,7 +50,7 @@ pub(crate) fn run(cache: &dyn DemoCache, progress: &Progress) -> Result<Results>
     let node_killed = progress.step("the Zipf workload while a node is killed", || {
         cache.send_gets(Traffic::Zipf, &mut || cache.kill(NODES - 1))
     })?;
-    Ok(Results { herd, zipf, cold_loads, loads, removes, after_pause, node_killed })
+    Ok(Results { herd, zipf, cold_loads, loads, removes, after_pause, node_killed, missed_remove: None })
 }
 
 /// Repeatedly updates a value at the loader and invalidates it. Every node must return the new value each time.
