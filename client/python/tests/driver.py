@@ -6,6 +6,8 @@ import os
 import sys
 import time
 from contextlib import suppress
+from dataclasses import dataclass
+from datetime import date
 
 from groupcache import BatchError, Client, Loaded, Text, UnavailableError
 
@@ -17,6 +19,16 @@ MAX_LINE_BYTES = 64 << 20
 class Number(Text):
     def decode(self, data: bytes, /) -> str:
         return str(int(data))
+
+
+@dataclass
+class User:
+    """Each process has its own order for the set, and so for the dict."""
+
+    name: str
+    joined: date
+    teams: set[str]
+    roles: dict[str, str]
 
 
 def say(*words: str) -> None:
@@ -41,6 +53,17 @@ class Driver:
         self._commands: dict[str, asyncio.Task[None]] = {}
         self._getters: dict[str, asyncio.Future[list[str]]] = {}
         self._load_ids = itertools.count(1)
+
+        @client.cached(group)
+        async def find_user(key: str) -> User:
+            [word] = await self._ask_source([key])
+            if word == "failed":
+                raise RuntimeError("the source failed")
+            teams = {"billing", "platform", "search", "support"}
+            roles = {team: "owner" if team == "search" else "member" for team in teams}
+            return User(word.removeprefix("="), date(2020, 2, 29), teams, roles)
+
+        self._find_user = find_user
 
     def dispatch(self, line: str) -> None:
         match line.split(" "):
@@ -76,6 +99,8 @@ class Driver:
                 return [result_of(await numbers.get_or_load(key, self._load_one))]
             case ["get-many", *keys]:
                 return await self._get_many(keys)
+            case ["get-user", key]:
+                return [result_of((await self._find_user(key)).name)]
             case ["read", key]:
                 return [result_of(await group.get(key))]
             case ["add", key, amount]:
@@ -88,6 +113,8 @@ class Driver:
                 await group.set(key, value, ttl=int(millis) / 1000 or None)
             case ["remove", key]:
                 await group.remove(key)
+            case ["remove-user", key]:
+                await self._find_user.remove(key)
             case ["remove-tag", tag]:
                 await group.remove_tags(tag)
             case ["remove-prefix", prefix]:

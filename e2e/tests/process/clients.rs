@@ -13,6 +13,7 @@ mod fleet;
 mod frozen;
 mod getters;
 mod late_writes;
+mod missed_removes;
 mod postgres_removals;
 mod proxies;
 mod rolling_restart;

@@ -27,6 +27,7 @@ mod many_near_caches;
 mod memory;
 mod memory_limit;
 mod metrics;
+mod missed_removes;
 mod outages;
 mod overload;
 mod own_loader;

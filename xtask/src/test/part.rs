@@ -125,6 +125,7 @@ const CLIENTS: &[&str] = &[
     "clients::direct_writes",
     "clients::failed_removals::long",
     "clients::late_writes::long",
+    "clients::missed_removes",
     "clients::rolling_restart",
     "clients::stale_reads::long",
 ];
@@ -171,6 +172,7 @@ const INTEGRATIONS: &[&str] = &[
     "connections",
     "frameworks::large",
     "go_fleet::many",
+    "missed_removes::postgres",
     "postgres::feed",
     "postgres::feed::failed_node",
     "postgres::feed::failover",

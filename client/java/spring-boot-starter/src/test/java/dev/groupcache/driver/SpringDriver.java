@@ -10,15 +10,19 @@ import java.io.BufferedReader;
 import java.io.IOException;
 import java.io.InputStreamReader;
 import java.io.PrintStream;
+import java.io.Serializable;
 import java.time.Duration;
+import java.time.LocalDate;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.concurrent.Executor;
 import java.util.concurrent.Executors;
 import java.util.concurrent.atomic.AtomicLong;
 import java.util.function.Supplier;
+import org.springframework.boot.autoconfigure.AutoConfigurationPackage;
 import org.springframework.boot.autoconfigure.ImportAutoConfiguration;
 import org.springframework.cache.annotation.CacheEvict;
 import org.springframework.cache.annotation.CachePut;
@@ -31,6 +35,7 @@ import org.springframework.core.env.MapPropertySource;
 /** e2e/drivers/README.md describes the lines. */
 public final class SpringDriver {
     private static final String CACHE = "driver";
+    private static final String USERS = "users";
     private static final String CALL_TIMEOUT_MS = "20000";
     // On a busy host, a JVM takes many seconds for its first connection.
     private static final Duration START_TIMEOUT = Duration.ofMinutes(2);
@@ -44,9 +49,33 @@ public final class SpringDriver {
     private final Map<String, CompletableFuture<String>> getters = new ConcurrentHashMap<>();
 
     @EnableCaching
+    @AutoConfigurationPackage
     @Import(Service.class)
     @ImportAutoConfiguration(GroupcacheAutoConfiguration.class)
     static class Application {}
+
+    enum Team {
+        BILLING,
+        PLATFORM,
+        SEARCH,
+        SUPPORT
+    }
+
+    enum Role {
+        OWNER,
+        MEMBER
+    }
+
+    /** Each JVM has its own hash codes for enums, and so its own order for the set and the map. */
+    record User(String name, LocalDate joined, Set<Team> teams, Map<Team, Role> roles) implements Serializable {
+        static User named(String name) {
+            return new User(
+                    name,
+                    LocalDate.of(2020, 2, 29),
+                    Set.of(Team.BILLING, Team.PLATFORM, Team.SEARCH, Team.SUPPORT),
+                    Map.of(Team.BILLING, Role.MEMBER, Team.PLATFORM, Role.MEMBER, Team.SEARCH, Role.OWNER));
+        }
+    }
 
     static class Service {
         @Cacheable(cacheNames = CACHE, key = "#key")
@@ -64,6 +93,19 @@ public final class SpringDriver {
 
         @CacheEvict(cacheNames = CACHE, allEntries = true)
         public void flush() {}
+
+        @Cacheable(cacheNames = USERS, key = "#key")
+        public User getUser(String key, Supplier<String> source) {
+            return User.named(source.get());
+        }
+
+        @CachePut(cacheNames = USERS, key = "#key")
+        public User setUser(String key, String name) {
+            return User.named(name);
+        }
+
+        @CacheEvict(USERS)
+        public void removeUser(String key) {}
     }
 
     private SpringDriver(Service service, GroupcacheClient client, String group) {
@@ -121,11 +163,17 @@ public final class SpringDriver {
                 String value = service.get(arguments.get(0), () -> load(arguments.get(0)));
                 return value == null ? " missing" : " =" + value;
             }
+            case "get-user" -> {
+                User user = service.getUser(arguments.get(0), () -> load(arguments.get(0)));
+                return " =" + user.name();
+            }
             case "hits" -> {
                 return " " + client.group(group, Codec.bytes()).stats().nearHits();
             }
             case "set" -> service.set(arguments.get(0), arguments.get(1));
             case "remove" -> service.remove(arguments.get(0));
+            case "set-user" -> service.setUser(arguments.get(0), arguments.get(1));
+            case "remove-user" -> service.removeUser(arguments.get(0));
             case "flush" -> service.flush();
             default -> throw new IllegalArgumentException("unknown command " + verb);
         }
