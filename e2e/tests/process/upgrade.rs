@@ -1,6 +1,6 @@
 //! A rolling upgrade from the previous release to this one and back, under load and with every kind of group.
 //!
-//! Some groups are full. No read is stale, and no acknowledged write is lost.
+//! Some groups are full, and this release audits others. No read is stale, and no acknowledged write is lost.
 //!
 //! Guarantees: P1, P3.
 
@@ -8,7 +8,7 @@ use std::path::Path;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result};
+use anyhow::{Context, Result, ensure};
 use groupcache_e2e::caller::Address;
 use groupcache_e2e::checker::{Check, Workload};
 use groupcache_e2e::counting::CountingSource;
@@ -17,10 +17,11 @@ use groupcache_e2e::key_value::{GROUPS, data_ports};
 use groupcache_e2e::lan::Lan;
 use groupcache_e2e::node::{Discovery, Node, Nodes};
 use groupcache_e2e::scenario::Scenario;
-use groupcache_e2e::{background, load, settings};
+use groupcache_e2e::{background, load, settings, wait};
 use serde_json::{Value, json};
 
 use crate::joined::wait_for_owners;
+use crate::missed_removes::application::{describe_outcomes, outcomes};
 use crate::upgrade::full_groups::FullGroups;
 
 mod full_groups;
@@ -37,13 +38,14 @@ const ZONED_LOAD: Workload = Workload { pause: Duration::from_millis(50), ..LOAD
 /// gossip have zone replicas; the others only peek at each other.
 const READ_THROUGH_GROUPS: [(&str, Workload); 3] =
     [("counters", LOAD), ("replicated-counters", LOAD), ("zoned-counters", ZONED_LOAD)];
+const AUDIT_LIMIT: Duration = Duration::from_secs(30);
 
 fn configuration(counters: &CountingSource, keys: &CountingSource) -> Value {
     json!({
         "resources": {"limits": {"memory": "512Mi"}},
         "groups": [
-            {"name": "unicode", "loaderName": "keys", "maxBytes": "16Mi"},
-            {"name": READ_THROUGH_GROUPS[0].0, "loaderName": "counters", "maxBytes": "16Mi"},
+            {"name": "unicode", "loaderName": "keys", "maxBytes": "16Mi", "ttlSeconds": 8},
+            {"name": READ_THROUGH_GROUPS[0].0, "loaderName": "counters", "maxBytes": "16Mi", "ttlSeconds": 600},
             {"name": READ_THROUGH_GROUPS[1].0, "loaderName": "counters", "mode": "Replicated", "maxBytes": "16Mi"},
             {"name": READ_THROUGH_GROUPS[2].0, "loaderName": "counters", "zoneCopies": "Enabled", "maxBytes": "8Mi"},
             {"name": GROUPS[0], "loader": "None", "maxBytes": "16Mi"},
@@ -56,6 +58,25 @@ fn configuration(counters: &CountingSource, keys: &CountingSource) -> Value {
         ],
         "invalidation": {"stalenessBoundSeconds": 2},
     })
+}
+
+/// The configuration for this release. The previous one does not start with it, but gets it from a leader by gossip.
+fn with_audit(mut configuration: Value) -> Value {
+    configuration["groups"][0]["auditPercent"] = 100.into();
+    configuration["groups"][1]["auditPercent"] = 100.into();
+    configuration
+}
+
+/// Waits until the audit has compared a value, and checks that the restarts have caused no finding.
+fn ensure_audited(nodes: &Nodes) -> Result<()> {
+    wait::until("a comparison of the audit", AUDIT_LIMIT, || {
+        ensure!(outcomes(nodes, "unicode", "same")? > 0, "{}", describe_outcomes(nodes, "unicode")?);
+        Ok(())
+    })?;
+    for group in ["unicode", READ_THROUGH_GROUPS[0].0] {
+        ensure!(outcomes(nodes, group, "missed")? == 0, "{group}: {}", describe_outcomes(nodes, group)?);
+    }
+    Ok(())
 }
 
 /// Waits until the next node may be stopped: all nodes are owners, are ready and hold a read lease.
@@ -115,18 +136,22 @@ fn upgrade_and_roll_back(name: &str, discovery: Discovery) -> Result<String> {
     let mut full = FullGroups::fill(&nodes)?;
     let callers = load::start_process(&format!("{name}-load"), &nodes.addresses(), &load::FEW_CALLERS)?;
 
-    let mut roll_out_to = |binary: &Path, full: &mut FullGroups, when: &str| -> Result<String> {
-        let restart_all = || roll_out(binary, &mut nodes, &mut entries);
-        let steps = || background::during(|is_over| full.write_until(is_over), restart_all);
-        let summary = with_checks(&counters, &data, steps)?;
-        // These read one key after another, which takes minutes while the checks use all CPU time.
-        entries.ensure_readable(&data, when)?;
-        full.ensure_intact(when)?;
-        Ok(summary)
-    };
-    let upgrade = roll_out_to(&current, &mut full, "after the upgrade")?;
+    let mut roll_out_to =
+        |binary: &Path, nodes: &mut Nodes, full: &mut FullGroups, when: &str| -> Result<String> {
+            let restart_all = || roll_out(binary, nodes, &mut entries);
+            let steps = || background::during(|is_over| full.write_until(is_over), restart_all);
+            let summary = with_checks(&counters, &data, steps)?;
+            // These read one key after another, which takes minutes while the checks use all CPU time.
+            entries.ensure_readable(&data, when)?;
+            full.ensure_intact(when)?;
+            Ok(summary)
+        };
+    nodes.write_configuration(&with_audit(configuration.clone()))?;
+    let upgrade = roll_out_to(&current, &mut nodes, &mut full, "after the upgrade")?;
     full.ensure_ordered_eviction()?;
-    let rollback = roll_out_to(&previous, &mut full, "after the rollback")?;
+    ensure_audited(&nodes)?;
+    nodes.write_configuration(&configuration)?;
+    let rollback = roll_out_to(&previous, &mut nodes, &mut full, "after the rollback")?;
 
     let report = load::stop_process(callers)?;
     report.ensure_no_errors("during the upgrade and the rollback")?;
