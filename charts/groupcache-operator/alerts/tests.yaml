@@ -198,7 +198,7 @@ tests:
     interval: 5m
     input_series:
       - { series: 'groupcache_operator_cluster_condition{instance="op-0", pod="op-0", namespace="shop", cluster="c", type="Paused", status="True", reason="Paused"}', values: "1x100 stale" }
-      - { series: 'groupcache_operator_cluster_condition{instance="op-1", pod="op-1", namespace="shop", cluster="c", type="Paused", status="True", reason="Paused"}', values: "_x102 1x12" }
+      - { series: 'groupcache_operator_cluster_condition{instance="op-1", pod="op-1", namespace="shop", cluster="c", type="Paused", status="True", reason="Paused"}', values: "_x102 1x300" }
       - { series: 'groupcache_operator_cluster_condition{instance="op-0", namespace="shop", cluster="d", type="Paused", status="False", reason="Managed"}', values: "1x400" }
     alert_rule_test:
       - eval_time: 23h
