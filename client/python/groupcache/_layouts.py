@@ -15,6 +15,7 @@ from uuid import UUID
 
 from groupcache._classes import Shape, slots_of
 from groupcache._errors import CodecError
+from groupcache._scalars import elements_of
 
 CONTAINERS: list[type] = [list, dict, set, bytearray, deque, OrderedDict, Counter, defaultdict, SimpleNamespace]
 # Each returns the value without its subclass, whatever that overrides.
@@ -86,6 +87,8 @@ class Container(Layout):
             return [Fields(vars(value))]
         if getattr(value, "__dict__", None):
             raise CodecError(f"it contains a {self.cls.__name__} with attributes")
+        if self.cls is set:
+            return elements_of(value)
         return [part for item in value.items() for part in item] if isinstance(value, dict) else list(value)
 
     def fill(self, value: Any, state: list[Any]) -> None:

@@ -2,7 +2,7 @@
 
 import ipaddress
 import re
-from collections.abc import Callable, Sequence
+from collections.abc import Callable, Collection, Sequence
 from dataclasses import dataclass
 from datetime import date, datetime, time, timedelta, timezone, tzinfo
 from decimal import Decimal
@@ -19,6 +19,11 @@ from pydantic_core import MultiHostUrl, SchemaValidator, TzInfo, Url, core_schem
 class Scalar:
     parts: Callable[[Any], Sequence[Any]]
     make: Callable[..., Any]
+
+
+def elements_of(value: Collection[Any]) -> list[Any]:
+    """Sorts a set of strings. Its own order differs between processes, which an audit could take for a change."""
+    return sorted(value) if all(type(element) is str for element in value) else list(value)
 
 
 def _time_parts(value: time | datetime) -> list[Any]:
@@ -67,7 +72,7 @@ SCALARS: dict[type, Scalar] = {cls: Scalar(lambda value: [str(value)], cls) for 
     complex: Scalar(lambda value: [value.real, value.imag], complex),
     range: Scalar(lambda value: [value.start, value.stop, value.step], range),
     tuple: Scalar(list, lambda *items: items),
-    frozenset: Scalar(list, lambda *items: frozenset(items)),
+    frozenset: Scalar(elements_of, lambda *items: frozenset(items)),
     re.Pattern: Scalar(lambda value: [value.pattern, value.flags], re.compile),
     date: Scalar(lambda value: [value.year, value.month, value.day], date),
     time: Scalar(_time_parts, _make_time),

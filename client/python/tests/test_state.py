@@ -17,6 +17,7 @@ from hypothesis import given, settings, strategies
 from pydantic import AfterValidator, BaseModel, Field, HttpUrl, PrivateAttr, model_validator
 
 from groupcache import Bytes, Client, CodecError
+from groupcache._typed import Registry, Writer
 from groupcache.testing import fake_cluster
 from samples import SEEDED, Box, state_of
 
@@ -225,3 +226,10 @@ def test_a_subclass_of_a_scalar_keeps_its_type_and_its_attributes() -> None:
     for value, key in itertools.product(values, [None, "key"]):
         found = hit(type(value).__base__, value, key)
         assert (type(found), repr(found), vars(found)) == (type(value), repr(value), vars(value))
+
+
+@pytest.mark.parametrize("cls", [set, frozenset])
+def test_a_set_of_strings_has_the_same_bytes_in_every_process(cls) -> None:
+    written = Writer(Registry()).write(cls("abcdefghijklmnop"))
+    positions = [written.index(f'"{letter}"'.encode()) for letter in "abcdefghijklmnop"]
+    assert positions == sorted(positions)
