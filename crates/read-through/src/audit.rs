@@ -100,11 +100,6 @@ impl Audit {
         {
             return;
         }
-        if old.outcome == load.item.outcome {
-            self.cache.count(Count::AuditComparisons);
-            self.cache.count(Count::AuditSame);
-            return;
-        }
         let old_value = Fingerprint::of(&old, &self.cache.hasher);
         let new_value = Fingerprint::of(load.item, &self.cache.hasher);
         if !old_value.is_comparable_with(new_value) {
@@ -112,7 +107,7 @@ impl Audit {
         }
         self.cache.count(Count::AuditComparisons);
         if old_value == new_value {
-            return self.record(Verdict::Unstable, load, now);
+            return self.cache.count(Count::AuditSame);
         }
         let suspect = Suspect {
             sent_at: load.sent_at,

@@ -6,6 +6,9 @@ use groupcache_store::metadata::Item;
 /// The content type of a cached function in Python continues with its variant, a dot, and a random part.
 const PYTHON_FUNCTION: &str = "application/octet-stream;py=";
 
+/// In Java's serialization, the next two bytes refer to an earlier object by its position.
+const JAVA_REFERENCE: [u8; 3] = [0x71, 0x00, 0x7E];
+
 /// The fingerprint of a value, or of "no such key".
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Fingerprint {
@@ -13,8 +16,7 @@ pub(crate) enum Fingerprint {
     Value {
         /// The hash of the content type. Versions and variants of a cached function share a key, but not this.
         variant: u64,
-        /// The hash of how often each byte occurs. It ignores order, because each process may serialize the elements
-        /// of a set or a map in its own.
+        /// See [`hash_in_any_order`].
         content: u64,
     },
 }
@@ -22,12 +24,8 @@ pub(crate) enum Fingerprint {
 impl Fingerprint {
     pub(crate) fn of(item: &Item, hasher: &RandomState) -> Self {
         let Some(value) = item.value() else { return Fingerprint::NotFound };
-        let mut counts = [0u32; 256];
-        for byte in value {
-            counts[usize::from(*byte)] += 1;
-        }
         let variant = variant_of(item.metadata.content_type().unwrap_or_default());
-        Fingerprint::Value { variant: hasher.hash_one(variant), content: hasher.hash_one(counts) }
+        Fingerprint::Value { variant: hasher.hash_one(variant), content: hash_in_any_order(value, hasher) }
     }
 
     /// False if the values may differ although the source has not changed.
@@ -41,9 +39,57 @@ impl Fingerprint {
     }
 }
 
+/// A hash that ignores the order of a value's parts, because each process may serialize the elements of a set or a map
+/// in its own. The parts are single bytes, except for numbers and times: 12:00:14 must differ from 12:01:04.
+fn hash_in_any_order(value: &[u8], hasher: &RandomState) -> u64 {
+    let mut counts = [0u32; 256];
+    let mut numbers = 0u64;
+    let mut rest = value;
+    while let Some(first) = rest.first() {
+        let length = if rest.starts_with(&JAVA_REFERENCE) {
+            JAVA_REFERENCE.len() + 2
+        } else if first.is_ascii_digit() {
+            let length =
+                rest.iter().take_while(|byte| byte.is_ascii_digit() || b":.-".contains(byte)).count();
+            numbers = numbers.wrapping_add(hasher.hash_one(&rest[..length]));
+            length
+        } else {
+            1
+        };
+        counts[usize::from(*first)] += 1;
+        rest = rest.get(length..).unwrap_or_default();
+    }
+    hasher.hash_one((counts, numbers))
+}
+
 fn variant_of(content_type: &str) -> &str {
     match content_type.rsplit_once('.') {
         Some((variant, _)) if content_type.starts_with(PYTHON_FUNCTION) => variant,
         _ => content_type,
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    fn are_same(one: &[u8], other: &[u8]) -> bool {
+        let hasher = RandomState::new();
+        hash_in_any_order(one, &hasher) == hash_in_any_order(other, &hasher)
+    }
+
+    #[test]
+    fn the_order_of_elements_does_not_count() {
+        assert!(are_same(br#"{"a":12,"b":["x","y"]}"#, br#"{"b":["y","x"],"a":12}"#));
+        assert!(are_same(b"t\0\x01aq\0~\0\x31t\0\x01b", b"t\0\x01bt\0\x01aq\0~\0\x07"));
+    }
+
+    #[test]
+    fn the_order_of_digits_and_each_byte_count() {
+        assert!(!are_same(b"12:00:14", b"12:01:04"));
+        assert!(!are_same(b"12:01:04", b"12:04:01"));
+        assert!(!are_same(br#"{"price":19}"#, br#"{"price":91}"#));
+        assert!(!are_same(b"true", b"tree"));
+        assert!(!are_same(b"", b"q\0~"));
     }
 }

@@ -174,14 +174,14 @@ async fn a_value_with_a_timestamp_is_unstable_and_costs_two_loads_for_each_sampl
 
 /// Catches: a set that another process serializes in another order.
 #[tokio::test(start_paused = true)]
-async fn the_same_bytes_in_another_order_are_unstable() {
+async fn the_same_bytes_in_another_order_are_no_change() {
     let (cluster, key) = start_with(expiring(), |cluster| {
         cluster.source.bump(&cluster.key_owned_by(&[0]));
     })
     .await;
     while cluster.source.bump(&key) < 0x100 {}
     read_for(&cluster, &key, TTL).await;
-    assert_eq!(verdicts(&cluster), [0, 0, 1, 0]);
+    assert!(verdicts(&cluster) == [0; 4] && stats(&cluster).audit_same > 0);
 }
 
 #[tokio::test(start_paused = true)]

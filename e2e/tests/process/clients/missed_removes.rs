@@ -141,3 +141,11 @@ fn only_the_forgotten_removals_of_python_functions_are_found() {
     let scenario = Scenario::begin(name);
     scenario.end(&run(name, Language::Python).unwrap());
 }
+
+/// Catches: the same, also after a `@CachePut`.
+#[test]
+fn only_the_forgotten_evictions_of_spring_methods_are_found() {
+    let name = "clients_missed_removes_spring";
+    let scenario = Scenario::begin(name);
+    scenario.end(&run(name, Language::Spring).unwrap());
+}
