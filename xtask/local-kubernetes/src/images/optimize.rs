@@ -97,7 +97,7 @@ fn build_with_profile(target: &Path, profile: &Path) -> Result<()> {
 
 /// With a profile of another build, rustc only warns, and the node is not optimized.
 ///
-/// The profile always lacks the functions that the linker has dropped, but never `main`, whose symbol depends on the
+/// The profile may lack functions that the linker has dropped, but never `main`, whose symbol depends on the
 /// compiler and on the versions, features and settings of all crates.
 fn check_warnings(warnings: &[String]) -> Result<()> {
     for warning in warnings {
