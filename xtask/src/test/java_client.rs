@@ -7,7 +7,7 @@ use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
 use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::previous_release::PREVIOUS;
+use groupcache_local_kubernetes::tools::previous_release::FIFTH;
 use groupcache_local_kubernetes::tools::{cargo, host, run};
 
 use crate::java_modules::{self, CLIENT, STARTER, jar, maven};
@@ -37,9 +37,9 @@ pub(super) fn prepare(progress: &Progress) -> Result<()> {
 /// Builds, lints and tests all modules, and runs the page's first example.
 pub(super) fn check(node: &Path, progress: &Progress) -> Result<()> {
     let name = "groupcache-node";
-    let previous_node = PREVIOUS.ensure_built(&[name], progress)?.join(name);
+    let oldest_node = FIFTH.ensure_built(&[name], progress)?.join(name);
     let mut verify = maven(progress)?;
-    verify.arg("verify").env("GROUPCACHE_NODE", node).env("PREVIOUS_RELEASE_NODE", previous_node);
+    verify.arg("verify").env("GROUPCACHE_NODE", node).env("OLDEST_RELEASE_NODE", oldest_node);
     progress.step("linting and testing the Java libraries", || run::inherit_output(&mut verify))?;
     progress.step(&format!("the first example of {PAGE}"), || check_example(node))
 }

@@ -49,7 +49,6 @@ impl Application {
         Ok(Application { source: Documents::start(FIELDS)?, groups })
     }
 
-    /// It has no `compression`, which the previous release would reject.
     fn configuration(&self) -> Value {
         let max_bytes = (CACHE_BYTES / self.groups).to_string();
         let group =
@@ -204,9 +203,7 @@ fn fill_restart_and_roll_back(name: &str, groups: u64) -> Result<String> {
         second >> 10,
         previous >> 10
     );
-    ensure!(first.max(second) <= MAX_KIB, "{summary}");
-    // Release 0.5 does not count the tables of its groups, so with many it exceeds the limit by itself.
-    ensure!(groups > 1 || previous <= MAX_KIB, "{summary}");
+    ensure!(first.max(second).max(previous) <= MAX_KIB, "{summary}");
     ensure!(lost < 1.0 && popular_lost < 1.0 && used > 0.8, "{summary}");
     Ok(summary)
 }

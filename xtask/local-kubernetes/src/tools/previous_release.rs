@@ -11,7 +11,10 @@ use crate::tools::cached_build::{self, CachedBuild};
 use crate::tools::{cargo, host, run};
 
 /// The previous release. Update it after each release.
-pub const PREVIOUS: Release = Release { version: "0.5", commit: "38b95e65756fbbd1a1e6c0c48d4358d302e66e89" };
+pub const PREVIOUS: Release = Release { version: "0.6", commit: "2e0adf69b265cb66b465ae5cc6601db08659c707" };
+
+/// The oldest release with whose nodes today's clients work.
+pub const FIFTH: Release = Release { version: "0.5", commit: "38b95e65756fbbd1a1e6c0c48d4358d302e66e89" };
 
 /// The first release with a Go client. Its clients work with all later nodes.
 pub const THIRD: Release = Release { version: "0.3", commit: "577b46941e6c79ec755de0f0d6d4d32f9f41238b" };

@@ -61,9 +61,9 @@ public final class TestCluster implements AutoCloseable {
         return startBinary("GROUPCACHE_NODE", size, groups, flags);
     }
 
-    /** Like {@link #start}, with the binary of release 0.5 that the variable PREVIOUS_RELEASE_NODE names. */
-    public static TestCluster startPreviousRelease(int size, String groups) {
-        return startBinary("PREVIOUS_RELEASE_NODE", size, groups);
+    /** Like {@link #start}, with the binary of release 0.5 that the variable OLDEST_RELEASE_NODE names. */
+    public static TestCluster startOldestRelease(int size, String groups) {
+        return startBinary("OLDEST_RELEASE_NODE", size, groups);
     }
 
     private static TestCluster startBinary(String variable, int size, String groups, String... flags) {

@@ -31,17 +31,17 @@ class OutageIT {
             invalidation: {stalenessBoundSeconds: 2}
             """;
 
-    private static TestCluster previousRelease;
+    private static TestCluster oldestRelease;
 
     /** It waits for its lease during the first test. */
     @BeforeAll
     static void start() {
-        previousRelease = TestCluster.startPreviousRelease(1, Deployment.GROUPS);
+        oldestRelease = TestCluster.startOldestRelease(1, Deployment.GROUPS);
     }
 
     @AfterAll
     static void stop() {
-        previousRelease.close();
+        oldestRelease.close();
     }
 
     @Test
@@ -69,8 +69,8 @@ class OutageIT {
 
     @Test
     @Order(2)
-    void nodesOfThePreviousReleaseCacheOnlyOutsideUnitsOfWork() {
-        try (Shop shop = new Shop(previousRelease.addresses())) {
+    void nodesOfTheOldestReleaseCacheOnlyOutsideUnitsOfWork() {
+        try (Shop shop = new Shop(oldestRelease.addresses())) {
             Deployment.awaitCaching(shop);
             assertThat(shop.inRequest(() -> shop.methods().get(1, () -> "request")))
                     .isEqualTo("request");

@@ -3,10 +3,10 @@ package dev.groupcache;
 
 import dev.groupcache.nodes.TestCluster;
 
-class PreviousReleaseIT extends NodeContract {
+class OldestReleaseIT extends NodeContract {
     @Override
     TestCluster startCluster() {
-        return TestCluster.startPreviousRelease(NODES, GROUPS);
+        return TestCluster.startOldestRelease(NODES, GROUPS);
     }
 
     @Override
