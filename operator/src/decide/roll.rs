@@ -46,8 +46,6 @@ impl<'a> Rollout<'a> {
         (ledger, reports): (&Ledger, &'a HashMap<String, Report>),
         waits: Option<&'a str>,
     ) -> Self {
-        let rejects =
-            |report: &Report| report.refusal.as_ref().is_some_and(|r| r.version == ledger.version());
         Rollout {
             pods,
             update_revision: update_revision(statefulset),
@@ -55,7 +53,7 @@ impl<'a> Rollout<'a> {
             at_rest: is_quiescent(ledger, reports),
             rejecting: reports
                 .iter()
-                .filter(|(_, report)| rejects(report))
+                .filter(|(_, report)| has_refused(report, ledger))
                 .map(|(uid, _)| uid.as_str())
                 .collect(),
             running: reports
@@ -102,16 +100,16 @@ impl<'a> Rollout<'a> {
         }
         let ready = self.pods.iter().filter(|pod| pod.ready).count();
         let everyone_ready = self.pods.len() <= self.replicas && ready + self.without_room >= self.replicas;
-        let ordinal = |pod: &&PodFacts| endpoint::ordinal(&pod.name);
         if !everyone_ready {
             return None;
         }
         // The ring never stabilizes while a pod rejects the membership.
-        let rejects = |pod: &&PodFacts| pod.stray || self.rejecting.contains(pod.uid.as_str());
-        if let Some(rejecting) = self.outdated().filter(rejects).max_by_key(ordinal) {
+        if let Some(rejecting) =
+            with_highest_ordinal(self.outdated().filter(|pod| self.rejects_membership(pod)))
+        {
             return Some(rejecting);
         }
-        if self.at_rest { self.outdated().max_by_key(ordinal) } else { None }
+        if self.at_rest { with_highest_ordinal(self.outdated()) } else { None }
     }
 
     /// An outdated pod that does not serve, if it is safe to replace.
@@ -119,26 +117,43 @@ impl<'a> Rollout<'a> {
     /// Such a pod may recover, so it must not get a template that does not work. But waiting for the updated pods to be
     /// ready is not enough: with a key-value group they need a majority, and so they may be waiting for this pod.
     fn next_broken(&self) -> Option<&PodFacts> {
-        let broken = || {
-            let staying = self.outdated().filter(|pod| !is_excess(&pod.name, self.replicas));
-            staying.filter(|pod| pod.is_broken())
-        };
-        if let Some(pod) = broken().find(|pod| has_never_started(pod)) {
+        if let Some(pod) = self.broken().find(|pod| has_never_started(pod)) {
             return Some(pod);
         }
-        let runs = |pod: &PodFacts| self.running.contains(pod.uid.as_str());
         let none_serves = self.pods.iter().all(|pod| !pod.ready);
-        let template_starts = self.updated().any(|pod| runs(pod) && pod.problem.is_none());
+        let template_starts = self.updated().any(|pod| self.runs(pod) && pod.problem.is_none());
         if (template_starts || none_serves)
-            && let Some(pod) = broken().find(|pod| pod.stuck && !runs(pod))
+            && let Some(pod) = self.broken().find(|pod| pod.stuck && !self.runs(pod))
         {
             return Some(pod);
         }
         // The remaining pods may have entries, so they go one at a time.
         let is_complete = self.pods.len() >= self.replicas && self.pods.iter().all(|pod| !pod.terminating);
-        let is_proven = |pod: &PodFacts| pod.ready || (none_serves && pod.stuck && runs(pod));
-        broken().min_by_key(|pod| runs(pod)).filter(|_| is_complete && self.updated().all(is_proven))
+        let template_works =
+            self.updated().all(|pod| pod.ready || (none_serves && pod.stuck && self.runs(pod)));
+        if is_complete && template_works { self.broken().min_by_key(|pod| self.runs(pod)) } else { None }
     }
+
+    /// The outdated pods that do not serve, except for those that a scale-down removes.
+    fn broken(&self) -> impl Iterator<Item = &PodFacts> {
+        self.outdated().filter(|pod| !is_excess(&pod.name, self.replicas) && pod.is_broken())
+    }
+
+    fn runs(&self, pod: &PodFacts) -> bool {
+        self.running.contains(pod.uid.as_str())
+    }
+
+    fn rejects_membership(&self, pod: &PodFacts) -> bool {
+        pod.stray || self.rejecting.contains(pod.uid.as_str())
+    }
+}
+
+fn with_highest_ordinal<'a>(pods: impl Iterator<Item = &'a PodFacts>) -> Option<&'a PodFacts> {
+    pods.max_by_key(|pod| endpoint::ordinal(&pod.name))
+}
+
+fn has_refused(report: &Report, ledger: &Ledger) -> bool {
+    report.refusal.as_ref().is_some_and(|refusal| refusal.version == ledger.version())
 }
 
 fn has_never_started(pod: &PodFacts) -> bool {
