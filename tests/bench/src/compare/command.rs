@@ -42,7 +42,7 @@ pub struct Compare {
     /// redis-server 7) and `forwarded*` (which also need nutcracker). Without it, they are skipped
     #[arg(long, value_name = "PROGRAM")]
     node: Option<PathBuf>,
-    /// Another node binary, such as an earlier release, with which `value-*`, `full` and `forwarded*` compare
+    /// Another node binary, such as an earlier release, with which `costs`, `value-*`, `full` and `forwarded*` compare
     #[arg(long, value_name = "PROGRAM")]
     baseline_node: Option<PathBuf>,
     /// The binary of Redis or Valkey for the rows `entries`, `loads`, `value-*` and `full`

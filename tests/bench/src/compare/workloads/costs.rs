@@ -1,11 +1,13 @@
 //! The CPU time of all servers per operation: a cluster of node processes, and Redis Cluster with as many processes.
 
 use std::net::SocketAddr;
+use std::ops::Range;
 use std::time::Duration;
 
 use anyhow::Context;
 
 use crate::compare::Bench;
+use crate::compare::calls::Callers;
 use crate::compare::connections::{Connections, requests};
 use crate::compare::protocol::{Protocol, command};
 use crate::compare::rounds::{self, SystemUnderTest, Workload};
@@ -32,6 +34,8 @@ const PASS_TIMEOUT: Duration = Duration::from_secs(600);
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Operation {
     Get,
+    /// A unary gRPC call at a node, and a GET at Redis.
+    GrpcGet,
     Set,
     PipelinedSet,
     Delete,
@@ -51,12 +55,16 @@ const CLUSTER_CASES: [Case; 6] = [
     ("Broadcast Remove in a read-through group", Operation::Delete, READ_THROUGH),
 ];
 
-/// Measures every case at each cluster size, and a pipelined SET on one node.
+const SINGLE_NODE_CASES: [Case; 2] = [
+    ("Pipelined SET", Operation::PipelinedSet, ONE_COPY),
+    ("Hit over unary gRPC", Operation::GrpcGet, keys::GROUP),
+];
+
+/// Measures the cases of clusters at each size, and then those of one node.
 pub(super) fn measure(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::Result<()> {
-    let program = bench.settings.node.as_ref().context("the `costs` row needs --node")?;
     let folder = bench.folder.path();
     for &size in &bench.settings.cluster_sizes {
-        let nodes = nodes::start(program, size, folder)?;
+        let nodes = nodes::start_each_build(bench, size)?;
         let primaries = redis_cluster::start(size, size, folder)?;
         let replicated = redis_cluster::start(size, size / 2, folder)?;
         for case in CLUSTER_CASES {
@@ -65,26 +73,33 @@ pub(super) fn measure(bench: &Bench, done: &mut dyn FnMut(Workload)) -> anyhow::
             done(compare(bench, case, &nodes, redis)?);
         }
     }
-    let node = nodes::start(program, 1, folder)?;
+    let nodes = nodes::start_each_build(bench, 1)?;
     let redis = redis_cluster::standalone()?;
-    done(compare(bench, ("Pipelined SET", Operation::PipelinedSet, ONE_COPY), &node, (REDIS, &redis))?);
+    for case in SINGLE_NODE_CASES {
+        done(compare(bench, case, &nodes, (REDIS, &redis))?);
+    }
     Ok(())
 }
 
-fn compare(bench: &Bench, case: Case, nodes: &Servers, redis: (&str, &Servers)) -> anyhow::Result<Workload> {
+fn compare(
+    bench: &Bench,
+    case: Case,
+    nodes: &[(&str, Servers)],
+    redis: (&str, &Servers),
+) -> anyhow::Result<Workload> {
     let (name, operation, group) = case;
     let keys_per_client = (bench.settings.length.div_duration_f64(LENGTH_PER_KEY) as usize).max(PIPELINE);
     let mut systems = Vec::new();
-    for (name, servers) in [("this cache", nodes), redis] {
+    for (name, servers) in nodes.iter().map(|(name, servers)| (*name, servers)).chain([redis]) {
         let load = Load { servers, group, keys_per_client };
         systems.push(load.system(name, operation, bench.settings.length)?);
     }
-    let servers = match nodes.processes.len() {
+    let servers = match redis.1.processes.len() {
         1 => "1 server".to_owned(),
         count => format!("{count} servers"),
     };
     let name = format!("{name}, CPU time of {servers} (lower is better)");
-    rounds::measure(&name, "µs", &mut systems, &[redis.0], bench.rounds())
+    rounds::measure(&name, "µs", &mut systems, &[nodes::baseline_or(bench, redis.0)], bench.rounds())
 }
 
 /// The clients of one system under test, and their keys.
@@ -102,12 +117,19 @@ impl<'a> Load<'a> {
         operation: Operation,
         length: Duration,
     ) -> anyhow::Result<SystemUnderTest<'a>> {
-        let mut clients = self.connect(operation)?;
         let mut setters = self.connect(Operation::Set)?;
-        if operation == Operation::Get {
+        if matches!(operation, Operation::Get | Operation::GrpcGet) {
             setters.pass(PASS_TIMEOUT, &mut [usize::MAX; CLIENTS])?;
         }
         let idle_share = self.servers.idle_share(length)?;
+        if operation == Operation::GrpcGet
+            && let Some(address) = self.servers.data_addresses.first()
+        {
+            let callers = Callers::grpc(*address, &self.indexes()?.collect::<Vec<_>>())?;
+            let round = move |length| self.servers.cost(idle_share, || callers.get(CLIENTS, length));
+            return Ok(SystemUnderTest { name: name.to_owned(), round: Box::new(round) });
+        }
+        let mut clients = self.connect(operation)?;
         let round = move |length| {
             // Only keys that exist are deleted: as many as could be set in one round.
             let mut counts = [usize::MAX; CLIENTS];
@@ -125,7 +147,7 @@ impl<'a> Load<'a> {
     fn connect(self, operation: Operation) -> anyhow::Result<Connections> {
         let waits = self.servers.has_replicas;
         let (protocol, depth) = match operation {
-            Operation::Get => (Protocol::Redis, 1),
+            Operation::Get | Operation::GrpcGet => (Protocol::Redis, 1),
             Operation::PipelinedSet => (Protocol::RedisWrites { waits }, PIPELINE),
             _ => (Protocol::RedisWrites { waits }, 1),
         };
@@ -145,7 +167,7 @@ impl<'a> Load<'a> {
             let address = |client: usize| addresses[primary.unwrap_or(client % addresses.len())];
             return Ok((0..CLIENTS).map(|client| (address(client), vec![0])).collect());
         }
-        let indexes = 0..u32::try_from(CLIENTS * self.keys_per_client)?;
+        let indexes = self.indexes()?;
         let names: Vec<String> = indexes.clone().map(|index| self.key(operation, index)).collect();
         let primaries = self.servers.primaries_of(&names)?;
         let mut clients: Vec<_> =
@@ -158,6 +180,10 @@ impl<'a> Load<'a> {
         Ok(clients)
     }
 
+    fn indexes(self) -> anyhow::Result<Range<u32>> {
+        Ok(0..u32::try_from(CLIENTS * self.keys_per_client)?)
+    }
+
     fn key(self, operation: Operation, index: u32) -> String {
         let is_counter = matches!(operation, Operation::Increment | Operation::IncrementOneKey);
         let name = keys::name(index as usize);
@@ -167,7 +193,7 @@ impl<'a> Load<'a> {
     fn request(self, operation: Operation, index: u32) -> Vec<u8> {
         let key = self.key(operation, index);
         let mut request = match operation {
-            Operation::Get => return command(&["GET", &key]).into_bytes(),
+            Operation::Get | Operation::GrpcGet => return command(&["GET", &key]).into_bytes(),
             Operation::Set | Operation::PipelinedSet => Protocol::redis_set(&key, index as usize),
             Operation::Delete => command(&["DEL", &key]).into_bytes(),
             Operation::Increment | Operation::IncrementOneKey => command(&["INCR", &key]).into_bytes(),

@@ -13,7 +13,6 @@ use crate::compare::connections::{self, Connections, requests};
 use crate::compare::paced::PacedClients;
 use crate::compare::protocol::{Protocol, redis_key};
 use crate::compare::rounds::{self, Reading, SystemUnderTest, Workload};
-use crate::compare::workloads::BASELINE_NODE;
 use crate::compare::workloads::costs::servers::{Servers, retry};
 use crate::compare::workloads::costs::{REDIS_CLUSTER, nodes, redis_cluster, twemproxy};
 use crate::compare::workloads::wire::CLIENTS;
@@ -196,12 +195,8 @@ struct Cluster {
 
 impl<'a> Clusters<'a> {
     fn start(bench: &'a Bench, size: usize) -> anyhow::Result<Self> {
-        let program = bench.settings.node.as_ref().context("this row needs --node")?;
         let folder = tempfile::tempdir()?;
-        let mut started = vec![("this cache", nodes::start(program, size, folder.path())?)];
-        if let Some(baseline) = &bench.settings.baseline_node {
-            started.push((BASELINE_NODE, nodes::start(baseline, size, folder.path())?));
-        }
+        let mut started = nodes::start_each_build(bench, size)?;
         started.push((REDIS_CLUSTER, redis_cluster::start(size, size, folder.path())?));
         started.push((TWEMPROXY, twemproxy::start(size, folder.path())?));
         let mut all = Vec::new();
@@ -244,7 +239,7 @@ impl<'a> Clusters<'a> {
             let round = connect(&cluster.servers, cluster.idle_share).context(cluster.name)?;
             systems.push(SystemUnderTest { name: cluster.name.to_owned(), round: Box::new(round) });
         }
-        let reference = if self.bench.settings.baseline_node.is_some() { BASELINE_NODE } else { reference };
+        let reference = nodes::baseline_or(self.bench, reference);
         let name = format!("{name} (lower is better)");
         rounds::measure(&name, "µs", &mut systems, &[reference], self.bench.rounds())
     }

@@ -3,15 +3,34 @@
 use std::path::Path;
 use std::process::Command;
 
+use anyhow::Context;
 use groupcache_launcher::node::{Ports, member_flags};
 use groupcache_launcher::ports::free_port;
 use serde_json::json;
 
+use crate::compare::Bench;
 use crate::compare::process::ChildProcess;
+use crate::compare::workloads::BASELINE_NODE;
 use crate::compare::workloads::costs::servers::{
     ONE_COPY, READ_THROUGH, RedisClient, Servers, TWO_COPIES, http_get, retry,
 };
 use crate::keys;
+
+/// Starts a cluster of the node, and one of the baseline node if there is one. Returns them with their names.
+pub(super) fn start_each_build(bench: &Bench, count: usize) -> anyhow::Result<Vec<(&'static str, Servers)>> {
+    let program = bench.settings.node.as_ref().context("this row needs --node")?;
+    let folder = bench.folder.path();
+    let mut started = vec![("this cache", start(program, count, folder)?)];
+    if let Some(baseline) = &bench.settings.baseline_node {
+        started.push((BASELINE_NODE, start(baseline, count, folder)?));
+    }
+    Ok(started)
+}
+
+/// The system to which ratios relate: the baseline node, or without one `other`.
+pub(super) fn baseline_or<'a>(bench: &Bench, other: &'a str) -> &'a str {
+    if bench.settings.baseline_node.is_some() { BASELINE_NODE } else { other }
+}
 
 /// Starts the nodes, and waits until each accepts writes.
 pub(super) fn start(program: &Path, count: usize, folder: &Path) -> anyhow::Result<Servers> {
@@ -39,6 +58,7 @@ pub(super) fn start(program: &Path, count: usize, folder: &Path) -> anyhow::Resu
         command.args(member_flags(&ring, at, &config)).arg("--log=error");
         servers.processes.push(ChildProcess::start_server(&mut command, ports.admin)?);
         servers.addresses.push(ports.redis);
+        servers.data_addresses.push(ports.data);
         servers.admin_addresses.push(ports.admin);
     }
     for (redis, admin) in servers.addresses.iter().zip(&servers.admin_addresses) {

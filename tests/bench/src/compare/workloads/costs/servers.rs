@@ -28,6 +28,8 @@ pub(super) struct Servers {
     pub(super) processes: Vec<ChildProcess>,
     /// Where clients connect: the Redis ports of all nodes, the primaries of Redis, or the proxies.
     pub(super) addresses: Vec<SocketAddr>,
+    /// The data ports of nodes.
+    pub(super) data_addresses: Vec<SocketAddr>,
     /// The admin ports of nodes.
     pub(super) admin_addresses: Vec<SocketAddr>,
     /// Whether each address serves only an equal range of the hash slots.
