@@ -47,6 +47,8 @@ jobs:
       - uses: actions/download-artifact@v4
         with: { name: arm64-node, path: target/arm64-node }
       - run: cargo xtask package --node target/arm64-node/groupcache-node
+      # No two optimized builds are equal, so the scenarios run with the one that is shipped.
+      - run: cargo xtask test process --node target/optimized/groupcache-node
       - uses: actions/upload-artifact@v4
         with: { name: package, path: target/package, if-no-files-found: error }
 

@@ -81,6 +81,10 @@ pub(crate) struct TestCommand {
     /// In the tiers clients and package, use the static binaries in FOLDER/amd64 and FOLDER/arm64
     #[arg(long, value_name = "FOLDER")]
     binaries: Option<PathBuf>,
+    /// In the tiers process, clients and kubernetes, test this node, such as that of `cargo xtask optimize`. The other
+    /// binaries are then test builds
+    #[arg(long, value_name = "PROGRAM", conflicts_with = "binaries")]
+    node: Option<PathBuf>,
     #[command(flatten)]
     repeat: Repeat,
 }

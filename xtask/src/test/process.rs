@@ -3,7 +3,6 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use groupcache_local_kubernetes::images::build::{self, IMAGES};
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{self, cargo, conda, go, go_fleet, host, previous_release, run};
 
@@ -70,7 +69,7 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     let optimized =
         ["memory::mixed", "many_near_caches", "clients::cpu_quota", "compression::long", "overload::latency"];
     let binaries = if optimized.iter().any(|module| scenarios.has(module)) {
-        build::programs(&IMAGES, world.progress)?
+        world.release_programs()?
     } else {
         world.programs()?
     };

@@ -2,13 +2,13 @@
 
 use std::collections::BTreeMap;
 use std::env;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::sync::Arc;
 
 use anyhow::{Context, Result};
 use groupcache_local_kubernetes::cluster::Cluster;
-use groupcache_local_kubernetes::images::build::{self, IMAGES, Images};
+use groupcache_local_kubernetes::images::build::{self, IMAGES, Images, NODE};
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::distribution::Distribution;
 use groupcache_local_kubernetes::tools::interrupt::Interrupt;
@@ -47,6 +47,8 @@ pub(crate) struct World<'a> {
     pub(crate) xtask: PathBuf,
     /// For each build, the file in which cargo-nextest has listed its test binaries.
     pub(crate) test_binaries: BTreeMap<Build, PathBuf>,
+    /// The node to test in place of a compiled one.
+    node: Option<PathBuf>,
     compiled: BTreeMap<Build, Arc<Compiled>>,
     hosts: u8,
     cluster: Option<Cluster>,
@@ -57,7 +59,7 @@ pub(crate) struct World<'a> {
 
 impl<'a> World<'a> {
     /// # Errors
-    /// When the path of this binary or the compiler version cannot be read.
+    /// When the path of this binary or the compiler version cannot be read, or the given node does not exist.
     pub(crate) fn new(
         progress: &'a Progress,
         interrupt: Interrupt,
@@ -82,6 +84,7 @@ impl<'a> World<'a> {
             repeat: command.repeat.clone(),
             xtask: env::current_exe().context("reading the path of the xtask binary")?,
             test_binaries: BTreeMap::new(),
+            node: command.node.as_deref().map(find_node).transpose()?,
             compiled: BTreeMap::new(),
             hosts: HOSTS,
             cluster: None,
@@ -104,6 +107,7 @@ impl<'a> World<'a> {
             is_pinned_compiler: self.is_pinned_compiler,
             xtask: self.xtask.clone(),
             test_binaries: self.test_binaries.clone(),
+            node: self.node.clone(),
             compiled: self.compiled.clone(),
             hosts: HOSTS,
             cluster: None,
@@ -142,14 +146,27 @@ impl<'a> World<'a> {
     /// When a binary does not build.
     pub(crate) fn programs(&mut self) -> Result<BTreeMap<&'static str, PathBuf>> {
         self.interrupt.check()?;
-        if self.all {
-            return build::programs(&IMAGES, self.progress);
-        }
+        if self.all { self.release_programs() } else { self.test_programs() }
+    }
+
+    /// Like [`World::programs`] with `--all`. A node that the user has given spares the release build.
+    ///
+    /// # Errors
+    /// When a binary does not build.
+    pub(crate) fn release_programs(&mut self) -> Result<BTreeMap<&'static str, PathBuf>> {
+        if self.node.is_some() { self.test_programs() } else { build::programs(&IMAGES, self.progress) }
+    }
+
+    fn test_programs(&mut self) -> Result<BTreeMap<&'static str, PathBuf>> {
         let compiled = self.compiled(Build::Main)?;
-        IMAGES
-            .iter()
-            .map(|definition| Ok((definition.program, compiled.program(definition.program)?.clone())))
-            .collect()
+        let mut programs = BTreeMap::new();
+        for definition in IMAGES {
+            programs.insert(definition.program, compiled.program(definition.program)?.clone());
+        }
+        if let Some(node) = &self.node {
+            programs.insert(NODE.program, node.clone());
+        }
+        Ok(programs)
     }
 
     /// The Kubernetes of the tests. Only `--all` can afford to build the newest supported release.
@@ -207,4 +224,9 @@ impl<'a> World<'a> {
         }
         Ok(())
     }
+}
+
+/// The absolute path, because scenarios run in another directory.
+fn find_node(path: &Path) -> Result<PathBuf> {
+    path.canonicalize().with_context(|| format!("cannot find the node {}", path.display()))
 }
