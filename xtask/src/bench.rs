@@ -83,7 +83,7 @@ pub(crate) struct BenchCommand {
     /// Measure this node binary in the benchmarks that start node processes
     #[arg(long, value_name = "PROGRAM", conflicts_with = "write")]
     node: Option<PathBuf>,
-    /// Compare with this node binary, such as an earlier release, in `mixes`, `costs`, `full`, `value-*` and `forwarded*`
+    /// Compare with this node, such as an earlier release, in `mixes`, `costs`, `full`, `value-*` and `forwarded*`
     #[arg(long, value_name = "PROGRAM", conflicts_with = "write")]
     baseline_node: Option<PathBuf>,
     /// Compare with this Redis or Valkey binary in `capacity`, `compression`, `entries`, `loads`, `value-*` and `full`
