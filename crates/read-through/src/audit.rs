@@ -62,6 +62,13 @@ impl Audit {
         Audit { cache, removes }
     }
 
+    /// True if the result of a load that is sent now would be compared. Such a load must not be conditional: a writer
+    /// that forgets its Remove may also leave the validators as they are.
+    pub(crate) fn needs_value(&self, state: &GroupState, key: &Key, hash: u64, now: Instant) -> bool {
+        state.policies.audit_percent > 0
+            && (has_sample(state, key, hash, now) || self.cache.suspects.get(hash).is_some())
+    }
+
     /// Examines a result before it replaces the cached entry.
     pub(crate) fn examine(&self, load: &AuditedLoad<'_>) {
         let state = self.cache.state.load();
@@ -88,12 +95,10 @@ impl Audit {
 
     /// Compares the result with the cached entry, if that is a sample.
     fn compare(&self, state: &GroupState, load: &AuditedLoad<'_>, now: Instant) {
-        let main = &state.caches.main;
-        let Some(summary) = main.describe(load.key.as_bytes(), now) else { return };
-        if sample(state, load.hash, summary.freshness.loaded().instant()).is_none() {
+        if !has_sample(state, load.key, load.hash, now) {
             return;
         }
-        let Some(old) = main.find(load.key.as_bytes(), now) else { return };
+        let Some(old) = state.caches.main.find(load.key.as_bytes(), now) else { return };
         let old = old.item();
         if old.loaded > load.sent_at
             || load.item.source_version.is_some_and(|new| Some(new) < old.source_version)
@@ -174,4 +179,10 @@ impl Audit {
             let _ = removes.remove_keys(vec![key], Some(0), after(Instant::now(), REMOVE_TIMEOUT)).await;
         });
     }
+}
+
+/// True if the main cache has an entry for the key, and it is a sample.
+fn has_sample(state: &GroupState, key: &Key, hash: u64, now: Instant) -> bool {
+    let Some(summary) = state.caches.main.describe(key.as_bytes(), now) else { return false };
+    sample(state, hash, summary.freshness.loaded().instant()).is_some()
 }

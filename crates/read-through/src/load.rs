@@ -346,7 +346,8 @@ impl Loads {
             serves: state.serves(sent_at),
             is_asked: state.is_asked_by_peers(&request.key),
             may_hold: state.may_hold_load(&request.key),
-            revalidation: if is_alone {
+            revalidation: if is_alone && !self.audit.needs_value(&state, &request.key, request.hash, sent_at)
+            {
                 Revalidation::of(&request.key, &state, budget, sent_at)
             } else {
                 None

@@ -215,6 +215,42 @@ async fn there_is_no_verdict_after_a_change_of_the_membership_or_while_a_feed_is
     assert_eq!(verdicts(&cluster), [0, 0, 0, 1]);
 }
 
+/// A key whose ETag never changes.
+async fn with_fixed_etag() -> (Cluster, Key) {
+    start_with(expiring(), |cluster| cluster.source.metadata.lock().set_etag("same").unwrap()).await
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_change_that_keeps_the_etag_is_found() {
+    let (cluster, key) = with_fixed_etag().await;
+    cluster.source.bump(&key);
+    read_for(&cluster, &key, TTL).await;
+    assert_eq!(verdicts(&cluster), [0, 1, 0, 0]);
+    assert_eq!(read(&cluster, 0, &key).await, 1);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_timestamp_that_the_etag_ignores_is_unstable() {
+    let (cluster, key) = with_fixed_etag().await;
+    cluster.source.bump(&key);
+    read_until_audit(&cluster, &key).await;
+    // The entry of a suspect is usually no sample.
+    cluster.group(0).set_policies(Policies::default().with_audit_percent(1));
+    cluster.source.bump(&key);
+    read_until_audit(&cluster, &key).await;
+    assert_eq!(verdicts(&cluster), [0, 0, 1, 0]);
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_value_with_a_ttl_of_zero_is_still_revalidated() {
+    let (cluster, key) = with_fixed_etag().await;
+    *cluster.source.ttl.lock() = Some(Duration::ZERO);
+    cluster.remove(0, &key).await.unwrap();
+    sleep(GRACE).await;
+    read_for(&cluster, &key, 4 * SECOND).await;
+    assert_eq!(cluster.source.conditional_loads.load(Ordering::SeqCst), 3);
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_failed_audit_fails_no_get_and_is_not_repeated() {
     let (cluster, key) = start().await;
