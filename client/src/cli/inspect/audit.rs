@@ -28,7 +28,7 @@ pub(super) fn checks(nodes: &[StatusResponse]) -> Vec<Check> {
         Check::new(
             [
                 "the audit can compare the values of its groups",
-                "the audit cannot find missed Removes in a group",
+                "the audit has too few usable comparisons of a group",
             ],
             Warning,
             groups.iter().filter_map(|(name, audit)| why_blind(name, audit)),
@@ -53,7 +53,7 @@ pub(super) fn describe_key(nodes: &[ExplainResponse], owner: &str) -> Option<Str
     };
     let so_far = match comparisons {
         0 => "no entry of this group has been compared yet",
-        _ => "no missed Remove is on record",
+        _ => "no missed Remove is confirmed",
     };
     Some(match at_owner.next_audit_ms {
         Some(0) => format!("{so_far}; the next read at its owner compares it with the source"),
@@ -149,7 +149,7 @@ mod tests {
         node.next_audit_ms = Some(3_000);
         let nodes = [node];
         assert!(describe_key(&nodes, "b").unwrap().starts_with("unknown: its owner b"));
-        assert!(describe_key(&nodes, "a").unwrap().starts_with("no missed Remove is on record; in 3s"));
+        assert!(describe_key(&nodes, "a").unwrap().starts_with("no missed Remove is confirmed; in 3s"));
     }
 
     #[test]
