@@ -229,7 +229,7 @@ def test_a_subclass_of_a_scalar_keeps_its_type_and_its_attributes() -> None:
 
 
 @pytest.mark.parametrize("cls", [set, frozenset])
-def test_a_set_of_strings_has_the_same_bytes_in_every_process(cls) -> None:
+def test_a_set_of_strings_has_the_same_bytes_in_every_process(cls: type) -> None:
     written = Writer(Registry()).write(cls("abcdefghijklmnop"))
     positions = [written.index(f'"{letter}"'.encode()) for letter in "abcdefghijklmnop"]
     assert positions == sorted(positions)
