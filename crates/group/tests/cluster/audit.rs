@@ -216,13 +216,14 @@ async fn there_is_no_verdict_after_a_change_of_the_membership_or_while_a_feed_is
 }
 
 /// A key whose ETag never changes.
-async fn with_fixed_etag() -> (Cluster, Key) {
-    start_with(expiring(), |cluster| cluster.source.metadata.lock().set_etag("same").unwrap()).await
+async fn with_fixed_etag(ttl: Duration) -> (Cluster, Key) {
+    let settings = Settings { ttl: Some(ttl), ..settings() };
+    start_with(settings, |cluster| cluster.source.metadata.lock().set_etag("same").unwrap()).await
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_change_that_keeps_the_etag_is_found() {
-    let (cluster, key) = with_fixed_etag().await;
+    let (cluster, key) = with_fixed_etag(TTL).await;
     cluster.source.bump(&key);
     read_for(&cluster, &key, TTL).await;
     assert_eq!(verdicts(&cluster), [0, 1, 0, 0]);
@@ -231,19 +232,20 @@ async fn a_change_that_keeps_the_etag_is_found() {
 
 #[tokio::test(start_paused = true)]
 async fn a_timestamp_that_the_etag_ignores_is_unstable() {
-    let (cluster, key) = with_fixed_etag().await;
-    cluster.source.bump(&key);
-    read_until_audit(&cluster, &key).await;
-    // The entry of a suspect is usually no sample.
-    cluster.group(0).set_policies(Policies::default().with_audit_percent(1));
-    cluster.source.bump(&key);
-    read_until_audit(&cluster, &key).await;
-    assert_eq!(verdicts(&cluster), [0, 0, 1, 0]);
+    let (cluster, key) = with_fixed_etag(10 * SECOND).await;
+    // Most entries of suspects are then no samples.
+    cluster.group(0).set_policies(Policies::default().with_audit_percent(30));
+    for _ in 0..600 {
+        cluster.source.bump(&key);
+        read_for(&cluster, &key, SECOND).await;
+    }
+    let [_, missed, unstable, _] = verdicts(&cluster);
+    assert!(missed == 0 && unstable > 0, "{missed} missed, {unstable} unstable");
 }
 
 #[tokio::test(start_paused = true)]
 async fn a_value_with_a_ttl_of_zero_is_still_revalidated() {
-    let (cluster, key) = with_fixed_etag().await;
+    let (cluster, key) = with_fixed_etag(TTL).await;
     *cluster.source.ttl.lock() = Some(Duration::ZERO);
     cluster.remove(0, &key).await.unwrap();
     sleep(GRACE).await;
