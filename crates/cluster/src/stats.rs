@@ -145,7 +145,7 @@ counters! {
     AuditSame => audit_same: "Comparisons of the audit that found no difference";
     AuditRemoved => audit_removed: "Differences that the audit found before their Remove arrived";
     AuditMissed => audit_missed: "Differences that the audit found, and for which no Remove arrived";
-    AuditUnstable => audit_unstable: "Differences that the audit found in values that differ between loads, or only in the order of their bytes";
+    AuditUnstable => audit_unstable: "Differences that the audit found in values that differ between loads";
     AuditInconclusive => audit_inconclusive: "Differences that the audit found, but could not judge";
 }
 
