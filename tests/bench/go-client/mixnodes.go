@@ -23,10 +23,12 @@ loaders: [{ name: source, timeoutMilliseconds: 10000, http: { url: '%s/{key}' } 
 // The calls between nodes for reads and for the membership.
 var unrelatedCall = regexp.MustCompile(`call="(fetch|peek|relay|beat|snapshot|announce|follow|describe|list_page)`)
 
+const directWritesGauge = "groupcache_direct_writes"
+
 type directWrites int
 
 const (
-	// The binary may have neither the setting nor the gauge.
+	// The binary's default. An old release has neither the setting nor the gauge.
 	directUnknown directWrites = iota
 	directOn
 	directOff
@@ -50,10 +52,19 @@ func (setup nodeSetup) start(count int, directory, sourceURL string) nodeProcess
 	nodes := launchNodes(setup.binary, count, directory, config, launch.Joined)
 	awaitGauge(nodes.admin, `groupcache_members{state="active"}`, count)
 	awaitGauge(nodes.admin, "groupcache_serving_copies", 1)
-	if setup.direct == directOn {
-		awaitGauge(nodes.admin, "groupcache_direct_writes", 1)
+	if setup.writesDirectly(nodes) {
+		awaitGauge(nodes.admin, directWritesGauge, 1)
 	}
 	return nodes
+}
+
+// writesDirectly reports whether the nodes will allow direct writes. Until they do, they broadcast, which costs more.
+func (setup nodeSetup) writesDirectly(nodes nodeProcesses) bool {
+	if setup.direct != directUnknown {
+		return setup.direct == directOn
+	}
+	_, hasGauge := must(scrape(nodes.admin[0]))[directWritesGauge]
+	return hasGauge
 }
 
 func awaitGauge(admin []string, series string, want int) {

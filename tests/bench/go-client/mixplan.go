@@ -179,7 +179,7 @@ func (p mixPlan) compareNodes(setup nodeSetup, nodes nodeProcesses, rows []*mixR
 		row.cells = append(row.cells, fmt.Sprintf("%.1f", busy.micros), fmt.Sprintf("%.2f", busy.micros/row.redisMicros),
 			fmt.Sprintf("%.1f (%.1f)", busy.peerCalls, alone.peerCalls))
 		log.Print("measured: ", strings.Join(row.cells, " | "))
-		if setup.direct == directOn && (row.via != "go" || w.keys != "even") {
+		if setup.writesDirectly(nodes) && (row.via != "go" || w.keys != "even") {
 			hotCopiesEnd = time.Now().Add(hotCopyTime)
 		}
 	}
