@@ -51,10 +51,11 @@ fn run_in_cluster(world: &mut World<'_>, mut scenarios: Scenarios, full_run: boo
     if scenarios.has("together::operator_metrics") {
         tools::ensure_promtool(progress)?;
     }
+    let programs = world.programs()?;
     if full_run {
-        registry::run(progress)?;
+        registry::run(&programs, progress)?;
     }
-    let groupcachectl = world.programs()?.remove("groupcachectl").context("groupcachectl was not built")?;
+    let groupcachectl = programs.get("groupcachectl").context("groupcachectl was not built")?;
     scenarios.set("GROUPCACHECTL", groupcachectl);
     scenarios.set("KUBECTL_GROUPCACHE", world.compiled(Build::Main)?.program("kubectl-groupcache")?);
     scenarios.set("XTASK", &world.xtask);

@@ -1,8 +1,9 @@
 //! Pushes the images to a real registry, and checks that the registry returns the same images.
 
+use std::collections::BTreeMap;
 use std::fs;
 use std::net::{SocketAddr, TcpStream};
-use std::path::Path;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
@@ -50,16 +51,16 @@ impl Registry {
     }
 }
 
-/// Pushes every image with a tag, and reads it back.
+/// Pushes the image of each binary with a tag, and reads it back.
 ///
 /// # Errors
 /// When an image is missing in the registry, or differs from the built one.
-pub(crate) fn run(progress: &Progress) -> Result<()> {
+pub(crate) fn run(programs: &BTreeMap<&'static str, PathBuf>, progress: &Progress) -> Result<()> {
     tools::ensure_registry(progress)?;
     tools::ensure_skopeo(progress)?;
     let folder = tempfile::tempdir()?;
     let registry = progress.step("starting a registry", || Registry::start(folder.path()))?;
-    let archives = build::archives(&build::IMAGES, progress)?;
+    let archives = build::pack(&build::IMAGES, programs, progress)?;
     let images =
         push::to_registry(&archives, &format!("{}/team", registry.address), Some("tested"), progress)?;
     progress.step("comparing the images in the registry with the built ones", || {
