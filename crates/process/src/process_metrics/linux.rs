@@ -27,7 +27,8 @@ pub(super) fn read() -> Option<Reading> {
     let field = |number: usize| fields.get(number - 3).copied().unwrap_or_default();
     let booted: f64 = number(&system, "btime ").unwrap_or_default();
     Some(Reading {
-        resident_bytes: resident_bytes()?,
+        // With the code, as in every Prometheus client.
+        resident_bytes: number::<u64>(&status, "VmRSS:")? * 1024,
         virtual_bytes: number::<u64>(&status, "VmSize:")? * 1024,
         threads: number(&status, "Threads:"),
         cpu_seconds: (field(14) + field(15)) / TICKS_PER_SECOND,
@@ -43,4 +44,24 @@ fn number<T: std::str::FromStr>(text: &str, label: &str) -> Option<T> {
         .find_map(|line| line.strip_prefix(label))
         .and_then(|rest| rest.split_whitespace().next())
         .and_then(|word| word.parse().ok())
+}
+
+#[cfg(test)]
+mod tests {
+    use super::*;
+
+    #[test]
+    fn only_the_metric_counts_the_code() {
+        let status = fs::read_to_string("/proc/self/status").unwrap();
+        let code = number::<u64>(&status, "RssFile:").unwrap() * 1024;
+
+        let used = resident_bytes().unwrap();
+        let metric = read().unwrap().resident_bytes;
+
+        // Half of it, because other tests may free memory between the readings.
+        assert!(
+            metric > used + code / 2,
+            "the metric is {metric}, with {used} bytes used and {code} of code"
+        );
+    }
 }
