@@ -29,6 +29,11 @@ const TRIM_INTERVAL: Duration = Duration::from_secs(5);
 /// What a group takes from its start, and no table reports: its own fields, tasks, loader and metrics.
 const GROUP_BYTES: usize = 64 << 10;
 
+/// A store's pages grow in steps, which leaves gaps in the heap: up to 1/8 of a small store. The node's allowance for
+/// gaps covers a few groups, but not dozens.
+const GAPS_DIVISOR: u64 = 8;
+const MAX_GAP_BYTES: u64 = 128 << 10;
+
 /// The tables of invalidations and feeds may exceed the guaranteed part by 1/8 of the read-through groups' budgets.
 const CEILING_DIVISOR: u64 = 8;
 
@@ -134,5 +139,7 @@ fn table_bytes(group: &Group) -> usize {
         Kind::ReadThrough(group) => GroupTables(group).shrink_and_measure(),
         Kind::KeyValue(group) => group.table_bytes(),
     };
-    GROUP_BYTES + tables + caches_of(group).memory().spare as usize
+    let store = caches_of(group).memory();
+    let gaps = (store.allocated / GAPS_DIVISOR).min(MAX_GAP_BYTES);
+    GROUP_BYTES + tables + (store.spare + gaps) as usize
 }

@@ -324,6 +324,17 @@ fn full_groups_count_what_they_allocate_under_any_calls() {
     }
 }
 
+/// Catches: no room for the gaps that many small stores leave in the heap, which no allocation shows.
+#[test]
+fn many_full_groups_count_more_than_they_allocate() {
+    let mut node = Node::start(64);
+    for group in &node.groups.all() {
+        node.fill(group);
+    }
+    let for_gaps = node.counted().saturating_sub(node.allocated.try_into().unwrap());
+    assert!(for_gaps / 64 > 80 << 10, "{for_gaps}");
+}
+
 /// Catches: a table that each group allocates at its full size, before it is used.
 #[test]
 fn an_unused_group_among_many_takes_little() {
