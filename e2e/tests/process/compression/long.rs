@@ -1,7 +1,7 @@
 //! Nodes with 128 MiB compress their full caches, with dictionaries from zstd's trainer or with 64 groups.
 //!
-//! They stay within the limit through a fill, a change of the values' kind, a restart and a rollback. The restart loses
-//! under 1% of the entries. With half a core, training fails no call and lets no lease expire.
+//! They stay within the limit through a fill, a change of the values' kind, a restart and a rollback. The last two each
+//! lose under 1% of the entries. With half a core, training fails no call and lets no lease expire.
 //!
 //! Guarantees: P6, P12.
 
@@ -35,8 +35,6 @@ const READERS: usize = 12;
 const KEYS_PER_STEP: u64 = 2_000;
 /// One in this many keys is looked for. It is a prime, so that they are in all groups.
 const SAMPLE_STEP: usize = 11;
-/// The same for the keys that are used most before the rollback.
-const POPULAR_STEP: usize = 101;
 
 /// The keys of a kind are spread evenly over the groups `g0`, `g1`, and so on.
 struct Application {
@@ -185,26 +183,23 @@ fn fill_restart_and_roll_back(name: &str, groups: u64) -> Result<String> {
     let first = replace(&mut nodes, "b", &settings::path("GROUPCACHE_NODE")?)?;
     let lost = application.lost_percent(&nodes, kind, &sample)?;
 
-    let popular: Vec<u64> = (0..loaded).step_by(POPULAR_STEP).collect();
-    (0..8).try_for_each(|_| application.read(nodes.data()[0], kind, popular.iter().copied()))?;
+    let sample = application.cached(nodes.data()[0], kind, sample.into_iter())?;
     let second = replace(&mut nodes, "c", &settings::path("PREVIOUS_RELEASE_NODE")?)?;
-    let popular_lost = application.lost_percent(&nodes, kind, &popular)?;
-    let used = share_used(&metrics(&nodes.nodes[0])?)?;
+    let lost_in_rollback = application.lost_percent(&nodes, kind, &sample)?;
     let previous = peak(&mut nodes)?;
 
     let summary = format!(
-        "ratio {first_ratio:.1}, and {ratio:.1} with {} other values; the restart lost {lost:.2}%; the rollback lost \
-         {popular_lost:.2}% of the most used, and left the cache {:.0}% full; peaks of {} MiB in the fill, {} after \
-         the change, {} in the restart, {} in the rollback",
+        "ratio {first_ratio:.1}, and {ratio:.1} with {} other values; the restart lost {lost:.2}%, and the \
+         rollback {lost_in_rollback:.2}%; peaks of {} MiB in the fill, {} after the change, {} in the restart, {} in \
+         the rollback",
         format_count(loaded),
-        100.0 * used,
         filled >> 10,
         first >> 10,
         second >> 10,
         previous >> 10
     );
     ensure!(first.max(second).max(previous) <= MAX_KIB, "{summary}");
-    ensure!(lost < 1.0 && popular_lost < 1.0 && used > 0.8, "{summary}");
+    ensure!(lost < 1.0 && lost_in_rollback < 1.0, "{summary}");
     Ok(summary)
 }
 
