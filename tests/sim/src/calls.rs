@@ -14,6 +14,7 @@ use tokio::time::Instant;
 
 use crate::cancellation::Cancellation;
 use crate::checker::{Floor, RECOVERY_TIME, RecordedAnswer, WriteRecord};
+use crate::registers::WriteCall;
 use crate::shared::Shared;
 use crate::values;
 use crate::workload::{CallSpec, Operation};
@@ -355,8 +356,9 @@ impl PendingWrite {
         let now = shared.now();
         let removes = spec.operation != Operation::Set;
         let ends_by = now + spec.timeout + shared.plan.window * 2;
+        let call = WriteCall { node: spec.node, called_at: now, ends_by };
         for (key, counter) in &keys {
-            shared.checker.lock().registers.begin_write(*key, *counter, removes, (now, ends_by));
+            shared.checker.lock().registers.begin_write(*key, *counter, removes, call);
         }
         let record = shared.checker.lock().begin_write(keys, enough_time, majority);
         shared.running_writes.fetch_add(1, Ordering::Relaxed);

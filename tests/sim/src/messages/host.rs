@@ -123,7 +123,10 @@ impl Host {
                 self.run(passed, true);
             }
             HostState::Suspended(passed) => {
-                shared.checker.lock().reasons().record_suspend(self.slot, passed);
+                let now = shared.now();
+                let mut checker = shared.checker.lock();
+                checker.reasons().record_suspend(self.slot, passed);
+                checker.registers.record_suspend(self.slot, now - passed, now);
                 self.slept.fetch_add(passed, Ordering::Relaxed);
             }
             HostState::Running | HostState::Down => {}
