@@ -307,7 +307,10 @@ impl LimitedNode {
         self.wait_until_recovered()?;
         let response = http::send("DELETE", self.node().addresses()[0], "/v1/groups/g/keys")?;
         ensure!(response.status == 204, "{response:?}");
+        let mut redis = Connection::open(self.node().redis(), TIMEOUT)?;
         let flushed = wait::until("memory to be returned", TIMEOUT, || {
+            // jemalloc has no timer: it returns the pages of a burst's last millisecond with the next large block.
+            ensure!(redis.call(&["SET", "overwritten", value(0, 100_000)])? == "+OK");
             let used = self.mebibytes("RssAnon:")?;
             ensure!(used < LIMIT_MIB / 3, "{used} MiB");
             Ok(used)
