@@ -115,12 +115,10 @@ impl Application {
         }
         Ok(cached)
     }
+}
 
-    /// The percentage of these keys that the only node lacks.
-    fn lost_percent(&self, nodes: &Nodes, kind: &str, numbers: &[u64]) -> Result<f64> {
-        let found = self.cached(nodes.data()[0], kind, numbers.iter().copied())?;
-        Ok(100.0 * (numbers.len() - found.len()) as f64 / numbers.len() as f64)
-    }
+fn lost_percent(before: &[u64], after: &[u64]) -> f64 {
+    100.0 * (before.len() - after.len()) as f64 / before.len() as f64
 }
 
 fn metrics(node: &Node) -> Result<Metrics> {
@@ -181,11 +179,12 @@ fn fill_restart_and_roll_back(name: &str, groups: u64) -> Result<String> {
 
     let sample = application.cached(nodes.data()[0], kind, (0..loaded).step_by(SAMPLE_STEP))?;
     let first = replace(&mut nodes, "b", &settings::path("GROUPCACHE_NODE")?)?;
-    let lost = application.lost_percent(&nodes, kind, &sample)?;
+    let after_restart = application.cached(nodes.data()[0], kind, sample.iter().copied())?;
+    let lost = lost_percent(&sample, &after_restart);
 
-    let sample = application.cached(nodes.data()[0], kind, sample.into_iter())?;
     let second = replace(&mut nodes, "c", &settings::path("PREVIOUS_RELEASE_NODE")?)?;
-    let lost_in_rollback = application.lost_percent(&nodes, kind, &sample)?;
+    let after_rollback = application.cached(nodes.data()[0], kind, after_restart.iter().copied())?;
+    let lost_in_rollback = lost_percent(&after_restart, &after_rollback);
     let previous = peak(&mut nodes)?;
 
     let summary = format!(
