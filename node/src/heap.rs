@@ -24,9 +24,10 @@ const SETTINGS: &str = "narenas:1,bin_shards:1-16384:4,slab_sizes:32769-262144:1
     hpa:true,hpa_dirty_mult:0.02,hpa_min_purge_delay_ms:1,hpa_min_purge_interval_ms:0,hpa_slab_max_alloc:2097152,\
     hpa_sec_nshards:0,dirty_decay_ms:0,thp:never,hpa_hugify_style:none,experimental_hpa_start_huge_if_thp_always:false";
 
-/// With pages of 64 KiB, blocks of more than 4 KiB have slabs of up to 448 KiB. One free block in a thread's cache
-/// keeps its whole slab in memory, so many workers would take a node over its limit.
-const LARGE_PAGE_SETTINGS: &str = "tcache_max:4096";
+/// With pages of 64 KiB, slabs have up to 448 KiB. One free block in a thread's cache keeps its whole slab in memory,
+/// and each shard has partly used slabs of its own, so many workers would take a node over its limit.
+const LARGE_PAGE_SETTINGS: &str =
+    "tcache_max:4096,tcache_ncached_max:1-1024:32|1025-4096:4,bin_shards:1-16384:2";
 
 /// The settings that `.cargo/config.toml` has compiled into jemalloc.
 const BUILT_IN: Option<&str> = option_env!("JEMALLOC_SYS_WITH_MALLOC_CONF");
