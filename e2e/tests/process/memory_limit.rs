@@ -107,7 +107,13 @@ impl LimitedNode {
             let reply = redis.call(&["SET", &key, value])?;
             ensure!(reply == "+OK", "SET {key}: {reply}");
             if number.is_multiple_of(16) {
-                let reply = redis.call(&["GET", &key])?;
+                let mut reply = redis.call(&["GET", &key])?;
+                // To make room for growing tables, the cache evicts unused entries at random, and so rarely this one.
+                let is_from_source = reply.starts_with(&format!("={key}"));
+                if is_from_source {
+                    ensure!(redis.call(&["SET", &key, value])? == "+OK");
+                    reply = redis.call(&["GET", &key])?;
+                }
                 ensure!(reply.strip_prefix('=') == Some(value), "GET {key}: {reply:.200}");
             }
         }
