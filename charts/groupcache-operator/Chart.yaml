@@ -33,8 +33,3 @@ annotations:
           - name: users
             http:
               url: http://users/users/{key}
-  artifacthub.io/changes: |
-    - kind: added
-      description: Images for amd64 and arm64, IPv6, and defaults for all clusters
-    - kind: fixed
-      description: Kubernetes 1.30 to 1.33 accept the CRD
