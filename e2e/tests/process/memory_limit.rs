@@ -108,7 +108,7 @@ impl LimitedNode {
             ensure!(reply == "+OK", "SET {key}: {reply}");
             if number.is_multiple_of(16) {
                 let mut reply = redis.call(&["GET", &key])?;
-                // To make room for growing tables, the cache evicts unused entries at random, and so rarely this one.
+                // To make room for growing tables, the cache evicts random unused entries, and may pick this one.
                 let is_from_source = reply.starts_with(&format!("={key}"));
                 if is_from_source {
                     ensure!(redis.call(&["SET", &key, value])? == "+OK");
