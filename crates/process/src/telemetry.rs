@@ -159,7 +159,9 @@ mod tests {
 
     /// The crates of a group whose debug events pass the filter.
     fn debugged_crates(filter: &str) -> Vec<&'static str> {
-        let _subscriber = tracing_subscriber::registry().with(parse(filter).unwrap()).set_default();
+        let subscriber = tracing_subscriber::registry().with(parse(filter).unwrap());
+        // The method of the same name also sets the global `log` logger, which would make `init` fail in another test.
+        let _subscriber = tracing::subscriber::set_default(subscriber);
         let crates = [
             enabled!(target: "groupcache_cluster::leases", Level::DEBUG).then_some("cluster"),
             enabled!(target: "groupcache_key_value::engine", Level::DEBUG).then_some("key-value"),
