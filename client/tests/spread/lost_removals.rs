@@ -1,7 +1,7 @@
 //! Removals that cannot be repeated are counted, and logged once.
 
 use std::io::{self, Write};
-use std::sync::Arc;
+use std::sync::{Arc, LazyLock};
 use std::time::Duration;
 
 use groupcache_client::client::Client;
@@ -9,10 +9,17 @@ use groupcache_client::config::Builder;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 use tonic::Code;
+use tracing::Dispatch;
+use tracing::level_filters::LevelFilter;
 use tracing::subscriber::DefaultGuard;
 
 use crate::connecting::{Name, until};
 use crate::stub::{Reply, Stub};
+
+/// A second subscriber. With only one, tracing lets the first thread that reaches an event decide for all threads
+/// whether it is enabled, and that may be the thread of a test that captures nothing.
+static SILENT: LazyLock<Dispatch> =
+    LazyLock::new(|| Dispatch::new(tracing_subscriber::fmt().with_max_level(LevelFilter::OFF).finish()));
 
 /// What this thread has logged.
 #[derive(Clone, Default)]
@@ -20,6 +27,7 @@ struct Log(Arc<Mutex<Vec<String>>>);
 
 impl Log {
     fn capture() -> (Log, DefaultGuard) {
+        LazyLock::force(&SILENT);
         let log = Log::default();
         let writer = log.clone();
         let subscriber = tracing_subscriber::fmt().with_writer(move || writer.clone()).finish();
@@ -67,7 +75,6 @@ async fn removals_beyond_the_limits_are_counted_and_logged_once() {
 /// Python tells an outage by that, and then stops waiting for each removal of a transaction.
 #[tokio::test(start_paused = true)]
 async fn a_removal_by_tag_that_reaches_no_node_has_a_known_outcome() {
-    let (_log, _capturing) = Log::capture();
     let client = cut_off(Client::builder()).await;
 
     assert!(!client.remove_tags("g", ["t"]).await.unwrap_err().is_outcome_unknown());
@@ -124,7 +131,6 @@ async fn repeats_can_be_disabled() {
 /// It would apply the repeat to a key-value group.
 #[tokio::test]
 async fn a_node_that_ignores_attempts_gets_no_repeat() {
-    let (_log, _capturing) = Log::capture();
     let stub = Stub::start(Reply::Error(Code::Internal));
     let client = Client::connect(&stub.address().to_string()).await.unwrap();
     client.remove("g", "k").await.unwrap_err();
