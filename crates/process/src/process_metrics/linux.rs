@@ -13,11 +13,18 @@ pub(super) fn host_memory_bytes() -> Option<u64> {
 }
 
 pub(super) fn resident_bytes() -> Option<u64> {
-    Some(number::<u64>(&fs::read_to_string("/proc/self/status").ok()?, "RssAnon:")? * 1024)
+    anonymous_bytes(&fs::read_to_string("/proc/self/status").ok()?)
+}
+
+fn anonymous_bytes(status: &str) -> Option<u64> {
+    Some(number::<u64>(status, "RssAnon:")? * 1024)
 }
 
 pub(super) fn read() -> Option<Reading> {
-    let status = fs::read_to_string("/proc/self/status").ok()?;
+    read_with(&fs::read_to_string("/proc/self/status").ok()?)
+}
+
+fn read_with(status: &str) -> Option<Reading> {
     let stat = fs::read_to_string("/proc/self/stat").ok()?;
     let system = fs::read_to_string("/proc/stat").ok()?;
     let limits = fs::read_to_string("/proc/self/limits").ok()?;
@@ -28,9 +35,9 @@ pub(super) fn read() -> Option<Reading> {
     let booted: f64 = number(&system, "btime ").unwrap_or_default();
     Some(Reading {
         // With the code, as in every Prometheus client.
-        resident_bytes: number::<u64>(&status, "VmRSS:")? * 1024,
-        virtual_bytes: number::<u64>(&status, "VmSize:")? * 1024,
-        threads: number(&status, "Threads:"),
+        resident_bytes: number::<u64>(status, "VmRSS:")? * 1024,
+        virtual_bytes: number::<u64>(status, "VmSize:")? * 1024,
+        threads: number(status, "Threads:"),
         cpu_seconds: (field(14) + field(15)) / TICKS_PER_SECOND,
         started_seconds: booted + field(22) / TICKS_PER_SECOND,
         open_files: fs::read_dir("/proc/self/fd").ok().map(|files| files.count() as u64),
@@ -52,16 +59,13 @@ mod tests {
 
     #[test]
     fn only_the_metric_counts_the_code() {
+        // It is read once, because other tests allocate and free memory meanwhile.
         let status = fs::read_to_string("/proc/self/status").unwrap();
         let code = number::<u64>(&status, "RssFile:").unwrap() * 1024;
 
-        let used = resident_bytes().unwrap();
-        let metric = read().unwrap().resident_bytes;
+        let used = anonymous_bytes(&status).unwrap();
+        let metric = read_with(&status).unwrap().resident_bytes;
 
-        // Half of it, because other tests may free memory between the readings.
-        assert!(
-            metric > used + code / 2,
-            "the metric is {metric}, with {used} bytes used and {code} of code"
-        );
+        assert!(metric >= used + code, "the metric is {metric}, with {used} bytes used and {code} of code");
     }
 }
