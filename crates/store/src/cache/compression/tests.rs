@@ -9,7 +9,7 @@ use proptest::prelude::*;
 use proptest::test_runner::RngSeed;
 
 use super::*;
-use crate::cache::{Caches, DICTIONARY_SLOTS, Limits, Usage};
+use crate::cache::{Caches, DICTIONARY_SLOTS, Limits, Usage, pack_medium_entries};
 use crate::freshness::AgingPolicy;
 use crate::metadata::{Item, Metadata};
 use crate::value::{Entry, Outcome};
@@ -45,6 +45,8 @@ impl Dictionary for RunLengths {
 }
 
 fn caches(max_bytes: u64) -> Caches {
+    // As in a node. Otherwise another test would turn it on for the process while this one runs.
+    pack_medium_entries();
     let limits = Limits { max_bytes, largest_entry: 1 << 20, ..Limits::default() };
     let caches = Caches::new(limits, || RandomState::with_seeds(1, 2, 3, 4));
     caches.share_content_types();
