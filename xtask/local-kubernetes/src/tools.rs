@@ -299,7 +299,7 @@ pub fn ensure_redis_clients(progress: &Progress) -> Result<PathBuf> {
 pub fn ensure_frameworks(progress: &Progress) -> Result<PathBuf> {
     apt::ensure(LANGUAGE_PACKAGES, progress)?;
     apt::ensure(REDIS_PACKAGES, progress)?;
-    apt::ensure(&STORE_PACKAGES[..1], progress)?;
+    ensure_redis(progress)?;
     languages::ensure_built("frameworks", "installing frameworks that cache in Redis", progress)
 }
 
@@ -308,7 +308,7 @@ pub fn ensure_frameworks(progress: &Progress) -> Result<PathBuf> {
 /// # Errors
 /// When a package cannot be installed.
 pub fn ensure_rails_and_laravel(progress: &Progress) -> Result<()> {
-    apt::ensure(&STORE_PACKAGES[..1], progress)?;
+    ensure_redis(progress)?;
     apt::ensure(RAILS_AND_LARAVEL_PACKAGES, progress)
 }
 
@@ -318,6 +318,14 @@ pub fn ensure_rails_and_laravel(progress: &Progress) -> Result<()> {
 /// When one of them cannot be installed.
 pub fn ensure_stores(progress: &Progress) -> Result<()> {
     apt::ensure(STORE_PACKAGES, progress)
+}
+
+/// Installs Redis if missing.
+///
+/// # Errors
+/// When it cannot be installed.
+pub fn ensure_redis(progress: &Progress) -> Result<()> {
+    apt::ensure(&STORE_PACKAGES[..1], progress)
 }
 
 /// Installs twemproxy if missing.

@@ -36,6 +36,7 @@ pub(crate) fn install_tools(progress: &Progress) -> Result<()> {
     npm::ensure_node(progress)?;
     python::ensure_test_libraries(progress)?;
     tools::ensure_java(progress)?;
+    tools::ensure_redis(progress)?;
     java_client::prepare(progress)?;
     grpc_examples::ensure_built(progress).map(drop)
 }
