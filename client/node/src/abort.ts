@@ -9,12 +9,26 @@ export async function abortable<T>(signal: AbortSignal | undefined, work: () => 
     return work();
   }
   signal.throwIfAborted();
+  return untilAborted(signal, work());
+}
+
+/** Waits for work that has started. `onAbort` runs at once if the signal ends the wait. */
+export function untilAborted<T>(signal: AbortSignal | undefined, work: Promise<T>, onAbort = () => {}): Promise<T> {
+  if (signal === undefined) {
+    return work;
+  }
   const callers = callersOf(signal);
   return new Promise((resolve, reject) => {
-    callers.add(reject);
-    void work()
-      .then(resolve, reject)
-      .finally(() => callers.delete(reject));
+    function leave(reason: unknown): void {
+      onAbort();
+      reject(reason);
+    }
+    void work.finally(() => callers.delete(leave)).then(resolve, reject);
+    if (signal.aborted) {
+      leave(signal.reason);
+    } else {
+      callers.add(leave);
+    }
   });
 }
 

@@ -2,10 +2,9 @@
 
 import { abortable } from "./abort.js";
 import { isUnavailable } from "./errors.js";
-import { Format } from "./format.js";
+import { type Encoded, Format } from "./format.js";
 import type { GroupApi } from "./group-api.js";
 import { checkText } from "./keys.js";
-import { READ_THROUGH_ONLY } from "./messages.js";
 import { CALL_OPTIONS, knownOptions, VALUE_CALL_OPTIONS, WRAP_OPTIONS } from "./option-names.js";
 import { type CallOptions, checkValueOptions, type ValueOptions, type WrapOptions } from "./options.js";
 import type { Read, Reader } from "./reader.js";
@@ -102,28 +101,30 @@ export class Group {
     checkText("a key", key);
     const known = this.#known("set", options, VALUE_CALL_OPTIONS);
     checkValueOptions(known);
-    await abortable(known.signal, () => this.#set(key, value, known));
+    const encoded = this.#bypass() ? undefined : new Format(known).encode(value);
+    await this.#remover.keyOfSet(key, known.signal);
+    await abortable(known.signal, () => this.#store(key, encoded, known));
   }
 
   /** Once this has succeeded, no call gets the key's old value. Call it after the source has changed. */
   async remove(key: string, options: CallOptions = {}): Promise<void> {
     checkText("a key", key);
     const { signal } = this.#known("remove", options, CALL_OPTIONS);
-    await abortable(signal, () => this.#remover.key(key));
+    await this.#remover.key(key, signal);
   }
 
   /** Invalidates the values that have any of these tags. */
   async removeTags(tags: readonly string[], options: CallOptions = {}): Promise<void> {
     checkList("tags", tags);
     const { signal } = this.#known("removeTags", options, CALL_OPTIONS);
-    await abortable(signal, () => this.#remover.tags([...tags]));
+    await this.#remover.tags([...tags], signal);
   }
 
   /** Invalidates the keys that start with the prefix. */
   async removePrefix(prefix: string, options: CallOptions = {}): Promise<void> {
     checkText("a prefix", prefix);
     const { signal } = this.#known("removePrefix", options, CALL_OPTIONS);
-    await abortable(signal, () => this.#remover.prefix(prefix));
+    await this.#remover.prefix(prefix, signal);
   }
 
   stats(): Stats {
@@ -155,9 +156,7 @@ export class Group {
     });
   }
 
-  async #set<T>(key: string, value: T, options: ValueOptions<T> & CallOptions): Promise<void> {
-    const encoded = this.#bypass() ? undefined : new Format(options).encode(value);
-    await this.#remover.key(key, READ_THROUGH_ONLY);
+  async #store(key: string, encoded: Encoded | undefined, options: CallOptions): Promise<void> {
     if (encoded === undefined) {
       return;
     }

@@ -38,7 +38,7 @@ export interface TlsOptions {
 }
 
 export interface CallOptions {
-  /** Ends the call with the signal's reason. A load or a write that has started continues. */
+  /** Ends the call with the signal's reason. A load that has started continues, and a removal is always sent. */
   signal?: AbortSignal;
 }
 

@@ -1,11 +1,14 @@
 // Sends the removals that an application asks for, and has those repeated that fail.
 
+import { untilAborted } from "./abort.js";
 import { isUnavailable } from "./errors.js";
 import type { FailedRemovals } from "./failed-removals.js";
 import type { GroupApi } from "./group-api.js";
-import { type Collection, pathOf } from "./messages.js";
+import { type Collection, pathOf, READ_THROUGH_ONLY } from "./messages.js";
 import type { Report } from "./report.js";
 import { fitsHeader, tagHeaders, TAGS_PER_HEADER } from "./tags.js";
+
+type Signal = AbortSignal | undefined;
 
 export class Remover {
   readonly #api: GroupApi;
@@ -20,32 +23,48 @@ export class Remover {
     this.#isOff = isOff;
   }
 
-  key(key: string, headers = {}): Promise<void> {
-    return this.#remove("keys", [key], () => this.#api.remove("keys", key, headers));
+  key(key: string, signal: Signal): Promise<void> {
+    return this.#remove("keys", [key], signal, () => this.#api.remove("keys", key));
   }
 
-  prefix(prefix: string): Promise<void> {
-    return this.#remove("prefixes", [prefix], () => this.#api.remove("prefixes", prefix));
+  /** The first step of a `set`. */
+  keyOfSet(key: string, signal: Signal): Promise<void> {
+    return this.#remove("keys", [key], signal, () => this.#api.remove("keys", key, READ_THROUGH_ONLY));
   }
 
-  tags(tags: readonly string[]): Promise<void> {
-    return this.#remove("tags", tags, () => this.#sendTags(tags));
+  prefix(prefix: string, signal: Signal): Promise<void> {
+    return this.#remove("prefixes", [prefix], signal, () => this.#api.remove("prefixes", prefix));
   }
 
-  async #remove(collection: Collection, names: readonly string[], send: () => Promise<void>): Promise<void> {
+  tags(tags: readonly string[], signal: Signal): Promise<void> {
+    return this.#remove("tags", tags, signal, () => this.#sendTags(tags));
+  }
+
+  /** The source has changed even if the caller has left, so an abort ends only the wait. */
+  async #remove(
+    collection: Collection,
+    names: readonly string[],
+    signal: Signal,
+    send: () => Promise<void>,
+  ): Promise<void> {
     if (this.#isOff) {
-      return;
+      return signal?.throwIfAborted();
     }
-    try {
-      await send();
-    } catch (error) {
+    let isKept = false;
+    const keep = () => {
+      for (const name of isKept ? [] : names) {
+        this.#failed?.add({ collection, path: pathOf(this.#api.group, collection, name), report: this.#report });
+      }
+      isKept = true;
+    };
+    const sent = send().catch((error: unknown) => {
       if (isUnavailable(error)) {
-        for (const name of names) {
-          this.#failed?.add({ collection, path: pathOf(this.#api.group, collection, name), report: this.#report });
-        }
+        keep();
       }
       throw error;
-    }
+    });
+    // After an abort, nobody learns the outcome. The list makes close() wait for it, and counts a loss.
+    await untilAborted(signal, sent, keep);
   }
 
   async #sendTags(tags: readonly string[]): Promise<void> {

@@ -202,7 +202,6 @@ test("an abort ends one call, and its load still serves the others", async () =>
   controller.abort("the reason");
   await assert.rejects(aborted, (reason) => reason === "the reason");
   await assert.rejects(group.getOrLoad("never", mustNotRun, { signal: controller.signal }), /the reason/);
-  await assert.rejects(cached.withSignal(controller.signal).remove(), /the reason/);
   held.finish("value");
   assert.deepEqual([await other, await cached(), held.runs], ["value", "value", 1]);
 });

@@ -92,6 +92,44 @@ for (const link of ["closed", "silent"]) {
   });
 }
 
+for (const repeatFailedRemovals of [true, false]) {
+  test(`writes with an aborted signal still remove, ${repeatFailedRemovals ? "with" : "without"} repeats`, async () => {
+    const { client, group } = connect(ring.addresses, { repeatFailedRemovals });
+    const name = `left-${repeatFailedRemovals}`;
+    const [one, all] = [group.wrap(`${name}-one`, mustNotRun), group.wrap(`${name}-all`, mustNotRun)];
+    const keys = [`${name} key`, `${name} set`, `${name} prefix`, `${name} tag`, one.key(), all.key()];
+    await Promise.all(keys.map((key) => group.set(key, "old", { tags: [key] })));
+    const signal = AbortSignal.abort("the reason");
+    const writes = [
+      group.remove(`${name} key`, { signal }),
+      group.set(`${name} set`, "never stored", { signal }),
+      group.removePrefix(`${name} pre`, { signal }),
+      group.removeTags([`${name} tag`], { signal }),
+      one.withSignal(signal).remove(),
+      all.withSignal(signal).removeAll(),
+    ];
+    await Promise.all(writes.map((write) => assert.rejects(write, /the reason/)));
+    await client.close();
+    for (const key of keys) {
+      await waitUntil(async () => (await group.getIfCached(key)) === undefined);
+    }
+    assert.equal(group.stats().lostRemovals, 0);
+  });
+}
+
+test("a removal is pending from its abort on, so close waits for it or counts its loss", async (t) => {
+  const { client, group, proxy, warnings } = await cutOff(t, { writeTimeoutMs: 300 });
+  proxy.handle = never;
+  const controller = new AbortController();
+  const during = group.remove("aborted during", { signal: controller.signal });
+  controller.abort();
+  const before = group.remove("aborted before", { signal: controller.signal });
+  assert.equal(group.stats().pendingRemovals, 2);
+  await Promise.all([during, before].map((removal) => assert.rejects(removal, { name: "AbortError" })));
+  await client.close();
+  assert.deepEqual([group.stats().pendingRemovals, group.stats().lostRemovals, warnings.length], [0, 2, 1]);
+});
+
 test("close ends at the write timeout, even if slow repeats succeed", async (t) => {
   const { client, group, proxy } = await cutOff(t, { writeTimeoutMs: 300 });
   await assert.rejects(group.removeTags(Array.from({ length: 100 }, (_, index) => `slow ${index}`)), UNAVAILABLE);
