@@ -20,6 +20,8 @@ export interface Removal {
   path: string;
   /** That of its group. */
   report: Report;
+  /** Most calls of `set` follow a miss and have nothing to remove, so they give way to other removals. */
+  isOfSet?: boolean;
 }
 
 type Result = { outcome: "done" | "unavailable" } | { outcome: "refused"; reason: string };
@@ -27,8 +29,9 @@ type Result = { outcome: "done" | "unavailable" } | { outcome: "refused"; reason
 export class FailedRemovals implements EndOfProcess {
   readonly #cluster: Cluster;
   readonly #timeoutMs: number;
-  /** By path, in the order in which they are repeated. */
-  readonly #pending = new Map<string, Removal>();
+  /** By path, in the order in which they are repeated. A path is in at most one of them. */
+  readonly #removals = new Map<string, Removal>();
+  readonly #ofSets = new Map<string, Removal>();
   #keys = 0;
   #isRepeating = false;
   #pauseMs = FIRST_PAUSE_MS;
@@ -44,13 +47,17 @@ export class FailedRemovals implements EndOfProcess {
 
   add(removal: Removal): void {
     const isKey = removal.collection === "keys";
-    const isFull = isKey ? this.#keys >= MAX_KEYS : this.#pending.size - this.#keys >= MAX_TAGS_AND_PREFIXES;
-    if (isFull && !this.#pending.has(removal.path)) {
+    const isFull = isKey ? this.#keys >= MAX_KEYS : this.#size - this.#keys >= MAX_TAGS_AND_PREFIXES;
+    if (isFull && this.#find(removal.path) === undefined) {
+      const lost = (isKey && !removal.isOfSet ? firstOf(this.#ofSets) : undefined) ?? removal;
       const limits = `${MAX_KEYS} keys and ${MAX_TAGS_AND_PREFIXES} tags or prefixes`;
-      removal.report.lostRemoval("full", `a client keeps at most ${limits}`);
-      return;
+      lost.report.lostRemoval("full", `a client keeps at most ${limits}`);
+      if (lost === removal) {
+        return;
+      }
+      this.#delete(lost.path);
     }
-    this.#append(removal);
+    this.#append(this.#removals.has(removal.path) ? { ...removal, isOfSet: false } : removal);
     if (!this.#isRepeating) {
       void this.#repeatAll();
     }
@@ -58,7 +65,7 @@ export class FailedRemovals implements EndOfProcess {
 
   /** Delivers the list until a repeat fails or the write timeout has passed, and gives up the rest. */
   async close(): Promise<void> {
-    if (this.#pending.size === 0) {
+    if (this.#size === 0) {
       return;
     }
     this.#closing ??= this.#lastAttempt();
@@ -88,8 +95,7 @@ export class FailedRemovals implements EndOfProcess {
     this.#isRepeating = true;
     this.#pauseMs = FIRST_PAUSE_MS;
     watchProcess(this);
-    // The iteration also visits what is appended meanwhile.
-    for (const removal of this.#pending.values()) {
+    for (let removal = this.#next(); removal !== undefined; removal = this.#next(removal)) {
       const isLastAttempt = this.#closing !== undefined;
       // Probes that overlapped from one repeat to the next would keep the process alive for ever.
       if ((await this.#repeat(removal)) || (await this.#cluster.waitForProbes())) {
@@ -106,11 +112,17 @@ export class FailedRemovals implements EndOfProcess {
     this.#endClosing();
   }
 
+  #next(previous?: Removal): Removal | undefined {
+    // A removal that keeps failing, as in another group, must not block those of sets for ever.
+    const isTurnOfSets = previous !== undefined && this.#removals.has(previous.path) && this.#closing === undefined;
+    return (isTurnOfSets ? firstOf(this.#ofSets) : undefined) ?? firstOf(this.#removals) ?? firstOf(this.#ofSets);
+  }
+
   /** Returns false if the cache is unavailable. */
   async #repeat(removal: Removal): Promise<boolean> {
     const result = await this.#send(removal);
     // If it has failed again meanwhile, this repeat may have preceded that change of the source, so it does not count.
-    if (this.#pending.get(removal.path) === removal) {
+    if (this.#find(removal.path) === removal) {
       this.#delete(removal.path);
       if (result.outcome === "unavailable") {
         // Behind the others, which may be for a group that works.
@@ -150,22 +162,34 @@ export class FailedRemovals implements EndOfProcess {
   }
 
   #giveUp(cause: LossCause, reason: string): void {
-    for (const { path, report } of this.#pending.values()) {
+    for (const { path, report } of [...this.#removals.values(), ...this.#ofSets.values()]) {
       this.#delete(path);
       report.lostRemoval(cause, reason);
     }
   }
 
+  get #size(): number {
+    return this.#removals.size + this.#ofSets.size;
+  }
+
+  #find(path: string): Removal | undefined {
+    return this.#removals.get(path) ?? this.#ofSets.get(path);
+  }
+
+  #listOf(removal: Removal): Map<string, Removal> {
+    return removal.isOfSet ? this.#ofSets : this.#removals;
+  }
+
   #append(removal: Removal): void {
     this.#delete(removal.path);
-    this.#pending.set(removal.path, removal);
+    this.#listOf(removal).set(removal.path, removal);
     this.#count(removal, 1);
   }
 
   #delete(path: string): void {
-    const removal = this.#pending.get(path);
+    const removal = this.#find(path);
     if (removal !== undefined) {
-      this.#pending.delete(path);
+      this.#listOf(removal).delete(path);
       this.#count(removal, -1);
     }
   }
@@ -176,6 +200,10 @@ export class FailedRemovals implements EndOfProcess {
       this.#keys += change;
     }
   }
+}
+
+function firstOf(list: Map<string, Removal>): Removal | undefined {
+  return list.values().next().value;
 }
 
 function resultOf(response: Response): Result {

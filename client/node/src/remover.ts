@@ -10,6 +10,13 @@ import { fitsHeader, tagHeaders, TAGS_PER_HEADER } from "./tags.js";
 
 type Signal = AbortSignal | undefined;
 
+interface Call {
+  collection: Collection;
+  names: readonly string[];
+  signal: Signal;
+  isOfSet?: boolean;
+}
+
 export class Remover {
   readonly #api: GroupApi;
   readonly #report: Report;
@@ -24,36 +31,35 @@ export class Remover {
   }
 
   key(key: string, signal: Signal): Promise<void> {
-    return this.#remove("keys", [key], signal, () => this.#api.remove("keys", key));
+    return this.#remove({ collection: "keys", names: [key], signal }, () => this.#api.remove("keys", key));
   }
 
   /** The first step of a `set`. */
   keyOfSet(key: string, signal: Signal): Promise<void> {
-    return this.#remove("keys", [key], signal, () => this.#api.remove("keys", key, READ_THROUGH_ONLY));
+    const call = { collection: "keys", names: [key], signal, isOfSet: true } as const;
+    return this.#remove(call, () => this.#api.remove("keys", key, READ_THROUGH_ONLY));
   }
 
   prefix(prefix: string, signal: Signal): Promise<void> {
-    return this.#remove("prefixes", [prefix], signal, () => this.#api.remove("prefixes", prefix));
+    return this.#remove({ collection: "prefixes", names: [prefix], signal }, () =>
+      this.#api.remove("prefixes", prefix),
+    );
   }
 
   tags(tags: readonly string[], signal: Signal): Promise<void> {
-    return this.#remove("tags", tags, signal, () => this.#sendTags(tags));
+    return this.#remove({ collection: "tags", names: tags, signal }, () => this.#sendTags(tags));
   }
 
   /** The source has changed even if the caller has left, so an abort ends only the wait. */
-  async #remove(
-    collection: Collection,
-    names: readonly string[],
-    signal: Signal,
-    send: () => Promise<void>,
-  ): Promise<void> {
+  async #remove({ collection, names, signal, isOfSet }: Call, send: () => Promise<void>): Promise<void> {
     if (this.#isOff) {
       return signal?.throwIfAborted();
     }
     let isKept = false;
     const keep = () => {
       for (const name of isKept ? [] : names) {
-        this.#failed?.add({ collection, path: pathOf(this.#api.group, collection, name), report: this.#report });
+        const path = pathOf(this.#api.group, collection, name);
+        this.#failed?.add({ collection, path, report: this.#report, isOfSet });
       }
       isKept = true;
     };

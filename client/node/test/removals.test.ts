@@ -248,6 +248,51 @@ test("a client keeps 10,000 keys and 1,000 tags or prefixes, and reports the los
   assert.deepEqual([report.stats.pendingRemovals, report.stats.lostRemovals, warnings.length], [0, 11_007, 2]);
 });
 
+test("in a full list, the keys of sets give way to removals, and never the reverse", async () => {
+  const failed = new FailedRemovals(new Cluster([`${ring.ips[0]}:1`], {}, TIMEOUT_MS), 100);
+  const [ofSets, ofRemovals] = [new Report("files", () => {}), new Report("files", () => {})];
+  function add(report: Report, name: string, count: number): void {
+    for (let index = 0; index < count; index++) {
+      const path = pathOf("files", "keys", name + index);
+      failed.add({ collection: "keys", path, report, isOfSet: report === ofSets });
+    }
+  }
+  const counts = () => [ofSets, ofRemovals].map(({ stats }) => [stats.pendingRemovals, stats.lostRemovals]);
+  add(ofSets, "page", 10_000);
+  add(ofRemovals, "row", 3);
+  add(ofSets, "other page", 2);
+  assert.deepEqual(counts().flat(), [9997, 5, 3, 0]);
+  add(ofRemovals, "row", 10_001);
+  assert.deepEqual(counts().flat(), [0, 10_002, 10_000, 1]);
+  await failed.close();
+});
+
+test("removals are repeated before the keys of sets, also if a set of the same key has failed", async (t) => {
+  pauseForEver(t);
+  const { client, group, proxy } = await cutOff(t);
+  await times(3, (index) => assert.rejects(group.set(`page-${index}`, "value"), UNAVAILABLE));
+  for (const write of [() => group.remove("page-2"), () => group.remove("row"), () => group.set("row", "value")]) {
+    await assert.rejects(write(), UNAVAILABLE);
+  }
+  const repeated: unknown[] = [];
+  proxy.handle = (request) => {
+    repeated.push(request.path.split("/").at(-1));
+    return proxy.forward(request);
+  };
+  await client.close();
+  assert.deepEqual([repeated.length, ...repeated.slice(0, 2)], [4, "page-2", "row"]);
+});
+
+test("a removal that keeps failing does not block the repeats of sets", async (t) => {
+  const { group, proxy } = await cutOff(t);
+  await assert.rejects(group.remove("failing"), UNAVAILABLE);
+  await assert.rejects(group.set("working", "value"), UNAVAILABLE);
+  proxy.handle = async (request) =>
+    request.path.endsWith("failing") ? problem(503, "partial") : proxy.forward(request);
+  await waitUntil(() => group.stats().pendingRemovals === 1);
+  assert.equal(group.stats().lostRemovals, 0);
+});
+
 test("clients that reconnect together deliver their lists and nothing else, while reads succeed", async (t) => {
   const reader = connect(ring.addresses, { fallback: false }).group;
   await reader.set("bystander", "cached");
