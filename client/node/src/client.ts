@@ -13,6 +13,7 @@ import { Remover } from "./remover.js";
 import { Report } from "./report.js";
 import { SameTick } from "./same-tick.js";
 import { Warnings } from "./warnings.js";
+import { Writer } from "./writer.js";
 
 /** Create one and share it. It connects at its first call, and does not keep an idle process alive. */
 export class Client {
@@ -47,7 +48,8 @@ export class Client {
       const report = new Report(name, this.#options.onWarning);
       const remover = new Remover(api, report, this.#failedRemovals, this.#options.mode === "off");
       const reader = new Reader(api, report, this.#sameTicks, this.#options.fallback ?? true);
-      group = new Group(api, report, reader, remover, this.#bypass);
+      const writer = new Writer(api, report, reader, remover, this.#bypass);
+      group = new Group(report, reader, writer, remover, this.#bypass);
       this.#groups.set(name, group);
     }
     return group;

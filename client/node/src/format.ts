@@ -76,6 +76,15 @@ export class Format<T> {
     );
   }
 
+  canDecode(entry: Entry): boolean {
+    try {
+      this.decode(entry);
+      return true;
+    } catch {
+      return false;
+    }
+  }
+
   #bytesOf(value: T): Uint8Array {
     const { codec } = this.#options;
     if (codec === undefined) {

@@ -1,9 +1,7 @@
 // The calls of an application for one group.
 
 import { abortable } from "./abort.js";
-import { isUnavailable } from "./errors.js";
-import { type Encoded, Format } from "./format.js";
-import type { GroupApi } from "./group-api.js";
+import { Format } from "./format.js";
 import { checkText } from "./keys.js";
 import { CALL_OPTIONS, knownOptions, VALUE_CALL_OPTIONS, WRAP_OPTIONS } from "./option-names.js";
 import { type CallOptions, checkValueOptions, type ValueOptions, type WrapOptions } from "./options.js";
@@ -12,6 +10,7 @@ import type { Remover } from "./remover.js";
 import type { Report, Stats } from "./report.js";
 import { checkList } from "./tags.js";
 import { Wrapped } from "./wrapped.js";
+import type { Write, Writer } from "./writer.js";
 
 /** Bounds the memory of an application that makes up names of functions at run time. */
 const MAX_NAMES = 10_000;
@@ -31,18 +30,18 @@ export interface CachedFunction<A extends unknown[], T> {
 
 /** A group with `loader: Caller`. */
 export class Group {
-  readonly #api: GroupApi;
   readonly #report: Report;
   readonly #reader: Reader;
+  readonly #writer: Writer;
   readonly #remover: Remover;
   readonly #bypass: () => boolean;
   readonly #names = new Set<string>();
 
   /** @internal */
-  constructor(api: GroupApi, report: Report, reader: Reader, remover: Remover, bypass: () => boolean) {
-    this.#api = api;
+  constructor(report: Report, reader: Reader, writer: Writer, remover: Remover, bypass: () => boolean) {
     this.#report = report;
     this.#reader = reader;
+    this.#writer = writer;
     this.#remover = remover;
     this.#bypass = bypass;
   }
@@ -93,17 +92,17 @@ export class Group {
     return this.#cachedFunction(wrapped, undefined);
   }
 
-  /**
-   * Invalidates the key and caches the value, unless another caller has meanwhile begun to load it from the source.
-   * It takes a load token for that, because a PUT without a reply could still undo a later write.
-   */
+  /** Invalidates the key and caches the value, unless another caller has meanwhile begun to load it from the source. */
   async set<T>(key: string, value: T, options: ValueOptions<T> & CallOptions = {}): Promise<void> {
-    checkText("a key", key);
-    const known = this.#known("set", options, VALUE_CALL_OPTIONS);
-    checkValueOptions(known);
-    const encoded = this.#bypass() ? undefined : new Format(known).encode(value);
-    await this.#remover.keyOfSet(key, known.signal);
-    await abortable(known.signal, () => this.#store(key, encoded, known));
+    await this.#writer.set(this.#write("set", key, value, options));
+  }
+
+  /**
+   * Caches a value after a miss, unless the key has one by now. Unlike `set`, it invalidates nothing, so in an outage
+   * it warns and returns without retries. It is not a lock.
+   */
+  async setIfAbsent<T>(key: string, value: T, options: ValueOptions<T> & CallOptions = {}): Promise<void> {
+    await this.#writer.setIfAbsent(this.#write("setIfAbsent", key, value, options));
   }
 
   /** Once this has succeeded, no call gets the key's old value. Call it after the source has changed. */
@@ -135,6 +134,13 @@ export class Group {
     return knownOptions(options, names, (message) => this.#report.mistake(subject, message));
   }
 
+  #write<T>(subject: string, key: string, value: T, options: ValueOptions<T> & CallOptions): Write<T> {
+    checkText("a key", key);
+    const known = this.#known(subject, options, VALUE_CALL_OPTIONS);
+    checkValueOptions(known);
+    return { key, value, format: new Format(known), signal: known.signal };
+  }
+
   async #read<T>(read: Read<T>): Promise<T> {
     if (!this.#bypass()) {
       return this.#reader.read(read);
@@ -154,38 +160,6 @@ export class Group {
       key: (...args: A) => wrapped.keyOf(args).key,
       withSignal: (other: AbortSignal | undefined) => this.#cachedFunction(wrapped, other),
     });
-  }
-
-  async #store(key: string, encoded: Encoded | undefined, options: CallOptions): Promise<void> {
-    if (encoded === undefined) {
-      return;
-    }
-    if (encoded.outcome === "uncacheable") {
-      this.#report.uncacheable("set", encoded.reason);
-      return;
-    }
-    let answer;
-    try {
-      answer = await this.#api.get(key, this.#api.timeouts.nodeTimeoutMs);
-    } catch (error) {
-      if (!isUnavailable(error)) {
-        throw error;
-      }
-      this.#report.lostResult("set", error.message);
-      return;
-    }
-    if (answer.kind !== "token") {
-      return;
-    }
-    // After an abort, the application may have written the key again before this token was issued.
-    if (options.signal?.aborted) {
-      await answer.token.decline();
-      return;
-    }
-    const delivery = await answer.token.complete(encoded.entry);
-    if (delivery.outcome === "lost") {
-      this.#report.lostResult("set", delivery.reason);
-    }
   }
 }
 

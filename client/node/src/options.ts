@@ -11,7 +11,7 @@ export interface ClientOptions {
   fallback?: boolean;
   /**
    * Called at the start of each read and `set`, in its caller's context. If it returns true, as inside a transaction, a
-   * read runs its function without the cache, and `set` only removes.
+   * read runs its function without the cache, `set` only removes, and `setIfAbsent` does nothing.
    */
   bypass?: () => boolean;
   /** With `off`, the client sends nothing: reads run their function, and writes do nothing. Default: `on`. */

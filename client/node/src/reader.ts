@@ -69,6 +69,13 @@ export class Reader {
     }
   }
 
+  /** Removes an entry that cannot be decoded, in the background, if it is old enough. */
+  replace(key: string, ageSeconds: number): void {
+    if (ageSeconds >= MIN_AGE_TO_REPLACE_SECONDS && !this.#replacing.has(key)) {
+      void this.#remove(key);
+    }
+  }
+
   async #serveOrReject(calls: Call[]): Promise<void> {
     try {
       await this.#serve(calls);
@@ -128,9 +135,7 @@ export class Reader {
       return true;
     }
     this.#report.undecodable(call.subject, failure);
-    if (answer.ageSeconds >= MIN_AGE_TO_REPLACE_SECONDS) {
-      void this.#replace(call.key);
-    }
+    this.replace(call.key, answer.ageSeconds);
     return false;
   }
 
@@ -145,10 +150,7 @@ export class Reader {
     }
   }
 
-  async #replace(key: string): Promise<void> {
-    if (this.#replacing.has(key)) {
-      return;
-    }
+  async #remove(key: string): Promise<void> {
     this.#replacing.add(key);
     try {
       await this.#api.remove("keys", key);

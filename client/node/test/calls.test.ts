@@ -111,6 +111,48 @@ test("set replaces a value, with its tags and TTL", async () => {
   await waitUntil(async () => (await group.getOrLoad("set", () => "expired")) === "expired");
 });
 
+test("setIfAbsent stores after a miss, with its options, and removes nothing", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  const { group, warnings } = connect(proxy.address);
+  await group.setIfAbsent("absent", "first", { tags: ["of absent"], version: 2 });
+  await group.setIfAbsent("absent", "second", { version: 2 });
+  assert.equal(await group.getOrLoad("absent", mustNotRun, { version: 2 }), "first");
+  assert.ok(proxy.requests.every((request) => request.method !== "DELETE"));
+  await group.removeTags(["of absent"]);
+  await connect(proxy.address, { bypass: () => true }).group.setIfAbsent("absent", "uncommitted");
+  await assert.rejects(group.setIfAbsent("absent", "left", { signal: AbortSignal.abort() }), { name: "AbortError" });
+  await group.setIfAbsent("absent", /cannot be kept/);
+  assert.equal(await group.getOrLoad("absent", () => "loaded"), "loaded");
+  assert.match(String(warnings), /^setIfAbsent .*not plain data/);
+});
+
+test("in an outage, setIfAbsent warns, and neither retries nor leaves a removal to repeat", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  proxy.handle = async () => problem(503, "overloaded");
+  const { group, warnings } = connect(proxy.address);
+  await group.setIfAbsent("outage", "value");
+  const { lostResults, pendingRemovals } = group.stats();
+  assert.deepEqual([proxy.gets().length, lostResults, pendingRemovals], [1, 1, 0]);
+  assert.match(String(warnings), /may not have been cached/);
+});
+
+test("setIfAbsent replaces an old entry only if it cannot be decoded", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  proxy.handle = async (request) => {
+    const response = await proxy.forward(request);
+    return { ...response, headers: { ...response.headers, age: "10" } };
+  };
+  const { group } = connect(proxy.address);
+  await group.setIfAbsent("decodable", "old");
+  await group.setIfAbsent("decodable", "new");
+  await group.setIfAbsent("other version", "old");
+  await waitUntil(async () => {
+    await group.setIfAbsent("other version", "new", { version: 2 });
+    return (await group.getIfCached("other version", { version: 2 })) === "new";
+  });
+  assert.equal(await group.getOrLoad("decodable", mustNotRun), "old");
+});
+
 test("no request of a set undoes a later write, however late it arrives", async (t) => {
   const proxy = await Proxy.start(t, ring.address(0));
   const { group } = connect(proxy.address);

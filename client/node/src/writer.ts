@@ -1,0 +1,86 @@
+// Stores a value that the application already has. It takes a load token for that, because a PUT without a reply could
+// still undo a later write.
+
+import { abortable } from "./abort.js";
+import { isUnavailable } from "./errors.js";
+import type { Format, NewEntry } from "./format.js";
+import type { Answer, GroupApi } from "./group-api.js";
+import type { Reader } from "./reader.js";
+import type { Remover } from "./remover.js";
+import type { Report } from "./report.js";
+
+export interface Write<T> {
+  key: string;
+  value: T;
+  format: Format<T>;
+  signal: AbortSignal | undefined;
+}
+
+export class Writer {
+  readonly #api: GroupApi;
+  readonly #report: Report;
+  readonly #reader: Reader;
+  readonly #remover: Remover;
+  readonly #bypass: () => boolean;
+
+  constructor(api: GroupApi, report: Report, reader: Reader, remover: Remover, bypass: () => boolean) {
+    this.#api = api;
+    this.#report = report;
+    this.#reader = reader;
+    this.#remover = remover;
+    this.#bypass = bypass;
+  }
+
+  async set<T>(write: Write<T>): Promise<void> {
+    const entry = this.#entryOf("set", write);
+    await this.#remover.keyOfSet(write.key, write.signal);
+    await abortable(write.signal, async () => entry && this.#store("set", write, entry));
+  }
+
+  async setIfAbsent<T>(write: Write<T>): Promise<void> {
+    await abortable(write.signal, async () => {
+      const entry = this.#entryOf("setIfAbsent", write);
+      const answer = entry && (await this.#store("setIfAbsent", write, entry));
+      // Otherwise an entry of another version would be a miss until it expires.
+      if (answer?.kind === "entry" && !write.format.canDecode(answer.entry)) {
+        this.#reader.replace(write.key, answer.ageSeconds);
+      }
+    });
+  }
+
+  #entryOf<T>(subject: string, { value, format }: Write<T>): NewEntry | undefined {
+    const encoded = this.#bypass() ? undefined : format.encode(value);
+    if (encoded?.outcome === "uncacheable") {
+      this.#report.uncacheable(subject, encoded.reason);
+      return undefined;
+    }
+    return encoded?.entry;
+  }
+
+  /** Returns the answer to the request for a token, if there is one. */
+  async #store<T>(subject: string, { key, signal }: Write<T>, entry: NewEntry): Promise<Answer | undefined> {
+    let answer;
+    try {
+      answer = await this.#api.get(key, this.#api.timeouts.nodeTimeoutMs);
+    } catch (error) {
+      if (!isUnavailable(error)) {
+        throw error;
+      }
+      this.#report.lostResult(subject, error.message);
+      return undefined;
+    }
+    if (answer.kind !== "token") {
+      return answer;
+    }
+    // After an abort, the application may have written the key again before this token was issued.
+    if (signal?.aborted) {
+      await answer.token.decline();
+      return answer;
+    }
+    const delivery = await answer.token.complete(entry);
+    if (delivery.outcome === "lost") {
+      this.#report.lostResult(subject, delivery.reason);
+    }
+    return answer;
+  }
+}
