@@ -11,6 +11,7 @@ import { bypassOf, type ClientOptions, type Timeouts, timeoutsOf } from "./optio
 import { Reader } from "./reader.js";
 import { Remover } from "./remover.js";
 import { Report } from "./report.js";
+import { Results } from "./results.js";
 import { SameTick } from "./same-tick.js";
 import { Warnings } from "./warnings.js";
 import { Writer } from "./writer.js";
@@ -47,8 +48,9 @@ export class Client {
       const api = new GroupApi(name, this.#cluster, this.#slots, this.#timeouts);
       const report = new Report(name, this.#options.onWarning);
       const remover = new Remover(api, report, this.#failedRemovals, this.#options.mode === "off");
-      const reader = new Reader(api, report, this.#sameTicks, this.#options.fallback ?? true);
-      const writer = new Writer(api, report, reader, remover, this.#bypass);
+      const results = new Results(api, report);
+      const reader = new Reader(api, report, results, this.#sameTicks, this.#options.fallback ?? true);
+      const writer = new Writer(api, report, results, reader, remover, this.#bypass);
       group = new Group(report, reader, writer, remover, this.#bypass);
       this.#groups.set(name, group);
     }

@@ -49,6 +49,16 @@ export class GroupApi {
     return answerOf(response);
   }
 
+  /** Whether the key is cached once its running load has ended. A large result reaches its owner after the reply. */
+  async isCachedAfterLoad(key: string): Promise<boolean> {
+    const { nodeTimeoutMs } = this.timeouts;
+    const path = pathOf(this.group, "keys", key);
+    const headers = { range: "bytes=0-0", "groupcache-timeout-ms": String(Math.min(nodeTimeoutMs, MAX_GET_MS)) };
+    const request = { purpose: "get", method: "GET", path, headers, timeoutMs: 2 * nodeTimeoutMs } as const;
+    await this.#slots.run(() => this.#cluster.send(request));
+    return (await this.getIfCached(key)).kind === "entry";
+  }
+
   /** Repeats the removal until it succeeds, is rejected, or the write timeout has passed. */
   async remove(collection: Collection, name?: string, headers = {}): Promise<void> {
     const path = pathOf(this.group, collection, name);

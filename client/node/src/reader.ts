@@ -8,6 +8,7 @@ import type { Entry, Format } from "./format.js";
 import type { Answer, GroupApi } from "./group-api.js";
 import type { LoadToken } from "./load-token.js";
 import type { Report } from "./report.js";
+import type { Results } from "./results.js";
 import type { SameTicks } from "./same-tick.js";
 
 /** Two builds that cannot decode each other's entries replace them only this often. */
@@ -32,15 +33,17 @@ interface Call extends Read<unknown> {
 export class Reader {
   readonly #api: GroupApi;
   readonly #report: Report;
+  readonly #results: Results;
   readonly #sameTicks: SameTicks;
   readonly #hasFallback: boolean;
   readonly #batches = new Batches<Call>((calls) => this.#serveOrReject(calls));
   /** The keys whose undecodable entries are being removed. */
   readonly #replacing = new Set<string>();
 
-  constructor(api: GroupApi, report: Report, sameTicks: SameTicks, hasFallback: boolean) {
+  constructor(api: GroupApi, report: Report, results: Results, sameTicks: SameTicks, hasFallback: boolean) {
     this.#api = api;
     this.#report = report;
+    this.#results = results;
     this.#sameTicks = sameTicks;
     this.#hasFallback = hasFallback;
   }
@@ -176,10 +179,7 @@ export class Reader {
       call.resolve(value);
       return undefined;
     }
-    const delivery = await this.#returned(token?.complete(encoded.entry));
-    if (delivery?.outcome === "lost") {
-      this.#report.lostResult(call.subject, delivery.reason);
-    }
+    await this.#returned(token && this.#results.deliver(call.subject, call.key, token, encoded.entry));
     call.resolve(value);
     return encoded.entry;
   }

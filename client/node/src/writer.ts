@@ -8,6 +8,7 @@ import type { Answer, GroupApi } from "./group-api.js";
 import type { Reader } from "./reader.js";
 import type { Remover } from "./remover.js";
 import type { Report } from "./report.js";
+import type { Results } from "./results.js";
 
 export interface Write<T> {
   key: string;
@@ -19,13 +20,22 @@ export interface Write<T> {
 export class Writer {
   readonly #api: GroupApi;
   readonly #report: Report;
+  readonly #results: Results;
   readonly #reader: Reader;
   readonly #remover: Remover;
   readonly #bypass: () => boolean;
 
-  constructor(api: GroupApi, report: Report, reader: Reader, remover: Remover, bypass: () => boolean) {
+  constructor(
+    api: GroupApi,
+    report: Report,
+    results: Results,
+    reader: Reader,
+    remover: Remover,
+    bypass: () => boolean,
+  ) {
     this.#api = api;
     this.#report = report;
+    this.#results = results;
     this.#reader = reader;
     this.#remover = remover;
     this.#bypass = bypass;
@@ -75,11 +85,8 @@ export class Writer {
     // After an abort, the application may have written the key again before this token was issued.
     if (signal?.aborted) {
       await answer.token.decline();
-      return answer;
-    }
-    const delivery = await answer.token.complete(entry);
-    if (delivery.outcome === "lost") {
-      this.#report.lostResult(subject, delivery.reason);
+    } else {
+      await this.#results.deliver(subject, key, answer.token, entry);
     }
     return answer;
   }

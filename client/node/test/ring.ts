@@ -29,6 +29,7 @@ groups:
       ttlSeconds: 600, staleWhileRevalidateSeconds: 600 }
   - { name: tolerant, maxBytes: 16Mi, loader: Caller, loadTimeoutMilliseconds: 60000,
       ttlSeconds: 600, staleIfErrorSeconds: 600 }
+  - { name: large, maxBytes: 64Mi, maxValueBytes: 2Mi, loader: Caller, loadTimeoutMilliseconds: 60000 }
   - { name: locks, maxBytes: 16Mi, loader: None }
 `;
 

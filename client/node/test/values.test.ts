@@ -93,6 +93,24 @@ test("after an uncacheable result, each waiting caller runs its own function", a
   assert.ok(users.every((user) => user instanceof User));
 });
 
+test("a value above the group's maxValueBytes causes a warning, and one that fits does not", async () => {
+  const value = "x".repeat(1_500_000);
+  const { group, warnings } = connect(ring.addresses);
+  await group.getOrLoad("large and not to be stored", () => value, { ttlMs: 0 });
+  assert.equal(await group.getOrLoad("too large", () => value), value);
+  await group.set("too large", value);
+  await group.setIfAbsent("too large", value);
+  assert.equal(group.stats().uncacheable, 3);
+  assert.equal(warnings.filter((warning) => /1500002 bytes.*maxValueBytes/.test(warning)).length, 3);
+
+  // One of the nodes owns the key, and the others forward the result.
+  for (const address of ring.addresses) {
+    const large = connect(address, {}, "large");
+    await large.group.set("fits", value);
+    assert.deepEqual([(await large.group.getIfCached("fits")) === value, large.warnings], [true, []]);
+  }
+});
+
 test("a forged or undecodable entry is a miss", async () => {
   const { group, warnings } = connect(ring.addresses);
   const bodies = [
