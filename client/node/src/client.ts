@@ -1,5 +1,6 @@
 // The entry point: a cache's addresses and settings, and its groups.
 
+import { CacheManager } from "./cache-manager.js";
 import { Cluster } from "./cluster.js";
 import { FailedRemovals } from "./failed-removals.js";
 import { GetSlots } from "./get-slots.js";
@@ -7,7 +8,7 @@ import { GroupApi } from "./group-api.js";
 import { Group } from "./group.js";
 import { checkText } from "./keys.js";
 import { CLIENT_OPTIONS, knownOptions, TLS_OPTIONS } from "./option-names.js";
-import { bypassOf, type ClientOptions, type Timeouts, timeoutsOf } from "./options.js";
+import { bypassOf, type CacheManagerOptions, type ClientOptions, type Timeouts, timeoutsOf } from "./options.js";
 import { Reader } from "./reader.js";
 import { Remover } from "./remover.js";
 import { Report } from "./report.js";
@@ -15,6 +16,12 @@ import { Results } from "./results.js";
 import { SameTick } from "./same-tick.js";
 import { Warnings } from "./warnings.js";
 import { Writer } from "./writer.js";
+
+interface GroupParts {
+  group: Group;
+  writer: Writer;
+  report: Report;
+}
 
 /** Create one and share it. It connects at its first call, and does not keep an idle process alive. */
 export class Client {
@@ -25,7 +32,7 @@ export class Client {
   readonly #failedRemovals: FailedRemovals | undefined;
   readonly #bypass: () => boolean;
   readonly #sameTicks = { gets: new SameTick("gets"), results: new SameTick("results") };
-  readonly #groups = new Map<string, Group>();
+  readonly #groups = new Map<string, GroupParts>();
 
   /** `address` is `host:port`, or several in an array or separated by commas. */
   constructor(address: string | readonly string[], options: ClientOptions = {}) {
@@ -42,19 +49,13 @@ export class Client {
   }
 
   group(name: string): Group {
-    let group = this.#groups.get(name);
-    if (group === undefined) {
-      checkText("the name of a group", name);
-      const api = new GroupApi(name, this.#cluster, this.#slots, this.#timeouts);
-      const report = new Report(name, this.#options.onWarning);
-      const remover = new Remover(api, report, this.#failedRemovals, this.#options.mode === "off");
-      const results = new Results(api, report);
-      const reader = new Reader(api, report, results, this.#sameTicks, this.#options.fallback ?? true);
-      const writer = new Writer(api, report, results, reader, remover, this.#bypass);
-      group = new Group(report, reader, writer, remover, this.#bypass);
-      this.#groups.set(name, group);
-    }
-    return group;
+    return this.#partsOf(name).group;
+  }
+
+  /** The group with the interface of cache-manager, for NestJS. */
+  cacheManager(name: string, options: CacheManagerOptions = {}): CacheManager {
+    const { group, writer, report } = this.#partsOf(name);
+    return new CacheManager(group, writer, report, () => this.close(), options);
   }
 
   /**
@@ -63,6 +64,22 @@ export class Client {
    */
   async close(): Promise<void> {
     await this.#failedRemovals?.close();
+  }
+
+  #partsOf(name: string): GroupParts {
+    let parts = this.#groups.get(name);
+    if (parts === undefined) {
+      checkText("the name of a group", name);
+      const api = new GroupApi(name, this.#cluster, this.#slots, this.#timeouts);
+      const report = new Report(name, this.#options.onWarning);
+      const remover = new Remover(api, report, this.#failedRemovals, this.#options.mode === "off");
+      const results = new Results(api, report);
+      const reader = new Reader(api, report, results, this.#sameTicks, this.#options.fallback ?? true);
+      const writer = new Writer(api, report, results, reader, remover, this.#bypass);
+      parts = { group: new Group(report, reader, writer, remover, this.#bypass), writer, report };
+      this.#groups.set(name, parts);
+    }
+    return parts;
   }
 }
 

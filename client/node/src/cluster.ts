@@ -40,6 +40,11 @@ export class Cluster {
     this.#addresses = urls.map((url) => new Address(url, transport, nodeTimeoutMs));
   }
 
+  /** Whether no node has answered the last request. */
+  get isDown(): boolean {
+    return this.#isDown;
+  }
+
   /** Throws a CacheError with the code `unavailable` if no node answers. */
   async send(request: Request, { preferred, deadline = Infinity }: Attempts = {}): Promise<Reply> {
     const tried = new Set<Endpoint>();

@@ -59,8 +59,11 @@ export class GroupApi {
     return (await this.getIfCached(key)).kind === "entry";
   }
 
-  /** Repeats the removal until it succeeds, is rejected, or the write timeout has passed. */
-  async remove(collection: Collection, name?: string, headers = {}): Promise<void> {
+  /**
+   * Repeats the removal until it succeeds, is rejected, or the write timeout has passed. With `failsFast`, it also ends
+   * when no node answers.
+   */
+  async remove(collection: Collection, name?: string, headers = {}, failsFast = false): Promise<void> {
     const path = pathOf(this.group, collection, name);
     const { writeTimeoutMs } = this.timeouts;
     const deadline = performance.now() + writeTimeoutMs;
@@ -73,7 +76,7 @@ export class GroupApi {
         }
         throw errorOf(response);
       } catch (error) {
-        if (!isUnavailable(error) || performance.now() + pauseMs >= deadline) {
+        if (!isUnavailable(error) || (failsFast && this.#cluster.isDown) || performance.now() + pauseMs >= deadline) {
           throw error;
         }
       }

@@ -30,6 +30,14 @@ export function checkText(what: string, text: unknown): void {
   }
 }
 
+/** Keeps the start of a long key, for removals by prefix. The result is longer than any key that stays as it is. */
+export function shortKey(key: string): string {
+  if (Buffer.byteLength(key) <= MAX_ARGUMENT_BYTES) {
+    return key;
+  }
+  return `${Buffer.from(key).toString("utf8", 0, MAX_ARGUMENT_BYTES)}#${hash(key)}`;
+}
+
 export function checkFunctionName(name: string): void {
   if (typeof name !== "string" || !/^[\w.:/-]{1,200}$/.test(name)) {
     throw new TypeError("the name of a cached function must be 1 to 200 letters, digits, or any of _ . : / -");

@@ -1,6 +1,14 @@
 // Finds options that would be ignored, such as those of other libraries.
 
-import type { CallOptions, ClientOptions, TlsOptions, ValueOptions, WrapOptions } from "./options.js";
+import type {
+  CacheManagerOptions,
+  CacheManagerWrapOptions,
+  CallOptions,
+  ClientOptions,
+  TlsOptions,
+  ValueOptions,
+  WrapOptions,
+} from "./options.js";
 
 /** The compiler checks that each has all names of its type. */
 export type OptionNames<O> = Record<keyof O, true>;
@@ -25,6 +33,8 @@ const VALUE_OPTIONS: OptionNames<ValueOptions<never>> = { ttlMs: true, tags: tru
 export const CALL_OPTIONS: OptionNames<CallOptions> = { signal: true };
 export const VALUE_CALL_OPTIONS = { ...VALUE_OPTIONS, ...CALL_OPTIONS };
 export const WRAP_OPTIONS: OptionNames<WrapOptions<never, never>> = { ...VALUE_OPTIONS, key: true };
+export const CACHE_MANAGER_OPTIONS: OptionNames<CacheManagerOptions> = { ttl: true, namespace: true };
+export const CACHE_MANAGER_WRAP_OPTIONS: OptionNames<CacheManagerWrapOptions<never>> = { ttl: true, raw: true };
 
 /** Warns of each option that is not among the names. Returns no options instead of something that is not an object. */
 export function knownOptions<O extends object>(options: O, names: object, warn: (message: string) => void): Partial<O> {

@@ -71,6 +71,20 @@ export interface WrapOptions<A extends unknown[], T> extends Omit<ValueOptions<T
   key?: (...args: A) => readonly unknown[];
 }
 
+export interface CacheManagerOptions {
+  /** The default TTL in milliseconds, which shortens the group's. 0 leaves that. */
+  ttl?: number;
+  /** Starts all keys, followed by a colon. Default: `cache`. */
+  namespace?: string;
+}
+
+export interface CacheManagerWrapOptions<T> {
+  /** Replaces the default TTL. */
+  ttl?: number | ((value: T) => number);
+  /** Returns `{ value, expires }`. */
+  raw?: boolean;
+}
+
 export interface Timeouts {
   loadTimeoutMs: number;
   writeTimeoutMs: number;

@@ -35,9 +35,9 @@ export class Remover {
   }
 
   /** The first step of a `set`. */
-  keyOfSet(key: string, signal: Signal): Promise<void> {
+  keyOfSet(key: string, signal: Signal, { failsFast = false } = {}): Promise<void> {
     const call = { collection: "keys", names: [key], signal, isOfSet: true } as const;
-    return this.#remove(call, () => this.#api.remove("keys", key, READ_THROUGH_ONLY));
+    return this.#remove(call, () => this.#api.remove("keys", key, READ_THROUGH_ONLY, failsFast));
   }
 
   prefix(prefix: string, signal: Signal): Promise<void> {

@@ -14,7 +14,7 @@ export interface Write<T> {
   key: string;
   value: T;
   format: Format<T>;
-  signal: AbortSignal | undefined;
+  signal?: AbortSignal;
 }
 
 export class Writer {
@@ -47,6 +47,21 @@ export class Writer {
     await abortable(write.signal, async () => entry && this.#store("set", write, entry));
   }
 
+  /** Encodes the value now, and returns a `set` for later that neither holds up nor fails a request in an outage. */
+  prepareSet<T>(write: Write<T>): () => Promise<void> {
+    const entry = this.#entryOf("set", write);
+    return async () => {
+      try {
+        await this.#remover.keyOfSet(write.key, write.signal, { failsFast: true });
+      } catch (error) {
+        return this.#reportOutage("set", error);
+      }
+      if (entry !== undefined) {
+        await this.#store("set", write, entry);
+      }
+    };
+  }
+
   async setIfAbsent<T>(write: Write<T>): Promise<void> {
     await abortable(write.signal, async () => {
       const entry = this.#entryOf("setIfAbsent", write);
@@ -73,10 +88,7 @@ export class Writer {
     try {
       answer = await this.#api.get(key, this.#api.timeouts.nodeTimeoutMs);
     } catch (error) {
-      if (!isUnavailable(error)) {
-        throw error;
-      }
-      this.#report.lostResult(subject, error.message);
+      this.#reportOutage(subject, error);
       return undefined;
     }
     if (answer.kind !== "token") {
@@ -89,5 +101,13 @@ export class Writer {
       await this.#results.deliver(subject, key, answer.token, entry);
     }
     return answer;
+  }
+
+  /** Throws any other error. */
+  #reportOutage(subject: string, error: unknown): void {
+    if (!isUnavailable(error)) {
+      throw error;
+    }
+    this.#report.lostResult(subject, error.message);
   }
 }

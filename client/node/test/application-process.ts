@@ -30,6 +30,15 @@ export class Application {
     return this.#call((id) => ({ type: "remove", id, key, removal }));
   }
 
+  /** Through the interface of cache-manager, as is `del`. */
+  wrap(key: string): Promise<string> {
+    return this.#call((id) => ({ type: "wrap", id, key }));
+  }
+
+  del(key: string): Promise<void> {
+    return this.#call((id) => ({ type: "del", id, key }));
+  }
+
   stats(): Promise<Stats> {
     return this.#call((id) => ({ type: "stats", id }));
   }

@@ -7,7 +7,7 @@ import { Client, type ClientOptions, type Stats } from "groupcache-client";
 export type Removal = "key" | "tag" | "all";
 
 export type Command =
-  | { type: "read"; id: number; key: string }
+  | { type: "read" | "wrap" | "del"; id: number; key: string }
   | { type: "remove"; id: number; key: string; removal: Removal }
   | { type: "stats"; id: number }
   | { type: "loaded"; id: number; value: string }
@@ -16,7 +16,9 @@ export type Command =
 export type Message = { type: "done"; id: number; result?: string | Stats } | { type: "load"; id: number; key: string };
 
 const [address = "", options = ""] = process.argv.slice(2);
-const group = new Client(address, { ...(JSON.parse(options) as ClientOptions), onWarning() {} }).group("files");
+const client = new Client(address, { ...(JSON.parse(options) as ClientOptions), onWarning() {} });
+const group = client.group("files");
+const cache = client.cacheManager("files");
 const loads: ((value: string) => void)[] = [];
 const read = group.wrap("read", load, { tags: (_, key) => [`tag of ${key}`] });
 
@@ -45,6 +47,11 @@ process.on("message", async (command: Command) => {
       return send({ type: "done", id: command.id, result: await read(command.key) });
     case "remove":
       await remove(command.key, command.removal);
+      return send({ type: "done", id: command.id });
+    case "wrap":
+      return send({ type: "done", id: command.id, result: await cache.wrap(command.key, () => load(command.key)) });
+    case "del":
+      await cache.del(command.key);
       return send({ type: "done", id: command.id });
     case "stats":
       return send({ type: "done", id: command.id, result: group.stats() });

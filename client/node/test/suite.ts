@@ -7,6 +7,8 @@ import "./pages.test.js";
 import "./sandbox.test.js";
 import "./removals.test.js";
 import "./processes.test.js";
+import "./cache-manager.test.js";
+import "./nestjs.test.js";
 import "./security.test.js";
 import "./install.test.js";
 // The last, because it kills a node.

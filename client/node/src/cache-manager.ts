@@ -1,0 +1,181 @@
+// A group with the interface of cache-manager, which NestJS injects. See docs/nestjs.md.
+
+import { randomUUID } from "node:crypto";
+
+import { Format } from "./format.js";
+import type { Group } from "./group.js";
+import { checkText, shortKey } from "./keys.js";
+import { CACHE_MANAGER_OPTIONS, CACHE_MANAGER_WRAP_OPTIONS, knownOptions } from "./option-names.js";
+import { type CacheManagerOptions, type CacheManagerWrapOptions, ttlOf } from "./options.js";
+import type { Report } from "./report.js";
+import { SetQueue } from "./set-queue.js";
+import type { Writer } from "./writer.js";
+
+/** Marks a Buffer in JSON. No value can have this property by accident. */
+const BUFFER = randomUUID();
+
+interface Stored<T> {
+  value: T;
+  /** In milliseconds since 1970. Absent without a TTL. */
+  expires?: number;
+}
+
+/** Only `wrap` has one load for all processes, and never stores a value that was removed meanwhile. */
+export class CacheManager {
+  readonly #group: Group;
+  readonly #writer: Writer;
+  readonly #report: Report;
+  readonly #close: () => Promise<void>;
+  readonly #prefix: string;
+  readonly #ttl: number | undefined;
+  readonly #sets = new SetQueue();
+
+  /** @internal */
+  constructor(group: Group, writer: Writer, report: Report, close: () => Promise<void>, options: CacheManagerOptions) {
+    this.#group = group;
+    this.#writer = writer;
+    this.#report = report;
+    this.#close = close;
+    const { namespace = "cache", ttl } = this.#known("cacheManager", options, CACHE_MANAGER_OPTIONS);
+    checkText("a namespace", namespace);
+    this.#prefix = `${namespace}:`;
+    this.#ttl = this.#ttlMs(ttl);
+  }
+
+  async get<T>(key: string): Promise<T | undefined> {
+    return (await this.#read<T>(key))?.value;
+  }
+
+  mget<T>(keys: string[]): Promise<(T | undefined)[]> {
+    return Promise.all(keys.map((key) => this.get<T>(key)));
+  }
+
+  /** Returns when the value expires, in milliseconds since 1970, if it was stored with a TTL. */
+  async ttl(key: string): Promise<number | undefined> {
+    return (await this.#read(key))?.expires;
+  }
+
+  /** In an outage it warns and returns, and the key's removal is repeated in the background. */
+  async set<T>(key: string, value: T, ttl?: number): Promise<T> {
+    const ttlMs = value === undefined ? 0 : this.#ttlMs(ttl);
+    const write = { key: this.#keyOf(key), value: stored(value, ttlMs), format: new Format({ ttlMs }) };
+    await this.#sets.add(write.key, this.#writer.prepareSet(write));
+    return value;
+  }
+
+  async mset<T>(list: { key: string; value: T; ttl?: number }[]): Promise<{ key: string; value: T; ttl?: number }[]> {
+    await Promise.all(list.map(({ key, value, ttl }) => this.set(key, value, ttl)));
+    return list;
+  }
+
+  /** Once this has succeeded, no call gets the key's old value. */
+  async del(key: string): Promise<boolean> {
+    const ownKey = this.#keyOf(key);
+    await this.#sets.wait(ownKey);
+    await this.#group.remove(ownKey);
+    return true;
+  }
+
+  async mdel(keys: string[]): Promise<boolean> {
+    await Promise.all(keys.map((key) => this.del(key)));
+    return true;
+  }
+
+  /** Removes the keys of this namespace. */
+  async clear(): Promise<boolean> {
+    await this.#sets.waitForAll();
+    await this.#group.removePrefix(this.#prefix);
+    return true;
+  }
+
+  /** Returns the key's value. On a miss, one caller of all processes runs `load`. */
+  wrap<T>(
+    key: string,
+    load: () => T | Promise<T>,
+    options: CacheManagerWrapOptions<T> & { raw: true },
+  ): Promise<Stored<T>>;
+  wrap<T>(
+    key: string,
+    load: () => T | Promise<T>,
+    ttl?: CacheManagerWrapOptions<T>["ttl"] | CacheManagerWrapOptions<T>,
+  ): Promise<T>;
+  async wrap<T>(
+    key: string,
+    load: () => T | Promise<T>,
+    ttl?: CacheManagerWrapOptions<T>["ttl"] | CacheManagerWrapOptions<T>,
+    refreshThreshold?: unknown,
+  ): Promise<T | Stored<T>> {
+    const given = typeof ttl === "object" && ttl !== null ? ttl : { ttl, refreshThreshold };
+    const options = this.#known<CacheManagerWrapOptions<T>>("wrap", given, CACHE_MANAGER_WRAP_OPTIONS);
+    const ownKey = this.#keyOf(key);
+    await this.#sets.wait(ownKey);
+    let own: Stored<T> | undefined;
+    let ttlMs: number | undefined;
+    const loadOwn = async () => {
+      const value = await load();
+      ttlMs =
+        value === undefined ? 0 : this.#ttlMs(typeof options.ttl === "function" ? options.ttl(value) : options.ttl);
+      const result = stored(value, ttlMs);
+      own = { ...result, value };
+      return result;
+    };
+    const shared = await this.#group.getOrLoad(ownKey, loadOwn, { ttlMs: () => ttlMs ?? Infinity });
+    // As with cache-manager, the caller whose function has run gets its result, and not a copy.
+    const result = own ?? shared;
+    return options.raw ? result : result.value;
+  }
+
+  /** Waits for the running sets, and closes the client. Later calls still work. */
+  async disconnect(): Promise<undefined> {
+    await this.#sets.waitForAll();
+    await this.#close();
+  }
+
+  /** NestJS calls this. */
+  onApplicationShutdown(): Promise<void> {
+    return this.disconnect();
+  }
+
+  async #read<T>(key: string): Promise<Stored<T> | undefined> {
+    const ownKey = this.#keyOf(key);
+    await this.#sets.wait(ownKey);
+    return this.#group.getIfCached<Stored<T>>(ownKey);
+  }
+
+  /** Applications that were written for Redis use keys of any length, such as URLs. */
+  #keyOf(key: string): string {
+    checkText("a key", key);
+    return shortKey(this.#prefix + key);
+  }
+
+  /** In cache-manager, 0 means no expiry. A TTL from an environment variable is often still a string. */
+  #ttlMs(ttl: number | undefined): number | undefined {
+    const ttlMs = Number(ttl ?? this.#ttl ?? 0);
+    return ttlOf(ttlMs === 0 ? Infinity : Math.max(ttlMs, 0));
+  }
+
+  #known<O extends object>(subject: string, options: O, names: object): Partial<O> {
+    return knownOptions(options, names, (message) => this.#report.mistake(subject, message));
+  }
+}
+
+function stored<T>(value: T, ttlMs: number | undefined): Stored<T> {
+  return { value: copyOf(value), ...(ttlMs && { expires: Date.now() + ttlMs }) };
+}
+
+/** Returns what a Redis store would: the value's JSON, in which Buffers stay. */
+function copyOf<T>(value: T): T {
+  try {
+    const text = JSON.stringify(value, function (this: Record<string, unknown>, name, item: unknown) {
+      const original = this[name];
+      return Buffer.isBuffer(original) ? { [BUFFER]: original.toString("base64") } : item;
+    });
+    return JSON.parse(text, (_, item: Record<string, string> | null) => {
+      const base64 = item?.[BUFFER];
+      return base64 === undefined ? item : Buffer.from(base64, "base64");
+    }) as T;
+  } catch {
+    // It has no JSON, as with a bigint. The default encoding keeps it, or says why it cannot.
+    return value;
+  }
+}

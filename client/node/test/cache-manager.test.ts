@@ -1,0 +1,166 @@
+// The interface of cache-manager: its results beside those of the real one, and the promises of `wrap`.
+
+import assert from "node:assert/strict";
+import { AsyncLocalStorage } from "node:async_hooks";
+import { randomUUID } from "node:crypto";
+import { test } from "node:test";
+
+import { type Cache, createCache } from "cache-manager";
+import type { CacheManagerOptions, ClientOptions } from "groupcache-client";
+import { Keyv } from "keyv";
+
+import { Application } from "./application-process.js";
+import { Proxy } from "./proxy.js";
+import { connect } from "./ring.js";
+import { ring } from "./shared-ring.js";
+import { HeldLoad, mustNotRun, times, waitUntil } from "./waiting.js";
+
+type Calls = Omit<Cache, "on" | "off" | "stores" | "cacheId" | "wrap"> & {
+  wrap<T>(key: string, load: () => T, ttl?: number | ((value: T) => number)): Promise<T>;
+};
+
+class Product {
+  since = new Date(0);
+  image = Buffer.from("image");
+  price = { toJSON: () => "1.50" };
+  missing = undefined;
+  list = [undefined, NaN, { type: "Buffer", data: [1] }];
+}
+
+function open(address: string | string[], options: CacheManagerOptions = {}, clientOptions: ClientOptions = {}) {
+  const connected = connect(address, clientOptions);
+  return { ...connected, cache: connected.client.cacheManager("files", { namespace: randomUUID(), ...options }) };
+}
+
+async function resultsOf(cache: Calls): Promise<unknown[]> {
+  const results: unknown[] = [await cache.get("missing"), await cache.ttl("missing")];
+  for (const value of [new Product(), Buffer.from("bytes"), "", 0, false, null, undefined]) {
+    results.push((await cache.set("set", value)) === value, await cache.get("set"));
+    results.push((await cache.wrap("wrap", () => value)) === value, await cache.wrap("wrap", () => "loaded again"));
+    results.push(await cache.get("wrap"), await cache.del("wrap"));
+  }
+  const long = "/search?q=" + "é".repeat(2000);
+  const keys = [`${long}a`, `${long}b`, "ü /?#%"];
+  await cache.mset(keys.map((key, value) => ({ key, value })));
+  results.push(await cache.mget(keys), await cache.mdel(keys.slice(1)), await cache.mget(keys));
+  results.push(await cache.clear(), await cache.mget(keys));
+  const start = Date.now();
+  await cache.set("default", 1);
+  await cache.set("own", 1, 7_200_000);
+  await cache.set("endless", 1, 0);
+  await cache.wrap(
+    "by result",
+    () => 3,
+    (hours) => hours * 3_600_000,
+  );
+  await cache.wrap("endless result", () => 1, 0);
+  for (const key of ["default", "own", "endless", "by result", "endless result"]) {
+    const expires = await cache.ttl(key);
+    results.push(await cache.get(key), expires && Math.round((expires - start) / 3_600_000));
+  }
+  return [...results, await cache.disconnect()];
+}
+
+test("calls have the results of cache-manager with a store that serializes, as that for Redis does", async () => {
+  const { cache, warnings } = open(ring.address(0), { ttl: 3_600_000 });
+  const real = createCache({ stores: [new Keyv()], ttl: 3_600_000 });
+  assert.deepEqual(await resultsOf(cache), await resultsOf(real));
+  assert.deepEqual(warnings, []);
+});
+
+test("a TTL reaches the nodes, also from a string, and 0 leaves that of the group", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  const { cache, client } = open(proxy.address, { ttl: "60000" as never });
+  await cache.set("default", 1);
+  await cache.set("endless", 1, 0);
+  await cache.set("expired", 1, -1);
+  const raw = await cache.wrap("raw", () => 1, { ttl: 90_000, raw: true });
+  assert.deepEqual(await cache.wrap("raw", mustNotRun, { raw: true }), { value: 1, expires: raw.expires });
+  await open(proxy.address, { ttl: 0 }).cache.set("endless", 1);
+  const results = proxy.requests.filter((request) => request.headers["groupcache-operation"] === "loaded");
+  const ttls = results.map((request) => request.headers["groupcache-ttl-ms"]);
+  assert.deepEqual(ttls, ["60000", undefined, "0", "90000", undefined]);
+  assert.throws(() => client.cacheManager("files", { ttl: "1h" as never }), TypeError);
+});
+
+test("settings that have no effect, and values that cannot be stored, cause warnings", async () => {
+  const { cache, warnings } = open(ring.address(0), { stores: [] } as never);
+  await cache.wrap("refreshed", () => 1, { refreshThreshold: 1 } as never);
+  await cache.set("key", 1n);
+  assert.equal(await cache.get("key"), 1n);
+  await cache.set("key", mustNotRun);
+  assert.equal(await cache.get("key"), undefined);
+  assert.match(String(warnings), /stores is ignored.*refreshThreshold is ignored.*not cached/);
+});
+
+test("clear leaves other namespaces alone", async () => {
+  const caches = [open(ring.address(0)).cache, open(ring.address(0)).cache];
+  await Promise.all(caches.map((cache) => cache.set("key", "value")));
+  await caches[0]?.clear();
+  assert.deepEqual(await Promise.all(caches.map((cache) => cache.get("key"))), [undefined, "value"]);
+});
+
+test("a set that is not awaited comes before the later calls of its process", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  const { cache } = open(proxy.address);
+  for (const remove of [() => cache.del("key"), () => cache.clear()]) {
+    await Promise.all([cache.set("key", "old"), remove()]);
+    assert.equal(await cache.get("key"), undefined);
+  }
+  proxy.requests.length = 0;
+  const sets = times(50, (index) => cache.set("key", index));
+  assert.deepEqual(await Promise.all([cache.get("key"), cache.wrap("key", mustNotRun)]), [49, 49]);
+  await sets;
+  assert.equal(proxy.requests.filter((request) => request.method === "DELETE").length, 1);
+});
+
+test("a set in a transaction only removes, even if it waits behind another", async () => {
+  const transaction = new AsyncLocalStorage<true>();
+  const { cache } = open(ring.address(0), {}, { bypass: () => transaction.getStore() === true });
+  await Promise.all([cache.set("key", "old"), transaction.run(true, () => cache.set("key", "uncommitted"))]);
+  assert.equal(await cache.get("key"), undefined);
+});
+
+test("in an outage, get, set and wrap go on without retries, and the old value is removed afterwards", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  const { cache, group, warnings } = open(proxy.address, {}, { writeTimeoutMs: 3_600_000 });
+  await cache.set("key", "old");
+  proxy.handle = async () => "cut";
+  assert.deepEqual([await cache.get("key"), await cache.set("key", "new")], [undefined, "new"]);
+  assert.equal(await cache.wrap("key", () => "loaded"), "loaded");
+  assert.match(String(warnings), /set in the group files: a result may not have been cached/);
+  proxy.handle = (request) => proxy.forward(request);
+  await cache.disconnect();
+  assert.deepEqual([group.stats().pendingRemovals, await cache.get("key")], [0, undefined]);
+});
+
+test("del fails if the old value may still be served", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  proxy.handle = async () => "cut";
+  const { cache } = open(proxy.address, {}, { writeTimeoutMs: 1, repeatFailedRemovals: false });
+  await assert.rejects(cache.del("key"), { code: "unavailable" });
+});
+
+test("in three processes, wrap loads once for 100 callers, and never stores a value that del has overtaken", async (t) => {
+  const proxies = await times(3, (index) => Proxy.start(t, ring.address(index)));
+  const applications = proxies.map((proxy) => new Application(t, [proxy.address]));
+  const at = (index: number) => applications[index % 3] ?? assert.fail();
+  const held = new HeldLoad<string>();
+  applications.forEach((application) => (application.source = held.load));
+  const values = times(100, (index) => at(index).wrap("cold"));
+  await waitUntil(() => held.runs > 0 && proxies.every((proxy) => proxy.gets().length > 0));
+  held.finish("value");
+  assert.deepEqual([await values, held.runs], [Array(100).fill("value"), 1]);
+
+  for (let round = 0; round < 20; round++) {
+    const key = `overtaken ${round}`;
+    const slow = new HeldLoad<string>();
+    applications.forEach((application) => (application.source = () => "new"));
+    at(round).source = slow.load;
+    const earlier = at(round).wrap(key);
+    await slow.started();
+    await at(round + 1).del(key);
+    slow.finish("old");
+    assert.deepEqual([await earlier, await at(round + 2).wrap(key), await at(round).wrap(key)], ["old", "new", "new"]);
+  }
+});
