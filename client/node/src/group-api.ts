@@ -49,14 +49,13 @@ export class GroupApi {
     return answerOf(response);
   }
 
-  /** Whether the key is cached once its running load has ended. A large result reaches its owner after the reply. */
-  async isCachedAfterLoad(key: string): Promise<boolean> {
+  /** Waits for the key's running load. A result can reach the owner after its token's node has replied. */
+  async waitForLoad(key: string): Promise<void> {
     const { nodeTimeoutMs } = this.timeouts;
     const path = pathOf(this.group, "keys", key);
     const headers = { range: "bytes=0-0", "groupcache-timeout-ms": String(Math.min(nodeTimeoutMs, MAX_GET_MS)) };
     const request = { purpose: "get", method: "GET", path, headers, timeoutMs: 2 * nodeTimeoutMs } as const;
     await this.#slots.run(() => this.#cluster.send(request));
-    return (await this.getIfCached(key)).kind === "entry";
   }
 
   /**

@@ -28,10 +28,17 @@ export class Results {
   }
 
   async #checkSize(subject: string, key: string, bytes: number): Promise<void> {
-    const isCached = await this.#api.isCachedAfterLoad(key).catch(() => undefined);
-    if (isCached === true) {
+    let answer;
+    try {
+      await this.#api.waitForLoad(key);
+      answer = await this.#api.getIfCached(key);
+    } catch {
+      // The next large value is checked again.
+      return;
+    }
+    if (answer.kind === "entry") {
       this.#fittingBytes = Math.max(this.#fittingBytes, bytes);
-    } else if (isCached === false) {
+    } else {
       const cause = "unless it was removed or has expired meanwhile, raise the group's maxValueBytes (1Mi by default)";
       this.#report.uncacheable(subject, `the cache has not kept its ${bytes} bytes; ${cause}`);
     }

@@ -10,7 +10,7 @@ import type { CacheManagerOptions, ClientOptions } from "groupcache-client";
 import { Keyv } from "keyv";
 
 import { Application } from "./application-process.js";
-import { Proxy } from "./proxy.js";
+import { Proxy, type Request } from "./proxy.js";
 import { connect } from "./ring.js";
 import { ring } from "./shared-ring.js";
 import { HeldLoad, mustNotRun, times, waitUntil } from "./waiting.js";
@@ -37,7 +37,8 @@ async function resultsOf(cache: Calls): Promise<unknown[]> {
   for (const value of [new Product(), Buffer.from("bytes"), "", 0, false, null, undefined]) {
     results.push((await cache.set("set", value)) === value, await cache.get("set"));
     results.push((await cache.wrap("wrap", () => value)) === value, await cache.wrap("wrap", () => "loaded again"));
-    results.push(await cache.get("wrap"), await cache.del("wrap"));
+    // Unlike a get, it waits for a result that is on its way to the owner.
+    results.push(await cache.wrap("wrap", mustNotRun), await cache.get("wrap"), await cache.del("wrap"));
   }
   const long = "/search?q=" + "é".repeat(2000);
   const keys = [`${long}a`, `${long}b`, "ü /?#%"];
@@ -55,8 +56,9 @@ async function resultsOf(cache: Calls): Promise<unknown[]> {
   );
   await cache.wrap("endless result", () => 1, 0);
   for (const key of ["default", "own", "endless", "by result", "endless result"]) {
+    const value = await cache.wrap(key, mustNotRun);
     const expires = await cache.ttl(key);
-    results.push(await cache.get(key), expires && Math.round((expires - start) / 3_600_000));
+    results.push(value, expires && Math.round((expires - start) / 3_600_000));
   }
   return [...results, await cache.disconnect()];
 }
@@ -114,6 +116,24 @@ test("a set that is not awaited comes before the later calls of its process", as
   assert.equal(proxy.requests.filter((request) => request.method === "DELETE").length, 1);
 });
 
+test("a get finds the value of a set, even if the result reaches its owner after the reply", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  let late: Request | undefined;
+  proxy.handle = async (request) => {
+    if (request.headers["groupcache-operation"] === "loaded") {
+      late = request;
+      return { status: 204, headers: {}, body: Buffer.alloc(0) };
+    }
+    if (late !== undefined && request.headers["cache-control"] === undefined) {
+      await proxy.forward(late);
+    }
+    return proxy.forward(request);
+  };
+  const { cache } = open(proxy.address);
+  await cache.set("key", "value");
+  assert.equal(await cache.get("key"), "value");
+});
+
 test("a set in a transaction only removes, even if it waits behind another", async () => {
   const transaction = new AsyncLocalStorage<true>();
   const { cache } = open(ring.address(0), {}, { bypass: () => transaction.getStore() === true });
@@ -141,7 +161,7 @@ test("del fails if the old value may still be served", async (t) => {
   await assert.rejects(cache.del("key"), { code: "unavailable" });
 });
 
-test("in three processes, wrap loads once for 100 callers, and never stores a value that del has overtaken", async (t) => {
+test("in three processes, wrap loads once for 100 callers, and no slow load undoes a del", async (t) => {
   const proxies = await times(3, (index) => Proxy.start(t, ring.address(index)));
   const applications = proxies.map((proxy) => new Application(t, [proxy.address]));
   const at = (index: number) => applications[index % 3] ?? assert.fail();

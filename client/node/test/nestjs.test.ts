@@ -113,7 +113,7 @@ test("a NestJS application has the same hits and responses as with its CacheModu
   assert.deepEqual(warnings, []);
 });
 
-test("a NestJS application serves reads in an outage, and its shutdown reports the removals that are left", async (t) => {
+test("a NestJS application serves reads in an outage, and its shutdown reports lost removals", async (t) => {
   const proxy = await Proxy.start(t, ring.address(0));
   proxy.handle = async () => "cut";
   const { client, group } = connect(proxy.address);
