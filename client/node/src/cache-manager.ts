@@ -2,6 +2,7 @@
 
 import { randomUUID } from "node:crypto";
 
+import { encode } from "./encoding.js";
 import { Format } from "./format.js";
 import type { Group } from "./group.js";
 import { checkText, shortKey } from "./keys.js";
@@ -58,8 +59,9 @@ export class CacheManager {
   /** In an outage it warns and returns, and the key's removal is repeated in the background. */
   async set<T>(key: string, value: T, ttl?: number): Promise<T> {
     const ttlMs = value === undefined ? 0 : this.#ttlMs(ttl);
-    const write = { key: this.#keyOf(key), value: stored(value, ttlMs), format: new Format({ ttlMs }) };
-    await this.#sets.add(write.key, this.#writer.prepareSet(write));
+    const write = { key: this.#keyOf(key), value: stored(value, ttlMs), format: new Format<Stored<T>>({ ttlMs }) };
+    const send = this.#writer.prepareSet(write, (cached) => isSame(cached, write.value, ttlMs));
+    await this.#sets.add(write.key, send);
     return value;
   }
 
@@ -161,6 +163,12 @@ export class CacheManager {
 
 function stored<T>(value: T, ttlMs: number | undefined): Stored<T> {
   return { value: copyOf(value), ...(ttlMs && { expires: Date.now() + ttlMs }) };
+}
+
+/** Whether the values are equal, and expire within a second and a tenth of the TTL of each other. */
+function isSame<T>(cached: Stored<T>, given: Stored<T>, ttlMs = Infinity): boolean {
+  const isInTime = Math.abs((cached.expires ?? 0) - (given.expires ?? 0)) < Math.min(1000, ttlMs / 10);
+  return isInTime && Buffer.compare(encode(cached.value), encode(given.value)) === 0;
 }
 
 /** Returns what a Redis store would: the value's JSON, in which Buffers stay. */

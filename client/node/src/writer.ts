@@ -47,10 +47,17 @@ export class Writer {
     await abortable(write.signal, async () => entry && this.#store("set", write, entry));
   }
 
-  /** Encodes the value now, and returns a `set` for later that neither holds up nor fails a request in an outage. */
-  prepareSet<T>(write: Write<T>): () => Promise<void> {
+  /**
+   * Encodes the value now, and returns a `set` for later that neither holds up nor fails a request in an outage.
+   * It leaves a new entry alone if `isSame` accepts that. Each removal makes readers miss, who then set the key again,
+   * so a hot key would otherwise never stay cached.
+   */
+  prepareSet<T>(write: Write<T>, isSame: (cached: T) => boolean): () => Promise<void> {
     const entry = this.#entryOf("set", write);
     return async () => {
+      if (entry !== undefined && (await this.#isJustStored(write, isSame))) {
+        return;
+      }
       try {
         await this.#remover.keyOfSet(write.key, write.signal, { failsFast: true });
       } catch (error) {
@@ -72,6 +79,16 @@ export class Writer {
         this.#reader.replace(write.key, answer.ageSeconds);
       }
     });
+  }
+
+  async #isJustStored<T>({ key, format }: Write<T>, isSame: (cached: T) => boolean): Promise<boolean> {
+    try {
+      const answer = await this.#api.getIfCached(key);
+      return answer.kind === "entry" && answer.ageSeconds === 0 && isSame(format.decode(answer.entry));
+    } catch {
+      // The removal replaces an undecodable entry, and reports an outage.
+      return false;
+    }
   }
 
   #entryOf<T>(subject: string, { value, format }: Write<T>): NewEntry | undefined {

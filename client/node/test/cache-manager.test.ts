@@ -134,6 +134,33 @@ test("a get finds the value of a set, even if the result reaches its owner after
   assert.equal(await cache.get("key"), "value");
 });
 
+test("a set leaves a new entry alone only if it has the same value and expiry", async (t) => {
+  const now = Date.now();
+  t.mock.method(Date, "now", () => now);
+  const proxy = await Proxy.start(t, ring.address(0));
+  let age = "0";
+  proxy.handle = async (request) => {
+    const response = await proxy.forward(request);
+    return { ...response, headers: { ...response.headers, age } };
+  };
+  const { cache } = open(proxy.address);
+  async function isReplaced(value: string, ttl: number): Promise<boolean> {
+    proxy.requests.length = 0;
+    await cache.set("key", value, ttl);
+    return proxy.requests.some((request) => request.method === "DELETE");
+  }
+  await cache.set("key", "a", 600_000);
+  assert.equal(await isReplaced("a", 600_000), false);
+  assert.equal(await isReplaced("b", 600_000), true);
+  assert.equal(await isReplaced("b", 700_000), true);
+  assert.equal(await isReplaced("b", 0), true);
+  assert.equal(await isReplaced("b", 0), false);
+  assert.equal(await isReplaced("b", -1), true);
+  await cache.set("key", "b", 0);
+  age = "1";
+  assert.equal(await isReplaced("b", 0), true);
+});
+
 test("a set in a transaction only removes, even if it waits behind another", async () => {
   const transaction = new AsyncLocalStorage<true>();
   const { cache } = open(ring.address(0), {}, { bypass: () => transaction.getStore() === true });
