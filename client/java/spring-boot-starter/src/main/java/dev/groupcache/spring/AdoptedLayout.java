@@ -120,6 +120,11 @@ final class AdoptedLayout extends RedisCache implements CacheLayout {
             return true;
         }
 
+        @Override
+        public boolean isAdopted() {
+            return true;
+        }
+
         private byte[] sign(byte[] data) {
             try {
                 Mac mac = Mac.getInstance(ALGORITHM);

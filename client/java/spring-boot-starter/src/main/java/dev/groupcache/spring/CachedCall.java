@@ -25,6 +25,9 @@ final class CachedCall {
     private final List<Source> sources = new ArrayList<>(1);
     private final List<Eviction> earlyEvictions = new ArrayList<>();
 
+    /** The sources that {@code unless} allows to fill, or null if it has not been evaluated. */
+    private volatile List<Source> fillable;
+
     private volatile boolean missed;
     private volatile boolean invoked;
     private volatile boolean ranTransaction;
@@ -94,6 +97,18 @@ final class CachedCall {
             invoked = false;
             return CompletableFuture.completedFuture(served.get().get());
         });
+    }
+
+    /** Takes the method's result while its own transaction is open. {@link #finish} stores it after the commit. */
+    void prepareFill(Object result) {
+        if (!missed) {
+            return;
+        }
+        Object value = operations.returnType.unwrap(result);
+        fillable = sources.stream()
+                .filter(source -> source.target().operation().allows(value))
+                .toList();
+        fillable.forEach(source -> source.read().encodeBeforeCommit(value));
     }
 
     /** Takes the method's result, or the hit. */
@@ -245,7 +260,8 @@ final class CachedCall {
 
     private CompletableFuture<Void> fill(Source source, Object value, Execution execution) {
         Operations.Target target = source.target();
-        if (!target.operation().allows(value)) {
+        boolean allowed = fillable == null ? target.operation().allows(value) : fillable.contains(source);
+        if (!allowed) {
             return Execution.done();
         }
         if (source.read() != null) {
@@ -272,7 +288,7 @@ final class CachedCall {
         }
         // A value from a transaction could arrive after the eviction of a later transaction, and stay.
         if (ranTransaction || !unit.mayWait()) {
-            ours.warnThatPutsEvict();
+            ours.skipPut(key, value);
             return send(Eviction.ofKey(ours.store(), key, onError), unit, execution);
         }
         return ours.set(key, value, operations.returnType.value(), onError, execution);

@@ -127,7 +127,7 @@ public final class GroupcacheCache implements Cache {
         if (scope.transaction() == null) {
             Execution.result(set(key, value, ResolvableType.NONE, THROW, Execution.BLOCKING));
         } else {
-            warnThatPutsEvict();
+            skipPut(key, value);
             evict(key);
         }
     }
@@ -139,7 +139,11 @@ public final class GroupcacheCache implements Cache {
         return Cache.super.putIfAbsent(key, value);
     }
 
-    void warnThatPutsEvict() {
+    /** For a put that evicts. The caller may rely on the lazy associations that its serializer loads. */
+    void skipPut(Object key, Object value) {
+        store.locate(key)
+                .filter(at -> at.codec().isAdopted())
+                .ifPresent(at -> store.encodeValue(at, value, ResolvableType.NONE));
         store.counts()
                 .warnOnce("a put in a transaction, or after a query with open-in-view, evicts its key instead."
                         + " Do not use this cache as the only store of its values");

@@ -35,8 +35,15 @@ final class GroupcacheInterceptor extends CacheInterceptor {
     /** Makes an expression throw if it uses {@code #result}. Spring has no public way to do that. */
     private static final Object RESULT_UNAVAILABLE = resultUnavailable();
 
-    /** The attribute of an invocation that has its blocking call. */
+    /** The attribute of an invocation that has its call, unless the method is reactive. */
     private static final String CALL = CachedCall.class.getName();
+
+    /** The attribute of an invocation that {@link #beforeTransaction} has taken over. */
+    private static final String MOVED = CALL + ".moved";
+
+    private static final String UNSHARED_LOADS = "callers of a @Transactional method do not share loads, because its"
+            + " transaction advice is ordered before the cache advice. To share them, order the cache advice before"
+            + " that, but after any access check";
 
     private final BeanFactory beans;
     private final Map<MethodClassKey, ReturnType> returnTypes = new ConcurrentHashMap<>();
@@ -70,14 +77,15 @@ final class GroupcacheInterceptor extends CacheInterceptor {
 
     @Override
     public Object invoke(MethodInvocation invocation) throws Throwable {
-        if (!ready) {
-            return super.invoke(invocation);
+        if (((ProxyMethodInvocation) invocation).getUserAttribute(MOVED) != null) {
+            return proceedAndPrepareFill(invocation);
         }
+        List<Operation> annotations = annotations(invocation);
+        return usesGroupcache(annotations) ? run(invocation, annotations) : super.invoke(invocation);
+    }
+
+    private Object run(MethodInvocation invocation, List<Operation> annotations) throws Throwable {
         Class<?> targetClass = AopProxyUtils.ultimateTargetClass(invocation.getThis());
-        List<Operation> annotations = annotations(invocation, targetClass);
-        if (!usesGroupcache(annotations)) {
-            return super.invoke(invocation);
-        }
         Method method = invocation.getMethod();
         ReturnType type = returnTypes.computeIfAbsent(
                 new MethodClassKey(method, targetClass), key -> ReturnType.of(method, targetClass));
@@ -90,10 +98,10 @@ final class GroupcacheInterceptor extends CacheInterceptor {
         }
         Scope scope = scopes.current();
         CachedCall call = new CachedCall(operations, scope, EnclosingLoads.current(), scopes);
+        ((ProxyMethodInvocation) invocation).setUserAttribute(CALL, call);
         if (type.kind() == ReturnType.Kind.FUTURE) {
             return FutureCalls.run(call, invocation::proceed, scope.lookups(async), async);
         }
-        ((ProxyMethodInvocation) invocation).setUserAttribute(CALL, call);
         return runBlocking(call, invocation, type);
     }
 
@@ -110,17 +118,63 @@ final class GroupcacheInterceptor extends CacheInterceptor {
         return caches;
     }
 
+    /** Runs a call before its transaction begins. One that uses any other cache keeps the application's order. */
+    MethodInterceptor beforeTransaction() {
+        return invocation -> {
+            List<Operation> annotations = annotations(invocation);
+            if (annotations.isEmpty() || !annotations.stream().allMatch(Operation::usesOnlyGroupcache)) {
+                return invocation.proceed();
+            }
+            ((ProxyMethodInvocation) invocation).setUserAttribute(MOVED, true);
+            return run(invocation, annotations);
+        };
+    }
+
+    /** The advice for methods whose cache advice has to stay inside their transaction. */
+    MethodInterceptor unsharedLoadWarning() {
+        return invocation -> {
+            for (Operation annotation : annotations(invocation)) {
+                for (Cache cache : annotation.caches()) {
+                    if (annotation.getOperation() instanceof CacheableOperation
+                            && cache instanceof GroupcacheCache ours) {
+                        ours.store().counts().warnOnce(UNSHARED_LOADS);
+                    }
+                }
+            }
+            return invocation.proceed();
+        };
+    }
+
     /** The advice that runs inside a method's own transaction. */
     MethodInterceptor beforeCommit() {
-        return invocation -> {
-            Object result = invocation.proceed();
-            boolean isFinal = result == null
-                    || !(result instanceof CompletableFuture<?>) && ReturnType.adapter(result.getClass()) == null;
-            if (isFinal && ((ProxyMethodInvocation) invocation).getUserAttribute(CALL) instanceof CachedCall call) {
-                call.evictAtCommit(result);
+        return invocation -> evictAtCommit(invocation, invocation.proceed());
+    }
+
+    /** The application expects {@code unless} and its serializer to run here, where they can load lazy associations. */
+    private static Object proceedAndPrepareFill(MethodInvocation invocation) throws Throwable {
+        Object result = invocation.proceed();
+        if (((ProxyMethodInvocation) invocation).getUserAttribute(CALL) instanceof CachedCall call) {
+            if (isFinal(result)) {
+                call.prepareFill(result);
+            } else if (result instanceof CompletableFuture<?> future
+                    && future.isDone()
+                    && !future.isCompletedExceptionally()) {
+                call.prepareFill(future.join());
             }
-            return result;
-        };
+        }
+        return evictAtCommit(invocation, result);
+    }
+
+    private static Object evictAtCommit(MethodInvocation invocation, Object result) {
+        if (isFinal(result) && ((ProxyMethodInvocation) invocation).getUserAttribute(CALL) instanceof CachedCall call) {
+            call.evictAtCommit(result);
+        }
+        return result;
+    }
+
+    private static boolean isFinal(Object result) {
+        return result == null
+                || !(result instanceof CompletableFuture<?>) && ReturnType.adapter(result.getClass()) == null;
     }
 
     private Object runBlocking(CachedCall call, MethodInvocation invocation, ReturnType type) throws Throwable {
@@ -163,7 +217,12 @@ final class GroupcacheInterceptor extends CacheInterceptor {
         }
     }
 
-    private List<Operation> annotations(MethodInvocation invocation, Class<?> targetClass) {
+    /** As in Spring, nothing is cached until all beans are created. */
+    private List<Operation> annotations(MethodInvocation invocation) {
+        if (!ready) {
+            return List.of();
+        }
+        Class<?> targetClass = AopProxyUtils.ultimateTargetClass(invocation.getThis());
         Method method = invocation.getMethod();
         Collection<CacheOperation> definitions = getCacheOperationSource().getCacheOperations(method, targetClass);
         List<Operation> annotations = new ArrayList<>(1);

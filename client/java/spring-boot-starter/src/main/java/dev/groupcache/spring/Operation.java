@@ -11,6 +11,10 @@ interface Operation {
 
     List<Cache> caches();
 
+    default boolean usesOnlyGroupcache() {
+        return caches().stream().allMatch(GroupcacheCache.class::isInstance);
+    }
+
     boolean applies(Object result);
 
     /** Whether its condition holds, or depends on the result. */

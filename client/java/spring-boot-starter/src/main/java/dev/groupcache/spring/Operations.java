@@ -40,7 +40,7 @@ final class Operations {
     boolean writesOnlyToGroupcache() {
         for (List<Operation> kind : List.of(puts, earlyEvictions, lateEvictions)) {
             for (Operation operation : kind) {
-                if (!operation.caches().stream().allMatch(GroupcacheCache.class::isInstance)) {
+                if (!operation.usesOnlyGroupcache()) {
                     return false;
                 }
             }

@@ -11,6 +11,7 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.TimeUnit;
 import org.springframework.cache.Cache.ValueWrapper;
 import org.springframework.cache.support.SimpleValueWrapper;
+import org.springframework.transaction.support.TransactionSynchronizationManager;
 
 /** A result is stored through a load attempt or offered with its view, never set, so it cannot undo an eviction. */
 final class Read {
@@ -30,6 +31,7 @@ final class Read {
     private volatile LoadAttempt<Entry> attempt;
     private volatile SourceView offerView;
     private volatile String unsavedEdit;
+    private volatile Entry.Encoded encodedBeforeCommit;
     private volatile boolean closed;
 
     Read(CacheStore store, Optional<Location> at, Scope scope, EnclosingLoads enclosing, ReturnType type) {
@@ -69,12 +71,24 @@ final class Read {
         return attempt == null ? outer : outer.with(store, at.key());
     }
 
+    /**
+     * Lets the application's serializer load lazy associations. The commit of a transaction that writes can still
+     * change the value, such as an entity's version, so then it is encoded again afterward.
+     */
+    void encodeBeforeCommit(Object value) {
+        if (at != null && at.codec().isAdopted()) {
+            encodedBeforeCommit = store.encodeValue(at, value, type.value())
+                    .filter(encoded -> TransactionSynchronizationManager.isCurrentTransactionReadOnly())
+                    .orElse(null);
+        }
+    }
+
     CompletableFuture<Void> store(Object value, Execution execution) {
         if (closed) {
             return Execution.done();
         }
         if (attempt != null) {
-            Optional<Entry.Encoded> encoded = store.encodeValue(at, value, type.value());
+            Optional<Entry.Encoded> encoded = encode(value);
             if (encoded.isEmpty()) {
                 return release(execution);
             }
@@ -95,9 +109,7 @@ final class Read {
         if (offerView == null) {
             return Execution.done();
         }
-        return store.encodeValue(at, value, type.value())
-                .map(encoded -> offer(encoded, execution))
-                .orElseGet(Execution::done);
+        return encode(value).map(encoded -> offer(encoded, execution)).orElseGet(Execution::done);
     }
 
     /** Unless a result was stored, each waiting caller now runs its own method. */
@@ -139,6 +151,10 @@ final class Read {
         if (attempt != null) {
             attempt.decline();
         }
+    }
+
+    private Optional<Entry.Encoded> encode(Object value) {
+        return Optional.ofNullable(encodedBeforeCommit).or(() -> store.encodeValue(at, value, type.value()));
     }
 
     private boolean bypasses() {

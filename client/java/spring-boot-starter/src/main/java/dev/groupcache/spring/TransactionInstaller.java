@@ -1,12 +1,15 @@
-// Listens to the application's transaction managers, and moves the cache advice outside the transaction advice.
+// Listens to the application's transaction managers, and adds cache advice on the other side of their advice.
 package dev.groupcache.spring;
 
 import org.springframework.aop.Advisor;
+import org.springframework.aop.Pointcut;
 import org.springframework.aop.PointcutAdvisor;
 import org.springframework.aop.framework.Advised;
 import org.springframework.aop.support.DefaultPointcutAdvisor;
+import org.springframework.aop.support.Pointcuts;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.core.OrderComparator;
 import org.springframework.transaction.ConfigurableTransactionManager;
 import org.springframework.transaction.PlatformTransactionManager;
 import org.springframework.transaction.interceptor.TransactionInterceptor;
@@ -24,23 +27,34 @@ final class TransactionInstaller implements BeanPostProcessor {
             manager.addListener(scopes.getObject().listener());
         }
         if (bean instanceof Advised proxy && !proxy.isFrozen()) {
-            moveCacheOutward(proxy);
+            precedeTransaction(proxy);
             followIntoTransaction(proxy);
         }
         return bean;
     }
 
     /**
-     * Outside, a call can wait for another's load, and a hit takes no connection. Only neighbors change places, because
-     * any other advice may be an access check, which a hit must not skip.
+     * Cache advice that is inside the transaction advice gets a part outside it, where a call can wait for another's
+     * load. An explicit order forbids that, and so does other advice between them: it may be an access check, which a
+     * hit must not skip.
      */
-    private static void moveCacheOutward(Advised proxy) {
+    private static void precedeTransaction(Advised proxy) {
         Advisor[] advisors = proxy.getAdvisors();
-        for (int i = 1; i < advisors.length; i++) {
-            if (advisors[i].getAdvice() instanceof GroupcacheInterceptor
-                    && advisors[i - 1].getAdvice() instanceof TransactionInterceptor) {
-                proxy.removeAdvisor(i);
-                proxy.addAdvisor(i - 1, advisors[i]);
+        PointcutAdvisor transaction = null;
+        for (int i = 0; i < advisors.length; i++) {
+            if (!(advisors[i] instanceof PointcutAdvisor advisor)) {
+                continue;
+            }
+            if (advisor.getAdvice() instanceof TransactionInterceptor) {
+                transaction = advisor;
+            } else if (transaction != null && advisor.getAdvice() instanceof GroupcacheInterceptor cache) {
+                Pointcut both = Pointcuts.intersection(advisor.getPointcut(), transaction.getPointcut());
+                if (advisors[i - 1] == transaction && OrderComparator.INSTANCE.compare(transaction, advisor) == 0) {
+                    proxy.addAdvisor(i - 1, new DefaultPointcutAdvisor(both, cache.beforeTransaction()));
+                } else {
+                    proxy.addAdvisor(i, new DefaultPointcutAdvisor(both, cache.unsharedLoadWarning()));
+                }
+                return;
             }
         }
     }

@@ -15,6 +15,11 @@ interface ValueCodec extends Codec<Entry> {
     /** Whether another thread could have got another codec for the same key. */
     boolean dependsOnThread();
 
+    /** Whether it uses the serializer that the application has configured for Redis. */
+    default boolean isAdopted() {
+        return false;
+    }
+
     @Override
     default byte[] encode(Entry entry) {
         return entry instanceof Entry.Encoded encoded ? encoded.bytes() : new byte[] {RELEASED};

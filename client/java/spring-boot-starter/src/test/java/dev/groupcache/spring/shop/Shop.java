@@ -32,10 +32,10 @@ public final class Shop implements AutoCloseable {
 
     private final ConfigurableApplicationContext context;
 
-    /** With this order, Spring puts the transaction advice outside the cache advice. */
+    /** With the annotations in this order, Spring puts the transaction advice outside the cache advice. */
     @SpringBootConfiguration(proxyBeanMethods = false)
     @EnableAutoConfiguration
-    @EnableTransactionManagement(proxyTargetClass = true, order = 0)
+    @EnableTransactionManagement(proxyTargetClass = true)
     @EnableCaching
     @Import({Methods.class, Products.class, Requests.class})
     static class Application {}
@@ -57,6 +57,7 @@ public final class Shop implements AutoCloseable {
                         "groupcache.allowed-packages=org.hibernate",
                         "groupcache.caches.brief.ttl=100ms",
                         "management.endpoint.health.show-details=always",
+                        "management.health.redis.enabled=false",
                         "server.address=127.0.0.1",
                         "server.port=0",
                         "server.shutdown=immediate",
