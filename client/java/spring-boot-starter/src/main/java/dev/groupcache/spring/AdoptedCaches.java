@@ -5,6 +5,8 @@ import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
+import java.util.function.BooleanSupplier;
+import java.util.function.Supplier;
 import org.aopalliance.intercept.MethodInterceptor;
 import org.aopalliance.intercept.MethodInvocation;
 import org.apache.commons.logging.Log;
@@ -12,6 +14,7 @@ import org.apache.commons.logging.LogFactory;
 import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.cache.Cache;
+import org.springframework.cache.support.NoOpCache;
 import org.springframework.cache.transaction.TransactionAwareCacheDecorator;
 import org.springframework.data.redis.cache.RedisCache;
 import org.springframework.data.redis.cache.RedisCacheManager;
@@ -21,17 +24,26 @@ import org.springframework.data.redis.cache.RedisCacheWriter;
 final class AdoptedCaches implements MethodInterceptor {
     private static final Log LOG = LogFactory.getLog(AdoptedCaches.class);
 
+    private final String bean;
     private final Adoption adoption;
+    private final RedisDatabases databases;
     private final ObjectProvider<GroupcacheCacheManager> manager;
     private final Map<Names, Replacement> replacements = new ConcurrentHashMap<>();
     private final Set<String> logged = ConcurrentHashMap.newKeySet();
 
     private record Names(String requested, String actual) {}
 
-    private record Replacement(Cache original, Cache cache) {}
+    private record Replacement(Cache original, Cache cache, BooleanSupplier isOutdated) {
+        Replacement(Cache original, Cache cache) {
+            this(original, cache, () -> false);
+        }
+    }
 
-    AdoptedCaches(Adoption adoption, ObjectProvider<GroupcacheCacheManager> manager) {
+    AdoptedCaches(
+            String bean, Adoption adoption, RedisDatabases databases, ObjectProvider<GroupcacheCacheManager> manager) {
+        this.bean = bean;
         this.adoption = adoption;
+        this.databases = databases;
         this.manager = manager;
     }
 
@@ -58,41 +70,79 @@ final class AdoptedCaches implements MethodInterceptor {
         }
         Names names = new Names(requested, original.getName());
         Replacement known = replacements.get(names);
-        if (known == null || known.original() != original) {
+        if (known == null || known.original() != original || known.isOutdated().getAsBoolean()) {
             // Managers commonly read a TTL from what follows the "#".
-            known = new Replacement(original, replace(requested.split("#", -1)[0], original));
+            known = replace(requested.split("#", -1)[0], original);
             replacements.put(names, known);
         }
         return known.cache();
     }
 
-    private Cache replace(String name, Cache original) {
+    private Replacement replace(String name, Cache original) {
         if (!adoption.includes(name)) {
             logOnce(name, "stays in Redis, because groupcache.adopt does not include it");
-            return original;
+            return new Replacement(original, original);
         }
         Cache plain =
                 original instanceof TransactionAwareCacheDecorator decorator ? decorator.getTargetCache() : original;
         Optional<String> obstacle = obstacle(plain);
         if (obstacle.isPresent()) {
-            if (logged.add(name + obstacle.get())) {
-                LOG.warn("Cache '" + name + "' stays in Redis, because " + obstacle.get());
-            }
-            return original;
+            warnOnce(name, "stays in Redis, because " + obstacle.get());
+            return new Replacement(original, original);
         }
-        logOnce(name, "is adopted");
-        GroupcacheCache ours = manager.getObject()
-                .adopt(name, original.getName(), new AdoptedLayout((RedisCache) plain, adoption.secret()));
-        AdoptedRedisCache adopted = new AdoptedRedisCache((RedisCache) plain, inStage(plain, ours), ours);
-        return original == plain ? adopted : new AdoptedDecorator(adopted, inStage(original, ours));
+        return adopt(name, original, (RedisCache) plain);
     }
 
-    private Cache inStage(Cache original, GroupcacheCache ours) {
-        return switch (adoption.stage()) {
-            case PREPARE -> new MigratingCache(original, ours);
-            case SERVE -> new MigratingCache(ours, original);
-            case DONE -> ours;
-        };
+    private Replacement adopt(String name, Cache original, RedisCache plain) {
+        String group = groupOf(bean, name);
+        Optional<String> database = databases.of(bean, plain);
+        Set<String> used =
+                database.map(own -> databases.use(own, group, plain.getName())).orElse(Set.of());
+        boolean isAlone = used.size() == 1;
+        if (isAlone) {
+            logOnce(name, "is adopted");
+        } else {
+            warnOfSeveralDatabases(name, used);
+        }
+        // Another process may so far have used this name only in another database, and so have cached that one's
+        // values.
+        Supplier<String> secret = () -> adoption.secret()
+                + database.filter(own -> databases.mayHaveOther(
+                                own, other -> groupOf(other, name).equals(group)))
+                        .orElse("");
+        GroupcacheCache ours =
+                manager.getObject().adopt(name, plain.getName(), group, new AdoptedLayout(plain, secret));
+        AdoptedRedisCache adopted = new AdoptedRedisCache(plain, inStage(plain, ours, isAlone), ours);
+        Cache cache = original == plain ? adopted : new AdoptedDecorator(adopted, inStage(original, ours, isAlone));
+        return new Replacement(original, cache, () -> isAlone && used.size() > 1);
+    }
+
+    private String groupOf(String managerBean, String cache) {
+        return manager.getObject().groupOf(cache, adoption.manager(managerBean).group());
+    }
+
+    /** After the first stage, Redis may have missed evictions, so a cache that the group cannot serve reads neither. */
+    private Cache inStage(Cache original, GroupcacheCache ours, boolean groupCanServe) {
+        if (adoption.stage() == Adoption.Stage.PREPARE) {
+            return new MigratingCache(original, ours);
+        }
+        if (!groupCanServe) {
+            return new MigratingCache(new NoOpCache(ours.getName()), new MigratingCache(ours, original));
+        }
+        return adoption.stage() == Adoption.Stage.SERVE ? new MigratingCache(ours, original) : ours;
+    }
+
+    private void warnOfSeveralDatabases(String name, Set<String> used) {
+        String effect = adoption.stage() == Adoption.Stage.PREPARE
+                ? "stays in Redis, and later stages will not cache it"
+                : "is not cached";
+        String settings = "groupcache.adopt.managers." + bean;
+        String cause = used.isEmpty()
+                ? "its manager may choose a Redis database for each call. If it does, list the cache in"
+                        + " groupcache.adopt.except. Otherwise set " + settings + ".single-database=true"
+                : "it is in several Redis databases, " + used + ". Give each its own group, as with " + settings
+                        + ".group";
+        warnOnce(name, effect + ", because " + cause);
     }
 
     /** A subclass or a writer can add a tenant that the configuration does not show. */
@@ -109,6 +159,12 @@ final class AdoptedCaches implements MethodInterceptor {
             return Optional.of("it has a time to idle");
         }
         return redis.getCacheConfiguration().usePrefix() ? Optional.empty() : Optional.of("its keys have no prefix");
+    }
+
+    private void warnOnce(String name, String status) {
+        if (logged.add(name + status)) {
+            LOG.warn("Cache '" + name + "' " + status);
+        }
     }
 
     private void logOnce(String name, String status) {

@@ -8,6 +8,7 @@ import java.security.GeneralSecurityException;
 import java.security.MessageDigest;
 import java.time.Duration;
 import java.util.Arrays;
+import java.util.function.Supplier;
 import javax.crypto.Mac;
 import javax.crypto.spec.SecretKeySpec;
 import org.springframework.core.ResolvableType;
@@ -24,11 +25,11 @@ final class AdoptedLayout extends RedisCache implements CacheLayout {
     private static final String ALGORITHM = "HmacSHA256";
     private static final int SIGNATURE_BYTES = 32;
 
-    private final SecretKeySpec secret;
+    private final Supplier<String> secrets;
 
-    AdoptedLayout(RedisCache cache, String secret) {
+    AdoptedLayout(RedisCache cache, Supplier<String> secrets) {
         super(cache.getName(), cache.getNativeCache(), cache.getCacheConfiguration());
-        this.secret = new SecretKeySpec(secret.getBytes(UTF_8), ALGORITHM);
+        this.secrets = secrets;
     }
 
     /** A hash follows if the text is not the whole key, as when the key serializer adds a tenant. */
@@ -74,6 +75,7 @@ final class AdoptedLayout extends RedisCache implements CacheLayout {
     private final class SignedCodec implements ValueCodec {
         private final Object key;
         private final byte[] serializedKey;
+        private final SecretKeySpec secret = new SecretKeySpec(secrets.get().getBytes(UTF_8), ALGORITHM);
 
         SignedCodec(Object key, byte[] serializedKey) {
             this.key = key;

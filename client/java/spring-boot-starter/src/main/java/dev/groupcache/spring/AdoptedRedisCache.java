@@ -40,7 +40,7 @@ final class AdoptedRedisCache extends RedisCache implements AdoptedCache {
         return delegate.get(key, loader);
     }
 
-    /** Both delegates complete it with a wrapper or null. */
+    /** Each delegate completes it with a wrapper or null. */
     @Override
     public CompletableFuture<ValueWrapper> retrieve(Object key) {
         return delegate.retrieve(key).thenApply(ValueWrapper.class::cast);

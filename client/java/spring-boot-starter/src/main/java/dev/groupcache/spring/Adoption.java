@@ -2,6 +2,8 @@
 package dev.groupcache.spring;
 
 import java.util.List;
+import java.util.Map;
+import java.util.Objects;
 import java.util.Optional;
 import org.springframework.boot.context.properties.bind.Binder;
 import org.springframework.boot.context.properties.bind.DefaultValue;
@@ -9,7 +11,11 @@ import org.springframework.core.env.Environment;
 import org.springframework.util.PatternMatchUtils;
 
 record Adoption(
-        @DefaultValue List<String> caches, @DefaultValue List<String> except, Stage stage, String secret) {
+        @DefaultValue List<String> caches,
+        @DefaultValue List<String> except,
+        Stage stage,
+        String secret,
+        @DefaultValue Map<String, Manager> managers) {
     private static final int MIN_SECRET_LENGTH = 32;
 
     /** Processes in neighboring stages see each other's evictions. */
@@ -18,6 +24,9 @@ record Adoption(
         SERVE,
         DONE
     }
+
+    /** The settings of one manager bean. Its group may be null. */
+    record Manager(String group, boolean singleDatabase) {}
 
     Adoption {
         // An unresolved placeholder would be a secret that everybody knows.
@@ -35,6 +44,17 @@ record Adoption(
 
     boolean includes(String cache) {
         return matches(caches, cache) && !matches(except, cache);
+    }
+
+    Manager manager(String bean) {
+        return managers.getOrDefault(bean, new Manager(null, false));
+    }
+
+    List<String> groups() {
+        return managers.values().stream()
+                .map(Manager::group)
+                .filter(Objects::nonNull)
+                .toList();
     }
 
     /** Leaves out the secret. */

@@ -6,9 +6,10 @@ import java.util.Optional;
 import java.util.concurrent.CopyOnWriteArrayList;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
-import org.springframework.beans.factory.ListableBeanFactory;
+import org.springframework.aop.scope.ScopedProxyUtils;
 import org.springframework.beans.factory.SmartInitializingSingleton;
 import org.springframework.beans.factory.config.BeanPostProcessor;
+import org.springframework.beans.factory.config.ConfigurableListableBeanFactory;
 import org.springframework.cache.CacheManager;
 import org.springframework.core.PriorityOrdered;
 import org.springframework.util.ClassUtils;
@@ -20,12 +21,16 @@ final class AdoptionInstaller implements BeanPostProcessor, PriorityOrdered, Sma
             "org.springframework.data.redis.cache.RedisCacheManager", AdoptionInstaller.class.getClassLoader());
 
     private final Optional<Adoption> adoption;
-    private final ListableBeanFactory beans;
+    private final ConfigurableListableBeanFactory beans;
     private final List<String> adopted = new CopyOnWriteArrayList<>();
 
-    AdoptionInstaller(Optional<Adoption> adoption, ListableBeanFactory beans) {
+    /** Null if nothing is adopted. */
+    private final RedisDatabases databases;
+
+    AdoptionInstaller(Optional<Adoption> adoption, ConfigurableListableBeanFactory beans) {
         this.adoption = adoption;
         this.beans = beans;
+        databases = adoption.isPresent() && REDIS ? new RedisDatabases(adoption.get(), beans) : null;
     }
 
     @Override
@@ -35,11 +40,15 @@ final class AdoptionInstaller implements BeanPostProcessor, PriorityOrdered, Sma
 
     @Override
     public Object postProcessAfterInitialization(Object bean, String name) {
-        if (adoption.isEmpty() || !REDIS || !AdoptedCaches.isRedisManager(bean)) {
+        if (databases == null || !AdoptedCaches.isRedisManager(bean)) {
             return bean;
         }
         adopted.add(name);
-        return new AdoptedCaches(adoption.get(), beans.getBeanProvider(GroupcacheCacheManager.class)).proxy(bean);
+        String declared = ScopedProxyUtils.isScopedTarget(name) ? ScopedProxyUtils.getOriginalBeanName(name) : name;
+        databases.add(declared, bean, !beans.containsBean(name) || beans.isSingleton(name));
+        return new AdoptedCaches(
+                        declared, adoption.get(), databases, beans.getBeanProvider(GroupcacheCacheManager.class))
+                .proxy(bean);
     }
 
     boolean hasAdopted(CacheManager manager) {
@@ -56,6 +65,13 @@ final class AdoptionInstaller implements BeanPostProcessor, PriorityOrdered, Sma
         if (adopted.isEmpty()) {
             throw new IllegalStateException("groupcache.adopt is set, but no bean is a RedisCacheManager");
         }
+        for (String bean : adoption.get().managers().keySet()) {
+            if (!adopted.contains(bean)) {
+                throw new IllegalStateException("groupcache.adopt.managers names '" + bean
+                        + "', but the RedisCacheManager beans are " + adopted);
+            }
+        }
+        databases.allManagersAdded();
         LOG.info("groupcache adopts " + adoption.get() + ", from the beans " + adopted);
     }
 }

@@ -36,9 +36,9 @@ public final class GroupcacheActuatorAutoConfiguration {
     @ConditionalOnExpression(HEALTH_ENABLED)
     static class Boot3Health {
         @Bean
-        HealthIndicator groupcacheHealthIndicator(GroupcacheClient client, GroupcacheProperties properties) {
+        HealthIndicator groupcacheHealthIndicator(GroupcacheClient client, GroupcacheCacheManager manager) {
             return () -> {
-                HealthCheck.Result result = HealthCheck.run(client, properties.groups());
+                HealthCheck.Result result = HealthCheck.run(client, manager.groups());
                 return Health.status(result.status())
                         .withDetails(result.errors())
                         .build();
@@ -52,9 +52,9 @@ public final class GroupcacheActuatorAutoConfiguration {
     static class Boot4Health {
         @Bean
         org.springframework.boot.health.contributor.HealthIndicator groupcacheHealthIndicator(
-                GroupcacheClient client, GroupcacheProperties properties) {
+                GroupcacheClient client, GroupcacheCacheManager manager) {
             return () -> {
-                HealthCheck.Result result = HealthCheck.run(client, properties.groups());
+                HealthCheck.Result result = HealthCheck.run(client, manager.groups());
                 return org.springframework.boot.health.contributor.Health.status(result.status())
                         .withDetails(result.errors())
                         .build();

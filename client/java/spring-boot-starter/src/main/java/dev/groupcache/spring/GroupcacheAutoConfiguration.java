@@ -116,8 +116,8 @@ public final class GroupcacheAutoConfiguration {
 
     /** It runs after all beans were created, so the client has been connecting meanwhile, and before the first call. */
     @Bean
-    SmartInitializingSingleton groupcacheStartCheck(GroupcacheClient client, GroupcacheProperties properties) {
-        return () -> HealthCheck.runAtStart(client, properties.groups());
+    SmartInitializingSingleton groupcacheStartCheck(GroupcacheClient client, GroupcacheCacheManager manager) {
+        return () -> HealthCheck.runAtStart(client, manager.groups());
     }
 
     /** Not Boot's executor, whose few threads may all be waiting for the futures that these threads complete. */
@@ -161,7 +161,10 @@ public final class GroupcacheAutoConfiguration {
             ConfigurableListableBeanFactory beans) {
         EntryCodec codec = new EntryCodec(format(properties, beans, environment));
         ReplacedManager replaced = replacer.inspect(beans, environment, properties.ttl() != null);
-        GroupcacheCacheManager manager = new GroupcacheCacheManager(client, properties, codec, replaced, scopes, async);
+        List<String> adoptedGroups =
+                Adoption.of(environment).map(Adoption::groups).orElse(List.of());
+        GroupcacheCacheManager manager =
+                new GroupcacheCacheManager(client, properties, adoptedGroups, codec, replaced, scopes, async);
         Binder.get(environment)
                 .bind("spring.cache.cache-names", Bindable.listOf(String.class))
                 .ifBound(names -> names.forEach(manager::getCache));

@@ -7,6 +7,8 @@ import java.util.ArrayList;
 import java.util.Collection;
 import java.util.List;
 import java.util.Map;
+import java.util.Set;
+import java.util.TreeSet;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
@@ -16,6 +18,7 @@ import org.springframework.cache.CacheManager;
 public final class GroupcacheCacheManager implements CacheManager {
     private final GroupcacheClient client;
     private final GroupcacheProperties properties;
+    private final Set<String> groups;
     private final EntryCodec codec;
     private final ReplacedManager replaced;
     private final Scopes scopes;
@@ -26,6 +29,7 @@ public final class GroupcacheCacheManager implements CacheManager {
     GroupcacheCacheManager(
             GroupcacheClient client,
             GroupcacheProperties properties,
+            List<String> adoptedGroups,
             EntryCodec codec,
             ReplacedManager replaced,
             Scopes scopes,
@@ -36,8 +40,10 @@ public final class GroupcacheCacheManager implements CacheManager {
         this.replaced = replaced;
         this.scopes = scopes;
         this.async = async;
+        groups = new TreeSet<>(properties.groups());
+        groups.addAll(adoptedGroups);
         // A wrong name of a group fails the start, not a request.
-        properties.groups().forEach(group -> open(group, codec));
+        groups.forEach(group -> open(group, codec));
     }
 
     @Override
@@ -52,10 +58,19 @@ public final class GroupcacheCacheManager implements CacheManager {
         return List.copyOf(caches.keySet());
     }
 
+    Set<String> groups() {
+        return groups;
+    }
+
+    /** The group of its adopted manager may be null. */
+    String groupOf(String cache, String groupOfManager) {
+        return properties.groupOf(cache, groupOfManager == null ? properties.group() : groupOfManager);
+    }
+
     /** It has the settings and the meters of the requested name. Its name on Redis may also have a tenant. */
-    GroupcacheCache adopt(String requested, String nameOnRedis, CacheLayout layout) {
+    GroupcacheCache adopt(String requested, String nameOnRedis, String group, CacheLayout layout) {
         CacheCounts counts = getCache(requested).store().counts();
-        return new GroupcacheCache(nameOnRedis, store(requested, layout, counts), scopes, async);
+        return new GroupcacheCache(nameOnRedis, store(requested, group, layout, counts), scopes, async);
     }
 
     /** Calls the observer for each cache, now and when one is created. */
@@ -72,14 +87,15 @@ public final class GroupcacheCacheManager implements CacheManager {
         CacheCounts counts = new CacheCounts(name);
         Supplier<byte[]> keyPrefix = replaced.keyPrefixOf(name, properties.ttlOf(name) != null, counts);
         CacheLayout layout = new StandardLayout(new CacheKeys(name), codec, keyPrefix);
-        GroupcacheCache cache = new GroupcacheCache(name, store(name, layout, counts), scopes, async);
+        GroupcacheCache cache =
+                new GroupcacheCache(name, store(name, properties.groupOf(name), layout, counts), scopes, async);
         caches.put(name, cache);
         observers.forEach(observer -> observer.accept(cache));
         return cache;
     }
 
-    private CacheStore store(String name, CacheLayout layout, CacheCounts counts) {
-        Group<Entry> usual = open(properties.groupOf(name), codec);
+    private CacheStore store(String name, String group, CacheLayout layout, CacheCounts counts) {
+        Group<Entry> usual = open(group, codec);
         return new CacheStore(
                 layout,
                 usual,

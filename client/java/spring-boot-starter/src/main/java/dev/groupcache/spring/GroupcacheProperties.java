@@ -64,8 +64,12 @@ public record GroupcacheProperties(
     }
 
     String groupOf(String cache) {
+        return groupOf(cache, group);
+    }
+
+    String groupOf(String cache, String otherwise) {
         CacheSettings settings = caches.get(cache);
-        return settings == null || settings.group() == null ? group : settings.group();
+        return settings == null || settings.group() == null ? otherwise : settings.group();
     }
 
     Duration ttlOf(String cache) {

@@ -33,9 +33,11 @@ record MigratingCache(Cache primary, Cache secondary) implements Cache {
         return primary.get(key, loader);
     }
 
+    /** The callers of a RedisCache expect a future even for a miss. */
     @Override
     public CompletableFuture<?> retrieve(Object key) {
-        return primary.retrieve(key);
+        CompletableFuture<?> found = primary.retrieve(key);
+        return found == null ? CompletableFuture.completedFuture(null) : found;
     }
 
     @Override

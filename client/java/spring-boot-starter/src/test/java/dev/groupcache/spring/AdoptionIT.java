@@ -314,13 +314,15 @@ class AdoptionIT {
     }
 
     private void addManager(AnnotationConfigApplicationContext context) {
-        context.registerBean(TenantManager.class, () -> new TenantManager(redis));
+        context.registerBean("cacheManager", TenantManager.class, () -> new TenantManager(redis));
     }
 
     private static Map<String, Object> settings(String stage) {
         return new HashMap<>(Map.of(
                 "groupcache.near-cache-size",
                 "0",
+                "groupcache.adopt.managers.cacheManager.single-database",
+                "true",
                 "groupcache.adopt.caches",
                 "*",
                 "groupcache.adopt.stage",
