@@ -1,17 +1,15 @@
 // Replaces the caches that one RedisCacheManager returns.
 package dev.groupcache.spring;
 
+import java.lang.reflect.Method;
 import java.util.Map;
 import java.util.Optional;
 import java.util.Set;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.BooleanSupplier;
 import java.util.function.Supplier;
-import org.aopalliance.intercept.MethodInterceptor;
-import org.aopalliance.intercept.MethodInvocation;
 import org.apache.commons.logging.Log;
 import org.apache.commons.logging.LogFactory;
-import org.springframework.aop.framework.ProxyFactory;
 import org.springframework.beans.factory.ObjectProvider;
 import org.springframework.cache.Cache;
 import org.springframework.cache.support.NoOpCache;
@@ -21,7 +19,7 @@ import org.springframework.data.redis.cache.RedisCacheManager;
 import org.springframework.data.redis.cache.RedisCacheWriter;
 
 /** The manager is asked for each call, because a subclass may choose the cache by the tenant. */
-final class AdoptedCaches implements MethodInterceptor {
+final class AdoptedCaches implements ManagerProxy.Handler {
     private static final Log LOG = LogFactory.getLog(AdoptedCaches.class);
 
     private final String bean;
@@ -29,6 +27,7 @@ final class AdoptedCaches implements MethodInterceptor {
     private final RedisDatabases databases;
     private final ObjectProvider<GroupcacheCacheManager> manager;
     private final Map<Names, Replacement> replacements = new ConcurrentHashMap<>();
+    private final Map<String, String> requestedByActual = new ConcurrentHashMap<>();
     private final Set<String> logged = ConcurrentHashMap.newKeySet();
 
     private record Names(String requested, String actual) {}
@@ -51,31 +50,40 @@ final class AdoptedCaches implements MethodInterceptor {
         return bean instanceof RedisCacheManager;
     }
 
-    /** It is a subclass, so that the bean can still be injected by its own type. */
-    Object proxy(Object redisManager) {
-        ProxyFactory factory = new ProxyFactory(redisManager);
-        factory.setProxyTargetClass(true);
-        factory.addAdvice(this);
-        return factory.getProxy();
+    @Override
+    public Object handle(Method method, Object[] arguments, EnclosingLoads.Body<Object, Throwable> call)
+            throws Throwable {
+        if (method.getName().equals("resetCaches") && arguments.length == 0) {
+            // It does not call getCache, and may flush the database, with caches that this process has never used.
+            try {
+                return call.run();
+            } finally {
+                manager.getObject().clearAdopted(adoption.manager(bean).group());
+            }
+        }
+        Object result = call.run();
+        if (ManagerProxy.isGetCache(method) && result instanceof Cache cache && !(cache instanceof AdoptedCache)) {
+            return replacementOf((String) arguments[0], cache);
+        }
+        return result;
     }
 
-    @Override
-    public Object invoke(MethodInvocation invocation) throws Throwable {
-        Object result = invocation.proceed();
-        if (!invocation.getMethod().getName().equals("getCache")
-                || !(result instanceof Cache original)
-                || invocation.getArguments().length != 1
-                || !(invocation.getArguments()[0] instanceof String requested)) {
-            return result;
-        }
+    private Cache replacementOf(String requested, Cache original) {
         Names names = new Names(requested, original.getName());
         Replacement known = replacements.get(names);
         if (known == null || known.original() != original || known.isOutdated().getAsBoolean()) {
-            // Managers commonly read a TTL from what follows the "#".
-            known = replace(requested.split("#", -1)[0], original);
+            known = replace(nameInSettings(names), original);
             replacements.put(names, known);
         }
         return known.cache();
+    }
+
+    /** A name from getCacheNames may have a tenant. It stands for the name under which its cache was requested. */
+    private String nameInSettings(Names names) {
+        // Managers commonly read a TTL from what follows the "#".
+        String requested = names.requested().split("#", -1)[0];
+        String first = requestedByActual.computeIfAbsent(names.actual(), actual -> requested);
+        return requested.equals(names.actual()) ? first : requested;
     }
 
     private Replacement replace(String name, Cache original) {

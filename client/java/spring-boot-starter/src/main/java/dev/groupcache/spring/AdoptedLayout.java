@@ -17,7 +17,7 @@ import org.springframework.data.redis.cache.RedisCache;
 /** It extends RedisCache only to reach its protected conversions, and never calls Redis. */
 final class AdoptedLayout extends RedisCache implements CacheLayout {
     /** No key of the starter's own caches starts with it. */
-    private static final String MARK = "~";
+    static final String MARK = "~";
 
     /** With a hash, it fits into a group's 1,024 bytes, even with three bytes for each character. */
     private static final int MAX_CHARACTERS = 300;

@@ -46,9 +46,10 @@ final class AdoptionInstaller implements BeanPostProcessor, PriorityOrdered, Sma
         adopted.add(name);
         String declared = ScopedProxyUtils.isScopedTarget(name) ? ScopedProxyUtils.getOriginalBeanName(name) : name;
         databases.add(declared, bean, !beans.containsBean(name) || beans.isSingleton(name));
-        return new AdoptedCaches(
-                        declared, adoption.get(), databases, beans.getBeanProvider(GroupcacheCacheManager.class))
-                .proxy(bean);
+        return ManagerProxy.of(
+                bean,
+                new AdoptedCaches(
+                        declared, adoption.get(), databases, beans.getBeanProvider(GroupcacheCacheManager.class)));
     }
 
     boolean hasAdopted(CacheManager manager) {

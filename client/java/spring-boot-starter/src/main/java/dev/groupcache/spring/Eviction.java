@@ -25,8 +25,12 @@ final class Eviction {
     }
 
     static Eviction ofAll(CacheStore store, Consumer<RuntimeException> onError) {
+        return ofPrefix(store, store.prefix(), onError);
+    }
+
+    static Eviction ofPrefix(CacheStore store, String prefix, Consumer<RuntimeException> onError) {
         Eviction eviction = new Eviction(store);
-        eviction.prefixes.put(store.prefix(), onError);
+        eviction.prefixes.put(prefix, onError);
         return eviction;
     }
 

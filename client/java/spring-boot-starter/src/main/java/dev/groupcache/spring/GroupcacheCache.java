@@ -16,7 +16,7 @@ import org.springframework.core.ResolvableType;
  * <p>In a transaction, evictions are sent when it ends, and a put evicts.
  */
 public final class GroupcacheCache implements Cache {
-    private static final Consumer<RuntimeException> THROW = error -> {
+    static final Consumer<RuntimeException> THROW = error -> {
         throw error;
     };
 

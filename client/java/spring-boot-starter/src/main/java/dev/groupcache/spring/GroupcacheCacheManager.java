@@ -9,6 +9,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.Set;
 import java.util.TreeSet;
+import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
@@ -71,6 +72,20 @@ public final class GroupcacheCacheManager implements CacheManager {
     GroupcacheCache adopt(String requested, String nameOnRedis, String group, CacheLayout layout) {
         CacheCounts counts = getCache(requested).store().counts();
         return new GroupcacheCache(nameOnRedis, store(requested, group, layout, counts), scopes, async);
+    }
+
+    /** Clears all adopted caches in the groups that a manager can use. Its own group may be null. */
+    void clearAdopted(String groupOfManager) {
+        Set<String> used = new TreeSet<>(Set.of(groupOfManager == null ? properties.group() : groupOfManager));
+        properties.caches().keySet().forEach(cache -> used.add(groupOf(cache, groupOfManager)));
+        CompletableFuture<Void> steps = Execution.done();
+        for (String group : used) {
+            CacheStore store = store(
+                    "*", group, new StandardLayout(new CacheKeys("*"), codec, () -> new byte[0]), new CacheCounts("*"));
+            Eviction all = Eviction.ofPrefix(store, AdoptedLayout.MARK, GroupcacheCache.THROW);
+            steps = Execution.andThen(steps, () -> scopes.current().evictNowAndAtEnd(all, Execution.BLOCKING));
+        }
+        Execution.result(steps);
     }
 
     /** Calls the observer for each cache, now and when one is created. */

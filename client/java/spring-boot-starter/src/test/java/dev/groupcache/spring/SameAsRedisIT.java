@@ -1,0 +1,137 @@
+// The methods of a RedisCacheManager and its caches return and throw in each stage what they do on plain Redis.
+package dev.groupcache.spring;
+
+import static dev.groupcache.spring.Tenants.as;
+import static org.assertj.core.api.Assertions.assertThat;
+
+import dev.groupcache.spring.shop.Methods;
+import java.lang.reflect.Method;
+import java.util.List;
+import java.util.function.Consumer;
+import java.util.function.Supplier;
+import org.junit.jupiter.api.AutoClose;
+import org.junit.jupiter.api.Test;
+import org.junit.jupiter.api.extension.ExtendWith;
+import org.springframework.cache.Cache;
+import org.springframework.cache.annotation.EnableCaching;
+import org.springframework.context.annotation.AnnotationConfigApplicationContext;
+import org.springframework.context.annotation.Import;
+import org.springframework.data.redis.cache.RedisCacheConfiguration;
+import org.springframework.data.redis.cache.RedisCacheManager;
+import org.springframework.util.ClassUtils;
+import org.springframework.util.ReflectionUtils;
+
+@ExtendWith(Deployment.Shared.class)
+class SameAsRedisIT {
+    @AutoClose
+    private static final RedisServer REDIS = new RedisServer();
+
+    @AutoClose
+    private final Stages stages;
+
+    @EnableCaching
+    @Import(Methods.class)
+    static class Application {}
+
+    /** It adds the tenant to each name, and has methods that use its own caches. */
+    static class TenantManager extends RedisCacheManager {
+        private int clears;
+
+        TenantManager() {
+            super(RedisServer.immediateWriter(REDIS.connections()), RedisCacheConfiguration.defaultCacheConfig());
+        }
+
+        @Override
+        public Cache getCache(String name) {
+            String tenant = Tenants.CURRENT.get();
+            return tenant == null || name.contains(":") ? super.getCache(name) : getCache(name + ":" + tenant);
+        }
+
+        public Object read(String cache, Object key) {
+            return getCache(cache).get(key, Object.class);
+        }
+
+        void evict(String cache, Object key) {
+            getCache(cache).evict(key);
+        }
+
+        public final int clearAll() {
+            getCacheNames().forEach(name -> getCache(name).clear());
+            return ++clears;
+        }
+
+        /** Overrides the method of Spring 7, and like that does not call this class's getCache. */
+        public void resetCaches() {
+            getCacheNames().forEach(name -> lookupCache(name).clear());
+        }
+    }
+
+    SameAsRedisIT(Deployment deployment) {
+        stages = new Stages(deployment, REDIS);
+    }
+
+    @Test
+    void aSubclassReachesTheSameEntriesThroughItsOwnGetCache() {
+        stages.set("groupcache.caches.a.group", "refreshed");
+        List<String> observed = stages.compare(
+                application(TenantManager::new),
+                run -> as("x", () -> {
+                    TenantManager manager = run.bean(TenantManager.class);
+                    for (String name : List.of("a", "kept")) {
+                        Cache cache = manager.getCache(name);
+                        cache.put(1, "old");
+                        run.observe("read", () -> manager.read(name, 1));
+                        manager.evict(name, 1);
+                        run.observe("after evict", () -> cache.get(1));
+                        cache.put(1, "old");
+                        run.observe("clearAll", manager::clearAll);
+                        run.observe("after clearAll", () -> cache.get(1));
+                    }
+                    return null;
+                }));
+        assertThat(observed)
+                .contains("read: old", "clearAll: 2")
+                .filteredOn(step -> step.startsWith("after"))
+                .allMatch(step -> step.endsWith("null"));
+    }
+
+    @Test
+    void aSubclassEvictsFromACacheThatItsProcessHasNotUsed() {
+        Methods methods = stages.start("done", application(TenantManager::new)).getBean(Methods.class);
+        methods.put(1, "old");
+        stages.start("done", application(TenantManager::new))
+                .getBean(TenantManager.class)
+                .evict("a", 1);
+        assertThat(methods.get(1, () -> "new")).isEqualTo("new");
+    }
+
+    @Test
+    void resetCachesClearsAllCaches() {
+        stages.set("groupcache.caches.a.group", "refreshed");
+        // Before Spring 7, only a subclass can have the method.
+        boolean isInherited = ClassUtils.hasMethod(RedisCacheManager.class, "resetCaches");
+        List<String> observed =
+                stages.compare(application(isInherited ? () -> builder().build() : TenantManager::new), run -> {
+                    RedisCacheManager manager = run.bean(RedisCacheManager.class);
+                    List<Cache> caches =
+                            List.of(manager.getCache("a"), manager.getCache("ab"), manager.getCache("kept"));
+                    caches.forEach(cache -> cache.put(1, "old"));
+                    Method reset = ClassUtils.getMethod(manager.getClass(), "resetCaches");
+                    ReflectionUtils.makeAccessible(reset);
+                    ReflectionUtils.invokeMethod(reset, manager);
+                    caches.forEach(cache -> run.observe(cache.getName(), () -> cache.get(1)));
+                });
+        assertThat(observed).containsExactly("a: null", "ab: null", "kept: null");
+    }
+
+    private static RedisCacheManager.RedisCacheManagerBuilder builder() {
+        return RedisCacheManager.builder(RedisServer.immediateWriter(REDIS.connections()));
+    }
+
+    private static Consumer<AnnotationConfigApplicationContext> application(Supplier<RedisCacheManager> manager) {
+        return context -> {
+            context.register(Application.class);
+            context.registerBean(RedisCacheManager.class, manager);
+        };
+    }
+}
