@@ -6,6 +6,7 @@ import jakarta.servlet.DispatcherType;
 import java.util.ArrayList;
 import java.util.EnumSet;
 import java.util.List;
+import java.util.Optional;
 import java.util.concurrent.SynchronousQueue;
 import java.util.concurrent.ThreadFactory;
 import java.util.concurrent.ThreadPoolExecutor;
@@ -161,13 +162,15 @@ public final class GroupcacheAutoConfiguration {
             ConfigurableListableBeanFactory beans) {
         EntryCodec codec = new EntryCodec(format(properties, beans, environment));
         ReplacedManager replaced = replacer.inspect(beans, environment, properties.ttl() != null);
-        List<String> adoptedGroups =
-                Adoption.of(environment).map(Adoption::groups).orElse(List.of());
+        Optional<Adoption> adoption = Adoption.of(environment);
+        List<String> adoptedGroups = adoption.map(Adoption::groups).orElse(List.of());
         GroupcacheCacheManager manager =
                 new GroupcacheCacheManager(client, properties, adoptedGroups, codec, replaced, scopes, async);
-        Binder.get(environment)
-                .bind("spring.cache.cache-names", Bindable.listOf(String.class))
-                .ifBound(names -> names.forEach(manager::getCache));
+        if (adoption.isEmpty()) {
+            Binder.get(environment)
+                    .bind("spring.cache.cache-names", Bindable.listOf(String.class))
+                    .ifBound(names -> names.forEach(manager::getCache));
+        }
         return manager;
     }
 

@@ -25,6 +25,7 @@ public final class GroupcacheCacheManager implements CacheManager {
     private final Scopes scopes;
     private final Execution async;
     private final Map<String, GroupcacheCache> caches = new ConcurrentHashMap<>();
+    private final Set<String> names = ConcurrentHashMap.newKeySet();
     private final List<Consumer<GroupcacheCache>> observers = new ArrayList<>();
 
     GroupcacheCacheManager(
@@ -50,13 +51,19 @@ public final class GroupcacheCacheManager implements CacheManager {
     @Override
     public GroupcacheCache getCache(String name) {
         GroupcacheCache cache = caches.get(name);
+        if (!names.contains(name)) {
+            names.add(name);
+        }
         return cache == null ? create(name) : cache;
     }
 
-    /** The caches that this process has used, and those in {@code spring.cache.cache-names}. */
+    /**
+     * The caches that this process has used, and those in {@code spring.cache.cache-names}. Adopted caches are listed
+     * only by their own manager.
+     */
     @Override
     public Collection<String> getCacheNames() {
-        return List.copyOf(caches.keySet());
+        return List.copyOf(names);
     }
 
     Set<String> groups() {
@@ -70,7 +77,7 @@ public final class GroupcacheCacheManager implements CacheManager {
 
     /** It has the settings and the meters of the requested name. Its name on Redis may also have a tenant. */
     GroupcacheCache adopt(String requested, String nameOnRedis, String group, CacheLayout layout) {
-        CacheCounts counts = getCache(requested).store().counts();
+        CacheCounts counts = create(requested).store().counts();
         return new GroupcacheCache(nameOnRedis, store(requested, group, layout, counts), scopes, async);
     }
 

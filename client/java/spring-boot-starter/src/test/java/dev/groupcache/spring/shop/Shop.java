@@ -5,7 +5,9 @@ import io.micrometer.core.instrument.MeterRegistry;
 import java.io.IOException;
 import java.io.InputStream;
 import java.io.UncheckedIOException;
+import java.net.HttpURLConnection;
 import java.net.URI;
+import java.net.URL;
 import java.nio.charset.StandardCharsets;
 import java.util.Map;
 import java.util.UUID;
@@ -119,13 +121,22 @@ public final class Shop implements AutoCloseable {
 
     /** Fails unless the status is a success. */
     public String fetch(String path) {
-        String port = context.getEnvironment().getProperty("local.server.port");
-        try (InputStream body =
-                URI.create("http://127.0.0.1:" + port + path).toURL().openStream()) {
+        try (InputStream body = url(path).openStream()) {
             return new String(body.readAllBytes(), StandardCharsets.UTF_8);
         } catch (IOException e) {
             throw new UncheckedIOException(e);
         }
+    }
+
+    public int status(String method, String path) throws IOException {
+        HttpURLConnection request = (HttpURLConnection) url(path).openConnection();
+        request.setRequestMethod(method);
+        return request.getResponseCode();
+    }
+
+    private URL url(String path) throws IOException {
+        String port = context.getEnvironment().getProperty("local.server.port");
+        return URI.create("http://127.0.0.1:" + port + path).toURL();
     }
 
     @Override
