@@ -219,7 +219,7 @@ final class Read {
             return Optional.empty();
         }
         Object value = type.convert(decoded.value());
-        if (type.accepts(value)) {
+        if (at.codec().isAdopted() ? type.acceptsAfterErasure(value) : type.accepts(value)) {
             return Optional.of(new SimpleValueWrapper(value));
         }
         store.counts().warnOnce("an entry is removed, because it is not a " + type.value());

@@ -2,6 +2,7 @@
 package dev.groupcache.spring;
 
 import java.lang.reflect.Method;
+import java.lang.reflect.TypeVariable;
 import java.util.ArrayList;
 import java.util.Collection;
 import java.util.List;
@@ -92,6 +93,18 @@ record ReturnType(Kind kind, ResolvableType value, ReactiveAdapter adapter) {
 
     boolean accepts(Object cached) {
         return fits(cached, value);
+    }
+
+    /**
+     * Whether the method's proxy can return it. An application's serializer may return maps for the elements of a
+     * list, or an Integer for a long, which works on Redis.
+     */
+    boolean acceptsAfterErasure(Object cached) {
+        return kind != Kind.PLAIN
+                || cached == null
+                || value.getType() instanceof TypeVariable<?>
+                || value.toClass().isPrimitive()
+                || value.toClass().isInstance(cached);
     }
 
     /** Another build's method may have returned another type. One element stands for all of a collection. */

@@ -5,19 +5,25 @@ import static dev.groupcache.spring.Tenants.as;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import dev.groupcache.spring.shop.Methods;
+import dev.groupcache.spring.shop.Values;
 import java.lang.reflect.Method;
 import java.util.List;
+import java.util.Map;
+import java.util.Optional;
 import java.util.function.Consumer;
 import java.util.function.Supplier;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.springframework.cache.Cache;
+import org.springframework.cache.annotation.Cacheable;
 import org.springframework.cache.annotation.EnableCaching;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.context.annotation.Import;
 import org.springframework.data.redis.cache.RedisCacheConfiguration;
 import org.springframework.data.redis.cache.RedisCacheManager;
+import org.springframework.data.redis.serializer.RedisSerializationContext.SerializationPair;
+import org.springframework.data.redis.serializer.RedisSerializer;
 import org.springframework.util.ClassUtils;
 import org.springframework.util.ReflectionUtils;
 
@@ -63,6 +69,43 @@ class SameAsRedisIT {
         /** Overrides the method of Spring 7, and like that does not call this class's getCache. */
         public void resetCaches() {
             getCacheNames().forEach(name -> lookupCache(name).clear());
+        }
+    }
+
+    static class Typed {
+        @Cacheable(cacheNames = "list", key = "1")
+        public List<Values.Plain> list(String name) {
+            return List.of(new Values.Plain(name));
+        }
+
+        @Cacheable(cacheNames = "optional", key = "1")
+        public Optional<Values.Plain> optional(String name) {
+            return Optional.of(new Values.Plain(name));
+        }
+
+        @Cacheable(cacheNames = "number", key = "1")
+        public long number(long value) {
+            return value;
+        }
+    }
+
+    /** Like JSON without type information, it returns maps for objects, and the smallest type for a number. */
+    static class UntypedJson implements RedisSerializer<Object> {
+        @Override
+        public byte[] serialize(Object value) {
+            return RedisSerializer.java().serialize(untyped(value));
+        }
+
+        @Override
+        public Object deserialize(byte[] bytes) {
+            return RedisSerializer.java().deserialize(bytes);
+        }
+
+        private static Object untyped(Object value) {
+            if (value instanceof List<?> list) {
+                return list.stream().map(UntypedJson::untyped).toList();
+            }
+            return value instanceof Long number ? (Object) number.intValue() : Map.of("text", value.toString());
         }
     }
 
@@ -122,6 +165,24 @@ class SameAsRedisIT {
                     caches.forEach(cache -> run.observe(cache.getName(), () -> cache.get(1)));
                 });
         assertThat(observed).containsExactly("a: null", "ab: null", "kept: null");
+    }
+
+    @Test
+    void valuesThatTheSerializerReturnsInOtherTypesAreHits() {
+        RedisCacheConfiguration untyped = RedisCacheConfiguration.defaultCacheConfig()
+                .serializeValuesWith(SerializationPair.fromSerializer(new UntypedJson()));
+        List<String> observed = stages.compare(
+                application(() -> builder().cacheDefaults(untyped).build())
+                        .andThen(context -> context.register(Typed.class)),
+                run -> {
+                    Typed typed = run.bean(Typed.class);
+                    for (int call : List.of(1, 2)) {
+                        run.observe("list", () -> typed.list("call " + call));
+                        run.observe("optional", () -> typed.optional("call " + call));
+                        run.observe("number", () -> typed.number(call));
+                    }
+                });
+        assertThat(observed).noneMatch(step -> step.contains("2") || step.contains("threw"));
     }
 
     private static RedisCacheManager.RedisCacheManagerBuilder builder() {
