@@ -120,7 +120,7 @@ final class AdoptedCaches implements ManagerProxy.Handler {
                         .orElse("");
         GroupcacheCache ours =
                 manager.getObject().adopt(name, plain.getName(), group, new AdoptedLayout(plain, secret));
-        AdoptedRedisCache adopted = new AdoptedRedisCache(plain, inStage(plain, ours, isAlone), ours);
+        AdoptedRedisCache adopted = new AdoptedRedisCache(plain, inStage(plain, ours, isAlone));
         Cache cache = original == plain ? adopted : new AdoptedDecorator(adopted, inStage(original, ours, isAlone));
         return new Replacement(original, cache, () -> isAlone && used.size() > 1);
     }
@@ -134,10 +134,11 @@ final class AdoptedCaches implements ManagerProxy.Handler {
         if (adoption.stage() == Adoption.Stage.PREPARE) {
             return new MigratingCache(original, ours);
         }
+        Cache both = new MigratingCache(ours, ImmediateRedisCache.of(original));
         if (!groupCanServe) {
-            return new MigratingCache(new NoOpCache(ours.getName()), new MigratingCache(ours, original));
+            return new MigratingCache(new NoOpCache(ours.getName()), both);
         }
-        return adoption.stage() == Adoption.Stage.SERVE ? new MigratingCache(ours, original) : ours;
+        return adoption.stage() == Adoption.Stage.SERVE ? both : ours;
     }
 
     private void warnOfSeveralDatabases(String name, Set<String> used) {

@@ -10,14 +10,10 @@ import org.springframework.data.redis.cache.RedisCache;
 /** Its configuration, writer and statistics are still those of Redis. */
 final class AdoptedRedisCache extends RedisCache implements AdoptedCache {
     private final Cache delegate;
-    private final Cache inGroup;
-    private final boolean usesRedis;
 
-    AdoptedRedisCache(RedisCache original, Cache delegate, Cache inGroup) {
+    AdoptedRedisCache(RedisCache original, Cache delegate) {
         super(original.getName(), original.getNativeCache(), original.getCacheConfiguration());
         this.delegate = delegate;
-        this.inGroup = inGroup;
-        this.usesRedis = delegate != inGroup;
     }
 
     @Override
@@ -81,15 +77,13 @@ final class AdoptedRedisCache extends RedisCache implements AdoptedCache {
         delegate.clear();
     }
 
-    /** A group has no patterns, so it loses the whole cache. */
+    /** A group has no patterns, so the whole cache is cleared, except in Redis while that serves the reads. */
     @Override
     public void clear(String pattern) {
-        try {
-            inGroup.clear();
-        } finally {
-            if (usesRedis) {
-                super.clear(pattern);
-            }
+        if (delegate instanceof MigratingCache migrating && migrating.primary() instanceof RedisCache redis) {
+            MigratingCache.both(() -> redis.clear(pattern), migrating.secondary()::clear);
+        } else {
+            delegate.clear();
         }
     }
 }

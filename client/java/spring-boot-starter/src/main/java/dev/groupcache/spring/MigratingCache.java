@@ -83,7 +83,7 @@ record MigratingCache(Cache primary, Cache secondary) implements Cache {
         return false;
     }
 
-    private static void both(Runnable first, Runnable second) {
+    static void both(Runnable first, Runnable second) {
         try {
             first.run();
         } finally {

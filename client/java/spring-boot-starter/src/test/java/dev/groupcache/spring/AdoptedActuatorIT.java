@@ -2,6 +2,7 @@
 package dev.groupcache.spring;
 
 import static dev.groupcache.spring.Deployment.newKey;
+import static dev.groupcache.spring.Waiting.eventually;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import dev.groupcache.spring.shop.Shop;
@@ -31,6 +32,15 @@ class AdoptedActuatorIT {
                     "spring.data.redis.port=" + redis.port);
         }
         Deployment.awaitCaching(shop);
+    }
+
+    /** The shop turns off Boot's health indicator for Redis, as the documentation advises. */
+    @Test
+    void inDoneTheApplicationIsHealthyWithoutRedis() {
+        eventually()
+                .untilAsserted(() -> assertThat(shop.fetch("/actuator/health"))
+                        .contains("groupcache")
+                        .doesNotContain("redis", "DEGRADED"));
     }
 
     @Test

@@ -10,12 +10,14 @@ import java.net.ServerSocket;
 import java.util.ArrayList;
 import java.util.List;
 import java.util.concurrent.ThreadLocalRandom;
+import java.util.stream.Stream;
 import org.springframework.beans.DirectFieldAccessor;
 import org.springframework.data.redis.cache.RedisCacheWriter;
 import org.springframework.data.redis.connection.RedisConnection;
 import org.springframework.data.redis.connection.RedisConnectionFactory;
 import org.springframework.data.redis.connection.RedisStandaloneConfiguration;
 import org.springframework.data.redis.connection.lettuce.LettuceConnectionFactory;
+import org.springframework.data.redis.serializer.RedisSerializer;
 
 final class RedisServer implements AutoCloseable {
     /** With an address of its own, no other process takes the port before the server does. */
@@ -70,6 +72,25 @@ final class RedisServer implements AutoCloseable {
     void flush() {
         try (RedisConnection connection = connections().getConnection()) {
             connection.serverCommands().flushAll();
+        }
+    }
+
+    void refusingRemovals(Runnable work) {
+        setPermission("-@keyspace");
+        try {
+            work.run();
+        } finally {
+            setPermission("+@keyspace");
+        }
+    }
+
+    private void setPermission(String rule) {
+        try (RedisConnection connection = connections().getConnection()) {
+            connection.execute(
+                    "ACL",
+                    Stream.of("SETUSER", "default", rule)
+                            .map(RedisSerializer.string()::serialize)
+                            .toArray(byte[][]::new));
         }
     }
 

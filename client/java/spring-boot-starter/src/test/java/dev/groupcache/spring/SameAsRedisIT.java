@@ -3,6 +3,7 @@ package dev.groupcache.spring;
 
 import static dev.groupcache.spring.Tenants.as;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
 import dev.groupcache.spring.shop.Methods;
 import dev.groupcache.spring.shop.Values;
@@ -15,11 +16,14 @@ import java.util.function.Supplier;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
+import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.cache.Cache;
 import org.springframework.cache.annotation.Cacheable;
 import org.springframework.cache.annotation.EnableCaching;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.context.annotation.Import;
+import org.springframework.dao.DataAccessException;
 import org.springframework.data.redis.cache.RedisCacheConfiguration;
 import org.springframework.data.redis.cache.RedisCacheManager;
 import org.springframework.data.redis.serializer.RedisSerializationContext.SerializationPair;
@@ -183,6 +187,21 @@ class SameAsRedisIT {
                     }
                 });
         assertThat(observed).noneMatch(step -> step.contains("2") || step.contains("threw"));
+    }
+
+    @ParameterizedTest
+    @ValueSource(booleans = {false, true})
+    void inServeAChangeThatRedisRefusesThrowsAndStillReachesTheGroup(boolean isTransactionAware) {
+        RedisCacheManager manager = RedisCacheManager.create(REDIS.connections());
+        manager.setTransactionAware(isTransactionAware);
+        Methods methods = stages.start("serve", application(() -> manager)).getBean(Methods.class);
+        List<Runnable> changes = List.of(() -> methods.evict(1), methods::evictAll, () -> methods.put(1, "new"));
+        for (Runnable change : changes) {
+            methods.evict(1);
+            methods.get(1, () -> "old");
+            REDIS.refusingRemovals(() -> assertThatThrownBy(change::run).isInstanceOf(DataAccessException.class));
+            assertThat(methods.get(1, () -> "new")).isEqualTo("new");
+        }
     }
 
     private static RedisCacheManager.RedisCacheManagerBuilder builder() {
