@@ -69,18 +69,22 @@ record MigratingCache(Cache primary, Cache secondary) implements Cache {
         both(primary::clear, secondary::clear);
     }
 
-    /** It returns false, for "not known". */
     @Override
     public boolean evictIfPresent(Object key) {
-        both(() -> primary.evictIfPresent(key), () -> secondary.evictIfPresent(key));
-        return false;
+        try {
+            return primary.evictIfPresent(key);
+        } finally {
+            secondary.evictIfPresent(key);
+        }
     }
 
-    /** It returns false, for "not known". */
     @Override
     public boolean invalidate() {
-        both(primary::invalidate, secondary::invalidate);
-        return false;
+        try {
+            return primary.invalidate();
+        } finally {
+            secondary.invalidate();
+        }
     }
 
     static void both(Runnable first, Runnable second) {

@@ -17,12 +17,15 @@ import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicInteger;
 import java.util.function.Consumer;
 import java.util.stream.IntStream;
+import java.util.stream.Stream;
 import org.junit.jupiter.api.AutoClose;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.ExtendWith;
 import org.junit.jupiter.api.extension.RegisterExtension;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.Arguments;
 import org.junit.jupiter.params.provider.CsvSource;
+import org.junit.jupiter.params.provider.MethodSource;
 import org.junit.jupiter.params.provider.ValueSource;
 import org.springframework.cache.annotation.CacheEvict;
 import org.springframework.cache.annotation.CachePut;
@@ -51,6 +54,7 @@ class AdviceOrderIT {
     private final Stages stages;
 
     private final Shop shop;
+    private boolean isTransactionAware;
 
     @EnableTransactionManagement
     @EnableCaching
@@ -179,11 +183,19 @@ class AdviceOrderIT {
         assertThat(describe(catalog.serialized(id, () -> {}))).isEqualTo("committed [sale]");
     }
 
+    static Stream<Arguments> ordersAndManagers() {
+        return Stream.of(
+                        TransactionFirst.class,
+                        CacheFirst.class,
+                        TransactionFirstByOrder.class,
+                        CacheFirstByOrder.class)
+                .flatMap(order -> Stream.of(Arguments.of(order, false), Arguments.of(order, true)));
+    }
+
     @ParameterizedTest
-    @ValueSource(
-            classes = {TransactionFirst.class, CacheFirst.class, TransactionFirstByOrder.class, CacheFirstByOrder.class
-            })
-    void changesAndRollbacksHaveTheSameEffectAsOnRedis(Class<?> order) {
+    @MethodSource("ordersAndManagers")
+    void changesAndRollbacksHaveTheSameEffectAsOnRedis(Class<?> order, boolean isTransactionAware) {
+        this.isTransactionAware = isTransactionAware;
         List<String> observed = stages.compare(application(order, RedisSerializer.java()), run -> {
             Catalog catalog = run.bean(Catalog.class);
             long id = shop.products().create("old");
@@ -258,12 +270,12 @@ class AdviceOrderIT {
             context.register(order, Catalog.class);
             context.getBeanFactory().registerSingleton("entityManagerFactory", entities);
             context.registerBean(JpaTransactionManager.class, () -> new JpaTransactionManager(entities));
-            context.registerBean(
-                    RedisCacheManager.class,
-                    () -> RedisCacheManager.builder(RedisServer.immediateWriter(REDIS.connections()))
-                            .withCacheConfiguration("tagged", tagged)
-                            .withCacheConfiguration("kept", tagged)
-                            .build());
+            RedisCacheManager manager = RedisCacheManager.builder(RedisServer.immediateWriter(REDIS.connections()))
+                    .withCacheConfiguration("tagged", tagged)
+                    .withCacheConfiguration("kept", tagged)
+                    .build();
+            manager.setTransactionAware(isTransactionAware);
+            context.registerBean(RedisCacheManager.class, () -> manager);
         };
     }
 }

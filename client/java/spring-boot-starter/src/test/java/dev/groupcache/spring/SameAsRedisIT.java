@@ -1,4 +1,4 @@
-// The methods of a RedisCacheManager and its caches return and throw in each stage what they do on plain Redis.
+// A manager's own methods, its serializer and its failures have the effect in each stage that they have on Redis.
 package dev.groupcache.spring;
 
 import static dev.groupcache.spring.Tenants.as;
@@ -26,6 +26,7 @@ import org.springframework.context.annotation.Import;
 import org.springframework.dao.DataAccessException;
 import org.springframework.data.redis.cache.RedisCacheConfiguration;
 import org.springframework.data.redis.cache.RedisCacheManager;
+import org.springframework.data.redis.cache.RedisCacheWriter;
 import org.springframework.data.redis.serializer.RedisSerializationContext.SerializationPair;
 import org.springframework.data.redis.serializer.RedisSerializer;
 import org.springframework.util.ClassUtils;
@@ -48,7 +49,11 @@ class SameAsRedisIT {
         private int clears;
 
         TenantManager() {
-            super(RedisServer.immediateWriter(REDIS.connections()), RedisCacheConfiguration.defaultCacheConfig());
+            this(RedisServer.immediateWriter(REDIS.connections()));
+        }
+
+        TenantManager(RedisCacheWriter writer) {
+            super(writer, RedisCacheConfiguration.defaultCacheConfig());
         }
 
         @Override

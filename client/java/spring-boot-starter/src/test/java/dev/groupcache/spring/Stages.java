@@ -11,6 +11,7 @@ import java.util.List;
 import java.util.Map;
 import java.util.concurrent.Callable;
 import java.util.function.Consumer;
+import java.util.function.UnaryOperator;
 import org.springframework.boot.autoconfigure.ImportAutoConfiguration;
 import org.springframework.context.ApplicationContext;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
@@ -88,9 +89,20 @@ final class Stages implements AutoCloseable {
 
     /** Fails unless each stage observes what plain Redis does, and returns that. */
     List<String> compare(Consumer<AnnotationConfigApplicationContext> application, Consumer<Run> steps) {
+        return compare(application, steps, UnaryOperator.identity());
+    }
+
+    /** The function turns an observation on Redis into the documented one of the stages after prepare. */
+    List<String> compare(
+            Consumer<AnnotationConfigApplicationContext> application,
+            Consumer<Run> steps,
+            UnaryOperator<String> inGroup) {
         List<String> onRedis = run(REDIS, application, steps);
         for (String stage : ADOPTED) {
-            assertThat(run(stage, application, steps)).as(stage).containsExactlyElementsOf(onRedis);
+            List<String> expected = stage.equals("prepare")
+                    ? onRedis
+                    : onRedis.stream().map(inGroup).toList();
+            assertThat(run(stage, application, steps)).as(stage).containsExactlyElementsOf(expected);
         }
         return onRedis;
     }
