@@ -27,11 +27,19 @@ import org.junit.jupiter.params.provider.Arguments;
 import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.MethodSource;
 import org.junit.jupiter.params.provider.ValueSource;
+import org.springframework.aop.Advisor;
+import org.springframework.aop.MethodBeforeAdvice;
+import org.springframework.aop.support.DefaultPointcutAdvisor;
+import org.springframework.aop.support.annotation.AnnotationMatchingPointcut;
+import org.springframework.beans.factory.config.BeanDefinition;
 import org.springframework.cache.annotation.CacheEvict;
 import org.springframework.cache.annotation.CachePut;
 import org.springframework.cache.annotation.Cacheable;
 import org.springframework.cache.annotation.EnableCaching;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
+import org.springframework.context.annotation.Bean;
+import org.springframework.context.annotation.Import;
+import org.springframework.context.annotation.Role;
 import org.springframework.data.redis.cache.RedisCacheConfiguration;
 import org.springframework.data.redis.cache.RedisCacheManager;
 import org.springframework.data.redis.serializer.RedisSerializationContext.SerializationPair;
@@ -71,6 +79,26 @@ class AdviceOrderIT {
     @EnableTransactionManagement
     @EnableCaching(order = 0)
     static class CacheFirstByOrder {}
+
+    @EnableTransactionManagement
+    static class Transactions {}
+
+    static class AccessCheck {
+        final AtomicInteger calls = new AtomicInteger();
+
+        @Bean
+        @Role(BeanDefinition.ROLE_INFRASTRUCTURE)
+        Advisor check() {
+            MethodBeforeAdvice count = (method, arguments, target) -> calls.incrementAndGet();
+            return new DefaultPointcutAdvisor(AnnotationMatchingPointcut.forMethodAnnotation(Cacheable.class), count);
+        }
+    }
+
+    @EnableCaching
+    static class Caching {}
+
+    @Import({Transactions.class, AccessCheck.class, Caching.class})
+    static class CheckBetween {}
 
     @Transactional(readOnly = true)
     static class Catalog {
@@ -245,6 +273,19 @@ class AdviceOrderIT {
         catalog.serialized(id, () -> {});
         assertThat(context.getBean(Scopes.class).transactionsBegun()).isEqualTo(transactions + 1);
         assertThat(warnings.with("do not share loads")).hasSize(count);
+    }
+
+    @Test
+    void aHitDoesNotSkipAdviceBetweenTheTransactionAndTheCache() {
+        var context = stages.start("done", application(CheckBetween.class));
+        Catalog catalog = context.getBean(Catalog.class);
+        long id = shop.products().create("old");
+        awaitHit(catalog, id);
+        AtomicInteger checks = context.getBean(AccessCheck.class).calls;
+        checks.set(0);
+        catalog.serialized(id, () -> {});
+        assertThat(checks).hasValue(1);
+        assertThat(warnings.with("do not share loads")).hasSize(1);
     }
 
     /** A result that was read in a transaction is stored in the background. */
