@@ -17,7 +17,8 @@ const MAX_BACKLOG: usize = 1024;
 pub struct Purge {
     /// The group's name and aliases.
     pub names: Arc<[Arc<str>]>,
-    /// The purged keys, or the whole group.
+    /// The purged keys, or the whole group. Listeners keep it for the window, so it must be a
+    /// [copy](PurgeTarget::compact): the key of a Set would keep its whole request in memory.
     pub what: PurgeTarget,
     /// For how long other nodes may still return the removed values. Copies that a client makes meanwhile have to be
     /// dropped, too.

@@ -443,7 +443,7 @@ impl Table {
             let is_local = self.contents().placement.as_ref().is_some_and(|placement| placement.reads_all);
             Purge {
                 names: [settings.name.clone()].into_iter().chain(aliases).collect(),
-                what: key.map_or(PurgeTarget::Group, |key| PurgeTarget::Keys([key.clone()].into())),
+                what: key.map_or(PurgeTarget::Group, |key| PurgeTarget::Keys([key.compact()].into())),
                 window: if is_local { Duration::ZERO } else { settings.purge_timeout },
             }
         });

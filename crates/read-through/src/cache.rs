@@ -468,7 +468,7 @@ impl LocalCache {
             let aliases = settings.aliases.iter().map(|alias| Arc::from(&**alias));
             Purge {
                 names: [self.name.clone()].into_iter().chain(aliases).collect(),
-                what: what.clone(),
+                what: what.compact(),
                 window,
             }
         });

@@ -146,6 +146,20 @@ async fn a_listener_learns_of_each_write_once_and_other_nodes_of_none() {
     }
 }
 
+/// Catches: a key that keeps the request of its Set in memory, and with it the value.
+#[tokio::test(start_paused = true)]
+async fn a_listener_gets_a_copy_of_the_key() {
+    for cluster in [Cluster::key_value_cluster(1, owned(1)).await, Cluster::start(1).await] {
+        let _listening = cluster.nodes[0].roles().listen().await;
+        let mut heard = cluster.nodes[0].purges();
+        let key = keys(1).remove(0);
+        assert!(cluster.put(0, &key, "value").await);
+        let purge = heard.recv().await.unwrap();
+        let PurgeTarget::Keys(heard) = &purge.what else { panic!("{purge:?}") };
+        assert!(heard[0] == key && heard[0].as_bytes().as_ptr() != key.as_bytes().as_ptr());
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn concurrent_flushes_all_succeed() {
     let cluster = Cluster::key_value_cluster(3, owned(2)).await;
