@@ -10,7 +10,7 @@ use groupcache_group::loader::{LatestDeadline, WaiterCount};
 use groupcache_group::trace::Span;
 use groupcache_member::configuration::LoaderSettings;
 use tokio::sync::watch;
-use tokio::time::{Instant, timeout};
+use tokio::time::{Instant, sleep_until, timeout};
 
 use crate::loaders::permits::{Permit, Permits};
 
@@ -23,6 +23,12 @@ const MIN_LOADS: usize = 8;
 /// While others wait, a load is sent only if it has this multiple of the average duration left. With less, about half
 /// of the loads of an overloaded source would end too late.
 const HEADROOM: f64 = 1.25;
+
+/// A lowered limit serves a queue of up to this many times the highest limit soon after it has risen again.
+const SHORT_QUEUE_FACTOR: usize = 6;
+
+/// A lowered limit has this fraction of a load's time to rise again, before the load is judged by it.
+const RECOVERY_DIVISOR: u32 = 4;
 
 /// The limits of the delay that rejected callers are told.
 const RETRY_AFTER: (Duration, Duration) = (Duration::from_millis(250), Duration::from_secs(30));
@@ -54,6 +60,8 @@ pub(crate) struct LoadQueue {
     permits: Permits,
     max_in_flight: usize,
     queued: AtomicUsize,
+    /// The number of loads that have left the queue with a permit.
+    served: AtomicUsize,
     max_queued: usize,
     timeout: Option<Duration>,
     /// Receivers are woken only when it becomes known.
@@ -83,6 +91,7 @@ impl LoadQueue {
             permits,
             max_in_flight: settings.max_in_flight,
             queued: AtomicUsize::new(0),
+            served: AtomicUsize::new(0),
             max_queued: settings.max_queued,
             timeout: settings.queue_timeout,
             speed: watch::Sender::default(),
@@ -116,6 +125,7 @@ impl LoadQueue {
             None => wait.await?,
         };
         drop(queued);
+        self.served.fetch_add(1, Ordering::Relaxed);
         if self.queued.load(Ordering::Relaxed) > 0
             && let Some(average) = self.average()
             && Instant::now() + average.mul_f64(HEADROOM) > deadline()
@@ -126,17 +136,30 @@ impl LoadQueue {
     }
 
     /// Returns if a load that is queued now, behind `ahead` others, would end too late. At a cold start that is decided
-    /// when the first loads have ended. It assumes the highest limit: a lower one may rise soon, and meanwhile the load
-    /// may gain waiters and move up.
+    /// when the first loads have ended. At first it assumes the highest limit: a lower one may rise soon, and meanwhile
+    /// the load may gain waiters and move up. If the limit stays low and the queue is long, it decides again.
     async fn until_too_late(&self, ahead: usize, deadline: LatestDeadline<'_>) {
         let arrived = Instant::now();
-        let average =
-            self.speed.subscribe().wait_for(|speed| speed.is_known).await.map(|speed| speed.average);
-        if !average.is_ok_and(|average| {
-            arrived + time_for(ahead + 1, self.max_in_flight, average) + average > deadline()
-        }) {
-            std::future::pending::<()>().await;
+        let served_before = self.served.load(Ordering::Relaxed);
+        drop(self.speed.subscribe().wait_for(|speed| speed.is_known).await);
+        if self.end_of_load(arrived, ahead, self.max_in_flight) > deadline() {
+            return;
         }
+        if self.permits.limit() < self.max_in_flight && ahead >= SHORT_QUEUE_FACTOR * self.max_in_flight {
+            sleep_until(arrived + deadline().saturating_duration_since(arrived) / RECOVERY_DIVISOR).await;
+            let served = self.served.load(Ordering::Relaxed).wrapping_sub(served_before);
+            let ahead = ahead.saturating_sub(served).min(self.queued.load(Ordering::Relaxed));
+            if self.end_of_load(Instant::now(), ahead, self.permits.limit()) > deadline() {
+                return;
+            }
+        }
+        std::future::pending::<()>().await;
+    }
+
+    /// When a load ends that is behind `ahead` others at this time.
+    fn end_of_load(&self, at: Instant, ahead: usize, limit: usize) -> Instant {
+        let average = self.average().unwrap_or_default();
+        at + time_for(ahead + 1, limit, average) + average
     }
 
     /// Records how long an answered load took. Failures say nothing about the speed of a source that has recovered.

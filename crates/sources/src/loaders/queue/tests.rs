@@ -20,6 +20,7 @@ use tokio::time::sleep;
 use super::*;
 use crate::loaders::guard::Guard;
 use crate::loaders::guard::tests::settings;
+use crate::loaders::limit::AdaptiveLimit;
 use crate::loaders::metrics::LoadMetrics;
 
 const SECOND: Duration = Duration::from_secs(1);
@@ -253,4 +254,22 @@ async fn a_get_with_a_stale_value_does_not_wait_in_a_long_queue() {
     for node in [0, 1] {
         assert_eq!(cluster.get(node, key, LONG).await, (Ok(Source::Stale), Duration::ZERO));
     }
+}
+
+/// Catches: loads that wait until their deadline behind a lowered limit, because the configured one would serve them.
+#[tokio::test(start_paused = true)]
+async fn a_load_is_rejected_early_if_the_limit_stays_too_low_for_its_deadline() {
+    let permits = Permits::new(AdaptiveLimit::new(1..=1, LONG));
+    let queue = LoadQueue::new(&LoaderSettings { max_in_flight: 4, ..default_limits() }, permits);
+    (0..MIN_LOADS).for_each(|_| queue.record(SECOND));
+    let start = Instant::now();
+    let deadline = || start + SECOND * 12;
+    let load = async |_| {
+        let _permit = queue.acquire(&deadline, &|| 1).await.map_err(|_| start.elapsed())?;
+        sleep(SECOND).await;
+        Ok(())
+    };
+    let results: Vec<Result<(), Duration>> = join_all((0..40).map(load)).await;
+    assert_eq!(results[..10], [Ok(()); 10]);
+    assert_eq!(results[25..], [Err(SECOND * 3); 15]);
 }
