@@ -26,11 +26,17 @@ pub fn open_stream(method: &str, message: &[u8]) -> Vec<u8> {
     client(method, message, 1, 0)
 }
 
-/// What such a client may send once it has the node's settings: this message, until the window is nearly full.
+/// What such a client may send once it has the node's settings: this message on each of so many further streams, until
+/// their windows are nearly full.
 #[must_use]
-pub fn fill_window(message: &[u8]) -> Vec<u8> {
-    let more = frame(DATA, 0, 1, &with_prefix(message));
-    [frame(SETTINGS, ACK, 0, &[]), more.repeat(900_000 / more.len())].concat()
+pub fn fill_windows(method: &str, message: &[u8], streams: u32) -> Vec<u8> {
+    let mut bytes = frame(SETTINGS, ACK, 0, &[]);
+    for stream in (1..=streams).map(|n| 2 * n + 1) {
+        bytes.extend(frame(HEADERS, END_HEADERS, stream, &headers(&format!("CacheService/{method}"))));
+        let more = frame(DATA, 0, stream, &with_prefix(message));
+        bytes.extend(more.repeat(60_000 / more.len()));
+    }
+    bytes
 }
 
 pub(crate) fn with_prefix(message: &[u8]) -> Vec<u8> {

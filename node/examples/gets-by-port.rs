@@ -15,7 +15,7 @@ use groupcache_group::peer::NoPeers;
 use groupcache_group::value::Key;
 use groupcache_group::view::View;
 use groupcache_member::cluster::control::Control;
-use groupcache_memory::connection_budget::ConnectionBudget;
+use groupcache_memory::working_memory::WorkingMemory;
 use groupcache_node::access::Access;
 use groupcache_node::calls::Calls;
 use groupcache_node::calls::incoming::Incoming;
@@ -173,7 +173,7 @@ impl Control for Alone {
 struct One(Option<DuplexStream>);
 
 impl Acceptor for One {
-    fn accept(&mut self, _: ConnectionBudget) -> BoxFuture<'_, io::Result<Opening>> {
+    fn accept(&mut self, _: WorkingMemory) -> BoxFuture<'_, io::Result<Opening>> {
         let Some(stream) = self.0.take() else { return Box::pin(pending()) };
         let accepted = Accepted::new(stream);
         Box::pin(ready(Ok(Box::pin(ready(Ok(accepted))) as Opening)))

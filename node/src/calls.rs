@@ -10,6 +10,7 @@ use groupcache_group::groups::Groups;
 use groupcache_group::value::Entry;
 use groupcache_member::cluster::MAX_KEYS;
 use groupcache_member::configuration::is_group_name;
+use groupcache_memory::refusals::Reason;
 use groupcache_proto::cache as wire;
 use tokio::time::Instant;
 use tokio::time::error::Elapsed;
@@ -45,7 +46,7 @@ pub(crate) use new_value::metadata_with;
 pub(crate) type ListedKeys = Vec<(u64, Bytes)>;
 
 /// Maximum total size of the values in one GetMany. By default, gRPC clients reject messages over 4 MiB.
-const MAX_MANY_BYTES: usize = (4 << 20) - (256 << 10);
+pub(crate) const MAX_MANY_BYTES: usize = (4 << 20) - (256 << 10);
 
 /// Serves application calls from the groups. Cheap to clone.
 #[derive(Clone, Debug)]
@@ -116,6 +117,11 @@ impl Calls {
         &self.incoming
     }
 
+    /// Counts a call that is refused.
+    pub(crate) fn count_refusal(&self, reason: Reason) {
+        self.incoming.refusals().count(reason);
+    }
+
     /// The access control of the data port.
     pub(crate) fn access(&self) -> &Access {
         &self.access
@@ -153,6 +159,17 @@ impl CallerCalls<'_> {
     pub(crate) fn readable(&self, group: &str) -> Result<Arc<Group>, CallError> {
         self.allow(Verb::Get, group)?;
         self.group(group)
+    }
+
+    /// Counts a call that has failed because a value was too large or found no memory.
+    fn count_if_refused(&self, error: &CallError) {
+        match error {
+            CallError::BudgetExhausted(_) => self.calls.count_refusal(Reason::Memory),
+            CallError::TooLarge | CallError::ValueTooLarge { .. } => {
+                self.calls.count_refusal(Reason::TooLarge);
+            }
+            _ => {}
+        }
     }
 
     /// Whether the caller may learn of the group with this canonical name: that it exists, its keys, or their number.

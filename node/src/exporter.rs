@@ -9,6 +9,8 @@ use groupcache_member::group_metrics::{GroupMetrics, Series, one};
 use groupcache_member::join::gossip::GossipStats;
 use groupcache_member::join::gossip::traffic::Traffic;
 use groupcache_member::parts::Parts;
+use groupcache_memory::refusals::Reason;
+use groupcache_memory::working_memory::Purpose;
 use groupcache_process::metrics::Metric;
 use groupcache_process::readiness::Readiness;
 use groupcache_sources::loaders::breaker::Circuit;
@@ -104,6 +106,17 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
     ),
     (
         Metric::read(
+            "groupcache_refusals_total",
+            &[("reason", &Reason::LABELS)],
+            "Calls and connections that the node has refused or ended",
+        ),
+        |node| {
+            let tallies = node.program.incoming.refusals().tallies();
+            tallies.map(|(reason, tally)| (vec![reason.to_owned()], tally.count)).collect()
+        },
+    ),
+    (
+        Metric::read(
             "groupcache_held_bytes",
             &[],
             "Bytes of large values waiting for their response to be sent",
@@ -114,26 +127,21 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
         Metric::read(
             "groupcache_calls_bytes",
             &[],
-            "Bytes reserved for in-progress application calls, excluding the first two of each connection",
+            "Bytes charged for calls in progress, and for input that they have not read yet",
         ),
-        |node| one(node.parts.outgoing.running()),
+        |node| one(node.parts.outgoing.working_memory().used_for(Purpose::Call) as u64),
     ),
     (
         Metric::read(
             "groupcache_connections_bytes",
             &[],
-            "Bytes charged for connections, their calls and their buffers",
+            "Working memory in use: for connections, their calls, and values in flight",
         ),
-        |node| one(node.parts.outgoing.connections().taken() as u64),
+        |node| one(node.parts.outgoing.working_memory().taken() as u64),
     ),
-    (
-        Metric::read(
-            "groupcache_connections_budget_bytes",
-            &[],
-            "Memory budget for connections, their calls and their buffers",
-        ),
-        |node| one(node.parts.outgoing.connections().limit() as u64),
-    ),
+    (Metric::read("groupcache_connections_budget_bytes", &[], "The limit of the working memory"), |node| {
+        one(node.parts.outgoing.working_memory().limit() as u64)
+    }),
     (
         Metric::read(
             "groupcache_connections_abandoned_total",
@@ -262,7 +270,12 @@ const NODE_METRICS: &[(Metric, Reader)] = &[
     ),
 ];
 
-/// It is not among the others, which are integers.
+/// These two are not among the others, which are integers.
+const MEMORY_WAIT: Metric = Metric::read(
+    "groupcache_memory_wait_seconds_total",
+    &[],
+    "Time that calls have waited for working memory",
+);
 const QUEUE_DELAY: Metric = Metric::read(
     "groupcache_queue_delay_seconds",
     &[],
@@ -296,7 +309,7 @@ pub fn declared() -> Vec<Metric> {
     let mut metrics = Metrics::declared();
     metrics.extend(compression::METRICS);
     metrics.extend(GroupMetrics::declared().chain(NODE_METRICS.iter().map(|(metric, _)| *metric)));
-    metrics.push(QUEUE_DELAY);
+    metrics.extend([MEMORY_WAIT, QUEUE_DELAY]);
     metrics.sort_by_key(|metric| metric.name);
     metrics
 }
@@ -305,6 +318,8 @@ impl Collector for Exporter {
     fn encode(&self, mut to: DescriptorEncoder<'_>) -> fmt::Result {
         GroupMetrics(Arc::clone(&self.parts.groups)).encode_all(&mut to)?;
         QUEUE_DELAY.encode_read(&mut to, [(Vec::new(), self.program.shedder.delay().as_secs_f64())])?;
+        let waited = self.program.incoming.refusals().time_waited();
+        MEMORY_WAIT.encode_read(&mut to, [(Vec::new(), waited.as_secs_f64())])?;
         NODE_METRICS.iter().try_for_each(|(metric, read)| metric.encode_read(&mut to, read(self)))
     }
 }

@@ -4,7 +4,7 @@
 //! * `session`: the stream of client libraries. `batch`: its older form. `framing`: its messages as bytes.
 //!   `lending`: its lease and loans.
 //! * `load_tokens`: loads by callers that have no session.
-//! * `unary_body` and `stream_body`: the memory for requests while they arrive. `compression`: gzip.
+//! * `request_body`: the memory for requests while they arrive. `compression`: gzip.
 //! * `describe`: the one call of the cluster port that applications may make. `draining`: ends health watches.
 
 mod batch;
@@ -14,11 +14,10 @@ pub(crate) mod draining;
 mod framing;
 mod lending;
 pub(crate) mod load_tokens;
+pub(crate) mod request_body;
 pub mod server;
 pub(crate) mod session;
 mod stream;
-pub(crate) mod stream_body;
-pub(crate) mod unary_body;
 mod update;
 
 /// The paths of the streaming calls.

@@ -127,7 +127,19 @@ impl Inspector {
             machine: self.machine(me),
             direct_writes: direct_writes_to_wire(self.calls.groups().direct_writes()).into(),
             departed: self.calls.groups().leases().departed().names(),
+            refusals: self.refusals(),
         }
+    }
+
+    fn refusals(&self) -> Vec<wire::Refusals> {
+        let mut refusals = Vec::new();
+        for (reason, tally) in self.calls.incoming().refusals().tallies() {
+            if let Some(last) = tally.last {
+                let age_ms = millis(last.elapsed());
+                refusals.push(wire::Refusals { reason: reason.to_owned(), count: tally.count, age_ms });
+            }
+        }
+        refusals
     }
 
     fn group_status(&self, group: &Group, loaders: &[LoaderState]) -> wire::GroupStatus {

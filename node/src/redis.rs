@@ -31,6 +31,7 @@ mod pattern;
 mod program;
 mod queue;
 mod quoted;
+mod read_ahead;
 mod reply;
 pub mod request;
 mod script_cache;
@@ -49,7 +50,7 @@ use std::sync::Arc;
 use futures::future::BoxFuture;
 use groupcache_group::primary::Interpreter;
 use groupcache_member::metrics::ConnectionMetrics;
-use groupcache_memory::connection_budget::{Charge, Purpose};
+use groupcache_memory::working_memory::{Charge, Purpose};
 use groupcache_ports::accepting::{Acceptor, Opening};
 use groupcache_ports::client_queue::CURRENT_CONNECTION;
 use groupcache_ports::io::BoxedIo;
@@ -86,6 +87,7 @@ pub struct RedisServer {
     pub(super) outgoing: Outgoing,
     database: Database,
     tracker: Arc<Tracker>,
+    /// The limit for the commands of a transaction, and for the values of one reply.
     max_transaction_bytes: usize,
     scripts: Arc<ScriptCache>,
     slow_runs: SlowRuns,
@@ -99,7 +101,7 @@ impl RedisServer {
     pub fn new(calls: Calls, chosen: DatabaseGroups, outgoing: Outgoing, memory_limit: u64) -> Self {
         let part = |divisor: u64| usize::try_from(memory_limit / divisor).unwrap_or(usize::MAX);
         let database = Database::new(Arc::clone(calls.groups()), chosen);
-        let budget = outgoing.connections().clone();
+        let budget = outgoing.working_memory().clone();
         let tracker =
             Arc::new(Tracker::new(calls.clone(), database.clone(), part(TRACKING_DIVISOR), budget.clone()));
         let max_transaction_bytes = part(TRANSACTION_DIVISOR).max(MAX_COMMAND_BYTES);
@@ -131,7 +133,7 @@ impl RedisServer {
         let admission = Admission {
             port: limits.port,
             max_connections: limits.max_connections,
-            budget: self.outgoing.connections().clone(),
+            budget: self.outgoing.working_memory().clone(),
             purpose: Purpose::Client,
             refuse,
             metrics: metrics.clone(),

@@ -902,9 +902,7 @@ spec:
                           type: integer
                         maxQueued:
                           default: 4096
-                          description: |-
-                            Maximum number of loads waiting in the queue. Further loads fail immediately. A node also queues at most 384
-                            loads per 256 MiB of its memory limit, or 384 if the limit is lower.
+                          description: Maximum number of loads waiting in the queue. Further loads fail immediately.
                           format: int32
                           maximum: 100000.0
                           minimum: 1.0

@@ -15,6 +15,7 @@ mod audit;
 mod checks;
 mod explain;
 mod hot;
+mod refusals;
 mod replicas;
 mod responses;
 mod sizing;

@@ -147,7 +147,7 @@ async fn check_fails_for_a_lagging_feed_and_warns_of_advice() {
             0,
             "WARN  a change feed has a dangerous setting\n      - database shop: no limit",
         ),
-        (true, None, 0, "13 ok, 0 with a warning, 0 failed"),
+        (true, None, 0, "14 ok, 0 with a warning, 0 failed"),
     ] {
         let findings = finding.into_iter().map(str::to_owned).collect();
         let feeds = vec![FeedStatus { database: "shop".into(), whole, findings }];

@@ -4,13 +4,13 @@
 //!
 //! The tables first use their guaranteed part of the memory account. The read-through groups make room for the rest, in
 //! proportion to their budgets. Key-value groups never do, because their entries cannot be loaded again. So what the
-//! read-through groups cannot cover is taken from the budget for connections.
+//! read-through groups cannot cover is taken from the working memory.
 
 use std::sync::Arc;
 use std::time::Duration;
 
-use groupcache_memory::connection_budget::{Charge, Purpose};
 use groupcache_memory::table_budget::{Table, TableCharge};
+use groupcache_memory::working_memory::{Charge, Purpose};
 use groupcache_read_through::{GroupTables, ReadThrough};
 use groupcache_store::cache::Caches;
 use tokio::time::{Instant, sleep, timeout_at};
@@ -40,8 +40,8 @@ const CEILING_DIVISOR: u64 = 8;
 /// A cache makes room for at most 1/3 of its budget.
 const MAX_ROOM_DIVISOR: u64 = 3;
 
-/// Tables take at most half of the budget for connections, so that the node can still be reached.
-const MAX_CONNECTIONS_DIVISOR: usize = 2;
+/// Tables take at most half of the working memory, so that the node can still be reached.
+const MAX_WORKING_DIVISOR: usize = 2;
 
 /// The bytes that a node has counted, by use.
 #[must_use]
@@ -80,7 +80,7 @@ struct NodeTables {
     group_tables: TableCharge,
     purge_log: TableCharge,
     /// What no cache has room for.
-    from_connections: Charge,
+    from_working_memory: Charge,
 }
 
 impl NodeTables {
@@ -89,7 +89,7 @@ impl NodeTables {
         NodeTables {
             group_tables: memory.tables.charge(Table::Groups),
             purge_log: memory.tables.charge(Table::Invalidations),
-            from_connections: memory.connections.charge(Purpose::Tables),
+            from_working_memory: memory.working.charge(Purpose::Tables),
             groups,
         }
     }
@@ -122,8 +122,8 @@ impl NodeTables {
             let (caches, _) = group.compressible_caches();
             caches.make_room_for_tables(share as u64);
         }
-        let most = memory.connections.limit() / MAX_CONNECTIONS_DIVISOR;
-        self.from_connections.resize(most.min((excess - in_caches) as usize));
+        let most = memory.working.limit() / MAX_WORKING_DIVISOR;
+        self.from_working_memory.resize(most.min((excess - in_caches) as usize));
     }
 }
 

@@ -20,9 +20,9 @@ use groupcache_group::selector::Selector;
 use groupcache_group::value::Key;
 use groupcache_group::view::View;
 use groupcache_memory::account::MemoryAccount;
-use groupcache_memory::budget::{GroupId, Reservation, Use};
-use groupcache_memory::connection_budget::Purpose;
+use groupcache_memory::budget::{GroupId, Reservation};
 use groupcache_memory::table_budget::Table;
+use groupcache_memory::working_memory::Purpose;
 use groupcache_store::cache::Dictionary;
 use rand::rngs::SmallRng;
 use rand::{RngExt, SeedableRng};
@@ -74,7 +74,7 @@ struct ReservedValues(Reservation);
 
 impl ValueBudget for ReservedValues {
     fn holds(&mut self, bytes: usize) -> bool {
-        bytes as u64 <= CLASS_BYTES && self.0.try_grow(Use::WaitingValue, bytes as u64)
+        bytes as u64 <= CLASS_BYTES && self.0.try_grow(bytes as u64)
     }
 }
 
@@ -176,7 +176,7 @@ impl Node {
 
     /// Starts a Get for each key, as far as a port would admit them.
     fn start_gets(&mut self, group: &Arc<Group>, keys: &[Key]) {
-        let connections = self.groups.memory().connections.clone();
+        let connections = self.groups.memory().working.clone();
         let answered = self.answered.clone();
         self.step("Gets", async {
             for key in keys {
@@ -243,7 +243,7 @@ impl Node {
 
 fn start_groups(count: u64, is_hanging: &Arc<AtomicBool>) -> Arc<Groups> {
     let account = MemoryAccount::new(CLASS_BYTES);
-    account.connections.set_limit(CONNECTIONS_BYTES);
+    account.working.set_limit(CONNECTIONS_BYTES);
     account.tables.set_guaranteed(TABLES_BYTES);
     let groups = Arc::new(Groups::new(Arc::new(NoPeers), Leases::standalone()).with_memory(account));
     let is_hanging = is_hanging.clone();

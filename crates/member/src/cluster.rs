@@ -39,8 +39,7 @@ mod permits;
 mod relay;
 mod roles;
 
-/// Maximum number of keys in one GetMany or RemoveMany.
-pub const MAX_KEYS: usize = 1024;
+pub use crate::wire::MAX_KEYS;
 
 /// The answer to a request that only an unsupported release sends.
 pub(crate) const TOO_OLD: &str =
@@ -401,8 +400,11 @@ impl ClusterService for ClusterServer {
         request: Request<wire::FetchManyRequest>,
     ) -> Result<Response<Self::FetchManyStream>, Status> {
         let unsent = Connection::of(request.extensions()).unsent;
+        let max_value_bytes = request.get_ref().max_value_bytes;
         let (caller, call) = self.receive(request.into_inner())?;
-        Ok(Response::new(many::answer_fetch_many(self.clone(), caller, call, unsent)))
+        let permits = AttachedPermits::default();
+        let batch = many::Batch::new(self.clone(), &call, max_value_bytes, unsent);
+        Ok(streaming_response(batch.answers(caller, call, permits.clone()), permits))
     }
 }
 

@@ -1,20 +1,26 @@
-//! Memory: the limit of the process, the groups' share of it, and the budget for bytes in flight.
+//! Memory: the limit of the process, the groups' share of it, and the working memory.
 
 use std::fmt;
 use std::fs;
 
 pub use groupcache_memory::account::MemoryAccount;
-pub use groupcache_memory::budget::{Budget, GroupId, Reservation, Use};
-use groupcache_memory::connection_budget::ConnectionBudget;
+pub use groupcache_memory::budget::{Budget, GroupId, Reservation};
+use groupcache_memory::working_memory::WorkingMemory;
 use groupcache_process::process_metrics::host_memory_bytes;
 use thiserror::Error;
 
-/// Default percentage of the limit for the budgets of all groups together. The rest is for bytes in flight, connections
-/// and the allocator.
+/// Default percentage of the limit for the budgets of all groups together. The rest is for the working memory, the
+/// process and the allocator.
 pub const DEFAULT_GROUPS_PERCENT: u32 = 75;
 
-/// Each class of the memory account may use the limit divided by this.
-const CLASS_DIVISOR: u64 = 32;
+/// Each floor of the memory account is the limit divided by this.
+const FLOOR_DIVISOR: u64 = 128;
+
+/// The unsent responses of one connection may take the limit divided by this, or one larger value.
+const CONNECTION_SHARE_DIVISOR: u64 = 256;
+
+/// The limit divided by this is left to the gaps in the heap, and to values that overdraw their budget.
+const MARGIN_DIVISOR: u64 = 20;
 
 /// The memory of a process without groups and connections, with the contexts for compression. Its code is not
 /// included: that is page cache, which the kernel reclaims before it kills the process.
@@ -28,9 +34,9 @@ const TABLES_DIVISOR: u64 = 8;
 const MIN_TABLES_DIVISOR: u64 = 128;
 const MAX_TABLES_DIVISOR: u64 = 16;
 
-/// However much the groups take, connections get 1/16 of the limit, and at least this much.
-const MIN_CONNECTIONS_DIVISOR: u64 = 16;
-const MIN_CONNECTIONS_BYTES: u64 = 8 << 20;
+/// However much the groups take, the working memory is 1/16 of the limit, and at least this much.
+const MIN_WORKING_DIVISOR: u64 = 16;
+const MIN_WORKING_BYTES: u64 = 8 << 20;
 
 /// A limit above this means "unlimited", which cgroup v1 represents as a number near 2^63.
 const UNLIMITED_BYTES: u64 = 1 << 50;
@@ -78,16 +84,22 @@ impl Memory {
     /// A new account for the memory in flight.
     #[must_use]
     pub fn account(&self) -> MemoryAccount {
-        MemoryAccount::new(self.limit / CLASS_DIVISOR)
+        MemoryAccount::new(self.limit / FLOOR_DIVISOR)
     }
 
-    /// The budget for connections and their calls: what is left beside the worker threads, and groups that may each
+    /// What the unsent responses of one connection may take.
+    #[must_use]
+    pub fn connection_share(&self) -> u64 {
+        self.limit / CONNECTION_SHARE_DIVISOR
+    }
+
+    /// The limit of the working memory: what is left beside the worker threads, and groups that may each
     /// grow to one of these sizes.
     #[must_use]
-    pub fn connections(&self, groups: &[u64], workers: usize) -> u64 {
-        let left = self.limit.saturating_sub(self.beside_connections(groups, workers));
-        let left = ConnectionBudget::limit_within(left);
-        left.max(self.limit / MIN_CONNECTIONS_DIVISOR).max(MIN_CONNECTIONS_BYTES)
+    pub fn working(&self, groups: &[u64], workers: usize) -> u64 {
+        let left = self.limit.saturating_sub(self.beside_working_memory(groups, workers));
+        let left = WorkingMemory::limit_within(left);
+        left.max(self.limit / MIN_WORKING_DIVISOR).max(MIN_WORKING_BYTES)
     }
 
     /// What tables may take beside groups of these sizes, before entries have to make room.
@@ -97,23 +109,23 @@ impl Memory {
         (unassigned / TABLES_DIVISOR).clamp(self.limit / MIN_TABLES_DIVISOR, self.limit / MAX_TABLES_DIVISOR)
     }
 
-    fn beside_connections(&self, groups: &[u64], workers: usize) -> u64 {
+    fn beside_working_memory(&self, groups: &[u64], workers: usize) -> u64 {
         let process = PROCESS_BYTES + WORKER_BYTES * workers as u64;
-        self.group_bytes(groups) + self.tables(groups) + self.guaranteed_in_flight() + process
+        self.group_bytes(groups) + self.tables(groups) + self.floors() + self.limit / MARGIN_DIVISOR + process
     }
 
     fn group_bytes(&self, groups: &[u64]) -> u64 {
         groups.iter().copied().fold(0, u64::saturating_add).min(self.groups)
     }
 
-    fn guaranteed_in_flight(&self) -> u64 {
-        self.account().guaranteed_bytes()
+    fn floors(&self) -> u64 {
+        MemoryAccount::FLOORS * (self.limit / FLOOR_DIVISOR)
     }
 
-    /// The part of the budget for `connections` that goes to the records of leased copies, if a group lends.
+    /// The part of the `working` memory that goes to the records of leased copies, if a group lends.
     #[must_use]
-    pub fn lending(&self, connections: u64) -> u64 {
-        (connections / 4).min(self.limit / 16)
+    pub fn lending(&self, working: u64) -> u64 {
+        (working / 4).min(self.limit / 16)
     }
 
     /// Whether this limit is more than half of the container's, which then has no room for unbounded socket buffers.
@@ -151,13 +163,7 @@ impl fmt::Display for Memory {
             Origin::Machine => "the host's memory; no container limit is set",
             Origin::Guess => "a guess; no limit could be read",
         };
-        write!(
-            f,
-            "{} bytes ({origin}), {} of them for groups, {} for data in flight",
-            self.limit,
-            self.groups,
-            self.guaranteed_in_flight()
-        )
+        write!(f, "{} bytes ({origin}), {} of them for groups", self.limit, self.groups)
     }
 }
 
@@ -243,12 +249,12 @@ mod tests {
     }
 
     #[test]
-    fn connections_get_what_the_groups_leave() {
+    fn the_working_memory_is_what_the_groups_leave() {
         let memory = Memory::of(Some(256 << 20), None, None, 85);
-        assert_eq!([16, 179, 217].map(|groups| memory.connections(&[groups << 20], 8) >> 20), [168, 33, 16]);
-        assert_eq!(memory.connections(&[179 << 20], 32) >> 20, 25);
-        assert_eq!(memory.connections(&[32 << 20; 5], 8) >> 20, 47);
-        assert_eq!(memory.connections(&[2 << 20; 64], 8) >> 20, 72);
+        assert_eq!([16, 179, 217].map(|groups| memory.working(&[groups << 20], 8) >> 20), [174, 39, 16]);
+        assert_eq!(memory.working(&[179 << 20], 32) >> 20, 31);
+        assert_eq!(memory.working(&[32 << 20; 5], 8) >> 20, 54);
+        assert_eq!(memory.working(&[2 << 20; 64], 8) >> 20, 79);
     }
 
     proptest! {
@@ -260,10 +266,10 @@ mod tests {
             let memory = Memory::of(Some(limit), None, None, 70);
             let sizes = vec![memory.groups / groups; groups as usize];
             let workers = (limit >> 25) as usize;
-            let connections = memory.account().connections;
-            connections.set_limit(memory.connections(&sizes, workers));
-            let most = connections.ceiling() as u64;
-            prop_assert!(memory.beside_connections(&sizes, workers) + most <= limit);
+            let working = memory.account().working;
+            working.set_limit(memory.working(&sizes, workers));
+            let most = working.ceiling() as u64;
+            prop_assert!(memory.beside_working_memory(&sizes, workers) + most <= limit);
         }
     }
 

@@ -26,7 +26,7 @@ use crate::peer_probes::PeerProbes;
 use crate::peers::{PeerClient, PeerVersion};
 use crate::pool_loan;
 use crate::program::Program;
-use groupcache_memory::connection_budget::ConnectionBudget;
+use groupcache_memory::working_memory::WorkingMemory;
 use groupcache_ports::accepting::Acceptor;
 use groupcache_ports::listener::port::Port;
 use groupcache_ports::listener::{self, Limits};
@@ -130,7 +130,7 @@ pub(crate) fn build(
         metrics.peers.clone(),
         clock.clone(),
     );
-    let peers = Arc::new(peers.with_memory(account.connections.clone()));
+    let peers = Arc::new(peers.with_memory(account.clone()));
     let all_peers = program.peers(Arc::clone(&peers), clock.clone());
     let groups = Arc::new(Groups::new(all_peers, Leases::new(clock)).with_memory(account.clone()));
     // Nodes with different static lists share no voters, who could tell them of each other's restrictions.
@@ -138,14 +138,14 @@ pub(crate) fn build(
         groups.leases().enable_direct_writes(DirectTiming::default());
     }
     groups.roles().set_machine(&config.machine);
-    let outgoing = Outgoing::of(account);
-    let connections = outgoing.connections().clone();
+    let working = account.working.clone();
+    let outgoing = Outgoing::of(account, config.memory.connection_share());
     if config.memory.fills_container() {
-        connections.cover_sockets();
+        working.cover_sockets();
     }
-    background.spawn(pool_loan::adjust_forever(Arc::clone(groups.pool()), connections.clone()));
+    background.spawn(pool_loan::adjust_forever(Arc::clone(groups.pool()), working.clone()));
     let install =
-        installer(Arc::clone(&groups), Arc::clone(&peers), Arc::clone(&program), config.memory, connections);
+        installer(Arc::clone(&groups), Arc::clone(&peers), Arc::clone(&program), config.memory, working);
     // A static membership comes from this node's own flags and is not signed.
     let signers = certificates.clone().filter(|_| config.fixed.is_none());
     let membership = Membership::new(me, config.memory.groups, metrics.snapshots.clone(), install);
@@ -188,10 +188,10 @@ fn installer(
     peers: Arc<PeerClient>,
     program: Arc<dyn Program>,
     memory: Memory,
-    connections: ConnectionBudget,
+    working: WorkingMemory,
 ) -> Install {
     let workers = Handle::current().metrics().num_workers();
-    connections.set_limit(memory.connections(&[memory.groups], workers));
+    working.set_limit(memory.working(&[memory.groups], workers));
     Box::new(move |configuration, view| {
         peers.agreement().set_membership(&view, &configuration);
         let bounds = (configuration.staleness_bound, configuration.longest_bound);
@@ -206,10 +206,10 @@ fn installer(
         };
         let sizes: Vec<u64> = configured.iter().map(|(group, _)| max_size(group)).collect();
         groups.memory().tables.set_guaranteed(memory.tables(&sizes));
-        let rest = memory.connections(&sizes, workers);
+        let rest = memory.working(&sizes, workers);
         let lending_bytes = if lends { memory.lending(rest) } else { 0 };
         groups.lender().set_budget(lending_bytes);
-        connections.set_limit(rest - lending_bytes);
+        working.set_limit(rest - lending_bytes);
         program.install(configured, &groups);
         peers.members(view.snapshot().members());
         groups.adopt(view);

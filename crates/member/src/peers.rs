@@ -15,7 +15,7 @@ use groupcache_group::peer::{
     Answer, Call, FetchOutcome, KeyValueAnswer, PeerError, Peers, RelayRequest, Reply, Request,
 };
 use groupcache_group::trace::{self, Headers, KeyValue, Span, SpanKind};
-use groupcache_memory::connection_budget::ConnectionBudget;
+use groupcache_memory::account::MemoryAccount;
 use groupcache_ports::dialing::Dialer;
 use groupcache_proto::cluster::{self as wire, SignedSnapshot};
 use groupcache_ring::{Member, Version};
@@ -113,14 +113,14 @@ impl PeerClient {
             ["fetch", "purge", "key_value"].map(|call| metrics.requests.with([call, "ok"]));
         let links = Links::new(boot, dialer, metrics.clone());
         let agreement = Agreement::default();
-        let memory = ConnectionBudget::unlimited();
+        let memory = MemoryAccount::unlimited();
         let local = LocalNode { name, boot, idle_timeout, versions, metrics, clock, agreement, memory };
         PeerClient { local, links, fetched, purged, key_value_sent }
     }
 
-    /// Charges what calls keep in memory to this budget.
+    /// Charges what calls keep in memory to this account.
     #[must_use]
-    pub fn with_memory(mut self, memory: ConnectionBudget) -> Self {
+    pub fn with_memory(mut self, memory: MemoryAccount) -> Self {
         self.local.memory = memory;
         self
     }

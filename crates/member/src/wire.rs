@@ -33,6 +33,9 @@ mod metadata;
 pub(crate) mod pages;
 pub(crate) mod relay;
 
+/// Maximum number of keys in one GetMany or RemoveMany.
+pub const MAX_KEYS: usize = 1024;
+
 /// Larger values use a separate call on another connection, so that they do not delay small responses.
 pub(crate) const MAX_SMALL_BYTES: usize = 64 << 10;
 

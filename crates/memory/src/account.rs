@@ -1,182 +1,220 @@
-//! The account for all memory beside cached entries. That in flight is one total, divided into classes.
+//! The account for all memory beside cached entries: the working memory, and the tables.
 //!
-//! Each class has a guaranteed part, so that none can starve another. The rest of the total is the budget for
-//! connections, from which a class borrows up to its own limit.
-//!
-//! Responses to clients wait for the answers of other nodes, so those have a class of their own. In one class, two
-//! nodes that fetch from each other would each hold the memory that their answer to the other needs.
+//! All values in flight share the working memory. They queue for it by their step of a call, because a call holds the
+//! memory of one step while it waits for the next. In a common queue, two nodes that fetch from each other would each
+//! hold the memory that their answer to the other needs.
 
-use crate::budget::{Budget, Use};
-use crate::connection_budget::{ConnectionBudget, Purpose};
+use crate::budget::Budget;
 use crate::table_budget::{Table, TableBudget};
+use crate::working_memory::{Purpose, WorkingMemory};
 
-/// The budgets of a node. Cheap to clone; clones share them.
+/// The memory of a node. Cheap to clone; clones share it.
 #[derive(Clone, Debug)]
 pub struct MemoryAccount {
-    /// Responses of loaders, from their first byte until they are cached. All of it is guaranteed.
-    pub loads: Budget,
-    /// Large flow-control windows of calls to loaders. None of it is guaranteed, because small ones also work.
-    pub loader_windows: Budget,
+    /// The memory for all work in flight. It has no limit until one is set.
+    pub working: WorkingMemory,
     /// Requests of clients, from their first byte until their response.
     pub requests: Budget,
+    /// Messages of streams while they arrive. They may carry the rest of a value that has memory as a request.
+    pub messages: Budget,
+    /// Responses of loaders, from their first byte until they are cached. They have a floor.
+    pub loads: Budget,
+    /// Large values while they arrive from other nodes.
+    pub fetches: Budget,
+    /// What the missing keys of clients' GetMany calls take until they are loaded or fetched.
+    pub batches: Budget,
+    /// The same for the calls of other nodes.
+    pub peer_batches: Budget,
     /// Values that wait for the rest of their call, or for their turn to be sent.
     pub waiting_values: Budget,
-    /// Responses to clients, until they are sent.
+    /// Responses to clients, until they are sent. They have a floor.
     pub client_responses: Budget,
-    /// Responses to other nodes, until they are sent.
+    /// Responses to other nodes, until they are sent. They have a floor.
     pub peer_responses: Budget,
-    /// Connections, their calls and their buffers, and what the classes borrow. It has no limit until one is set.
-    pub connections: ConnectionBudget,
     /// The tables of groups and feeds. They have no ceiling until one is set.
     pub tables: TableBudget,
 }
 
 impl MemoryAccount {
-    /// An account whose classes may each hold `class_bytes`.
+    /// The number of budgets that have a floor: memory of their own beside the working memory.
+    pub const FLOORS: u64 = 3;
+
+    /// An account with floors of this size.
     #[must_use]
-    pub fn new(class_bytes: u64) -> Self {
-        let connections = ConnectionBudget::unlimited();
-        // With default settings, these hold the largest value of their class: a GetMany, or a request.
-        let half = class_bytes / 2;
-        let quarter = class_bytes / 4;
+    pub fn new(floor: u64) -> Self {
+        let working = WorkingMemory::unlimited();
         MemoryAccount {
-            loads: Budget::new(class_bytes),
-            loader_windows: Budget::borrowing(class_bytes, 0, &connections),
-            requests: Budget::borrowing(class_bytes, quarter, &connections),
-            waiting_values: Budget::borrowing(class_bytes, half, &connections),
-            client_responses: Budget::borrowing(class_bytes, half, &connections),
-            peer_responses: Budget::borrowing(class_bytes, quarter, &connections),
-            connections,
+            requests: Budget::within(&working, 0),
+            messages: Budget::within(&working, 0),
+            loads: Budget::within(&working, floor),
+            fetches: Budget::within(&working, 0),
+            batches: Budget::within(&working, 0),
+            peer_batches: Budget::within(&working, 0),
+            waiting_values: Budget::within(&working, 0),
+            client_responses: Budget::within(&working, floor),
+            peer_responses: Budget::within(&working, floor),
+            working,
             tables: TableBudget::unlimited(),
+        }
+    }
+
+    /// An account for tests, whose budgets for values each have `bytes` and take nothing from the working memory.
+    #[must_use]
+    pub fn fixed(bytes: u64) -> Self {
+        MemoryAccount {
+            requests: Budget::fixed(bytes),
+            messages: Budget::fixed(bytes),
+            loads: Budget::fixed(bytes),
+            fetches: Budget::fixed(bytes),
+            waiting_values: Budget::fixed(bytes),
+            client_responses: Budget::fixed(bytes),
+            peer_responses: Budget::fixed(bytes),
+            ..MemoryAccount::unlimited()
         }
     }
 
     /// An account for groups without ports, which only counts.
     #[must_use]
     pub fn unlimited() -> Self {
-        MemoryAccount::new(u32::MAX.into())
+        MemoryAccount::new(0)
     }
 
-    /// The bytes that are charged now, by use. Each counts once: what a class has borrowed is in that class.
+    /// The bytes that are charged now, by use.
     #[must_use]
     pub fn usage(&self) -> [(&'static str, u64); 8] {
-        let used = |purpose| self.connections.used_for(purpose) as u64;
+        let used = |purpose| self.working.used_for(purpose) as u64;
         let table = |table| self.tables.bytes(table) as u64;
-        let loads = self.loads.taken() + self.loader_windows.taken();
+        let loaded =
+            self.loads.taken() + self.fetches.taken() + self.batches.taken() + self.peer_batches.taken();
         let values =
             self.waiting_values.taken() + self.client_responses.taken() + self.peer_responses.taken();
         [
             ("invalidations", table(Table::Invalidations)),
             ("change_feeds", table(Table::ChangeFeeds)),
             ("group_tables", table(Table::Groups)),
-            ("loads", loads + used(Purpose::Load) + used(Purpose::Batch)),
-            ("requests", self.requests.taken()),
+            ("loads", loaded + used(Purpose::Load) + used(Purpose::LoaderWindow)),
+            ("requests", self.requests.taken() + self.messages.taken()),
             ("responses", values + used(Purpose::Output) + used(Purpose::Socket)),
-            ("calls", used(Purpose::Call) + used(Purpose::RefusedStreams)),
+            ("calls", used(Purpose::Call) + used(Purpose::Invalidation) + used(Purpose::RefusedStreams)),
             ("connections", used(Purpose::Client) + used(Purpose::Spare)),
-        ]
-    }
-
-    /// The most that all classes hold without borrowing: their guaranteed parts and their reserves. Only a single value
-    /// that is larger than the guaranteed part of its class can exceed it.
-    #[must_use]
-    pub fn guaranteed_bytes(&self) -> u64 {
-        self.classes().into_iter().map(|(budget, uses)| budget.ceiling(uses)).sum()
-    }
-
-    /// Each class, with what it is used for.
-    fn classes(&self) -> [(&Budget, &'static [Use]); 6] {
-        [
-            (&self.loads, &[Use::Load]),
-            (&self.loader_windows, &[Use::LoaderWindow]),
-            (&self.requests, &[Use::Request, Use::SessionMessage, Use::AnnouncedValue]),
-            (&self.waiting_values, &[Use::WaitingValue]),
-            (&self.client_responses, &[Use::Response]),
-            (&self.peer_responses, &[Use::Response]),
         ]
     }
 }
 
 #[cfg(test)]
 mod tests {
+    use std::pin::pin;
+    use std::time::Duration;
+
     use futures::FutureExt;
     use proptest::prelude::*;
+    use tokio::time::timeout;
 
     use super::*;
     use crate::budget::{GroupId, Reservation};
 
     const MIB: u64 = 1 << 20;
-    const CLASS_BYTES: u64 = 8 * MIB;
+    const FLOOR: u64 = 2 * MIB;
 
-    fn account(connection_bytes: u64) -> MemoryAccount {
-        let account = MemoryAccount::new(CLASS_BYTES);
-        account.connections.set_limit(connection_bytes);
+    fn account(working_bytes: u64) -> MemoryAccount {
+        let account = MemoryAccount::new(FLOOR);
+        account.working.set_limit(working_bytes);
         account
     }
 
-    fn uses(account: &MemoryAccount) -> Vec<(&Budget, Use)> {
-        let classes = account.classes().into_iter();
-        classes.flat_map(|(budget, uses)| uses.iter().map(move |purpose| (budget, *purpose))).collect()
+    fn budgets(account: &MemoryAccount) -> [&Budget; 7] {
+        [
+            &account.requests,
+            &account.messages,
+            &account.loads,
+            &account.fetches,
+            &account.waiting_values,
+            &account.client_responses,
+            &account.peer_responses,
+        ]
     }
 
-    fn fill(budget: &Budget, purpose: Use) -> Vec<Reservation> {
-        std::iter::from_fn(|| budget.try_reserve(purpose, GroupId(1), MIB)).collect()
+    fn fill(budget: &Budget, group: u64) -> Vec<Reservation> {
+        std::iter::from_fn(|| budget.try_reserve(GroupId(group), MIB)).collect()
     }
 
+    /// Catches: a fixed share for one use, and values that leave nothing to other groups or to calls.
     #[test]
-    fn a_class_borrows_what_connections_leave_and_keeps_its_guaranteed_part() {
-        let account = account(8 * MIB);
-        let clients = fill(&account.client_responses, Use::Response);
-        let peers = fill(&account.peer_responses, Use::Response);
-        let requests = fill(&account.requests, Use::Request);
-        let windows = fill(&account.loader_windows, Use::LoaderWindow);
-        assert_eq!([clients.len(), peers.len(), requests.len(), windows.len()], [8, 5, 2, 0]);
-        assert!(account.connections.try_charge(Purpose::Client, 256 << 10).is_some());
-        drop((clients, peers));
-        assert_eq!(account.connections.taken(), 0);
+    fn any_use_can_take_free_memory_and_leaves_as_much_to_the_next() {
+        let account = account(64 * MIB);
+        let held = [fill(&account.requests, 1), fill(&account.fetches, 1), fill(&account.fetches, 2)];
+        assert_eq!(held.each_ref().map(Vec::len), [22, 11, 6]);
+        let others: Vec<_> = (3..100).map(|group| fill(&account.requests, group)).collect();
+        assert!(account.working.try_charge(Purpose::Client, 13 << 20).is_some());
+        drop((held, others));
+        assert_eq!(account.working.taken(), 0);
     }
 
-    /// Catches: the largest values that are never admitted while there are many connections.
+    /// Catches: values that are never admitted while there are many connections, and more than one overdraft.
     #[test]
-    fn one_value_of_any_size_fits_without_borrowing() {
+    fn without_free_memory_values_of_any_size_go_one_at_a_time() {
         let account = account(0);
-        for (budget, purpose) in uses(&account) {
-            let is_admitted = budget.try_reserve(purpose, GroupId(1), 2 * CLASS_BYTES).is_some();
-            assert_eq!(is_admitted, purpose != Use::LoaderWindow, "{purpose:?}");
+        for budget in budgets(&account) {
+            let first = budget.try_reserve(GroupId(1), 8 * MIB);
+            assert!(first.is_some() && budget.try_reserve(GroupId(2), 8 * MIB).is_none());
         }
     }
 
-    /// Catches: a large request that takes all of the guaranteed part, which fails even the smallest others.
+    /// Catches: one large value that leaves a small node no memory for connections.
     #[test]
-    fn small_requests_fit_beside_a_large_one_without_borrowing() {
+    fn an_overdraft_takes_only_what_values_may_have() {
+        let account = account(8 * MIB);
+        let _large = account.requests.try_reserve(GroupId(1), 8 * MIB).unwrap();
+        assert_eq!(account.working.free_for_values(), 0);
+        assert!(account.working.try_charge(Purpose::Client, 1 << 20).is_some());
+    }
+
+    #[test]
+    fn a_floor_stays_free_beside_a_larger_value() {
         let account = account(0);
-        let large = account.requests.try_reserve(Use::Request, GroupId(1), CLASS_BYTES);
-        assert!(large.is_some());
-        assert_eq!(fill(&account.requests, Use::Request).len(), 1);
+        let _large = account.peer_responses.try_reserve(GroupId(1), 8 * MIB).unwrap();
+        assert_eq!(fill(&account.peer_responses, 1).len(), 1);
+    }
+
+    /// Catches: a request that waits for a stalled one although connections have freed their memory.
+    #[tokio::test(start_paused = true)]
+    async fn a_waiting_value_gets_the_memory_that_another_use_frees() {
+        let account = account(16 * MIB);
+        let connections = account.working.try_charge(Purpose::Client, 15 << 20).unwrap();
+        let _stalled = account.requests.reserve(GroupId(1), MIB).await;
+        let mut waiting = pin!(account.requests.reserve(GroupId(1), MIB));
+        assert!(timeout(Duration::from_secs(1), &mut waiting).await.is_err());
+        drop(connections);
+        assert!(timeout(Duration::from_millis(100), waiting).await.is_ok());
+        assert!(account.working.refusals().time_waited() >= Duration::from_secs(1));
     }
 
     proptest! {
-        /// Catches: a rule that lets the classes exceed the total, and borrowed memory that is not returned.
+        /// Catches: a rule that lets the values exceed the total, and memory that is not returned.
         #[test]
-        fn the_classes_stay_within_the_total(
-            connection_mib in 0..32_u64,
-            steps in prop::collection::vec((0..8_usize, 0..12_u64, 14..=20_u32, any::<prop::sample::Index>()), 1..600),
+        fn values_stay_within_the_working_memory_and_the_floors(
+            working_mib in 0..32_u64,
+            steps in prop::collection::vec((0..7_usize, 0..12_u64, 14..=20_u32, any::<prop::sample::Index>()), 1..600),
         ) {
-            let account = account(connection_mib * MIB);
+            let runtime = tokio::runtime::Builder::new_current_thread().enable_time().build().unwrap();
+            let _context = runtime.enter();
+            let account = account(working_mib * MIB);
+            let budgets = budgets(&account);
+            // Each budget may be overdrawn by one value.
+            let uncharged = MemoryAccount::FLOORS * FLOOR + budgets.len() as u64 * MIB;
             let mut reservations = Vec::new();
             for (step, (at, group, size, dropped)) in steps.into_iter().enumerate() {
-                let (budget, purpose) = uses(&account)[at];
-                reservations.extend(budget.reserve(purpose, GroupId(group), 1 << size).now_or_never());
+                reservations.extend(budgets[at].reserve(GroupId(group), 1 << size).now_or_never());
                 if step % 8 == 7 && !reservations.is_empty() {
                     reservations.swap_remove(dropped.index(reservations.len()));
                 }
-                let taken: u64 = account.classes().iter().map(|(budget, _)| budget.taken()).sum();
-                let borrowed = account.connections.taken() as u64;
-                prop_assert!(taken <= account.guaranteed_bytes() + borrowed);
-                prop_assert!(borrowed <= connection_mib * MIB);
+                let taken: u64 = budgets.iter().map(|budget| budget.taken()).sum();
+                let charged = account.working.taken() as u64;
+                prop_assert!(charged <= working_mib * MIB);
+                prop_assert!(taken <= charged + uncharged);
             }
             drop(reservations);
-            prop_assert_eq!(account.connections.taken(), 0);
+            prop_assert_eq!(account.working.taken(), 0);
         }
     }
 }

@@ -1,32 +1,45 @@
-//! The budget of one class of the [memory account](crate::account), and reservations from it.
+//! The values of one step of a call, such as requests: their reservations, and the calls that wait for one.
 //!
-//! `claim` has the rules for each use of memory, `queues` the order of those who wait, and `backlog` decides who may
-//! join a queue. Nobody may wait for a budget while holding a reservation from it, so no cycle of waits can form.
+//! `queues` decides who gets memory, and `backlog` who may wait for it. A call may wait for its one reservation to
+//! grow, but never for a second one from the same budget.
 
+use std::future::pending;
 use std::sync::Arc;
+use std::time::Duration;
 
+use groupcache_ring::hash::xxh64;
 use parking_lot::Mutex;
-use tokio::time::{Instant, timeout_at};
+use tokio::sync::oneshot;
+use tokio::time::{Instant, sleep, timeout_at};
 
-use crate::budget::claim::{Claim, RESERVE_DIVISOR};
-use crate::budget::queues::{Position, Queues, Ticket};
-use crate::connection_budget::{ConnectionBudget, Purpose};
+use crate::budget::queues::{Claim, Queues};
+use crate::refusals::Refusals;
+use crate::working_memory::{Purpose, WorkingMemory};
 
 mod backlog;
-mod claim;
 mod queues;
 #[cfg(test)]
 mod tests;
 
-pub use claim::{GroupId, Use};
+/// How often a waiting call looks for memory that other uses have freed. They wake nobody, which keeps them cheap.
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
-/// A smaller limit would round the shares of it to nothing.
-const MIN_LIMIT: u64 = RESERVE_DIVISOR;
+/// Those who share a queue and its part of the memory: usually the calls of one group.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub struct GroupId(pub u64);
+
+impl GroupId {
+    /// The id for this name.
+    #[must_use]
+    pub fn of(name: &str) -> Self {
+        GroupId(xxh64(name.as_bytes()))
+    }
+}
 
 /// Why a call has no reservation.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum PermitError {
-    /// It was rejected without waiting, because its response would not have been sent in time.
+    /// It was rejected without waiting, because it would have missed its deadline.
     Overloaded,
     /// No memory was free before the call's deadline.
     Timeout,
@@ -45,120 +58,122 @@ pub enum IfLate {
 
 /// A budget and the calls that wait for it. Cheap to clone; clones share them.
 #[derive(Clone, Debug)]
-pub struct Budget(Arc<Mutex<Queues>>);
+pub struct Budget(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    queues: Mutex<Queues>,
+    /// Those of the working memory that it takes from.
+    refusals: Option<Refusals>,
+    /// Held by the one waiting call that looks for freed memory on behalf of all.
+    retrying: tokio::sync::Mutex<()>,
+}
 
 /// Memory from a budget, or a place in a queue for it. Either is given up when this is dropped.
 #[derive(Debug)]
 pub struct Reservation {
     budget: Budget,
     claim: Claim,
-    /// Its key in the queue, if it had to wait.
-    ticket: Option<Ticket>,
 }
 
 impl Budget {
-    /// A budget of `limit` bytes, all of which are guaranteed.
+    /// A budget with only this much memory of its own.
     #[must_use]
-    pub fn new(limit: u64) -> Self {
-        let limit = limit.max(MIN_LIMIT);
-        Budget(Arc::new(Mutex::new(Queues::new(limit, limit, None))))
+    pub fn fixed(bytes: u64) -> Self {
+        Budget::new(bytes, None)
     }
 
-    /// A budget of `limit` bytes that borrows what it holds beyond `guaranteed`.
-    pub(crate) fn borrowing(limit: u64, guaranteed: u64, lender: &ConnectionBudget) -> Self {
-        let borrowed = lender.charge(Purpose::Borrowed);
-        Budget(Arc::new(Mutex::new(Queues::new(limit.max(MIN_LIMIT), guaranteed, Some(borrowed)))))
+    /// A budget that takes from the working memory what it holds beyond its `floor`.
+    pub(crate) fn within(memory: &WorkingMemory, floor: u64) -> Self {
+        Budget::new(floor, Some(memory))
     }
 
-    /// The most that it grants, without its reserve.
-    #[must_use]
-    pub fn limit(&self) -> u64 {
-        self.0.lock().limit
-    }
-
-    /// The most that it holds without borrowing, if it serves these uses: its guaranteed part and their reserves.
-    pub(crate) fn ceiling(&self, uses: &[Use]) -> u64 {
-        let queues = self.0.lock();
-        let reserves: u64 = uses.iter().map(|purpose| purpose.reserves()).sum();
-        queues.guaranteed + reserves * (queues.limit / RESERVE_DIVISOR)
+    fn new(floor: u64, memory: Option<&WorkingMemory>) -> Self {
+        Budget(Arc::new(Shared {
+            queues: Mutex::new(Queues::new(floor, memory.map(|memory| memory.charge(Purpose::Value)))),
+            refusals: memory.map(|memory| memory.refusals().clone()),
+            retrying: tokio::sync::Mutex::new(()),
+        }))
     }
 
     /// The size of the values that hold memory.
     #[must_use]
     pub fn taken(&self) -> u64 {
-        self.0.lock().bytes
+        self.0.queues.lock().held
     }
 
     /// Whether a call is waiting for memory.
     #[must_use]
     pub fn has_waiting(&self) -> bool {
-        self.0.lock().waiting > 0
+        self.0.queues.lock().waiting > 0
     }
 
-    /// A reservation of no bytes, which can [grow](Reservation::try_grow).
+    /// A reservation of no bytes, which can grow.
     #[must_use]
     pub fn empty_reservation(&self, group: GroupId) -> Reservation {
-        self.reservation(Claim::none(group), None)
+        Reservation { budget: self.clone(), claim: Claim::none(group) }
     }
 
     /// Reserves memory if that is possible without waiting.
     #[must_use]
-    pub fn try_reserve(&self, purpose: Use, group: GroupId, bytes: u64) -> Option<Reservation> {
-        let mut queues = self.0.lock();
-        let claim = Claim::new(purpose, group, bytes, queues.limit);
-        queues.try_take(claim).then(|| self.reservation(claim, None))
+    pub fn try_reserve(&self, group: GroupId, bytes: u64) -> Option<Reservation> {
+        let mut reservation = self.empty_reservation(group);
+        reservation.try_grow(bytes).then_some(reservation)
     }
 
     /// Reserves memory, however long that takes.
-    pub async fn reserve(&self, purpose: Use, group: GroupId, bytes: u64) -> Reservation {
-        let (reservation, granted) = {
-            let mut queues = self.0.lock();
-            let claim = Claim::new(purpose, group, bytes, queues.limit);
-            if queues.try_take(claim) {
-                return self.reservation(claim, None);
-            }
-            let (ticket, granted) = queues.enqueue(claim, None, Position::Last);
-            (self.reservation(claim, Some(ticket)), granted)
-        };
-        // The sender is dropped unused only with the reservation.
-        let _ = granted.await;
-        reservation
+    pub async fn reserve(&self, group: GroupId, bytes: u64) -> Reservation {
+        self.empty_reservation(group).grow(bytes).await
     }
 
-    /// Reserves memory for a response, and waits for it at most until the deadline.
+    /// Reserves memory, and waits for it at most until the deadline.
     ///
     /// # Errors
     /// See [`PermitError`].
-    pub async fn reserve_response(
+    pub async fn reserve_by(
         &self,
         group: GroupId,
         bytes: u64,
         deadline: Instant,
         if_late: IfLate,
     ) -> Result<Reservation, PermitError> {
-        let (reservation, granted) = {
-            let mut queues = self.0.lock();
-            let claim = Claim::new(Use::Response, group, bytes, queues.limit);
-            if queues.try_take(claim) {
-                return Ok(self.reservation(claim, None));
-            }
-            queues.check_backlog(claim, deadline, if_late)?;
-            let (ticket, granted) = queues.enqueue(claim, Some(deadline), Position::Last);
-            (self.reservation(claim, Some(ticket)), granted)
-        };
-        timeout_at(deadline, granted).await.map(|_| reservation).map_err(|_| PermitError::Timeout)
+        self.empty_reservation(group).grow_by(bytes, deadline, if_late).await
     }
 
-    fn reservation(&self, claim: Claim, ticket: Option<Ticket>) -> Reservation {
-        Reservation { budget: self.clone(), claim, ticket }
+    /// Waits until a queued claim has its memory.
+    async fn wait(&self, granted: oneshot::Receiver<()>) {
+        let _timer = self.0.refusals.as_ref().map(Refusals::begin_wait);
+        tokio::select! {
+            biased;
+            // The sender is dropped unused only with the reservation.
+            _ = granted => {}
+            () = self.retry_forever() => {}
+        }
+    }
+
+    async fn retry_forever(&self) {
+        if self.0.refusals.is_none() {
+            return pending().await;
+        }
+        let _turn = self.0.retrying.lock().await;
+        loop {
+            sleep(RETRY_INTERVAL).await;
+            self.0.queues.lock().grant_waiting();
+        }
     }
 }
 
 impl Reservation {
-    /// Whether it holds no memory.
+    /// Its size.
     #[must_use]
-    pub fn is_empty(&self) -> bool {
-        self.claim.cost == 0
+    pub fn bytes(&self) -> u64 {
+        self.claim.bytes
+    }
+
+    /// The budget that it is a part of.
+    #[must_use]
+    pub fn budget(&self) -> &Budget {
+        &self.budget
     }
 
     /// The group that it counts for.
@@ -167,42 +182,61 @@ impl Reservation {
         self.claim.group
     }
 
-    /// Grows to `bytes` if the memory is free now, without regard to those who wait. Otherwise it stays as it is.
+    /// Grows to `bytes` if the memory is free now. Otherwise it stays as it is.
     #[must_use]
-    pub fn try_grow(&mut self, purpose: Use, bytes: u64) -> bool {
-        if bytes <= self.claim.bytes {
-            return true;
-        }
-        let mut queues = self.budget.0.lock();
-        let wanted = Claim::new(purpose, self.claim.group, bytes, queues.limit);
-        let has_grown = queues.try_replace(self.claim, wanted);
-        if has_grown {
-            self.claim = wanted;
-            self.ticket = None;
-        }
-        has_grown
+    pub fn try_grow(&mut self, bytes: u64) -> bool {
+        bytes <= self.claim.bytes || self.budget.0.queues.lock().try_grow(&mut self.claim, bytes)
     }
 
-    /// Trades this reservation for a larger one. It goes first in its queue: what it has covered is unaccounted while
-    /// it waits, so nobody else of its group may start in its place.
-    pub async fn enlarge(self, purpose: Use, bytes: u64) -> Reservation {
-        let (larger, granted) = {
-            let mut queues = self.budget.0.lock();
-            let claim = Claim::new(purpose, self.claim.group, bytes, queues.limit);
-            let (ticket, granted) = queues.enqueue(claim, None, Position::First);
-            (self.budget.reservation(claim, Some(ticket)), granted)
-        };
-        // Returned before the wait. Otherwise two calls could wait for each other.
-        drop(self);
-        let _ = granted.await;
+    /// Grows to `bytes`, however long that takes.
+    pub async fn grow(mut self, bytes: u64) -> Reservation {
+        if self.try_grow(bytes) {
+            return self;
+        }
+        let (larger, granted) = self.enqueue(bytes, None);
+        self.budget.wait(granted).await;
         larger
+    }
+
+    /// Grows to `bytes`, and waits for that at most until the deadline.
+    ///
+    /// # Errors
+    /// See [`PermitError`]. The memory is released then.
+    pub async fn grow_by(
+        mut self,
+        bytes: u64,
+        deadline: Instant,
+        if_late: IfLate,
+    ) -> Result<Reservation, PermitError> {
+        if self.try_grow(bytes) {
+            return Ok(self);
+        }
+        if self.claim.bytes == 0 {
+            self.budget.0.queues.lock().check_backlog(self.claim.group, bytes, deadline, if_late)?;
+        }
+        let (larger, granted) = self.enqueue(bytes, Some(deadline));
+        timeout_at(deadline, self.budget.wait(granted)).await.map_err(|_| PermitError::Timeout)?;
+        Ok(larger)
+    }
+
+    /// Releases all but `bytes`.
+    pub fn shrink(&mut self, bytes: u64) {
+        if bytes < self.claim.bytes {
+            self.budget.0.queues.lock().shrink(&mut self.claim, bytes);
+        }
+    }
+
+    /// Queues a larger reservation to replace this one. Also returns the signal that it has its memory.
+    fn enqueue(&self, bytes: u64, deadline: Option<Instant>) -> (Reservation, oneshot::Receiver<()>) {
+        let (claim, granted) = self.budget.0.queues.lock().enqueue(self.claim, bytes, deadline);
+        (Reservation { budget: self.budget.clone(), claim }, granted)
     }
 }
 
 impl Drop for Reservation {
     fn drop(&mut self) {
-        if !self.is_empty() {
-            self.budget.0.lock().release(self.claim, self.ticket);
+        if self.claim.bytes > 0 {
+            self.budget.0.queues.lock().release(self.claim);
         }
     }
 }

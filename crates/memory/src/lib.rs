@@ -2,14 +2,16 @@
 //!
 //! This crate is internal to the project and has no stable API.
 //!
-//! * [`account`]: all budgets of a process, and their bytes by use.
-//! * [`budget`]: values in flight, which can wait for memory.
-//! * [`connection_budget`]: connections, calls and loads, which can be refused.
+//! * [`account`]: all memory of a process beside its entries, and its bytes by use.
+//! * [`working_memory`]: the one pool for connections, calls and values in flight.
+//! * [`budget`]: the queues in which values wait for that memory.
 //! * [`table_budget`]: tables, which can neither wait nor be refused, so cached entries make room for them.
+//! * [`refusals`]: counts what the node has refused, by reason.
 //! * [`byte_counter`]: a total without a lock.
 
 pub mod account;
 pub mod budget;
 pub mod byte_counter;
-pub mod connection_budget;
+pub mod refusals;
 pub mod table_budget;
+pub mod working_memory;

@@ -12,7 +12,7 @@ use tokio::net::{TcpListener, TcpStream};
 
 use crate::client_queue::QueuedWaker;
 use crate::io::{BoxedIo, Io, Socket};
-use groupcache_memory::connection_budget::ConnectionBudget;
+use groupcache_memory::working_memory::WorkingMemory;
 
 #[cfg(target_os = "linux")]
 mod send_buffer;
@@ -60,7 +60,7 @@ pub trait Acceptor: Send + 'static {
     ///
     /// # Errors
     /// If no connection can be accepted now; the caller may try again.
-    fn accept(&mut self, budget: ConnectionBudget) -> BoxFuture<'_, io::Result<Opening>>;
+    fn accept(&mut self, budget: WorkingMemory) -> BoxFuture<'_, io::Result<Opening>>;
 
     /// The memory that the transport adds to each connection.
     fn transport_bytes(&self) -> usize {
@@ -69,7 +69,7 @@ pub trait Acceptor: Send + 'static {
 }
 
 impl Acceptor for TcpListener {
-    fn accept(&mut self, budget: ConnectionBudget) -> BoxFuture<'_, io::Result<Opening>> {
+    fn accept(&mut self, budget: WorkingMemory) -> BoxFuture<'_, io::Result<Opening>> {
         Box::pin(async {
             let (stream, _) = TcpListener::accept(self).await?;
             Ok(accepted_tcp(stream, budget))
@@ -78,14 +78,14 @@ impl Acceptor for TcpListener {
 }
 
 /// A TCP connection that needs no handshake.
-pub fn accepted_tcp(stream: TcpStream, budget: ConnectionBudget) -> Opening {
+pub fn accepted_tcp(stream: TcpStream, budget: WorkingMemory) -> Opening {
     let io = prepare_socket(stream, budget);
     Box::pin(std::future::ready(Ok(Accepted { io, caller: None, address: None, queued: None })))
 }
 
 /// Sets the options of an accepted socket, and bounds its send buffer if that counts against `budget`.
 #[cfg_attr(not(target_os = "linux"), allow(unused_variables, clippy::needless_pass_by_value))]
-pub(crate) fn prepare_socket(stream: TcpStream, budget: ConnectionBudget) -> Box<dyn Socket> {
+pub(crate) fn prepare_socket(stream: TcpStream, budget: WorkingMemory) -> Box<dyn Socket> {
     if let Err(error) = tune(&stream) {
         tracing::debug!(%error, "a connection's socket could not be tuned");
     }

@@ -119,8 +119,12 @@ pub(super) async fn call_with_deadline<F: Future<Output = Response<Body>>>(
 /// The timeout of an HTTP read. Its handler rejects an invalid one. A write waits for its turn regardless, because a
 /// removal that has arrived must run.
 fn read_timeout(request: &Request<Body>) -> Option<Duration> {
-    let value = request.headers().get(TIMEOUT_HEADER).filter(|_| request.method().is_safe())?;
-    parse_number(value).map(Duration::from_millis)
+    stated_timeout(request.headers()).filter(|_| request.method().is_safe())
+}
+
+/// The timeout of an HTTP request, if it has a valid one.
+pub(crate) fn stated_timeout(headers: &HeaderMap) -> Option<Duration> {
+    parse_number(headers.get(TIMEOUT_HEADER)?).map(Duration::from_millis)
 }
 
 /// Parses a header that consists of decimal digits alone.

@@ -1,7 +1,8 @@
 //! An HTTP/1.1 connection that serves Gets of small values without hyper.
 //!
-//! Other plain requests, such as Removes, fall back to hyper one at a time (`hyper_fallback`), so that the fast path
-//! survives them. Any other request switches the connection to hyper permanently, along with all unprocessed bytes.
+//! Other plain requests, such as writes, fall back to hyper one at a time (`hyper_fallback`), so that the fast path
+//! survives them, and an idle connection has no buffers. Any other request switches the connection to hyper
+//! permanently, along with all unprocessed bytes.
 
 use std::future::poll_fn;
 use std::io;
@@ -12,15 +13,18 @@ use std::time::Duration;
 use axum::BoxError;
 use bytes::BytesMut;
 use futures::FutureExt;
-use http::Extensions;
+use http::{Extensions, HeaderName};
 use hyper::server::conn::http1;
 use hyper_util::rt::{TokioIo, TokioTimer};
 use tokio::io::AsyncWriteExt;
 use tokio::task::coop::unconstrained;
 use tokio_util::sync::CancellationToken;
 
+use crate::deadlines::{TIMEOUT_HEADER, Timing};
+use crate::http1::hyper_fallback::Length;
 use crate::http1_messages::{PlainRequest, Responses};
 use crate::outgoing::SMALL_BYTES;
+use crate::outgoing::calls::ROUTED_CALL_BYTES;
 use crate::poll_on_wake::poll_on_wake;
 use crate::preface::{PeekedStream, Protocol};
 use crate::refusal;
@@ -29,7 +33,8 @@ use crate::serving::{
     with_connection_close,
 };
 use crate::spare_buffers::SpareBuffers;
-use groupcache_memory::connection_budget::Purpose;
+use groupcache_memory::refusals::Reason;
+use groupcache_memory::working_memory::{Charge, Purpose};
 
 mod hyper_fallback;
 
@@ -43,14 +48,48 @@ const MAX_HEADERS: usize = 64;
 /// The state and the buffers that hyper has for a connection.
 const HYPER_BYTES: usize = 24 << 10;
 
+/// A miss on the fast path: its future, its flight and the buffer with its request.
+const MISS_BYTES: usize = 6 << 10;
+
+/// A request that is not a small hit.
+#[derive(Clone, Copy)]
+struct SlowRequest {
+    length: Length,
+    purpose: Purpose,
+    timing: Timing,
+}
+
+impl SlowRequest {
+    fn of(request: &PlainRequest<'_>, method: Option<&str>, head_bytes: usize) -> Self {
+        let timeout = request.header(&const { HeaderName::from_static(TIMEOUT_HEADER) });
+        let millis = timeout.and_then(|text| str::from_utf8(text).ok()?.parse().ok());
+        SlowRequest {
+            length: Length { head: head_bytes, body: request.body_bytes },
+            purpose: if method == Some("DELETE") { Purpose::Invalidation } else { Purpose::Call },
+            timing: Timing::now(millis.map(Duration::from_millis)),
+        }
+    }
+
+    /// Its memory while hyper and the router answer it. The buffer with its head has grown by doubling.
+    fn routed_bytes(self) -> usize {
+        ROUTED_CALL_BYTES + HYPER_BYTES + 2 * self.length.head
+    }
+
+    /// Waits for memory. `None` at the deadline.
+    async fn wait_for(self, bytes: usize, served: &Served) -> Option<Charge> {
+        Box::pin(served.connection.unsent.budget().wait_for(self.purpose, bytes, self.timing.deadline()))
+            .await
+    }
+}
+
 /// What a connection does after serving the hits received so far.
 enum Next {
     /// Send their responses, then serve the remaining buffered requests.
     Send,
     /// Wait for the client.
     Read,
-    /// Serve the request in the next `bytes`, which is not a small hit.
-    Slow { bytes: usize, handler: Handler },
+    /// Serve the next request, which is not a small hit.
+    Slow(SlowRequest, Handler),
     /// Let hyper serve all further requests.
     SwitchToHyper,
     /// Close the connection.
@@ -77,10 +116,12 @@ pub(super) async fn serve(
             }
         }
     }
-    let Some(_buffers) = service.served().connection.unsent.budget().try_charge(Purpose::Client, HYPER_BYTES)
-    else {
+    let budget = service.served().connection.unsent.budget();
+    let mut buffers = budget.charge(Purpose::Client);
+    if !buffers.grow_with_loan(HYPER_BYTES).await {
+        budget.refusals().count(Reason::Connections);
         return Ok(refuse(&mut stream).await?);
-    };
+    }
     let mut http = Box::pin(
         http1::Builder::new()
             .timer(TokioTimer::new())
@@ -103,9 +144,13 @@ async fn run_remaining_removals(stream: &mut PeekedStream, service: &ConnectionS
         let mut headers = [httparse::EMPTY_HEADER; MAX_HEADERS];
         let mut head = httparse::Request::new(&mut headers);
         match head.parse(stream.peeked()) {
-            Ok(httparse::Status::Complete(bytes)) if PlainRequest::of(&head).is_some() => {
-                if head.method == Some("DELETE") {
-                    drop(hyper_fallback::answer(stream, bytes, Extensions::new(), service.clone()).await);
+            Ok(httparse::Status::Complete(bytes)) => {
+                let Some(request) = PlainRequest::of(&head).filter(|request| request.body_bytes == 0) else {
+                    return;
+                };
+                let request = SlowRequest::of(&request, head.method, bytes);
+                if request.purpose == Purpose::Invalidation {
+                    drop(route(stream, request, Extensions::new(), service).await);
                 } else {
                     stream.consume(bytes);
                 }
@@ -148,19 +193,15 @@ async fn serve_plain(
             next = serve_hits(stream, served, hits, &mut responses, &mut spare) => next?,
             () = &mut idle => Next::End,
         };
-        let Next::Slow { bytes, handler } = next else {
+        let Next::Slow(request, handler) = next else {
             return Ok(matches!(next, Next::SwitchToHyper));
         };
         responses.text = BytesMut::new();
-        let Some(_buffers) = budget.try_charge(Purpose::Call, HYPER_BYTES + 2 * bytes) else {
-            refuse(stream).await?;
-            return Ok(false);
-        };
         let extensions = match handler {
             Handler::Router(extensions) => extensions,
-            Handler::Miss(miss) => match wait_for_miss(stream, bytes, served, miss).await? {
+            Handler::Miss(miss) => match wait_for_miss(stream, request, served, miss).await? {
                 MissOutcome::Response(response) => {
-                    stream.consume(bytes);
+                    stream.consume(request.length.head);
                     let is_last = served.connection.ending.is_cancelled();
                     responses.add_built(&with_connection_close(response, is_last));
                     if is_last {
@@ -172,30 +213,63 @@ async fn serve_plain(
                 MissOutcome::Router(extensions) => extensions,
             },
         };
-        if !Box::pin(hyper_fallback::answer(stream, bytes, extensions, service.clone())).await? {
-            stream.shutdown().await?;
+        if !Box::pin(route(stream, request, extensions, service)).await? {
             return Ok(false);
         }
         served.last_use.touch();
     }
 }
 
-/// Runs a miss, whose request stays in the next `bytes`. Fails if the client leaves first, which cancels it.
+/// Lets hyper and the router answer a request once there is memory for them. True if the connection stays open.
+async fn route(
+    stream: &mut PeekedStream,
+    request: SlowRequest,
+    mut extensions: Extensions,
+    service: &ConnectionService,
+) -> Result<bool, BoxError> {
+    let served = service.served();
+    let mut charge = served.connection.unsent.budget().try_charge(request.purpose, request.routed_bytes());
+    if charge.is_none() {
+        // A value that was found has no memory to wait in. The router looks it up again.
+        extensions.clear();
+        extensions.insert(request.timing);
+        charge = request.wait_for(request.routed_bytes(), served).await;
+    }
+    let Some(mut charge) = charge else {
+        refuse(stream).await?;
+        return Ok(false);
+    };
+    let call = served.connection.unsent.begin_charged(charge.split_off(ROUTED_CALL_BYTES));
+    let stays_open =
+        hyper_fallback::answer(stream, request.length, extensions, call, service.clone()).await?;
+    if !stays_open {
+        stream.shutdown().await?;
+    }
+    Ok(stays_open)
+}
+
+/// Runs a miss, whose request stays in the stream. Fails if the client leaves first, which cancels it.
 async fn wait_for_miss(
     stream: &mut PeekedStream,
-    bytes: usize,
+    request: SlowRequest,
     served: &Served,
     miss: PlainMiss,
 ) -> io::Result<MissOutcome> {
-    // Without memory for the call, the router refuses it.
-    let Some(_call) = served.connection.unsent.begin_call() else {
-        return Ok(MissOutcome::Router(Extensions::new()));
+    let bytes = MISS_BYTES + 2 * request.length.head;
+    let answer = async {
+        let mut charge = served.connection.unsent.budget().try_charge(request.purpose, bytes);
+        if charge.is_none() {
+            charge = request.wait_for(bytes, served).await;
+        }
+        // Without memory, the deadline has passed, and the miss reports that.
+        let _call = charge.map(|charge| served.connection.unsent.begin_charged(charge));
+        miss.await
     };
     served.last_use.touch();
-    let is_pipelined = stream.peeked().len() > bytes;
+    let is_pipelined = stream.peeked().len() > request.length.head;
     tokio::select! {
         biased;
-        answer = miss => Ok(answer),
+        answer = answer => Ok(answer),
         error = wait_until_closed(stream), if !is_pipelined => Err(error),
     }
 }
@@ -234,6 +308,7 @@ async fn serve_hits(
         // The buffer of an incomplete head grows by doubling.
         let received = stream.peeked().len();
         if !incomplete.try_resize(if received == 0 { 0 } else { 2 * received + SMALL_BYTES }) {
+            incomplete.budget().refusals().count(Reason::Memory);
             refuse(stream).await?;
             return Ok(Next::End);
         }
@@ -280,10 +355,10 @@ fn answer_arrived(
             return Next::SwitchToHyper;
         };
         if !request.is_get {
-            return Next::Slow { bytes, handler: Handler::default() };
+            return Next::Slow(SlowRequest::of(&request, head.method, bytes), Handler::default());
         }
         if let PlainOutcome::Deferred(handler) = hits.answer_plain(&request, responses) {
-            return Next::Slow { bytes, handler };
+            return Next::Slow(SlowRequest::of(&request, head.method, bytes), handler);
         }
         stream.consume(bytes);
     }

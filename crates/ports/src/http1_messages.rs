@@ -6,31 +6,50 @@ use bytes::{BufMut, Bytes, BytesMut};
 use http::{HeaderMap, HeaderName, HeaderValue, Response, StatusCode, Uri};
 use httparse::Header;
 
-/// Headers that can give a request a body or change its connection. Only hyper may decide where such a request ends:
-/// with two parsers, a body could be mistaken for the next request (request smuggling).
-const FRAMING: [&str; 4] = ["content-length", "transfer-encoding", "expect", "upgrade"];
+/// Headers that can give a request a body of unknown length or change its connection. Only hyper may decide where such
+/// a request ends: with two parsers, a body could be mistaken for the next request (request smuggling).
+const FRAMING: [&str; 3] = ["transfer-encoding", "expect", "upgrade"];
 
-/// An HTTP/1.1 request that has no body and keeps the connection open.
+/// An HTTP/1.1 request that keeps the connection open, and whose end is beyond doubt.
 #[derive(Debug)]
 pub struct PlainRequest<'a> {
     /// Its target.
     pub uri: Uri,
     pub(super) is_get: bool,
+    /// The length of its body. A read has none.
+    pub(super) body_bytes: u32,
     headers: &'a [Header<'a>],
 }
 
 impl<'a> PlainRequest<'a> {
     /// Returns `None` for any other request, including an invalid one.
     pub(super) fn of(head: &'a httparse::Request<'_, 'a>) -> Option<Self> {
-        let is_plain = |Header { name, value }: &Header<'_>| match name.eq_ignore_ascii_case("connection") {
-            true => value.eq_ignore_ascii_case(b"keep-alive"),
-            false => !FRAMING.iter().any(|framing| name.eq_ignore_ascii_case(framing)),
-        };
-        let method = head.method.filter(|method| matches!(*method, "GET" | "HEAD" | "DELETE"))?;
-        if head.version != Some(1) || !head.headers.iter().all(is_plain) {
+        let method = head.method?;
+        let is_write = matches!(method, "PUT" | "POST" | "DELETE");
+        if head.version != Some(1) || !(is_write || matches!(method, "GET" | "HEAD")) {
             return None;
         }
-        Some(PlainRequest { uri: head.path?.parse().ok()?, is_get: method == "GET", headers: head.headers })
+        let mut body_bytes = None;
+        for Header { name, value } in &*head.headers {
+            if name.eq_ignore_ascii_case("content-length") {
+                if !is_write || body_bytes.is_some() || !value.iter().all(u8::is_ascii_digit) {
+                    return None;
+                }
+                body_bytes = Some(str::from_utf8(value).ok()?.parse().ok()?);
+            } else if name.eq_ignore_ascii_case("connection") {
+                if !value.eq_ignore_ascii_case(b"keep-alive") {
+                    return None;
+                }
+            } else if FRAMING.iter().any(|framing| name.eq_ignore_ascii_case(framing)) {
+                return None;
+            }
+        }
+        Some(PlainRequest {
+            uri: head.path?.parse().ok()?,
+            is_get: method == "GET",
+            body_bytes: body_bytes.unwrap_or_default(),
+            headers: head.headers,
+        })
     }
 
     /// The value of its first header with this name.

@@ -2,6 +2,7 @@
 //!
 //! A client that sends nothing, sends garbage or exceeds the connection limit loses only its own connection.
 
+use std::error::Error;
 use std::future::Future;
 use std::io;
 use std::net::SocketAddr;
@@ -24,7 +25,7 @@ use crate::http1;
 use crate::http2::call_tasks::CallTasks;
 use crate::http2::connection::Http2Connection;
 use crate::http2::refused_streams::RefusedStreams;
-use crate::http2::unread_input::{UnreadInput, WINDOW_BYTES};
+use crate::http2::unread_input::UnreadInput;
 use crate::http2::write_coalescing::CoalescingStream;
 use crate::listener::admission::Admission;
 pub use crate::listener::admission::PortShutdown;
@@ -35,7 +36,8 @@ use crate::preface::{self, PeekedStream, Protocol};
 use crate::refusal;
 use crate::serving::{ConnectionService, Endpoints, FramedCalls, LastUse, MAX_HEAD_BYTES, Served};
 use crate::waiting_calls::WaitingCalls;
-use groupcache_memory::connection_budget::{Charge, Purpose};
+use groupcache_memory::refusals::Reason;
+use groupcache_memory::working_memory::{Charge, Purpose};
 use groupcache_process::log_limiter::LogLimiter;
 
 pub mod admission;
@@ -55,6 +57,12 @@ const CLOSING_FIRST_BYTES_TIMEOUT: Duration = Duration::from_secs(1);
 
 /// The buffers and tables of an HTTP/2 connection or a peer stream. The HTTP/2 library never frees them.
 const MULTIPLEXED_BYTES: usize = 32 << 10;
+
+/// The flow-control window of a connection from another node, whose requests never wait for memory.
+const PEER_WINDOW_BYTES: u32 = 1 << 20;
+
+/// The largest window of HTTP/2.
+const MAX_WINDOW_BYTES: u32 = u32::MAX / 2;
 
 /// Time between HTTP/2 pings.
 const PING_INTERVAL: Duration = Duration::from_secs(20);
@@ -102,7 +110,7 @@ pub async fn serve(
     let admission = Admission {
         port: limits.port,
         max_connections: limits.max_connections,
-        budget: outgoing.connections().clone(),
+        budget: outgoing.working_memory().clone(),
         purpose: if is_for_peers { Purpose::Peer } else { Purpose::Client },
         refuse: refusal::refuse_http,
         metrics: metrics.clone(),
@@ -138,8 +146,9 @@ async fn serve_connection(opening: Opening, mut charge: Charge, port: Arc<OpenPo
         Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionAborted => return,
         _ => return metrics.count_refused(limits.port),
     };
-    if protocol != Protocol::Http1 && !charge.try_grow(MULTIPLEXED_BYTES) {
+    if protocol != Protocol::Http1 && !charge.grow_with_loan(MULTIPLEXED_BYTES).await {
         metrics.count_refused(limits.port);
+        charge.budget().refusals().count(Reason::Connections);
         refusal::send(&mut stream, &refusal::message(protocol)).await.ok();
         return;
     }
@@ -166,10 +175,11 @@ fn http_service(
     port: &OpenPort,
 ) -> ConnectionService {
     let tasks = CallTasks::new(connection.unsent.clone());
+    let memory = port.outgoing.working_memory();
     ConnectionService::new(Served {
         endpoints: port.endpoints.clone(),
-        input: UnreadInput::new(port.outgoing.connections()),
-        refused: Mutex::new(RefusedStreams::new(port.outgoing.connections())),
+        input: UnreadInput::new(memory, memory.request_window()),
+        refused: Mutex::new(RefusedStreams::new(memory)),
         connection,
         last_use: LastUse::now(),
         tasks,
@@ -215,7 +225,13 @@ async fn serve_http2(stream: PeekedStream, service: ConnectionService, port: &Op
         limit_http2(&mut http, port.limits);
         // Only for other nodes: thousands of clients would each keep a buffer for their largest frame.
         if port.endpoints.framed.is_some() {
-            http.max_frame_size(LARGE_FRAME_BYTES);
+            http.max_frame_size(LARGE_FRAME_BYTES).initial_connection_window_size(PEER_WINDOW_BYTES);
+        } else {
+            // Requests that wait for memory fill their windows. They must not fill that of the connection, which the
+            // requests that have memory need to finish.
+            let window = input.window as u32;
+            let all = window.saturating_mul(port.limits.max_streams).min(MAX_WINDOW_BYTES);
+            http.initial_stream_window_size(window).initial_connection_window_size(all);
         }
         let http = http.serve_connection(TokioIo::new(stream.clone()), service.clone());
         Http2Connection::new(http, stream, tasks.clone())
@@ -227,14 +243,22 @@ async fn serve_http2(stream: PeekedStream, service: ConnectionService, port: &Op
             () = service.idle_in_shortage() => {}
         }
     });
-    run_until(http, Http2Connection::shut_down, &port.limits, until, &connection.ending).await;
+    let error = run_until(http, Http2Connection::shut_down, &port.limits, until, &connection.ending).await;
+    if error.is_some_and(|error| is_about_resets(&*error)) {
+        connection.unsent.budget().refusals().count(Reason::Resets);
+    }
+}
+
+/// Whether this node has ended a connection because it exceeded [`MAX_UNSTARTED_RESETS`].
+fn is_about_resets(error: &(dyn Error + 'static)) -> bool {
+    let cause = error.source().and_then(|cause| cause.downcast_ref::<h2::Error>());
+    cause.is_some_and(|cause| cause.is_library() && cause.reason() == Some(h2::Reason::ENHANCE_YOUR_CALM))
 }
 
 fn limit_http2(http: &mut http2::Builder<CallTasks>, limits: Limits) {
     http.timer(TokioTimer::new())
         .keep_alive_interval(PING_INTERVAL)
         .keep_alive_timeout(PING_TIMEOUT)
-        .initial_connection_window_size(WINDOW_BYTES)
         .max_concurrent_streams(limits.max_streams)
         .max_pending_accept_reset_streams(MAX_UNSTARTED_RESETS.max(limits.max_streams) as usize)
         .max_header_list_size(MAX_HEAD_BYTES)
@@ -268,14 +292,15 @@ pub async fn run_unless_stalled(
     }
 }
 
-/// Runs a connection until it ends, or shuts it down when `until` is ready.
+/// Runs a connection until it ends, or shuts it down when `until` is ready. Logs and returns its error.
 async fn run_until<C, E: std::fmt::Display>(
     mut connection: Pin<&mut C>,
     shut_down: impl FnOnce(Pin<&mut C>),
     limits: &Limits,
     until: impl Future<Output = ()>,
     ending: &CancellationToken,
-) where
+) -> Option<E>
+where
     C: Future<Output = Result<(), E>>,
 {
     let result = tokio::select! {
@@ -289,13 +314,12 @@ async fn run_until<C, E: std::fmt::Display>(
             shut_down(connection.as_mut());
             // Also notifies streaming calls, which would otherwise never end.
             ending.cancel();
-            let Ok(result) = timeout(SHUTDOWN_GRACE, connection).await else { return };
-            result
+            timeout(SHUTDOWN_GRACE, connection).await.ok()?
         }
     };
-    if let Err(error) = result {
-        tracing::debug!(port = limits.port, %error, "a connection ended early");
-    }
+    let error = result.err()?;
+    tracing::debug!(port = limits.port, %error, "a connection ended early");
+    Some(error)
 }
 
 /// Waits until the connection should be closed.

@@ -19,10 +19,11 @@ use tokio::time::{Instant, sleep};
 
 use crate::frame_size::DEFAULT_FRAME_BYTES;
 use crate::outgoing::body::TrackedBody;
-use crate::outgoing::calls::{ExtraCalls, RunningCall};
+use crate::outgoing::calls::RunningCall;
 use groupcache_memory::account::MemoryAccount;
-use groupcache_memory::budget::{Budget, GroupId, IfLate, Reservation, Use};
-use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::budget::{Budget, GroupId, IfLate, Reservation};
+use groupcache_memory::refusals::Reason;
+use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
 
 mod body;
 pub mod buffered;
@@ -47,9 +48,6 @@ const PRESSURE_BYTES_PER_SECOND: u64 = 1 << 20;
 /// Interval between checks for stalled responses.
 const STALL_CHECK_INTERVAL: Duration = Duration::from_millis(250);
 
-/// One connection may use 1/8 of the budget.
-const SHARES: u64 = 8;
-
 /// Sent responses are pruned once a connection tracks this many, which is twice its stream limit.
 const CLEAN_UP_AT: usize = 256;
 
@@ -59,30 +57,25 @@ pub struct Outgoing {
     account: Arc<MemoryAccount>,
     /// That for responses to clients, or to peers.
     budget: Budget,
-    extra_calls: ExtraCalls,
+    /// The size of the budget of each connection.
     share: u64,
     rejected: Arc<AtomicU64>,
 }
 
 impl Outgoing {
-    /// The same as [`Outgoing::of`] with an account of its own, whose classes may each hold `bytes`.
+    /// Memory for tests, in which the values of one group and size may take `bytes`, and an eighth of that on each
+    /// connection.
     #[must_use]
     pub fn new(bytes: u64) -> Self {
-        Outgoing::of(MemoryAccount::new(bytes))
+        Outgoing::of(MemoryAccount::fixed(bytes.saturating_mul(2)), bytes / 8)
     }
 
-    /// The memory for responses to clients.
+    /// The memory for responses to clients. On each connection, those of one group and size may take `share`.
     #[must_use]
-    pub fn of(account: MemoryAccount) -> Self {
+    pub fn of(account: MemoryAccount, share: u64) -> Self {
         let budget = account.client_responses.clone();
-        let bytes = budget.limit();
-        Outgoing {
-            account: Arc::new(account),
-            budget,
-            extra_calls: ExtraCalls::new(bytes),
-            share: bytes / SHARES,
-            rejected: Arc::default(),
-        }
+        // A queue leaves as much free as it holds.
+        Outgoing { account: Arc::new(account), budget, share: 2 * share, rejected: Arc::default() }
     }
 
     /// The memory for responses to other nodes.
@@ -90,10 +83,10 @@ impl Outgoing {
         Outgoing { budget: self.account.peer_responses.clone(), ..self }
     }
 
-    /// The budget for connections. It has no limit until one is set.
+    /// The memory for all work in flight. It has no limit until one is set.
     #[must_use]
-    pub fn connections(&self) -> &ConnectionBudget {
-        &self.account.connections
+    pub fn working_memory(&self) -> &WorkingMemory {
+        &self.account.working
     }
 
     /// Bytes of the responses that are being sent now, to clients and to peers.
@@ -108,12 +101,6 @@ impl Outgoing {
         self.account.waiting_values.taken()
     }
 
-    /// Bytes charged for the calls in progress beyond the first few of each connection.
-    #[must_use]
-    pub fn running(&self) -> u64 {
-        self.extra_calls.bytes()
-    }
-
     /// The number of responses that were rejected because they would not have been sent in time.
     #[must_use]
     pub fn rejected(&self) -> u64 {
@@ -121,6 +108,7 @@ impl Outgoing {
     }
 
     fn count_failure(&self, error: PermitError) {
+        self.working_memory().refusals().count(Reason::Memory);
         self.rejected.fetch_add((error == PermitError::Overloaded).into(), Ordering::Relaxed);
     }
 }
@@ -232,7 +220,7 @@ impl SendProgress {
 impl UnsentResponses {
     /// The responses of a new connection.
     pub fn new(outgoing: &Outgoing) -> Self {
-        let share = Budget::new(outgoing.share);
+        let share = Budget::fixed(outgoing.share);
         UnsentResponses {
             shared: Arc::new(Inner {
                 outgoing: outgoing.clone(),
@@ -254,10 +242,10 @@ impl UnsentResponses {
         UnsentResponses { shared: Arc::clone(&self.shared), stream: Some(stream) }
     }
 
-    /// The budget for this and all other connections.
+    /// The working memory, which this connection shares with all others.
     #[must_use]
-    pub fn budget(&self) -> &ConnectionBudget {
-        self.shared.outgoing.connections()
+    pub fn budget(&self) -> &WorkingMemory {
+        self.shared.outgoing.working_memory()
     }
 
     /// Sets the size of the frames that the client accepts.
@@ -312,8 +300,8 @@ impl UnsentResponses {
             return Some(None);
         }
         let group = GroupId::of(group);
-        let share = self.shared.share.try_reserve(Use::Response, group, bytes as u64)?;
-        let budget = self.shared.outgoing.budget.try_reserve(Use::Response, group, bytes as u64)?;
+        let share = self.shared.share.try_reserve(group, bytes as u64)?;
+        let budget = self.shared.outgoing.budget.try_reserve(group, bytes as u64)?;
         Some(Some(SendPermit { bytes, _share: share, _budget: budget }))
     }
 
@@ -329,13 +317,14 @@ impl UnsentResponses {
     ) -> Result<Option<SendPermit>, PermitError> {
         match self.try_reserve(group, bytes) {
             Some(permit) => Ok(permit),
-            None => {
-                let if_late =
-                    if self.budget().allows_backlog() { IfLate::Reject } else { IfLate::RejectUnlessFirst };
-                // Boxed, so that the future of a call that does not wait is small.
-                Box::pin(self.wait(GroupId::of(group), bytes, deadline, if_late)).await
-            }
+            // Boxed, so that the future of a call that does not wait is small.
+            None => Box::pin(self.wait(GroupId::of(group), bytes, deadline, self.if_late())).await,
         }
+    }
+
+    /// The rule for a read that has to wait.
+    fn if_late(&self) -> IfLate {
+        if self.budget().allows_waiting_call() { IfLate::Reject } else { IfLate::RejectUnlessFirst }
     }
 
     /// Like [`Self::reserve`], for the result of a write that was applied. It is not rejected early, because a
@@ -366,13 +355,9 @@ impl UnsentResponses {
         let count = |error: &PermitError| outgoing.count_failure(*error);
         // The calls of one connection are bounded already, so they may queue behind each other.
         let in_share = if if_late == IfLate::Wait { IfLate::Wait } else { IfLate::Reject };
-        let share =
-            share.reserve_response(group, bytes as u64, deadline, in_share).await.inspect_err(count)?;
-        let budget = outgoing
-            .budget
-            .reserve_response(group, bytes as u64, deadline, if_late)
-            .await
-            .inspect_err(count)?;
+        let share = share.reserve_by(group, bytes as u64, deadline, in_share).await.inspect_err(count)?;
+        let budget =
+            outgoing.budget.reserve_by(group, bytes as u64, deadline, if_late).await.inspect_err(count)?;
         Ok(Some(SendPermit { bytes, _share: share, _budget: budget }))
     }
 
@@ -388,17 +373,19 @@ impl UnsentResponses {
             }
             let outgoing = &self.shared.outgoing;
             let is_under_pressure = outgoing.budget.has_waiting();
-            let is_exhausted = outgoing.extra_calls.is_exhausted()
-                || outgoing.connections().is_low()
-                || outgoing.connections().is_congested();
+            let memory = self.budget();
+            let is_exhausted = !memory.allows_waiting_call() || memory.is_low() || memory.is_congested();
             // Small responses have no permits, but hold their calls' reservations.
             let is_stalled = |progress: &Arc<SendProgress>| {
                 progress.is_stalled(is_under_pressure || (is_exhausted && progress.permits.is_empty()))
                     || self.blocks_other_streams(progress)
             };
             let stalled: Vec<_> = in_progress.into_iter().filter(is_stalled).collect();
-            if !stalled.is_empty() && !self.abort_streams(&stalled) {
-                return;
+            if !stalled.is_empty() {
+                self.budget().refusals().count(Reason::SlowReader);
+                if !self.abort_streams(&stalled) {
+                    return;
+                }
             }
             drop(stalled);
             sleep(STALL_CHECK_INTERVAL).await;

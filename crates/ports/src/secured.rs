@@ -9,7 +9,7 @@ use groupcache_tls::reloader::Reloader;
 use crate::accepting::{Accepted, Acceptor, Opening, TLS_BYTES};
 use crate::dialing::Dialer;
 use crate::io::BoxedIo;
-use groupcache_memory::connection_budget::ConnectionBudget;
+use groupcache_memory::working_memory::WorkingMemory;
 
 /// Accepts callers whose certificate the reloader's current credentials trust. Without a reloader, accepts every
 /// connection without TLS.
@@ -26,7 +26,7 @@ struct Secured<A> {
 }
 
 impl<A: Acceptor> Acceptor for Secured<A> {
-    fn accept(&mut self, budget: ConnectionBudget) -> BoxFuture<'_, io::Result<Opening>> {
+    fn accept(&mut self, budget: WorkingMemory) -> BoxFuture<'_, io::Result<Opening>> {
         Box::pin(async {
             let opening = self.tcp.accept(budget).await?;
             let reloader = self.reloader.clone();

@@ -13,6 +13,8 @@ use axum::{BoxError, Router};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{AbortHandle, BoxFuture, Either};
+use groupcache_memory::refusals::Reason;
+use groupcache_memory::working_memory::{MULTIPLEXED_CALL_BYTES, Purpose};
 use http::header::CONNECTION;
 use http::{Extensions, HeaderMap, HeaderValue, Method, Request, Response, Version};
 use http_body::{Body as _, Frame, SizeHint};
@@ -25,14 +27,14 @@ use tonic::Status;
 
 use crate::client_queue::QueuedWaker;
 use crate::connection::Connection;
-use crate::deadlines::{self, Refusal, Refuse};
+use crate::deadlines::{self, Refusal, Refuse, Timing};
 use crate::http1_messages::{PlainRequest, Responses};
 use crate::http2::call_tasks::{CallTasks, Placement};
 use crate::http2::connection::MESSAGE_TIMEOUT;
 use crate::http2::refused_streams::RefusedStreams;
 use crate::http2::unread_input::UnreadInput;
 use crate::io::BoxedIo;
-use crate::outgoing::calls::RunningCall;
+use crate::outgoing::calls::{ROUTED_CALL_BYTES, RunningCall};
 use crate::peeked_body::PeekedBody;
 use crate::serving::finish_on_drop::FinishOnDrop;
 use crate::serving::removal_body::RemovalBody;
@@ -104,6 +106,11 @@ pub trait Hits: Send + Sync + 'static {
     /// if the router must handle it.
     fn resume(&self, _extensions: &mut Extensions) -> Option<BoxFuture<'static, Response<Body>>> {
         None
+    }
+
+    /// Whether [`Self::resume`] continues a request with these extensions, which takes less memory than the router.
+    fn resumes(&self, _extensions: &Extensions) -> bool {
+        false
     }
 
     /// Whether calls of this path are streams of Gets. The task of their connection then answers them.
@@ -255,7 +262,7 @@ impl Service<Request<Incoming>> for ConnectionService {
                 self.0.tasks.place_next(Placement::Inline);
                 Either::Right(Box::pin(self.clone().answer_when_complete(hits.clone(), request, arrived)))
             }
-            _ => match self.0.connection.unsent.begin_call() {
+            _ => match self.begin_call(&request) {
                 Some(call) => {
                     if !is_http1 && hits.is_stream(request.uri().path()) {
                         let (stream, registration) = AbortHandle::new_pair();
@@ -263,9 +270,9 @@ impl Service<Request<Incoming>> for ConnectionService {
                         let unsent = self.0.connection.unsent.for_stream(stream);
                         request.extensions_mut().insert(Connection { unsent, ..self.0.connection.clone() });
                     }
-                    Either::Right(self.start_call(self.track_input(request), arrived, call))
+                    Either::Right(self.start_call(self.track_input(request), arrived, Some(call)))
                 }
-                None if is_http1 => Either::Left(ready(Ok(self.exhausted(request.headers())))),
+                None if is_http1 => Either::Right(Box::pin(self.clone().wait_and_route(request, arrived))),
                 None => {
                     self.0.tasks.place_next(Placement::Inline);
                     Either::Left(ready(self.refuse(is_whole_grpc_read(&request))))
@@ -285,11 +292,43 @@ impl ConnectionService {
     }
 
     /// Routes a request that is known not to be a small hit.
-    pub(super) fn call_router(&self, request: Request<Incoming>) -> BoxFuture<'static, ServiceResult> {
-        let arrived = self.0.last_use.touch();
-        match self.0.connection.unsent.begin_call() {
-            Some(call) => self.start_call(request.map(Body::new), arrived, call),
-            None => Box::pin(ready(Ok(self.exhausted(request.headers())))),
+    pub(super) fn call_router(
+        &self,
+        request: Request<Incoming>,
+        call: Option<RunningCall>,
+    ) -> BoxFuture<'static, ServiceResult> {
+        self.start_call(request.map(Body::new), self.0.last_use.touch(), call)
+    }
+
+    /// Starts the call of a request that is not a small hit, if there is memory for it.
+    fn begin_call(&self, request: &Request<PeekedBody>) -> Option<RunningCall> {
+        let is_resumed =
+            self.0.endpoints.hits.as_ref().is_some_and(|hits| hits.resumes(request.extensions()));
+        let bytes = if is_resumed { MULTIPLEXED_CALL_BYTES } else { ROUTED_CALL_BYTES };
+        self.0.connection.unsent.begin_call(self.purpose_of(request), bytes)
+    }
+
+    fn purpose_of<B>(&self, request: &Request<B>) -> Purpose {
+        if request.method() == Method::DELETE || self.is_grpc_removal(request) {
+            Purpose::Invalidation
+        } else {
+            Purpose::Call
+        }
+    }
+
+    fn is_grpc_removal<B>(&self, request: &Request<B>) -> bool {
+        self.0.endpoints.hits.as_ref().is_some_and(|hits| hits.is_removal(request.uri().path()))
+    }
+
+    /// Routes an HTTP/1.1 request once there is memory for its call.
+    async fn wait_and_route(self, mut request: Request<PeekedBody>, arrived: Instant) -> ServiceResult {
+        // A value that was found has no memory to wait in. The router looks it up again.
+        request.extensions_mut().clear();
+        let deadline = Timing::now(deadlines::stated_timeout(request.headers())).deadline();
+        let unsent = &self.0.connection.unsent;
+        match unsent.wait_for_call(self.purpose_of(&request), ROUTED_CALL_BYTES, deadline).await {
+            Some(call) => self.start_call(request.map(Body::new), arrived, Some(call)).await,
+            None => Ok(self.exhausted(request.headers())),
         }
     }
 
@@ -298,15 +337,14 @@ impl ConnectionService {
         &self,
         mut request: Request<Body>,
         arrived: Instant,
-        call: RunningCall,
+        call: Option<RunningCall>,
     ) -> BoxFuture<'static, ServiceResult> {
-        let hits = self.0.endpoints.hits.as_ref();
-        let is_grpc_removal = hits.is_some_and(|hits| hits.is_removal(request.uri().path()));
+        let is_grpc_removal = self.is_grpc_removal(&request);
         if is_grpc_removal {
             request = request.map(|body| Body::new(RemovalBody(body)));
         }
         let is_removal = is_grpc_removal || request.method() == Method::DELETE;
-        let response = Box::pin(self.clone().route(request, arrived, Some(call)));
+        let response = Box::pin(self.clone().route(request, arrived, call));
         if is_removal { Box::pin(FinishOnDrop::new(response)) } else { response }
     }
 
@@ -347,7 +385,7 @@ impl ConnectionService {
         if let Some(hit) = answered.await {
             return self.hit(hit);
         }
-        let Some(call) = self.0.connection.unsent.begin_call() else {
+        let Some(call) = self.begin_call(&request) else {
             return self.refuse(is_whole_grpc_read(&request));
         };
         let request = self.track_input(request);
@@ -362,6 +400,7 @@ impl ConnectionService {
     /// other calls that would not help: one that is incomplete is reset anyway, the body of an HTTP error may have to
     /// wait for the client, and only a reset proves to every client that it may repeat a write.
     fn refuse(&self, is_whole_grpc_read: bool) -> ServiceResult {
+        self.0.connection.unsent.budget().refusals().count(Reason::Memory);
         let mut refused = self.0.refused.lock();
         if !is_whole_grpc_read {
             refused.add();
@@ -386,7 +425,7 @@ impl ConnectionService {
     fn hit(&self, mut hit: Response<SmallBody>) -> ServiceResult {
         let unsent = &self.0.connection.unsent;
         if unsent.is_behind() {
-            let Some(call) = unsent.begin_call() else {
+            let Some(call) = unsent.begin_call(Purpose::Call, MULTIPLEXED_CALL_BYTES) else {
                 return self.refuse(deadlines::is_grpc(hit.headers()));
             };
             hit.body_mut().data = hit.body_mut().data.take().map(|data| unsent.hold_data(data, call));

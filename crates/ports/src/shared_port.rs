@@ -15,7 +15,7 @@ use tokio::time::{sleep, timeout};
 use tokio_util::task::AbortOnDropHandle;
 
 use crate::accepting::{Acceptor, Opening, accepted_tcp};
-use groupcache_memory::connection_budget::ConnectionBudget;
+use groupcache_memory::working_memory::WorkingMemory;
 
 /// The first byte of a TLS handshake.
 const HANDSHAKE: u8 = 0x16;
@@ -118,7 +118,7 @@ async fn is_member(stream: &TcpStream, cluster: &str) -> Option<bool> {
 }
 
 impl Acceptor for MembersPort {
-    fn accept(&mut self, budget: ConnectionBudget) -> BoxFuture<'_, io::Result<Opening>> {
+    fn accept(&mut self, budget: WorkingMemory) -> BoxFuture<'_, io::Result<Opening>> {
         Box::pin(async {
             match self.connections.recv().await {
                 Some((stream, _)) => Ok(accepted_tcp(stream, budget)),

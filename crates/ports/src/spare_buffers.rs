@@ -7,7 +7,7 @@ use std::time::Duration;
 use tokio::task::coop::unconstrained;
 use tokio::time::{Sleep, sleep};
 
-use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
 
 /// How long buffers are reused. Allocating new ones this often costs less than resetting a timer for each request.
 const LIFETIME: Duration = Duration::from_secs(1);
@@ -22,7 +22,7 @@ pub struct SpareBuffers {
 impl SpareBuffers {
     /// For a connection without buffers.
     #[must_use]
-    pub fn new(budget: &ConnectionBudget) -> Self {
+    pub fn new(budget: &WorkingMemory) -> Self {
         SpareBuffers { charge: budget.charge(Purpose::Spare), expiry: None }
     }
 
@@ -57,7 +57,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn buffers_are_kept_for_a_second_if_the_budget_allows_it() {
-        let budget = ConnectionBudget::unlimited();
+        let budget = WorkingMemory::unlimited();
         budget.set_limit(800);
         let mut spare = SpareBuffers::new(&budget);
         for (bytes, kept) in [(100, LIFETIME), (101, Duration::ZERO), (100, LIFETIME)] {

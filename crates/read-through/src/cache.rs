@@ -58,6 +58,7 @@ use crate::suspects::Suspects;
 use crate::sync::Mutex;
 use crate::tombstones::{Tombstone, Tombstones};
 use crate::ttl::Ttls;
+use crate::waiting_gets::WaitingGets;
 use crate::withdrawals::Withdrawals;
 
 /// From this size on, a second copy of a value costs more than a lookup.
@@ -107,6 +108,8 @@ pub(crate) struct LocalCache {
     /// It never changes: the generations cannot move to another number of stripes while flights refer to them.
     pub(crate) scale: Scale,
     pub(crate) memory: MemoryAccount,
+    /// The group's part of what the ports have charged for calls that wait.
+    pub(crate) waiting_gets: WaitingGets,
     /// Held while the state is replaced by one that is derived from it.
     pub(crate) update_lock: Mutex<()>,
     pub(crate) adopted: watch::Sender<Version>,
@@ -151,6 +154,7 @@ impl LocalCache {
             name: settings.name.clone(),
             scale,
             memory: memory.clone(),
+            waiting_gets: WaitingGets::default(),
             generations: Generations::new(now, effect, scale, &memory.tables),
             state: ArcSwap::from_pointee(GroupState {
                 named: settings.named(true),

@@ -11,7 +11,7 @@ use groupcache_cluster::activity::recent::Event;
 use groupcache_cluster::answer::{GetError, Origin, ServeError, Served};
 use groupcache_cluster::stats::Count;
 use groupcache_cluster::{caller, rules, simulation};
-use groupcache_memory::connection_budget::Charge;
+use groupcache_memory::budget::Reservation;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
@@ -22,10 +22,11 @@ use crate::fetch::context::FetchContext;
 use crate::flight::{WaitError, Waiter};
 use crate::flight_outcome::FlightOutcome;
 use crate::load::Loads;
-use crate::miss::{PerKey, answer_in_place_of_error, is_outdated, key_requests};
+use crate::miss::{PerKey, answer_in_place_of_error, is_outdated, key_requests, no_memory};
 use crate::owners::{Forwarding, is_mine};
 use crate::recorder::{GetResult, count_for_answer, count_for_result};
 use crate::refresh::Refreshes;
+use crate::waiting_gets::GET_BYTES;
 
 /// How often a Get starts over for a getter. Once is normally enough; the limit is for an owner that ignores getters.
 const MAX_GETTER_RESTARTS: usize = 8;
@@ -82,9 +83,20 @@ impl Gets {
         if let Some(answer) = self.refreshes.answer_and_refresh(&key, origin, now) {
             return with_count(Ok(answer));
         }
+        let waiting = self.cache.waiting_gets.admit(GET_BYTES, &self.cache.memory.working);
+        // A getter may be waiting for a Get of its own group.
+        if waiting.is_none() && self.cache.state.load().getters.loader().is_none() {
+            return self.reject(&key, origin, no_memory(&self.cache, 1));
+        }
         simulation::set_leader_deadline(deadline);
         let pending = self.join_flight(key, origin, deadline);
         self.wait(pending, origin, deadline).await
+    }
+
+    /// Whether a GetMany may wait for the memory that others hold. Not if they may be waiting for it in turn: through a
+    /// getter that reads its own group, or through two zone replicas that ask each other.
+    pub(crate) fn may_queue_batches(&self) -> bool {
+        self.forwarding == Forwarding::Never && self.cache.state.load().getters.loader().is_none()
     }
 
     fn join_flight(&self, key: Key, origin: Origin, deadline: Instant) -> PendingGet {
@@ -103,7 +115,7 @@ impl Gets {
         keys: impl IntoIterator<Item = Key>,
         origin: Origin,
         deadline: Instant,
-        memory: Option<&Arc<Charge>>,
+        memory: Option<&Arc<Reservation>>,
     ) -> PerKey<PendingGet> {
         // The generations are read before the view: see `load_conditions`.
         let requests = key_requests(&self.cache, keys, memory);

@@ -70,6 +70,7 @@ mod tables;
 mod tombstones;
 mod ttl;
 mod ttl_change;
+mod waiting_gets;
 mod withdrawals;
 
 pub use audit_report::audit_report;

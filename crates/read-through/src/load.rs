@@ -339,7 +339,7 @@ impl Loads {
         if !Arc::ptr_eq(loader, &state.loader) {
             purge_state.generation = request.purge_state.generation;
         }
-        let budget = &self.cache.memory.connections;
+        let budget = &self.cache.memory.working;
         LoadConditions {
             purge_state,
             sent_at,

@@ -13,14 +13,15 @@ use groupcache_cluster::hit::FromHit;
 use groupcache_cluster::key_list::KeyList;
 use groupcache_cluster::loader::LoadError;
 use groupcache_cluster::stats::{Count, GetInProgress};
-use groupcache_memory::connection_budget::{Charge, Purpose};
+use groupcache_memory::budget::{GroupId, IfLate, Reservation};
+use groupcache_memory::working_memory::Purpose;
 use groupcache_store::value::{IntoKey, Key, KeyError};
 use tokio::time::Instant;
 
 use crate::cache::LocalCache;
 use crate::get::{Gets, PendingGet, deadline_exceeded};
 use crate::load::CONCURRENT_CALLS;
-use crate::miss::{PerKey, no_memory};
+use crate::miss::{PerKey, answer_in_place_of_error, no_memory};
 use crate::recorder::{GetResult, count_for_answer, miss_count};
 use crate::state::{GroupState, LookupTime};
 
@@ -127,11 +128,11 @@ where
     let (mut batch_keys, misses) = look_up_all(gets, first, keys, origin, &mut tally);
     let mut budget = tally.into_budget();
     let mut batch = Batch::new(batch_keys.iter().map(BatchKey::bytes).collect(), &mut budget);
-    let memory = charge_for_waiting(&gets.cache, batch_keys.len(), &misses);
+    let memory = reserve_for_misses(gets, batch_keys.len(), &misses, origin, deadline).await;
     let pending = match &memory {
         WaitingMemory::NotNeeded => PerKey::new(),
         _ if deadline <= Instant::now() => PerKey::new(),
-        WaitingMemory::Charged(charge) => gets.join_flights(misses, origin, deadline, Some(charge)),
+        WaitingMemory::Reserved(reserved) => gets.join_flights(misses, origin, deadline, Some(reserved)),
         WaitingMemory::Exhausted => {
             let error = no_memory(&gets.cache, misses.len());
             misses.into_iter().map(|key| PendingGet::Rejected(key, Box::new(error.clone()))).collect()
@@ -163,20 +164,41 @@ where
 enum WaitingMemory {
     /// No key is missing.
     NotNeeded,
-    Charged(Arc<Charge>),
+    Reserved(Arc<Reservation>),
     Exhausted,
 }
 
-fn charge_for_waiting(cache: &LocalCache, keys: usize, misses: &[Key]) -> WaitingMemory {
+/// Reserves the memory for the `misses` of a call with this many `keys`. It waits behind the group's earlier calls,
+/// unless stale values can answer at once.
+async fn reserve_for_misses(
+    gets: &Gets,
+    keys: usize,
+    misses: &[Key],
+    origin: Origin,
+    deadline: Instant,
+) -> WaitingMemory {
     if misses.is_empty() {
         return WaitingMemory::NotNeeded;
     }
-    let missing: usize = misses.iter().map(|key| MISSING_KEY_BYTES + key.as_bytes().len()).sum();
-    let calls = misses.len().div_ceil(cache.state.load().loader.max_keys().max(1));
-    let bytes = keys * KEY_BYTES + missing + calls.min(CONCURRENT_CALLS) * LOADER_CALL_BYTES;
-    match cache.memory.connections.try_charge(Purpose::Batch, bytes) {
-        Some(charge) => WaitingMemory::Charged(Arc::new(charge)),
-        None => WaitingMemory::Exhausted,
+    let cache = &gets.cache;
+    let held = keys * KEY_BYTES + misses.iter().map(|key| key.as_bytes().len()).sum::<usize>();
+    let calls = misses.len().div_ceil(cache.state.load().loader.max_keys().max(1)).min(CONCURRENT_CALLS);
+    let bytes = (held + misses.len() * MISSING_KEY_BYTES + calls * LOADER_CALL_BYTES) as u64;
+    let budget = if origin == Origin::Peer { &cache.memory.peer_batches } else { &cache.memory.batches };
+    let group = GroupId::of(&cache.name);
+    if let Some(reserved) = budget.try_reserve(group, bytes) {
+        return WaitingMemory::Reserved(Arc::new(reserved));
+    }
+    let has_stale_value = |key| answer_in_place_of_error(cache, key, origin).is_some();
+    if !gets.may_queue_batches() || misses.iter().all(has_stale_value) {
+        return WaitingMemory::Exhausted;
+    }
+    let working = &cache.memory.working;
+    let Some(_waiting) = cache.waiting_gets.admit(held, working) else { return WaitingMemory::Exhausted };
+    let Some(_held) = working.try_charge(Purpose::Call, held) else { return WaitingMemory::Exhausted };
+    match budget.reserve_by(group, bytes, deadline, IfLate::Reject).await {
+        Ok(reserved) => WaitingMemory::Reserved(Arc::new(reserved)),
+        Err(_) => WaitingMemory::Exhausted,
     }
 }
 

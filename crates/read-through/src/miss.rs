@@ -8,7 +8,8 @@ use groupcache_cluster::expiry::after;
 use groupcache_cluster::loader::LoadError;
 use groupcache_cluster::rules;
 use groupcache_cluster::stats::Count;
-use groupcache_memory::connection_budget::Charge;
+use groupcache_memory::budget::Reservation;
+use groupcache_memory::refusals::Reason;
 use groupcache_store::metadata::StoredTags;
 use groupcache_store::timestamp::Timestamp;
 use groupcache_store::value::{Entry, Key, Outcome};
@@ -34,7 +35,7 @@ pub(crate) struct KeyRequest {
     pub(crate) hash: u64,
     pub(crate) purge_state: PurgeState,
     /// Covers the keys of a GetMany until the last of their flights has ended. A single Get has the charge of its call.
-    pub(crate) memory: Option<Arc<Charge>>,
+    pub(crate) memory: Option<Arc<Reservation>>,
 }
 
 /// A key whose load or fetch this node has started. End it with [`finish_miss`]: if it is dropped, the Gets that
@@ -86,7 +87,7 @@ pub(crate) fn latest_deadline(misses: &[Miss]) -> Instant {
 pub(crate) fn key_requests(
     cache: &LocalCache,
     keys: impl IntoIterator<Item = Key>,
-    memory: Option<&Arc<Charge>>,
+    memory: Option<&Arc<Reservation>>,
 ) -> PerKey<KeyRequest> {
     let now = cache.leases.clock().now();
     let request = |key| KeyRequest { memory: memory.cloned(), ..key_request(cache, key, now) };
@@ -163,15 +164,16 @@ pub(crate) fn is_outdated(cache: &LocalCache, join: &LateJoin, outcome: &FlightO
 /// The error for a flight that would exceed the limit. Counts it.
 fn overloaded(cache: &LocalCache, what: &str) -> GetError {
     cache.count(Count::LoadsShed);
+    cache.memory.working.refusals().count(Reason::LoadQueue);
     let message = format!("group {}: {MAX_FLIGHTS} {what} are in flight at this node", cache.name);
     GetError::Load(LoadError::Overloaded { message: message.into(), retry_after: RETRY_AFTER })
 }
 
-/// The error for the keys of a GetMany that have no memory to wait in. Counts it.
+/// The error for missing keys that have no memory to wait in. Counts it.
 pub(crate) fn no_memory(cache: &LocalCache, keys: usize) -> GetError {
     cache.count_many(Count::LoadsShed, keys as u64);
-    let message =
-        format!("group {}: no memory is free for {keys} more missing keys at this node", cache.name);
+    cache.memory.working.refusals().count(Reason::Memory);
+    let message = format!("group {}: no memory is free for more missing keys at this node", cache.name);
     GetError::Load(LoadError::Overloaded { message: message.into(), retry_after: RETRY_AFTER })
 }
 

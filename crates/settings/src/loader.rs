@@ -327,8 +327,7 @@ pub struct Concurrency {
     #[schemars(range(min = 1, max = 10_000))]
     pub max_in_flight_per_node: i32,
 
-    /// Maximum number of loads waiting in the queue. Further loads fail immediately. A node also queues at most 384
-    /// loads per 256 MiB of its memory limit, or 384 if the limit is lower.
+    /// Maximum number of loads waiting in the queue. Further loads fail immediately.
     #[schemars(range(min = 1, max = 100_000))]
     pub max_queued: i32,
 

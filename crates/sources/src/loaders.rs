@@ -210,8 +210,7 @@ impl Loaders {
                 Box::new(SqlLoader::new(name, self.databases.get(database), query, budget))
             }
         };
-        let max_queued = settings.max_queued.min(self.budget.max_queued_loads());
-        Some(Guard::around(source, group, &LoaderSettings { max_queued, ..settings.clone() }, &self.metrics))
+        Some(Guard::around(source, group, settings, &self.metrics).with_refusals(self.budget.refusals()))
     }
 }
 

@@ -161,7 +161,7 @@ impl LimitedNode {
         let gets = |count| http2::batch("g", SMALL_KEY, count);
         let connect = |_| self.connect_grpc(&http2::open_stream("Batch", &gets(1)));
         let streams: Vec<TcpStream> = (0..280).map(connect).collect::<Result<_>>()?;
-        let input = http2::fill_window(&gets(64));
+        let input = http2::fill_windows("Batch", &gets(64), 15);
         for mut stream in &streams {
             stream.set_nonblocking(true)?;
             // The node may have stopped reading.

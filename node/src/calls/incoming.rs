@@ -1,36 +1,49 @@
-//! Charges incoming requests to the memory account. A large request that does not fit is rejected immediately.
+//! Reserves the memory for requests. A large one waits for it before it is read, so that it stays in its socket.
 //!
-//! Without it, a few slow clients could exhaust memory with half-received requests. Requests never wait for memory,
-//! because that would stall the client in the middle of sending. Several stalled clients could take the whole budget,
-//! so a slow request is aborted once another request has been rejected.
-//!
-//! Only a value that its client announces and holds back can wait for memory: see `Incoming::wait_for`.
+//! Clients that stall within their requests could keep that memory from all others. So a request that arrives slowly is
+//! aborted while others wait.
 
+use std::fmt;
+use std::future::poll_fn;
+use std::mem;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::task::{Context, Poll, ready};
 use std::time::Duration;
 
-use groupcache_member::memory::{self, Budget, GroupId, MemoryAccount, Use};
-use groupcache_ports::deadlines::MAX_DEADLINE;
+use futures::FutureExt;
+use futures::future::BoxFuture;
+use groupcache_memory::account::MemoryAccount;
+use groupcache_memory::budget::{self, Budget, GroupId, IfLate, PermitError};
+use groupcache_memory::byte_counter::ByteCounter;
+use groupcache_memory::refusals::{Reason, Refusals};
+use groupcache_memory::working_memory::WorkingMemory;
+use groupcache_ports::deadlines::{MAX_DEADLINE, deadline};
+use parking_lot::Mutex;
 use thiserror::Error;
 use tokio::time::{Instant, Sleep, sleep};
 
 /// Requests up to this size are not counted. That covers nearly all, and a thousand of them take only a few megabytes.
-const SMALL_BYTES: u64 = 4 << 10;
+const SMALL_BYTES: usize = 4 << 10;
 
-/// While other requests are being rejected, an incomplete request must receive this many bytes per interval.
+/// While other requests lack memory, an incomplete request must receive this many bytes per interval.
 const MIN_BYTES_PER_INTERVAL: usize = 1 << 20;
 const INTERVAL: Duration = Duration::from_secs(5);
 
-/// The memory budget for requests. Cheap to clone; clones share it.
+/// The memory for requests. Cheap to clone; clones share it.
 #[derive(Clone, Debug)]
-pub struct Incoming {
-    budget: Budget,
-    may_overdraw: bool,
-    /// The number of requests rejected because the budget was exhausted.
-    rejections: Arc<AtomicU64>,
+pub struct Incoming(Arc<Shared>);
+
+#[derive(Debug)]
+struct Shared {
+    requests: Budget,
+    messages: Budget,
+    working: WorkingMemory,
+    /// What the clients of waiting requests may have sent. It is in buffers of the kernel or of the HTTP/2 library.
+    unread: ByteCounter,
+    /// The number of times that a request has found no memory.
+    shortages: AtomicU64,
 }
 
 /// The memory budget for a request or its response is exhausted.
@@ -47,12 +60,31 @@ pub(crate) enum ReceiveError {
     Slow,
 }
 
-/// Memory reserved for one request; released when dropped.
-#[derive(Debug)]
+/// What a reservation is for, which decides how long it waits.
+#[derive(Clone, Copy, Debug)]
+enum Kind {
+    /// One request with this deadline.
+    Request(Instant),
+    /// The commands of a connection, which have no deadlines of their own.
+    Commands,
+    /// The messages of a stream. They are not refused early, because that would end all of its calls.
+    Messages,
+}
+
+/// Memory reserved for one request, or for those of a connection or a stream. It is released when dropped.
 pub(crate) struct Reservation {
     incoming: Incoming,
-    reserved: memory::Reservation,
+    kind: Kind,
+    reserved: budget::Reservation,
+    /// Holds that memory while it waits for more. The mutex only makes this type `Sync`.
+    growing: Option<Mutex<BoxFuture<'static, Result<budget::Reservation, PermitError>>>>,
     progress: Option<Progress>,
+}
+
+impl fmt::Debug for Reservation {
+    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
+        f.debug_struct("Reservation").field("reserved", &self.reserved).finish_non_exhaustive()
+    }
 }
 
 /// The progress of a partially received request.
@@ -60,77 +92,153 @@ pub(crate) struct Reservation {
 struct Progress {
     deadline: Instant,
     interval: Pin<Box<Sleep>>,
-    /// The bytes received and the total number of rejections at the start of the interval.
+    /// The bytes received and the number of shortages at the start of the interval.
     received: usize,
-    rejections: u64,
+    shortages: u64,
 }
 
 impl Incoming {
-    /// The memory for requests in an account of its own, whose classes may each hold `bytes`.
+    /// Memory for tests, in which the requests of one size may take `bytes`.
     #[must_use]
     pub fn new(bytes: u64) -> Self {
-        Incoming::of(&MemoryAccount::new(bytes))
+        Incoming::of(&MemoryAccount::fixed(2 * bytes))
     }
 
     /// The memory for requests in this account.
     pub(crate) fn of(account: &MemoryAccount) -> Self {
-        Incoming { budget: account.requests.clone(), may_overdraw: false, rejections: Arc::default() }
-    }
-
-    /// The same budget, for requests that may [exceed it](Use::SessionMessage).
-    pub(crate) fn with_overdraft(&self) -> Self {
-        Incoming { may_overdraw: true, ..self.clone() }
+        Incoming(Arc::new(Shared {
+            requests: account.requests.clone(),
+            messages: account.messages.clone(),
+            working: account.working.clone(),
+            unread: ByteCounter::default(),
+            shortages: AtomicU64::new(0),
+        }))
     }
 
     /// The bytes currently reserved by incoming requests.
     #[must_use]
     pub fn taken(&self) -> u64 {
-        self.budget.taken()
+        self.0.requests.taken() + self.0.messages.taken()
     }
 
-    /// Waits for the memory of an announced value, in the order of arrival.
-    pub(crate) async fn wait_for(self, bytes: u64) -> Reservation {
-        let reserved = self.budget.reserve(Use::AnnouncedValue, GroupId::default(), bytes).await;
-        Reservation { incoming: self, reserved, progress: None }
+    /// What the node has refused.
+    pub(crate) fn refusals(&self) -> &Refusals {
+        self.0.working.refusals()
     }
 
-    /// An empty reservation for a new request.
-    pub(crate) fn reservation(&self) -> Reservation {
-        Reservation { incoming: self.clone(), reserved: self.nothing(), progress: None }
+    /// An empty reservation for a request. Its group may not be known yet, so it waits among those of the same `queue`.
+    pub(crate) fn request(&self, queue: &str, deadline: Instant) -> Reservation {
+        self.reservation(Kind::Request(deadline), self.0.requests.empty_reservation(GroupId::of(queue)))
     }
 
-    /// A request's group is not known before it has arrived.
-    fn nothing(&self) -> memory::Reservation {
-        self.budget.empty_reservation(GroupId::default())
+    /// An empty reservation for the commands of a connection.
+    pub(crate) fn commands(&self) -> Reservation {
+        self.reservation(Kind::Commands, self.0.requests.empty_reservation(GroupId::default()))
+    }
+
+    /// An empty reservation for the messages of a stream.
+    pub(crate) fn messages(&self) -> Reservation {
+        self.reservation(Kind::Messages, self.0.messages.empty_reservation(GroupId::default()))
+    }
+
+    /// The budget for values that are received in other ways.
+    pub(crate) fn budget(&self) -> &Budget {
+        &self.0.requests
+    }
+
+    fn reservation(&self, kind: Kind, reserved: budget::Reservation) -> Reservation {
+        Reservation { incoming: self.clone(), kind, reserved, growing: None, progress: None }
     }
 }
 
 impl Reservation {
-    /// Grows the reservation to `bytes`.
-    pub(crate) fn grow_to(&mut self, bytes: u64) -> Result<(), BudgetExhausted> {
-        if bytes <= SMALL_BYTES { Ok(()) } else { self.grow_exactly_to(bytes) }
+    /// Grows to `bytes` if that needs no waiting.
+    pub(crate) fn try_grow_to(&mut self, bytes: usize) -> bool {
+        if self.growing.is_none() && (bytes <= SMALL_BYTES || self.reserved.try_grow(bytes as u64)) {
+            return true;
+        }
+        self.incoming.0.shortages.fetch_add(1, Ordering::Relaxed);
+        false
     }
 
-    /// The same without the exemption for small requests.
-    pub(crate) fn grow_exactly_to(&mut self, bytes: u64) -> Result<(), BudgetExhausted> {
-        if self.reserved.try_grow(Use::Request, bytes)
-            || (self.incoming.may_overdraw && self.reserved.try_grow(Use::SessionMessage, bytes))
-        {
-            return Ok(());
+    /// Waits until it has grown to `bytes`. After an error it holds nothing.
+    pub(crate) async fn grow_to(&mut self, bytes: usize) -> Result<(), BudgetExhausted> {
+        poll_fn(|cx| self.poll_grow_to(bytes, cx)).await
+    }
+
+    /// The same as [`Self::grow_to`]. It keeps its place in the queue between two polls.
+    pub(crate) fn poll_grow_to(
+        &mut self,
+        bytes: usize,
+        cx: &mut Context<'_>,
+    ) -> Poll<Result<(), BudgetExhausted>> {
+        loop {
+            if let Some(growing) = &mut self.growing {
+                let grown = ready!(growing.get_mut().poll_unpin(cx));
+                self.growing = None;
+                self.reserved = grown.map_err(|_| self.refuse())?;
+            }
+            if self.try_grow_to(bytes) {
+                return Poll::Ready(Ok(()));
+            }
+            self.begin_growing(bytes);
         }
-        self.incoming.rejections.fetch_add(1, Ordering::Relaxed);
-        Err(BudgetExhausted)
+    }
+
+    fn begin_growing(&mut self, bytes: usize) {
+        // The client is not to blame for this wait.
+        self.progress = None;
+        let empty = self.reserved.budget().empty_reservation(self.reserved.group());
+        let reserved = mem::replace(&mut self.reserved, empty);
+        let Shared { working, unread, .. } = &*self.incoming.0;
+        let mut unread = unread.part();
+        let may_wait = self.is_for_stream()
+            || unread.try_resize(bytes.min(working.request_window()), |all| working.allows_waiting(all));
+        let (deadline, if_late) = match self.kind {
+            Kind::Request(deadline) => (deadline, IfLate::Reject),
+            Kind::Commands => (deadline(None), IfLate::Reject),
+            Kind::Messages => (deadline(None), IfLate::Wait),
+        };
+        let if_late = if may_wait { if_late } else { IfLate::RejectUnlessFirst };
+        self.growing = Some(Mutex::new(Box::pin(async move {
+            let _unread = unread;
+            reserved.grow_by(bytes as u64, deadline, if_late).await
+        })));
+    }
+
+    fn refuse(&self) -> BudgetExhausted {
+        self.incoming.refusals().count(Reason::Memory);
+        BudgetExhausted
+    }
+
+    /// Counts the refusal of a request that exceeds a size limit.
+    pub(crate) fn count_too_large(&self) {
+        self.incoming.refusals().count(Reason::TooLarge);
+    }
+
+    /// Whether it is for the messages of a stream.
+    pub(crate) fn is_for_stream(&self) -> bool {
+        matches!(self.kind, Kind::Messages)
+    }
+
+    /// Records that a message is complete. Returns whether its memory was released, as it is on a stream.
+    pub(crate) fn end_message(&mut self) -> bool {
+        self.stop_waiting();
+        if self.is_for_stream() {
+            self.shrink_to(0);
+        }
+        self.is_for_stream()
     }
 
     /// Polls for a receive timeout. Call it whenever the rest of a request is pending, with the bytes `received` so
     /// far.
     pub(crate) fn poll_timeout(&mut self, received: usize, cx: &mut Context<'_>) -> Poll<ReceiveError> {
-        let rejections = self.incoming.rejections.load(Ordering::Relaxed);
+        let shortages = self.incoming.0.shortages.load(Ordering::Relaxed);
         let progress = self.progress.get_or_insert_with(|| Progress {
             deadline: Instant::now() + MAX_DEADLINE,
             interval: Box::pin(sleep(INTERVAL)),
             received,
-            rejections,
+            shortages,
         });
         let receive_error = loop {
             ready!(progress.interval.as_mut().poll(cx));
@@ -138,17 +246,17 @@ impl Reservation {
             if now >= progress.deadline {
                 break ReceiveError::Timeout;
             }
-            if !self.reserved.is_empty()
-                && rejections != progress.rejections
-                && received < progress.received + MIN_BYTES_PER_INTERVAL
+            let is_needed = shortages != progress.shortages || self.reserved.budget().has_waiting();
+            if self.reserved.bytes() > 0 && is_needed && received < progress.received + MIN_BYTES_PER_INTERVAL
             {
                 break ReceiveError::Slow;
             }
             progress.received = received;
-            progress.rejections = rejections;
+            progress.shortages = shortages;
             progress.interval.as_mut().reset(progress.deadline.min(now + INTERVAL));
         };
         self.stop_waiting();
+        self.incoming.refusals().count(Reason::SlowSender);
         Poll::Ready(receive_error)
     }
 
@@ -157,38 +265,34 @@ impl Reservation {
         self.progress = None;
     }
 
-    /// Releases all of the memory.
-    pub(crate) fn release(&mut self) {
-        if !self.reserved.is_empty() {
-            self.reserved = self.incoming.nothing();
+    /// Releases memory if less than half of it is needed. Small changes are not worth the lock.
+    pub(crate) fn shrink_to(&mut self, bytes: usize) {
+        if (bytes as u64) < self.reserved.bytes() / 2 {
+            self.reserved.shrink(if bytes <= SMALL_BYTES { 0 } else { bytes as u64 });
         }
     }
 }
 
 #[cfg(test)]
 mod tests {
-    use std::future::poll_fn;
-
     use tokio::time::timeout;
 
     use super::*;
 
     /// When and why a request of `bytes` times out if it arrives at this rate, with or without memory pressure.
-    async fn time_out(bytes: u64, bytes_per_second: usize, under_pressure: bool) -> (u64, ReceiveError) {
+    async fn time_out(bytes: usize, bytes_per_second: usize, under_pressure: bool) -> (u64, ReceiveError) {
         let incoming = Incoming::new(16 << 20);
         let began = Instant::now();
-        let mut reservation = incoming.reservation();
-        let mut others = [incoming.reservation(), incoming.reservation()];
-        reservation.grow_to(bytes).unwrap();
-        // Leaves too little memory for a request of the maximum size.
-        others.iter_mut().for_each(|other| other.grow_to(2 << 20).unwrap());
+        let mut reservation = incoming.commands();
+        let mut other = incoming.commands();
+        assert!(reservation.try_grow_to(bytes) && other.try_grow_to(8 << 20));
         let mut received = 0;
         loop {
             let receive_error = poll_fn(|cx| reservation.poll_timeout(received, cx));
             if let Ok(receive_error) = timeout(Duration::from_secs(1), receive_error).await {
                 return (began.elapsed().as_secs(), receive_error);
             }
-            assert!(!under_pressure || incoming.reservation().grow_to(16 << 20).is_err());
+            assert!(!under_pressure || !incoming.commands().try_grow_to(16 << 20));
             received += bytes_per_second;
         }
     }
@@ -199,5 +303,23 @@ mod tests {
         assert_eq!(time_out(8 << 20, 270_000, true).await, (30, ReceiveError::Timeout));
         assert_eq!(time_out(8 << 20, 0, false).await, (30, ReceiveError::Timeout));
         assert_eq!(time_out(SMALL_BYTES, 0, true).await, (30, ReceiveError::Timeout));
+    }
+
+    /// Catches: requests that are refused although they could wait, and waiting ones that fill any number of buffers.
+    #[tokio::test(start_paused = true)]
+    async fn requests_wait_in_turn_as_long_as_their_buffers_fit() {
+        let account = MemoryAccount::new(0);
+        account.working.set_limit(16 << 20);
+        let incoming = Incoming::of(&account);
+        let set = async || {
+            let mut reservation = incoming.request("Set", deadline(None));
+            reservation.grow_to(1 << 20).await?;
+            sleep(Duration::from_millis(10)).await;
+            Ok::<_, BudgetExhausted>(())
+        };
+        for (calls, served) in [(150, 150), (1_000, 165), (150, 150)] {
+            let results = futures::future::join_all((0..calls).map(|_| set())).await;
+            assert_eq!(results.iter().flatten().count(), served);
+        }
     }
 }

@@ -13,7 +13,8 @@ use groupcache_group::group::{GetError, Group, Served};
 use groupcache_group::loader::LoadError;
 use groupcache_group::peer::Call;
 use groupcache_group::value::Key;
-use groupcache_memory::connection_budget::{Charge, ConnectionBudget, MULTIPLEXED_CALL_BYTES, Purpose};
+use groupcache_memory::refusals::Reason;
+use groupcache_memory::working_memory::{Charge, MULTIPLEXED_CALL_BYTES, Purpose, WorkingMemory};
 use groupcache_ports::connection::Connection;
 use groupcache_ports::deadlines::Timing;
 use groupcache_ports::outgoing::{SendPermit, UnsentResponses};
@@ -119,7 +120,7 @@ impl<'a> TokenMiss<'a> {
     }
 
     /// Runs an ordinary Get with a getter on offer, until it is answered or that getter is chosen.
-    async fn wait(self, budget: &ConnectionBudget) -> Result<AnswerOrToken<Served>, CallError> {
+    async fn wait(self, budget: &WorkingMemory) -> Result<AnswerOrToken<Served>, CallError> {
         let mut get = Box::pin(maybe_done(self.detached_get()));
         loop {
             let offer =
@@ -135,7 +136,11 @@ impl<'a> TokenMiss<'a> {
                 if let Some(charge) = charge_for_token(budget, MULTIPLEXED_CALL_BYTES) {
                     return self.issue(attempt, get, charge);
                 }
-                let answer = get.as_mut().take_output().ok_or(BudgetExhausted)?;
+                let answer = get.as_mut().take_output();
+                let Some(answer) = answer else {
+                    budget.refusals().count(Reason::Memory);
+                    return Err(BudgetExhausted.into());
+                };
                 return answer.map(AnswerOrToken::Answer);
             }
             if let Some(answer) = get.as_mut().take_output() {
@@ -182,7 +187,7 @@ impl<'a> TokenMiss<'a> {
 async fn keep_answer(
     mut get: OwnGet,
     to_holder: oneshot::Sender<Served>,
-    budget: &ConnectionBudget,
+    budget: &WorkingMemory,
 ) -> Option<Charge> {
     get.as_mut().await;
     let answer = get.as_mut().take_output()?.ok()?;
@@ -195,7 +200,7 @@ async fn keep_answer(
 }
 
 /// Tokens outlive their calls, so a caller that returns none could otherwise take all memory for calls.
-fn charge_for_token(budget: &ConnectionBudget, bytes: usize) -> Option<Charge> {
+fn charge_for_token(budget: &WorkingMemory, bytes: usize) -> Option<Charge> {
     if !budget.allows_backlog() {
         return None;
     }

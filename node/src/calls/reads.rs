@@ -20,6 +20,7 @@ use groupcache_group::group::{GetOrLock, Group, Origin, Served, Source};
 use groupcache_group::primary::{self, Summary};
 use groupcache_group::value::Key;
 use groupcache_member::response_memory::ReservedBudget;
+use groupcache_memory::refusals::Reason;
 use groupcache_ports::client_queue;
 use groupcache_ports::deadlines::Timing;
 use groupcache_ports::outgoing::buffered::{BufferReservation, Refetch};
@@ -29,7 +30,6 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::access::Caller;
 use crate::access::rules::Verb;
-use crate::calls::incoming::BudgetExhausted;
 use crate::calls::{CallError, CallerCalls, Calls, MAX_MANY_BYTES, call_result, check_key_count};
 use crate::traces;
 
@@ -84,14 +84,24 @@ impl ReadMode {
     }
 }
 
-/// The results of a multi-key Get in request order, before a send permit is acquired.
+/// The results of the first keys of a multi-key Get, at least one, before a send permit is acquired.
 #[derive(Debug)]
 pub(crate) struct ManyResults {
     pub(crate) results: Vec<Result<Served, CallError>>,
-    /// The size of all values.
+    /// The size of their values.
     pub(crate) bytes: usize,
-    /// Reserves memory for the values until the permit is acquired.
-    pub(crate) buffer: BufferReservation,
+    pub(crate) end: ManyEnd,
+}
+
+/// Why a multi-key Get has ended.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(crate) enum ManyEnd {
+    /// Every key has its result.
+    Complete,
+    /// The next value would exceed the limit of the response.
+    TooLarge,
+    /// There is no memory for the values now.
+    NoMemory,
 }
 
 /// A caller that may read one group.
@@ -180,6 +190,7 @@ impl<'a> Reader<'a> {
             && let Some(name) = calls.canonical_name(self.name)
             && calls.shedder.sheds(&name, timeout)
         {
+            calls.count_refusal(Reason::Cpu);
             return Err(Shed);
         }
         Ok(Admitted(()))
@@ -359,44 +370,67 @@ impl<'a> Reader<'a> {
         deadline: Instant,
         unsent: &UnsentResponses,
     ) -> Result<(Vec<Result<Served, CallError>>, Option<SendPermit>), CallError> {
-        let ManyResults { results, bytes, buffer: _buffer } =
-            self.collect_many(admitted, keys, deadline, unsent).await?;
-        Ok((results, unsent.reserve(self.name, bytes, deadline).await?))
+        let mut needed = 0;
+        loop {
+            let mut buffer = unsent.wait_for_buffer(self.name, needed, MAX_MANY_BYTES, deadline).await?;
+            let ManyResults { mut results, bytes, end } =
+                self.collect_many(admitted, keys, deadline, &mut buffer).await?;
+            match end {
+                ManyEnd::Complete => {}
+                ManyEnd::TooLarge => results.extend(self.too_large(&keys[results.len()..])?),
+                // Most values are cached when it starts over.
+                ManyEnd::NoMemory => {
+                    needed = buffer.next_size(results.len(), keys.len());
+                    continue;
+                }
+            }
+            buffer.release_unused();
+            return Ok((results, unsent.reserve(self.name, bytes, deadline).await?));
+        }
     }
 
-    /// The same without a permit. It fails if the request is invalid, or there is no memory for its values.
+    /// The results of the keys that do not fit into the response.
+    fn too_large(&self, keys: &[Bytes]) -> Result<Vec<Result<Served, CallError>>, CallError> {
+        self.calls.count_if_refused(&CallError::TooLarge);
+        let limit = self.calls.group(self.name)?.settings().max_key_bytes;
+        let error =
+            |key: &Bytes| Key::check(key, limit).map_or_else(CallError::from, |()| CallError::TooLarge);
+        Ok(keys.iter().map(|key| Err(error(key))).collect())
+    }
+
+    /// Gets as many keys as `buffer` can hold beside the values that it has already.
     pub(crate) async fn collect_many<K: Borrow<[u8]> + AsRef<[u8]> + Sync>(
         &self,
         _: Admitted,
         keys: &[K],
         deadline: Instant,
-        unsent: &UnsentResponses,
+        buffer: &mut BufferReservation,
     ) -> Result<ManyResults, CallError> {
-        let mut buffer = unsent.buffer_reservation(self.name, MAX_MANY_BYTES);
         let group = self.calls.group(self.name)?;
         check_key_count(keys.len())?;
         let limit = group.settings().max_key_bytes;
         // The group always answers its first key, even if the budget is exhausted, so skip leading invalid keys.
-        let invalid = keys.iter().take_while(|&key| Key::check(key.borrow(), limit).is_err()).count();
-        let answers =
-            group.serve_many(&keys[invalid..], Origin::Client, deadline, ReservedBudget(&mut buffer)).await;
+        let invalid = keys.iter().map_while(|key| Key::check(key.borrow(), limit).err());
+        let mut results: Vec<_> = invalid.map(|error| Err(error.into())).collect();
+        let rest = &keys[results.len()..];
+        let answers = group.serve_many(rest, Origin::Client, deadline, ReservedBudget(buffer)).await;
         let bytes = answers.iter().flatten().map(Served::bytes).sum();
-        if !buffer.grow(bytes) {
-            return Err(BudgetExhausted.into());
+        for (key, answer) in rest.iter().zip(answers) {
+            results.push(answer.or_else(|error| {
+                Key::check(key.borrow(), limit)?;
+                Err(error.into())
+            }));
         }
-        let mut answers = answers.into_iter();
-        let result_of = |(at, key): (usize, &K)| {
-            let error = match if at < invalid { None } else { answers.next() } {
-                Some(Ok(answer)) => return Ok(answer),
-                Some(Err(error)) => error.into(),
-                // Only the first keys are answered if the values of all of them are too large.
-                None if buffer.is_full() => BudgetExhausted.into(),
-                None => CallError::TooLarge,
-            };
-            Key::check(key.borrow(), limit)?;
-            Err(error)
+        let is_complete = results.len() == keys.len();
+        let end = if !buffer.grow(bytes) || (!is_complete && buffer.is_full()) {
+            ManyEnd::NoMemory
+        } else if is_complete {
+            ManyEnd::Complete
+        } else {
+            ManyEnd::TooLarge
         };
-        Ok(ManyResults { results: keys.iter().enumerate().map(result_of).collect(), bytes, buffer })
+        buffer.keep(bytes);
+        Ok(ManyResults { results, bytes, end })
     }
 
     #[inline(always)]
@@ -458,10 +492,13 @@ mod tests {
 
         // There is memory neither to send the value nor to keep it meanwhile.
         let outgoing = Outgoing::new(MEMORY as u64);
-        let others = [(); 2].map(|()| UnsentResponses::new(&outgoing).try_reserve("g", MEMORY / 2).unwrap());
+        let others =
+            [(); 2].map(|()| UnsentResponses::new(&outgoing).try_reserve("g", MEMORY / 2 - 1).unwrap());
         let unsent = UnsentResponses::new(&outgoing);
         let mut buffer = unsent.buffer_reservation("g", MEMORY);
-        assert!(buffer.grow(MEMORY));
+        assert!(buffer.grow(MEMORY / 2 - 1));
+        let mut other_buffer = unsent.buffer_reservation("g", MEMORY);
+        assert!(other_buffer.grow(MEMORY / 2 - 1));
 
         let outcome = Outcome::Value(vec![0; MEMORY / 5 * 2].into());
         let entry = Entry { outcome, loaded: Instant::now(), expires: None, source_version: None };

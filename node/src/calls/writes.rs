@@ -121,7 +121,8 @@ impl<'a> Writer<'a> {
         check_version(&group, source_version)?;
         check_tags(&group, &metadata)?;
         let deadlines = self.deadlines(deadline);
-        run(deadline, attempts::set(&group, key, value, metadata, ttl, source_version, deadlines)).await
+        let set = attempts::set(&group, key, value, metadata, ttl, source_version, deadlines);
+        run(deadline, set).await.inspect_err(|error| self.calls.count_if_refused(error))
     }
 
     /// Applies an atomic operation. A value that it is given to store gets `metadata`.
@@ -138,7 +139,7 @@ impl<'a> Writer<'a> {
         let metadata = matches!(operation.action, Action::Store(..)).then_some(metadata);
         let deadlines = self.deadlines(deadline);
         let applied = primary::apply(&group, key, operation.clone(), metadata, returning, deadlines);
-        Ok(run(deadline, applied).await??)
+        Ok(run(deadline, applied).await.inspect_err(|error| self.calls.count_if_refused(error))??)
     }
 
     /// Extends or ends the fill lock with this token.
@@ -162,7 +163,7 @@ impl<'a> Writer<'a> {
                 error => CallError::Fill(error),
             })
         };
-        run(deadline, filled).await
+        run(deadline, filled).await.inspect_err(|error| self.calls.count_if_refused(error))
     }
 
     /// Removes keys from this node only.
@@ -192,7 +193,9 @@ impl<'a> Writer<'a> {
         let (group, key) = self.open_key(Verb::Set, key)?;
         let limit = group.settings().max_value_bytes;
         if value.len() > limit {
-            return Err(CallError::ValueTooLarge { bytes: Some(value.len() as u64), limit });
+            let error = CallError::ValueTooLarge { bytes: Some(value.len() as u64), limit };
+            self.calls.count_if_refused(&error);
+            return Err(error);
         }
         Ok((group, key))
     }

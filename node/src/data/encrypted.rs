@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use anyhow::Context;
 use futures::future::BoxFuture;
-use groupcache_memory::connection_budget::ConnectionBudget;
+use groupcache_memory::working_memory::WorkingMemory;
 use groupcache_ports::accepting::{Accepted, Acceptor, Opening, TLS_BYTES};
 use groupcache_ports::client_queue::ClientQueue;
 use groupcache_ports::listener::client_listener::{ClientListener, Encryption};
@@ -37,7 +37,7 @@ struct Encrypted {
 }
 
 impl Acceptor for Encrypted {
-    fn accept(&mut self, budget: ConnectionBudget) -> BoxFuture<'_, io::Result<Opening>> {
+    fn accept(&mut self, budget: WorkingMemory) -> BoxFuture<'_, io::Result<Opening>> {
         Box::pin(async {
             let opening = self.tcp.accept(budget).await?;
             let reloader = self.reloader.clone();

@@ -40,7 +40,7 @@ use crate::go_peers::server::{self, GoPeerServer};
 use crate::grpc::load_tokens::{COMPLETE_LOAD, LoadTokenServer};
 use crate::grpc::server::DataServer;
 use crate::grpc::{
-    BATCH, MAX_QUERY_BYTES, SESSION, STREAM, SizeLimits, describe, draining, session, stream_body, unary_body,
+    BATCH, MAX_QUERY_BYTES, SESSION, STREAM, SizeLimits, describe, draining, request_body, session,
 };
 use crate::http;
 use crate::http::problem::error_response;
@@ -99,7 +99,7 @@ pub fn data(
     // Older tools, grpcurl among them, know only v1alpha.
     let v1 = reflection().build_v1();
     let v1alpha = reflection().build_v1alpha();
-    let unary = |limit| from_fn_with_state((incoming.clone(), limit), unary_body::reserve_memory);
+    let unary = |limit| from_fn_with_state((incoming.clone(), limit), request_body::reserve_for_call);
     let set = SizeLimits { bytes: MAX_SET_BYTES, value: Some(MAX_VALUE_BYTES as usize) };
     let other_calls = SizeLimits { bytes: MAX_REQUEST_BYTES, value: None };
     let calls_without_value = Routes::new(cache(MAX_REQUEST_BYTES))
@@ -114,17 +114,14 @@ pub fn data(
         .fold(Router::new(), with_value)
         .route_service(COMPLETE_LOAD, load_tokens.max_decoding_message_size(MAX_SET_BYTES))
         .layer(unary(set));
-    let streaming = |limit| from_fn_with_state((incoming.clone(), limit), stream_body::reserve_memory);
+    let streaming = |limit| from_fn_with_state((incoming.clone(), limit), request_body::reserve_for_messages);
     // A stream may never end, so memory is reserved for each of its messages.
     let streams =
         Router::new().route_service(STREAM, cache(MAX_REQUEST_BYTES)).layer(streaming(MAX_REQUEST_BYTES));
     let batches = Router::new()
         .route_service(BATCH, cache(session::MAX_MESSAGE_BYTES))
         .route(SESSION, any(session::serve).with_state(calls.clone()))
-        .layer(from_fn_with_state(
-            (incoming.with_overdraft(), session::MAX_MESSAGE_BYTES),
-            stream_body::reserve_memory,
-        ));
+        .layer(streaming(session::MAX_MESSAGE_BYTES));
     let cluster = ClusterServer::new(Arc::clone(calls.groups()), control);
     let describe = any(describe::serve).with_state((calls.clone(), cluster));
     let describe_route = Router::new().route(DESCRIBE, describe).layer(streaming(MAX_QUERY_BYTES));

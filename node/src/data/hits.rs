@@ -133,6 +133,10 @@ impl Hits for CachedKeys {
         Some(Box::pin(get.respond(self.calls.clone(), begun, Timing::of(extensions), unsent)))
     }
 
+    fn resumes(&self, extensions: &Extensions) -> bool {
+        extensions.get::<UsualGet>().is_some()
+    }
+
     fn is_stream(&self, path: &str) -> bool {
         path == SESSION || path == BATCH
     }

@@ -156,10 +156,9 @@ impl GoPeerServer {
         let (head, body) = request.into_parts();
         let calls = self.calls.of(head.extensions.get().copied());
         let limit = Writer::new(calls, group).max_value_bytes(key)?;
-        let mut reservation = self.calls.incoming().reservation();
-        let body =
-            value::read(&head, body, limit + MAX_FIELDS_BYTES, &mut reservation, deadlines::deadline(None))
-                .await;
+        let deadline = deadlines::deadline(None);
+        let mut reservation = self.calls.incoming().request(group, deadline);
+        let body = value::read(&head, body, limit + MAX_FIELDS_BYTES, &mut reservation, deadline).await;
         let set = body.and_then(|body| {
             SetRequest::decode(body)
                 .map_err(|error| CallError::Invalid(format!("the body is not a valid SetRequest: {error}")))
@@ -189,9 +188,10 @@ impl GoPeerServer {
     async fn remove_keys(&self, group: &str, request: Request<Body>) -> Result<(), CallError> {
         self.go.metrics.asked.with(["remove"]).inc();
         let (head, body) = request.into_parts();
-        let mut reservation = self.calls.incoming().reservation();
+        let deadline = deadlines::deadline(None);
+        let mut reservation = self.calls.incoming().request(group, deadline);
         let max_bytes = MAX_KEYS * MAX_KEY_BYTES as usize;
-        let body = value::read(&head, body, max_bytes, &mut reservation, deadlines::deadline(None)).await?;
+        let body = value::read(&head, body, max_bytes, &mut reservation, deadline).await?;
         let RemoveKeys { keys } = serde_json::from_slice(&body)
             .map_err(|error| CallError::Invalid(format!("the body is not a valid list of keys: {error}")))?;
         let keys: Vec<Bytes> = keys.into_iter().map(Bytes::from).collect();

@@ -9,7 +9,7 @@ use std::time::Duration;
 use futures::future::Either;
 use futures::{Stream, StreamExt, stream};
 use groupcache_group::concurrent::Concurrent;
-use groupcache_memory::connection_budget::{Charge, Purpose};
+use groupcache_memory::working_memory::{Charge, Purpose};
 use groupcache_ports::connection::Connection;
 use groupcache_ports::deadlines::Timing;
 use groupcache_ports::outgoing::{AttachedPermits, SendPermit, UnsentResponses};
@@ -106,12 +106,10 @@ async fn answer_with_id(
 ) -> (wire::StreamResponse, Option<SendPermit>) {
     let id = request.id;
     let timeout = (request.deadline_ms > 0).then(|| Duration::from_millis(request.deadline_ms));
-    // Each call reserves its own memory until it is answered: many calls of a stream wait at the same time.
-    let mut reservation = context.calls.incoming().reservation();
-    let result = match reservation.grow_to(request.encoded_len() as u64) {
-        Ok(()) => answer(&context, request, timeout, &unsent).await,
-        Err(exhausted) => Err(exhausted.into()),
-    };
+    // The message has arrived, so it cannot wait for memory. Its charge keeps the stream from reading further ones.
+    let mut charge = unsent.budget().charge(Purpose::Call);
+    charge.resize(request.encoded_len());
+    let result = answer(&context, request, timeout, &unsent).await;
     let (answer, permit) = result.unwrap_or_else(|error| (Answer::Failure(failure(&error)), None));
     (wire::StreamResponse { id, answer: Some(answer) }, permit)
 }

@@ -112,7 +112,7 @@ pub(super) async fn complete(
             return Err(error);
         }
     };
-    let mut reservation = calls.incoming().reservation();
+    let mut reservation = calls.incoming().request(group, deadline);
     // As with any loader, the waiters also get a value that is too large for the group to cache.
     let body = value::read(&head, body, MAX_VALUE_BYTES as usize, &mut reservation, deadline).await?;
     let action = match kind {

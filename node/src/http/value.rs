@@ -32,8 +32,11 @@ pub(crate) async fn read(
 ) -> Result<Bytes, CallError> {
     let read = timeout_at(deadline, read_all(&mut body, limit, reservation)).await;
     let result = read.unwrap_or(Err(GetError::DeadlineExceeded.into()));
+    if matches!(result, Err(CallError::ValueTooLarge { .. })) {
+        reservation.count_too_large();
+    }
     if matches!(result, Err(CallError::ValueTooLarge { .. } | CallError::BudgetExhausted(_))) {
-        reservation.release();
+        reservation.shrink_to(0);
         drain(head, &mut body, deadline).await;
     }
     result
@@ -45,8 +48,8 @@ async fn read_all(body: &mut Body, limit: usize, reservation: &mut Reservation) 
         return Err(CallError::ValueTooLarge { bytes: Some(declared), limit });
     }
     // Reserve everything up front if the length is known: two bodies with half of their memory each could not finish.
-    reservation.grow_to(declared)?;
-    let mut value = Vec::with_capacity(usize::try_from(declared).unwrap_or_default());
+    reservation.grow_to(declared as usize).await?;
+    let mut value = Vec::with_capacity(declared as usize);
     loop {
         let frame = tokio::select! {
             biased;
@@ -60,7 +63,7 @@ async fn read_all(body: &mut Body, limit: usize, reservation: &mut Reservation) 
             return Err(CallError::ValueTooLarge { bytes: None, limit });
         }
         // A growing buffer may have twice the capacity of its content.
-        reservation.grow_to((value.len() + data.len()).max(value.capacity()) as u64)?;
+        reservation.grow_to((value.len() + data.len()).max(value.capacity())).await?;
         value.extend_from_slice(&data);
     }
 }

@@ -48,7 +48,7 @@ pub(super) async fn serve(
     let (head, mut body) = request.into_parts();
     let writer = Writer::new(calls.of(head.extensions.get().copied()), group);
     // Kept until the response is sent: storing takes that long, and needs the value.
-    let mut reservation = calls.incoming().reservation();
+    let mut reservation = calls.incoming().request(group, deadline);
     let (kind, PutOptions { ttl, metadata, write }, value) = if head.method == Method::DELETE {
         let (kind, options) = parse(&head)?;
         (kind, options, Bytes::new())

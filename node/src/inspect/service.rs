@@ -15,7 +15,7 @@ use tonic::{Request, Response, Status};
 use crate::calls::responses::status;
 use crate::data::gate;
 use crate::grpc::server::caller_of;
-use crate::grpc::{MAX_QUERY_BYTES, stream_body};
+use crate::grpc::{MAX_QUERY_BYTES, request_body};
 use crate::inspect::{Inspector, hot_keys};
 
 /// The routes of the services, behind the check of tokens.
@@ -30,7 +30,7 @@ pub(crate) fn routes(inspector: Inspector) -> Router {
         .route_service(&format!("/{SERVICE_NAME}/{{call}}"), service)
         .route_service(&format!("/{}/{{call}}", sizing_service_server::SERVICE_NAME), sizing)
         .route_service(&format!("/{}/{{call}}", replication_service_server::SERVICE_NAME), replication)
-        .route_layer(from_fn_with_state((incoming, MAX_QUERY_BYTES), stream_body::reserve_memory))
+        .route_layer(from_fn_with_state((incoming, MAX_QUERY_BYTES), request_body::reserve_for_messages))
         .route_layer(from_fn_with_state(access, gate::authenticate))
 }
 

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use groupcache_group::group::{GetError, Update};
 use groupcache_group::primary::{Decided, Program};
 use groupcache_group::value::Entry;
-use groupcache_memory::connection_budget::{ConnectionBudget, Purpose};
+use groupcache_memory::working_memory::{Purpose, WorkingMemory};
 use tokio::sync::Semaphore;
 use tokio::time::{Instant, timeout_at};
 
@@ -28,13 +28,13 @@ const MAX_MEMORY: u64 = 16 << 20;
 #[derive(Clone, Debug)]
 pub(super) struct SlowRuns {
     turn: Arc<Semaphore>,
-    budget: ConnectionBudget,
+    budget: WorkingMemory,
     /// The memory limit of a script.
     pub(super) script_memory: usize,
 }
 
 impl SlowRuns {
-    pub(super) fn new(memory_limit: u64, budget: ConnectionBudget) -> Self {
+    pub(super) fn new(memory_limit: u64, budget: WorkingMemory) -> Self {
         let script_memory = (memory_limit / MEMORY_DIVISOR).clamp(MIN_MEMORY, MAX_MEMORY) as usize;
         SlowRuns { turn: Arc::new(Semaphore::new(1)), budget, script_memory }
     }

@@ -15,6 +15,7 @@ use groupcache_group::operation::{Action, Operation};
 use groupcache_group::primary::{Applied, Decided, Program, Returning, Summary};
 use groupcache_group::value::Entry;
 use groupcache_member::cluster::MAX_KEYS;
+use groupcache_memory::refusals::Reason;
 use groupcache_ports::deadlines;
 use groupcache_ports::outgoing::buffered::BufferReservation;
 use groupcache_ports::outgoing::{SMALL_BYTES, SendPermit, UnsentResponses};
@@ -23,9 +24,9 @@ use tokio::time::Instant;
 use crate::access::Caller;
 use crate::access::rules::Verb;
 use crate::calls::incoming::BudgetExhausted;
-use crate::calls::reads::{Admitted, ManyResults, Read, Reader};
+use crate::calls::reads::{Admitted, ManyEnd, ManyResults, Read, Reader};
 use crate::calls::writes::{self, Writer};
-use crate::calls::{CallError, CallerCalls};
+use crate::calls::{CallError, CallerCalls, MAX_MANY_BYTES};
 use crate::redis::RedisServer;
 use crate::redis::draft::Draft;
 use crate::redis::key_list::KeyList;
@@ -57,6 +58,9 @@ pub(super) struct Call {
     /// True if other commands of the client run at the same time. Their replies may come first, so this command holds
     /// no permit that one of them may need.
     pub(super) is_concurrent: bool,
+    /// Set when a read is repeated for lack of memory: what it waits for. No other command of the client holds any
+    /// then.
+    pub(super) awaited_bytes: Option<usize>,
     /// What the client watches, if anything.
     pub(super) watch: Option<Watch>,
     /// In an atomic transaction or a script: the working copy of the command's only key, used instead of the cache.
@@ -101,6 +105,8 @@ pub(super) enum Failure {
     /// The arguments are invalid.
     Refused(Reply),
     Call(CallError),
+    /// There is no memory for values of about this size. A read is repeated when its reply is the next.
+    NoMemory(usize),
     /// A transaction or a script takes too long for a worker thread of the runtime.
     TooSlow,
 }
@@ -122,6 +128,7 @@ impl From<Failure> for Reply {
         match failure {
             Failure::Refused(reply) => reply,
             Failure::Call(error) => Reply::failure(&error),
+            Failure::NoMemory(_) => Reply::failure(&BudgetExhausted.into()),
             Failure::TooSlow => Reply::error("EXECABORT Transaction discarded: it runs too long; split it"),
         }
     }
@@ -292,30 +299,68 @@ impl Call {
     pub(super) async fn answers(
         &self,
         keys: &[Bytes],
-    ) -> Result<(Vec<Served>, usize, Vec<BufferReservation>), CallError> {
-        if let ([name], None) = (keys, &self.draft) {
-            let (group, key) = self.split_key(name)?;
-            let reader = Reader::open(self.calls(), &group)?;
-            let read = reader.begin(&key, None)?;
-            let answer = reader.finish(read, key, self.deadline).await?;
-            self.note_read(name, Some(&answer.entry));
-            let bytes = answer.entry.value_bytes();
-            return Ok((vec![answer], bytes, self.buffers_for(&group, bytes)?));
+    ) -> Result<(Vec<Served>, usize, Vec<BufferReservation>), Failure> {
+        let Connection { server, unsent, .. } = &*self.connection;
+        let max_bytes = server.max_transaction_bytes;
+        let (group, _) = self.split_name(&keys[0])?;
+        let mut needed = self.awaited_bytes.unwrap_or(0);
+        loop {
+            let mut buffer = unsent.wait_for_buffer(&group, needed, max_bytes, self.deadline).await?;
+            let (answers, end) = self.first_answers(keys, &mut buffer).await?;
+            match end {
+                ManyEnd::Complete => {
+                    let bytes = answers.iter().map(|answer| answer.entry.value_bytes()).sum();
+                    buffer.release_unused();
+                    return Ok((answers, bytes, if bytes < SMALL_BYTES { Vec::new() } else { vec![buffer] }));
+                }
+                ManyEnd::TooLarge => return Err(self.reply_too_large()),
+                ManyEnd::NoMemory => needed = buffer.next_size(answers.len(), keys.len()),
+            }
+            if self.awaited_bytes.is_none() {
+                return Err(Failure::NoMemory(needed));
+            }
         }
-        let mut buffers = Vec::new();
-        let answers = self.read(keys, |answer| answer, |buffer| buffers.push(buffer)).await?;
-        let bytes = answers.iter().map(|answer| answer.entry.value_bytes()).sum();
-        Ok((answers, bytes, buffers))
+    }
+
+    /// Gets as many keys as `buffer` can hold.
+    async fn first_answers(
+        &self,
+        keys: &[Bytes],
+        buffer: &mut BufferReservation,
+    ) -> Result<(Vec<Served>, ManyEnd), CallError> {
+        let ([name], None) = (keys, &self.draft) else {
+            return self.read(keys, |answer| answer, Some(buffer)).await;
+        };
+        let (group, key) = self.split_key(name)?;
+        let reader = Reader::open(self.calls(), &group)?;
+        let read = reader.begin(&key, None)?;
+        let answer = reader.finish(read, key, self.deadline).await?;
+        self.note_read(name, Some(&answer.entry));
+        let bytes = answer.entry.value_bytes();
+        let end = if buffer.grow(bytes) { ManyEnd::Complete } else { ManyEnd::NoMemory };
+        buffer.keep(bytes);
+        Ok((vec![answer], end))
+    }
+
+    /// The failure of a command whose values exceed the limit of one reply. Counts it.
+    pub(super) fn reply_too_large(&self) -> Failure {
+        let server = &self.connection.server;
+        server.calls.count_refusal(Reason::TooLarge);
+        let limit = server.max_transaction_bytes;
+        Reply::error(format!(
+            "ERR the values are more than {limit} bytes together; ask for fewer keys at a time"
+        ))
+        .into()
     }
 
     /// The memory for a value until its reply has a permit. A small one needs none.
-    pub(super) fn buffers_for(&self, group: &str, bytes: usize) -> Result<Vec<BufferReservation>, CallError> {
+    pub(super) fn buffers_for(&self, group: &str, bytes: usize) -> Result<Vec<BufferReservation>, Failure> {
         if bytes < SMALL_BYTES {
             return Ok(Vec::new());
         }
         let mut buffer = self.connection.unsent.buffer_reservation(group, bytes);
         if !buffer.grow(bytes) {
-            return Err(BudgetExhausted.into());
+            return Err(Failure::NoMemory(bytes));
         }
         Ok(vec![buffer])
     }
@@ -331,7 +376,8 @@ impl Call {
             |(group, ..): &GroupKeys<'_>| groups.get(&**group).is_some_and(|group| group.is_key_value());
         // Loads are batched.
         if self.draft.is_some() || !self.by_group(keys)?.iter().all(is_key_value) {
-            return self.read(keys, |answer| answer.entry.value().map(<[u8]>::len), drop).await;
+            let (lengths, _) = self.read(keys, |answer| answer.entry.value().map(<[u8]>::len), None).await?;
+            return Ok(lengths);
         }
         // Once for the command, or one with many keys would always be shed.
         let admitted = Reader::open(self.calls(), &self.split_name(&keys[0])?.0)?.admit(None)?;
@@ -371,16 +417,16 @@ impl Call {
         Ok(summary)
     }
 
-    /// Gets the keys in chunks that fit a GetMany, and maps each answer with `see`. `keep` receives each chunk's
-    /// reservation.
+    /// Gets the keys in chunks that fit a GetMany, and maps each answer with `see`. If that keeps the values, `kept` is
+    /// their memory, and the read ends early when it is full.
     async fn read<T>(
         &self,
         names: &[Bytes],
         see: impl Fn(Served) -> T,
-        mut keep: impl FnMut(BufferReservation),
-    ) -> Result<Vec<T>, CallError> {
+        mut kept: Option<&mut BufferReservation>,
+    ) -> Result<(Vec<T>, ManyEnd), CallError> {
         if let Some(draft) = self.draft_for(&[Verb::Get])? {
-            return Ok(names.iter().map(|_| see(draft.answer())).collect());
+            return Ok((names.iter().map(|_| see(draft.answer())).collect(), ManyEnd::Complete));
         }
         let calls = self.calls();
         let mut seen = Vec::with_capacity(names.len());
@@ -398,16 +444,18 @@ impl Call {
                     tokio::task::yield_now().await;
                 }
                 let rest = &keys[done..keys.len().min(done + MAX_KEYS)];
-                let ManyResults { results, buffer, .. } =
-                    reader.collect_many(admitted, rest, self.deadline, &self.connection.unsent).await?;
-                for result in
-                    results.into_iter().take_while(|result| !matches!(result, Err(CallError::TooLarge)))
-                {
+                let mut of_chunk = self.connection.unsent.buffer_reservation(&group, MAX_MANY_BYTES);
+                let buffer = kept.as_deref_mut().unwrap_or(&mut of_chunk);
+                let ManyResults { results, end, .. } =
+                    reader.collect_many(admitted, rest, self.deadline, buffer).await?;
+                for result in results {
                     let answer = result?;
                     self.note_read(&names[places[seen.len()]], Some(&answer.entry));
                     seen.push(see(answer));
                 }
-                keep(buffer);
+                if kept.is_some() && end != ManyEnd::Complete {
+                    return Ok((seen, end));
+                }
             }
         }
         if !places.is_sorted() {
@@ -415,7 +463,7 @@ impl Call {
             placed.sort_unstable_by_key(|(at, _)| *at);
             seen = placed.into_iter().map(|(_, seen)| seen).collect();
         }
-        Ok(seen)
+        Ok((seen, ManyEnd::Complete))
     }
 
     /// Records the entry that was read, for the client's WATCH.

@@ -1,22 +1,44 @@
-//! A client's input. It is read ahead while earlier commands run, as far as the memory budget allows.
+//! A client's input. It stays in the socket until earlier commands have run, unless their replies are blocked.
 
-use std::future::poll_fn;
+use std::future::{pending, poll_fn};
 use std::io;
 use std::task::Poll;
 use std::time::Duration;
 
-use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
 use groupcache_ports::outgoing::SMALL_BYTES;
 use groupcache_ports::spare_buffers::SpareBuffers;
 use tokio::io::{AsyncRead, ReadHalf};
-use tokio::time::Instant;
+use tokio::time::{Instant, sleep};
 
-use crate::calls::incoming::{BudgetExhausted, ReceiveError, Reservation};
+use crate::calls::incoming::Reservation;
+use crate::redis::read_ahead::{BLOCK_BYTES, ReadAhead};
 use crate::redis::request::{MAX_COMMAND_BYTES, Part, ProtocolError, ReceiveBuffer, Words};
+
+/// How often a connection with blocked replies looks for the memory to read further.
+const RETRY_INTERVAL: Duration = Duration::from_millis(20);
 
 /// A client that closes its input after being idle this long has given up waiting. One that closes it right after its
 /// last command, as `printf … | nc` does, still expects its commands to run.
 pub(super) const IDLE_TIMEOUT: Duration = Duration::from_millis(100);
+
+/// Whether the client takes its replies.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Replies {
+    Flowing,
+    /// It may be sending its whole pipeline before it reads, and then waits until the node has taken all of it.
+    Blocked,
+}
+
+/// Whether the received input has its memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum InputMemory {
+    Reserved,
+    /// Reading pauses until a command has been consumed or has ended.
+    Lacking,
+    /// No command runs that could free any, so the connection queues for this much.
+    Awaited(usize),
+}
 
 /// The input of one connection.
 pub(super) struct Input<I> {
@@ -24,46 +46,81 @@ pub(super) struct Input<I> {
     received: ReceiveBuffer,
     /// The memory of that buffer while input waits in it.
     charge: Charge,
+    /// What follows that input.
+    ahead: ReadAhead,
     spare: SpareBuffers,
     reservation: Reservation,
-    reserved: usize,
-    /// True if the received input exceeds the memory budget. Reading pauses until a command has been consumed.
-    is_full: bool,
+    memory: InputMemory,
     /// True once the client sends no more.
     pub(super) has_ended: bool,
     /// True if the client has probably given up. Skipping its writes only saves work.
     pub(super) has_given_up: bool,
     /// When the input became idle.
     idle_since: Option<Instant>,
-    /// True if the session waits for the rest of a command.
-    is_incomplete: bool,
+    /// The known length of the command for whose rest the session waits; 0 if there is none.
+    incomplete_bytes: usize,
     /// Why the session stopped waiting for it.
-    receive_error: Option<ReceiveError>,
+    error: Option<String>,
 }
 
 impl<I: AsyncRead> Input<I> {
-    pub(super) fn new(io: ReadHalf<I>, reservation: Reservation, budget: &ConnectionBudget) -> Self {
+    pub(super) fn new(io: ReadHalf<I>, reservation: Reservation, budget: &WorkingMemory) -> Self {
         Input {
             io,
             received: ReceiveBuffer::default(),
             charge: budget.charge(Purpose::Call),
+            ahead: ReadAhead::default(),
             spare: SpareBuffers::new(budget),
             reservation,
-            reserved: 0,
-            is_full: false,
+            memory: InputMemory::Reserved,
             has_ended: false,
             has_given_up: false,
             idle_since: None,
-            is_incomplete: false,
-            receive_error: None,
+            incomplete_bytes: 0,
+            error: None,
         }
     }
 
-    /// Reads more input if the budget allows it in addition to the `in_use` bytes; otherwise never completes.
-    pub(super) async fn read(&mut self, in_use: usize) -> io::Result<()> {
-        if self.has_ended || self.is_full {
-            std::future::pending::<()>().await;
+    /// Reads more input if it is needed, and there is memory for it beside the `in_use` bytes; otherwise never
+    /// completes.
+    pub(super) async fn read(&mut self, in_use: usize, replies: Replies) -> io::Result<()> {
+        if let InputMemory::Awaited(bytes) = self.memory {
+            let grown = self.reservation.grow_to(bytes).await;
+            self.memory = if grown.is_ok() { InputMemory::Reserved } else { InputMemory::Lacking };
+            self.error = grown.err().map(|exhausted| format!("ERR {exhausted}"));
+            return Ok(());
         }
+        if self.wants_input() {
+            return self.read_commands(in_use).await;
+        }
+        if replies == Replies::Blocked && self.may_read_ahead() {
+            // Boxed, because every connection would otherwise have space for this wait.
+            return Box::pin(self.read_ahead(in_use)).await;
+        }
+        pending().await
+    }
+
+    /// Whether the buffer may take more: the rest of its command, and a little beyond, to see if the client has left.
+    fn wants_input(&self) -> bool {
+        !self.has_ended
+            && self.memory == InputMemory::Reserved
+            && self.ahead.is_empty()
+            && self.received.len() < self.incomplete_bytes + BLOCK_BYTES
+    }
+
+    fn may_read_ahead(&self) -> bool {
+        !self.has_ended && self.received.len() + self.ahead.memory() <= MAX_COMMAND_BYTES
+    }
+
+    async fn read_ahead(&mut self, in_use: usize) -> io::Result<()> {
+        while !self.reserve(in_use + BLOCK_BYTES) {
+            sleep(RETRY_INTERVAL).await;
+        }
+        let has_more = self.ahead.read(&mut self.io).await;
+        self.note_read(has_more)
+    }
+
+    async fn read_commands(&mut self, in_use: usize) -> io::Result<()> {
         let received = self.received.len();
         let has_more = poll_fn(|cx| {
             if let Poll::Ready(has_more) = self.received.poll_read(&mut self.io, cx) {
@@ -74,7 +131,7 @@ impl<I: AsyncRead> Input<I> {
             if received == 0 && self.spare.poll_expired(self.received.buffer_bytes(), cx).is_ready() {
                 self.received.free();
             }
-            if self.is_incomplete {
+            if self.incomplete_bytes > 0 {
                 self.reservation.poll_timeout(received, cx).map(Err)
             } else {
                 Poll::Pending
@@ -88,26 +145,27 @@ impl<I: AsyncRead> Input<I> {
             }
         }
         match has_more {
-            Ok(Ok(has_more)) => self.has_ended = !has_more,
-            Ok(Err(error)) => {
-                self.has_ended = true;
-                return Err(error);
-            }
-            Err(receive_error) => {
-                self.receive_error = Some(receive_error);
-                return Ok(());
-            }
+            Ok(has_more) => self.note_read(has_more)?,
+            Err(late) => self.error = Some(format!("ERR Protocol error: the command {late}")),
         }
+        if !self.reserve(in_use) {
+            self.memory = InputMemory::Lacking;
+        }
+        Ok(())
+    }
+
+    fn note_read(&mut self, has_more: io::Result<bool>) -> io::Result<()> {
+        self.has_ended = !matches!(has_more, Ok(true));
+        has_more?;
         let idle_since = self.idle_since.take();
         self.has_given_up = self.has_ended && idle_since.is_some_and(|since| since.elapsed() > IDLE_TIMEOUT);
-        self.is_full = self.received.len() > MAX_COMMAND_BYTES || self.reserve(in_use).is_err();
         Ok(())
     }
 
     /// Reads what is left of the input of a broken connection.
     pub(super) async fn read_rest(&mut self, in_use: usize) -> io::Result<()> {
-        while !self.has_ended && !self.is_full && self.receive_error.is_none() {
-            self.read(in_use).await?;
+        while self.may_read_ahead() && self.reserve(in_use + BLOCK_BYTES) {
+            self.read_ahead(in_use).await?;
         }
         Ok(())
     }
@@ -125,40 +183,54 @@ impl<I: AsyncRead> Input<I> {
     /// The next command; `None` if it has not arrived completely.
     ///
     /// # Errors
-    /// Why the connection must end: the command is invalid or late, or there is no memory for it although no earlier
-    /// one is running.
+    /// Why the connection must end: the command is invalid or late, or there was no memory for it in time.
     pub(super) fn next(&mut self, in_use: usize, is_idle: bool) -> Result<Option<Words>, String> {
-        let words = self.received.next().map_err(|ProtocolError(message)| message)?;
-        if words.is_some() {
-            self.is_full = false;
-            self.is_incomplete = false;
-            self.receive_error = None;
+        if let Some(words) = self.parse().map_err(|ProtocolError(message)| message)? {
+            if self.memory == InputMemory::Lacking {
+                self.memory = InputMemory::Reserved;
+            }
+            self.incomplete_bytes = 0;
+            self.error = None;
             self.reservation.stop_waiting();
-            return Ok(words);
+            return Ok(Some(words));
         }
-        if let Some(receive_error) = self.receive_error {
-            return Err(format!("ERR Protocol error: the command {receive_error}"));
+        if let Some(error) = self.error.take() {
+            return Err(error);
         }
         self.received.shrink();
-        let fits = self.reserve(in_use);
-        self.is_full = fits.is_err();
-        if is_idle {
-            fits.map_err(|exhausted| format!("ERR {exhausted}"))?;
+        self.incomplete_bytes = self.received.command_bytes();
+        if !matches!(self.memory, InputMemory::Awaited(_)) {
+            self.memory = if self.reserve(in_use) {
+                InputMemory::Reserved
+            } else if is_idle {
+                InputMemory::Awaited(self.memory_bytes(in_use))
+            } else {
+                InputMemory::Lacking
+            };
         }
-        self.is_incomplete = self.received.len() > 0 && !self.is_full;
-        if !self.is_incomplete {
+        if self.incomplete_bytes == 0 || self.memory != InputMemory::Reserved {
             self.reservation.stop_waiting();
         }
         Ok(None)
     }
 
-    /// Reserves memory for what was received, and for the commands in use.
-    fn reserve(&mut self, in_use: usize) -> Result<(), BudgetExhausted> {
-        let bytes = self.received.memory() + in_use;
-        if bytes < self.reserved / 2 {
-            self.reservation.release();
+    fn parse(&mut self) -> Result<Option<Words>, ProtocolError> {
+        loop {
+            let words = self.received.next()?;
+            if words.is_some() || !self.ahead.move_to(&mut self.received) {
+                return Ok(words);
+            }
         }
-        self.reserved = bytes;
-        self.reservation.grow_to(bytes as u64)
+    }
+
+    /// Reserves memory for what was received, and for the commands in use. False if there is not enough.
+    fn reserve(&mut self, in_use: usize) -> bool {
+        let bytes = self.memory_bytes(in_use);
+        self.reservation.shrink_to(bytes);
+        self.reservation.try_grow_to(bytes)
+    }
+
+    fn memory_bytes(&self, in_use: usize) -> usize {
+        self.received.memory() + self.ahead.memory() + in_use
     }
 }

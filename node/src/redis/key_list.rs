@@ -3,7 +3,7 @@
 //! They cannot be sent as they are found, because the reply starts with their number.
 
 use bytes::Bytes;
-use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
 
 /// A list of this length is never refused: programs rely on it, however little memory is free.
 const ALWAYS_LISTED: usize = 100_000;
@@ -26,7 +26,7 @@ pub(super) struct KeyList {
 pub(super) struct ListTooLong;
 
 impl KeyList {
-    pub(super) fn new(prefix: &[u8], budget: &ConnectionBudget) -> Self {
+    pub(super) fn new(prefix: &[u8], budget: &WorkingMemory) -> Self {
         KeyList { prefix: prefix.into(), pages: Vec::new(), count: 0, charge: budget.charge(Purpose::Call) }
     }
 
@@ -75,7 +75,7 @@ mod tests {
 
     #[test]
     fn a_list_takes_at_most_half_of_the_free_memory_and_returns_it() {
-        let budget = ConnectionBudget::unlimited();
+        let budget = WorkingMemory::unlimited();
         budget.set_limit(5_000_000);
         // Each takes 10 bytes.
         let page = vec![Bytes::from("a-long-prefix::12345678"); ALWAYS_LISTED];

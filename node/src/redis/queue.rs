@@ -13,12 +13,10 @@ use ahash::RandomState;
 use futures::StreamExt;
 use futures::future::BoxFuture;
 use groupcache_group::concurrent::Concurrent;
-use groupcache_memory::connection_budget::{Charge, ConnectionBudget, MULTIPLEXED_CALL_BYTES, Purpose};
+use groupcache_memory::working_memory::{Charge, MULTIPLEXED_CALL_BYTES, Purpose, WorkingMemory};
 use groupcache_ports::outgoing::SMALL_BYTES;
 use tokio::time::Instant;
 
-use crate::calls::CallError;
-use crate::calls::incoming::BudgetExhausted;
 use crate::redis::call::{Call, CallResult, Failure, RunWithKeys};
 use crate::redis::keys::EVERYTHING;
 use crate::redis::reply::Reply;
@@ -26,8 +24,8 @@ use crate::redis::reply::Reply;
 /// Maximum number of commands in progress per client, and so the number of callers that can share a connection.
 const MAX_COMMANDS: usize = 1024;
 
-/// No further command of a client starts while its running ones have this size. The budget for requests does not bound
-/// them, because it admits one request of any size.
+/// No further command of a client starts while its running ones have this size. Their reservation does not bound them,
+/// because it may overdraw its budget.
 const MAX_RUNNING_BYTES: usize = 2 << 20;
 
 /// The memory of a command in the queue, and of its key in the table.
@@ -57,6 +55,8 @@ pub(super) struct Queue {
     charge: Charge,
     /// True once the client has given up.
     is_abandoned: bool,
+    /// True while an earlier command waits for memory.
+    drops_large_values: bool,
 }
 
 #[derive(Clone, Copy, Default)]
@@ -105,7 +105,7 @@ impl Future for Numbered {
 }
 
 impl Queue {
-    pub(super) fn new(budget: &ConnectionBudget) -> Self {
+    pub(super) fn new(budget: &WorkingMemory) -> Self {
         Queue {
             commands: VecDeque::new(),
             first: 0,
@@ -116,6 +116,7 @@ impl Queue {
             waiting_bytes: 0,
             charge: budget.charge(Purpose::Call),
             is_abandoned: false,
+            drops_large_values: false,
         }
     }
 
@@ -244,6 +245,9 @@ impl Queue {
         {
             self.release_keys(&started);
         }
+        if self.drops_large_values {
+            self.drop_large_values();
+        }
     }
 
     /// The first command's result, if there is one. With it comes the command if it may have to run again.
@@ -259,13 +263,22 @@ impl Queue {
         Some((result, command.run))
     }
 
-    /// Drops queued large values to free memory for earlier commands. Their commands are retried later.
-    pub(super) fn drop_large_values(&mut self) {
-        let results = self.commands.iter_mut().filter(|command| command.run.is_some());
-        for result in results.filter_map(|command| command.result.as_mut()) {
-            if result.as_ref().is_ok_and(|result| !result.buffers.is_empty()) {
-                self.waiting_bytes -= small_bytes(result);
-                *result = Err(BudgetExhausted.into());
+    /// Begins or ends dropping the large values of reads, to free memory for an earlier command. They are repeated
+    /// later.
+    pub(super) fn set_drops_large_values(&mut self, drops: bool) {
+        self.drops_large_values = drops;
+        if drops {
+            self.drop_large_values();
+        }
+    }
+
+    fn drop_large_values(&mut self) {
+        let reads = self.commands.iter_mut().filter(|command| command.run.is_some());
+        for result in reads.filter_map(|command| command.result.as_mut()) {
+            if let Ok(values) = result
+                && !values.buffers.is_empty()
+            {
+                *result = Err(Failure::NoMemory(values.bytes));
             }
         }
     }
@@ -291,9 +304,4 @@ fn canceled() -> BoxFuture<'static, CallResult> {
 /// The size of a value in the result that has no memory of its own.
 fn small_bytes(result: &CallResult) -> usize {
     result.as_ref().map_or(0, |result| if result.buffers.is_empty() { result.bytes } else { 0 })
-}
-
-/// True if the command failed because there was no memory for its values.
-pub(super) fn lacked_memory(result: &CallResult) -> bool {
-    matches!(result, Err(Failure::Call(CallError::BudgetExhausted(_))))
 }

@@ -159,9 +159,15 @@ impl ReceiveBuffer {
         self.bytes.len()
     }
 
-    /// Like [`Self::len`], with the memory for the words that were found so far.
+    /// The length of an incomplete command, as far as it is known and believed.
+    pub(super) fn command_bytes(&self) -> usize {
+        let received = self.bytes.len();
+        if received < TRUSTED_BYTES { received } else { received.max(self.word_end) }
+    }
+
+    /// The memory for the input, with the rest of a large word and the words that were found so far.
     pub(super) fn memory(&self) -> usize {
-        self.bytes.len() + self.words.len() * WORD_OVERHEAD
+        self.command_bytes() + self.words.len() * WORD_OVERHEAD
     }
 
     /// The next command, or the next part of a long DEL or UNLINK. `None` if it is incomplete.

@@ -3,7 +3,7 @@
 use std::collections::{HashMap, VecDeque};
 
 use bytes::Bytes;
-use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
 use parking_lot::Mutex;
 
 /// The memory of a script in addition to its text.
@@ -24,7 +24,7 @@ struct Scripts {
 }
 
 impl Scripts {
-    fn new(budget: &ConnectionBudget) -> Self {
+    fn new(budget: &WorkingMemory) -> Self {
         Scripts {
             by_hash: HashMap::new(),
             oldest_first: VecDeque::new(),
@@ -34,7 +34,7 @@ impl Scripts {
 }
 
 impl ScriptCache {
-    pub(super) fn new(max_bytes: usize, budget: &ConnectionBudget) -> Self {
+    pub(super) fn new(max_bytes: usize, budget: &WorkingMemory) -> Self {
         ScriptCache { max_bytes, state: Mutex::new(Scripts::new(budget)) }
     }
 
@@ -79,7 +79,7 @@ mod tests {
 
     #[test]
     fn the_oldest_scripts_make_room() {
-        let budget = ConnectionBudget::unlimited();
+        let budget = WorkingMemory::unlimited();
         let cache = ScriptCache::new(2 * (SCRIPT_OVERHEAD + 1), &budget);
         let hashes = [b"a", b"b", b"b", b"c"].map(|script| cache.insert(script));
         let found = hashes.map(|hash| cache.get(&hash.to_ascii_uppercase()));

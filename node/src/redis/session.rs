@@ -1,6 +1,7 @@
 //! One connection: starts commands as they arrive, and writes the replies in the order of the commands.
 
 use std::future::poll_fn;
+use std::future::ready;
 use std::io;
 use std::pin::pin;
 use std::sync::Arc;
@@ -8,6 +9,7 @@ use std::sync::Arc;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::Either;
+use groupcache_memory::refusals::Reason;
 use groupcache_ports::outgoing::{SMALL_BYTES, SendPermit, UnsentResponses};
 use groupcache_ports::poll_on_wake::poll_on_wake;
 use groupcache_ports::spare_buffers::SpareBuffers;
@@ -15,17 +17,16 @@ use tokio::io::{AsyncRead, AsyncWrite, AsyncWriteExt, WriteHalf};
 use tokio::task::coop::consume_budget;
 use tokio_util::sync::CancellationToken;
 
-use crate::calls::incoming::BudgetExhausted;
 use crate::redis::RedisServer;
-use crate::redis::call::{Call, CallResult, CommandResult, Connection, new_deadline};
+use crate::redis::call::{Call, CallResult, CommandResult, Connection, Failure, later, new_deadline};
 use crate::redis::client::Client;
 use crate::redis::commands::keys::remove_keys;
 use crate::redis::commands::{Action, Command, RunTransaction};
-use crate::redis::input::Input;
+use crate::redis::input::{Input, Replies};
 use crate::redis::key_list::KeyList;
 use crate::redis::keys::{EVERYTHING, Keys};
 use crate::redis::output::Output;
-use crate::redis::queue::{Queue, Started, lacked_memory};
+use crate::redis::queue::{Queue, Started};
 use crate::redis::reply::Reply;
 use crate::redis::request::{Part, Words, bytes_of};
 use crate::redis::tracking::{Delivery, Push, Tracking};
@@ -58,7 +59,7 @@ pub(super) struct Session<I> {
 impl<I: AsyncRead + AsyncWrite> Session<I> {
     pub(super) fn new(server: RedisServer, unsent: UnsentResponses, io: I) -> Self {
         let (input, output) = tokio::io::split(io);
-        let input = Input::new(input, server.calls.incoming().reservation(), unsent.budget());
+        let input = Input::new(input, server.calls.incoming().commands(), unsent.budget());
         let queue = Queue::new(unsent.budget());
         let spare = SpareBuffers::new(unsent.budget());
         Session {
@@ -107,7 +108,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
                     self.replies = Output::default();
                     self.work.queue.free_buffers();
                 }
-                () = self.work.progress() => {}
+                () = self.work.progress(Replies::Flowing) => {}
                 push = next_push(&mut self.client, delivery), if delivery.is_some() => match push {
                     Push::Ahead(message) => message.write(self.client.version, &mut self.replies),
                     Push::InOrder(message) => {
@@ -156,10 +157,10 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
 
     /// The next command: the one that was postponed, or the next one of a transaction, or of the input.
     fn next_command(&mut self) -> Result<Option<Words>, String> {
+        self.work.held_bytes = self.client.transactions.bytes;
         if let Some(words) = self.postponed.take().or_else(|| self.client.transactions.next()) {
             return Ok(Some(words));
         }
-        self.work.held_bytes = self.client.transactions.bytes;
         let is_in_transaction = self.client.transactions.is_open();
         self.work.input.set_in_transaction(is_in_transaction);
         let words = self.work.input.next(self.work.in_use(), self.work.queue.is_empty())?;
@@ -221,11 +222,15 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             // A long pipeline must not delay other clients.
             consume_budget().await;
         }
+        // Only a command in the queue is repeated.
+        if !is_write && let Either::Left(Err(Failure::NoMemory(bytes))) = running {
+            running = later(ready(Err(Failure::NoMemory(bytes))));
+        }
         match running {
             Either::Left(result) => self.finish(result).await,
             // A write may have begun, so only a read can be rejected.
             Either::Right(_) if !is_write && !self.work.queue.try_reserve() => {
-                self.finish(Err(BudgetExhausted.into())).await;
+                self.finish(Err(Failure::NoMemory(0))).await;
             }
             Either::Right(result) => {
                 let keys = keys.unwrap_or_else(|| call.key_hashes(command.keys));
@@ -257,7 +262,10 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         self.find_command(&words)?;
         self.work.held_bytes = bytes_of(&words);
         let call = self.call(words);
-        self.work.meanwhile(remove_keys(&call)).await.map_err(|error| Reply::failure(&error))
+        self.work
+            .meanwhile(remove_keys(&call), Replies::Flowing)
+            .await
+            .map_err(|error| Reply::failure(&error))
     }
 
     /// True if a command without keys could affect earlier commands or their replies, or depends on them.
@@ -269,6 +277,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
 
     /// Keeps a command until earlier ones have ended.
     fn postpone(&mut self, words: Words) {
+        self.work.held_bytes = self.client.transactions.bytes + bytes_of(&words);
         self.postponed = Some(words);
     }
 
@@ -292,6 +301,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             caller: self.client.caller,
             tracks: self.client.caches_reads(),
             is_concurrent: !self.work.queue.is_empty(),
+            awaited_bytes: None,
             watch: self.client.transactions.watch.clone(),
             draft: None,
             may_block: false,
@@ -338,15 +348,22 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
     async fn reply_in_order(&mut self) {
         while let Some((mut result, command)) = self.work.queue.pop() {
             if let Some(Started { read: Some(run), call, .. }) = command
-                && lacked_memory(&result)
+                && let Err(Failure::NoMemory(bytes)) = result
             {
                 // Later answers may have taken the memory. They are dropped, and read again, too.
-                self.work.queue.drop_large_values();
+                self.work.queue.set_drops_large_values(true);
                 // Its first deadline may have passed while the client was reading earlier replies.
-                result = match run(&Call { is_concurrent: false, deadline: new_deadline(), ..call }) {
-                    Either::Left(result) => result,
-                    Either::Right(result) => self.work.meanwhile(result).await,
+                let call = Call {
+                    is_concurrent: false,
+                    awaited_bytes: Some(bytes),
+                    deadline: new_deadline(),
+                    ..call
                 };
+                result = match run(&call) {
+                    Either::Left(result) => result,
+                    Either::Right(result) => self.work.meanwhile(result, Replies::Flowing).await,
+                };
+                self.work.queue.set_drops_large_values(false);
             }
             self.reply(result).await;
         }
@@ -355,6 +372,9 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
     /// Adds the next reply. No reply before it holds a permit any more, so this one does not wait for memory that its
     /// own connection holds.
     async fn reply(&mut self, result: CallResult) {
+        if matches!(result, Err(Failure::NoMemory(_))) {
+            self.connection.server.calls.count_refusal(Reason::Memory);
+        }
         let CommandResult { mut reply, bytes, buffers, mut permit, copies, listed } =
             result.unwrap_or_else(|failure| Reply::from(failure).into());
         if bytes >= SMALL_BYTES {
@@ -362,7 +382,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             let deadline = new_deadline();
             // Boxed, because every connection would otherwise have space for this wait.
             let reserved = Box::pin(self.connection.unsent.reserve_buffered(&buffers, bytes, deadline));
-            match self.work.meanwhile(reserved).await {
+            match self.work.meanwhile(reserved, Replies::Flowing).await {
                 Ok(reserved) => permit = reserved,
                 Err(timeout) => reply = Reply::failure(&timeout.into()),
             }
@@ -419,7 +439,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
                 unsent.write(output, &replies.text, permits).await
             }
         };
-        if self.work.meanwhile(written).await.is_err() {
+        if self.work.meanwhile(written, Replies::Blocked).await.is_err() {
             Box::pin(self.work.note_failed_reply()).await;
         }
         self.replies.clear();

@@ -20,7 +20,7 @@ use groupcache_group::groups::Groups;
 use groupcache_group::peer::PurgeTarget;
 use groupcache_group::purges::Purge;
 use groupcache_group::roles::Listening;
-use groupcache_memory::connection_budget::ConnectionBudget;
+use groupcache_memory::working_memory::WorkingMemory;
 use parking_lot::Mutex;
 use tokio::sync::Notify;
 use tokio::sync::broadcast::Receiver;
@@ -51,7 +51,7 @@ const SCOPE_CHECK_INTERVAL: Duration = Duration::from_secs(1);
 pub(super) struct Tracker {
     calls: Calls,
     database: Database,
-    budget: ConnectionBudget,
+    budget: WorkingMemory,
     state: Mutex<TrackerState>,
     /// Notified when a key expires before all others, or a write of a NOLOOP client has ended.
     wake: Notify,
@@ -68,7 +68,7 @@ struct TrackerState {
 
 impl Tracker {
     /// Tracks keys in at most `max_bytes` of the budget.
-    pub(super) fn new(calls: Calls, database: Database, max_bytes: usize, budget: ConnectionBudget) -> Self {
+    pub(super) fn new(calls: Calls, database: Database, max_bytes: usize, budget: WorkingMemory) -> Self {
         let state = TrackerState {
             keys: TrackedKeys::new(max_bytes, &budget),
             clients: HashMap::new(),

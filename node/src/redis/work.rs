@@ -1,17 +1,22 @@
 //! Drives a session's background work while it waits: running commands, reading input and detecting disconnects.
 
 use std::pin::pin;
+use std::time::Duration;
 
 use tokio::io::AsyncRead;
 
-use crate::redis::input::{IDLE_TIMEOUT, Input};
+use crate::redis::input::{IDLE_TIMEOUT, Input, Replies};
 use crate::redis::queue::Queue;
+
+/// A client that closes its connection after it has waited this long has timed out, so its reads are canceled, too.
+/// They would otherwise delay those of other clients for up to 30 s.
+const TIMED_OUT: Duration = Duration::from_secs(2);
 
 /// The input and the running commands of a session.
 pub(super) struct Work<I> {
     pub(super) input: Input<I>,
     pub(super) queue: Queue,
-    /// The size of the commands outside the queue: those of a transaction, or a part of a long removal.
+    /// The size of the commands outside the queue: a postponed one, a transaction, or a part of a long removal.
     pub(super) held_bytes: usize,
     /// True if there was progress that the session has not handled yet.
     pub(super) has_progress: bool,
@@ -35,19 +40,19 @@ impl<I: AsyncRead> Work<I> {
     }
 
     /// Awaits a future while driving the running commands and the input.
-    pub(super) async fn meanwhile<T>(&mut self, waited: impl Future<Output = T>) -> T {
+    pub(super) async fn meanwhile<T>(&mut self, waited: impl Future<Output = T>, replies: Replies) -> T {
         let mut waited = pin!(waited);
         loop {
             tokio::select! {
                 biased;
                 result = &mut waited => return result,
-                () = self.progress() => {}
+                () = self.progress(replies) => {}
             }
         }
     }
 
     /// Waits until a command has finished or more input was read.
-    pub(super) async fn progress(&mut self) {
+    pub(super) async fn progress(&mut self, replies: Replies) {
         let in_use = self.in_use();
         if self.queue.writes > 0 && self.input.has_given_up {
             self.queue.abandon();
@@ -55,7 +60,7 @@ impl<I: AsyncRead> Work<I> {
         tokio::select! {
             biased;
             () = self.queue.next_result() => {}
-            read = self.input.read(in_use) => {
+            read = self.input.read(in_use, replies) => {
                 if read.is_err() {
                     self.queue.abandon();
                 }
@@ -76,6 +81,12 @@ impl<I: AsyncRead> Work<I> {
     fn note_progress(&mut self) {
         self.has_progress = true;
         if self.input.has_ended {
+            if self.closed_without_waiting.is_none()
+                && self.input.has_given_up
+                && self.queue.longest_wait() > TIMED_OUT
+            {
+                self.queue.abandon();
+            }
             // Idle time alone is not enough: callers that share a connection keep sending until one of them gives up.
             self.closed_without_waiting
                 .get_or_insert_with(|| !self.input.has_given_up && self.queue.longest_wait() <= IDLE_TIMEOUT);

@@ -175,7 +175,7 @@ pub struct Args {
     #[arg(long, value_name = "BYTES", value_parser = memory::parse_bytes, help_heading = "Limits")]
     pub memory_limit: Option<u64>,
 
-    /// Percentage of that memory for the budgets of all groups together; 1/10 is reserved for data in flight. Defaults
+    /// Percentage of that memory for the budgets of all groups together; connections and calls use the rest. Defaults
     /// to memory.cachePercent of --config, or else 75.
     #[arg(long, value_name = "PERCENT", value_parser = clap::value_parser!(u32).range(1..=85), help_heading = "Limits")]
     pub memory_share: Option<u32>,

@@ -26,8 +26,9 @@ use groupcache_ring::{State, Version};
 use tokio::time::timeout;
 use tonic::Streaming;
 
+use crate::shedding;
 use crate::streams::StubControl;
-use crate::support::{Cluster, Source, apply, snapshot, users, value};
+use crate::support::{Cluster, Source, apply, client, snapshot, users, value};
 use crate::tokens::{OTHER, READER, start_with_tokens};
 
 const TIMEOUT: Duration = Duration::from_secs(20);
@@ -352,14 +353,19 @@ async fn an_error_for_some_keys_is_sent_after_the_values_of_the_others() {
     let source = Source::start().await;
     let cluster = Cluster::start(1, users(source.address)).await;
     assert_eq!(value(&cluster.nodes[0], "k").await, "k");
-    let calls = calls(&cluster.nodes[0]);
-    let long = |name: &str| (0..5).map(|n| Bytes::from(format!("{name}-{n:0900}"))).collect::<Vec<_>>();
-    let slow = stream::iter([get_many_request(1, long("slow"))]).chain(stream::pending());
-    let _uses_all_memory = first_response(&calls, slow).await;
-    source.wait_for_slow_loads(1).await;
-    let request = get_many_request(1, [vec![Bytes::from("k")], long("key")].concat());
-    let (first, _others) = first_response(&calls, stream::iter([request])).await;
-    let answers = first.answers.into_iter().map(|answer| answer.answer.unwrap());
-    let answers: Vec<_> = answers.collect();
-    assert!(matches!(&answers[..], [KeyAnswer::Packed(_), KeyAnswer::Failure(_)]), "{answers:?}");
+    shedding::overload(&cluster.nodes[0], "users");
+    let mut failures = 0;
+    for number in 0..shedding::CALLS {
+        let mut request = get_many_request(1, vec!["k".into(), format!("other-{number}").into()]);
+        request.groups[0].calls[0].deadline_ms = 1_000;
+        let responses = client(&cluster.nodes[0]).await.batch(stream::iter([request])).await.unwrap();
+        let responses: Vec<_> = responses.into_inner().map(Result::unwrap).collect().await;
+        let answers = responses.into_iter().flat_map(|response| response.answers);
+        match &answers.map(|answer| answer.answer.unwrap()).collect::<Vec<_>>()[..] {
+            [KeyAnswer::Packed(_), KeyAnswer::Failure(_)] => failures += 1,
+            [KeyAnswer::Packed(_), KeyAnswer::GetMany(_)] => {}
+            answers => panic!("{answers:?}"),
+        }
+    }
+    assert!(failures > 0);
 }

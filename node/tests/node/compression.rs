@@ -12,8 +12,8 @@ use prost::Message;
 use tonic::Code;
 
 use crate::grpc_calls::{every_call, framed, send};
-use crate::incoming::start_nodes;
 use crate::support::{Cluster, Source, metric, set, users, value};
+use crate::unread::start_with_memory;
 
 const GZIP: (&str, &str) = ("grpc-encoding", "gzip");
 const SET: &str = "/groupcache.v1.CacheService/Set";
@@ -91,17 +91,17 @@ async fn invalid_and_oversized_messages_are_rejected_with_their_cause() {
 #[tokio::test]
 async fn a_message_needs_memory_while_it_arrives_and_while_it_is_decompressed() {
     let source = Source::start().await;
-    // The budget for requests is as large as the incomplete message.
-    let cluster = start_nodes(1, &source, 256 << 20).await;
+    // The incomplete message takes all of the working memory.
+    let cluster = start_with_memory(&source, 32 << 20).await;
     let node = &cluster.nodes[0];
     let beginning = framed(true, &vec![0; 8 << 20])[..100].to_vec();
     let body = Body::from_stream(stream::iter([Ok::<_, Infallible>(beginning)]).chain(stream::pending()));
-    let _incomplete = tokio::spawn(send(node.data, SET, GZIP, body));
+    let incomplete = tokio::spawn(send(node.data, SET, GZIP, body));
     while metric(node, "groupcache_incoming_bytes").await < 7 << 20 {
         tokio::task::yield_now().await;
     }
-    // A node that decompressed all of it before it reserved memory would find the damaged end.
-    let mut message = compressed(&set("k", vec![0; 2 << 20]).encode_to_vec());
-    *message.last_mut().unwrap() ^= 1;
-    assert_eq!(send(node.data, SET, GZIP, message).await.code, Code::ResourceExhausted);
+    // This one waits for memory while it is decompressed, so the other one loses its own.
+    let message = compressed(&set("k", vec![0; 500_000]).encode_to_vec());
+    assert_eq!(send(node.data, SET, GZIP, message).await.code, Code::Ok);
+    assert_eq!(incomplete.await.unwrap().code, Code::ResourceExhausted);
 }

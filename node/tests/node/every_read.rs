@@ -403,7 +403,7 @@ async fn in_every_kind_of_group_an_overload_sheds_misses_and_no_hit_of_one_key()
 /// Most of them find no memory to keep their value while they wait, and look it up again.
 #[tokio::test]
 async fn hits_whose_values_are_dropped_while_they_wait_are_counted_once() {
-    const GETS: u64 = 50;
+    const GETS: u64 = 100;
     const BYTES: usize = 60_000;
     let source = Source::start().await;
     source.put("large", &"v".repeat(BYTES));

@@ -29,6 +29,12 @@ fn get(key: &str, headers: &str) -> String {
     format!("GET /v1/groups/users/keys/{key} HTTP/1.1\r\nhost: x\r\n{headers}\r\n")
 }
 
+/// A PUT whose body looks like a request.
+fn put_of_a_request() -> String {
+    let body = get("empty", "");
+    get("other", &format!("Content-Length: {}\r\n", body.len())).replace("GET", "PUT") + &body
+}
+
 /// Counts the hits that are answered without hyper.
 struct Counted(Arc<dyn Hits>, Arc<AtomicUsize>);
 
@@ -118,6 +124,8 @@ async fn plain_requests_get_the_responses_of_hyper_and_the_next_hit_is_answered_
         (get("k", "").replace("/v1/", "/v2/"), 2),
         (get("k", "").replace("GET", "HEAD"), 2),
         (get("other", "").replace("GET", "DELETE"), 2),
+        (get("other", "content-length: 0\r\n").replace("GET", "PUT"), 2),
+        (put_of_a_request(), 2),
     ])
     .await;
 }
@@ -131,7 +139,9 @@ async fn any_other_request_leaves_the_connection_to_hyper() {
     let chunks = format!("{:x}\r\n{hidden}\r\n0\r\n\r\n", hidden.len());
     let put = |headers: &str| get("other", headers).replace("GET", "PUT");
     let cases = [
-        put(&length) + &hidden,
+        put(&length.repeat(2)) + &hidden,
+        put(&length.replace(": ", ": +")) + &hidden,
+        put(&(length.clone() + "transfer-encoding: chunked\r\n")) + &chunks,
         put("transfer-encoding: chunked\r\n") + &chunks,
         get("k", "content-length: 0\r\n"),
         get("k", "expect: 100-continue\r\n"),
@@ -153,6 +163,11 @@ async fn any_other_request_leaves_the_connection_to_hyper() {
 
     // Whether hyper continues after a body that was not read depends on how the bytes arrive.
     let address = serve(endpoints_with(&["k", "empty"]).await).await;
+    let unread_put = put_of_a_request().replacen("/users/", "/unknown/", 1);
+    for piece in [usize::MAX, 7] {
+        let responses = exchange(address, &(unread_put.clone() + &get("k", CLOSE)), piece).await;
+        assert!(responses.starts_with("HTTP/1.1 400 ") && !responses.contains("length: 0"), "{responses}");
+    }
     for case in [get("k", &length) + &hidden, get("k", "TRANSFER-ENCODING: chunked\r\n") + &chunks] {
         let responses = exchange(address, &(case + &get("k", CLOSE)), usize::MAX).await;
         assert!(responses.starts_with("HTTP/1.1 200 ") && !responses.contains("length: 0"), "{responses}");

@@ -14,7 +14,7 @@ use axum::body::{Body, to_bytes};
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::{BoxFuture, join_all};
-use groupcache_memory::connection_budget::ConnectionBudget;
+use groupcache_memory::working_memory::WorkingMemory;
 use groupcache_ports::accepting::{Accepted, Acceptor, Opening};
 use groupcache_ports::outgoing::Outgoing;
 use groupcache_ports::serving::Endpoints;
@@ -144,7 +144,7 @@ impl AsyncWrite for Counted {
 struct One(Option<Counted>);
 
 impl Acceptor for One {
-    fn accept(&mut self, _: ConnectionBudget) -> BoxFuture<'_, io::Result<Opening>> {
+    fn accept(&mut self, _: WorkingMemory) -> BoxFuture<'_, io::Result<Opening>> {
         let Some(stream) = self.0.take() else { return Box::pin(std::future::pending()) };
         let accepted = Accepted::new(stream);
         Box::pin(std::future::ready(Ok(Box::pin(std::future::ready(Ok(accepted))) as Opening)))
@@ -338,7 +338,7 @@ async fn only_the_cluster_port_announces_large_frames() {
 async fn without_memory_for_more_resets_a_get_is_refused_with_a_status() {
     let outgoing = Outgoing::new(1 << 20);
     // 1/32 of this holds 16 records, and two are free.
-    outgoing.connections().set_limit(256 << 10);
+    outgoing.working_memory().set_limit(256 << 10);
     let (stream, accepted) = duplex(LARGE_BUFFER);
     tokio::spawn(serve_within(outgoing, accept_once(accepted), endpoints_with(&["k"]).await));
     let mut builder = hyper::client::conn::http2::Builder::new(TokioExecutor::new());
@@ -355,8 +355,9 @@ async fn without_memory_for_more_resets_a_get_is_refused_with_a_status() {
     let statuses = responses.iter().filter_map(|response| Status::from_header_map(response.headers()));
     let codes: Vec<_> = statuses.map(|status| status.code()).collect();
     assert!(codes.len() > 50 && codes.iter().all(|code| *code == Code::Unavailable), "{codes:?}");
-    let write = grpc_request("groupcache.v1.CacheService/Remove", &[Vec::new()], false);
-    assert!(is_refused(&sender.send_request(write).await));
+    let write = |method| grpc_request(&format!("groupcache.v1.CacheService/{method}"), &[Vec::new()], false);
+    assert!(is_refused(&sender.send_request(write("Set")).await));
+    assert!(sender.send_request(write("Remove")).await.is_ok(), "reads do not keep a Remove from running");
 }
 
 #[tokio::test(start_paused = true)]

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use axum::body::Body;
 use bytes::Bytes;
+use futures::future::try_join_all;
 use futures::{StreamExt, stream};
-use groupcache_member::memory::Memory;
+use groupcache_node::node::Node;
 use groupcache_proto::cache::get_response::Outcome;
-use groupcache_proto::cluster::Configuration;
 use http::Request;
 use http_body_util::BodyExt;
 use hyper::client::conn::http2;
@@ -19,35 +19,14 @@ use tokio::task::JoinHandle;
 use tokio::time::timeout;
 use tonic::Code;
 
-use crate::edit_settings::EditSettings;
-use crate::support::{
-    Cluster, Source, apply, changed, client, get, http_put, metric, set, start, users, value,
-};
+use crate::large_values::{MAX_VALUE_BYTES, start_nodes};
+use crate::redis::Client;
+use crate::support::{Source, client, get, http_put, metric, set, value};
 
-/// The highest limit that a group can have for its values.
-const MAX_VALUE_BYTES: usize = 8 << 20;
+/// With this limit, the working memory beside the group has room for one such value from each protocol.
+const SMALL_LIMIT: u64 = 192 << 20;
 
-fn large_values(source: &Source) -> Configuration {
-    let mut configuration = users(source.address);
-    configuration.set_group("maxValueBytes", MAX_VALUE_BYTES);
-    configuration.set_group("maxBytes", 128 << 20);
-    configuration
-}
-
-pub(crate) async fn start_nodes(count: usize, source: &Source, memory: u64) -> Cluster {
-    let memory = Memory::detect(Some(memory), 75);
-    let mut nodes = Vec::new();
-    for name in ["a", "b"].iter().take(count) {
-        nodes.push(start(changed(name, |member| member.memory = memory)).await);
-    }
-    let cluster = Cluster { nodes, configuration: large_values(source) };
-    for node in &cluster.nodes {
-        let pushed = cluster.snapshot(groupcache_ring::Version::new(1, 1));
-        assert_eq!(apply(node, pushed).await.faults, Vec::<String>::new());
-    }
-    cluster.wait_until_serving().await;
-    cluster
-}
+const STREAM: &str = "groupcache.v1.CacheService/Stream";
 
 #[tokio::test]
 async fn a_value_of_the_maximum_size_reaches_every_node() {
@@ -114,70 +93,95 @@ async fn send_half_over_http(address: std::net::SocketAddr) -> Option<String> {
     Some(String::from_utf8_lossy(&answer).into_owned())
 }
 
-/// Fails if bodies do not count towards the memory for requests, or count only until they are read instead of until the
-/// response.
-#[tokio::test]
-async fn unfinished_requests_of_eight_clients_stay_within_the_memory_limit() {
-    let source = Source::start().await;
-    // 1/8 of the memory is for data in flight, and 1/4 of that for requests: 2.5 values of the maximum size.
-    let cluster = start_nodes(1, &source, 640 << 20).await;
-    let node = &cluster.nodes[0];
-    let grpc = || tokio::spawn(send_half_over_grpc(node.data));
-    let http = || tokio::spawn(send_half_over_http(node.data));
-    let first: Vec<_> = vec![grpc(), http()];
-    let incoming_bytes = async || metric(node, "groupcache_incoming_bytes").await;
-    let wait_for_both = async {
-        while incoming_bytes().await < 2 * MAX_VALUE_BYTES as u64 {
-            tokio::task::yield_now().await;
+async fn incoming_bytes(node: &Node) -> u64 {
+    metric(node, "groupcache_incoming_bytes").await
+}
+
+/// Waits until requests have at least this much memory, and returns how much.
+async fn wait_for_incoming(node: &Node, bytes: usize) -> u64 {
+    let reserved = async {
+        loop {
+            let reserved = incoming_bytes(node).await;
+            if reserved >= bytes as u64 {
+                return reserved;
+            }
         }
     };
-    timeout(Duration::from_secs(20), wait_for_both).await.expect("the bytes that arrive are not counted");
-    // All others are rejected for lack of memory, each with the status of its protocol.
-    let others: Vec<_> = (0..6).map(|n| if n % 2 == 0 { grpc() } else { http() }).collect();
-    for (number, request) in others.into_iter().enumerate() {
-        let answer =
-            timeout(Duration::from_secs(20), request).await.expect("the request is not refused").unwrap();
-        let refused = if number % 2 == 0 {
-            (Code::ResourceExhausted as i32).to_string()
-        } else {
-            "HTTP/1.1 503".to_owned()
-        };
-        assert_eq!(answer, Some(refused));
-        assert!(incoming_bytes().await <= 20 << 20, "{}", incoming_bytes().await);
-    }
-    // Small requests are still served.
-    assert_eq!(value(node, "k").await, "k");
-    client(node).await.set(set("small", "v")).await.unwrap();
-    for request in first {
-        request.abort();
-    }
-    while incoming_bytes().await > 0 {
-        tokio::task::yield_now().await;
-    }
-    client(node).await.set(set("large", vec![b'v'; MAX_VALUE_BYTES])).await.unwrap();
-    assert_eq!(incoming_bytes().await, 0);
+    timeout(Duration::from_secs(20), reserved).await.expect("the bytes that arrive are not counted")
+}
+
+/// Fails if bodies do not count towards the memory for requests, or if one without memory is refused although it can
+/// wait.
+#[tokio::test]
+async fn requests_that_find_no_memory_wait_for_it() {
+    let source = Source::start().await;
+    let cluster = start_nodes(1, &source, SMALL_LIMIT).await;
+    let node = &cluster.nodes[0];
+    let unfinished = [
+        tokio::spawn(send_half_over_grpc(node.data)),
+        tokio::spawn(send_half_over_grpc(node.data)),
+        tokio::spawn(send_half_over_http(node.data)),
+        tokio::spawn(send_half_over_http(node.data)),
+    ];
+    wait_for_incoming(node, 2 * MAX_VALUE_BYTES).await;
+    let large = Bytes::from(vec![b'v'; MAX_VALUE_BYTES]);
+    let mut grpc = client(node).await;
+    let mut redis = Client::connect(&cluster, 0).await;
+    let writes = async {
+        tokio::join!(
+            async { grpc.set(set("grpc", large.clone())).await.map(drop).unwrap() },
+            http_put(node.data, "/v1/groups/users/keys/http", "", &large),
+            async {
+                redis.send(&["SET", "redis", str::from_utf8(&large).unwrap()]).await;
+                redis.expect("+OK\r\n").await;
+            },
+        )
+    };
+    let others = async {
+        // Small requests are served meanwhile.
+        assert_eq!(value(node, "k").await, "k");
+        client(node).await.set(set("small", vec![b'v'; 100_000])).await.unwrap();
+        assert!(incoming_bytes(node).await < 4 * MAX_VALUE_BYTES as u64);
+        unfinished.iter().for_each(JoinHandle::abort);
+    };
+    let (((), answer, ()), ()) = tokio::join!(writes, others);
+    assert!(answer.starts_with("HTTP/1.1 204 "), "{answer}");
+    assert_eq!(metric(node, r#"groupcache_refusals_total{reason="memory"}"#).await, 0);
+    while incoming_bytes(node).await > 0 {}
+}
+
+/// Fails if requests that wait fill the window of their connection, so that neither the others nor a Remove arrive.
+#[tokio::test]
+async fn large_sets_on_one_connection_all_succeed() {
+    let source = Source::start().await;
+    let cluster = start_nodes(1, &source, SMALL_LIMIT).await;
+    let node = &cluster.nodes[0];
+    let client = client(node).await;
+    let large = Bytes::from(vec![b'v'; 1 << 20]);
+    let sets = (0..60).map(|n| {
+        let mut client = client.clone();
+        let request = set(&format!("k{n}"), large.clone());
+        async move { client.set(request).await.map(drop) }
+    });
+    try_join_all(sets).await.unwrap();
 }
 
 /// Fails if a client that stops within a large request blocks the smaller requests of all others until its deadline.
 #[tokio::test]
 async fn an_unfinished_request_leaves_memory_to_smaller_ones() {
     let source = Source::start().await;
-    // 1/8 of the memory is for data in flight, and 1/4 of that for requests: one value of the maximum size.
-    let cluster = start_nodes(1, &source, 256 << 20).await;
+    let cluster = start_nodes(1, &source, SMALL_LIMIT).await;
     let node = &cluster.nodes[0];
-    let incoming_bytes = async || metric(node, "groupcache_incoming_bytes").await;
     for over_http in [false, true] {
         let unfinished = if over_http {
             tokio::spawn(send_half_over_http(node.data))
         } else {
             tokio::spawn(send_half_over_grpc(node.data))
         };
-        while incoming_bytes().await < 7 << 20 {
-            tokio::task::yield_now().await;
-        }
+        wait_for_incoming(node, MAX_VALUE_BYTES).await;
         client(node).await.set(set("small", vec![b'v'; 100_000])).await.unwrap();
         unfinished.abort();
-        while incoming_bytes().await > 0 {
+        while incoming_bytes(node).await > 0 {
             tokio::task::yield_now().await;
         }
     }
@@ -214,26 +218,11 @@ fn start_partial_call(
 #[tokio::test]
 async fn incomplete_messages_of_streams_count_towards_the_memory_limit_and_time_out() {
     let source = Source::start().await;
-    // 1/8 of the memory is for data in flight, and 1/4 of that for requests: eight of these messages.
-    let cluster = start_nodes(1, &source, 256 << 20).await;
+    let cluster = start_nodes(1, &source, SMALL_LIMIT).await;
     let node = &cluster.nodes[0];
-    let start_stream =
-        || start_partial_call(node.data, "groupcache.v1.CacheService/Stream", (1 << 20) - 5, 1 << 19);
-    let incoming_bytes = async || metric(node, "groupcache_incoming_bytes").await;
+    let start_stream = || start_partial_call(node.data, STREAM, (1 << 20) - 5, 1 << 19);
     let streams: Vec<_> = (0..8).map(|_| start_stream()).collect();
-    let wait_for_all = async {
-        while incoming_bytes().await < 8 << 20 {
-            tokio::task::yield_now().await;
-        }
-    };
-    timeout(Duration::from_secs(20), wait_for_all).await.expect("the bytes that arrive are not counted");
-    for _ in 0..8 {
-        let status = timeout(Duration::from_secs(20), start_stream())
-            .await
-            .expect("the message is not refused")
-            .unwrap();
-        assert_eq!(status, Some((Code::ResourceExhausted as i32).to_string()));
-    }
+    assert_eq!(wait_for_incoming(node, 8 << 20).await, 8 << 20);
     tokio::time::pause();
     for stream in streams {
         let status =
@@ -241,7 +230,7 @@ async fn incomplete_messages_of_streams_count_towards_the_memory_limit_and_time_
         assert_eq!(status, Some((Code::DeadlineExceeded as i32).to_string()));
     }
     tokio::time::resume();
-    assert_eq!(incoming_bytes().await, 0);
+    assert_eq!(incoming_bytes(node).await, 0);
     assert_eq!(value(node, "k").await, "k");
 }
 
@@ -266,41 +255,30 @@ async fn services_with_small_requests_reject_large_messages() {
 
 /// Fails if clients that stop within their requests keep all memory from the others until their deadlines.
 #[tokio::test]
-async fn clients_that_stop_sending_lose_their_memory_when_another_one_is_rejected() {
-    const BYTES: usize = 1 << 20;
+async fn clients_that_stop_sending_lose_their_memory_when_another_one_waits() {
+    const BYTES: usize = MAX_VALUE_BYTES;
     let source = Source::start().await;
-    // 1/8 of the memory is for data in flight, and 1/4 of that for requests: eight of these.
-    let cluster = start_nodes(1, &source, 256 << 20).await;
+    let cluster = start_nodes(1, &source, SMALL_LIMIT).await;
     let node = &cluster.nodes[0];
-    let start_call = |path| start_partial_call(node.data, path, BYTES - 5, 1);
-    let calls = ["groupcache.v1.CacheService/Set"; 3].map(start_call);
-    let streams = ["groupcache.v1.CacheService/Stream"; 3].map(start_call);
+    let call = start_partial_call(node.data, "groupcache.v1.CacheService/Set", BYTES, 1);
+    let stream = start_partial_call(node.data, STREAM, 1 << 20, 1);
     let mut http = TcpStream::connect(node.data).await.unwrap();
     let head = format!("PUT /v1/groups/users/keys/k HTTP/1.1\r\nhost: x\r\ncontent-length: {BYTES}\r\n\r\n");
     http.write_all(head.as_bytes()).await.unwrap();
     let mut redis = TcpStream::connect(node.redis.unwrap()).await.unwrap();
-    redis.write_all(b"*3\r\n$3\r\nSET\r\n$1\r\nk\r\n$2000000\r\n").await.unwrap();
-    redis.write_all(&vec![b'x'; BYTES - 300]).await.unwrap();
-    while metric(node, "groupcache_incoming_bytes").await < (8 << 20) - 1_000 {
-        tokio::task::yield_now().await;
-    }
-    let mut other = client(node).await;
-    let refused = other.set(set("k", vec![b'v'; 100_000])).await.unwrap_err();
-    assert_eq!(refused.code(), Code::ResourceExhausted);
+    redis.write_all(format!("*3\r\n$3\r\nSET\r\n$1\r\nk\r\n${BYTES}\r\n").as_bytes()).await.unwrap();
+    redis.write_all(&vec![b'x'; 100_000]).await.unwrap();
+    wait_for_incoming(node, 3 * BYTES + (1 << 20)).await;
 
-    for (calls, code) in [(calls, Code::ResourceExhausted), (streams, Code::DeadlineExceeded)] {
-        for call in calls {
-            assert_eq!(
-                timeout(Duration::from_secs(20), call).await.unwrap().unwrap(),
-                Some((code as i32).to_string())
-            );
-        }
-    }
+    client(node).await.set(set("k", vec![b'v'; BYTES])).await.unwrap();
+
+    assert_eq!(call.await.unwrap(), Some((Code::ResourceExhausted as i32).to_string()));
+    assert_eq!(stream.await.unwrap(), Some((Code::DeadlineExceeded as i32).to_string()));
     let mut status = [0; 12];
     let mut error = String::new();
     http.read_exact(&mut status).await.unwrap();
     assert_eq!(&status, b"HTTP/1.1 503");
     redis.read_to_string(&mut error).await.unwrap();
     assert!(error.contains("the command arrived too slowly"), "{error}");
-    other.set(set("k", vec![b'v'; 100_000])).await.unwrap();
+    assert_eq!(metric(node, r#"groupcache_refusals_total{reason="slow_sender"}"#).await, 4);
 }

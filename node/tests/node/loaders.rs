@@ -283,7 +283,8 @@ async fn a_response_may_wait_for_memory_for_longer_than_the_timeout() {
     let budget = LoadMemory::new(2 * MIB as u64);
     let all = Loaders::new(budget.clone(), LoadMetrics::default(), Secrets::new(PathBuf::new()));
     let loader = &all.make(&[("users".into(), CACHE_LIMITS, hasty)])[0];
-    let held = [budget.group().reserve(MIB as u64).await, budget.group().reserve(MIB as u64).await];
+    // The second one overdraws the budget.
+    let held = [budget.group().reserve(2 * MIB as u64).await, budget.group().reserve(MIB as u64).await];
     let mut load = std::pin::pin!(load(loader, "users", key(&MIB)));
     assert!(timeout(Duration::from_secs(4), &mut load).await.is_err(), "it has no memory");
     drop(held);

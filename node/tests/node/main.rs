@@ -41,6 +41,7 @@ mod http_api;
 mod http_loader;
 mod incoming;
 mod inspect;
+mod large_values;
 mod lending;
 mod load_tokens;
 mod loader_connections;

@@ -86,8 +86,29 @@ async fn keys_of_a_dead_node_are_answered_by_their_second_owners() {
     assert_eq!(peer_calls(&cluster.nodes[0], "fetch_many").await, "1");
 }
 
+/// Fails if large values arrive in a batch, where the node that asks has reserved no memory for them.
 #[tokio::test]
-async fn a_fetch_many_sends_at_most_4_mib_in_messages_of_1_mib() {
+async fn the_large_values_of_a_batch_are_announced_and_fetched_singly() {
+    let source = Source::start().await;
+    let cluster = Cluster::start(2, users(source.address)).await;
+    let keys = ["small", "large", "also-small", "also-large"].map(|name| cluster.key_of(1, name));
+    let values = [10, 900_000, 20, 600_000].map(|bytes| "x".repeat(bytes));
+    for (key, value) in keys.iter().zip(&values) {
+        source.put(key, value);
+    }
+    assert!(get_many(&cluster.nodes[0], &keys).await == values);
+    assert!(keys.iter().all(|key| source.loads_of(key) == 1));
+
+    let request = fetch_many(&keys.each_ref().map(String::as_str), 10_000);
+    let request = FetchManyRequest { max_value_bytes: 600_000, ..request };
+    let messages = fetch_many_messages(&cluster.nodes[1], request).await.unwrap();
+    let answers = messages.iter().flat_map(|message| &message.answers);
+    let announced: Vec<_> = answers.map(|answer| matches!(answer.outcome, Some(Outcome::Large(_)))).collect();
+    assert_eq!(announced, [false, true, false, false]);
+}
+
+#[tokio::test]
+async fn a_fetch_many_sends_at_most_4_mib_in_small_messages() {
     let source = Source::start().await;
     let cluster = Cluster::start(2, users(source.address)).await;
     let keys: Vec<String> = (0..200).map(|n| format!("big-{n}")).collect();
@@ -99,9 +120,9 @@ async fn a_fetch_many_sends_at_most_4_mib_in_messages_of_1_mib() {
     }
     let messages = fetch_many_messages(&cluster.nodes[1], fetch_many(&keys, 10_000)).await.unwrap();
     let messages: Vec<_> = messages.into_iter().filter(|message| !message.answers.is_empty()).collect();
-    assert!(messages.iter().all(|message| message.encoded_len() <= 1 << 20));
+    assert!(messages.iter().all(|message| message.encoded_len() <= 512 << 10));
     let answers: Vec<usize> = messages.iter().map(|message| message.answers.len()).collect();
-    assert_eq!(answers, [2, 2, 2, 2], "the response ends before it exceeds 4 MiB");
+    assert_eq!(answers, [1; 8], "the response ends before it exceeds 4 MiB");
 
     let keys: Vec<String> = keys.into_iter().map(String::from).collect();
     let values = get_many(&cluster.nodes[0], &keys).await;

@@ -2,14 +2,17 @@
 
 use std::time::Duration;
 
+use futures::future::{join, join_all};
+use groupcache_proto::cache::GetManyRequest;
 use groupcache_ring::Version;
+use prost::Message;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio::time::timeout;
 
 use crate::edit_settings::EditSettings;
-use crate::incoming::start_nodes;
-use crate::support::{Cluster, Source, apply, client, get, http_put, metric, users};
+use crate::large_values::start_nodes;
+use crate::support::{Cluster, Source, apply, client, get, http_put, metric, users, value};
 use crate::tokens::{READER, start_with_tokens};
 use crate::unread::{outgoing_bytes, start_with_memory};
 
@@ -254,7 +257,6 @@ async fn all_clients_with_tracking_share_a_limit_for_their_keys() {
 #[tokio::test]
 async fn half_a_command_leaves_memory_to_others_and_times_out() {
     let source = Source::start().await;
-    // 1/8 of the memory is for data in flight, and 1/4 of that for requests: as much as this command.
     let cluster = start_nodes(1, &source, 256 << 20).await;
     let node = &cluster.nodes[0];
     let mut half = Client::connect(&cluster, 0).await;
@@ -277,6 +279,56 @@ async fn half_a_command_leaves_memory_to_others_and_times_out() {
     while metric(node, "groupcache_incoming_bytes").await > 0 {
         tokio::task::yield_now().await;
     }
+}
+
+/// Fails if commands are read ahead of those that run, which takes memory for nothing, or if they are not read ahead
+/// while replies are blocked, so that a client that writes before it reads never gets them.
+#[tokio::test]
+async fn a_pipeline_stays_in_its_socket_unless_its_replies_are_blocked() {
+    let source = Source::start().await;
+    let cluster = start_with_memory(&source, 64 << 20).await;
+    let node = &cluster.nodes[0];
+    let mut client = Client::connect(&cluster, 0).await;
+    let echo = format!("ECHO {}\r\n", "e".repeat(1_000));
+    let reply = format!("$1000\r\n{}\r\n", "e".repeat(1_000));
+    // The second command waits for the first.
+    let pipeline = format!("GET slow\r\nDEL slow\r\n{}", echo.repeat(9_000));
+    let send = client.0.write_all(pipeline.as_bytes());
+    let release = async {
+        source.wait_for_slow_loads(1).await;
+        for _ in 0..20 {
+            assert!(metric(node, "groupcache_incoming_bytes").await < 256 << 10);
+        }
+        source.release_slow_loads(1);
+    };
+    let (sent, ()) = timeout(Duration::from_secs(15), join(send, release)).await.expect("it is not read");
+    sent.unwrap();
+    client.expect(&format!("$4\r\nslow\r\n:1\r\n{}", reply.repeat(9_000))).await;
+}
+
+/// Fails if a batch is refused because others hold the memory, or if batches wait for the parts that the others hold.
+#[tokio::test]
+async fn batches_that_exceed_the_memory_together_wait_for_each_other() {
+    let source = Source::start().await;
+    let large = "v".repeat(500_000);
+    source.put("large", &large);
+    let cluster = start_with_memory(&source, 32 << 20).await;
+    let node = &cluster.nodes[0];
+    assert_eq!(value(node, "large").await, large);
+    let reply = format!("*4\r\n{}", format!("$500000\r\n{large}\r\n").repeat(4));
+    let over_redis = async |_| {
+        let mut client = Client::connect(&cluster, 0).await;
+        client.0.write_all("MGET large large large large\r\n".repeat(3).as_bytes()).await.unwrap();
+        client.expect(&reply.repeat(3)).await;
+    };
+    let over_grpc = async |_| {
+        let keys = vec!["large".into(); 4];
+        let request = GetManyRequest { group: "users".into(), keys };
+        let response = client(node).await.get_many(request).await.unwrap().into_inner();
+        assert!(response.encoded_len() > 4 * large.len());
+    };
+    join(join_all((0..8).map(over_redis)), join_all((0..8).map(over_grpc))).await;
+    assert_eq!(metric(node, r#"groupcache_refusals_total{reason="memory"}"#).await, 0);
 }
 
 /// Fails if later responses use the memory for which an earlier one waits. All then block until their deadline.
@@ -306,8 +358,8 @@ async fn a_pipeline_can_exceed_the_memory_for_responses() {
 async fn clients_that_do_not_read_lose_their_memory_to_others() {
     let source = Source::start().await;
     source.put("large", &"v".repeat(1 << 20));
-    // The memory budget for responses fits four of these.
-    let cluster = start_with_memory(&source, 128 << 20).await;
+    // Responses of this size may take the memory for two.
+    let cluster = start_with_memory(&source, 32 << 20).await;
     let node = &cluster.nodes[0];
     let mut unread = Vec::new();
     for _ in 0..6 {
@@ -316,7 +368,7 @@ async fn clients_that_do_not_read_lose_their_memory_to_others() {
         client.0.write_all("GET large\r\n".repeat(30).as_bytes()).await.unwrap();
         unread.push(client);
     }
-    while outgoing_bytes(node).await < 4 << 20 {
+    while outgoing_bytes(node).await < 2 << 20 {
         tokio::task::yield_now().await;
     }
     let answer = timeout(Duration::from_secs(7), client(node).await.get(get("large"))).await;

@@ -4,7 +4,7 @@ use futures::future::join_all;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::runtime::Builder;
 
-use crate::incoming::start_nodes;
+use crate::large_values::start_nodes;
 use crate::redis::Client;
 use crate::support::{Cluster, Source, users};
 

@@ -5,7 +5,7 @@ use std::time::Duration;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{sleep, timeout};
 
-use crate::incoming::start_nodes;
+use crate::large_values::start_nodes;
 use crate::redis::Client;
 use crate::support::{Cluster, Source, metric, users};
 use crate::unread::start_with_memory;

@@ -423,24 +423,24 @@ async fn a_full_backlog_delays_neither_hits_nor_results_nor_deadlines() {
 #[tokio::test]
 async fn results_that_fill_the_budget_for_requests_fail_loads_and_not_the_stream() {
     let small = |mut config: Config| {
-        config.member.memory = Memory::detect(Some(64 << 20), 75);
+        config.member.memory = Memory::detect(Some(32 << 20), 75);
         config
     };
     let cluster = Cluster::start_with(1, configuration(&json!({})), small).await;
     let mut stub = Stub::open(&cluster.nodes[0]).await;
     let mut loads = Vec::new();
-    for index in 0..11 {
+    for index in 0..40 {
         let call = stub.get_or_load(&format!("key-{index}"));
         loads.push((call, stub.attempt().await));
     }
-    // Ten of these fit into 1/32 of the memory.
+    // More than ten of these fit into the working memory, but not all.
     let part = Bytes::from(vec![b'v'; 200 << 10]);
     for (_, attempt) in &loads {
         stub.send(result(*attempt, Outcome::Part(part.clone())));
     }
     let (excess, _) = loads.pop().unwrap();
     assert_eq!(stub.failure(excess).await.reason, "OVERLOADED");
-    for (call, attempt) in loads {
+    for (call, attempt) in loads.into_iter().take(10) {
         stub.send(loaded(attempt, ""));
         assert!(matches!(stub.answer(call).await, Answer::Part(_)));
     }

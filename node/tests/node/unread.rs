@@ -25,7 +25,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::Code;
 
 use crate::edit_settings::EditSettings;
-use crate::support::{Cluster, Source, changed, client, get, metric, start, users, value};
+use crate::support::{Cluster, Source, apply, changed, client, get, http, metric, start, users, value};
 
 /// Makes a request for a key.
 type MakeRequest = fn(&str) -> Request<Body>;
@@ -118,7 +118,7 @@ pub(crate) async fn start_with_memory(source: &Source, memory: u64) -> Cluster {
     configuration.staleness_bound_ms = 8_000;
     let cluster = Cluster { nodes: vec![node], configuration };
     let pushed = cluster.snapshot(groupcache_ring::Version::new(1, 1));
-    assert_eq!(crate::support::apply(&cluster.nodes[0], pushed).await.faults, Vec::<String>::new());
+    assert_eq!(apply(&cluster.nodes[0], pushed).await.faults, Vec::<String>::new());
     cluster.wait_until_serving().await;
     cluster
 }
@@ -149,8 +149,8 @@ async fn a_client_that_does_not_read_loses_its_connection() {
 async fn unread_responses_stay_within_the_memory_limit_and_yield_memory_to_others() {
     let source = Source::start().await;
     source.put("large", &"v".repeat(LARGE));
-    // 1/8 of the memory is for data in flight, and 1/4 of that for responses: four of these values.
-    let cluster = start_with_memory(&source, 128 << 20).await;
+    // Responses of this size may take the memory for two.
+    let cluster = start_with_memory(&source, 32 << 20).await;
     let node = &cluster.nodes[0];
     let mut unread = Vec::new();
     for make_request in [over_http, over_grpc].iter().cycle().take(6) {
@@ -161,10 +161,10 @@ async fn unread_responses_stay_within_the_memory_limit_and_yield_memory_to_other
             unread.push(tokio::spawn(async move { sender.send_request(request).await }));
         }
     }
-    while outgoing_bytes(node).await < 4 << 20 {
+    while outgoing_bytes(node).await < 2 << 20 {
         tokio::task::yield_now().await;
     }
-    assert_eq!(outgoing_bytes(node).await, 4 << 20);
+    assert_eq!(outgoing_bytes(node).await, 2 << 20);
     // Small responses are still sent. A large one is sent after a connection that does not read was closed.
     assert_eq!(value(node, "k").await, "k");
     let answer = timeout(Duration::from_secs(15), client(node).await.get(get("large"))).await;
@@ -189,7 +189,7 @@ async fn unread_streams_stay_within_the_memory_limit_and_are_closed() {
         (node.data, over_batch, "large", 15, 2 << 20),
         (node.cluster, over_fetch, "large", 120, 2 << 20),
     ];
-    // A quarter of an eighth of the memory is for responses, and one connection may use an eighth of that.
+    // One connection may use 1/256 of the memory.
     let max_bytes = 2 << 20;
     for (address, make_request, key, streams, min_bytes) in cases {
         let (sender, ended) = connect(address).await;
@@ -252,12 +252,13 @@ async fn an_unread_peer_stream_stays_within_the_memory_limit_and_is_closed() {
     assert!(responses.len() < FETCHES * MEDIUM / 2, "{}", responses.len());
 }
 
-/// Many connections with many calls each, on a node with memory for 128 calls.
+/// Many connections with many calls each, on a node whose working memory of 8 MiB holds 1,024 calls.
 const CONNECTIONS: usize = 10;
 const CALLS: usize = 100;
-const CALL_BUDGET: usize = 128;
-/// Calls that each connection may have besides.
-const FREE_CALLS: usize = 2;
+const SMALL_LIMIT: u64 = 32 << 20;
+
+/// Waiting calls may take three quarters of what the reserve leaves.
+const MAX_WAITING_CALLS: usize = 720;
 
 /// Starts these calls for one key. Their clients read no answers. Returns the connections and the results.
 async fn start_calls(
@@ -281,9 +282,9 @@ async fn start_calls(
 
 /// Fails if a connection is kept, or the memory of its calls.
 async fn wait_until_closed(node: &Node, connections: Vec<JoinHandle<()>>) {
-    for ended in connections {
-        timeout(Duration::from_secs(15), ended).await.expect("the connection is not closed").unwrap();
-    }
+    tokio::time::pause();
+    timeout(Duration::from_secs(25), join_all(connections)).await.expect("a connection is not closed");
+    tokio::time::resume();
     while metric(node, "groupcache_calls_bytes").await > 0 {
         tokio::task::yield_now().await;
     }
@@ -301,17 +302,35 @@ pub(crate) fn is_refused(result: &hyper::Result<Response<Incoming>>) -> bool {
 #[tokio::test]
 async fn calls_that_wait_for_a_load_stay_within_the_memory_limit() {
     let source = Source::start().await;
-    let cluster = start_with_memory(&source, 64 << 20).await;
+    let mut cluster = start_with_memory(&source, SMALL_LIMIT).await;
+    cluster.configuration.set_group("maxBytes", "12Mi");
+    cluster.configuration.add_group("others");
+    apply(&cluster.nodes[0], cluster.snapshot(groupcache_ring::Version::new(1, 2))).await;
     let node = &cluster.nodes[0];
-    let (connections, mut results) = start_calls(node, "slow", 1).await;
-    for _ in CONNECTIONS * FREE_CALLS + CALL_BUDGET..CONNECTIONS * CALLS {
-        let result = results.next().await.unwrap().unwrap();
-        assert!(is_refused(&result), "{result:?}");
-    }
     assert_eq!(value(node, "k").await, "k");
+    let (connections, mut results) = start_calls(node, "slow", 1).await;
+    for _ in MAX_WAITING_CALLS..CONNECTIONS * CALLS {
+        let result = results.next().await.unwrap().unwrap();
+        // RESOURCE_EXHAUSTED, or UNAVAILABLE in place of a refused stream.
+        assert!(
+            is_refused(&result)
+                || matches!(result.unwrap().headers()["grpc-status"].as_bytes(), b"8" | b"14")
+        );
+    }
+    let refused = async || metric(node, r#"groupcache_refusals_total{reason="memory"}"#).await;
+    // Until every call is refused or waits, with 8 KiB.
+    while refused().await + metric(node, "groupcache_calls_bytes").await / 8_192
+        < (CONNECTIONS * CALLS) as u64
+    {}
+    // Hits, Removes and the misses of other groups are served meanwhile.
+    assert_eq!(value(node, "k").await, "k");
+    assert!(http(node.data, "DELETE", "/v1/groups/users/keys/k", "").await.starts_with("HTTP/1.1 204 "));
+    assert!(http(node.data, "GET", "/v1/groups/others/keys/new", "").await.ends_with("new"));
     source.release_slow_loads(1);
     let answers: Vec<_> = results.map(Result::unwrap).collect().await;
-    assert!(answers.iter().all(Result::is_ok));
+    let served = answers.iter().flatten().filter(|answer| !answer.headers().contains_key("grpc-status"));
+    let served = served.count();
+    assert!(served > 200, "{served}");
     wait_until_closed(node, connections).await;
 }
 
@@ -321,15 +340,15 @@ async fn calls_that_wait_for_a_load_stay_within_the_memory_limit() {
 async fn small_answers_that_are_not_read_stay_within_the_memory_limit() {
     let source = Source::start().await;
     source.put("small", &"v".repeat(3_900));
-    let cluster = start_with_memory(&source, 64 << 20).await;
+    let cluster = start_with_memory(&source, SMALL_LIMIT).await;
     let node = &cluster.nodes[0];
     assert_eq!(value(node, "small").await.len(), 3_900);
     let (connections, results) = start_calls(node, "small", 65_535).await;
     let results: Vec<_> = results.map(Result::unwrap).collect().await;
-    let refused = results.iter().filter(|result| is_refused(result)).count();
+    let served = results.iter().flatten().filter(|answer| !answer.headers().contains_key("grpc-status"));
     // 17 answers fit into the window of each connection. On a busy host, a few more begin before it counts as behind.
-    let most_begun = CONNECTIONS * (17 + 4 + FREE_CALLS) + CALL_BUDGET;
-    assert!(refused >= CONNECTIONS * CALLS - most_begun, "{refused}");
+    let most_begun = CONNECTIONS * (17 + 4) + MAX_WAITING_CALLS;
+    assert!(served.count() <= most_begun);
     assert_eq!(value(node, "small").await.len(), 3_900);
     wait_until_closed(node, connections).await;
 }

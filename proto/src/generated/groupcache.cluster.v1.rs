@@ -549,7 +549,7 @@ pub struct FetchResponse {
     /// True if the receiver had the value or the "not found" cached.
     #[prost(bool, tag = "9")]
     pub hit: bool,
-    #[prost(oneof = "fetch_response::Outcome", tags = "2, 3, 4, 5, 6, 7, 8")]
+    #[prost(oneof = "fetch_response::Outcome", tags = "2, 3, 4, 5, 6, 7, 8, 10")]
     pub outcome: ::core::option::Option<fetch_response::Outcome>,
 }
 /// Nested message and enum types in `FetchResponse`.
@@ -577,6 +577,9 @@ pub mod fetch_response {
         /// The value. The caller must not cache it, because it is too large or the owner did not cache it.
         #[prost(message, tag = "8")]
         OversizeValue(super::Entry),
+        /// Only in a FetchManyResponse: the value is cached, and exceeds `max_value_bytes`. Fetch it by itself.
+        #[prost(message, tag = "10")]
+        Large(super::Large),
     }
 }
 /// What the source said instead of a value.
@@ -640,6 +643,10 @@ pub struct FetchManyRequest {
     pub mark: bool,
     #[prost(bool, tag = "6")]
     pub forward: bool,
+    /// Larger cached values are only announced, so that the caller can reserve their memory first. 0: none are. Releases
+    /// before 0.8 ignore it.
+    #[prost(uint32, tag = "7")]
+    pub max_value_bytes: u32,
 }
 /// FetchManyResponse carries the next results. If the stream ends early because the values are too large in total,
 /// request the remaining keys again.

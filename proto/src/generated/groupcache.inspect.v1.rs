@@ -53,6 +53,22 @@ pub struct StatusResponse {
     /// As a voter: the former members that did not stop gracefully. Direct writes wait for them for 10 minutes.
     #[prost(string, repeated, tag = "16")]
     pub departed: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
+    /// What it has refused since it started, for each reason that has occurred. Releases before 0.8 report none.
+    #[prost(message, repeated, tag = "17")]
+    pub refusals: ::prost::alloc::vec::Vec<Refusals>,
+}
+/// Refusals are the calls and connections that a node has refused for one reason.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct Refusals {
+    /// As in the metric `groupcache_refusals_total`.
+    #[prost(string, tag = "1")]
+    pub reason: ::prost::alloc::string::String,
+    /// How many there were.
+    #[prost(uint64, tag = "2")]
+    pub count: u64,
+    /// Milliseconds since the last one.
+    #[prost(uint64, tag = "3")]
+    pub age_ms: u64,
 }
 /// Member is a node in a membership.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

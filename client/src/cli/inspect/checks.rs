@@ -10,7 +10,7 @@ use crate::cli::check_list::Check;
 use crate::cli::check_list::Verdict::{Failed, Warning};
 use crate::cli::inspect::responses::NodeResponses;
 use crate::cli::inspect::stats::totals;
-use crate::cli::inspect::{audit, voters, writes};
+use crate::cli::inspect::{audit, refusals, voters, writes};
 use crate::cli::screen::{millis, size, time};
 
 /// Failed Removes older than this are not reported.
@@ -61,6 +61,7 @@ pub(super) fn of(nodes: &NodeResponses<StatusResponse>) -> Vec<Check> {
         "list all nodes in --address, separated by commas, or use the Service NAME-members",
     ));
     checks.extend(of_ring(&nodes.answers, silent_count));
+    checks.push(refusals::check(&nodes.answers));
     checks.extend(voters::checks(&nodes.answers));
     checks.extend(writes::check(&nodes.answers));
     checks.extend(of_groups(&nodes.answers));

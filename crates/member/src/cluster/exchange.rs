@@ -24,10 +24,11 @@ use crate::cluster::pending_answer::{PendingAnswer, Progress};
 use crate::cluster::permits::{parked_with_permit, with_permit};
 use crate::cluster::{Attempt, ClusterServer};
 use crate::response_memory::value_bytes;
+use crate::wire::fetches::large_notice;
 use crate::wire::{
     MAX_MEDIUM_BYTES, MAX_SMALL_BYTES, RequestMessage, StreamMessage, error_status, requested_group,
 };
-use groupcache_memory::connection_budget::{Charge, MULTIPLEXED_CALL_BYTES, Purpose};
+use groupcache_memory::working_memory::{Charge, MULTIPLEXED_CALL_BYTES, Purpose};
 use groupcache_ports::connection::Connection;
 use groupcache_ports::outgoing::{AttachedPermits, SMALL_BYTES, SendPermit, UnsentResponses};
 use groupcache_ports::poll_on_wake::poll_on_wake;
@@ -360,12 +361,6 @@ fn large_reply(
         notice.fits_large_stream = false;
     }
     FinalReply { reply: Reply::Large(notice), permit: None, ticket }
-}
-
-/// The notice for a large value that is cached.
-fn large_notice(bytes: usize, hit: bool) -> wire::Large {
-    let value_bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
-    wire::Large { ticket: 0, hit, fits_large_stream: bytes <= MAX_MEDIUM_BYTES, value_bytes }
 }
 
 #[allow(clippy::needless_pass_by_value, reason = "it ends a Result")]

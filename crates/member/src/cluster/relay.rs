@@ -9,13 +9,14 @@ use futures::{Stream, StreamExt};
 use groupcache_group::caller::{self, Attempts, GetterCall, Offer, TokenAction, TokenError, TokenRequest};
 use groupcache_group::peer::{self, Call};
 use groupcache_ports::connection::Connection;
+use groupcache_ports::outgoing::AttachedPermits;
 use groupcache_proto::cluster::relay_service_server::RelayService;
 use groupcache_proto::cluster::{self as wire, relay_request, relay_response};
 use tokio::time::Instant;
 use tonic::{Request, Response, Status, Streaming};
 
-use crate::cluster::many::answer_fetch_many;
-use crate::cluster::{Answers, ClusterServer};
+use crate::cluster::many::Batch;
+use crate::cluster::{Answers, ClusterServer, streaming_response};
 use crate::wire::relay::{
     load_to_wire, result_from_wire, status_from_wire, token_error_to_wire, token_request_from_wire,
 };
@@ -41,8 +42,10 @@ impl RelayService for ClusterServer {
         }
         let attempts = Attempts::default();
         let offer = offer(self, &call, &attempts);
-        let fetch = Some(answer_fetch_many(self.clone(), caller, call, unsent));
-        Ok(Response::new(Box::pin(Relay { offer, attempts, fetch, requests, to_send: VecDeque::new() })))
+        let permits = AttachedPermits::default();
+        let fetch = Some(Batch::new(self.clone(), &call, 0, unsent).answers(caller, call, permits.clone()));
+        let relay = Relay { offer, attempts, fetch, requests, to_send: VecDeque::new() };
+        Ok(streaming_response(Box::pin(relay), permits))
     }
 
     async fn complete_load(

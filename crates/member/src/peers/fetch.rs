@@ -1,8 +1,14 @@
 //! Fetches a key over the stream that suits the size of its value.
 
+use std::time::Duration;
+
+use groupcache_group::loader::LoadError;
 use groupcache_group::peer::{Answer, FetchOutcome, FetchRequest, PeerError, Reply};
+use groupcache_memory::budget::{GroupId, IfLate};
+use groupcache_memory::refusals::Reason;
 use groupcache_proto::cluster as wire;
 use groupcache_proto::cluster::exchange_response::Answer as StreamAnswer;
+use groupcache_ring::Version;
 use tokio::time::Instant;
 
 use crate::peers::exchange::{ValueSize, unexpected_answer};
@@ -11,6 +17,9 @@ use crate::peers::target::Target;
 use crate::peers::{IdleTimeout, MARGIN, MAX_CONCURRENT_CALLS, acquire};
 use crate::wire::fetches::fetched;
 use crate::wire::{MAX_MEDIUM_BYTES, StreamMessage};
+
+/// When a client should retry a fetch for which there was no memory.
+const RETRY_AFTER: Duration = Duration::from_secs(1);
 
 type Fetched = Reply<FetchOutcome>;
 
@@ -35,14 +44,7 @@ async fn fetch_over(to: &Target<'_>, request: &FetchRequest) -> Result<Fetched, 
         to.link.exchange.fetch(&slot, message.into_call(), to.local.idle_timeout, to.deadline).await?
     };
     let fetched = match answer {
-        StreamAnswer::Large(large) => {
-            let mut fetched = Box::pin(fetch_large(to, request, large)).await?;
-            // The second call is a hit even if the first one has loaded the value.
-            if let FetchOutcome::Found(answer) = &mut fetched.answer {
-                answer.is_hit &= large.hit;
-            }
-            fetched
-        }
+        StreamAnswer::Large(large) => Box::pin(fetch_large(to, request, large)).await?,
         answer => read_answer(to, answer)?,
     };
     if let FetchOutcome::Found(found) = &fetched.answer {
@@ -73,8 +75,34 @@ fn read_answer(to: &Target<'_>, answer: StreamAnswer) -> Result<Fetched, PeerErr
         .ok_or_else(|| PeerError::Refused("empty response to a fetch".into()))
 }
 
+/// Fetches a value that the peer has announced, once there is memory for it. The limits of each link alone would let
+/// the values from all peers exceed the node's memory.
+pub(super) async fn fetch_large(
+    to: &Target<'_>,
+    request: &FetchRequest,
+    large: wire::Large,
+) -> Result<Fetched, PeerError> {
+    let memory = &to.local.memory;
+    let bytes = large.value_bytes.into();
+    let Ok(_reserved) =
+        memory.fetches.reserve_by(GroupId::of(&to.group), bytes, to.deadline, IfLate::Reject).await
+    else {
+        memory.working.refusals().count(Reason::Memory);
+        // Not a failure of the peer, after which this node would load the key itself.
+        let message = "no memory is free in time to fetch the value from its owner".into();
+        let error = LoadError::Overloaded { message, retry_after: RETRY_AFTER };
+        return Ok(Reply { version: Version::PROVISIONAL, answer: FetchOutcome::LoadError(error.into()) });
+    };
+    let mut fetched = fetch_separately(to, request, large).await?;
+    // The second call is a hit even if the first one has loaded the value.
+    if let FetchOutcome::Found(answer) = &mut fetched.answer {
+        answer.is_hit &= large.hit;
+    }
+    Ok(fetched)
+}
+
 /// Asks again on another connection, where the value does not delay small ones.
-async fn fetch_large(
+async fn fetch_separately(
     to: &Target<'_>,
     request: &FetchRequest,
     mut large: wire::Large,

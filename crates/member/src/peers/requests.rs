@@ -4,7 +4,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use groupcache_group::peer::{self, PeerError, Reply, Request};
-use groupcache_memory::connection_budget::{Charge, Purpose};
+use groupcache_memory::working_memory::{Charge, Purpose};
 use groupcache_proto::cluster as wire;
 use groupcache_proto::cluster::cluster_service_client::ClusterServiceClient;
 use groupcache_proto::cluster::exchange_response::Answer;
@@ -103,7 +103,7 @@ async fn store_large(to: &Target<'_>, mut message: wire::StoreRequest) -> Result
     let permit = permit.ok().and_then(Result::ok).ok_or(PeerError::DeadlineExceeded)?;
     if let Some(entry) = &mut message.value {
         let value = std::mem::take(&mut entry.value);
-        let mut memory = to.local.memory.charge(Purpose::Load);
+        let mut memory = to.local.memory.working.charge(Purpose::Load);
         memory.resize(value.len());
         entry.value = Bytes::from_owner(UnwrittenValue { value, _permit: permit, _memory: memory });
     }

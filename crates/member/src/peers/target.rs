@@ -7,7 +7,7 @@ use groupcache_group::clock::Clock;
 use groupcache_group::named::GroupName;
 use groupcache_group::peer::{Ask, PeerError, Reply};
 use groupcache_group::trace::Headers;
-use groupcache_memory::connection_budget::ConnectionBudget;
+use groupcache_memory::account::MemoryAccount;
 use groupcache_proto::{cluster as wire, convert};
 use groupcache_ring::Version;
 use tokio::sync::mpsc;
@@ -30,7 +30,7 @@ pub(super) struct LocalNode {
     /// The groups' clock, which entry timestamps use.
     pub(super) clock: Clock,
     pub(super) agreement: Agreement,
-    pub(super) memory: ConnectionBudget,
+    pub(super) memory: MemoryAccount,
 }
 
 impl LocalNode {

@@ -15,8 +15,8 @@ use tonic::Status;
 use crate::wire::handoff::{key, keys};
 use crate::wire::metadata::{status_from_wire, status_to_wire};
 use crate::wire::{
-    Head, RequestMessage, invalid, item_from_wire, item_to_wire, millis, not_found_from_wire,
-    not_found_to_wire,
+    Head, MAX_MEDIUM_BYTES, RequestMessage, invalid, item_from_wire, item_to_wire, millis,
+    not_found_from_wire, not_found_to_wire,
 };
 
 impl RequestMessage for wire::FetchRequest {
@@ -68,6 +68,7 @@ impl RequestMessage for wire::FetchManyRequest {
             deadline_ms: deadline_ms.unwrap_or_default(),
             mark,
             forward,
+            max_value_bytes: 0,
         }
     }
 
@@ -96,7 +97,7 @@ impl RequestMessage for wire::FetchManyRequest {
 }
 
 /// Converts the outcome of a fetch.
-pub(super) fn response(version: Option<Version>, outcome: FetchOutcome, now: Instant) -> wire::FetchResponse {
+pub(crate) fn response(version: Option<Version>, outcome: FetchOutcome, now: Instant) -> wire::FetchResponse {
     use fetch_response::Outcome as Wire;
     let hit = matches!(&outcome, FetchOutcome::Found(answer) if answer.is_hit);
     let outcome = match outcome {
@@ -131,6 +132,12 @@ pub(super) fn response(version: Option<Version>, outcome: FetchOutcome, now: Ins
     wire::FetchResponse { version, outcome: Some(outcome), hit }
 }
 
+/// The notice for a large value that is cached.
+pub(crate) fn large_notice(bytes: usize, hit: bool) -> wire::Large {
+    let value_bytes = u32::try_from(bytes).unwrap_or(u32::MAX);
+    wire::Large { ticket: 0, hit, fits_large_stream: bytes <= MAX_MEDIUM_BYTES, value_bytes }
+}
+
 /// Converts an owner's response. `None` for a keepalive: the response is still to come.
 #[must_use]
 pub fn fetched(response: wire::FetchResponse, now: Instant) -> Option<Reply<FetchOutcome>> {
@@ -143,7 +150,7 @@ pub fn fetched(response: wire::FetchResponse, now: Instant) -> Option<Reply<Fetc
     };
     let failed = |error, status| FetchOutcome::LoadError(SourceError::new(error, status_from_wire(status)));
     let answer = match outcome {
-        None | Some(Wire::Pending(_)) => return None,
+        None | Some(Wire::Pending(_) | Wire::Large(_)) => return None,
         Some(Wire::Value(entry)) => found(item_from_wire(entry, now), true),
         Some(Wire::OversizeValue(entry)) => found(item_from_wire(entry, now), false),
         Some(Wire::NotFound(absent)) => {

@@ -9,10 +9,9 @@ use groupcache_proto::convert;
 use tokio::time::Instant;
 use tonic::Status;
 
-use crate::cluster::MAX_KEYS;
 use crate::configuration::MAX_KEY_BYTES;
 use crate::wire::{
-    Head, RequestMessage, check_count, invalid, item_from_wire, item_to_wire, not_found_from_wire,
+    Head, MAX_KEYS, RequestMessage, check_count, invalid, item_from_wire, item_to_wire, not_found_from_wire,
     not_found_to_wire,
 };
 

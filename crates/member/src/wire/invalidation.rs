@@ -19,8 +19,9 @@ use groupcache_ring::snapshot::MAX_MEMBERS;
 use tokio::time::Instant;
 use tonic::Status;
 
-use crate::cluster::{MAX_KEYS, TOO_OLD};
+use crate::cluster::TOO_OLD;
 use crate::configuration::MAX_PURGE_TIMEOUT;
+use crate::wire::MAX_KEYS;
 use crate::wire::handoff::{any_key, key};
 use crate::wire::{
     Head, RequestMessage, check_count, invalid, item_from_wire, item_to_wire, millis, require_caller,

@@ -1,4 +1,4 @@
-//! Admission control for one queue: measures how fast it moves, and rejects responses that would be sent too late.
+//! Admission control for one queue: measures how fast it moves, and rejects values that would be too late.
 //!
 //! As in CoDel, a burst is told apart from overload by how long the queue has existed. In a burst, a response may wait
 //! for all the time that its call has left. In overload a long queue serves no more calls than a short one, and serves
@@ -12,9 +12,9 @@ use tokio::time::Instant;
 const OBSERVATION_DIVISOR: u32 = 8;
 
 /// The rate is measured over the current and the previous window. A window lasts at least this long, and until this
-/// many times the budget was granted.
+/// many times the memory of the queue was granted.
 const WINDOW: Duration = Duration::from_millis(500);
-const WINDOW_BUDGETS: u64 = 2;
+const WINDOW_TURNOVERS: u64 = 2;
 
 /// An overloaded queue can be empty for a moment, when many responses finish at once. It keeps its measurements if it
 /// fills again within this time.
@@ -23,7 +23,8 @@ const MAX_PAUSE: Duration = Duration::from_millis(100);
 /// The history of a queue since responses began to wait in it.
 #[derive(Debug)]
 pub(super) struct Backlog {
-    limit: u64,
+    /// The memory that the queue had then.
+    capacity: u64,
     since: Instant,
     /// The start of the current window, and the bytes granted in it.
     window: (Instant, u64),
@@ -35,8 +36,8 @@ pub(super) struct Backlog {
 }
 
 impl Backlog {
-    /// The backlog of a queue that was empty until now, with a budget of `limit` bytes.
-    pub(super) fn begin(earlier: Option<Backlog>, limit: u64, now: Instant) -> Self {
+    /// The backlog of a queue that was empty until now, and has `capacity` bytes.
+    pub(super) fn begin(earlier: Option<Backlog>, capacity: u64, now: Instant) -> Self {
         if let Some(mut earlier) = earlier
             && let Some(pause) = earlier.paused.take().map(|paused| now - paused)
             && pause <= MAX_PAUSE
@@ -46,8 +47,8 @@ impl Backlog {
             return earlier;
         }
         // The first estimates are optimistic: all the memory could be released at any moment.
-        let previous = (Duration::ZERO, limit);
-        Backlog { limit, since: now, window: (now, 0), previous, has_rejected: false, paused: None }
+        let previous = (Duration::ZERO, capacity);
+        Backlog { capacity, since: now, window: (now, 0), previous, has_rejected: false, paused: None }
     }
 
     /// Records that the queue is empty.
@@ -72,7 +73,7 @@ impl Backlog {
         let seconds_per_byte = self.seconds_per_byte(now);
         let length = now - self.window.0;
         let granted = self.window.1;
-        if length >= WINDOW && granted / WINDOW_BUDGETS >= self.limit {
+        if length >= WINDOW && granted / WINDOW_TURNOVERS >= self.capacity {
             self.previous = (length, granted);
             self.window = (now, 0);
         }

@@ -1,6 +1,8 @@
-//! What a budget has granted, and who waits for it: one queue for each group and kind of claim.
+//! What a budget has granted, and who waits for it: one queue for each group and size class.
 //!
-//! Free memory goes to the group that holds the least, and within it to the kind that holds the least.
+//! A queue may hold as much as it leaves free, so a flood takes half, and other groups and sizes still find memory.
+//! Freed memory goes to the queue that holds the least. One value at a time may overdraw the budget, so that a value of
+//! any size is served, and reservations that wait to grow cannot all wait for each other.
 
 use std::collections::BTreeMap;
 
@@ -8,19 +10,47 @@ use tokio::sync::oneshot;
 use tokio::time::Instant;
 
 use crate::budget::backlog::Backlog;
-use crate::budget::claim::{Claim, GroupId, Held, Kind};
-use crate::budget::{IfLate, PermitError};
-use crate::byte_counter::CountedBytes;
-use crate::connection_budget::Charge;
+use crate::budget::{GroupId, IfLate, PermitError};
+use crate::working_memory::Charge;
 
-/// A place in a queue. The lowest is first.
-pub(super) type Ticket = i64;
+/// The sizes at which the next size class begins.
+const SIZE_CLASSES: [u64; 3] = [64 << 10, 512 << 10, 4 << 20];
 
-/// Where a claim joins its queue.
+/// Identifies a claim, and is its place in a queue. The lowest is first.
+type Ticket = i64;
+
+/// The memory that one value needs.
 #[derive(Clone, Copy, Debug)]
-pub(super) enum Position {
-    First,
-    Last,
+pub(super) struct Claim {
+    pub(super) group: GroupId,
+    pub(super) bytes: u64,
+    /// Negative if it replaces a smaller claim. It then goes first, because its call holds memory while it waits.
+    ticket: Ticket,
+}
+
+impl Claim {
+    /// The claim of a reservation that holds nothing.
+    pub(super) fn none(group: GroupId) -> Self {
+        Claim { group, bytes: 0, ticket: 0 }
+    }
+
+    fn is_growth(self) -> bool {
+        self.ticket < 0
+    }
+
+    fn queue_id(self) -> QueueId {
+        (self.group, SIZE_CLASSES.partition_point(|start| *start <= self.bytes))
+    }
+}
+
+/// A group and a size class.
+type QueueId = (GroupId, usize);
+
+/// How a claim gets its memory.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Grant {
+    Free,
+    Overdraft,
 }
 
 #[derive(Debug)]
@@ -30,114 +60,106 @@ struct Waiter {
     granted: oneshot::Sender<()>,
 }
 
-/// The claims of one group and kind. It exists only while there are any.
-#[derive(Debug)]
+/// The claims of one group and size class. It exists only while there are any.
+#[derive(Debug, Default)]
 struct Queue {
-    group: GroupId,
-    kind: Kind,
-    /// The cost of those that were granted.
+    id: QueueId,
+    /// The size of those that were granted.
     held: u64,
     waiting: BTreeMap<Ticket, Waiter>,
-    /// The cost of those that wait.
+    /// The size of those that wait.
     queued: u64,
     backlog: Option<Backlog>,
 }
 
 #[derive(Debug, Default)]
 pub(super) struct Queues {
-    pub(super) limit: u64,
-    /// What is held beyond this must be borrowed.
-    pub(super) guaranteed: u64,
-    borrowed: Option<Charge>,
+    floor: u64,
+    /// The working memory for the overdraft, and for what the other claims hold beyond the floor.
+    charge: Option<Charge>,
     queues: Vec<Queue>,
-    /// The size of the granted claims, and their cost.
-    pub(super) bytes: u64,
-    held: CountedBytes,
+    /// The size of the granted claims.
+    pub(super) held: u64,
+    /// The one of them that did not fit. It leaves the floor to the others.
+    overdraft: Option<Claim>,
     /// The number of waiting claims.
     pub(super) waiting: usize,
     tickets: Ticket,
 }
 
 impl Queues {
-    pub(super) fn new(limit: u64, guaranteed: u64, borrowed: Option<Charge>) -> Self {
-        Queues { limit, guaranteed, borrowed, ..Queues::default() }
-    }
-
-    pub(super) fn held(&self) -> u64 {
-        self.held.bytes() as u64
+    pub(super) fn new(floor: u64, charge: Option<Charge>) -> Self {
+        Queues { floor, charge, ..Queues::default() }
     }
 
     #[cfg(test)]
     pub(super) fn is_empty(&self) -> bool {
-        self.queues.is_empty() && self.held() == 0
+        self.queues.is_empty() && self.held == 0 && self.overdraft.is_none()
     }
 
-    /// Takes memory for a new claim, unless it must wait.
-    pub(super) fn try_take(&mut self, claim: Claim) -> bool {
-        let may_take = if self.waiting == 0 {
-            self.admits(claim)
-        } else if self.find(claim).is_some_and(|at| !self.queues[at].waiting.is_empty()) {
-            false
-        } else if self.has_turn(claim) {
-            self.admits(claim)
-        } else {
-            self.fits_reserve(claim)
-        };
-        if may_take {
-            self.take(claim, None);
+    /// Replaces a granted or empty claim with a larger one, unless that must wait.
+    pub(super) fn try_grow(&mut self, claim: &mut Claim, bytes: u64) -> bool {
+        let wanted = self.successor(*claim, bytes);
+        if !wanted.is_growth() && self.queue(wanted).is_some_and(|queue| !queue.waiting.is_empty()) {
+            return false;
         }
-        self.return_unused();
-        may_take
+        let before = self.give_back(*claim);
+        let Some(grant) = self.admit(wanted) else {
+            self.take(*claim, before);
+            return false;
+        };
+        self.take(wanted, grant);
+        self.count_granted(wanted, None);
+        *claim = wanted;
+        self.grant_waiting();
+        true
     }
 
-    /// Replaces a granted claim with a larger one if that fits now. It overtakes those that wait.
-    pub(super) fn try_replace(&mut self, granted: Claim, wanted: Claim) -> bool {
-        self.give_back(granted);
-        let fits = self.admits(wanted);
-        self.take(if fits { wanted } else { granted }, None);
-        self.return_unused();
-        fits
+    /// Replaces a granted claim with a smaller one.
+    pub(super) fn shrink(&mut self, claim: &mut Claim, bytes: u64) {
+        let before = self.give_back(*claim);
+        claim.bytes = bytes;
+        let grant = if self.fits(*claim) { Grant::Free } else { before };
+        self.take(*claim, grant);
+        self.grant_waiting();
     }
 
-    /// Adds a claim to its queue. Returns its ticket, and the signal that it has its memory.
+    /// Queues a claim to replace a granted or empty one. Also returns the signal that it has its memory.
     pub(super) fn enqueue(
         &mut self,
-        claim: Claim,
+        smaller: Claim,
+        bytes: u64,
         deadline: Option<Instant>,
-        position: Position,
-    ) -> (Ticket, oneshot::Receiver<()>) {
-        self.tickets += 1;
-        let ticket = match position {
-            Position::First => -self.tickets,
-            Position::Last => self.tickets,
-        };
-        let at = self.find_or_add(claim);
-        let queue = &mut self.queues[at];
+    ) -> (Claim, oneshot::Receiver<()>) {
+        let claim = self.successor(smaller, bytes);
+        let queue = self.queue_or_new(claim);
         if queue.waiting.is_empty() {
-            queue.backlog = Some(Backlog::begin(queue.backlog.take(), self.limit, Instant::now()));
+            queue.backlog = Some(Backlog::begin(queue.backlog.take(), queue.held.max(bytes), Instant::now()));
         }
-        let (sender, receiver) = oneshot::channel();
-        queue.waiting.insert(ticket, Waiter { claim, deadline, granted: sender });
-        queue.queued += claim.cost;
+        let (granted, receiver) = oneshot::channel();
+        queue.waiting.insert(claim.ticket, Waiter { claim, deadline, granted });
+        queue.queued += bytes;
         self.waiting += 1;
-        (ticket, receiver)
+        // Memory may have been released since the caller tried to get it, under another lock.
+        self.grant_waiting();
+        (claim, receiver)
     }
 
     /// Decides whether a claim with this deadline may join its queue.
     pub(super) fn check_backlog(
         &mut self,
-        claim: Claim,
+        group: GroupId,
+        bytes: u64,
         deadline: Instant,
         if_late: IfLate,
     ) -> Result<(), PermitError> {
-        let Some(at) = self.find(claim) else { return Ok(()) };
-        let queue = &mut self.queues[at];
-        // The first claim always waits: that is how clients that do not read lose their memory.
+        let Some(queue) = self.queue_mut(Claim { bytes, ..Claim::none(group) }) else { return Ok(()) };
+        // The first claim always waits: that is how clients that stall lose their memory.
         let Some(backlog) = queue.backlog.as_mut().filter(|_| !queue.waiting.is_empty()) else {
             return Ok(());
         };
         let is_admitted = match if_late {
-            IfLate::Reject => backlog.admits(queue.queued + claim.cost, queue.held, Instant::now(), deadline),
+            IfLate::Reject => backlog.admits(queue.queued + bytes, queue.held, Instant::now(), deadline),
             IfLate::RejectUnlessFirst => false,
             IfLate::Wait => true,
         };
@@ -145,148 +167,114 @@ impl Queues {
     }
 
     /// Gives up a claim's memory or its place in the queue.
-    pub(super) fn release(&mut self, claim: Claim, ticket: Option<Ticket>) {
-        let Some(at) = self.find(claim) else { return };
-        if ticket.and_then(|ticket| self.dequeue(at, ticket)).is_some() {
-            self.remove_if_empty(at);
+    pub(super) fn release(&mut self, claim: Claim) {
+        if self.dequeue(claim).is_some() {
+            self.remove_empty_queues();
         } else {
             self.give_back(claim);
         }
-        while self.waiting > 0 && self.grant_next().is_some() {}
-        self.return_unused();
+        self.grant_waiting();
     }
 
-    fn find(&self, claim: Claim) -> Option<usize> {
-        self.queues.iter().position(|queue| (queue.group, queue.kind) == (claim.group, claim.kind))
-    }
-
-    fn find_or_add(&mut self, claim: Claim) -> usize {
-        self.find(claim).unwrap_or_else(|| {
-            let Claim { group, kind, .. } = claim;
-            self.queues.push(Queue {
-                group,
-                kind,
-                held: 0,
-                waiting: BTreeMap::new(),
-                queued: 0,
-                backlog: None,
-            });
-            self.queues.len() - 1
-        })
-    }
-
-    fn remove_if_empty(&mut self, at: usize) {
-        if self.queues[at].held == 0 && self.queues[at].queued == 0 {
-            self.queues.swap_remove(at);
-        }
-    }
-
-    fn capacity(&self) -> u64 {
-        self.guaranteed + self.borrowed.as_ref().map_or(0, |borrowed| borrowed.bytes() as u64)
-    }
-
-    fn held_beside(&self, claim: Claim) -> Held {
-        let mut held = Held {
-            limit: self.limit,
-            capacity: self.capacity(),
-            by_all: self.held(),
-            by_group: 0,
-            by_kind: 0,
-        };
-        for queue in &self.queues {
-            if queue.group == claim.group {
-                held.by_group += queue.held;
-            }
-            if queue.kind == claim.kind {
-                held.by_kind += queue.held;
-            }
-        }
-        held
-    }
-
-    fn is_within_share(&self, claim: Claim) -> bool {
-        claim.is_within_share(self.held_beside(claim))
-    }
-
-    fn fits_reserve(&self, claim: Claim) -> bool {
-        claim.fits_reserve(self.held_beside(claim))
-    }
-
-    fn admits(&mut self, claim: Claim) -> bool {
-        self.is_within_share(claim) && (self.make_room(claim) || self.fits_reserve(claim))
-    }
-
-    /// Borrows what a claim needs, up to the limit. Returns whether it fits then.
-    fn make_room(&mut self, claim: Claim) -> bool {
-        let wanted = self.held() + claim.cost;
-        let missing = wanted.min(self.limit).saturating_sub(self.guaranteed) as usize;
-        if let Some(borrowed) = &mut self.borrowed
-            && missing > borrowed.bytes()
+    /// Grants memory to the waiting claims that can have it.
+    pub(super) fn grant_waiting(&mut self) {
+        while let Some((claim, grant)) = self.next_to_grant()
+            && let Some(waiter) = self.dequeue(claim)
         {
-            let _ = borrowed.try_resize(missing);
-        }
-        // One value always fits, or other classes could starve a value that is larger than the guaranteed part.
-        wanted <= self.capacity() || (self.held() == 0 && self.guaranteed > 0)
-    }
-
-    fn return_unused(&mut self) {
-        let held = self.held();
-        if let Some(borrowed) = &mut self.borrowed {
-            let used = held.saturating_sub(self.guaranteed) as usize;
-            borrowed.resize(used.min(borrowed.bytes()));
+            self.take(claim, grant);
+            self.count_granted(claim, waiter.deadline);
+            // If the receiver is gone, its reservation is about to release the memory.
+            let _ = waiter.granted.send(());
         }
     }
 
-    /// The order in which claims take turns: the lowest first.
-    fn rank(&self, claim: Claim, ticket: Ticket) -> (u64, u64, Ticket) {
-        let by_queue = self.find(claim).map_or(0, |at| self.queues[at].held);
-        (self.held_beside(claim).by_group, by_queue, ticket)
-    }
-
-    /// The waiting claim whose turn it is, among those that `filter` accepts.
-    fn first(&self, filter: impl Fn(&Self, Claim) -> bool) -> Option<(Claim, Ticket)> {
+    fn next_to_grant(&self) -> Option<(Claim, Grant)> {
+        if self.waiting == 0 {
+            return None;
+        }
         let heads = self.queues.iter().filter_map(|queue| queue.waiting.first_key_value());
-        let heads = heads.map(|(ticket, waiter)| (waiter.claim, *ticket));
-        heads
-            .filter(|(claim, _)| filter(self, *claim))
-            .min_by_key(|&(claim, ticket)| self.rank(claim, ticket))
+        let admitted = heads.filter_map(|(_, waiter)| Some((waiter.claim, self.admit(waiter.claim)?)));
+        admitted.min_by_key(|(claim, _)| (self.held_by_queue(*claim), claim.ticket))
     }
 
-    fn has_turn(&self, claim: Claim) -> bool {
-        match self.first(Self::is_within_share) {
-            Some((first, ticket)) => self.rank(claim, Ticket::MAX) < self.rank(first, ticket),
-            None => true,
+    /// How a claim can get its memory now, if it can.
+    fn admit(&self, claim: Claim) -> Option<Grant> {
+        if self.fits(claim) {
+            return Some(Grant::Free);
         }
+        // A queue that holds other values moves when they are released, unless their calls are waiting to grow.
+        let may_overdraw = claim.is_growth() || self.held_by_queue(claim) == 0;
+        (may_overdraw && self.overdraft.is_none()).then_some(Grant::Overdraft)
     }
 
-    /// Takes memory for a claim, which has this deadline if it has waited.
-    fn take(&mut self, claim: Claim, deadline: Option<Instant>) {
-        if claim.cost == 0 {
+    fn fits(&self, claim: Claim) -> bool {
+        let in_floor = self.floor.saturating_sub(self.held - self.overdrawn());
+        let shared = self.charge.as_ref().map_or(0, |charge| charge.budget().free_for_values() as u64);
+        let Some(left) = in_floor.saturating_add(shared).checked_sub(claim.bytes) else { return false };
+        let held = self.held_by_queue(claim);
+        held == 0 || held + claim.bytes <= left
+    }
+
+    fn overdrawn(&self) -> u64 {
+        self.overdraft.map_or(0, |claim| claim.bytes)
+    }
+
+    fn successor(&mut self, smaller: Claim, bytes: u64) -> Claim {
+        self.tickets += 1;
+        let ticket = if smaller.bytes > 0 { -self.tickets } else { self.tickets };
+        Claim { group: smaller.group, bytes, ticket }
+    }
+
+    fn take(&mut self, claim: Claim, grant: Grant) {
+        if claim.bytes == 0 {
             return;
         }
-        let at = self.find_or_add(claim);
-        let queue = &mut self.queues[at];
-        queue.held += claim.cost;
-        if let Some(backlog) = &mut queue.backlog {
-            backlog.count_granted(claim.cost, queue.held, deadline);
+        self.queue_or_new(claim).held += claim.bytes;
+        self.held += claim.bytes;
+        if grant == Grant::Overdraft {
+            self.overdraft = Some(claim);
         }
-        self.bytes += claim.bytes;
-        self.held.resize(self.held.bytes() + claim.cost as usize);
+        self.update_charge();
     }
 
-    fn give_back(&mut self, claim: Claim) {
-        let Some(at) = self.find(claim) else { return };
-        self.queues[at].held -= claim.cost;
-        self.bytes -= claim.bytes;
-        self.held.resize(self.held.bytes() - claim.cost as usize);
-        self.remove_if_empty(at);
+    /// Returns how the claim had its memory.
+    fn give_back(&mut self, claim: Claim) -> Grant {
+        if claim.bytes == 0 {
+            return Grant::Free;
+        }
+        self.queue_or_new(claim).held -= claim.bytes;
+        self.held -= claim.bytes;
+        let overdraft = self.overdraft.take_if(|overdraft| overdraft.ticket == claim.ticket);
+        self.update_charge();
+        self.remove_empty_queues();
+        if overdraft.is_some() { Grant::Overdraft } else { Grant::Free }
+    }
+
+    fn update_charge(&mut self) {
+        let overdrawn = self.overdrawn();
+        if let Some(charge) = &mut self.charge {
+            charge.resize((self.held - overdrawn).saturating_sub(self.floor) as usize);
+            // The margin of the limit covers the rest, so one large value does not lock out connections and calls.
+            if overdrawn > 0 {
+                charge.resize(charge.bytes() + charge.budget().free_for_values().min(overdrawn as usize));
+            }
+        }
+    }
+
+    /// Measures the speed of a claim's queue. The claim has this deadline if it has waited.
+    fn count_granted(&mut self, claim: Claim, deadline: Option<Instant>) {
+        if let Some(queue) = self.queue_mut(claim)
+            && let Some(backlog) = &mut queue.backlog
+        {
+            backlog.count_granted(claim.bytes, queue.held, deadline);
+        }
     }
 
     /// Removes a claim from its queue, if it is still there.
-    fn dequeue(&mut self, at: usize, ticket: Ticket) -> Option<Waiter> {
-        let queue = &mut self.queues[at];
-        let waiter = queue.waiting.remove(&ticket)?;
-        queue.queued -= waiter.claim.cost;
+    fn dequeue(&mut self, claim: Claim) -> Option<Waiter> {
+        let queue = self.queue_mut(claim)?;
+        let waiter = queue.waiting.remove(&claim.ticket)?;
+        queue.queued -= claim.bytes;
         if let Some(backlog) = queue.backlog.as_mut().filter(|_| queue.queued == 0) {
             backlog.end(Instant::now());
         }
@@ -294,20 +282,30 @@ impl Queues {
         Some(waiter)
     }
 
-    /// Grants memory to one waiting claim, if any can have it.
-    ///
-    /// Memory that becomes free to borrow wakes nobody. It need not: a claim waits only while another holds memory of
-    /// this budget, and tries again when that is released.
-    fn grant_next(&mut self) -> Option<()> {
-        // If the first does not fit, others do not overtake it, because it could then wait forever.
-        let (claim, ticket) = match self.first(Self::is_within_share) {
-            Some((claim, ticket)) if self.make_room(claim) => (claim, ticket),
-            _ => self.first(Self::fits_reserve)?,
-        };
-        let waiter = self.dequeue(self.find(claim)?, ticket)?;
-        self.take(claim, waiter.deadline);
-        // If the receiver is gone, its reservation is about to release the memory.
-        let _ = waiter.granted.send(());
-        Some(())
+    fn held_by_queue(&self, claim: Claim) -> u64 {
+        self.queue(claim).map_or(0, |queue| queue.held)
+    }
+
+    fn queue(&self, claim: Claim) -> Option<&Queue> {
+        let id = claim.queue_id();
+        self.queues.iter().find(|queue| queue.id == id)
+    }
+
+    fn queue_mut(&mut self, claim: Claim) -> Option<&mut Queue> {
+        let id = claim.queue_id();
+        self.queues.iter_mut().find(|queue| queue.id == id)
+    }
+
+    fn queue_or_new(&mut self, claim: Claim) -> &mut Queue {
+        let id = claim.queue_id();
+        let at = self.queues.iter().position(|queue| queue.id == id).unwrap_or(self.queues.len());
+        if at == self.queues.len() {
+            self.queues.push(Queue { id, ..Queue::default() });
+        }
+        &mut self.queues[at]
+    }
+
+    fn remove_empty_queues(&mut self) {
+        self.queues.retain(|queue| queue.held > 0 || queue.queued > 0);
     }
 }

@@ -67,8 +67,7 @@ impl Calls {
         sleep_until(start).await;
         let arrived = Instant::now();
         let deadline = Instant::now() + self.deadline;
-        let reserved =
-            budget.reserve_response(GroupId::of(self.group), self.bytes, deadline, IfLate::Reject).await;
+        let reserved = budget.reserve_by(GroupId::of(self.group), self.bytes, deadline, IfLate::Reject).await;
         assert!(Instant::now() <= deadline);
         assert!(!matches!(reserved, Err(PermitError::Overloaded)) || Instant::now() == arrived);
         let grant = reserved?;
@@ -76,6 +75,11 @@ impl Calls {
         drop(grant);
         if Instant::now() + self.read < deadline { Ok(()) } else { Err(PermitError::Timeout) }
     }
+}
+
+/// A budget in which the responses of one group and size may take [`LIMIT`].
+fn budget() -> Budget {
+    Budget::fixed(2 * LIMIT)
 }
 
 fn all_in_time(calls: u32) -> Counts {
@@ -88,7 +92,7 @@ async fn goodput_holds_beyond_capacity() {
     let buffered = Calls { send: ms(100), read: ms(400), ..FLOOD };
     for (flood, capacity) in [(FLOOD, 32), (buffered, 80), (Calls { send: ms(1_000), ..FLOOD }, 8)] {
         for factor in [1, 2, 10] {
-            let budget = Budget::new(LIMIT);
+            let budget = budget();
             let (flood, others) =
                 tokio::join!(flood.per_second(&budget, capacity * factor), BYSTANDER.per_second(&budget, 50));
             let case = format!("{factor} times {capacity} per second: {flood:?}");
@@ -103,7 +107,7 @@ async fn goodput_holds_beyond_capacity() {
 /// Catches: rejections of calls that have enough time to wait.
 #[tokio::test(start_paused = true)]
 async fn bursts_below_capacity_are_served_completely_also_after_overload() {
-    let budget = Budget::new(LIMIT);
+    let budget = budget();
     assert!(FLOOD.per_second(&budget, 320).await.rejected > 0);
     // Every 2 s, as many calls as can be sent before their deadline. They arrive within 0.3 s.
     let bursts = (0..10).flat_map(|burst| (0..56).map(move |n| ms(2_000 * burst + 5 * n)));
@@ -113,7 +117,7 @@ async fn bursts_below_capacity_are_served_completely_also_after_overload() {
 /// Catches: one short deadline that makes the queue reject calls with longer ones.
 #[tokio::test(start_paused = true)]
 async fn each_call_is_admitted_by_its_own_deadline() {
-    let budget = Budget::new(LIMIT);
+    let budget = budget();
     let patient = Calls { deadline: ms(30_000), ..FLOOD };
     let hurried = Calls { deadline: ms(500), ..FLOOD };
     let (patient, hurried) = tokio::join!(
@@ -125,7 +129,7 @@ async fn each_call_is_admitted_by_its_own_deadline() {
 
 #[tokio::test(start_paused = true)]
 async fn groups_share_the_budget_equally_whatever_they_ask_for() {
-    let budget = Budget::new(LIMIT);
+    let budget = budget();
     let other = Calls { group: "other", ..FLOOD };
     let (flood, modest) = tokio::join!(FLOOD.per_second(&budget, 320), other.per_second(&budget, 12));
     assert_eq!(modest, all_in_time(12 * SECONDS));
@@ -136,7 +140,7 @@ async fn groups_share_the_budget_equally_whatever_they_ask_for() {
 
 #[tokio::test(start_paused = true)]
 async fn smaller_responses_overtake_a_flood_in_their_own_group() {
-    let budget = Budget::new(LIMIT);
+    let budget = budget();
     let small = Calls { group: FLOOD.group, deadline: ms(2), ..BYSTANDER };
     let medium = Calls { bytes: 200 * KIB, send: ms(50), ..FLOOD };
     let (_, small, medium) = tokio::join!(
@@ -150,7 +154,7 @@ async fn smaller_responses_overtake_a_flood_in_their_own_group() {
 /// Catches: large responses that never find enough memory free at once.
 #[tokio::test(start_paused = true)]
 async fn a_flood_of_small_responses_does_not_starve_large_ones() {
-    let budget = Budget::new(LIMIT);
+    let budget = budget();
     let small = Calls { bytes: 60 * KIB, send: ms(500), ..FLOOD };
     let large = Calls { bytes: LIMIT, ..FLOOD };
     let (small, large) = tokio::join!(small.per_second(&budget, 500), large.per_second(&budget, 1));
@@ -161,7 +165,7 @@ async fn a_flood_of_small_responses_does_not_starve_large_ones() {
 /// Catches: one response that holds the whole budget for as long as its client reads.
 #[tokio::test(start_paused = true)]
 async fn slow_readers_of_the_largest_values_delay_only_each_other() {
-    let budget = Budget::new(LIMIT);
+    let budget = budget();
     let slow = Calls { bytes: LIMIT, send: ms(4_000), deadline: ms(30_000), ..FLOOD };
     let (slow, small, large) = tokio::join!(
         slow.at(&budget, [Duration::ZERO; 5].into_iter()),
@@ -173,10 +177,10 @@ async fn slow_readers_of_the_largest_values_delay_only_each_other() {
 
 #[tokio::test(start_paused = true)]
 async fn a_response_that_must_not_be_rejected_waits_until_its_deadline() {
-    let budget = Budget::new(LIMIT);
+    let budget = budget();
     let group = GroupId::of("g");
-    let _held = budget.try_reserve(Use::Response, group, LIMIT).expect("the budget is free");
-    let reserve = |time, if_late| budget.reserve_response(group, LIMIT, Instant::now() + time, if_late);
+    let _held = budget.try_reserve(group, LIMIT).expect("the budget is free");
+    let reserve = |time, if_late| budget.reserve_by(group, LIMIT, Instant::now() + time, if_late);
     let mut first = Box::pin(reserve(ms(60_000), IfLate::Reject));
     assert!(futures::poll!(&mut first).is_pending());
     sleep(ms(10_000)).await;
@@ -186,76 +190,54 @@ async fn a_response_that_must_not_be_rejected_waits_until_its_deadline() {
 
 /// Catches: a flood in one group that makes every GetMany of the others fail.
 #[test]
-fn a_group_whose_waiting_values_hold_the_whole_budget_leaves_memory_for_others() {
-    let budget = Budget::new(LIMIT);
+fn a_flood_leaves_memory_for_other_sizes_and_groups() {
+    let budget = budget();
     let fill = |group, bytes| -> Vec<_> {
-        std::iter::from_fn(|| budget.try_reserve(Use::WaitingValue, GroupId::of(group), bytes)).collect()
+        std::iter::from_fn(|| budget.try_reserve(GroupId::of(group), bytes)).collect()
     };
     let held = [fill("flood", MIB), fill("flood", 32 * KIB), fill("other", MIB / 2), fill("third", 8 * KIB)];
-    assert_eq!(held.each_ref().map(Vec::len), [8, 32, 2, 0]);
-    assert_eq!(budget.taken(), 10 * MIB);
+    assert_eq!(held.each_ref().map(Vec::len), [8, 128, 4, 128]);
+    assert_eq!(budget.taken(), 15 * MIB);
 }
 
-#[test]
-fn a_reservation_grows_only_while_enough_memory_is_free() {
-    let budget = Budget::new(MIB);
-    let [mut first, mut second] = [GroupId(1); 2].map(|group| budget.empty_reservation(group));
-    assert!(first.try_grow(Use::WaitingValue, 256 * KIB) && first.try_grow(Use::WaitingValue, 512 * KIB));
-    assert!(first.try_grow(Use::WaitingValue, 1), "it is already that large");
-    assert!(second.try_grow(Use::WaitingValue, 512 * KIB));
-    assert!(!first.try_grow(Use::WaitingValue, MIB));
-    assert_eq!(budget.taken(), MIB);
-    drop(second);
-    assert!(first.try_grow(Use::WaitingValue, 64 * MIB), "more than the budget counts as the whole budget");
-    drop(first);
-    assert!(budget.0.lock().is_empty());
-}
-
-/// Catches: a large upload that blocks small ones, and announced values that block requests which cannot wait.
+/// Catches: two calls that each hold half of the memory while they wait for more, and a second overdraft.
 #[tokio::test]
-async fn large_requests_and_announced_values_leave_memory_for_other_requests() {
-    let budget = Budget::new(LIMIT);
-    let grow = |purpose, bytes| {
-        let mut reservation = budget.empty_reservation(GroupId::default());
-        reservation.try_grow(purpose, bytes).then_some(reservation)
-    };
-    let large = grow(Use::Request, 2 * LIMIT).expect("any size is admitted");
-    assert!(grow(Use::Request, MIB + 1).is_none());
-    let small = grow(Use::Request, MIB).expect("an eighth is left");
-    assert!(grow(Use::Request, 8 * KIB).is_none() && grow(Use::SessionMessage, 8 * KIB).is_some());
-    drop((large, small));
-
-    let announced = budget.reserve(Use::AnnouncedValue, GroupId::default(), LIMIT).await;
-    let mut next = Box::pin(budget.reserve(Use::AnnouncedValue, GroupId::default(), MIB));
-    assert!(futures::poll!(&mut next).is_pending());
-    assert!(grow(Use::Request, LIMIT / 2).is_some());
-    drop(announced);
-    assert!(futures::poll!(&mut next).is_ready());
+async fn of_the_reservations_that_outgrow_the_budget_one_at_a_time_continues() {
+    let budget = Budget::fixed(4 * MIB);
+    let mut first = budget.reserve(GroupId(1), MIB).await;
+    let second = budget.reserve(GroupId(1), MIB).await;
+    assert!(first.try_grow(1), "it is already that large");
+    assert!(first.try_grow(3 * MIB) && first.try_grow(64 * MIB));
+    let mut second = Box::pin(second.grow(8 * MIB));
+    assert!(futures::poll!(&mut second).is_pending());
+    first.shrink(16 * MIB);
+    assert!(futures::poll!(&mut second).is_pending());
+    assert_eq!(budget.taken(), 17 * MIB);
+    first.shrink(8 * KIB);
+    let second = second.await;
+    assert_eq!(budget.taken(), 8 * MIB + 8 * KIB);
+    drop((first, second));
+    assert!(budget.0.queues.lock().is_empty());
 }
 
 proptest! {
-    /// Catches: memory beyond the bound, memory lost by a cancelled call, and calls that wait while nothing is sent.
+    /// Catches: memory beyond the bound, memory lost by a canceled call, and calls that wait while nothing is sent.
     #[test]
     fn memory_is_bounded_and_returned_in_any_order(
         steps in prop::collection::vec((0..3u64, 12..=23u32, prop::option::of(any::<prop::sample::Index>())), 1..200)
     ) {
-        let budget = Budget::new(LIMIT);
+        let budget = Budget::fixed(LIMIT);
         let mut reservations = Vec::new();
         for (group, size, dropped) in steps {
-            let mut queues = budget.0.lock();
-            let claim = Claim::new(Use::Response, GroupId(group), 1 << size, LIMIT);
-            let ticket = (!queues.try_take(claim)).then(|| queues.enqueue(claim, None, Position::Last).0);
-            drop(queues);
-            reservations.push(budget.reservation(claim, ticket));
+            reservations.push(budget.empty_reservation(GroupId(group)).enqueue(1 << size, None).0);
             if let Some(index) = dropped {
                 reservations.swap_remove(index.index(reservations.len()));
             }
-            let held = budget.0.lock().held();
-            prop_assert!(held <= LIMIT + LIMIT / 8 && budget.taken() <= held + LIMIT / 2);
-            prop_assert!(!budget.has_waiting() || held > 0);
+            prop_assert!(budget.taken() <= LIMIT + (1 << 23));
+            prop_assert!(!budget.has_waiting() || budget.taken() > 0);
         }
         drop(reservations);
         prop_assert_eq!((budget.taken(), budget.has_waiting()), (0, false));
-        prop_assert!(budget.0.lock().is_empty());
+        prop_assert!(budget.0.queues.lock().is_empty());
     }
 }

@@ -16,7 +16,7 @@ use tokio::net::TcpStream;
 use tokio::task::AbortHandle;
 
 use crate::io::Socket;
-use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
 
 /// The unsent bytes that a socket takes without a charge. With fewer, a fast network would wait for this process.
 const LOW_WATER_BYTES: usize = 64 << 10;
@@ -30,7 +30,7 @@ const MAX_BACKLOG_BYTES: usize = 1 << 20;
 /// A TCP connection with a bounded send buffer.
 pub(super) struct BoundedSocket {
     stream: TcpStream,
-    budget: ConnectionBudget,
+    budget: WorkingMemory,
     /// The bytes beyond the low-water mark. `watcher` owns them until they are sent, even after this is dropped.
     backlog: Weak<Mutex<Charge>>,
     watcher: Option<AbortHandle>,
@@ -38,7 +38,7 @@ pub(super) struct BoundedSocket {
 }
 
 impl BoundedSocket {
-    pub(super) fn new(stream: TcpStream, budget: ConnectionBudget) -> Self {
+    pub(super) fn new(stream: TcpStream, budget: WorkingMemory) -> Self {
         let socket = BoundedSocket { stream, budget, backlog: Weak::new(), watcher: None, is_blocked: false };
         if let Err(error) = socket.allow_backlog(0) {
             tracing::debug!(%error, "a connection's send buffer could not be limited");
@@ -172,7 +172,7 @@ mod tests {
     const PAUSE: Duration = Duration::from_millis(20);
 
     /// A socket, and its client with a small receive buffer.
-    async fn connect(budget: &ConnectionBudget) -> (BoundedSocket, TcpStream) {
+    async fn connect(budget: &WorkingMemory) -> (BoundedSocket, TcpStream) {
         let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
         let client = TcpSocket::new_v4().unwrap();
         client.set_recv_buffer_size(32 << 10).unwrap();
@@ -182,7 +182,7 @@ mod tests {
         (BoundedSocket::new(stream, budget.clone()), client)
     }
 
-    async fn wait_until_free(budget: &ConnectionBudget) {
+    async fn wait_until_free(budget: &WorkingMemory) {
         let free = async {
             while budget.taken() > 0 {
                 sleep(PAUSE).await;
@@ -193,7 +193,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_kernel_takes_no_more_for_stalled_clients_than_the_budget_allows() {
-        let budget = ConnectionBudget::unlimited();
+        let budget = WorkingMemory::unlimited();
         budget.set_limit(2 << 20);
         let data = vec![7; 256 << 10];
         let mut connections = Vec::new();
@@ -213,7 +213,7 @@ mod tests {
 
     #[tokio::test]
     async fn a_complete_response_outlives_its_connection_and_is_charged_until_it_is_read() {
-        let budget = ConnectionBudget::unlimited();
+        let budget = WorkingMemory::unlimited();
         let (mut socket, mut client) = connect(&budget).await;
         let data: Vec<u8> = (0..100_000_u32).flat_map(u32::to_le_bytes).collect();
         socket.write_all(&data).await.unwrap();

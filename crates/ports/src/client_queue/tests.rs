@@ -10,7 +10,7 @@ use tokio::time::{advance, pause, resume};
 use super::*;
 use crate::accepting::{Accepted, Acceptor};
 use crate::listener::client_listener::{ClientListener, Encryption};
-use groupcache_memory::connection_budget::ConnectionBudget;
+use groupcache_memory::working_memory::WorkingMemory;
 
 /// The open connections, and the numbers of those that were woken.
 #[derive(Default)]
@@ -130,7 +130,7 @@ async fn a_queued_request_is_delivered_and_counts_as_abandoned_only_if_its_clien
         let mut client = TcpStream::connect(tcp.local_addr().unwrap()).await.unwrap();
         let mut listener = ClientListener::new(tcp, Arc::clone(&queue), Encryption::Plaintext);
         let Accepted { mut io, queued, .. } =
-            listener.accept(ConnectionBudget::unlimited()).await.unwrap().await.unwrap();
+            listener.accept(WorkingMemory::unlimited()).await.unwrap().await.unwrap();
         assert!(io.read(&mut [0; 64]).now_or_never().is_none());
         client.write_all(request.as_bytes()).await.unwrap();
         if leaves {
@@ -160,7 +160,7 @@ async fn a_connection_that_was_abandoned_in_the_backlog_is_dropped() {
     let mut listener = ClientListener::new(tcp, ClientQueue::new(1), Encryption::Tls);
 
     for expected in [Ok(200), Err(ErrorKind::ConnectionAborted)] {
-        let mut io = listener.accept(ConnectionBudget::unlimited()).await.unwrap().await.unwrap().io;
+        let mut io = listener.accept(WorkingMemory::unlimited()).await.unwrap().await.unwrap().io;
         assert_eq!(io.read(&mut [0; 512]).await.map_err(|error| error.kind()), expected);
         pause();
         advance(Duration::from_secs(1)).await;
@@ -180,7 +180,7 @@ async fn new_connections_take_turns_with_the_open_ones() {
 
     tokio::spawn(queue.dispatch_forever());
     for _ in &clients {
-        drop(listener.accept(ConnectionBudget::unlimited()).await.unwrap());
+        drop(listener.accept(WorkingMemory::unlimited()).await.unwrap());
     }
     assert_eq!(connections.woken.lock().len(), 1000);
 }

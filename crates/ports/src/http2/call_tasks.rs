@@ -14,6 +14,7 @@ use hyper::rt::Executor;
 use parking_lot::Mutex;
 
 use crate::outgoing::UnsentResponses;
+use groupcache_memory::working_memory::{MULTIPLEXED_CALL_BYTES, Purpose};
 
 /// A call in the connection's task.
 pub(crate) type Call = Box<dyn Future<Output = ()> + Send + Unpin>;
@@ -131,7 +132,7 @@ impl CallTasks {
         } else {
             // The response is ready, but the client's flow-control window is full.
             let unsent = &self.0.unsent;
-            let answer = unsent.hold(unsent.begin_call());
+            let answer = unsent.hold(unsent.begin_call(Purpose::Call, MULTIPLEXED_CALL_BYTES));
             tokio::spawn(async move {
                 call.await;
                 drop(answer);

@@ -6,6 +6,7 @@ use std::task::{Context, Poll, ready};
 use std::time::Duration;
 use std::{io, mem};
 
+use groupcache_memory::refusals::Reason;
 use tokio::io::{AsyncRead, ReadBuf};
 use tokio::time::{Instant, Sleep, sleep};
 
@@ -146,6 +147,7 @@ impl PacedInput {
             let now = Instant::now();
             let pause = self.pause.get_or_insert_with(|| Pause { since: now, timer: Box::pin(sleep(PAUSE)) });
             if now >= pause.since + MAX_PAUSE {
+                self.responses.budget().refusals().count(Reason::Memory);
                 return Poll::Ready(Err(io::ErrorKind::OutOfMemory.into()));
             }
             ready!(pause.timer.as_mut().poll(cx));

@@ -7,7 +7,7 @@ use tokio::io::ReadBuf;
 
 use crate::frame_size::{DEFAULT_FRAME_BYTES, FRAME_HEADER_BYTES, LARGE_FRAME_BYTES, LENGTH_BYTES};
 use crate::preface;
-use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
 
 /// The calls for which the charge of every connection has room.
 const INITIAL_CAPACITY: usize = 4;
@@ -46,7 +46,7 @@ struct Position {
 }
 
 impl ReadAhead {
-    pub(super) fn new(budget: &ConnectionBudget) -> Self {
+    pub(super) fn new(budget: &WorkingMemory) -> Self {
         ReadAhead {
             position: Position { skip: preface::HTTP2.len(), ..Position::default() },
             unstarted: 0,
@@ -177,7 +177,7 @@ mod tests {
 
     #[test]
     fn without_memory_calls_pass_four_at_a_time_however_the_input_is_split() {
-        let budget = ConnectionBudget::unlimited();
+        let budget = WorkingMemory::unlimited();
         budget.set_limit(0);
         let input = calls(14);
         for piece in (1..400).chain([8192]) {
@@ -196,7 +196,7 @@ mod tests {
 
     #[test]
     fn the_buffer_for_large_frames_is_charged_from_the_first_one_on() {
-        let budget = ConnectionBudget::unlimited();
+        let budget = WorkingMemory::unlimited();
         let mut ahead = ReadAhead::new(&budget);
         read(&mut ahead, &mut &calls(0)[..], 8192);
         for (length, charged) in [(16_384_u32, 0), (16_385, LARGE_BUFFER_BYTES), (5, LARGE_BUFFER_BYTES)] {
@@ -209,7 +209,7 @@ mod tests {
 
     #[test]
     fn the_most_calls_at_one_time_are_charged_until_the_connection_ends() {
-        let budget = ConnectionBudget::unlimited();
+        let budget = WorkingMemory::unlimited();
         let mut ahead = ReadAhead::new(&budget);
         let input = calls(14);
         assert_eq!(read(&mut ahead, &mut &input[..], 8192), input);

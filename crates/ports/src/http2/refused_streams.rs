@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use tokio::time::Instant;
 
-use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
 
 /// How long the library keeps a record, and how many it keeps at most. hyper has no settings for these.
 const RECORD_LIFETIME: Duration = Duration::from_secs(1);
@@ -28,7 +28,7 @@ pub(crate) struct RefusedStreams {
 }
 
 impl RefusedStreams {
-    pub(crate) fn new(budget: &ConnectionBudget) -> Self {
+    pub(crate) fn new(budget: &WorkingMemory) -> Self {
         RefusedStreams { records: 0, last: Instant::now(), table: budget.charge(Purpose::RefusedStreams) }
     }
 
@@ -71,7 +71,7 @@ mod tests {
 
     #[tokio::test(start_paused = true)]
     async fn records_take_a_part_of_the_budget_and_beyond_it_two_are_kept_each_second() {
-        let budget = ConnectionBudget::unlimited();
+        let budget = WorkingMemory::unlimited();
         budget.set_limit(32 * FULL_TABLE_BYTES as u64);
         let mut first = RefusedStreams::new(&budget);
         let mut second = RefusedStreams::new(&budget);

@@ -15,10 +15,7 @@ use http_body::{Frame, SizeHint};
 use parking_lot::Mutex;
 
 use self::ReadState::{Behind, Ended, Reading, Waiting};
-use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
-
-/// The flow-control window of a connection, and so the most that is buffered.
-pub(crate) const WINDOW_BYTES: u32 = 1 << 20;
+use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
 
 /// A connection with less is never paused, so that its pings and window updates are read.
 const MIN_PAUSED_BYTES: usize = 4 << 10;
@@ -28,13 +25,16 @@ pub(crate) struct UnreadInput {
     charge: Mutex<Charge>,
     /// The number of request bodies that may have some.
     bodies: AtomicUsize,
+    /// The flow-control window of each, and so the most that is buffered for it.
+    pub(crate) window: usize,
 }
 
 impl UnreadInput {
-    pub(crate) fn new(budget: &ConnectionBudget) -> Arc<Self> {
+    pub(crate) fn new(budget: &WorkingMemory, window: usize) -> Arc<Self> {
         Arc::new(UnreadInput {
             charge: Mutex::new(budget.charge(Purpose::Call)),
             bodies: AtomicUsize::new(0),
+            window,
         })
     }
 
@@ -51,7 +51,7 @@ impl UnreadInput {
             return false;
         }
         let charge = self.charge.lock();
-        (MIN_PAUSED_BYTES..WINDOW_BYTES as usize).contains(&charge.bytes()) && charge.budget().is_low()
+        (MIN_PAUSED_BYTES..self.max_bytes()).contains(&charge.bytes()) && charge.budget().is_low()
     }
 
     /// Follows the reads of a request body.
@@ -65,10 +65,14 @@ impl UnreadInput {
         self.bodies.load(Ordering::Relaxed) > 0
     }
 
+    fn max_bytes(&self) -> usize {
+        self.bodies.load(Ordering::Relaxed) * self.window
+    }
+
     fn update(&self, change: impl FnOnce(usize) -> usize) {
         let mut charge = self.charge.lock();
-        let unread = if self.has_any() { change(charge.bytes()) } else { 0 };
-        charge.resize(unread.min(WINDOW_BYTES as usize));
+        let unread = change(charge.bytes());
+        charge.resize(unread.min(self.max_bytes()));
     }
 }
 
@@ -172,9 +176,9 @@ mod tests {
 
     #[test]
     fn input_counts_only_while_a_call_leaves_it_unread() {
-        let budget = ConnectionBudget::unlimited();
+        let budget = WorkingMemory::unlimited();
         budget.set_limit(20_000);
-        let input = UnreadInput::new(&budget);
+        let input = UnreadInput::new(&budget, 1 << 20);
         let (client, frames) = mpsc::unbounded::<io::Result<Vec<u8>>>();
         let mut body = input.track(Body::from_stream(frames));
         assert!(body.frame().now_or_never().is_none());

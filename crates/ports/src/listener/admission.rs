@@ -14,7 +14,8 @@ use crate::accepting::{Acceptor, Opening};
 use crate::metrics::ConnectionMetrics;
 use crate::poll_on_wake::poll_on_wake;
 use crate::refusal::{self, RefuseConnection};
-use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::refusals::Reason;
+use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
 
 /// The memory of a connection without buffers.
 const CONNECTION_BYTES: usize = 8 << 10;
@@ -43,8 +44,8 @@ pub struct Admission {
     pub port: &'static str,
     /// Maximum concurrent connections.
     pub max_connections: usize,
-    /// The memory for the connections of all ports.
-    pub budget: ConnectionBudget,
+    /// The working memory of the node.
+    pub budget: WorkingMemory,
     /// Whether clients or peers connect.
     pub purpose: Purpose,
     /// Ends a connection that is not admitted.
@@ -71,6 +72,7 @@ impl Admission {
         let bytes = CONNECTION_BYTES + acceptor.transport_bytes();
         let refuse = |opening: Opening, reason: &str| {
             self.metrics.count_refused(self.port);
+            self.budget.refusals().count(Reason::Connections);
             if warnings.is_due(reason) {
                 tracing::warn!(port = self.port, "refusing connections: {reason}");
             }
@@ -81,16 +83,17 @@ impl Admission {
                 refuse(opening.await?.io).await
             }));
         };
-        let start = |opening: Opening| {
+        let start = async |opening: Opening| {
             let Ok(permit) = Arc::clone(&permits).try_acquire_owned() else {
                 return refuse(opening, "the port has its maximum number of them");
             };
-            let Some(charge) = self.budget.try_charge(self.purpose, bytes) else {
+            let mut charge = self.budget.charge(self.purpose);
+            if !charge.grow_with_loan(bytes).await {
                 return refuse(
                     opening,
                     "their memory budget is exhausted; raise the memory limit or shrink the groups",
                 );
-            };
+            }
             self.metrics.opened.with([self.port]).inc();
             // Boxed, because the task would otherwise store it twice: before and after it moves into the `select!`.
             let served = Box::pin(connection(opening, charge));
@@ -113,7 +116,7 @@ impl Admission {
                 accepted = acceptor.accept(self.budget.clone()) => accepted,
             };
             match accepted {
-                Ok(opening) => start(opening),
+                Ok(opening) => start(opening).await,
                 Err(error) => {
                     tracing::warn!(port = self.port, %error, "a connection could not be accepted");
                     tokio::time::sleep(ACCEPT_PAUSE).await;
@@ -122,7 +125,7 @@ impl Admission {
         }
         // Serve the connections already in the backlog, which the kernel would reset when the port closes.
         while let Some(Ok(opening)) = acceptor.accept(self.budget.clone()).now_or_never() {
-            start(opening);
+            start(opening).await;
         }
         drop(acceptor);
         connections.close();

@@ -20,7 +20,7 @@ use crate::accepting::{Accepted, Acceptor, Opening, prepare_socket};
 use crate::client_queue::{ClientQueue, QueuedWaker};
 use crate::listener::port::BACKLOG;
 use crate::listener::queued_socket::{QueuedPort, QueuedSocket};
-use groupcache_memory::connection_budget::ConnectionBudget;
+use groupcache_memory::working_memory::WorkingMemory;
 
 /// A turn accepts this many connections, and one more for every [`WAITING_PER_ACCEPT`] in the queue.
 const ACCEPTS_PER_TURN: usize = 16;
@@ -141,7 +141,7 @@ impl ClientListener {
 }
 
 impl Acceptor for ClientListener {
-    fn accept(&mut self, budget: ConnectionBudget) -> BoxFuture<'_, io::Result<Opening>> {
+    fn accept(&mut self, budget: WorkingMemory) -> BoxFuture<'_, io::Result<Opening>> {
         Box::pin(async {
             if self.left_in_turn == 0 {
                 self.wait_for_turn().await;

@@ -13,7 +13,7 @@ use tokio::time::{Sleep, sleep};
 use crate::outgoing::calls::RunningCall;
 use crate::outgoing::{AttachedPermits, SMALL_BYTES, SendPermit, SendProgress, UnsentResponses};
 use crate::peeked_body::size_after;
-use groupcache_memory::connection_budget::Charge;
+use groupcache_memory::working_memory::Charge;
 
 /// How often a paused stream checks whether it may continue.
 const PAUSE: Duration = Duration::from_millis(20);

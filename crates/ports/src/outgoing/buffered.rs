@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 use crate::outgoing::{PermitError, SMALL_BYTES, SendPermit, UnsentResponses};
-use groupcache_memory::budget::{GroupId, IfLate, Reservation, Use};
+use groupcache_memory::budget::{GroupId, IfLate, Reservation};
 
 /// How long a permit is held for a value that is fetched again. A slow fetch may be waiting for a loader or a getter
 /// that reads another large value here.
@@ -18,25 +18,48 @@ pub struct BufferReservation {
     reserved: Reservation,
     /// The limit for one response.
     max_bytes: usize,
-    is_full: bool,
+    /// The values of earlier parts of the call. The sizes in all methods are in addition to these.
+    kept_bytes: usize,
+    /// The largest total for which there was no memory.
+    lacked_bytes: usize,
 }
 
 impl BufferReservation {
     /// Grows to this many bytes; false if there is not enough memory now.
     pub fn grow(&mut self, bytes: usize) -> bool {
-        let fits = bytes < SMALL_BYTES || self.reserved.try_grow(Use::WaitingValue, bytes as u64);
-        self.is_full |= !fits;
+        let total = self.kept_bytes + bytes;
+        let fits = total < SMALL_BYTES || self.reserved.try_grow(total as u64);
+        if !fits {
+            self.lacked_bytes = self.lacked_bytes.max(total);
+        }
         fits
     }
 
     /// Like [`Self::grow`], but also false beyond the limit for one response.
     pub fn grow_within_limit(&mut self, bytes: usize) -> bool {
-        bytes <= self.max_bytes && self.grow(bytes)
+        self.kept_bytes + bytes <= self.max_bytes && self.grow(bytes)
     }
 
     /// Whether values were dropped for lack of memory.
     pub fn is_full(&self) -> bool {
-        self.is_full
+        self.lacked_bytes > 0
+    }
+
+    /// Ends a part of the call, whose values stay.
+    pub fn keep(&mut self, bytes: usize) {
+        self.kept_bytes += bytes;
+    }
+
+    /// Releases what the kept values do not need.
+    pub fn release_unused(&mut self) {
+        self.reserved.shrink(self.kept_bytes as u64);
+    }
+
+    /// What to wait for before the next attempt of a call that has found no memory for the rest of its `keys`, after
+    /// the `answered` ones. It at least doubles, so there are few attempts.
+    pub fn next_size(&self, answered: usize, keys: usize) -> usize {
+        let expected = self.kept_bytes.div_ceil(answered.max(1)).saturating_mul(keys);
+        expected.max(2 * self.reserved.bytes() as usize).min(self.max_bytes).max(self.lacked_bytes)
     }
 }
 
@@ -60,7 +83,28 @@ impl UnsentResponses {
     /// Creates a reservation for the values of one call to a group, which can grow to `max_bytes`.
     pub fn buffer_reservation(&self, group: &str, max_bytes: usize) -> BufferReservation {
         let reserved = self.shared.outgoing.account.waiting_values.empty_reservation(GroupId::of(group));
-        BufferReservation { reserved, max_bytes, is_full: false }
+        BufferReservation { reserved, max_bytes, kept_bytes: 0, lacked_bytes: 0 }
+    }
+
+    /// The same, but it waits for its first `bytes`. The call must hold no values meanwhile, or calls that each have a
+    /// part of theirs would wait for each other.
+    ///
+    /// # Errors
+    /// As for [`Self::reserve`].
+    pub async fn wait_for_buffer(
+        &self,
+        group: &str,
+        bytes: usize,
+        max_bytes: usize,
+        deadline: Instant,
+    ) -> Result<BufferReservation, PermitError> {
+        let mut buffer = self.buffer_reservation(group, max_bytes);
+        if bytes > 0 {
+            // Boxed, so that the future of a call that does not wait is small.
+            let reserved = Box::pin(buffer.reserved.grow_by(bytes as u64, deadline, self.if_late())).await;
+            buffer.reserved = reserved.inspect_err(|error| self.shared.outgoing.count_failure(*error))?;
+        }
+        Ok(buffer)
     }
 
     /// Waits for a permit to send buffered values, which count for the group of the first buffer. Like
@@ -190,8 +234,8 @@ mod tests {
         let outgoing = Outgoing::new(ALL as u64);
         let alive = Arc::new(());
         let deadline = Instant::now() + Duration::from_secs(30);
-        let first =
-            [(); 2].map(|()| UnsentResponses::new(&outgoing).try_reserve("g", ALL / 2).expect("it is free"));
+        let first = [(); 2]
+            .map(|()| UnsentResponses::new(&outgoing).try_reserve("g", ALL / 2 - 1).expect("it is free"));
         // There is memory for two of these to wait.
         let mut others = join_all((0..5).map(|_| async {
             let unsent = UnsentResponses::new(&outgoing);

@@ -1,59 +1,27 @@
 //! Memory accounting for calls in progress, and for small responses that the client has not read.
 //!
-//! Each takes little memory, but hundreds of clients can each have more than a hundred. All calls count against the
-//! budget for connections, and the number of those beyond the first few of a connection is limited. Other calls are
-//! rejected before any work is done, so the client can safely retry them.
+//! Each takes little memory, but hundreds of clients can each have more than a hundred. An HTTP/1.1 call waits for its
+//! memory. An HTTP/2 call would take as much while it waits, so it is rejected before any work is done, and the client
+//! can safely retry it.
 
 use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use tokio::time::Instant;
 
 use crate::outgoing::{SendProgress, UnsentResponses};
-use groupcache_memory::byte_counter::{ByteCounter, CountedBytes};
-use groupcache_memory::connection_budget::{Charge, Purpose};
+use groupcache_memory::working_memory::{Charge, Purpose};
 
-/// The memory charged per call: its stream, task, request and a small response.
-const CALL_BYTES: usize = 16 << 10;
-
-/// Calls that a connection may run even if no extra ones are left, so that a few busy clients cannot starve the rest.
-const FREE_CALLS: usize = 2;
-
-/// Counts the calls of all connections beyond their [`FREE_CALLS`].
-#[derive(Clone, Debug)]
-pub(super) struct ExtraCalls {
-    running: ByteCounter,
-    limit: usize,
-}
-
-impl ExtraCalls {
-    /// Allows as many as take this much memory.
-    pub(super) fn new(bytes: u64) -> Self {
-        let calls = usize::try_from(bytes).unwrap_or(usize::MAX) / CALL_BYTES;
-        ExtraCalls { running: ByteCounter::default(), limit: calls.max(1) * CALL_BYTES }
-    }
-
-    pub(super) fn bytes(&self) -> u64 {
-        // A call counts for a moment before it is rejected.
-        self.running.total().min(self.limit) as u64
-    }
-
-    /// Whether the next call may have to be rejected.
-    pub(super) fn is_exhausted(&self) -> bool {
-        self.running.total() >= self.limit
-    }
-
-    fn try_start(&self) -> Option<CountedBytes> {
-        let mut call = self.running.part();
-        call.try_resize(CALL_BYTES, |total| total <= self.limit).then_some(call)
-    }
-}
+/// The memory of a call in the router: its stream, task, request and a small response.
+pub(crate) const ROUTED_CALL_BYTES: usize = 16 << 10;
 
 /// A call in progress. Its memory counts until this is dropped.
 #[derive(Debug)]
 pub(crate) struct RunningCall {
     unsent: UnsentResponses,
-    extra: Option<CountedBytes>,
+    /// True if its connection has other calls, beside its open streams.
+    is_extra: bool,
     is_open_stream: bool,
     charge: Charge,
 }
@@ -62,7 +30,7 @@ impl RunningCall {
     /// Counts a stream as a part of its connection. Idle streams are no backlog, and must not slow down the busy ones.
     pub(super) fn stays_open(&mut self) {
         self.charge.set_purpose(Purpose::Client);
-        self.extra = None;
+        self.is_extra = false;
         if !std::mem::replace(&mut self.is_open_stream, true) {
             self.unsent.shared.open_streams.fetch_add(1, Ordering::Relaxed);
         }
@@ -70,7 +38,7 @@ impl RunningCall {
 
     /// The progress of the small responses, if this call takes a place that others may need.
     pub(super) fn answer(&self) -> Option<Arc<SendProgress>> {
-        self.extra.is_some().then(|| self.unsent.small_progress())
+        self.is_extra.then(|| self.unsent.small_progress())
     }
 }
 
@@ -111,26 +79,30 @@ impl AsRef<[u8]> for HeldData {
 }
 
 impl UnsentResponses {
-    /// Starts a call; `None` if the memory budget is exhausted.
-    pub(crate) fn begin_call(&self) -> Option<RunningCall> {
-        let charge = self.budget().try_charge(Purpose::Call, CALL_BYTES)?;
-        let before = self.shared.running.fetch_add(1, Ordering::Relaxed);
-        let mut call = RunningCall { unsent: self.clone(), extra: None, is_open_stream: false, charge };
-        if self.is_free_after(before) {
-            return Some(call);
-        }
-        if self.budget().is_low() {
-            return None;
-        }
-        call.extra = Some(self.shared.outgoing.extra_calls.try_start()?);
-        Some(call)
+    /// Starts a call if there is memory for it. Only the first of a connection may take the last memory, so that a few
+    /// busy clients cannot starve the rest.
+    pub(crate) fn begin_call(&self, purpose: Purpose, bytes: usize) -> Option<RunningCall> {
+        let call = self.begin_charged(self.budget().try_charge(purpose, bytes)?);
+        let has_room = self.budget().allows_waiting_call() && !self.budget().is_low();
+        let is_admitted = !call.is_extra || purpose == Purpose::Invalidation || has_room;
+        is_admitted.then_some(call)
     }
 
-    /// Whether a call after this many others is one of the [`FREE_CALLS`]. While calls take much of the budget, a
-    /// connection has only one beside its stream, which leaves memory for new clients.
-    fn is_free_after(&self, calls: usize) -> bool {
-        let is_only_call = calls <= self.shared.open_streams.load(Ordering::Relaxed);
-        calls < FREE_CALLS && (is_only_call || self.budget().allows_backlog())
+    /// Starts a call when there is memory for it. `None` at the deadline.
+    pub(crate) async fn wait_for_call(
+        &self,
+        purpose: Purpose,
+        bytes: usize,
+        deadline: Instant,
+    ) -> Option<RunningCall> {
+        Some(self.begin_charged(self.budget().wait_for(purpose, bytes, deadline).await?))
+    }
+
+    /// Starts a call that has its memory.
+    pub(crate) fn begin_charged(&self, charge: Charge) -> RunningCall {
+        let others = self.shared.running.fetch_add(1, Ordering::Relaxed);
+        let is_extra = others > self.shared.open_streams.load(Ordering::Relaxed);
+        RunningCall { unsent: self.clone(), is_extra, is_open_stream: false, charge }
     }
 
     /// The number of calls in progress on the connection.
@@ -170,27 +142,28 @@ mod tests {
     use super::*;
     use crate::outgoing::Outgoing;
 
-    fn begin_all(unsent: &UnsentResponses) -> Vec<RunningCall> {
-        std::iter::from_fn(|| unsent.begin_call()).collect()
+    fn begin_all(unsent: &UnsentResponses, purpose: Purpose) -> Vec<RunningCall> {
+        std::iter::from_fn(|| unsent.begin_call(purpose, 1)).collect()
     }
 
-    /// Catches: calls that leave no memory for new clients, and a client library that cannot write beside its stream.
+    /// Catches: calls that leave no memory for new clients, a client library that cannot write beside its stream, and a
+    /// Remove that is refused because of reads.
     #[test]
-    fn while_calls_take_half_of_the_budget_a_connection_runs_one_beside_its_stream() {
-        let outgoing = Outgoing::new(4 * CALL_BYTES as u64);
-        outgoing.connections().set_limit(100 * CALL_BYTES as u64);
-        let busy = begin_all(&UnsentResponses::new(&outgoing));
-        assert_eq!(busy.len(), FREE_CALLS + 4);
-        let unsent = UnsentResponses::new(&outgoing);
-        assert_eq!(begin_all(&unsent).len(), FREE_CALLS);
+    fn beside_a_flood_of_calls_a_connection_runs_one_beside_its_stream_and_its_removals() {
+        let outgoing = Outgoing::new(1 << 20);
+        outgoing.working_memory().set_limit(160);
+        let flood = begin_all(&UnsentResponses::new(&outgoing), Purpose::Call);
+        assert_eq!(flood.len(), 112);
+        assert!(!outgoing.working_memory().is_low());
 
-        let _backlog = outgoing.connections().try_charge(Purpose::Call, 50 * CALL_BYTES).unwrap();
-        let mut stream = unsent.begin_call().unwrap();
-        assert_eq!(begin_all(&unsent).len(), 0);
+        let unsent = UnsentResponses::new(&outgoing);
+        let mut stream = unsent.begin_call(Purpose::Call, 1).unwrap();
+        assert_eq!(begin_all(&unsent, Purpose::Call).len(), 0);
         stream.stays_open();
         stream.stays_open();
-        assert_eq!(begin_all(&unsent).len(), 1);
+        assert_eq!(begin_all(&unsent, Purpose::Call).len(), 1);
+        assert_eq!(begin_all(&unsent, Purpose::Invalidation).len(), 47);
         drop(stream);
-        assert_eq!(begin_all(&unsent).len(), 1);
+        assert_eq!(begin_all(&unsent, Purpose::Call).len(), 1);
     }
 }

@@ -10,7 +10,7 @@ use std::time::Duration;
 use groupcache_cluster::answer::Origin;
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::loader::SourceAnswer;
-use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
 use groupcache_store::cache::Caches;
 use groupcache_store::metadata::Item;
 use groupcache_store::value::Key;
@@ -33,7 +33,7 @@ pub(super) struct Revalidation {
 
 impl Revalidation {
     /// The key's value in the main cache, fresh or expired, if it can be revalidated and there is memory to keep it.
-    pub(super) fn of(key: &Key, state: &GroupState, budget: &ConnectionBudget, now: Instant) -> Option<Self> {
+    pub(super) fn of(key: &Key, state: &GroupState, budget: &WorkingMemory, now: Instant) -> Option<Self> {
         // Removes may have missed the entries of a node without a lease, even if it serves them to its own clients.
         if !state.may_serve_to(Origin::Peer, now) {
             return None;

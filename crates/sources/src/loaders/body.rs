@@ -75,7 +75,7 @@ where
     let (mut capacity, overhead) = match (declared, encoding) {
         (Some(len), Encoding::Identity) if len > limit => return Err(BodyError::TooLarge),
         (_, Encoding::Identity) => (declared.unwrap_or(usual_bytes), 0),
-        // Not a guess from the compressed size: a load that outgrows its reservation waits with unaccounted bytes.
+        // Not a guess from the compressed size: a load that outgrows its reservation asks for the largest value.
         (_, Encoding::Gzip) => (usual_bytes, DECODER_BYTES),
     };
     let mut reserved = budget.reserve((capacity + overhead) as u64).await;

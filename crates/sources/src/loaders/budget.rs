@@ -1,6 +1,6 @@
 //! Charges the responses of loaders to the node's memory account.
 //!
-//! No load waits while it holds a reservation: it either reserves once, or trades its reservation for a larger one.
+//! A load has one reservation, which grows if its response is larger than expected.
 
 use std::panic::AssertUnwindSafe;
 use std::pin::pin;
@@ -11,8 +11,9 @@ use std::time::Duration;
 use groupcache_group::loader::{ReservedMemory, SourceAnswer};
 use groupcache_group::value::Outcome;
 pub use groupcache_member::memory::Reservation;
-use groupcache_member::memory::{Budget, GroupId, MemoryAccount, Use};
-use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_member::memory::{Budget, GroupId, MemoryAccount};
+use groupcache_memory::refusals::Refusals;
+use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
 use tokio::sync::{Mutex, MutexGuard};
 use tokio::time::timeout;
 
@@ -21,27 +22,20 @@ use crate::loaders::stopwatch::own_wait;
 /// The reservation for a value of this size or more lasts until it is cached. Smaller ones are not worth an allocation.
 const LARGE_VALUE_BYTES: usize = 64 << 10;
 
-/// A node whose budget is this size (a memory limit of 256 MiB) or less queues up to [`QUEUED_LOADS`] loads per group;
-/// a larger one proportionally more. Each may hold a caller's connection, about 60 KB that no other budget covers.
-const QUEUE_BASE_BYTES: u64 = 8 << 20;
-const QUEUED_LOADS: u64 = 384;
-
 /// The large flow-control window of a gRPC call: a value of the default maximum size arrives in one round trip.
 pub(crate) const LARGE_WINDOW_BYTES: u32 = (1 << 20) + (64 << 10);
 
 /// A load from an HTTP loader, with the task and the buffers of its connection, and their gaps in the heap.
-const CONNECTION_BYTES: usize = 64 << 10;
+const CONNECTION_BYTES: usize = 40 << 10;
 
-/// How often a load looks for that memory. Nothing queues for the budget for connections.
+/// How often a load looks for that memory.
 const RETRY_INTERVAL: Duration = Duration::from_millis(50);
 
 /// The memory for the loads of a node. Cheap to clone; clones share it.
 #[derive(Clone, Debug)]
 pub struct LoadMemory {
     loads: Budget,
-    /// They are counted apart, because a call keeps its window while it waits for a reservation.
-    windows: Budget,
-    connections: ConnectionBudget,
+    working: WorkingMemory,
     groups: Arc<AtomicU64>,
 }
 
@@ -61,21 +55,16 @@ pub(crate) struct ConnectionMemory<'a> {
 }
 
 impl LoadMemory {
-    /// The same as [`LoadMemory::of`] with an account of its own, whose classes may each hold `bytes`.
+    /// Memory for tests, in which the responses of loaders may take `bytes`.
     #[must_use]
     pub fn new(bytes: u64) -> Self {
-        LoadMemory::of(&MemoryAccount::new(bytes))
+        LoadMemory::of(&MemoryAccount::fixed(bytes))
     }
 
     /// The memory for loads in this account.
     #[must_use]
     pub fn of(account: &MemoryAccount) -> Self {
-        LoadMemory {
-            loads: account.loads.clone(),
-            windows: account.loader_windows.clone(),
-            connections: account.connections.clone(),
-            groups: Arc::default(),
-        }
+        LoadMemory { loads: account.loads.clone(), working: account.working.clone(), groups: Arc::default() }
     }
 
     /// Adds a group, which holds nothing yet. A replaced loader's stalled loads do not count against its successor.
@@ -85,10 +74,8 @@ impl LoadMemory {
         GroupBudget { memory: self.clone(), group, overdraft: Arc::default() }
     }
 
-    /// The number of loads of one group that the node has the memory to queue.
-    pub(crate) fn max_queued_loads(&self) -> usize {
-        let loads = self.loads.limit().max(QUEUE_BASE_BYTES).saturating_mul(QUEUED_LOADS) / QUEUE_BASE_BYTES;
-        usize::try_from(loads).unwrap_or(usize::MAX)
+    pub(crate) fn refusals(&self) -> &Refusals {
+        self.working.refusals()
     }
 
     /// The number of bytes taken now.
@@ -99,13 +86,13 @@ impl LoadMemory {
 }
 
 impl GroupBudget {
-    /// Reserves `bytes`, waiting if necessary. A group's loads are served in FIFO order. The caller must not already
-    /// hold a reservation. The wait does not count toward the loader's timeout.
+    /// Reserves `bytes`, waiting if necessary. The caller must not already hold a reservation. The wait
+    /// does not count toward the loader's timeout.
     pub async fn reserve(&self, bytes: u64) -> Reservation {
         let loads = &self.memory.loads;
-        match loads.try_reserve(Use::Load, self.group, bytes) {
+        match loads.try_reserve(self.group, bytes) {
             Some(reservation) => reservation,
-            None => own_wait(loads.reserve(Use::Load, self.group, bytes)).await,
+            None => own_wait(loads.reserve(self.group, bytes)).await,
         }
     }
 
@@ -114,7 +101,7 @@ impl GroupBudget {
     ///
     /// One load of each group runs in any case, so sources that hang cannot stop the others.
     pub(crate) async fn charge_connection(&self) -> ConnectionMemory<'_> {
-        let mut charge = self.memory.connections.charge(Purpose::Load);
+        let mut charge = self.memory.working.charge(Purpose::Load);
         if charge.try_resize(CONNECTION_BYTES) {
             return ConnectionMemory { _charge: charge, _overdraft: None };
         }
@@ -135,14 +122,14 @@ impl GroupBudget {
     }
 
     /// The memory for a call with a window of [`LARGE_WINDOW_BYTES`], if it is free.
-    pub(crate) fn try_large_window(&self) -> Option<Reservation> {
-        self.memory.windows.try_reserve(Use::LoaderWindow, self.group, LARGE_WINDOW_BYTES.into())
+    pub(crate) fn try_large_window(&self) -> Option<Charge> {
+        self.memory.working.try_charge(Purpose::LoaderWindow, LARGE_WINDOW_BYTES as usize)
     }
 }
 
 /// Replaces the reservation of a load with a larger one. The wait does not count toward the loader's timeout.
 pub(crate) async fn enlarge(reserved: Reservation, bytes: u64) -> Reservation {
-    own_wait(reserved.enlarge(Use::Load, bytes)).await
+    own_wait(reserved.grow(bytes)).await
 }
 
 /// Leaves a reservation with the answer that it was made for. Its receiver must not wait for another load.
@@ -170,12 +157,12 @@ mod tests {
     #[tokio::test(start_paused = true)]
     async fn without_memory_for_connections_each_group_runs_one_load_at_a_time() {
         let account = MemoryAccount::new(MIB);
-        account.connections.set_limit(MIB);
+        account.working.set_limit(MIB);
         let memory = LoadMemory::of(&account);
         let hanging = memory.group();
         let healthy = memory.group();
         let held: Vec<_> = std::iter::from_fn(|| hanging.charge_connection().now_or_never()).collect();
-        assert_eq!(held.len(), 11);
+        assert_eq!(held.len(), 18);
         let _first = healthy.charge_connection().await;
         let mut second = pin!(healthy.charge_connection());
         assert!(timeout(Duration::from_secs(1), &mut second).await.is_err());
@@ -197,14 +184,15 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn waiting_loads_of_a_group_are_served_in_order() {
+    async fn waiting_loads_of_a_group_and_size_are_served_in_order() {
         let budget = LoadMemory::new(4 * MIB);
         let group = budget.group();
         let mut held = fill(&group);
         assert_eq!(held.len(), 2);
         let mut large = Box::pin(group.reserve(2 * MIB));
-        let mut small = Box::pin(group.reserve(1));
+        let mut small = Box::pin(group.reserve(MIB / 2));
         assert!((&mut large).now_or_never().is_none());
+        held.pop();
         assert!((&mut small).now_or_never().is_none(), "it must not overtake the one before it");
         held.clear();
         let first = timeout(Duration::from_secs(1), large).await.expect("budget for the large one");
@@ -233,31 +221,29 @@ mod tests {
         let other = budget.group();
         let first = one.reserve(8 * MIB).await;
         assert_eq!(budget.taken(), 8 * MIB);
-        let _second = other.reserve(8 * MIB).await;
-        // The same group waits for its first reservation.
-        let mut again = Box::pin(one.reserve(8 * MIB));
-        assert!((&mut again).now_or_never().is_none());
+        let _small = other.reserve(MIB).await;
+        let mut next = Box::pin(other.reserve(8 * MIB));
+        assert!((&mut next).now_or_never().is_none(), "such responses are read one at a time");
         drop(first);
-        timeout(Duration::from_secs(1), again).await.expect("it is served");
+        timeout(Duration::from_secs(1), next).await.expect("it is served");
     }
 
+    /// Catches: loads that wait for each other, or whose received bytes are not counted while they wait.
     #[tokio::test(start_paused = true)]
-    async fn a_load_that_outgrows_its_reservation_goes_first() {
-        let group = LoadMemory::new(4 * MIB).group();
+    async fn loads_that_outgrow_their_reservations_keep_them_and_go_first() {
+        let budget = LoadMemory::new(4 * MIB);
+        let group = budget.group();
         let mut held = fill(&group);
         let mut waiting = Box::pin(group.reserve(MIB));
         assert!((&mut waiting).now_or_never().is_none());
-        let mut growing = Box::pin(enlarge(held.remove(0), 2 * MIB));
-        assert!((&mut growing).now_or_never().is_none());
-        assert!((&mut waiting).now_or_never().is_none(), "the returned bytes are still in use");
-        held.clear();
-        assert!(growing.now_or_never().is_some());
+        let first = enlarge(held.remove(0), 3 * MIB).now_or_never().expect("it overdraws the budget");
+        let mut second = Box::pin(enlarge(held.remove(0), 3 * MIB));
+        assert!((&mut second).now_or_never().is_none());
+        assert_eq!(budget.taken(), 4 * MIB);
+        drop(first);
+        let second = second.now_or_never().expect("it is next");
+        assert!((&mut waiting).now_or_never().is_none());
+        drop(second);
         assert!(waiting.now_or_never().is_some());
-    }
-
-    #[test]
-    fn the_load_queue_grows_with_the_memory() {
-        let loads = [1, 8, 32].map(|mib| LoadMemory::new(mib * MIB).max_queued_loads());
-        assert_eq!(loads, [384, 384, 1536]);
     }
 }

@@ -25,6 +25,7 @@ use groupcache_group::metadata::Metadata;
 use groupcache_group::trace::{self, KeyValue, Span, SpanKind};
 use groupcache_group::value::{Key, Outcome};
 use groupcache_member::configuration::LoaderSettings;
+use groupcache_memory::refusals::{Reason, Refusals};
 use groupcache_proto::inspect::LastRequest;
 use tokio::time::{Instant, sleep, timeout_at};
 
@@ -76,6 +77,7 @@ pub struct Guard {
     pause: Pause,
     history: LoadHistory,
     metrics: GroupLoadMetrics,
+    refusals: Refusals,
 }
 
 impl std::fmt::Debug for Guard {
@@ -119,7 +121,13 @@ impl Guard {
             pause: Pause::default(),
             history: LoadHistory::default(),
             metrics: metrics.of(group),
+            refusals: Refusals::default(),
         }
+    }
+
+    /// Counts the loads that it sheds among these refusals.
+    pub(crate) fn with_refusals(self, refusals: &Refusals) -> Self {
+        Guard { refusals: refusals.clone(), ..self }
     }
 
     /// The same guard with a limit that does not adapt, for comparisons.
@@ -291,6 +299,7 @@ impl Guard {
     /// The error for a load that this node has shed. Counts it.
     fn overloaded(&self, reason: &str) -> LoadError {
         self.metrics.shed.inc();
+        self.refusals.count(Reason::LoadQueue);
         let name = self.source.name();
         let group = &self.group;
         let loads = self.permits.in_flight();

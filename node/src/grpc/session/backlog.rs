@@ -8,11 +8,12 @@ use futures::future::{AbortHandle, BoxFuture, abortable};
 use futures::{FutureExt, StreamExt};
 use groupcache_group::concurrent::Concurrent;
 use groupcache_group::group::GetError;
-use groupcache_memory::connection_budget::{Charge, MULTIPLEXED_CALL_BYTES, Purpose};
+use groupcache_memory::refusals::Reason;
+use groupcache_memory::working_memory::{Charge, MULTIPLEXED_CALL_BYTES, Purpose};
 use groupcache_ports::outgoing::UnsentResponses;
 use tokio::time::{Instant, Sleep, sleep_until};
 
-use crate::calls::incoming::{BudgetExhausted, Reservation};
+use crate::calls::incoming::BudgetExhausted;
 use crate::grpc::session::answer_parts::AnswerParts;
 use crate::grpc::session::slow_call::SlowCall;
 use crate::grpc::stream::StreamContext;
@@ -73,11 +74,8 @@ pub(super) struct Backlog {
     handles: HashMap<u64, CallHandle>,
     /// Each also returns the bytes of its keys.
     running: Concurrent<BoxFuture<'static, (FinishedCall, usize)>>,
-    /// Memory for the keys of the running calls.
-    reservation: Reservation,
+    /// The memory for the keys of the running calls.
     key_bytes: usize,
-    /// What the reservation has grown to.
-    peak_key_bytes: usize,
     queue: BTreeMap<QueuePosition, SlowCall>,
     queued_bytes: usize,
     arrivals: u64,
@@ -93,9 +91,7 @@ impl Backlog {
             is_nested: false,
             handles: HashMap::new(),
             running: Concurrent::default(),
-            reservation: context.calls.incoming().reservation(),
             key_bytes: 0,
-            peak_key_bytes: 0,
             queue: BTreeMap::new(),
             queued_bytes: 0,
             arrivals: 0,
@@ -128,6 +124,7 @@ impl Backlog {
         }
         let bytes = call.queued_bytes();
         if self.protocol == Protocol::Session && !self.may_queue(bytes) {
+            self.charge.budget().refusals().count(Reason::Memory);
             return Some(call.failed(&BudgetExhausted.into()));
         }
         self.arrivals += 1;
@@ -175,13 +172,6 @@ impl Backlog {
     fn take_completed(&mut self, cx: &mut Context<'_>) -> Option<FinishedCall> {
         let Poll::Ready(Some((call, key_bytes))) = self.running.poll_next_unpin(cx) else { return None };
         self.key_bytes -= key_bytes;
-        // Under steady load some call always runs, and the results of getters need the same budget.
-        if self.key_bytes <= self.peak_key_bytes / 2 {
-            self.peak_key_bytes = self.key_bytes;
-            self.reservation.release();
-            // If another request has taken the memory meanwhile, the next call reserves it or fails.
-            let _ = self.reservation.grow_to(self.key_bytes as u64);
-        }
         self.update_charge();
         Some(call)
     }
@@ -239,16 +229,7 @@ impl Backlog {
         let SlowCall { id, deadline, .. } = call;
         let key_bytes = call.key_bytes();
         self.key_bytes += key_bytes;
-        self.peak_key_bytes = self.peak_key_bytes.max(self.key_bytes);
-        let reserved = self.reservation.grow_to(self.key_bytes as u64);
-        let context = self.context.clone();
-        let unsent = self.unsent.clone();
-        let (answer, handle) = abortable(async move {
-            match reserved {
-                Ok(()) => call.run(context, unsent).await,
-                Err(exhausted) => call.failed(&exhausted.into()),
-            }
-        });
+        let (answer, handle) = abortable(call.run(self.context.clone(), self.unsent.clone()));
         self.handles.insert(id, CallHandle::Running(handle));
         self.running.push(Box::pin(answer.map(move |answer| {
             let is_abandoned = answer.is_err() || Instant::now() >= deadline;
@@ -259,6 +240,6 @@ impl Backlog {
 
     fn update_charge(&mut self) {
         let queue = self.queued_bytes.saturating_sub(MIN_QUEUE_BYTES);
-        self.charge.resize(self.running.len() * MULTIPLEXED_CALL_BYTES + queue);
+        self.charge.resize(self.running.len() * MULTIPLEXED_CALL_BYTES + self.key_bytes + queue);
     }
 }

@@ -3,7 +3,7 @@
 use std::collections::{HashSet, VecDeque};
 use std::mem;
 
-use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
 use groupcache_ports::outgoing::AttachedPermits;
 use groupcache_proto::cache as wire;
 use groupcache_proto::cache::batch_answer::Answer;
@@ -37,7 +37,7 @@ pub(super) struct Output {
 }
 
 impl Output {
-    pub(super) fn new(permits: AttachedPermits, budget: &ConnectionBudget) -> Self {
+    pub(super) fn new(permits: AttachedPermits, budget: &WorkingMemory) -> Self {
         Output {
             message: wire::SessionResponse::default(),
             message_bytes: 0,

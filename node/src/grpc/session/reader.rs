@@ -7,7 +7,8 @@ use std::{mem, vec};
 use bytes::Bytes;
 use futures::StreamExt;
 use futures::stream::BoxStream;
-use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::refusals::Reason;
+use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
 use groupcache_ports::outgoing::SMALL_BYTES;
 use groupcache_proto::cache as wire;
 use groupcache_proto::cache::batch_call::Wanted;
@@ -102,7 +103,7 @@ pub(super) struct Reader {
 }
 
 impl Reader {
-    pub(super) fn new(requests: Requests, budget: &ConnectionBudget) -> Self {
+    pub(super) fn new(requests: Requests, budget: &WorkingMemory) -> Self {
         Reader {
             requests: RequestState::Open(requests),
             current: CurrentCalls::None,
@@ -176,6 +177,7 @@ impl Reader {
         if bytes < SMALL_BYTES || self.charge.try_resize(bytes) {
             self.later = groups.into_iter();
         } else {
+            self.charge.budget().refusals().count(Reason::Memory);
             let calls = groups.into_iter().flat_map(|group| group.calls);
             self.current = CurrentCalls::rejected(calls, BudgetExhausted.into());
             self.charge.resize(self.current.len() * size_of::<u64>());

@@ -37,7 +37,7 @@ impl CommandInterpreter {
         let calls =
             Calls::new(Arc::clone(server.calls.groups()), server.calls.incoming().clone(), Access::open());
         // These scripts must not displace those of this node's own clients.
-        let scripts = Arc::new(ScriptCache::new(0, server.outgoing.connections()));
+        let scripts = Arc::new(ScriptCache::new(0, server.outgoing.working_memory()));
         let unsent = UnsentResponses::new(&server.outgoing);
         CommandInterpreter { server: RedisServer { calls, scripts, ..server.clone() }, unsent }
     }
@@ -50,6 +50,7 @@ impl CommandInterpreter {
             caller: None,
             tracks: code.tracks,
             is_concurrent: true,
+            awaited_bytes: None,
             watch: None,
             draft: Some(draft),
             may_block: false,

@@ -8,7 +8,6 @@ use futures::future::Either;
 use groupcache_group::primary::Program;
 use groupcache_lua::{Abort, Limits, Value};
 
-use crate::calls::incoming::BudgetExhausted;
 use crate::redis::atomic;
 use crate::redis::call::{Call, CallResult, CommandResult, Failure, Running, later};
 use crate::redis::commands::expiry::parse_integer;
@@ -180,7 +179,7 @@ fn run(call: &Call, script: &[u8], key: Option<GroupKey>, mode: Mode) -> CallRes
     let mut bytes = 0;
     let reply = to_reply(value, &mut bytes);
     if !reservation.grow(bytes) {
-        return Err(BudgetExhausted.into());
+        return Err(Failure::NoMemory(bytes));
     }
     // A client may cache the reply of a script that only reads.
     let read = call.draft.as_ref().filter(|_| mode == Mode::ReadOnly).map(|draft| draft.answer());

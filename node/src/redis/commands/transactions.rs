@@ -16,7 +16,6 @@ use groupcache_group::primary::{Decided, Program};
 use groupcache_group::value::Entry;
 
 use crate::calls::CallError;
-use crate::calls::incoming::BudgetExhausted;
 use crate::calls::writes::{self, Writer};
 use crate::redis::atomic;
 use crate::redis::call::{Call, CallResult, CommandResult, Failure, Running, later};
@@ -150,7 +149,8 @@ pub(super) fn run_steps(call: &Call, group: &str, watched: Option<KeyState>, ste
     let mut replies = Vec::new();
     let mut copies = Vec::new();
     let mut bytes = 0;
-    let mut reservation = call.connection.unsent.buffer_reservation(group, usize::MAX);
+    let max_bytes = call.connection.server.max_transaction_bytes;
+    let mut reservation = call.connection.unsent.buffer_reservation(group, max_bytes);
     let end = Instant::now() + if call.may_block { SLOW_TIME } else { QUICK_TIME };
     for (command, words) in steps {
         if !replies.is_empty() && Instant::now() > end {
@@ -162,8 +162,11 @@ pub(super) fn run_steps(call: &Call, group: &str, watched: Option<KeyState>, ste
         };
         drop(result.buffers);
         bytes += result.bytes;
+        if bytes > max_bytes {
+            return Err(call.reply_too_large());
+        }
         if !reservation.grow(bytes) {
-            return Err(BudgetExhausted.into());
+            return Err(Failure::NoMemory(bytes));
         }
         replies.push(result.reply);
         copies.extend(result.copies);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet, HashMap, HashSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
 use groupcache_ring::hash::xxh64;
 use tokio::time::{Duration, Instant};
 
@@ -84,7 +84,7 @@ pub(super) struct TrackedKeys {
 }
 
 impl TrackedKeys {
-    pub(super) fn new(max_bytes: usize, budget: &ConnectionBudget) -> Self {
+    pub(super) fn new(max_bytes: usize, budget: &WorkingMemory) -> Self {
         let keys = HashMap::new();
         let by_age = BTreeMap::new();
         let by_expiry = BTreeSet::new();
@@ -226,7 +226,7 @@ mod tests {
     /// Catches: memory for each client that reads a key, and a limit that forgets the keys that were just read.
     #[tokio::test]
     async fn the_oldest_keys_are_evicted_when_there_are_too_many() {
-        let mut keys = TrackedKeys::new(3 * (KEY_BYTES + 1), &ConnectionBudget::unlimited());
+        let mut keys = TrackedKeys::new(3 * (KEY_BYTES + 1), &WorkingMemory::unlimited());
         for name in ["a", "b", "c"] {
             assert_eq!((keys.note(&key(name), FIRST), keys.note(&key(name), SECOND)), (None, None));
         }
@@ -241,7 +241,7 @@ mod tests {
     /// Catches: one expiry entry per Get of a key, which would crowd out other keys.
     #[tokio::test(start_paused = true)]
     async fn a_key_that_is_read_often_expires_once() {
-        let mut keys = TrackedKeys::new(1 << 10, &ConnectionBudget::unlimited());
+        let mut keys = TrackedKeys::new(1 << 10, &WorkingMemory::unlimited());
         let start = Instant::now();
         keys.note(&key("a"), FIRST);
         for seconds in [3, 2, 4] {
@@ -260,7 +260,7 @@ mod tests {
     /// Catches: a key that loses its readers to another one, which then get no message.
     #[tokio::test]
     async fn of_two_keys_with_the_same_hash_one_is_evicted() {
-        let mut keys = TrackedKeys::new(1 << 10, &ConnectionBudget::unlimited());
+        let mut keys = TrackedKeys::new(1 << 10, &WorkingMemory::unlimited());
         keys.note(&key("a"), FIRST);
         // No two short names have the same hash, so the first one is renamed.
         keys.keys.get_mut(&key("a").id()).unwrap().name = (*b"b").into();
@@ -271,7 +271,7 @@ mod tests {
 
     #[tokio::test]
     async fn the_oldest_keys_make_way_for_connections() {
-        let budget = ConnectionBudget::unlimited();
+        let budget = WorkingMemory::unlimited();
         budget.set_limit(1_000);
         let mut keys = TrackedKeys::new(1_000, &budget);
         keys.note(&key("a"), FIRST);

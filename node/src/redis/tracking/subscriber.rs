@@ -6,7 +6,7 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use groupcache_group::group::Group;
-use groupcache_memory::connection_budget::{Charge, ConnectionBudget, Purpose};
+use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
 use groupcache_settings::redis_port::RedisPort;
 use tokio::sync::Notify;
 
@@ -68,7 +68,7 @@ impl Subscriber {
         caller: Option<Caller>,
         interest: Interest,
         reader: Readers,
-        budget: &ConnectionBudget,
+        budget: &WorkingMemory,
     ) -> Self {
         Subscriber {
             scope: Scope::of(&calls, &database, caller),

@@ -23,7 +23,7 @@ fn tracker(max_bytes: usize) -> (Sender<Arc<Purge>>, Arc<Tracker>) {
     let calls = Calls::new(Arc::clone(&groups), Incoming::new(1 << 20), Access::open());
     let database = Database::new(groups, DatabaseGroups::default());
     let purges = Sender::new(4);
-    let tracker = Arc::new(Tracker::new(calls, database, max_bytes, ConnectionBudget::unlimited()));
+    let tracker = Arc::new(Tracker::new(calls, database, max_bytes, WorkingMemory::unlimited()));
     let receiver = purges.subscribe();
     let running = Arc::clone(&tracker);
     tokio::spawn(async move { running.run(receiver).await });

@@ -92,7 +92,7 @@ async fn a_group_that_cancels_abandoned_loads_stops_their_getters() {
     assert_eq!(stub.canceled, [attempt]);
 }
 
-/// Each batch has twice the budget for requests, which is 1/32 of the memory.
+/// Each batch is 1/16 of the memory limit.
 #[tokio::test]
 async fn announced_values_wait_for_memory() {
     const KEYS: usize = 20;

@@ -3,7 +3,7 @@
 use std::io;
 
 use futures::future::BoxFuture;
-use groupcache_memory::connection_budget::ConnectionBudget;
+use groupcache_memory::working_memory::WorkingMemory;
 use groupcache_ports::accepting::{Accepted, Acceptor, Opening};
 use groupcache_ports::dialing::Dialer;
 use groupcache_ports::io::BoxedIo;
@@ -26,7 +26,7 @@ impl Port {
 }
 
 impl Acceptor for Port {
-    fn accept(&mut self, _: ConnectionBudget) -> BoxFuture<'_, io::Result<Opening>> {
+    fn accept(&mut self, _: WorkingMemory) -> BoxFuture<'_, io::Result<Opening>> {
         Box::pin(async {
             let (stream, _) = self.0.accept().await?;
             let accepted = Accepted::new(stream);

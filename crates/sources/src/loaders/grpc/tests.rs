@@ -9,6 +9,7 @@ use flate2::write::GzEncoder;
 use futures::future::join_all;
 use groupcache_group::loader::{LoadError, Loader};
 use groupcache_member::configuration::LoaderSettings;
+use groupcache_memory::account::MemoryAccount;
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
@@ -111,7 +112,8 @@ async fn decompression_waits_for_memory() {
     });
     let budget = LoadMemory::new(8 << 20);
     let guard = loader_with(Grpc, &[server.await], &patient(), &budget);
-    let held = [budget.group().reserve(3 << 20).await, budget.group().reserve(3 << 20).await];
+    // The last one overdraws the budget.
+    let held = join_all((0..3).map(async |_| budget.group().reserve(3 << 20).await)).await;
     let mut load = Box::pin(get(&guard, "k"));
     assert!(timeout(Duration::from_secs(1), &mut load).await.is_err(), "only 2 MiB are free");
     drop(held);
@@ -225,7 +227,9 @@ async fn no_load_fails_on_a_connection_that_broke_before_it_was_used() {
 #[tokio::test]
 async fn calls_get_large_windows_as_far_as_the_memory_allows() {
     let (listener, address) = listener().await;
-    let guard = loader(Grpc, &[address], &patient());
+    let account = MemoryAccount::fixed(8 << 20);
+    account.working.set_limit(40 << 20);
+    let guard = loader_with(Grpc, &[address], &patient(), &LoadMemory::of(&account));
     let (sender, mut streams) = mpsc::unbounded_channel();
     tokio::spawn(async move {
         while let Ok((socket, _)) = listener.accept().await {

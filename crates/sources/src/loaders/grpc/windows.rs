@@ -6,10 +6,11 @@
 
 use std::time::Duration;
 
+use groupcache_memory::working_memory::Charge;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
-use crate::loaders::budget::{GroupBudget, LARGE_WINDOW_BYTES, Reservation};
+use crate::loaders::budget::{GroupBudget, LARGE_WINDOW_BYTES};
 use crate::loaders::connections::Connections;
 use crate::loaders::dialer::Dialer;
 use crate::loaders::resolver::Resolver;
@@ -49,7 +50,7 @@ impl Windows {
     }
 
     /// The connections for the next call, which holds the permit until it ends.
-    pub(super) fn choose(&self, budget: &GroupBudget) -> (&Connections, Option<Reservation>) {
+    pub(super) fn choose(&self, budget: &GroupBudget) -> (&Connections, Option<Charge>) {
         let mut traffic = self.traffic.lock();
         let permit = match *traffic {
             Traffic::LargeResponses { until } if Instant::now() < until => budget.try_large_window(),

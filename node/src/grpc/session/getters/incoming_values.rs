@@ -6,13 +6,19 @@ use std::task::{Context, Poll};
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use groupcache_group::loader::LoadError;
+use groupcache_memory::budget::{GroupId, Reservation};
+use groupcache_memory::refusals::{Reason, Refusals};
 
 use crate::calls::getter_results::check_length;
-use crate::calls::incoming::{Incoming, Reservation};
+use crate::calls::incoming::Incoming;
 use crate::calls::responses::EXHAUSTED_RETRY_AFTER;
 
 /// No further value is requested from a client that owes this much, so that one that freezes holds little memory.
 const MAX_REQUESTED_BYTES: usize = 512 << 10;
+
+/// Values that were not announced cannot wait, so they do not queue behind those that were.
+const ANNOUNCED: GroupId = GroupId(1);
+const UNANNOUNCED: GroupId = GroupId(2);
 
 /// A copy of the parts so far. Slices would keep their messages in memory.
 pub(super) struct IncomingValue {
@@ -20,6 +26,7 @@ pub(super) struct IncomingValue {
     pub(super) reservation: Reservation,
     /// The length for which memory was reserved in advance.
     announced: Option<usize>,
+    refusals: Refusals,
 }
 
 impl IncomingValue {
@@ -28,7 +35,8 @@ impl IncomingValue {
         let length = check_length((self.bytes.len() + part.len()) as u64)?;
         let is_reserved = self.announced.is_some_and(|announced| length <= announced);
         // Even small values count: a batch brings a thousand of them.
-        if !is_reserved && self.reservation.grow_exactly_to((length + metadata_bytes) as u64).is_err() {
+        if !is_reserved && !self.reservation.try_grow((length + metadata_bytes) as u64) {
+            self.refusals.count(Reason::Memory);
             return Err(LoadError::Overloaded {
                 message: "getter: the node's memory budget for incoming values is exhausted".into(),
                 retry_after: EXHAUSTED_RETRY_AFTER,
@@ -48,7 +56,7 @@ struct QueuedValue {
 
 /// Values that were announced or have arrived in part, by the ids of their attempts.
 pub(super) struct IncomingValues {
-    budget: Incoming,
+    incoming: Incoming,
     announced: BTreeMap<u64, usize>,
     queued: Option<QueuedValue>,
     incomplete: BTreeMap<u64, IncomingValue>,
@@ -57,9 +65,9 @@ pub(super) struct IncomingValues {
 }
 
 impl IncomingValues {
-    pub(super) fn new(budget: Incoming) -> Self {
+    pub(super) fn new(incoming: Incoming) -> Self {
         IncomingValues {
-            budget,
+            incoming,
             announced: BTreeMap::new(),
             queued: None,
             incomplete: BTreeMap::new(),
@@ -78,8 +86,9 @@ impl IncomingValues {
         let Some(value) = self.incomplete.remove(&attempt) else {
             return IncomingValue {
                 bytes: Vec::new(),
-                reservation: self.budget.reservation(),
+                reservation: self.incoming.budget().empty_reservation(UNANNOUNCED),
                 announced: None,
+                refusals: self.incoming.refusals().clone(),
             };
         };
         self.requested_bytes -= value.announced.unwrap_or(0);
@@ -96,19 +105,18 @@ impl IncomingValues {
     pub(super) fn next_ready(&mut self, cx: &mut Context<'_>) -> Option<u64> {
         if self.queued.is_none() && self.requested_bytes < MAX_REQUESTED_BYTES {
             let (attempt, length) = self.announced.pop_first()?;
-            let reservation = self.budget.clone().wait_for(length as u64).boxed();
+            let reservation = self.incoming.budget().empty_reservation(ANNOUNCED).grow(length as u64).boxed();
             self.queued = Some(QueuedValue { attempt, length, reservation });
         }
         let Poll::Ready(reservation) = self.queued.as_mut()?.reservation.poll_unpin(cx) else { return None };
         let QueuedValue { attempt, length, .. } = self.queued.take()?;
-        self.keep(
-            attempt,
-            IncomingValue { bytes: Vec::with_capacity(length), reservation, announced: Some(length) },
-        );
+        let bytes = Vec::with_capacity(length);
+        let refusals = self.incoming.refusals().clone();
+        self.keep(attempt, IncomingValue { bytes, reservation, announced: Some(length), refusals });
         Some(attempt)
     }
 
     pub(super) fn clear(&mut self) {
-        *self = IncomingValues::new(self.budget.clone());
+        *self = IncomingValues::new(self.incoming.clone());
     }
 }
