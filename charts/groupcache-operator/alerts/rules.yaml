@@ -232,6 +232,14 @@ groups:
         annotations:
           summary: "node {{ $labels.instance }} of {{ $labels.namespace }}/{{ $labels.cluster }} is short of CPU: requests are delayed or shed"
           runbook_url: docs/operations/alerts.md#groupcachenodeoverloaded
+      # A shortage of CPU and a full load queue have alerts of their own.
+      - alert: GroupcacheCallsRefused
+        expr: sum by (namespace, cluster, reason) (rate(groupcache_refusals_total{reason!~"cpu|load_queue"}[5m])) > 0
+        for: 10m
+        labels: { severity: warning }
+        annotations:
+          summary: "the nodes of {{ $labels.namespace }}/{{ $labels.cluster }} refuse {{ $value | humanize }} calls or connections/s, with the reason {{ $labels.reason }}"
+          runbook_url: docs/operations/alerts.md#groupcachecallsrefused
       - alert: GroupcacheLoadsShed
         expr: rate(groupcache_loads_shed_total[5m]) > 0
         for: 10m

@@ -425,6 +425,11 @@ tests:
       - { series: 'groupcache_removes_total{namespace="shop", cluster="c", group="pages", outcome="partial"}', values: "0+1x60" }
       - { series: 'groupcache_loads_shed_total{namespace="shop", cluster="c", instance="a", group="users"}', values: "0+60x60" }
       - { series: 'groupcache_loads_shed_total{namespace="shop", cluster="c", instance="a", group="pages"}', values: "5x60" }
+      - { series: 'groupcache_refusals_total{namespace="shop", cluster="c", instance="a", reason="memory"}', values: "0+60x60" }
+      - { series: 'groupcache_refusals_total{namespace="shop", cluster="c", instance="b", reason="memory"}', values: "0+60x60" }
+      # A single burst, and a reason that has another alert.
+      - { series: 'groupcache_refusals_total{namespace="shop", cluster="c", instance="a", reason="connections"}', values: "0x26 500x34" }
+      - { series: 'groupcache_refusals_total{namespace="shop", cluster="c", instance="a", reason="load_queue"}', values: "0+60x60" }
       - { series: 'groupcache_operator_reconciles_total{instance="op-0", result="Failed"}', values: "0+1x60" }
       - { series: 'groupcache_operator_reconciles_total{instance="op-1", result="Failed"}', values: "0x20 1x40" }
       # An outdated RBAC role, a flaky API server, a brief API server outage, and conflicts.
@@ -449,6 +454,13 @@ tests:
             exp_annotations:
               summary: "node a is shedding 1 loads/s for group users of shop/c: the concurrency limits are exceeded"
               runbook_url: docs/operations/alerts.md#groupcacheloadsshed
+      - eval_time: 30m
+        alertname: GroupcacheCallsRefused
+        exp_alerts:
+          - exp_labels: { severity: warning, namespace: shop, cluster: c, reason: memory }
+            exp_annotations:
+              summary: the nodes of shop/c refuse 2 calls or connections/s, with the reason memory
+              runbook_url: docs/operations/alerts.md#groupcachecallsrefused
       # op-4's brief outage falls within the ten-minute query range.
       - eval_time: 29m
         alertname: GroupcacheReconcilesFail
