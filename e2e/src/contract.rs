@@ -94,6 +94,8 @@ pub const FROZEN: Row = Row { needs: &[NearCache, Tags, Flush], slow: &[Java] };
 pub const FLEET: Row = Row { needs: &[NearCache, Tags, Flush, Sessions], slow: &[Java] };
 /// Proxies cut the streams of sessions.
 pub const PROXIES: Row = Row { needs: &[NearCache, Sessions], slow: &[Java] };
+/// A cold start and a burst of large Sets, in `tests/process/ordinary_work/`.
+pub const ORDINARY_WORK: Row = Row { needs: &[], slow: &[] };
 
 impl Row {
     /// The clients that support the row. Long scenarios use these.

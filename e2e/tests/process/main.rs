@@ -28,6 +28,7 @@ mod memory;
 mod memory_limit;
 mod metrics;
 mod missed_removes;
+mod ordinary_work;
 mod outages;
 mod overload;
 mod own_loader;

@@ -18,6 +18,7 @@ use serde_json::Value;
 
 use crate::go_module;
 use crate::package::npm;
+use crate::test::process::ORDINARY_WORK;
 use crate::test::server::{self, Server, curl};
 use crate::test::world::World;
 use crate::test::{checkstyle, go_client, hung_node, java_client, load_tokens, node_client, python_client};
@@ -99,6 +100,7 @@ fn lint_all(examples: &Examples, node: &Path, progress: &Progress) -> Result<()>
         go_module::check()?;
         lint_go(&go_module::folder(), &["./..."])?;
         lint_go(&host::workspace().join(go_client::BENCHMARKS), &["./..."])?;
+        lint_go(&host::workspace().join(ORDINARY_WORK), &["./..."])?;
         go_client::staticcheck(progress)
     })?;
     progress.step("linting the Python client and checking its types", || python_client::lint(progress))?;

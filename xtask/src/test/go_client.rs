@@ -11,6 +11,7 @@ use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{conda, go, host, run};
 
 use crate::go_module::{self, FOLDER};
+use crate::test::process::ORDINARY_WORK;
 
 pub(super) const STATICCHECK: &str = "staticcheck=2026.1";
 pub(super) const BENCHMARKS: &str = "tests/bench";
@@ -39,15 +40,15 @@ fn test_command() -> Result<Command> {
     Ok(go)
 }
 
-/// Lints the client, and the benchmarks that share its dependencies.
+/// Lints the client, and the benchmarks and test programs that share its dependencies.
 pub(super) fn staticcheck(progress: &Progress) -> Result<()> {
     let go = go::command(&go_module::folder())?;
     let mut staticcheck = Command::new(conda::ensure(STATICCHECK, progress)?.join("staticcheck"));
     // With the same settings, it uses the packages that Go has compiled for the examples.
     staticcheck.envs(go.get_envs().filter_map(|(name, value)| Some((name, value?))));
     staticcheck.arg("./...");
-    for module in [go_module::folder(), host::workspace().join(BENCHMARKS)] {
-        run::output(staticcheck.current_dir(module))?;
+    for module in [FOLDER, BENCHMARKS, ORDINARY_WORK] {
+        run::output(staticcheck.current_dir(host::workspace().join(module)))?;
     }
     Ok(())
 }

@@ -151,6 +151,7 @@ const LOAD: &[&str] = &[
     "memory_limit::large_pages",
     "memory_limit::long",
     "memory_limit::mix::long",
+    "ordinary_work::long",
     "overload::latency",
 ];
 

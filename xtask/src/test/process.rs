@@ -15,6 +15,12 @@ use crate::test::{java_client, node_client, python_client};
 
 const TRAEFIK: &str = "traefik=3.7";
 
+/// The callers and the source of the scenario `ordinary_work`, in Go.
+pub(super) const ORDINARY_WORK: &str = "e2e/ordinary-work";
+
+/// The scenarios that use the drivers of the client libraries.
+const WITH_DRIVERS: &[&str] = &["clients", "ordinary_work::long"];
+
 /// The scenarios that create network namespaces.
 const WITH_NAMESPACES: &[&str] = &[
     "clients",
@@ -43,7 +49,7 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     for (variable, path) in install_tools(|module| scenarios.has(module), world.progress)? {
         scenarios.set(variable, path);
     }
-    if scenarios.has("clients") {
+    if WITH_DRIVERS.iter().any(|module| scenarios.has(module)) {
         scenarios.set("RUST_DRIVER", world.compiled(Build::Main)?.program("driver")?);
         scenarios.set("PYTHON_DRIVER", host::workspace().join("client/python/tests/driver.py"));
         scenarios.set("PYTHON_PATH", python_client::assemble(world)?);
@@ -66,8 +72,14 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     }
     // `memory::mixed` needs a release build, as in the images. The code of a debug build adds about 16 MiB to a node's
     // resident memory, which is more than the scenario's margin. The others depend on CPU time.
-    let optimized =
-        ["memory::mixed", "many_near_caches", "clients::cpu_quota", "compression::long", "overload::latency"];
+    let optimized = [
+        "memory::mixed",
+        "many_near_caches",
+        "clients::cpu_quota",
+        "compression::long",
+        "ordinary_work::long",
+        "overload::latency",
+    ];
     let binaries = if optimized.iter().any(|module| scenarios.has(module)) {
         world.release_programs()?
     } else {
@@ -100,7 +112,7 @@ pub(crate) fn install_tools(
     if runs("browser") {
         tools::ensure_chromium(progress)?;
     }
-    if runs("clients") {
+    if WITH_DRIVERS.iter().any(|module| runs(module)) {
         let build = || build_go_driver(&go_module::folder(), "go-driver");
         settings.push(("GO_DRIVER", progress.step("building the driver of the Go client", build)?));
         settings.extend(java_client::build_drivers(progress)?);
@@ -121,6 +133,10 @@ pub(crate) fn install_tools(
     }
     if runs("frameworks") || runs("existing_api") {
         settings.push(("FRAMEWORKS", tools::ensure_frameworks(progress)?));
+    }
+    if runs("ordinary_work") {
+        let title = "building the callers of ordinary workloads";
+        settings.push(("ORDINARY_WORK", progress.step(title, build_ordinary_work)?));
     }
     if runs("overload") {
         settings.push(("OVERLOAD_BENCH", overload::build(progress)?));
@@ -150,6 +166,13 @@ fn build_large_page_node(world: &World<'_>) -> Result<PathBuf> {
     let title = "compiling a node with pages of 64 KiB";
     let compiled = world.progress.step(title, || Compiled::run(&mut command, &world.interrupt))?;
     compiled.program("groupcache-node").cloned()
+}
+
+fn build_ordinary_work() -> Result<PathBuf> {
+    let program = cargo::target_folder()?.join("ordinary-work");
+    let mut go = go::command(&host::workspace().join(ORDINARY_WORK))?;
+    run::output(go.args(["build", "-buildvcs=false", "-o"]).arg(&program))?;
+    Ok(program)
 }
 
 fn build_previous_go_driver() -> Result<PathBuf> {
