@@ -71,6 +71,7 @@ fn ordinary_workloads_are_served_without_a_failed_call() {
         table::LARGE_SETS,
         table::CONNECTION_POOLS,
         table::GRPC_CHANNELS,
+        table::WARM_BATCHES,
         table::SLOW_SOURCE_OF_ANOTHER_GROUP,
     ];
     let passes = [(Content::Empty, empty.as_slice()), (Content::Full, &[table::BULK_LOAD])];

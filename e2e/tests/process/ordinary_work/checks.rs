@@ -46,7 +46,7 @@ pub(super) fn ordinary(cluster: &mut Cluster, row: &Row) -> Result<Vec<String>> 
     let setup = cluster.setup;
     let before = cluster.cached_mib()?;
     let measurement = measure(cluster, row, ORDINARY)?;
-    let mut problems = measurement.call_failures(&[Refusals::Always]);
+    let mut problems = measurement.call_failures(&[]);
     problems.extend(measurement.damage(cluster));
     // The source cannot tell the nodes apart, but the keys are spread over all of them.
     if measurement.peak_loads > LOADS_PER_NODE * setup.nodes {
@@ -72,7 +72,7 @@ pub(super) fn tenfold(cluster: &mut Cluster, row: &Row) -> Result<Vec<String>> {
     let refusals = sum(cluster, "refusals_total")?;
     let lost_leases = sum(cluster, "suspensions_total")?;
     let measurement = measure(cluster, row, TENFOLD)?;
-    let mut problems = measurement.call_failures(&[Refusals::Always, Refusals::UnderOverload]);
+    let mut problems = measurement.call_failures(&[Refusals::UnderOverload]);
     problems.extend(measurement.damage(cluster));
     let ended = Instant::now();
     if measurement.reports.iter().any(|(_, report)| report.refused > 0) {
@@ -85,7 +85,7 @@ pub(super) fn tenfold(cluster: &mut Cluster, row: &Row) -> Result<Vec<String>> {
         prepare(cluster, row)?;
         let again = measure(cluster, row, ORDINARY)?;
         problems.extend(again.damage(cluster));
-        let failures = again.call_failures(&[Refusals::Always]);
+        let failures = again.call_failures(&[]);
         if failures.is_empty() || is_last_attempt {
             problems.extend(failures.iter().map(|failure| format!("after the overload, {failure}")));
             break;

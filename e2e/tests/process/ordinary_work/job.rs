@@ -64,7 +64,6 @@ pub(super) enum Target {
 pub(super) enum Refusals {
     Never,
     UnderOverload,
-    Always,
 }
 
 #[derive(Clone, Copy, Debug)]

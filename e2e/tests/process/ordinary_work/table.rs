@@ -40,6 +40,10 @@ const fn bulk_load(keys_per_call: usize, value_bytes: usize) -> Job {
     Job { operation: Set, keys_per_call, value_bytes, ..Job::of(RedisPipe) }
 }
 
+const fn batches(callers: usize, keys_per_call: usize) -> Job {
+    Job { operation: GetMany, callers, keys_per_call, ..Job::of(Redis) }
+}
+
 const fn bystander(client: Client) -> Job {
     Job { group: OTHER_GROUP, target: Target::OneNode, pause_ms: 20, ..Job::of(client) }
 }
@@ -55,6 +59,11 @@ const fn removes(client: Client) -> Job {
 pub(super) const BULK_LOAD: Row = row("bulk load of 10 KB values", bulk_load(2_000, 10_000));
 pub(super) const COLD_START: Row = row("cold start", Job { shared: Some(10), ..cold_start(Go) });
 pub(super) const LARGE_SETS: Row = row("large Sets", Job { shared: Some(1), ..large_sets(Go) });
+
+pub(super) const WARM_BATCHES: Row = row(
+    "batches of cached values of 5 KB",
+    Job { calls: 5, value_bytes: 5_000, keys: Keys::Cached(300), ..batches(50, 100) },
+);
 
 pub(super) const CONNECTION_POOLS: Row = row(
     "HTTP connection pools",
@@ -110,6 +119,15 @@ pub(super) const ROWS: &[Row] = &[
     row("large Sets", Job { target: Target::OneNode, ..large_sets(Http) }),
     row("large Sets", Job { target: Target::OneNode, ..large_sets(Redis) }),
     row("large Sets", Job { shared: Some(1), ..large_sets(Grpc) }),
+    row("batches of cached keys", Job { calls: 10, keys: Keys::Cached(1_000), ..batches(50, 100) }),
+    WARM_BATCHES,
+    row("cold batches of 100", Job { source_ms: 50, ..batches(20, 100) }),
+    row("cold batches of 1,000", Job { source_ms: 50, ..batches(10, 1_000) }),
+    Row {
+        name: "cached batches beside those of a slow source",
+        job: Job { source_ms: 1_000, target: Target::OneNode, ..batches(12, 100) },
+        bystanders: &[Job { operation: GetMany, keys_per_call: 100, keys: Keys::Cached(300), ..hits(Redis) }],
+    },
     CONNECTION_POOLS,
     SLOW_SOURCE_OF_ANOTHER_GROUP,
 ];
@@ -126,10 +144,7 @@ const LARGE_READS: Job = Job {
 /// The workloads for six nodes, where the limits for each peer add up.
 pub(super) const VALUES_OF_PEERS: &[Row] = &[
     row("large values of peers, GET", LARGE_READS),
-    row(
-        "large values of peers, MGET",
-        Job { operation: GetMany, keys_per_call: 4, calls: 3, refusals: Refusals::Always, ..LARGE_READS },
-    ),
+    row("large values of peers, MGET", Job { operation: GetMany, keys_per_call: 4, calls: 3, ..LARGE_READS }),
 ];
 
 /// The workloads of a client library. In the cold start, its getter is the source.
