@@ -6,6 +6,9 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
 
+/// The info string of a block that shows the output of the last command of the block before it.
+const OUTPUT_FENCE: &str = "text output";
+
 /// The folder of the workspace.
 #[must_use]
 pub fn workspace() -> PathBuf {
@@ -21,13 +24,13 @@ pub fn file(path: &str) -> Result<String> {
 }
 
 /// The commands of all blocks whose code fence has this info string, as one bash script. It stops at the first command
-/// that fails, or whose output differs from the `#=>` lines after it.
+/// that fails, or whose output differs from the `text output` block after it.
 ///
 /// # Errors
 /// When the page has no such block.
 pub fn script(page: &str, fence: &str) -> Result<String> {
-    let lines = blocks(page, fence);
-    if lines.is_empty() {
+    let steps = steps(page, fence);
+    if steps.is_empty() {
         bail!("the page has no block that begins with ```{fence}");
     }
     // A program that the page starts in the background would keep the output open after a failure, and the caller would
@@ -37,13 +40,7 @@ pub fn script(page: &str, fence: &str) -> Result<String> {
          trap 'kill $(jobs -p) 2>/dev/null || true' EXIT\n\
          expect() { [ \"$1\" = \"$2\" ] || { printf 'the page shows %q, but the output is %q: %s\\n' \"$2\" \"$1\" \"$3\"; exit 1; }; }\n",
     );
-    let mut lines = lines.iter().peekable();
-    while let Some(command) = lines.next() {
-        let mut expected: Vec<&str> = Vec::new();
-        while let Some(text) = lines.peek().and_then(|line| line.strip_prefix("#=>")) {
-            expected.push(text.trim());
-            lines.next();
-        }
+    for Step { command, expected } in steps {
         // Writing to a string cannot fail.
         if expected.is_empty() {
             writeln!(script, "{command}").ok();
@@ -56,18 +53,32 @@ pub fn script(page: &str, fence: &str) -> Result<String> {
     Ok(script)
 }
 
-fn blocks<'a>(page: &'a str, fence: &str) -> Vec<&'a str> {
-    let opening = format!("```{fence}");
-    let mut inside = false;
-    let mut lines = Vec::new();
+/// One line of a block, and the lines of output that the page shows for it.
+struct Step<'a> {
+    command: &'a str,
+    expected: Vec<&'a str>,
+}
+
+fn steps<'a>(page: &'a str, fence: &str) -> Vec<Step<'a>> {
+    let mut steps: Vec<Step<'a>> = Vec::new();
+    let mut current_block: Option<&str> = None;
+    let mut previous_block: Option<&str> = None;
     for line in page.lines() {
-        if line.starts_with("```") {
-            inside = !inside && line.trim_end() == opening;
-        } else if inside {
-            lines.push(line);
+        if let Some(info) = line.strip_prefix("```") {
+            match current_block.take() {
+                Some(closed) => previous_block = Some(closed),
+                None => current_block = Some(info.trim_end()),
+            }
+        } else if current_block == Some(fence) {
+            steps.push(Step { command: line, expected: Vec::new() });
+        } else if current_block == Some(OUTPUT_FENCE)
+            && previous_block == Some(fence)
+            && let Some(step) = steps.last_mut()
+        {
+            step.expected.push(line.trim());
         }
     }
-    lines
+    steps
 }
 
 fn quote(text: &str) -> String {
@@ -87,11 +98,11 @@ mod tests {
 
     #[test]
     fn the_output_of_a_command_is_compared_with_the_page() {
-        let page =
-            "text\n```sh local\nname=CRAB\necho \"it's $name\"\n#=> it's CRAB\n```\n```sh\nfalse\n```\n";
+        let page = "text\n```sh local\nname=CRAB\necho \"it's $name\"\n```\n\n```text output\nit's CRAB\n```\n\
+                    ```sh\nfalse\n```\n```text output\nof a block that is not run\n```\n";
 
         assert!(run(page).success, "{:?}", run(page));
-        let broken = run(&page.replace("#=> it's", "#=> its"));
+        let broken = run(&page.replace("it's CRAB", "its CRAB"));
         assert!(!broken.success && broken.stdout.contains("echo"), "{broken:?}");
     }
 

@@ -14,7 +14,7 @@ use groupcache_e2e::settings;
 /// What the test changes in the page, to limit its loops.
 const LIMITS: [(&str, &str); 3] = [
     ("do sleep 1;", "do [ $SECONDS -lt 120 ]; sleep 0.2;"),
-    ("#=> exit code 137\n", "#=> exit code 137\nSECONDS=0\n"),
+    ("for port in 8080 8180; do until app ", "SECONDS=0\nfor port in 8080 8180; do until app "),
     // The longest delay that `docs/postgres.md` allows a feed. The TTL is an hour.
     ("do sleep 0.1;", "do [ $SECONDS -le 10 ] || { echo still stale at $port >&2; exit 1; };"),
 ];
