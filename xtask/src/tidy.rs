@@ -17,6 +17,7 @@ mod names;
 mod poms;
 mod published;
 pub(crate) mod quotes;
+mod shell;
 pub(crate) mod tree;
 mod violation;
 
@@ -43,6 +44,7 @@ const RULES: &[fn(&Tree) -> Vec<Violation>] = &[
     missing_paths::check,
     poms::check,
     quotes::check,
+    shell::check,
 ];
 
 /// Prints every violation, and fails if there are any.
