@@ -70,6 +70,9 @@ const LOAN_STEP_BYTES: usize = 4 << 20;
 /// How often the first of the waiting calls looks for memory. Releasing a charge wakes nobody, which keeps it cheap.
 const RETRY_INTERVAL: Duration = Duration::from_millis(5);
 
+/// How long [`WorkingMemory::wait_for_headroom`] waits. Longer, a slow source would hold up the reads of other groups.
+const MAX_HEADROOM_WAIT: Duration = Duration::from_secs(1);
+
 /// What memory is used for, which decides how much of it is available.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Purpose {
@@ -113,9 +116,10 @@ struct Counters {
     bytes: [ByteCounter; Purpose::Spare as usize + 1],
     covers_sockets: AtomicBool,
     refusals: Refusals,
-    /// Held by the first of the waiting calls, and of the waiting invalidations.
+    /// Each is held by the first of those that wait.
     first_call: Mutex<()>,
     first_invalidation: Mutex<()>,
+    first_for_headroom: Mutex<()>,
     shortage: Notify,
     loan_needed: Notify,
 }
@@ -241,6 +245,23 @@ impl WorkingMemory {
         Some(charge)
     }
 
+    /// Waits for a moment while other calls hold most of the memory. It is for a read that takes far less before it
+    /// starts, and would be refused afterwards.
+    pub async fn wait_for_headroom(&self) {
+        if self.has_headroom() {
+            return;
+        }
+        let _timer = self.0.refusals.begin_wait();
+        let wait = async {
+            let _turn = self.0.first_for_headroom.lock().await;
+            while !self.has_headroom() {
+                sleep(RETRY_INTERVAL).await;
+            }
+        };
+        // Afterwards the usual rules decide.
+        let _ = timeout_at(Instant::now() + MAX_HEADROOM_WAIT, wait).await;
+    }
+
     /// Whether at most the reserve for calls is free.
     #[must_use]
     pub fn is_low(&self) -> bool {
@@ -311,6 +332,11 @@ impl WorkingMemory {
 
     fn loan(&self) -> usize {
         self.0.loan.load(Ordering::Relaxed)
+    }
+
+    fn has_headroom(&self) -> bool {
+        let own = self.own_limit();
+        self.used_for(Purpose::Call) < own / RESERVE_DIVISOR || self.unreserved() > own / HEADROOM_DIVISOR
     }
 
     fn expects_loan(&self) -> bool {

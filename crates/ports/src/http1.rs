@@ -117,6 +117,10 @@ pub(super) async fn serve(
         }
     }
     let budget = service.served().connection.unsent.budget();
+    // With hyper, a Get takes six times the memory of a connection that waits here.
+    if stream.peeked().starts_with(b"GET ") {
+        Box::pin(budget.wait_for_headroom()).await;
+    }
     let mut buffers = budget.charge(Purpose::Client);
     if !buffers.grow_with_loan(HYPER_BYTES).await {
         budget.refusals().count(Reason::Connections);

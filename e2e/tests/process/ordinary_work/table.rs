@@ -110,6 +110,7 @@ pub(super) const ROWS: &[Row] = &[
     },
     COLD_START,
     row("cold start", cold_start(Http)),
+    row("cold start", cold_start(HttpWithoutKeepAlive)),
     row("cold start", cold_start(Redis)),
     row("cold start", Job { shared: Some(21), ..cold_start(Grpc) }),
     row("HTTP Gets wait for a source of 500 ms", Job { callers: 1_000, source_ms: 500, ..Job::of(Http) }),
