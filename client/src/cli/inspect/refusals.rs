@@ -32,9 +32,11 @@ pub(super) fn check(nodes: &[StatusResponse]) -> Check {
 
 fn advice(reason: &str) -> &'static str {
     match reason {
-        "memory" => "no memory was free in time; look for a slow source, or raise the memory limit",
+        "memory" => {
+            "no memory was free in time; look for a slow source, share connections, or raise the memory limit"
+        }
         "connections" => "there are too many; share them, or raise the memory limit or --max-connections",
-        "load_queue" => "the source is too slow for the deadlines of its callers",
+        "load_queue" => "the source is too slow for the deadlines of its callers, or maxQueued is too low",
         "cpu" => "the node was short of CPU; raise its CPU limit, or add nodes",
         "too_large" => "a value or a request exceeded its size limit",
         "slow_sender" => "a client stalled while it sent a request",
