@@ -31,6 +31,16 @@ const LOADS_PER_FREE_BYTE: usize = 2;
 /// All values together take at most three quarters of what the other uses leave, and so do waiting calls.
 const BYTES_PER_FREE_BYTE: usize = 3;
 
+/// Calls whose clients cannot be paused may wait for long, and hundreds of clients may connect meanwhile. So they take
+/// at most 1/5 of a large memory.
+const MAX_CALLS_DIVISOR: usize = 5;
+
+/// Values take at most half of a large memory, because those that overdraw it come on top.
+const MAX_VALUES_DIVISOR: usize = 2;
+
+/// Neither of these two limits is lower than this, which ordinary work needs.
+const MIN_LIMIT_OF_USE: usize = 10 << 20;
+
 /// The share of waiting calls is at least 1/8 of the memory.
 const MIN_CALLS_DIVISOR: usize = 8;
 
@@ -293,6 +303,9 @@ impl WorkingMemory {
     #[must_use]
     pub fn allows_waiting_call(&self) -> bool {
         let calls = self.used_for(Purpose::Call);
+        if calls >= self.limit_of_use(MAX_CALLS_DIVISOR) {
+            return false;
+        }
         calls < self.own_limit() / MIN_CALLS_DIVISOR || calls / BYTES_PER_FREE_BYTE < self.unreserved()
     }
 
@@ -306,7 +319,8 @@ impl WorkingMemory {
     pub(crate) fn free_for_values(&self) -> usize {
         let values = self.used_for(Purpose::Value);
         let shared = self.unreserved().saturating_add(values);
-        (shared - shared / (BYTES_PER_FREE_BYTE + 1)).saturating_sub(values).min(self.unreserved())
+        let most = (shared - shared / (BYTES_PER_FREE_BYTE + 1)).min(self.limit_of_use(MAX_VALUES_DIVISOR));
+        most.saturating_sub(values).min(self.unreserved())
     }
 
     /// Whether a connection may take optional memory that it cannot return.
@@ -332,6 +346,10 @@ impl WorkingMemory {
 
     fn loan(&self) -> usize {
         self.0.loan.load(Ordering::Relaxed)
+    }
+
+    fn limit_of_use(&self, divisor: usize) -> usize {
+        (self.own_limit() / divisor).max(MIN_LIMIT_OF_USE)
     }
 
     fn has_headroom(&self) -> bool {
