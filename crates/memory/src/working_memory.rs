@@ -31,9 +31,9 @@ const LOADS_PER_FREE_BYTE: usize = 2;
 /// All values together take at most three quarters of what the other uses leave, and so do waiting calls.
 const BYTES_PER_FREE_BYTE: usize = 3;
 
-/// Calls whose clients cannot be paused may wait for long, and hundreds of clients may connect meanwhile. So they take
-/// at most 1/5 of a large memory.
-const MAX_CALLS_DIVISOR: usize = 5;
+/// The further calls of HTTP/2 connections cannot be paused and may wait for long, while hundreds of clients connect.
+/// So they take at most 1/5 of a large memory.
+const MAX_EXTRA_CALLS_DIVISOR: usize = 5;
 
 /// Values take at most half of a large memory, because those that overdraw it come on top.
 const MAX_VALUES_DIVISOR: usize = 2;
@@ -124,6 +124,8 @@ struct Counters {
     may_borrow_more: AtomicBool,
     /// By [`Purpose`].
     bytes: [ByteCounter; Purpose::Spare as usize + 1],
+    /// The part of the calls that their connections run beside another.
+    extra_calls: ByteCounter,
     covers_sockets: AtomicBool,
     refusals: Refusals,
     /// Each is held by the first of those that wait.
@@ -303,10 +305,23 @@ impl WorkingMemory {
     #[must_use]
     pub fn allows_waiting_call(&self) -> bool {
         let calls = self.used_for(Purpose::Call);
-        if calls >= self.limit_of_use(MAX_CALLS_DIVISOR) {
-            return false;
-        }
         calls < self.own_limit() / MIN_CALLS_DIVISOR || calls / BYTES_PER_FREE_BYTE < self.unreserved()
+    }
+
+    /// Whether a connection may start a call beside another.
+    #[must_use]
+    pub fn allows_extra_call(&self) -> bool {
+        self.0.extra_calls.total() < self.limit_of_use(MAX_EXTRA_CALLS_DIVISOR)
+            && self.allows_waiting_call()
+            && !self.is_low()
+    }
+
+    /// Counts the charge of such a call until the result is dropped.
+    #[must_use]
+    pub fn count_extra_call(&self, bytes: usize) -> CountedBytes {
+        let mut counted = self.0.extra_calls.part();
+        counted.resize(bytes);
+        counted
     }
 
     /// The flow-control window of a request.

@@ -373,8 +373,7 @@ impl UnsentResponses {
             }
             let outgoing = &self.shared.outgoing;
             let is_under_pressure = outgoing.budget.has_waiting();
-            let memory = self.budget();
-            let is_exhausted = !memory.allows_waiting_call() || memory.is_low() || memory.is_congested();
+            let is_exhausted = !self.budget().allows_extra_call() || self.budget().is_congested();
             // Small responses have no permits, but hold their calls' reservations.
             let is_stalled = |progress: &Arc<SendProgress>| {
                 progress.is_stalled(is_under_pressure || (is_exhausted && progress.permits.is_empty()))

@@ -11,6 +11,7 @@ use bytes::Bytes;
 use tokio::time::Instant;
 
 use crate::outgoing::{SendProgress, UnsentResponses};
+use groupcache_memory::byte_counter::CountedBytes;
 use groupcache_memory::working_memory::{Charge, Purpose};
 
 /// The memory of a call in the router: its stream, task, request and a small response.
@@ -20,8 +21,8 @@ pub(crate) const ROUTED_CALL_BYTES: usize = 16 << 10;
 #[derive(Debug)]
 pub(crate) struct RunningCall {
     unsent: UnsentResponses,
-    /// True if its connection has other calls, beside its open streams.
-    is_extra: bool,
+    /// Set if its connection has other calls, beside its open streams.
+    extra: Option<CountedBytes>,
     is_open_stream: bool,
     charge: Charge,
 }
@@ -30,7 +31,7 @@ impl RunningCall {
     /// Counts a stream as a part of its connection. Idle streams are no backlog, and must not slow down the busy ones.
     pub(super) fn stays_open(&mut self) {
         self.charge.set_purpose(Purpose::Client);
-        self.is_extra = false;
+        self.extra = None;
         if !std::mem::replace(&mut self.is_open_stream, true) {
             self.unsent.shared.open_streams.fetch_add(1, Ordering::Relaxed);
         }
@@ -38,7 +39,7 @@ impl RunningCall {
 
     /// The progress of the small responses, if this call takes a place that others may need.
     pub(super) fn answer(&self) -> Option<Arc<SendProgress>> {
-        self.is_extra.then(|| self.unsent.small_progress())
+        self.extra.is_some().then(|| self.unsent.small_progress())
     }
 }
 
@@ -83,8 +84,8 @@ impl UnsentResponses {
     /// busy clients cannot starve the rest.
     pub(crate) fn begin_call(&self, purpose: Purpose, bytes: usize) -> Option<RunningCall> {
         let call = self.begin_charged(self.budget().try_charge(purpose, bytes)?);
-        let has_room = self.budget().allows_waiting_call() && !self.budget().is_low();
-        let is_admitted = !call.is_extra || purpose == Purpose::Invalidation || has_room;
+        let is_admitted =
+            call.extra.is_none() || purpose == Purpose::Invalidation || self.budget().allows_extra_call();
         is_admitted.then_some(call)
     }
 
@@ -102,7 +103,8 @@ impl UnsentResponses {
     pub(crate) fn begin_charged(&self, charge: Charge) -> RunningCall {
         let others = self.shared.running.fetch_add(1, Ordering::Relaxed);
         let is_extra = others > self.shared.open_streams.load(Ordering::Relaxed);
-        RunningCall { unsent: self.clone(), is_extra, is_open_stream: false, charge }
+        let extra = is_extra.then(|| self.budget().count_extra_call(charge.bytes()));
+        RunningCall { unsent: self.clone(), extra, is_open_stream: false, charge }
     }
 
     /// The number of calls in progress on the connection.
