@@ -143,7 +143,7 @@ mod tests {
     fn any_use_can_take_free_memory_and_leaves_as_much_to_the_next() {
         let account = account(64 * MIB);
         let held = [fill(&account.requests, 1), fill(&account.fetches, 1), fill(&account.fetches, 2)];
-        assert_eq!(held.each_ref().map(Vec::len), [16, 8, 4]);
+        assert_eq!(held.each_ref().map(Vec::len), [10, 5, 3]);
         let others: Vec<_> = (3..100).map(|group| fill(&account.requests, group)).collect();
         assert!(account.working.try_charge(Purpose::Client, 13 << 20).is_some());
         drop((held, others));

@@ -35,8 +35,8 @@ const BYTES_PER_FREE_BYTE: usize = 3;
 /// So they take at most 1/5 of a large memory.
 const MAX_EXTRA_CALLS_DIVISOR: usize = 5;
 
-/// Values take at most half of a large memory, because those that overdraw it come on top.
-const MAX_VALUES_DIVISOR: usize = 2;
+/// Values take at most a third of a large memory, because those that overdraw it come on top.
+const MAX_VALUES_DIVISOR: usize = 3;
 
 /// Neither of these two limits is lower than this, which ordinary work needs.
 const MIN_LIMIT_OF_USE: usize = 10 << 20;
