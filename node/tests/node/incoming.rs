@@ -24,7 +24,7 @@ use crate::redis::Client;
 use crate::support::{Source, client, get, http_put, metric, set, value};
 
 /// With this limit, the working memory beside the group has room for one such value from each protocol.
-const SMALL_LIMIT: u64 = 192 << 20;
+const SMALL_LIMIT: u64 = 256 << 20;
 
 const STREAM: &str = "groupcache.v1.CacheService/Stream";
 
