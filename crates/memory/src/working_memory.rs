@@ -347,7 +347,8 @@ impl WorkingMemory {
     /// Whether so much output is unsent that streams must pause.
     #[must_use]
     pub fn is_congested(&self) -> bool {
-        self.used_for(Purpose::Output) > self.free().max(self.limit() / RESERVE_DIVISOR)
+        let output = self.used_for(Purpose::Output);
+        output > self.limit() / RESERVE_DIVISOR && output > self.free()
     }
 
     /// Waits until a connection or a call is refused.

@@ -131,6 +131,9 @@ impl http_body::Body for RequestBody {
                 other => return other,
             };
             let needed = self.receive(frame.data_ref().map_or(&[], |data| data)).map_err(refused)?;
+            if needed == 0 {
+                return Poll::Ready(Some(Ok(frame)));
+            }
             self.waiting = Some((frame, needed));
         }
         if let Some((_, needed)) = self.waiting {
