@@ -19,8 +19,11 @@ const FLOOR_DIVISOR: u64 = 128;
 /// The unsent responses of one connection may take the limit divided by this, or one larger value.
 const CONNECTION_SHARE_DIVISOR: u64 = 256;
 
-/// The limit divided by this is left to the gaps in the heap, and to values that overdraw their budget.
-const MARGIN_DIVISOR: u64 = 20;
+/// The margin for the gaps in the heap, and for values that overdraw their budget, is 1/10 of the limit less 7 MiB. A
+/// small node cannot afford that, and has 1/20.
+const MARGIN_DIVISOR: u64 = 10;
+const MARGIN_DISCOUNT_BYTES: u64 = 7 << 20;
+const MIN_MARGIN_DIVISOR: u64 = 20;
 
 /// The memory of a process without groups and connections, with the contexts for compression. Its code is not
 /// included: that is page cache, which the kernel reclaims before it kills the process.
@@ -111,7 +114,13 @@ impl Memory {
 
     fn beside_working_memory(&self, groups: &[u64], workers: usize) -> u64 {
         let process = PROCESS_BYTES + WORKER_BYTES * workers as u64;
-        self.group_bytes(groups) + self.tables(groups) + self.floors() + self.limit / MARGIN_DIVISOR + process
+        self.group_bytes(groups) + self.tables(groups) + self.floors() + self.margin() + process
+    }
+
+    fn margin(&self) -> u64 {
+        (self.limit / MARGIN_DIVISOR)
+            .saturating_sub(MARGIN_DISCOUNT_BYTES)
+            .max(self.limit / MIN_MARGIN_DIVISOR)
     }
 
     fn group_bytes(&self, groups: &[u64]) -> u64 {
@@ -251,10 +260,10 @@ mod tests {
     #[test]
     fn the_working_memory_is_what_the_groups_leave() {
         let memory = Memory::of(Some(256 << 20), None, None, 85);
-        assert_eq!([16, 179, 217].map(|groups| memory.working(&[groups << 20], 8) >> 20), [174, 39, 16]);
-        assert_eq!(memory.working(&[179 << 20], 32) >> 20, 31);
-        assert_eq!(memory.working(&[32 << 20; 5], 8) >> 20, 54);
-        assert_eq!(memory.working(&[2 << 20; 64], 8) >> 20, 79);
+        assert_eq!([16, 179, 217].map(|groups| memory.working(&[groups << 20], 8) >> 20), [169, 34, 16]);
+        assert_eq!(memory.working(&[179 << 20], 32) >> 20, 26);
+        assert_eq!(memory.working(&[32 << 20; 5], 8) >> 20, 49);
+        assert_eq!(memory.working(&[2 << 20; 64], 8) >> 20, 73);
     }
 
     proptest! {

@@ -38,8 +38,9 @@ const MAX_EXTRA_CALLS_DIVISOR: usize = 5;
 /// Values take at most a third of a large memory, because those that overdraw it come on top.
 const MAX_VALUES_DIVISOR: usize = 3;
 
-/// Neither of these two limits is lower than this, which ordinary work needs.
-const MIN_LIMIT_OF_USE: usize = 10 << 20;
+/// What ordinary work needs of these two, however small the memory is.
+const MIN_EXTRA_CALLS_BYTES: usize = 8 << 20;
+const MIN_VALUES_BYTES: usize = 10 << 20;
 
 /// The share of waiting calls is at least 1/8 of the memory.
 const MIN_CALLS_DIVISOR: usize = 8;
@@ -311,7 +312,7 @@ impl WorkingMemory {
     /// Whether a connection may start a call beside another.
     #[must_use]
     pub fn allows_extra_call(&self) -> bool {
-        self.0.extra_calls.total() < self.limit_of_use(MAX_EXTRA_CALLS_DIVISOR)
+        self.0.extra_calls.total() < (self.own_limit() / MAX_EXTRA_CALLS_DIVISOR).max(MIN_EXTRA_CALLS_BYTES)
             && self.allows_waiting_call()
             && !self.is_low()
     }
@@ -334,7 +335,8 @@ impl WorkingMemory {
     pub(crate) fn free_for_values(&self) -> usize {
         let values = self.used_for(Purpose::Value);
         let shared = self.unreserved().saturating_add(values);
-        let most = (shared - shared / (BYTES_PER_FREE_BYTE + 1)).min(self.limit_of_use(MAX_VALUES_DIVISOR));
+        let most = (shared - shared / (BYTES_PER_FREE_BYTE + 1))
+            .min((self.own_limit() / MAX_VALUES_DIVISOR).max(MIN_VALUES_BYTES));
         most.saturating_sub(values).min(self.unreserved())
     }
 
@@ -362,10 +364,6 @@ impl WorkingMemory {
 
     fn loan(&self) -> usize {
         self.0.loan.load(Ordering::Relaxed)
-    }
-
-    fn limit_of_use(&self, divisor: usize) -> usize {
-        (self.own_limit() / divisor).max(MIN_LIMIT_OF_USE)
     }
 
     fn has_headroom(&self) -> bool {

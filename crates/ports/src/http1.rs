@@ -117,7 +117,7 @@ pub(super) async fn serve(
         }
     }
     let budget = service.served().connection.unsent.budget();
-    // With hyper, a Get takes six times the memory of a connection that waits here.
+    // With hyper, a Get takes nine times the memory of a connection that waits here.
     if stream.peeked().starts_with(b"GET ") {
         Box::pin(budget.wait_for_headroom()).await;
     }

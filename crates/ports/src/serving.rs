@@ -45,6 +45,9 @@ mod removal_body;
 /// Maximum size of a request head.
 pub(super) const MAX_HEAD_BYTES: u32 = 16 << 10;
 
+/// A call on an HTTP/1.1 connection that hyper serves, with the buffers that hyper takes for it.
+const HTTP1_CALL_BYTES: usize = 40 << 10;
+
 /// While memory is short, a connection that cannot free its buffers is closed after this much idle time.
 const IDLE_IN_SHORTAGE: Duration = Duration::from_secs(10);
 
@@ -304,7 +307,11 @@ impl ConnectionService {
     fn begin_call(&self, request: &Request<PeekedBody>) -> Option<RunningCall> {
         let is_resumed =
             self.0.endpoints.hits.as_ref().is_some_and(|hits| hits.resumes(request.extensions()));
-        let bytes = if is_resumed { MULTIPLEXED_CALL_BYTES } else { ROUTED_CALL_BYTES };
+        let bytes = match request.version() {
+            version if version < Version::HTTP_2 => HTTP1_CALL_BYTES,
+            _ if is_resumed => MULTIPLEXED_CALL_BYTES,
+            _ => ROUTED_CALL_BYTES,
+        };
         self.0.connection.unsent.begin_call(self.purpose_of(request), bytes)
     }
 
@@ -326,7 +333,7 @@ impl ConnectionService {
         request.extensions_mut().clear();
         let deadline = Timing::now(deadlines::stated_timeout(request.headers())).deadline();
         let unsent = &self.0.connection.unsent;
-        match unsent.wait_for_call(self.purpose_of(&request), ROUTED_CALL_BYTES, deadline).await {
+        match unsent.wait_for_call(self.purpose_of(&request), HTTP1_CALL_BYTES, deadline).await {
             Some(call) => self.start_call(request.map(Body::new), arrived, Some(call)).await,
             None => Ok(self.exhausted(request.headers())),
         }
