@@ -205,15 +205,14 @@ func TestAWritePassesMoreWaitingRemovesThanAConnectionCarries(t *testing.T) {
 
 // It runs alone, because hundreds of Removes must reach the node within one lease.
 func TestRemovesForWhichASmallNodeHasNoRoomWait(t *testing.T) {
-	// It allows 256 waiting requests. The 200 Removes on the client's stream of writes do not count as requests.
+	// It has the least working memory, which holds about 300 requests. The client sends 360 beside its stream of writes.
 	c := startClusterWith(t, 1, `
-resources: { limits: { memory: 128Mi } }
 groups:
-  - { name: users, maxBytes: 16Mi }
-  - { name: rows, maxBytes: 16Mi, loader: Caller, nearCache: Leased }
+  - { name: users, maxBytes: 22Mi }
+  - { name: rows, maxBytes: 22Mi, loader: Caller, nearCache: Leased }
 loaders:
   - { name: users, http: { url: '%s/{key}' } }
-`)
+`, "--memory-limit=64Mi")
 	var first atomic.Pointer[net.TCPConn]
 	client := c.connect(groupcache.Config{DialContext: func(ctx context.Context, _, address string) (net.Conn, error) {
 		socket, err := new(net.Dialer).DialContext(ctx, "tcp", address)
