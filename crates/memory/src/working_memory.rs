@@ -1,8 +1,8 @@
 //! The working memory: one pool for connections, their buffers, their calls, and the values in flight.
 //!
-//! No use has a fixed share. Most may take only a multiple of what they leave free, so any of them can use an idle
-//! node's memory, and none can take all of it. As the memory fills, optional uses stop first, then streams pause, and
-//! then waiting Gets, new clients and new calls are refused.
+//! Most uses may take only a multiple of what they leave free, so none can take all of it. Values and the concurrent
+//! calls of HTTP/2 also have a ceiling. As the memory fills, optional uses stop first, then streams pause, and then
+//! waiting Gets, new clients and new calls are refused.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, AtomicUsize, Ordering};
@@ -72,7 +72,7 @@ const HEADROOM_DIVISOR: usize = 4;
 /// Connections keep optional memory for their whole life only while less than 1/4 of the memory is in use.
 const MOSTLY_FREE_DIVISOR: usize = 4;
 
-/// They also ask for one when calls leave less than this to further connections.
+/// Connections also ask for a loan when calls leave less than this to further connections.
 const MIN_ROOM_BYTES: usize = 128 << 10;
 
 /// Loans change in steps of this size, because each change resizes caches.
@@ -187,13 +187,14 @@ impl WorkingMemory {
         &self.0.refusals
     }
 
-    /// The memory that should be borrowed from the caches. Only connections raise it, not a backlog of calls.
+    /// The memory that should be borrowed from the caches. A backlog of calls alone does not raise it.
     #[must_use]
     pub fn wanted_loan(&self) -> usize {
         let own = self.own_limit();
         let connections = self.used_for(Purpose::Client);
         let needed = connections + connections / (RESERVE_DIVISOR - 1) + own / HEADROOM_DIVISOR;
-        let with_room = self.taken() + self.taken() / (RESERVE_DIVISOR - 1) + 2 * MIN_ROOM_BYTES;
+        let taken = self.taken();
+        let with_room = taken + taken / (RESERVE_DIVISOR - 1) + 2 * MIN_ROOM_BYTES;
         let in_use = with_room.saturating_sub(own).next_multiple_of(LOAN_STEP_BYTES);
         // A backlog that came before the connections must not lock them out. It never gets more than they hold.
         let is_crowded = self.unreserved() < MIN_ROOM_BYTES;
@@ -241,17 +242,10 @@ impl WorkingMemory {
 
     /// Waits for the memory for a call or an invalidation. `None` at the deadline, which counts as a refusal.
     pub async fn wait_for(&self, purpose: Purpose, bytes: usize, deadline: Instant) -> Option<Charge> {
-        let _timer = self.0.refusals.begin_wait();
         let first =
             if purpose == Purpose::Invalidation { &self.0.first_invalidation } else { &self.0.first_call };
         let mut charge = self.charge(purpose);
-        let wait = async {
-            let _turn = first.lock().await;
-            while !charge.try_resize(bytes) {
-                sleep(RETRY_INTERVAL).await;
-            }
-        };
-        if timeout_at(deadline, wait).await.is_err() {
+        if !self.wait_until(first, deadline, || charge.try_resize(bytes)).await {
             self.0.refusals.count(Reason::Memory);
             return None;
         }
@@ -264,15 +258,26 @@ impl WorkingMemory {
         if self.has_headroom() {
             return;
         }
+        let deadline = Instant::now() + MAX_HEADROOM_WAIT;
+        // At the deadline the usual rules decide.
+        self.wait_until(&self.0.first_for_headroom, deadline, || self.has_headroom()).await;
+    }
+
+    /// Waits behind the others who need `first`, and then until `is_ready`. False at the deadline.
+    async fn wait_until(
+        &self,
+        first: &Mutex<()>,
+        deadline: Instant,
+        mut is_ready: impl FnMut() -> bool,
+    ) -> bool {
         let _timer = self.0.refusals.begin_wait();
         let wait = async {
-            let _turn = self.0.first_for_headroom.lock().await;
-            while !self.has_headroom() {
+            let _turn = first.lock().await;
+            while !is_ready() {
                 sleep(RETRY_INTERVAL).await;
             }
         };
-        // Afterwards the usual rules decide.
-        let _ = timeout_at(Instant::now() + MAX_HEADROOM_WAIT, wait).await;
+        timeout_at(deadline, wait).await.is_ok()
     }
 
     /// Whether at most the reserve for calls is free.
@@ -282,7 +287,7 @@ impl WorkingMemory {
     }
 
     /// Whether calls take less than half of what the other uses leave. Beyond that, streams and pipelines start no
-    /// further calls, so they never cause the refusals of the next two rules.
+    /// further calls, so they stay within [`Self::allows_waiting`] and [`Self::allows_waiting_call`].
     #[must_use]
     pub fn allows_backlog(&self) -> bool {
         self.used_for(Purpose::Call) < self.free()
