@@ -41,7 +41,7 @@ pub(crate) struct AuditedLoad<'a> {
 /// What a difference turns out to be.
 #[derive(Clone, Copy, PartialEq, Eq)]
 enum Verdict {
-    /// A purge came within the grace period, or one that is no longer on record may have.
+    /// A purge of the key came before the verdict.
     Removed,
     /// The source has kept the new value, and no purge came.
     Missed,
@@ -81,7 +81,7 @@ impl Audit {
             return;
         }
         if let Some(suspect) = self.cache.suspects.get(load.hash) {
-            let Some(verdict) = self.judge(&state, &suspect, load, now) else { return };
+            let Some(verdict) = self.judge(&state, &suspect, load) else { return };
             if self.cache.suspects.remove(load.hash) {
                 self.record(verdict, load, now);
             }
@@ -115,33 +115,34 @@ impl Audit {
             return self.cache.count(Count::AuditSame);
         }
         let suspect = Suspect {
+            key: load.key.compact(),
             sent_at: load.sent_at,
-            purge_state: load.purge_state,
+            generation: load.purge_state.generation,
+            is_purged: false,
+            checked_until: load.purge_state.checkpoint.at,
             due: after(now, GRACE_PERIOD + state.settings.source_lag),
             // A copy, because the original may share its buffer with a large value.
             old_metadata: Metadata::from_encoded(old.metadata.encoded().to_vec().into()),
             new_value,
         };
         if !self.cache.suspects.insert(load.hash, suspect) {
-            self.record(Verdict::Inconclusive, load, now);
+            return self.record(Verdict::Inconclusive, load, now);
+        }
+        // A purge during the load has found no suspect. This comes after the insert, so that none falls in between.
+        if self.cache.generations.purge_state(load.hash, now).last_purge > load.purge_state.generation {
+            self.cache.suspects.note_purge(load.hash);
         }
     }
 
     /// The verdict that this load allows; `None` while the grace period lasts.
-    fn judge(
-        &self,
-        state: &GroupState,
-        suspect: &Suspect,
-        load: &AuditedLoad<'_>,
-        now: Instant,
-    ) -> Option<Verdict> {
+    fn judge(&self, state: &GroupState, suspect: &Suspect, load: &AuditedLoad<'_>) -> Option<Verdict> {
         // The key may have had another owner meanwhile, whose Remove has skipped this node.
         if state.since >= suspect.sent_at {
             return Some(Verdict::Inconclusive);
         }
-        let by_key = self.cache.generations.purge_state(load.hash, now).last_purge;
-        let by_tag = self.cache.tombstones.matching(load.key.as_bytes(), suspect.old_metadata.stored_tags());
-        if by_key > suspect.purge_state.generation || by_tag.is_after(suspect.purge_state.checkpoint.at) {
+        if suspect.was_purged(&self.cache.tombstones)
+            || self.cache.generations.were_all_purged_since(load.hash, suspect.generation)
+        {
             return Some(Verdict::Removed);
         }
         if load.sent_at < suspect.due {

@@ -226,6 +226,11 @@ impl Generations {
         }
     }
 
+    /// True if all keys were purged at once since this generation of the key.
+    pub(crate) fn were_all_purged_since(&self, hash: u64, generation: Generation) -> bool {
+        self.stripe(hash).lock().all_purged > generation.0
+    }
+
     /// From this time on, the source has had the change that caused the key's last purge.
     pub(crate) fn lag_end(&self, hash: u64) -> Instant {
         let purges = self.stripe(hash).lock();

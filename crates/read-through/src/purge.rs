@@ -163,6 +163,7 @@ fn purge_key(cache: &Arc<LocalCache>, key: &Key, now: Instant, effect: PurgeEffe
         cache.generations.purge(hash, now, effect, || ());
     }
     cache.recorder.note_purge(hash);
+    cache.suspects.note_purge(hash);
     cache.predictor.note_purge(key, &cache.state.load());
     cache.load_flights.forget(key, hash);
     cache.fetch_flights.forget(key, hash);

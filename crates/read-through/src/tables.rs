@@ -38,11 +38,13 @@ impl GroupTables<'_> {
     pub fn trim(self) {
         let cache = &self.0.gets.cache;
         let settings = cache.settings();
-        let given_up = cache.suspects.trim(cache.leases.clock().now());
+        let now = cache.leases.clock().now();
+        let given_up = cache.suspects.trim(now);
         cache.count_many(Count::AuditInconclusive, given_up as u64);
+        cache.suspects.apply_tombstones(&cache.tombstones, now);
         let for_views = if cache.memory.tables.is_low() { Duration::ZERO } else { MAX_VIEW_AGE };
         let age = settings.load_timeout.saturating_add(for_views);
-        let Some(ended_by) = cache.leases.clock().now().checked_sub(age) else { return };
+        let Some(ended_by) = now.checked_sub(age) else { return };
         cache.generations.trim(ended_by);
         // Without the lock, a purge could come after `unswept` is read, and be merged before its sweep.
         let _guard = cache.update_lock.lock();

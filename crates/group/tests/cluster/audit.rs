@@ -144,6 +144,32 @@ async fn removals_of_other_keys_and_tags_clear_no_suspect() {
     assert_eq!(verdicts(&cluster), [0, 1, 0, 0]);
 }
 
+/// Catches: a merged record of other purges that is taken for the key's own, or an own one that is lost in a merge.
+#[tokio::test(start_paused = true)]
+async fn a_verdict_depends_only_on_the_keys_own_removals_long_after_their_records_are_merged() {
+    for removal in ["none", "key", "tag", "prefix"] {
+        let (cluster, suspect) = with_suspect().await;
+        tokio::spawn(memory::make_room_forever(cluster.nodes[0].clone()));
+        match removal {
+            "key" => cluster.remove(1, &suspect).await.unwrap(),
+            "tag" => cluster.remove_matching(1, tag("old")).await,
+            "prefix" => cluster.remove_matching(1, prefix("key")).await,
+            _ => {}
+        }
+        for round in 0..10 {
+            let others = (0..1_000).map(|n| key(&format!("other/{round}/{n}"))).collect();
+            cluster.group(1).remove(others, None, long_deadline()).await.unwrap();
+            cluster.remove_matching(1, tag("other")).await;
+            cluster.remove_matching(1, prefix("other")).await;
+            sleep(2 * SECOND).await;
+        }
+        sleep(100 * SECOND).await;
+        read_for(&cluster, &suspect, SECOND).await;
+        let expected = if removal == "none" { [0, 1, 0, 0] } else { [1, 0, 0, 0] };
+        assert_eq!(verdicts(&cluster), expected, "{removal}");
+    }
+}
+
 #[tokio::test(start_paused = true)]
 async fn a_row_that_was_deleted_or_created_counts_as_changed() {
     let (cluster, key) = start().await;
