@@ -3,6 +3,10 @@
 use ahash::RandomState;
 use groupcache_store::metadata::Item;
 
+use crate::fingerprint::json::hash_tree;
+
+mod json;
+
 /// The content type of a cached function in Python continues with its variant, a dot, and a random part.
 const PYTHON_FUNCTION: &str = "application/octet-stream;py=";
 
@@ -16,7 +20,7 @@ pub(crate) enum Fingerprint {
     Value {
         /// The hash of the content type. Versions and variants of a cached function share a key, but not this.
         variant: u64,
-        /// See [`hash_in_any_order`].
+        /// See [`hash_content`].
         content: u64,
     },
 }
@@ -25,7 +29,7 @@ impl Fingerprint {
     pub(crate) fn of(item: &Item, hasher: &RandomState) -> Self {
         let Some(value) = item.value() else { return Fingerprint::NotFound };
         let variant = variant_of(item.metadata.content_type().unwrap_or_default());
-        Fingerprint::Value { variant: hasher.hash_one(variant), content: hash_in_any_order(value, hasher) }
+        Fingerprint::Value { variant: hasher.hash_one(variant), content: hash_content(value, hasher) }
     }
 
     /// False if the values may differ although the source has not changed.
@@ -40,7 +44,17 @@ impl Fingerprint {
 }
 
 /// A hash that ignores the order of a value's parts, because each process may serialize the elements of a set or a map
-/// in its own. The parts are single bytes, except for numbers and times: 12:00:14 must differ from 12:01:04.
+/// in its own. JSON is recognized by its syntax, and may follow a header, as in the entries of Python and Spring.
+fn hash_content(value: &[u8], hasher: &RandomState) -> u64 {
+    let start = value.iter().position(|byte| b"{[\"".contains(byte)).unwrap_or(value.len());
+    let (header, json) = value.split_at(start);
+    match hash_tree(json, hasher) {
+        Some(tree) => hasher.hash_one((hash_in_any_order(header, hasher), tree)),
+        None => hash_in_any_order(value, hasher),
+    }
+}
+
+/// In an unknown format, the parts are single bytes, except for numbers and times: 12:00:14 must differ from 12:01:04.
 fn hash_in_any_order(value: &[u8], hasher: &RandomState) -> u64 {
     let mut counts = [0u32; 256];
     let mut numbers = 0u64;
@@ -75,13 +89,58 @@ mod tests {
 
     fn are_same(one: &[u8], other: &[u8]) -> bool {
         let hasher = RandomState::new();
-        hash_in_any_order(one, &hasher) == hash_in_any_order(other, &hasher)
+        hash_content(one, &hasher) == hash_content(other, &hasher)
     }
 
     #[test]
     fn the_order_of_elements_does_not_count() {
         assert!(are_same(br#"{"a":12,"b":["x","y"]}"#, br#"{"b":["y","x"],"a":12}"#));
         assert!(are_same(b"t\0\x01aq\0~\0\x31t\0\x01b", b"t\0\x01bt\0\x01aq\0~\0\x07"));
+    }
+
+    #[test]
+    fn json_may_be_reordered_at_any_depth() {
+        assert!(are_same(
+            br#"[{"a":[[1,2],[]],"b":{"c":null,"d":"\"]"}},true,-1.5e+3]"#,
+            br#"[-1.5e+3, true, {"b": {"d": "\"]", "c": null}, "a": [[], [2, 1]]}] "#,
+        ));
+    }
+
+    #[test]
+    fn json_with_the_same_bytes_in_other_places_is_a_change() {
+        for (old, new) in [
+            (r#"{"in_stock":1,"reserved":0}"#, r#"{"in_stock":0,"reserved":1}"#),
+            (r#"{"paid":true,"sent":false}"#, r#"{"paid":false,"sent":true}"#),
+            (r#"[{"id":1,"role":"a"},{"id":2,"role":"b"}]"#, r#"[{"id":1,"role":"b"},{"id":2,"role":"a"}]"#),
+            (r#"{"in":["ann","bob"],"out":["cy"]}"#, r#"{"in":["ann"],"out":["bob","cy"]}"#),
+            (r#"{"a":"b"}"#, r#"{"b":"a"}"#),
+            (r#"{"a":{"b":[]}}"#, r#"{"a":[{"b":{}}]}"#),
+            (r#"["1",2]"#, r#"[1,"2"]"#),
+            ("[[1,2],[3,4]]", "[[1,3],[2,4]]"),
+            ("[[1],2]", "[1,[2]]"),
+            ("[1,1,2]", "[1,2,2]"),
+            (r#""untied""#, r#""united""#),
+        ] {
+            for header in [&b""[..], b"\n", b"\xff", b"P\0\0\0\x04shopJ"] {
+                let old = [header, old.as_bytes()].concat();
+                let changed = [header, new.as_bytes()].concat();
+                assert!(!are_same(&old, &changed), "{new}");
+            }
+        }
+        assert!(!are_same(b"a[1]", b"b[1]"));
+    }
+
+    #[test]
+    fn what_is_not_json_or_too_deep_is_compared_by_its_bytes() {
+        let open = "[".repeat(100_000);
+        let close = "]".repeat(100_000);
+        for (before, after) in
+            [("[", ""), ("[", "]]"), ("[", ",]"), ("{", "}"), ("[", "\"\\"), (&open, &close)]
+        {
+            let value = |word| format!("{before}\"{word}\"{after}").into_bytes();
+            assert!(are_same(&value("untied"), &value("united")), "{after:.9}");
+            assert!(!are_same(&value("untied"), &value("unified")), "{after:.9}");
+        }
     }
 
     #[test]
