@@ -19,6 +19,9 @@ const RECENT_REMOVE_MS: u64 = 15 * 60 * 1000;
 /// Above this percentage of its memory limit, a node risks being OOM-killed.
 const MEMORY_PERCENT: u64 = 90;
 
+/// The loader of a group whose callers load its values. It has no address that could be wrong.
+const CALLER_LOADER: &str = "Caller";
+
 /// Runs every check for which there is enough data.
 pub(super) fn of(nodes: &NodeResponses<StatusResponse>) -> Vec<Check> {
     if nodes.answers.is_empty() && nodes.failures.is_empty() {
@@ -170,12 +173,7 @@ fn no_spare_node(nodes: &[StatusResponse], silent: usize) -> Option<String> {
 
 fn of_groups(nodes: &[StatusResponse]) -> Vec<Check> {
     vec![
-        Check::new(
-            ["every loader answers", "a loader fails"],
-            Failed,
-            failing_loaders(nodes),
-            "check the loader's settings, and its log or that of its database; `hot --by loads` names the keys",
-        ),
+        of_loaders(nodes),
         Check::new(
             ["loads take less than half of their time limit", "loads take more than half of their timeout"],
             Warning,
@@ -189,6 +187,24 @@ fn of_groups(nodes: &[StatusResponse]) -> Vec<Check> {
             "the nodes that it names may serve the old value: repeat it once they answer, with a deadline of 8 s or more",
         ),
     ]
+}
+
+/// Nodes do not probe loaders, so nothing is known about one that has had no load.
+fn of_loaders(nodes: &[StatusResponse]) -> Check {
+    const NAME: &str = "every loader answers";
+    let failing = failing_loaders(nodes);
+    if !failing.is_empty() {
+        let remedy = "check the loader's settings, and its log or that of its database; `hot --by loads` names the keys";
+        return Check::new([NAME, "a loader fails"], Failed, failing, remedy);
+    }
+    let mut untested = Vec::new();
+    for group in totals(nodes) {
+        if group.loads + group.failures == 0.0 && group.loader.is_some_and(|loader| loader != CALLER_LOADER) {
+            untested.push(format!("group {}: no load since the nodes started", group.name));
+        }
+    }
+    let remedy = "get a key that is not cached, and check again";
+    Check::new([NAME, "a loader has not been tried yet"], Warning, untested, remedy)
 }
 
 /// Every group of every node, with the node's name.
@@ -314,9 +330,28 @@ fn differences(nodes: &[StatusResponse], property: impl Fn(&StatusResponse) -> S
 
 #[cfg(test)]
 mod tests {
-    use groupcache_proto::inspect::Member;
+    use groupcache_proto::inspect::{LoaderStatus, Member};
 
     use super::*;
+    use crate::cli::check_list::Verdict;
+
+    /// The verdict on a group with this loader, given its loads at each node.
+    fn verdict_on(loader: Option<&str>, loads: [u64; 2]) -> Verdict {
+        let loader = loader.map(|name| LoaderStatus { name: name.to_owned(), ..LoaderStatus::default() });
+        let nodes = loads.map(|loads| StatusResponse {
+            groups: vec![GroupStatus { loads, loader: loader.clone(), ..GroupStatus::default() }],
+            ..StatusResponse::default()
+        });
+        of_loaders(&nodes).result
+    }
+
+    #[test]
+    fn a_loader_passes_only_after_a_load_at_some_node() {
+        assert_eq!(verdict_on(Some("people"), [0, 0]), Warning);
+        assert_eq!(verdict_on(Some("people"), [0, 1]), Verdict::Ok);
+        assert_eq!(verdict_on(Some("Caller"), [0, 0]), Verdict::Ok);
+        assert_eq!(verdict_on(None, [0, 0]), Verdict::Ok);
+    }
 
     /// Whether a ring with members in these states can lose one, if only the first `answering` of them answer.
     fn can_lose_one(states: &[&str], answering: usize, silent: usize) -> bool {
