@@ -62,6 +62,9 @@ paths:
             groupcache-renew-ms:
               description: The token must be renewed within this many milliseconds, each time
               schema: { type: integer, format: int64, minimum: 1 }
+            groupcache-max-view-age-ms:
+              description: A result whose read began at most this many milliseconds before this response may be returned
+              schema: { type: integer, format: int64, minimum: 0 }
         "304":
           description: The value matches If-None-Match, or is not newer than If-Modified-Since
           headers:

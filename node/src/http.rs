@@ -118,9 +118,7 @@ async fn get(
         let get = LoadingGet { key: key.clone(), lifetime, timing };
         match Box::pin(get_or_load(reader, begun, get, &connection)).await? {
             AnswerOrToken::Answer(answered) => answered,
-            AnswerOrToken::Token { token, lifetime } => {
-                return Ok(load_tokens::token_response(&token, lifetime));
-            }
+            AnswerOrToken::Token(token) => return Ok(load_tokens::token_response(&token)),
         }
     } else {
         reader.get(begun, key.clone(), timing, &connection.unsent).await?

@@ -49,7 +49,7 @@ export class GroupApi {
     return answerOf(response);
   }
 
-  /** Waits for the key's running load. A result can reach the owner after its token's node has replied. */
+  /** Waits for the key's running load. Nodes of 0.7 and older acknowledge a result before its owner has it. */
   async waitForLoad(key: string): Promise<void> {
     const { nodeTimeoutMs } = this.timeouts;
     const path = pathOf(this.group, "keys", key);

@@ -7,6 +7,7 @@
 //! Internal: shared between this project's crates, with no stable API.
 
 use std::future::ready;
+use std::panic::AssertUnwindSafe;
 use std::sync::{Arc, Weak};
 
 use futures::future::BoxFuture;
@@ -18,7 +19,8 @@ use tokio::time::Instant;
 
 use crate::caller::offers::SharedOffers;
 use crate::loader::{
-    KeyResults, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, SourceAnswer, SourceError,
+    KeyResults, LoadError, LoadManyRequest, LoadRequest, Loaded, Loader, ReservedMemory, SourceAnswer,
+    SourceError,
 };
 
 mod attempts;
@@ -123,7 +125,11 @@ pub fn no_getter_error() -> LoadError {
 }
 
 fn answer_of(result: Option<GetterResult>) -> Result<SourceAnswer, SourceError> {
-    Ok(result.ok_or_else(no_getter_error)?.answer?)
+    let GetterResult { answer, reservation } = result.ok_or_else(no_getter_error)?;
+    let mut answer = answer?;
+    // The mutex only makes it `Sync`.
+    answer.memory = ReservedMemory::new(AssertUnwindSafe(Mutex::new(reservation)));
+    Ok(answer)
 }
 
 fn without_metadata(answer: Result<SourceAnswer, SourceError>) -> Result<Loaded, LoadError> {

@@ -53,7 +53,15 @@ pub(crate) struct TokenLifetime {
 /// The result of a [`LoadingGet`].
 pub(crate) enum AnswerOrToken<A = (Served, Option<SendPermit>)> {
     Answer(A),
-    Token { token: String, lifetime: TokenLifetime },
+    Token(NewToken),
+}
+
+/// What the caller that has to load the key is told.
+pub(crate) struct NewToken {
+    pub(crate) token: String,
+    pub(crate) lifetime: TokenLifetime,
+    /// See `LoadToken.max_view_age_ms`.
+    pub(crate) max_view_age: Option<Duration>,
 }
 
 /// Gets a key, or a token with which the caller has to load it.
@@ -70,9 +78,7 @@ pub(crate) async fn get_or_load(
         let wait = Box::pin(miss.wait(connection.unsent.budget()));
         match connection.waiting.run(wait).await.map_err(|_| too_many_waiters())?? {
             AnswerOrToken::Answer(loaded) => read = Read::Hit(loaded),
-            AnswerOrToken::Token { token, lifetime } => {
-                return Ok(AnswerOrToken::Token { token, lifetime });
-            }
+            AnswerOrToken::Token(token) => return Ok(AnswerOrToken::Token(token)),
         }
     }
     let (answer, permit) =
@@ -173,12 +179,13 @@ impl<'a> TokenMiss<'a> {
         lifetime.total = lifetime.total.min(attempt.deadline.saturating_duration_since(now));
         let (to_holder, answer) = oneshot::channel();
         let result = self.loader.tokens().issue(token.id, self.key, answer).result(lifetime.renew_within);
+        let max_view_age = attempt.wanted.max_view_age();
         let hold = attempt.hold(result, now + lifetime.total);
         tokio::spawn(async move {
             join(hold, keep_answer(get, to_holder, charge.budget())).await;
             drop(charge);
         });
-        Ok(AnswerOrToken::Token { token: token.encode(), lifetime })
+        Ok(AnswerOrToken::Token(NewToken { token: token.encode(), lifetime, max_view_age }))
     }
 }
 

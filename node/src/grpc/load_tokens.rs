@@ -15,7 +15,7 @@ use groupcache_proto::cache::{self as wire, complete_load_request, get_or_load_r
 use tonic::{Request, Response, Status};
 
 use crate::calls::getter_results::{check_length, load_error, source_answer};
-use crate::calls::load_tokens::{self, AnswerOrToken, HeldToken, LoadingGet, TokenLifetime};
+use crate::calls::load_tokens::{self, AnswerOrToken, HeldToken, LoadingGet, NewToken, TokenLifetime};
 use crate::calls::reads::Reader;
 use crate::calls::responses::{get_response, status};
 use crate::calls::{CallError, Calls};
@@ -51,8 +51,13 @@ impl LoadTokenService for LoadTokenServer {
             Ok(AnswerOrToken::Answer((answer, permit))) => {
                 (get_or_load_response::Result::Response(get_response(&answer, self.0.now())), permit)
             }
-            Ok(AnswerOrToken::Token { token, lifetime }) => {
-                let token = wire::LoadToken { token, expires_in_ms: millis(lifetime.total), renew_ms };
+            Ok(AnswerOrToken::Token(NewToken { token, lifetime, max_view_age })) => {
+                let token = wire::LoadToken {
+                    token,
+                    expires_in_ms: millis(lifetime.total),
+                    renew_ms,
+                    max_view_age_ms: max_view_age.map(millis),
+                };
                 (get_or_load_response::Result::Load(token), None)
             }
             Err(error) => return Err(status(&error)),

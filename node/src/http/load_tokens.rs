@@ -21,7 +21,7 @@ use tokio::time::Instant;
 use tonic::Code;
 
 use crate::calls::getter_results::failed;
-use crate::calls::load_tokens::{HeldToken, TokenLifetime};
+use crate::calls::load_tokens::{HeldToken, NewToken, TokenLifetime};
 use crate::calls::{CallError, Calls};
 use crate::http::key_response::KeyResponse;
 use crate::http::problem::new_response;
@@ -34,6 +34,9 @@ const LOAD_TIME: HeaderName = HeaderName::from_static("groupcache-load-ms");
 
 /// In a GET, asks for a token that expires unless it is renewed this often. With a token, confirms that.
 const RENEWAL_TIME: HeaderName = HeaderName::from_static("groupcache-renew-ms");
+
+/// With a token, how long before its arrival the read of its result may have begun.
+const MAX_VIEW_AGE: HeaderName = HeaderName::from_static("groupcache-max-view-age-ms");
 
 const TOKEN: HeaderName = HeaderName::from_static("groupcache-load-token");
 
@@ -67,7 +70,7 @@ fn positive_time(headers: &HeaderMap, name: &HeaderName, form: &str) -> Result<O
 }
 
 /// The response that asks the caller to load the key.
-pub(super) fn token_response(token: &str, lifetime: TokenLifetime) -> Response {
+pub(super) fn token_response(NewToken { token, lifetime, max_view_age }: &NewToken) -> Response {
     let mut response: Response = new_response(StatusCode::ACCEPTED, Bytes::new());
     let headers = response.headers_mut();
     // Base64 is always a valid value.
@@ -75,6 +78,9 @@ pub(super) fn token_response(token: &str, lifetime: TokenLifetime) -> Response {
     headers.insert(LOAD_TIME, millis(lifetime.total).into());
     if let Some(period) = lifetime.renew_within {
         headers.insert(RENEWAL_TIME, millis(period).into());
+    }
+    if let Some(age) = *max_view_age {
+        headers.insert(MAX_VIEW_AGE, millis(age).into());
     }
     headers.insert(CACHE_CONTROL, HeaderValue::from_static("no-store"));
     response

@@ -102,6 +102,8 @@ async fn tokens_are_issued_and_returned_through_any_node() {
         a_token_passes_on_when_it_is_not_renewed(&caller("renewed"), &caller("other")).await;
         a_failure_is_shared_and_not_found_is_cached(&caller("failing")).await;
         one_caller_refreshes_a_stale_value(&caller("stale")).await;
+        a_token_allows_reads_back_to_the_last_remove(&caller("late")).await;
+        a_result_is_cached_when_it_is_acknowledged(&caller("acknowledged"), &cluster).await;
         a_wrong_request_leaves_the_token_valid(&caller("right"), &caller("wrong")).await;
         a_large_value_is_loaded_over_grpc(&caller("grpc")).await;
         for collection in ["keys", "tags", "prefixes"] {
@@ -120,6 +122,26 @@ async fn thirty_callers_share_one_token(caller: &Caller<'_>, cluster: &Cluster) 
         assert_response(&response, 200, "text/csv");
         assert!(response.ends_with("a,b"));
     }
+}
+
+async fn a_token_allows_reads_back_to_the_last_remove(caller: &Caller<'_>) {
+    let changed = Instant::now();
+    assert_response(&http(caller.returns.data, "DELETE", &path(&caller.key), "").await, 204, "");
+    let mut allowed = Duration::ZERO;
+    while allowed < Duration::from_millis(50) {
+        let response = caller.get(OFFER).await;
+        let header = response.lines().find_map(|line| line.strip_prefix("groupcache-max-view-age-ms: "));
+        allowed = Duration::from_millis(header.unwrap().parse().unwrap());
+        assert!(allowed <= changed.elapsed() && changed.elapsed() < TIMEOUT);
+        assert_response(&caller.complete(&token_of(&response), "declined", "", "").await, 204, "");
+    }
+}
+
+async fn a_result_is_cached_when_it_is_acknowledged(caller: &Caller<'_>, cluster: &Cluster) {
+    caller.load(&caller.token().await, "", "value").await;
+    let only_if_cached = "cache-control: only-if-cached\r\n";
+    let response = http(cluster.nodes[0].data, "GET", &path(&caller.key), only_if_cached).await;
+    assert_response(&response, 200, "value");
 }
 
 async fn a_token_passes_on_when_it_expires_or_is_declined(caller: &Caller<'_>) {
@@ -208,6 +230,7 @@ async fn a_large_value_is_loaded_over_grpc(caller: &Caller<'_>) {
     let Some(get_or_load_response::Result::Load(load)) = miss else { panic!("{miss:?}") };
     assert!(load.expires_in_ms <= 25_000, "the load timeout limits it");
     assert_eq!(load.renew_ms, 20_000);
+    assert!(load.max_view_age_ms.is_some());
     let renewal = RenewLoadRequest { group: "users".into(), key: get.key.clone(), token: load.token.clone() };
     returns.renew_load(renewal.clone()).await.unwrap();
     let result = CompleteLoadRequest {

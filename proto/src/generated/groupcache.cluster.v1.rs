@@ -4372,8 +4372,8 @@ pub mod relay_response {
         /// The fetch has no further results.
         #[prost(message, tag = "3")]
         End(super::EndOfFetch),
-        /// The result of this attempt has arrived, so it no longer takes memory at the sender. Release 0.3 neither sends nor
-        /// uses it.
+        /// The owner is done with the result of this attempt, so it no longer takes memory at the sender. Up to release 0.7,
+        /// the result may not be cached yet. Release 0.3 neither sends nor uses it.
         #[prost(uint64, tag = "4")]
         ReceivedAttemptId(u64),
     }

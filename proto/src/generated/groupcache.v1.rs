@@ -2557,6 +2557,11 @@ pub struct LoadToken {
     /// GetOrLoadRequest.renew_ms, or 0 from release 0.5. Renewals never extend `expires_in_ms`.
     #[prost(uint64, tag = "3")]
     pub renew_ms: u64,
+    /// Nothing has invalidated the key for this many milliseconds. A result whose read began before the token arrived,
+    /// such as one that was too late for an earlier token, may be returned only if it began at most this long before, by a
+    /// monotonic clock. Otherwise decline. Absent: an older release is involved, and no earlier read will do.
+    #[prost(uint64, optional, tag = "4")]
+    pub max_view_age_ms: ::core::option::Option<u64>,
 }
 /// CompleteLoadRequest ends an attempt. The fields from `outcome` on are as in GetterResult.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -249,16 +249,16 @@ impl Attempts {
         self.0.lock().end(id, None);
     }
 
-    /// Declines all attempts but the newest, and returns its id and deadline.
+    /// Declines all attempts but the newest, and returns its id, key and deadline.
     #[must_use]
-    pub fn keep_newest(&self) -> Option<(u64, Instant)> {
+    pub fn keep_newest(&self) -> Option<(u64, WantedKey, Instant)> {
         let mut table = self.0.lock();
         while table.open.len() > 1
             && let Some((_, older)) = table.open.pop_first()
         {
             older.send_end(None);
         }
-        table.open.last_key_value().map(|(id, attempt)| (*id, attempt.deadline))
+        table.open.last_key_value().map(|(id, attempt)| (*id, attempt.wanted.clone(), attempt.deadline))
     }
 
     /// Passes on the status that a relaying node reports for an attempt.

@@ -11,7 +11,7 @@ use crate::loader::{LoadError, SourceAnswer};
 pub struct GetterResult {
     /// The value, "not found", or the failure.
     pub answer: Result<SourceAnswer, LoadError>,
-    /// The value's share of a memory budget, which is held until the owner's load has taken it.
+    /// The value's share of a memory budget, which is held until the owner has cached the value, or decided not to.
     pub reservation: Option<Box<dyn Any + Send>>,
 }
 

@@ -103,7 +103,8 @@ impl LoadTokens {
         Ok(())
     }
 
-    /// Returns when the owner's load has taken the result, so that the request's memory covers the value until then.
+    /// Returns when the owner has cached the result, or decided not to. So the caller's next read finds it, and the
+    /// request's memory covers the value until then.
     async fn redeem(
         &self,
         id: TokenId,

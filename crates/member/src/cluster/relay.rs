@@ -5,8 +5,13 @@ use std::pin::Pin;
 use std::task::{Context, Poll};
 use std::time::Duration;
 
-use futures::{Stream, StreamExt};
-use groupcache_group::caller::{self, Attempts, GetterCall, Offer, TokenAction, TokenError, TokenRequest};
+use futures::channel::oneshot;
+use futures::future::BoxFuture;
+use futures::stream::FuturesUnordered;
+use futures::{FutureExt, Stream, StreamExt};
+use groupcache_group::caller::{
+    self, Attempts, GetterCall, GetterResult, Offer, TokenAction, TokenError, TokenRequest,
+};
 use groupcache_group::peer::{self, Call};
 use groupcache_ports::connection::Connection;
 use groupcache_ports::outgoing::AttachedPermits;
@@ -44,7 +49,14 @@ impl RelayService for ClusterServer {
         let offer = offer(self, &call, &attempts);
         let permits = AttachedPermits::default();
         let fetch = Some(Batch::new(self.clone(), &call, 0, unsent).answers(caller, call, permits.clone()));
-        let relay = Relay { offer, attempts, fetch, requests, to_send: VecDeque::new() };
+        let relay = Relay {
+            offer,
+            attempts,
+            fetch,
+            requests,
+            in_use: FuturesUnordered::new(),
+            to_send: VecDeque::new(),
+        };
         Ok(streaming_response(Box::pin(relay), permits))
     }
 
@@ -93,6 +105,8 @@ struct Relay {
     /// `None` once it is answered.
     fetch: Option<Answers<wire::FetchManyResponse>>,
     requests: Streaming<wire::RelayRequest>,
+    /// Each yields the id of an attempt when its load is done with the result. Only then is that confirmed.
+    in_use: FuturesUnordered<BoxFuture<'static, u64>>,
     to_send: VecDeque<relay_response::Message>,
 }
 
@@ -113,11 +127,14 @@ impl Relay {
 
     fn receive_result(&mut self, relayed: wire::RelayedResult) {
         let id = relayed.attempt_id;
+        let (in_use, released) = oneshot::channel::<()>();
+        self.in_use.push(released.map(move |_| id).boxed());
         match result_from_wire(relayed) {
-            Some(answer) => self.attempts.finish(id, answer.into()),
+            Some(answer) => {
+                self.attempts.finish(id, GetterResult { answer, reservation: Some(Box::new(in_use)) });
+            }
             None => self.attempts.decline(id),
         }
-        self.to_send.push_back(relay_response::Message::ReceivedAttemptId(id));
     }
 
     /// Queues the next message of the fetch, behind the loads that it has caused.
@@ -144,12 +161,17 @@ impl Stream for Relay {
         if self.poll_results(cx).is_ready() {
             return Poll::Ready(None);
         }
+        while let Poll::Ready(Some(id)) = self.in_use.poll_next_unpin(cx) {
+            self.to_send.push_back(relay_response::Message::ReceivedAttemptId(id));
+        }
         if self.to_send.is_empty() {
             self.queue_messages(cx)?;
         }
         match self.to_send.pop_front() {
             Some(message) => Poll::Ready(Some(Ok(wire::RelayResponse { message: Some(message) }))),
-            None if self.fetch.is_none() && self.attempts.is_empty() => Poll::Ready(None),
+            None if self.fetch.is_none() && self.attempts.is_empty() && self.in_use.is_empty() => {
+                Poll::Ready(None)
+            }
             None => Poll::Pending,
         }
     }

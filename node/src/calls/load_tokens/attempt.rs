@@ -4,7 +4,7 @@ use std::future::poll_fn;
 use std::sync::Arc;
 use std::task::{Context, Poll};
 
-use groupcache_group::caller::{Attempts, CallerLoader, GetterCall, GetterResult, Offer};
+use groupcache_group::caller::{Attempts, CallerLoader, GetterCall, GetterResult, Offer, WantedKey};
 use groupcache_group::value::Key;
 use tokio::time::{Instant, sleep_until};
 
@@ -28,8 +28,8 @@ impl TokenOffer {
     pub(super) fn accept(self) -> Option<TokenAttempt> {
         let TokenOffer { offer, attempts } = self;
         drop(offer);
-        let (id, deadline) = attempts.keep_newest()?;
-        Some(TokenAttempt { attempts, id, deadline })
+        let (id, wanted, deadline) = attempts.keep_newest()?;
+        Some(TokenAttempt { attempts, id, wanted, deadline })
     }
 }
 
@@ -37,6 +37,7 @@ impl TokenOffer {
 pub(super) struct TokenAttempt {
     attempts: Attempts,
     id: u64,
+    pub(super) wanted: WantedKey,
     /// When its load times out.
     pub(super) deadline: Instant,
 }
