@@ -30,6 +30,8 @@ pub use crate::leased::NearCacheStats;
 use crate::near::NearCache;
 use crate::nodes::{Connection, Nodes};
 use crate::resolve::{Dns, Resolve};
+pub use crate::source_view::SourceView;
+use crate::source_view::ViewClock;
 pub use crate::stats::ClientStats;
 use crate::stats::Counters;
 use crate::target::Target;
@@ -43,6 +45,7 @@ mod filling;
 mod getting;
 mod loading;
 mod matching;
+mod offering;
 mod pending_removals;
 mod read;
 mod repeating;
@@ -98,6 +101,7 @@ struct Inner {
     abandoned: AbandonedWrites,
     pending: PendingRemovals,
     counters: Arc<Counters>,
+    view_clock: ViewClock,
 }
 
 /// Options for [`Client::set`].
@@ -198,6 +202,7 @@ impl Client {
             abandoned: AbandonedWrites::default(),
             pending: PendingRemovals::new(config.repeats_removals),
             counters: Arc::default(),
+            view_clock: ViewClock(config.clock()),
         });
         Client {
             repeats: Arc::new(RepeatTask::spawn(inner.clone(), config)),

@@ -1,7 +1,9 @@
 //! Getters: the application's own functions that load missing keys, and their results.
 
 use std::collections::BTreeMap;
+use std::convert::Infallible;
 use std::fmt;
+use std::future::ready;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -10,12 +12,14 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::BoxFuture;
+use groupcache_proto::cache::LoadAttempt;
 use parking_lot::Mutex;
 use tonic::Code;
 use tracing::{Instrument, Span};
 
 use crate::answer::{Answer, Lookup, Source};
 use crate::error::{GetError, LookupError};
+use crate::source_view::SourceView;
 use crate::stats::Counters;
 
 /// Nodes do not distinguish deeper levels of getters that call the cache.
@@ -163,10 +167,27 @@ struct GetterState<F: ?Sized> {
     /// The depth of its call.
     depth: u32,
     counters: Arc<Counters>,
+    /// Set if its function returns what was read earlier, in this view.
+    view: Option<SourceView>,
     is_abandoned: AtomicBool,
     /// What it has returned, in case that does not come back from the node.
     results: Mutex<BTreeMap<Bytes, KeyResult>>,
     function: F,
+}
+
+impl<F> GetterState<F> {
+    fn new(function: F, start: Start, depth: u32, counters: Arc<Counters>) -> Self {
+        GetterState {
+            span: Span::current(),
+            start,
+            depth,
+            counters,
+            view: None,
+            is_abandoned: AtomicBool::new(false),
+            results: Mutex::default(),
+            function,
+        }
+    }
 }
 
 impl GetterState<Function> {
@@ -199,15 +220,31 @@ impl Getter {
             }
             .boxed()
         };
-        Getter(Arc::new(GetterState {
-            span: Span::current(),
-            start,
-            depth,
-            counters,
-            is_abandoned: AtomicBool::new(false),
-            results: Mutex::default(),
-            function,
-        }))
+        Getter(Arc::new(GetterState::new(function, start, depth, counters)))
+    }
+
+    /// The getter of one key, whose result was read in this view. It does not count as a call of a getter.
+    pub(crate) fn offering(result: Loaded, view: SourceView, depth: u32) -> Self {
+        let result = KeyResult::new(Ok::<_, Infallible>(result));
+        let function = move |_: Vec<Bytes>| ready(vec![result.clone()]).boxed();
+        let state = GetterState::new(function, Start::InTask, depth, Arc::default());
+        Getter(Arc::new(GetterState { view: Some(view), ..state }))
+    }
+
+    /// Returns false, and records that the getter has declined, if its view is too old for one of these attempts (V4).
+    pub(crate) fn accept(&self, attempts: &[LoadAttempt]) -> bool {
+        let Some(age) = self.0.view.as_ref().map(SourceView::age) else { return true };
+        let is_covered = |attempt: &LoadAttempt| {
+            attempt.max_view_age_ms.is_some_and(|allowed| age < Duration::from_millis(allowed))
+        };
+        if attempts.iter().all(is_covered) {
+            return true;
+        }
+        self.0
+            .results
+            .lock()
+            .extend(attempts.iter().map(|attempt| (attempt.key.clone(), KeyResult::Declined)));
+        false
     }
 
     /// The future returns exactly one result per key: a missing one is an error, so that it is never cached as "not

@@ -71,6 +71,7 @@ pub mod resolve;
 mod silence;
 #[doc(hidden)]
 pub mod simulation;
+mod source_view;
 mod stats;
 pub mod target;
 mod throttle;

@@ -220,7 +220,7 @@ impl CallStream {
     /// Runs a getter in its own task, so that it can outlive its call.
     fn start_getter(self: &Arc<Self>, request: wire::GetterRequest) {
         let getter = self.batcher.calls.lock().getter(request.call_id);
-        let Some(getter) = getter else {
+        let Some(getter) = getter.filter(|getter| getter.accept(&request.attempts)) else {
             self.update(|state| state.loads.decline(&request));
             return;
         };

@@ -92,6 +92,39 @@ async fn large_values_tags_errors_and_key_lists_pass_through_the_stream() {
 }
 
 #[tokio::test]
+async fn an_offer_is_cached_unless_its_key_was_removed_since_its_view_began() {
+    let cluster = start(1).await;
+    let client = connect(Client::builder(), &cluster).await;
+    client.remove("app", "unused").await.unwrap();
+    // A view must be younger than the node's lease, by a margin for the drift of clocks.
+    until(async || client.offer("app", "first", Loaded::value("v"), &client.begin_view()).await.unwrap())
+        .await;
+    let before = client.begin_view();
+    client.remove("app", "removed").await.unwrap();
+    assert_eq!(client.offer("app", "removed", Loaded::value("old"), &before).await, Ok(false));
+    assert_eq!(client.get("app", "removed").await, Ok(None));
+    assert_eq!(
+        client.offer("app", "first", Loaded::value("old"), &before).await,
+        Ok(false),
+        "it is cached already"
+    );
+
+    // It outlasts the load of another caller, whose getter hangs.
+    let (started, mut has_started) = mpsc::unbounded_channel();
+    let hanging = client.get_or_load("hasty", "slow", move |_| {
+        started.send(()).unwrap();
+        pending::<Result<Loaded, String>>()
+    });
+    let offered = async {
+        has_started.recv().await;
+        client.offer("hasty", "slow", Loaded::value("offered"), &client.begin_view()).await
+    };
+    let (hung, offered) = tokio::join!(hanging, offered);
+    assert!(hung.is_err() && offered == Ok(true), "{hung:?}, {offered:?}");
+    assert_eq!(client.get("hasty", "slow").await.unwrap().unwrap().bytes, "offered");
+}
+
+#[tokio::test]
 async fn a_getter_that_panics_omits_results_or_hangs_fails_its_call_and_frees_its_key() {
     let cluster = start(1).await;
     let client = connect(Client::builder(), &cluster).await;
