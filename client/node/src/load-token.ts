@@ -9,6 +9,7 @@ import { messageOf } from "./errors.js";
 import type { Entry, NewEntry } from "./format.js";
 import type { GetSlots } from "./get-slots.js";
 import { entryOf, errorOf, type Response } from "./messages.js";
+import type { SourceView } from "./source-view.js";
 
 /** So a token survives a delay of three quarters of its period. */
 const RENEWALS_PER_PERIOD = 4;
@@ -17,12 +18,7 @@ const MAX_MESSAGE_LENGTH = 1024;
 /** A result up to this size arrives as soon as a renewal would. */
 const SMALL_RESULT_BYTES = 64 * 1024;
 
-const EXPIRED =
-  "its token had expired, because the load took longer than the group's loadTimeoutMilliseconds or the client's " +
-  "loadTimeoutMs, the event loop was blocked for about renewMs, or a node has stopped. " +
-  "A function that reads its own key also waits that long";
-
-export type Delivery = { outcome: "accepted" } | { outcome: "lost"; reason: string };
+export type Delivery = { outcome: "accepted" } | { outcome: "expired" } | { outcome: "lost"; reason: string };
 
 export class LoadToken {
   readonly #cluster: Cluster;
@@ -32,6 +28,8 @@ export class LoadToken {
   /** Any other node would have to forward the token to this one. */
   readonly #issuer: Endpoint;
   readonly #timeoutMs: number;
+  /** NaN from a node of 0.7 or older, which allows no earlier view. */
+  readonly #maxViewAgeMs: number;
   readonly #renewals: NodeJS.Timeout | undefined;
   #isRenewing = false;
 
@@ -42,12 +40,18 @@ export class LoadToken {
     this.#token = String(response.headers["groupcache-load-token"]);
     this.#issuer = endpoint;
     this.#timeoutMs = timeoutMs;
+    this.#maxViewAgeMs = Number(response.headers["groupcache-max-view-age-ms"]);
     // Without this header, as from a node of 0.5, the token lasts for the whole load.
     const periodMs = Number(response.headers["groupcache-renew-ms"]);
     if (periodMs > 0) {
       const expiry = performance.now() + Number(response.headers["groupcache-load-ms"]);
       this.#renewals = setInterval(() => void this.#renew(periodMs, expiry), periodMs / RENEWALS_PER_PERIOD).unref();
     }
+  }
+
+  /** Whether nothing has invalidated the key since the view began. */
+  covers(view: SourceView): boolean {
+    return view.ageMs < this.#maxViewAgeMs;
   }
 
   async complete(entry: NewEntry): Promise<Delivery> {
@@ -62,7 +66,7 @@ export class LoadToken {
         return { outcome: "accepted" };
       }
       if (response.status === 409) {
-        return { outcome: "lost", reason: EXPIRED };
+        return { outcome: "expired" };
       }
       reason = errorOf(response).message;
     } catch (error) {

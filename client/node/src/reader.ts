@@ -10,6 +10,7 @@ import type { LoadToken } from "./load-token.js";
 import type { Report } from "./report.js";
 import type { Results } from "./results.js";
 import type { SameTicks } from "./same-tick.js";
+import { SourceView } from "./source-view.js";
 
 /** Two builds that cannot decode each other's entries replace them only this often. */
 const MIN_AGE_TO_REPLACE_SECONDS = 10;
@@ -166,6 +167,7 @@ export class Reader {
   /** Runs the call's function and settles the call. Returns the entry if others can share it. */
   async #load(call: Call, token: LoadToken | undefined): Promise<Entry | undefined> {
     this.#report.stats[token === undefined ? "directLoads" : "loads"]++;
+    const view = new SourceView();
     let value;
     try {
       value = await call.load();
@@ -179,7 +181,7 @@ export class Reader {
       call.resolve(value);
       return undefined;
     }
-    await this.#returned(token && this.#results.deliver(call.subject, call.key, token, encoded.entry));
+    await this.#returned(token && this.#results.deliver(call.subject, call.key, token, encoded.entry, view));
     call.resolve(value);
     return encoded.entry;
   }

@@ -1,11 +1,27 @@
-// Returns the results of load tokens, and reports those that are not cached.
+// Returns the results of load tokens, takes a new token for one that is late, and reports those that are not cached.
 
+import { clearTimeout, setTimeout } from "node:timers";
+
+import { messageOf } from "./errors.js";
 import type { NewEntry } from "./format.js";
 import type { GroupApi } from "./group-api.js";
-import type { LoadToken } from "./load-token.js";
+import type { Delivery, LoadToken } from "./load-token.js";
 import type { Report } from "./report.js";
+import type { SourceView } from "./source-view.js";
 
 const DEFAULT_MAX_VALUE_BYTES = 1 << 20;
+/** No node accepts the result of a function that began earlier. */
+const MAX_VIEW_AGE_MS = 60_000;
+/** A late result may wait for other callers' loads that time out. With the default timeout, these take a minute. */
+const MAX_LATE_GETS = 12;
+/** How long its caller waits, so that its next call is a hit. It takes longer only behind another caller's load. */
+const MAX_LATE_WAIT_MS = 250;
+
+const EXPIRED =
+  "its token had expired, because the load took longer than the group's loadTimeoutMilliseconds or the client's " +
+  "loadTimeoutMs, the event loop was blocked for about renewMs, or a node has stopped. Such a result is cached only " +
+  "within a minute, if nothing may have invalidated its key meanwhile, and by nodes newer than 0.7. " +
+  "A function that reads its own key also waits that long";
 
 export class Results {
   readonly #api: GroupApi;
@@ -18,10 +34,41 @@ export class Results {
     this.#report = report;
   }
 
-  async deliver(subject: string, key: string, token: LoadToken, entry: NewEntry): Promise<void> {
+  /** `view` began before the value was read. Without one, a late result is lost. */
+  async deliver(subject: string, key: string, token: LoadToken, entry: NewEntry, view?: SourceView): Promise<void> {
     const delivery = await token.complete(entry);
-    if (delivery.outcome === "lost") {
-      this.#report.lostResult(subject, delivery.reason);
+    if (delivery.outcome !== "expired" || view === undefined) {
+      return this.#conclude(subject, key, entry, delivery);
+    }
+    const concluded = this.#deliverLate(key, entry, view).then((late) => this.#conclude(subject, key, entry, late));
+    await waitAtMost(MAX_LATE_WAIT_MS, concluded);
+  }
+
+  async #deliverLate(key: string, entry: NewEntry, view: SourceView): Promise<Delivery> {
+    for (let gets = 0; gets < MAX_LATE_GETS && view.ageMs < MAX_VIEW_AGE_MS; gets++) {
+      let answer;
+      try {
+        answer = await this.#api.get(key, MAX_VIEW_AGE_MS - view.ageMs);
+      } catch (error) {
+        return { outcome: "lost", reason: messageOf(error) };
+      }
+      if (answer.kind === "entry") {
+        break;
+      }
+      if (answer.kind === "token") {
+        if (answer.token.covers(view)) {
+          return answer.token.complete(entry);
+        }
+        await answer.token.decline();
+        break;
+      }
+    }
+    return { outcome: "expired" };
+  }
+
+  async #conclude(subject: string, key: string, entry: NewEntry, delivery: Delivery): Promise<void> {
+    if (delivery.outcome !== "accepted") {
+      this.#report.lostResult(subject, delivery.outcome === "expired" ? EXPIRED : delivery.reason);
     } else if (entry.body.length > this.#fittingBytes && entry.headers["groupcache-ttl-ms"] !== "0") {
       await this.#checkSize(subject, key, entry.body.length);
     }
@@ -43,4 +90,12 @@ export class Results {
       this.#report.uncacheable(subject, `the cache has not kept its ${bytes} bytes; ${cause}`);
     }
   }
+}
+
+/** The work continues afterwards. */
+function waitAtMost(ms: number, work: Promise<void>): Promise<void> {
+  return new Promise((resolve, reject) => {
+    const timer = setTimeout(resolve, ms);
+    void work.finally(() => clearTimeout(timer)).then(resolve, reject);
+  });
 }

@@ -2,7 +2,6 @@
 
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
-import { randomUUID } from "node:crypto";
 import { test } from "node:test";
 
 import { GetSlots } from "../dist/esm/get-slots.js";
@@ -397,19 +396,4 @@ test("a Get that times out at the node is repeated, until the load timeout", asy
   await endless.started();
   const hasty = connect(ring.address(1), { loadTimeoutMs: 100 }).group;
   assert.equal(await hasty.getOrLoad("endless", () => "direct"), "direct");
-});
-
-test("a load that outlasts the group's timeout is returned, with a warning", async () => {
-  // On a busy host, the load can time out before its token is issued.
-  await waitUntil(async () => {
-    const { group, warnings } = connect(ring.addresses, {}, "impatient");
-    const key = randomUUID();
-    const held = new HeldLoad<string>();
-    const slow = group.getOrLoad(key, held.load);
-    await held.started();
-    assert.equal(await connect(ring.addresses, {}, "impatient").group.getOrLoad(key, () => "own"), "own");
-    held.finish("slow");
-    assert.equal(await slow, "slow");
-    return /loadTimeoutMilliseconds.*own key/.test(String(warnings));
-  });
 });

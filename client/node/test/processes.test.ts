@@ -77,7 +77,7 @@ describe("a load token", { concurrency: true }, () => {
     assert.equal(await next, "killed");
   });
 
-  test("passes on when its holder blocks the event loop, whose result is then not cached", async (t) => {
+  test("passes on when its holder blocks the event loop, whose result then replaces no other", async (t) => {
     const holder = new Application(t, ring.addresses, { renewMs: 2000 });
     const waiter = new Application(t, ring.addresses);
     const held = new HeldLoad<string>();
@@ -91,7 +91,7 @@ describe("a load token", { concurrency: true }, () => {
     writeFileSync(file, "");
     held.finish("late");
     assert.deepEqual([await blocked, await holder.read("blocked")], ["late", "blocked"]);
-    assert.equal((await holder.stats()).lostResults, 1);
+    await waitUntil(async () => (await holder.stats()).lostResults === 1);
   });
 
   test("is not renewed at a node that does not offer that", async (t) => {

@@ -2,6 +2,7 @@
 
 import "./values.test.js";
 import "./calls.test.js";
+import "./late-results.test.js";
 import "./options.test.js";
 import "./pages.test.js";
 import "./sandbox.test.js";
