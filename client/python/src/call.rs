@@ -3,16 +3,18 @@
 use std::collections::VecDeque;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 
 use bytes::Bytes;
 use futures::FutureExt;
-use groupcache_client::client;
+use groupcache_client::client::{self, SourceView};
 use parking_lot::Mutex;
 use pyo3::IntoPyObjectExt;
 use pyo3::prelude::*;
 use tokio::sync::oneshot;
 
 use crate::failure::Failure;
+use crate::late_results;
 use crate::process_local::ProcessLocal;
 use crate::runtime::Runtime;
 use crate::values::{Loaded, Lookup};
@@ -51,13 +53,20 @@ enum Event {
 pub(crate) struct Caller {
     /// `None` once it has left.
     events: Mutex<Option<VecDeque<Event>>>,
+    /// It gets no events while its late results are offered.
+    is_offering: AtomicBool,
     ready: Arc<ReadyCalls>,
     call_id: u64,
 }
 
 impl Caller {
     pub(crate) fn new(ready: Arc<ReadyCalls>, call_id: u64) -> Arc<Self> {
-        Arc::new(Caller { events: Mutex::new(Some(VecDeque::new())), ready, call_id })
+        Arc::new(Caller {
+            events: Mutex::new(Some(VecDeque::new())),
+            is_offering: AtomicBool::new(false),
+            ready,
+            call_id,
+        })
     }
 
     /// Has the caller run its getter. The event is sent before the future is polled, so that a refresh reaches the
@@ -78,7 +87,20 @@ impl Caller {
     }
 
     fn next_event(&self) -> Option<Event> {
+        if self.is_offering.load(Ordering::SeqCst) {
+            return None;
+        }
         self.events.lock().as_mut()?.pop_front()
+    }
+
+    /// Holds back its events from now until the returned future has run the offer.
+    fn wait_for(self: Arc<Self>, offer: impl Future<Output = ()>) -> impl Future<Output = ()> {
+        self.is_offering.store(true, Ordering::SeqCst);
+        async move {
+            offer.await;
+            self.is_offering.store(false, Ordering::SeqCst);
+            self.ready.push(self.call_id);
+        }
     }
 }
 
@@ -111,10 +133,17 @@ impl Done {
     }
 }
 
+/// The getter that Python is running. Dropping it declines the load.
+struct RunningGetter {
+    keys: Vec<Bytes>,
+    view: SourceView,
+    reply: oneshot::Sender<GetterResults>,
+}
+
 struct Running {
     caller: Arc<Caller>,
-    /// For the getter that Python is running. Dropping it declines the load.
-    reply: Mutex<Option<oneshot::Sender<GetterResults>>>,
+    group: String,
+    getter: Mutex<Option<RunningGetter>>,
     /// Dropping it ends the call.
     _cancel: oneshot::Sender<()>,
     /// Keeps the thread running, even if the client is closed meanwhile.
@@ -135,6 +164,7 @@ pub(crate) struct Call(Option<ProcessLocal<Running>>);
 impl Call {
     pub(crate) fn spawn(
         runtime: Arc<Runtime>,
+        group: String,
         caller: Arc<Caller>,
         call: impl Future<Output = Result<Output, Failure>> + Send + 'static,
     ) -> Self {
@@ -151,7 +181,7 @@ impl Call {
                 result.unwrap_or_else(|_| Err(Failure::new("failed", "the client panicked".to_owned())));
             waiting.send(Event::Ended(result));
         });
-        let running = Running { caller, reply: Mutex::default(), _cancel: cancel, runtime };
+        let running = Running { caller, group, getter: Mutex::default(), _cancel: cancel, runtime };
         Call(Some(ProcessLocal::new(running)))
     }
 }
@@ -166,8 +196,10 @@ impl Call {
                 // The load has ended while the caller was busy.
                 Event::Load { reply, .. } if reply.is_closed() => {}
                 Event::Load { keys, reply } => {
-                    *running.reply.lock() = Some(reply);
-                    return Load::new(keys.into_iter().map(Vec::from).collect()).into_py_any(py);
+                    let load = Load::new(keys.iter().map(|key| key.to_vec()).collect());
+                    let view = running.runtime.client.begin_view();
+                    *running.getter.lock() = Some(RunningGetter { keys, view, reply });
+                    return load.into_py_any(py);
                 }
                 Event::Ended(Ok(output)) => {
                     let warnings = running.runtime.warnings.take();
@@ -188,9 +220,12 @@ impl Call {
             Reply::Loaded(loaded) => Ok(loaded.into()),
             Reply::Failed(message) => Err(message),
         });
-        if let Some(reply) = running.get()?.reply.lock().take() {
-            // The load may have timed out.
-            let _ = reply.send(results.collect());
+        let Running { caller, group, getter, runtime, .. } = running.get()?;
+        let Some(RunningGetter { keys, view, reply }) = getter.lock().take() else { return Ok(()) };
+        if let Err(late) = reply.send(results.collect()) {
+            let loaded = keys.into_iter().zip(late).filter_map(|(key, result)| Some((key, result.ok()?)));
+            let offer = late_results::offer(runtime.client.clone(), group.clone(), loaded.collect(), view);
+            runtime.handle.spawn(caller.clone().wait_for(offer));
         }
         Ok(())
     }

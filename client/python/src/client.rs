@@ -64,7 +64,7 @@ impl Client {
         if let Some((parent, state)) = &options.trace {
             call = Box::pin(TraceContext::new(parent, state).scope(call));
         }
-        Ok(Call::spawn(runtime.clone(), caller, call))
+        Ok(Call::spawn(runtime.clone(), options.group.clone(), caller, call))
     }
 
     fn stats(&self) -> PyResult<BTreeMap<&'static str, u64>> {

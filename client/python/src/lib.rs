@@ -7,6 +7,7 @@
 mod call;
 mod client;
 mod failure;
+mod late_results;
 mod process_local;
 mod request;
 mod runtime;
