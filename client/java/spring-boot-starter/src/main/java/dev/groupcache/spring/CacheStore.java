@@ -25,6 +25,9 @@ final class CacheStore {
     /** The default of a group's maxValueBytes. */
     private static final int USUAL_VALUE_LIMIT = 1 << 20;
 
+    /** With the default timeouts, this many take a minute, after which no node accepts a result. */
+    private static final int MAX_LATE_OFFERS = 12;
+
     private final CacheLayout layout;
     private final Group<Entry> group;
     private final Function<ValueCodec, Group<Entry>> withCodec;
@@ -120,19 +123,18 @@ final class CacheStore {
                 .exceptionally(this::readFailed);
     }
 
-    /** The view is null if the value was read after the attempt began. */
-    void complete(Location at, LoadAttempt<Entry> attempt, Entry.Encoded value, SourceView view) {
+    /** The view is null if the value was read after the attempt began. Returns false if the attempt had ended. */
+    boolean complete(Location at, LoadAttempt<Entry> attempt, Entry.Encoded value, SourceView view) {
         try {
             LoadOutcome outcome = attempt.complete(loaded(value, view));
             record(outcome, attempt.outage());
             if (outcome == LoadOutcome.SENT) {
                 attempt.answered().thenRun(() -> checkSize(at, value));
-            } else if (outcome == LoadOutcome.NOT_NEEDED) {
-                counts.notCached("its load had ended. For a slow method, raise the group's loadTimeoutMilliseconds"
-                        + " and groupcache.read-timeout");
             }
+            return outcome != LoadOutcome.NOT_NEEDED;
         } catch (GroupcacheException e) {
             readFailed(e);
+            return true;
         }
     }
 
@@ -150,18 +152,18 @@ final class CacheStore {
      * would hide the cause of an outage.
      */
     CompletableFuture<Void> offer(Location at, Entry.Encoded value, SourceView view) {
-        return at.group()
-                .offer(at.key(), loaded(value, view), view)
-                .thenAccept(outcome -> {
-                    record(outcome, Optional.empty());
-                    if (outcome == LoadOutcome.SENT) {
-                        checkSize(at, value);
-                    }
-                })
-                .exceptionally(error -> {
-                    readFailed(error);
-                    return null;
-                });
+        return recorded(at, value, at.group().offer(at.key(), loaded(value, view), view));
+    }
+
+    /** Like {@link #offer}, for the result of a method that has outlasted its load. */
+    CompletableFuture<Void> offerLate(Location at, Entry.Encoded value, SourceView view) {
+        CompletableFuture<LoadOutcome> offered = offerRepeatedly(at, loaded(value, view), view, MAX_LATE_OFFERS);
+        return recorded(at, value, offered.whenComplete((outcome, error) -> {
+            if (outcome != LoadOutcome.SENT && outcome != LoadOutcome.NOT_NEEDED) {
+                counts.notCached("its load had ended, and it is over a minute old or may have been evicted meanwhile."
+                        + " For a slow method, raise the group's loadTimeoutMilliseconds and groupcache.read-timeout");
+            }
+        }));
     }
 
     void record(LoadOutcome outcome, Optional<String> outage) {
@@ -207,6 +209,32 @@ final class CacheStore {
 
     CompletableFuture<Void> clear(Collection<String> prefixes) {
         return counted(group.removePrefixesAsync(prefixes), prefixes.size());
+    }
+
+    /** An offer waits for another caller's load, which probably times out as well. */
+    private static CompletableFuture<LoadOutcome> offerRepeatedly(
+            Location at, Loaded<Entry> result, SourceView view, int times) {
+        return at.group().offer(at.key(), result, view).exceptionallyCompose(error -> {
+            boolean hasWaited = Execution.cause(error) instanceof GroupcacheException failure
+                    && (failure.kind() == GroupcacheException.Kind.LOADER
+                            || failure.kind() == GroupcacheException.Kind.TIMEOUT);
+            return hasWaited && times > 1
+                    ? offerRepeatedly(at, result, view, times - 1)
+                    : CompletableFuture.failedFuture(error);
+        });
+    }
+
+    private CompletableFuture<Void> recorded(Location at, Entry.Encoded value, CompletableFuture<LoadOutcome> offer) {
+        return offer.thenAccept(outcome -> {
+                    record(outcome, Optional.empty());
+                    if (outcome == LoadOutcome.SENT) {
+                        checkSize(at, value);
+                    }
+                })
+                .exceptionally(error -> {
+                    readFailed(error);
+                    return null;
+                });
     }
 
     /** A node does not say that a result is over its group's limit, so each new largest one is read back. */

@@ -92,8 +92,10 @@ final class Read {
             if (encoded.isEmpty()) {
                 return release(execution);
             }
-            store.complete(at, attempt, encoded.get(), scope.view());
-            return awaitEnd(attempt.answered(), LOAD_END_MILLIS, execution);
+            if (store.complete(at, attempt, encoded.get(), scope.view()) || attempt.isDirect()) {
+                return awaitEnd(attempt.answered(), LOAD_END_MILLIS, execution);
+            }
+            return awaitEnd(store.offerLate(at, encoded.get(), offerView), OFFER_MILLIS, execution);
         }
         if (scope.kind() == Scope.Kind.ENDING) {
             return Execution.done();
@@ -200,6 +202,7 @@ final class Read {
             given.decline();
             return;
         }
+        offerView = scope.view() == null ? SourceView.begin() : scope.view();
         // Each side writes its field before it reads the other's, so at least one of them declines.
         attempt = given;
         if (closed) {

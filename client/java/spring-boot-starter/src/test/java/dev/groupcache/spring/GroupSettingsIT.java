@@ -2,17 +2,19 @@
 package dev.groupcache.spring;
 
 import static dev.groupcache.spring.Deployment.newKey;
+import static dev.groupcache.spring.Waiting.elsewhere;
 import static dev.groupcache.spring.Waiting.eventually;
 import static dev.groupcache.spring.Waiting.result;
 import static dev.groupcache.spring.Waiting.spawn;
 import static org.assertj.core.api.Assertions.assertThat;
 
 import dev.groupcache.Codec;
+import dev.groupcache.Group;
 import dev.groupcache.GroupcacheClient;
+import dev.groupcache.spring.Waiting.Gate;
 import dev.groupcache.spring.shop.Methods;
 import java.util.List;
 import java.util.Map;
-import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
 import java.util.function.BiFunction;
 import java.util.function.Supplier;
@@ -74,19 +76,41 @@ class GroupSettingsIT {
     }
 
     @Test
-    void aMethodThatOutlastsItsLoadIsReported() {
+    void theResultOfAMethodThatOutlastsItsLoadIsCached() {
         Methods methods = start("hasty", "1h");
-        String key = newKey();
-        GroupcacheClient client = context.getBean(GroupcacheClient.class);
+        // On a busy host, the next call can overtake the result.
         eventually().until(() -> {
-            // A Get shares the running load, so it ends with the load's timeout.
-            Object value = methods.get(key, () -> {
-                CompletableFuture<?> waiter =
-                        client.group("hasty", Codec.bytes()).getAsync("a:\"" + key + "\"");
-                return waiter.handle((none, timeout) -> "slow").join();
+            String key = newKey();
+            callSlowly(methods, key, () -> methods.evict("unrelated"));
+            return methods.get(key, () -> "new").equals("late");
+        });
+    }
+
+    @Test
+    void aLateResultIsCachedAfterTheNextCallersLoadHasTimedOutToo() {
+        Methods methods = start("hasty", "1h");
+        Cache cache = context.getBean(CacheManager.class).getCache("a");
+        eventually().until(() -> {
+            String key = newKey();
+            Gate next = new Gate();
+            callSlowly(methods, key, () -> {
+                spawn(() -> methods.get(key, () -> next.pass("next")));
+                next.awaitArrival();
             });
-            assertThat(value).isEqualTo("slow");
-            methods.evict(key);
+            String cached = cache.get(key, String.class);
+            next.open();
+            return "late".equals(cached);
+        });
+    }
+
+    @Test
+    void aLateResultIsNotCachedIfItsKeyWasEvictedMeanwhile() {
+        Methods methods = start("hasty", "1h");
+        // On a busy host, the load can time out before the method starts.
+        eventually().until(() -> {
+            String key = newKey();
+            callSlowly(methods, key, () -> methods.evict(key));
+            assertThat(methods.get(key, () -> "new")).isEqualTo("new");
             return !warnings.with("loadTimeoutMilliseconds").isEmpty();
         });
     }
@@ -96,6 +120,18 @@ class GroupSettingsIT {
         Methods methods = start("spring", "1h");
         methods.get(newKey(), () -> "x".repeat(1_200_000));
         eventually().until(() -> !warnings.with("maxValueBytes").isEmpty());
+    }
+
+    /** The method returns "late", after its load has timed out and {@code meanwhile} has run. */
+    private void callSlowly(Methods methods, String key, Runnable meanwhile) {
+        Group<byte[]> group = context.getBean(GroupcacheClient.class).group("hasty", Codec.bytes());
+        Object value = methods.get(key, () -> {
+            // A Get shares the running load, so it ends with the load's timeout.
+            group.getAsync("a:\"" + key + "\"").handle((none, timeout) -> none).join();
+            elsewhere(meanwhile);
+            return "late";
+        });
+        assertThat(value).isEqualTo("late");
     }
 
     private Methods start(String group, String ttl) {
