@@ -3,10 +3,12 @@
 import atexit
 import contextlib
 import os
+import pickle
 import socket
 import sys
 import weakref
 from collections.abc import Callable
+from typing import NoReturn
 
 from groupcache import _calls, _native
 from groupcache._backend import Call
@@ -33,6 +35,12 @@ class Connection:
         # By process id, because servers such as uWSGI fork without running Python's hooks.
         self._clients: dict[int, _native.Client] = {}
         _connections.add(weakref.ref(self, _connections.discard))
+
+    def __reduce__(self) -> NoReturn:
+        raise pickle.PicklingError(
+            "a groupcache client, or a group or cached function of one, cannot be copied to another process: create it"
+            " at the top level of a module that the workers can import, and use it through a function of that module"
+        )
 
     def lookup_near(self, group: str, key: bytes, /) -> _native.Lookup | None:
         client = self._clients.get(process_id())

@@ -2,11 +2,12 @@
 
 import functools
 import inspect
+import pickle
 import secrets
 import types
 import typing
 from collections.abc import Callable, Mapping
-from typing import Any, NamedTuple
+from typing import Any, NamedTuple, NoReturn
 
 from groupcache._arguments import Details
 from groupcache._classes import is_class, module_name, signature_of
@@ -82,6 +83,14 @@ class FunctionKeys:
         is_method = bool(self._class_name and self._first) or self._first in ("self", "cls")
         self._hides_class = is_method and (key is not None or self._first in ignore)
         self._subclass = functools.lru_cache(maxsize=256)(self._describe_subclass)
+
+    def __reduce__(self) -> NoReturn:
+        """Only a copy by value gets here. cloudpickle makes one of a function that it cannot import by its name."""
+        raise pickle.PicklingError(
+            f"the cached function {self._problems.function} cannot be copied to another process: define it at the top"
+            " level of a module that the workers can import, not in __main__ or a notebook. With a decorator such as"
+            " @ray.remote, call it from the decorated function"
+        )
 
     def distinguish(self, definitions: Definitions, group: str) -> str:
         """Returns what tells this function from others with its name, such as those of the same factory."""

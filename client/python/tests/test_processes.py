@@ -135,3 +135,29 @@ def test_the_greenlets_of_eventlet_wait_for_each_other(python: Python, modules: 
 
 def test_a_worker_that_celery_recycles_closes_its_client(python: Python) -> None:
     assert line(python(TESTS / "celery_worker.py")) == "True 0"
+
+
+COPIES = """
+import cloudpickle, pickle, worker
+
+@worker.cache.cached("users")
+def local(number: int) -> int:
+    return number
+
+def task() -> object:
+    return worker.find("row")
+
+for value in local, worker.cache, worker.cache.group("users"), worker.find, task:
+    try:
+        print(type(pickle.loads(cloudpickle.dumps(value))).__name__)
+    except pickle.PicklingError as error:
+        print(error)
+"""
+
+
+def test_cloudpickle_copies_what_workers_can_import_and_otherwise_says_what_to_do(python: Python) -> None:
+    process = python("-c", COPIES)
+    assert "function local cannot be copied to another process: define it at the top level" in line(process)
+    for _ in "client", "group":
+        assert "cannot be copied to another process: create it at the top level" in line(process)
+    assert [line(process), line(process)] == ["function", "function"]
