@@ -127,6 +127,7 @@ impl Driver {
                 return Ok(vec![client.add(group, key.clone(), amount.parse()?, None).await?.to_string()]);
             }
             ("remove", [key]) => client.remove(group, key.clone()).await?,
+            ("remove-canceled", [key]) => drop(client.remove(group, key.clone()).now_or_never()),
             ("remove-tag", [tag]) => client.remove_tags(group, [tag.clone()]).await?,
             ("remove-prefix", [prefix]) => client.remove_prefix(group, prefix.clone()).await?,
             ("flush", []) => client.flush(group).await?,

@@ -27,7 +27,7 @@ pub enum Language {
 /// The clients of this release.
 const LANGUAGES: [Language; 6] = [Rust, Go, Python, Java, Node, Spring];
 
-/// What only some drivers support. All have `get`, `set`, `remove` and `hits`.
+/// What only some drivers support. All have `get`, `set`, `remove`, `remove-canceled` and `hits`.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum Feature {
     /// A leased near cache.
@@ -80,6 +80,8 @@ pub const GETTERS: Row = Row { needs: &[Sessions], slow: &[Java] };
 pub const FAILED_REFRESHES: Row = Row { needs: &[], slow: &[] };
 /// Removals fail during a cut between the client and healthy nodes.
 pub const FAILED_REMOVALS: Row = Row { needs: &[], slow: &[] };
+/// A removal is called when its caller has already been canceled.
+pub const CANCELED_REMOVALS: Row = Row { needs: &[], slow: &[] };
 /// No removed value is read, through faults of clients and nodes.
 pub const STALE_READS: Row = Row { needs: &[], slow: &[] };
 /// The same through a rollback and an upgrade.

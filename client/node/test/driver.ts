@@ -60,6 +60,9 @@ async function call([verb, key = "", value = "", ttl]: string[]): Promise<string
     case "remove":
       await group.remove(key);
       return [];
+    case "remove-canceled":
+      await group.remove(key, { signal: AbortSignal.abort() }).catch(() => {});
+      return [];
     case "remove-tag":
       await group.removeTags([key]);
       return [];

@@ -113,6 +113,8 @@ class Driver:
                 await group.set(key, value, ttl=int(millis) / 1000 or None)
             case ["remove", key]:
                 await group.remove(key)
+            case ["remove-canceled", key]:
+                await self._remove_canceled(key)
             case ["remove-user", key]:
                 await self._find_user.remove(key)
             case ["remove-tag", tag]:
@@ -124,6 +126,13 @@ class Driver:
             case _:
                 raise ValueError(f"unknown command {command}")
         return []
+
+    async def _remove_canceled(self, key: str) -> None:
+        task = asyncio.current_task()
+        assert task is not None
+        task.cancel()
+        with suppress(asyncio.CancelledError):
+            await self._group.remove(key)
 
     async def _get_many(self, keys: list[str]) -> list[str]:
         try:

@@ -5,6 +5,7 @@
 //!
 //! Guarantee: P4.
 
+mod canceled_removals;
 mod cpu_quota;
 mod direct_writes;
 mod failed_refreshes;

@@ -150,6 +150,11 @@ func (d *driver) call(ctx context.Context, verb string, arguments []string) ([]s
 		return nil, d.group.Set(ctx, arguments[0], arguments[1], groupcache.WithTags("tag-"+arguments[0]))
 	case "remove":
 		return nil, d.group.Remove(ctx, arguments[0])
+	case "remove-canceled":
+		canceled, cancel := context.WithCancel(ctx)
+		cancel()
+		_ = d.group.Remove(canceled, arguments[0])
+		return nil, nil
 	case "remove-tag":
 		return nil, d.group.RemoveTags(ctx, arguments...)
 	case "remove-prefix":

@@ -7,6 +7,7 @@ import dev.groupcache.Codec;
 import dev.groupcache.FakeCluster;
 import dev.groupcache.Group;
 import dev.groupcache.GroupcacheClient;
+import dev.groupcache.GroupcacheException;
 import dev.groupcache.Loaded;
 import dev.groupcache.Results;
 import dev.groupcache.WriteOptions;
@@ -116,12 +117,24 @@ public final class Driver {
             case "put" -> group.setAsync(key, arguments.get(1), optionsWithTtl(millis(arguments.get(2))));
             case "add" -> group.addAsync(key, Long.parseLong(arguments.get(1)), WriteOptions.DEFAULT);
             case "remove" -> group.removeAsync(key);
+            case "remove-canceled" -> CompletableFuture.runAsync(() -> removeInterrupted(key));
             case "remove-tag" -> group.removeTagsAsync(arguments);
             case "remove-prefix" -> group.removePrefixesAsync(arguments);
             case "flush" -> group.flushAsync();
             case "hits" -> CompletableFuture.completedFuture(group.stats().nearHits());
             default -> CompletableFuture.failedFuture(new IllegalArgumentException("unknown command " + verb));
         };
+    }
+
+    private void removeInterrupted(String key) {
+        Thread.currentThread().interrupt();
+        try {
+            group.remove(key);
+        } catch (GroupcacheException e) {
+            System.err.println(e);
+        } finally {
+            Thread.interrupted();
+        }
     }
 
     private CompletableFuture<Optional<String>> getOrLoad(Group<String> handle, String key, int depth) {

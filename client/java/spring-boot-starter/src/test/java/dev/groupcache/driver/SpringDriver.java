@@ -172,6 +172,10 @@ public final class SpringDriver {
             }
             case "set" -> service.set(arguments.get(0), arguments.get(1));
             case "remove" -> service.remove(arguments.get(0));
+            case "remove-canceled" -> {
+                Thread.currentThread().interrupt();
+                service.remove(arguments.get(0));
+            }
             case "set-user" -> service.setUser(arguments.get(0), arguments.get(1));
             case "remove-user" -> service.removeUser(arguments.get(0));
             case "flush" -> service.flush();
