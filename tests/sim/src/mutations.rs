@@ -41,6 +41,7 @@ pub const TAG_RULES: &[(Rule, &str)] = &[
 /// The mutations for leased near caches. The model in `tests/model/` covers the other rules.
 pub const NEAR_MUTATIONS: &[(NearMutation, &str)] = &[
     (NearMutation::ClockStops, "a client's clock does not count sleep"),
+    (NearMutation::ViewBeginsLate, "a late result counts as read when its function has ended"),
     (NearMutation::Node(Rule::LendOnlyCached), "a node lends results that it may not cache"),
     (NearMutation::Node(Rule::BroadcastTags), "the purge of a tag does not reach clients"),
     (NearMutation::Node(Rule::OutliveStream), "a holder is forgotten when its stream closes"),

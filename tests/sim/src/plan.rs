@@ -307,4 +307,6 @@ pub enum NearMutation {
     Node(Rule),
     /// A client's clock stops while its host is suspended.
     ClockStops,
+    /// The age of a late result counts from the end of its function, not from its start.
+    ViewBeginsLate,
 }

@@ -33,6 +33,10 @@ pub struct RunStats {
     pub near_hits: u64,
     /// Keys that their getters have loaded.
     pub getter_loads: u64,
+    /// Results of slow functions that they have offered.
+    pub late_results: u64,
+    /// Those that a node has accepted.
+    pub late_accepted: u64,
     /// Removes, Sets and Flushes that were called.
     pub removes: u64,
     /// Those that succeeded. All later Gets are checked against them.
@@ -89,6 +93,8 @@ impl RunStats {
             (&mut self.client_reads, other.client_reads),
             (&mut self.near_hits, other.near_hits),
             (&mut self.getter_loads, other.getter_loads),
+            (&mut self.late_results, other.late_results),
+            (&mut self.late_accepted, other.late_accepted),
             (&mut self.removes, other.removes),
             (&mut self.succeeded, other.succeeded),
             (&mut self.fenced, other.fenced),
@@ -150,10 +156,18 @@ impl fmt::Display for RunStats {
             f,
             "Gets       {gets} called, {answered} answered, {hits} from the node itself ({hot_hits} hot); {loads} loads, {messages} messages"
         )?;
-        if let RunStats { client_reads: reads @ 1.., near_hits, getter_loads, .. } = self {
+        if let RunStats {
+            client_reads: reads @ 1..,
+            near_hits,
+            getter_loads,
+            late_results,
+            late_accepted,
+            ..
+        } = self
+        {
             writeln!(
                 f,
-                "clients    {reads} reads, {near_hits} from near caches; {getter_loads} getter loads"
+                "clients    {reads} reads, {near_hits} from near caches; {getter_loads} getter loads, {late_accepted} of {late_results} late results accepted"
             )?;
         }
         let RunStats { removes, succeeded, fenced, with_get, across, called_across, .. } = self;

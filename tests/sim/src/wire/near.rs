@@ -13,6 +13,7 @@ use crate::wire::near::host::{ClientHost, Dial};
 
 mod application;
 pub mod host;
+mod slow_functions;
 
 const APPLICATIONS: usize = 3;
 

@@ -16,12 +16,15 @@ fn near_caches_return_no_removed_value_with_a_loader_or_with_getters() {
         let stats = outcome.stats;
         assert!(stats.near_hits > 300 && stats.succeeded > 30, "{stats}");
         assert_eq!(stats.getter_loads > 0, has_getters, "{stats}");
+        assert_eq!((1..stats.late_results).contains(&stats.late_accepted), has_getters, "{stats}");
     }
 }
 
 #[test]
-fn a_remove_that_does_not_wait_and_a_clock_that_stops_violate_p13() {
-    for mutation in [NearMutation::Node(Rule::AwaitHolders), NearMutation::ClockStops] {
+fn a_remove_that_does_not_wait_a_clock_that_stops_and_a_view_that_begins_late_violate_p13() {
+    for mutation in
+        [NearMutation::Node(Rule::AwaitHolders), NearMutation::ClockStops, NearMutation::ViewBeginsLate]
+    {
         let result = mutations::find_violation(|seed| wire::run_near_with(seed, mutation), 1, MAX_SEEDS);
         assert_eq!(
             result.outcome.map(|outcome| outcome.violations[0].guarantee),

@@ -16,9 +16,9 @@ use crate::checker::Floor;
 use crate::plan::{GROUP, OPERATOR};
 use crate::rng::SeededRng;
 use crate::shared::Shared;
-use crate::tags;
 use crate::wire::getter;
 use crate::wire::near::host::{ClientHost, Resolver};
+use crate::wire::near::slow_functions::SlowFunctions;
 
 /// Enough that nothing is evicted.
 const NEAR_BYTES: u64 = 16 << 20;
@@ -35,6 +35,7 @@ pub(super) struct Application {
     shared: Arc<Shared>,
     number: usize,
     client: Arc<OnceLock<Client>>,
+    slow_functions: SlowFunctions,
 }
 
 impl Application {
@@ -52,7 +53,13 @@ impl Application {
                 }
             }
         });
-        Application { runtime, shared: shared.clone(), number, client }
+        Application {
+            runtime,
+            shared: shared.clone(),
+            number,
+            client,
+            slow_functions: SlowFunctions::default(),
+        }
     }
 
     pub(super) fn run_for_a_millisecond(&self) {
@@ -71,6 +78,10 @@ impl Application {
         let number = self.number;
         let getter_time = Duration::from_millis(rng.one_of(&GETTER_TIMES));
         let is_awaited = rng.permille(AWAITED_MISSES);
+        let _context = self.runtime.enter();
+        if shared.plan.has_getters() && getter_time.is_zero() {
+            self.step_slow_function(&client, keys[0]);
+        }
         let mut read = Box::pin(async move {
             let floors: Vec<Floor> = keys.iter().map(|key| shared.checker.lock().floor(*key)).collect();
             let results = get(&client, &shared, &keys, getter_time).await;
@@ -84,12 +95,19 @@ impl Application {
             }
             answered
         });
-        let _context = self.runtime.enter();
         match (&mut read).now_or_never() {
             Some(hits) => self.shared.checker.lock().stats.near_hits += hits,
             None if is_awaited => drop(self.runtime.spawn(read)),
             None => {}
         }
+    }
+
+    /// A function ends when the near cache lacks its key, as after a Remove. Only then may the owner want its result.
+    fn step_slow_function(&self, client: &Client, key: usize) {
+        if client.lookup_near(GROUP, self.shared.keys[key].as_bytes()).is_none() {
+            self.slow_functions.finish(client.clone(), self.shared.clone(), key);
+        }
+        self.slow_functions.start(client, &self.shared, key);
     }
 }
 
@@ -112,8 +130,7 @@ async fn get(
 /// The getter, which only a group with the Caller loader uses.
 async fn load(shared: Arc<Shared>, name: Bytes, time: Duration) -> Result<Loaded, Infallible> {
     let key = shared.keys.iter().position(|key| key.to_bytes() == name).expect("a key of the call");
-    let value = getter::read(&shared, key);
+    let loaded = getter::load(&shared, key);
     sleep(time).await;
-    let loaded = value.map_or_else(Loaded::not_found, Loaded::value);
-    Ok(loaded.with_tags(tags::metadata(&shared.plan, key).tags()))
+    Ok(loaded)
 }
