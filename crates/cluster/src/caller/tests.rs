@@ -4,6 +4,7 @@ use std::collections::HashSet;
 use std::task::{Context, Waker};
 use std::time::Duration;
 
+use groupcache_store::value::Outcome;
 use tokio::time::advance;
 
 use super::*;
@@ -214,4 +215,16 @@ async fn a_purged_load_takes_no_getter_of_a_later_one() {
     let _offer = healthy.join("a");
     step(&mut purged);
     assert_eq!(healthy.attempt(), None);
+}
+
+/// Catches: the holder of a token is answered before its value is cached, and then misses it.
+#[test]
+fn a_reservation_lasts_as_long_as_the_answer_that_the_group_caches() {
+    let reservation = Arc::new(());
+    let loaded = Loaded { outcome: Outcome::NotFound, ttl: None, version: None };
+    let answer = Ok(SourceAnswer::new(loaded, Metadata::NONE));
+    let answer = answer_of(Some(GetterResult { answer, reservation: Some(Box::new(reservation.clone())) }));
+    assert_eq!(Arc::strong_count(&reservation), 2);
+    drop(answer);
+    assert_eq!(Arc::strong_count(&reservation), 1);
 }
