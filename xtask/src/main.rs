@@ -16,6 +16,7 @@ mod reference;
 mod repository;
 mod scale;
 mod sim;
+mod site;
 mod test;
 mod tidy;
 
@@ -108,6 +109,10 @@ enum Command {
     /// Generate the reference pages of metrics and flags from their declarations
     #[command(alias = "metrics")]
     Reference,
+    /// Build the manual as a site with navigation and search, in target/site
+    ///
+    /// Needs micromamba, which installs mdBook. The site works from its files, without a server or a network.
+    Site,
 }
 
 fn main() -> ExitCode {
@@ -136,6 +141,7 @@ fn main() -> ExitCode {
         Command::Codegen { check } => codegen::run(check),
         Command::Crds { check } => crds::run(check),
         Command::Reference => reference::run(),
+        Command::Site => site::build(&progress).map(|site| println!("{}", site.join("index.html").display())),
     };
     progress.finish(result)
 }

@@ -8,7 +8,7 @@ mod headers;
 mod ignored;
 mod imports;
 mod length;
-mod links;
+pub(crate) mod links;
 mod local_paths;
 mod methods;
 mod missing_paths;

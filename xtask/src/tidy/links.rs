@@ -22,7 +22,7 @@ pub(crate) fn check(tree: &Tree) -> Vec<Violation> {
 
 /// Describes why a link is broken, or returns `None` if it is valid.
 fn problem(tree: &Tree, from: &str, target: &str) -> Option<String> {
-    if EXTERNAL.iter().any(|prefix| target.starts_with(prefix)) {
+    if is_external(target) {
         return None;
     }
     let (path, heading) =
@@ -37,8 +37,12 @@ fn problem(tree: &Tree, from: &str, target: &str) -> Option<String> {
         .then(|| format!("the heading of the link {target:?} does not exist in {to}"))
 }
 
+pub(crate) fn is_external(target: &str) -> bool {
+    EXTERNAL.iter().any(|prefix| target.starts_with(prefix))
+}
+
 /// Resolves a relative link. Returns `None` if it leaves the workspace.
-fn joined(from: &str, link: &str) -> Option<String> {
+pub(crate) fn joined(from: &str, link: &str) -> Option<String> {
     let mut parts: Vec<&str> = from.split('/').collect();
     parts.pop();
     for part in link.split('/') {
@@ -63,7 +67,8 @@ fn prose(text: &str) -> impl Iterator<Item = (usize, &str)> {
     })
 }
 
-fn links(text: &str) -> Vec<(usize, String)> {
+/// The targets of a page's links, with their line numbers.
+pub(crate) fn links(text: &str) -> Vec<(usize, String)> {
     let mut links = Vec::new();
     for (number, line) in prose(text) {
         // Skip inline code.
