@@ -6,6 +6,7 @@
 
 pub mod audit;
 pub mod background;
+pub mod browser;
 pub mod cachecluster;
 pub mod caller;
 pub mod cgroup;

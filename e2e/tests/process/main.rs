@@ -38,5 +38,6 @@ mod rails_and_laravel;
 mod redis_clients;
 mod removes_hold;
 mod rolling_writes;
+mod site;
 mod traces;
 mod upgrade;

@@ -225,7 +225,7 @@ pub fn ensure_chromium(progress: &Progress) -> Result<()> {
     let package = Package {
         name: "chromium-driver",
         probe: "chromedriver",
-        why: "opens a node's status page in Chromium",
+        why: "opens a node's status page and the manual in Chromium",
     };
     apt::ensure(&[package], progress)
 }

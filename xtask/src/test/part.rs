@@ -183,6 +183,7 @@ const INTEGRATIONS: &[&str] = &[
     "redis_clients",
     "redis_clients::direct_writes",
     "redis_clients::failover",
+    "site",
     "traces::from_go",
 ];
 

@@ -7,11 +7,11 @@ use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{self, cargo, conda, go, go_fleet, host, previous_release, run};
 
 use crate::bench::overload;
-use crate::go_module;
 use crate::test::compiled::{Build, Compiled};
 use crate::test::scenarios::Scenarios;
 use crate::test::world::World;
 use crate::test::{java_client, node_client, python_client};
+use crate::{go_module, site};
 
 const TRAEFIK: &str = "traefik=3.7";
 
@@ -109,7 +109,7 @@ pub(crate) fn install_tools(
     if runs("alerts") || runs("dashboard") || runs("metrics") {
         tools::ensure_promtool(progress)?;
     }
-    if runs("browser") {
+    if runs("browser") || runs("site") {
         tools::ensure_chromium(progress)?;
     }
     if WITH_DRIVERS.iter().any(|module| runs(module)) {
@@ -146,6 +146,9 @@ pub(crate) fn install_tools(
     }
     if runs("redis_clients") {
         settings.push(("REDIS_CLIENTS", tools::ensure_redis_clients(progress)?));
+    }
+    if runs("site") {
+        settings.push(("SITE", site::build(progress)?));
     }
     if runs("traces") {
         settings.push(("TRACES", tools::ensure_opentelemetry(progress)?));
