@@ -12,7 +12,6 @@ use groupcache_group::group::Group;
 use groupcache_group::stats::Stats;
 use groupcache_group::value::Key;
 use groupcache_member::cluster::control::Control;
-use groupcache_member::config::Config;
 use groupcache_member::program::Program;
 use groupcache_process::process_metrics::resident_bytes;
 use groupcache_process::readiness::Readiness;
@@ -24,6 +23,8 @@ use tokio::time::Instant;
 use crate::calls::Calls;
 use crate::compression::{Compression, GroupCompression};
 use crate::program::NodeProgram;
+use crate::start::config::Config;
+use crate::start::data_ports::DataPorts;
 
 pub(crate) mod page;
 pub(crate) mod service;
@@ -46,6 +47,8 @@ pub(crate) struct Inspector {
     /// The zone and the machine from the flags; empty if they are not set.
     zone: String,
     machine: String,
+    data_port: u16,
+    data_ports: DataPorts,
     started: Instant,
 }
 
@@ -57,6 +60,7 @@ impl Inspector {
         readiness: &Readiness,
         compression: &Compression,
         config: &Config,
+        data_port: u16,
     ) -> Self {
         Inspector {
             calls: calls.clone(),
@@ -64,9 +68,11 @@ impl Inspector {
             program: Arc::clone(program),
             readiness: readiness.clone(),
             compression: compression.clone(),
-            memory_limit: config.memory.limit,
-            zone: config.zone.clone(),
-            machine: config.machine.clone(),
+            memory_limit: config.member.memory.limit,
+            zone: config.member.zone.clone(),
+            machine: config.member.machine.clone(),
+            data_port,
+            data_ports: config.data_ports,
             started: Instant::now(),
         }
     }
@@ -111,13 +117,7 @@ impl Inspector {
             not_ready: missing.collect(),
             version: view.as_ref().map(|view| view.version().to_string()).unwrap_or_default(),
             ring_hash: view.as_ref().map_or(0, |view| view.ring_hash()),
-            members: members
-                .map(|member| wire::Member {
-                    name: member.name.clone(),
-                    state: member.state.as_str().to_owned(),
-                    zone: member.zone.clone(),
-                })
-                .collect(),
+            members: members.map(|member| self.member_to_wire(member, me)).collect(),
             serves_copies: self.calls.groups().leases().serves_now(),
             memory_bytes: resident_bytes().unwrap_or_default(),
             memory_limit_bytes: self.memory_limit,
@@ -128,6 +128,18 @@ impl Inspector {
             direct_writes: direct_writes_to_wire(self.calls.groups().direct_writes()).into(),
             departed: self.calls.groups().leases().departed().names(),
             refusals: self.refusals(),
+        }
+    }
+
+    fn member_to_wire(&self, member: &Member, me: Option<&Member>) -> wire::Member {
+        let address = me.and_then(|me| self.data_ports.of(member, me, self.data_port));
+        let (data_host, data_port) = address.unwrap_or_default();
+        wire::Member {
+            name: member.name.clone(),
+            state: member.state.as_str().to_owned(),
+            zone: member.zone.clone(),
+            data_host: data_host.to_owned(),
+            data_port: data_port.into(),
         }
     }
 

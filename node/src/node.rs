@@ -117,7 +117,8 @@ impl Node {
         let compression = Compression::start(&parts.groups)?;
         let control = Arc::clone(&parts.control) as Arc<dyn Control>;
         let (mut endpoints, health) = endpoints::data(&calls, Arc::clone(&control), &program.go)?;
-        let inspector = Inspector::new(&calls, control, &program, &readiness, &compression, &config.member);
+        let inspector =
+            Inspector::new(&calls, control, &program, &readiness, &compression, &config, addresses.0.port());
         endpoints.router = endpoints.router.merge(inspect::service::routes(inspector.clone()));
         let certificate = program.data_certificate.as_ref();
         let acceptor = encrypted::acceptor(data, &program.clients, certificate);

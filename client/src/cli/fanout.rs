@@ -3,6 +3,7 @@
 use std::collections::BTreeSet;
 use std::error::Error;
 use std::io::{self, ErrorKind};
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, bail};
@@ -28,6 +29,8 @@ pub(crate) struct Fanout<'a> {
     shared: &'a SharedArgs,
     builder: Builder,
     nodes: Vec<(String, Channel)>,
+    /// The address, if `--address` has exactly one.
+    seed: Option<SocketAddr>,
     retries: Retries,
 }
 
@@ -73,7 +76,34 @@ impl<'a> Fanout<'a> {
         for (address, name) in found {
             nodes.push((name, dial_later(&builder, address)?));
         }
-        Ok(Fanout { shared, builder, nodes, retries })
+        Ok(Fanout { shared, builder, nodes, seed: None, retries })
+    }
+
+    pub(crate) fn seed(&self) -> Option<SocketAddr> {
+        self.seed
+    }
+
+    /// Whether requests carry a token that any server could read.
+    pub(crate) fn sends_plaintext_token(&self) -> bool {
+        self.builder.token.is_some() && self.builder.tls.is_none()
+    }
+
+    /// A connection to another address, with the same token and TLS settings. It is not retried.
+    pub(crate) fn to(&self, address: SocketAddr) -> anyhow::Result<Self> {
+        // A proxy would route by the host of `--address`.
+        let builder = Builder { host: None, ..self.builder.clone() };
+        let nodes = vec![(address.to_string(), dial_later(&builder, address)?)];
+        Ok(Fanout {
+            shared: self.shared,
+            builder,
+            nodes,
+            seed: None,
+            retries: Retries { until: Instant::now() },
+        })
+    }
+
+    pub(crate) fn merge(&mut self, other: Self) {
+        self.nodes.extend(other.nodes);
     }
 
     /// Sends a message to every node.
@@ -158,12 +188,14 @@ async fn resolve(shared: &SharedArgs, retries: Retries) -> anyhow::Result<Fanout
     while resolved.is_err() && retries.pause().await {
         resolved = dns.resolve().await;
     }
+    let resolved = BTreeSet::from_iter(resolved?);
+    let seed = resolved.first().copied().filter(|_| resolved.len() == 1);
     let mut nodes = Vec::new();
-    for address in BTreeSet::from_iter(resolved?) {
+    for address in resolved {
         nodes.push((address.to_string(), dial_later(&builder.for_address(&dns, address), address)?));
     }
     if nodes.is_empty() {
         bail!("{addresses} has no address");
     }
-    Ok(Fanout { shared, builder, nodes, retries })
+    Ok(Fanout { shared, builder, nodes, seed, retries })
 }

@@ -13,6 +13,7 @@ use crate::cli::output::Outcome;
 pub mod args;
 mod audit;
 mod checks;
+mod discovery;
 mod explain;
 mod hot;
 mod refusals;
@@ -28,7 +29,8 @@ mod writes;
 mod zones;
 
 pub(crate) async fn run(shared: &SharedArgs, command: &InspectCommand) -> anyhow::Result<Outcome> {
-    let fanout = Fanout::new(shared).await?;
+    let mut fanout = Fanout::new(shared).await?;
+    discovery::add_members(&mut fanout).await;
     let output = shared.output;
     match command {
         InspectCommand::Status | InspectCommand::Check => {

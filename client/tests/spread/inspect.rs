@@ -15,18 +15,19 @@ use crate::stub::{Reply, Stub};
 /// A key that would clear a terminal.
 const HOSTILE: &str = "\x1b[2Jcart:\n0123456789012345678901234567890123456789";
 
+const NAMES: [&str; 3] = ["a", "b", "c"];
+
 /// One of the nodes a, b and c. The node b owns every key.
 struct Prepared {
     name: &'static str,
+    members: Vec<Member>,
     groups: Vec<GroupStatus>,
 }
 
 #[tonic::async_trait]
 impl InspectService for Prepared {
     async fn status(&self, _: Request<StatusRequest>) -> Result<Response<StatusResponse>, Status> {
-        let members = ["a", "b", "c"]
-            .map(|name| Member { name: name.into(), state: "Active".into(), zone: String::new() })
-            .to_vec();
+        let members = self.members.clone();
         let node = self.name.into();
         let groups = self.groups.clone();
         Ok(Response::new(StatusResponse { node, members, groups, serves_copies: true, ..Default::default() }))
@@ -72,18 +73,34 @@ fn group(name: &str, load_micros: u64) -> GroupStatus {
     }
 }
 
-/// Starts the three nodes, and returns their addresses.
+/// Starts the three nodes, which report no data ports, and returns their addresses.
 async fn cluster(groups: &[GroupStatus]) -> Vec<String> {
-    let mut addresses = Vec::new();
-    for name in ["a", "b", "c"] {
-        let listener = TcpListener::bind("127.0.0.1:0").await.unwrap();
-        addresses.push(listener.local_addr().unwrap().to_string());
-        let node = InspectServiceServer::new(Prepared { name, groups: groups.to_vec() });
+    cluster_reporting(groups, |_| [0; 3]).await
+}
+
+/// `reported` maps the nodes' real ports to those that they report.
+async fn cluster_reporting(groups: &[GroupStatus], reported: fn([u16; 3]) -> [u16; 3]) -> Vec<String> {
+    let mut listeners = Vec::new();
+    for _ in NAMES {
+        listeners.push(TcpListener::bind("127.0.0.1:0").await.unwrap());
+    }
+    let ports = std::array::from_fn(|index| listeners[index].local_addr().unwrap().port());
+    let member = |(name, port): (&str, u16)| Member {
+        name: name.into(),
+        state: "Active".into(),
+        data_host: "127.0.0.1".into(),
+        data_port: port.into(),
+        ..Member::default()
+    };
+    let members: Vec<Member> = NAMES.into_iter().zip(reported(ports)).map(member).collect();
+    for (name, listener) in NAMES.into_iter().zip(listeners) {
+        let node =
+            InspectServiceServer::new(Prepared { name, members: members.clone(), groups: groups.to_vec() });
         tokio::spawn(
             tonic::transport::Server::builder().serve_with_incoming(node, TcpListenerStream::new(listener)),
         );
     }
-    addresses
+    ports.map(|port| format!("127.0.0.1:{port}")).to_vec()
 }
 
 /// The exit code, and both outputs.
@@ -113,6 +130,40 @@ async fn the_answers_of_all_nodes_are_summed_and_the_owner_gives_the_reason() {
     assert_eq!((&status["problems"], &status["groups"][1]["hit_ratio"]), (&json!([]), &json!(0.9)));
     assert_eq!(report(&nodes, "top --sort p99 --interval 100ms")["groups"][0]["load_p99_ms"], 90.0);
     assert!(run(&nodes[..1], "", "hot").1.starts_with("! the stats exclude b, c"));
+}
+
+/// The names of the nodes that `status` shows.
+fn shown(addresses: &[String], flags: &str) -> String {
+    let status = report(addresses, format!("status {flags}").trim_end());
+    assert_eq!(status["unanswered"], json!([]));
+    status["nodes"].as_array().unwrap().iter().map(|node| node["node"].as_str().unwrap()).collect()
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn one_address_leads_to_the_members_that_answer_with_their_names() {
+    let nodes = cluster_reporting(&[group("g", 1)], |ports| ports).await;
+    assert_eq!(shown(&nodes[1..2], ""), "abc");
+    assert_eq!(report(&nodes[..1], "explain g k")["reason"]["code"], "too_large");
+    assert_eq!(shown(&nodes[..2], ""), "ab", "a list is taken as given");
+
+    let swapped = cluster_reporting(&[group("g", 1)], |[a, b, c]| [a, c, b]).await;
+    assert_eq!(shown(&swapped[..1], ""), "a");
+    let closed = cluster_reporting(&[group("g", 1)], |[a, b, _]| [a, b, 1]).await;
+    let (code, text) = run(&closed[..1], "", "check --deadline 60s");
+    assert!(code == 0 && text.contains("the stats exclude c\n"), "{text}");
+}
+
+#[tokio::test(flavor = "multi_thread", worker_threads = 1)]
+async fn a_plaintext_token_goes_to_other_members_only_if_the_first_is_reached_at_its_own_address() {
+    let token = concat!(env!("CARGO_TARGET_TMPDIR"), "/inspect-token");
+    std::fs::write(token, "reader-0123456789abcdef").unwrap();
+    let flag = format!("--token-file={token}");
+    let direct = cluster_reporting(&[], |ports| ports).await;
+    assert_eq!(shown(&direct[..1], &flag), "abc");
+
+    let forwarded = cluster_reporting(&[], |[_, b, c]| [1, b, c]).await;
+    assert_eq!(shown(&forwarded[..1], &flag), "a");
+    assert_eq!(shown(&forwarded[..1], ""), "abc");
 }
 
 #[tokio::test(flavor = "multi_thread", worker_threads = 1)]

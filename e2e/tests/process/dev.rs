@@ -6,7 +6,7 @@ use std::path::Path;
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use groupcache_e2e::child_process::ChildProcess;
 use groupcache_e2e::dev_cluster::{last_event, wait_serving};
 use groupcache_e2e::http;
@@ -47,6 +47,14 @@ fn dev_runs_a_file_and_follows_its_changes() {
     for node in wait_serving(&dev, 3).unwrap() {
         assert_eq!(get_crab(node, "unicode").body, "CRAB");
     }
+    wait::until("`check` to find all nodes from the address of one", LIMIT, || {
+        let mut check = Command::new(settings::path("GROUPCACHECTL")?);
+        let report =
+            program::output(check.args(["check", &format!("--address=127.0.0.1:{first_port}")]), None)?;
+        ensure!(report.contains(" 0 with a warning, 0 failed"), "{report}");
+        Ok(())
+    })
+    .unwrap();
     let page = http::send("GET", SocketAddr::from(([127, 0, 0, 1], first_port + 4)), "/debug/state").unwrap();
     assert!(page.body.contains("U+1F980"), "the page shows no keys: {page:?}");
     let mut second = Command::new(&node);

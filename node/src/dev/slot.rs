@@ -20,6 +20,7 @@ use tokio::time::Instant;
 
 use crate::node::Node;
 use crate::start::config::Config;
+use crate::start::data_ports::DataPorts;
 
 /// In-process nodes have no network between them: an unresponsive node is only waiting for CPU, and a stopped one
 /// resets its connections.
@@ -53,6 +54,7 @@ pub(super) struct Slot {
     pub(super) data: SocketAddr,
     pub(super) admin: SocketAddr,
     pub(super) redis: Option<SocketAddr>,
+    data_ports: DataPorts,
     /// The address of the cluster port, once it is known. A restarted node keeps it, as in a pod.
     cluster: Option<SocketAddr>,
     settings: StartSettings,
@@ -91,6 +93,7 @@ impl Slot {
             data: address(ports.data)?,
             admin: address(ports.admin)?,
             redis: settings.redis.then(|| address(ports.redis)).transpose()?,
+            data_ports: DataPorts::Consecutive { first: ports.data },
             cluster: None,
             memory: Memory::detect(Some(settings.memory_limit), settings.cache_percent),
             settings,
@@ -122,6 +125,7 @@ impl Slot {
         let config = Config {
             member,
             data_address: self.data,
+            data_ports: self.data_ports,
             redis_address: self.redis,
             admin_address: self.admin,
             data_tls_dir: self.settings.certificate.clone(),

@@ -8,6 +8,8 @@ use groupcache_member::config as member;
 use groupcache_member::program::OwnGroups;
 use groupcache_tls::mounted;
 
+use crate::start::data_ports::DataPorts;
+
 /// Default maximum age of a client's connection.
 pub const DEFAULT_MAX_CONNECTION_AGE: Duration = Duration::from_secs(600);
 
@@ -28,6 +30,8 @@ pub struct Config {
     pub member: member::Config,
     /// Address of the data port, for applications.
     pub data_address: SocketAddr,
+    /// The data ports of the other nodes, which tools learn from this one.
+    pub data_ports: DataPorts,
     /// Address of the port for Redis clients; `None`: no such port.
     pub redis_address: Option<SocketAddr>,
     /// Address of the admin port, for probes and metrics.
@@ -65,6 +69,7 @@ impl Config {
         Config {
             member: member::Config::local(name),
             data_address: free,
+            data_ports: DataPorts::Same,
             redis_address: None,
             admin_address: free,
             own_groups: None,

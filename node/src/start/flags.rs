@@ -18,6 +18,7 @@ use crate::dev::DevArgs;
 use crate::forget::ForgetArgs;
 use crate::start::config::{self, Config};
 use crate::start::config_file::{self, PortFlags};
+use crate::start::data_ports::DataPorts;
 use crate::start::file_text;
 use crate::start::members;
 use crate::start::workers::WorkerArgs;
@@ -279,6 +280,7 @@ impl Args {
         Ok(Config {
             member,
             data_address: self.data_address,
+            data_ports: DataPorts::Same,
             redis_address: self.redis_address,
             admin_address: self.admin_address,
             own_groups: None,

@@ -29,6 +29,10 @@ async fn a_node_reports_its_ring_its_hot_keys_and_why_a_key_is_not_cached() {
     let mut inspect = InspectServiceClient::new(channel(node.data).await);
     let status = inspect.status(StatusRequest {}).await.unwrap().into_inner();
     assert_eq!((&*status.node, &*status.version, &*status.members[0].state), ("a", "1.1", "Active"));
+    assert_eq!(
+        format!("{}:{}", status.members[0].data_host, status.members[0].data_port),
+        node.data.to_string()
+    );
     assert_eq!(status.voters, ["a"]);
     assert_eq!(status.machine, "", "a loopback address names no machine");
     let group = &status.groups[0];

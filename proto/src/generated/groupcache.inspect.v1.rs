@@ -81,6 +81,12 @@ pub struct Member {
     /// The zone in which the ring places it. Empty: none, or the release is older than 0.6.
     #[prost(string, tag = "3")]
     pub zone: ::prost::alloc::string::String,
+    /// The host of its data port, as a name or an IP address. Empty: the host at which the caller reaches this node.
+    #[prost(string, tag = "4")]
+    pub data_host: ::prost::alloc::string::String,
+    /// The data port that this node expects it to have. 0: unknown, or the release is older than 0.8.
+    #[prost(uint32, tag = "5")]
+    pub data_port: u32,
 }
 /// GroupStatus is the state of a group at one node.
 #[derive(Clone, PartialEq, ::prost::Message)]

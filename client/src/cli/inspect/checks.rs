@@ -61,7 +61,7 @@ pub(super) fn of(nodes: &NodeResponses<StatusResponse>) -> Vec<Check> {
         ["every member of the ring was asked", "a member of the ring was not asked"],
         Warning,
         nodes.unasked(),
-        "list all nodes in --address, separated by commas, or use the Service NAME-members",
+        "it is down, or was not found from here: list all nodes in --address, separated by commas, or use kubectl groupcache",
     ));
     checks.extend(of_ring(&nodes.answers, silent_count));
     checks.push(refusals::check(&nodes.answers));
@@ -357,7 +357,7 @@ mod tests {
     fn can_lose_one(states: &[&str], answering: usize, silent: usize) -> bool {
         let mut members = Vec::new();
         for (index, state) in states.iter().enumerate() {
-            members.push(Member { name: index.to_string(), state: (*state).to_owned(), zone: String::new() });
+            members.push(Member { name: index.to_string(), state: (*state).to_owned(), ..Member::default() });
         }
         let mut nodes = Vec::new();
         for member in &members[..answering] {
@@ -385,7 +385,7 @@ mod tests {
     fn a_ring_with_fewer_voters_for_its_zones_tolerates_fewer_failures() {
         let names = ["0", "1", "2", "3", "4"].map(str::to_owned);
         let members =
-            names.clone().map(|name| Member { name, state: "Active".to_owned(), zone: String::new() });
+            names.clone().map(|name| Member { name, state: "Active".to_owned(), ..Member::default() });
         let node = StatusResponse {
             node: "0".to_owned(),
             members: members.into(),
