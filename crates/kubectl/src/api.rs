@@ -1,14 +1,17 @@
 //! API server access: the client, readable error messages and permission checks.
 
+use std::env;
+
 use anyhow::{Context, anyhow};
 use k8s_openapi::api::authorization::v1::{
     ResourceAttributes, SelfSubjectAccessReview, SelfSubjectAccessReviewSpec,
 };
 use kube::api::PostParams;
-use kube::config::{KubeConfigOptions, Kubeconfig};
+use kube::config::{KubeConfigOptions, Kubeconfig, NoProxyError};
 use kube::{Api, Client, Config};
 
 use crate::args::KubernetesArgs;
+use crate::proxy;
 
 /// Builds a client the way kubectl does. Its default namespace is the one to search.
 pub(crate) async fn connect(args: &KubernetesArgs) -> anyhow::Result<Client> {
@@ -20,11 +23,32 @@ pub(crate) async fn connect(args: &KubernetesArgs) -> anyhow::Result<Client> {
             None => Config::infer().await?,
         })
     };
-    // kube errors already include their causes in their messages.
-    let mut config =
-        config.await.map_err(|error| anyhow!("the kubeconfig cannot be used: {}", error.root_cause()))?;
+    let mut config = config.await.map_err(|error| unusable(&error))?;
     config.default_namespace = args.namespace.clone().unwrap_or(config.default_namespace);
+    let proxy = configured_proxy(args)
+        .or_else(|| proxy::from_environment(&config.cluster_url, |name| env::var(name).ok()));
+    config.proxy_url = proxy.as_deref().map(proxy::parse).transpose()?;
     Client::try_from(config).map_err(plain).context("the kubeconfig cannot be used")
+}
+
+fn unusable(error: &anyhow::Error) -> anyhow::Error {
+    // kube errors already include their causes in their messages.
+    let cause = error.root_cause();
+    if cause.is::<NoProxyError>() {
+        anyhow!("NO_PROXY cannot be used: {cause}; list hosts and networks with one comma between them")
+    } else {
+        anyhow!("the kubeconfig cannot be used: {cause}")
+    }
+}
+
+/// The `proxy-url` of the context's cluster. It applies whatever the environment says.
+fn configured_proxy(args: &KubernetesArgs) -> Option<String> {
+    // In a pod there may be no kubeconfig.
+    let kubeconfig = args.kubeconfig.as_ref().map_or_else(Kubeconfig::read, Kubeconfig::read_from).ok()?;
+    let name = args.context.clone().or(kubeconfig.current_context)?;
+    let context = kubeconfig.contexts.into_iter().find(|context| context.name == name)?.context?;
+    let cluster = kubeconfig.clusters.into_iter().find(|cluster| cluster.name == context.cluster)?.cluster?;
+    cluster.proxy_url.filter(|url| !url.is_empty())
 }
 
 /// Reduces an error to the API server's message, or to the root cause if there was no response.

@@ -2,7 +2,7 @@
 //!
 //! This crate is internal to the project and has no stable API (see `docs/reference/rust-api.md`).
 //!
-//! * `args`: the command line. `api`: the connection to the API server.
+//! * `args`: the command line. `api`: the connection to the API server. `proxy`: its proxy.
 //! * `cluster`: finds the CacheCluster and its pods. `secrets`: its token and certificate. `forward`: port forwarding.
 //! * `checks`: what `status` and `check` report about Kubernetes.
 
@@ -13,6 +13,7 @@ mod args;
 mod checks;
 mod cluster;
 mod forward;
+mod proxy;
 mod secrets;
 
 use std::process::ExitCode;

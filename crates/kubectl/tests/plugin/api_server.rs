@@ -1,4 +1,5 @@
-//! A mock API server with canned responses, whose port-forwards lead to a real node.
+//! A mock API server with canned responses, whose port-forwards lead to a real node. It is also a proxy
+//! whose tunnels all lead to itself.
 
 use std::collections::HashMap;
 use std::net::SocketAddr;
@@ -41,6 +42,11 @@ async fn answer(
 ) -> anyhow::Result<()> {
     let mut head = String::new();
     while stream.read_line(&mut head).await? > "\r\n".len() {}
+    if head.starts_with("CONNECT ") {
+        stream.write_all(b"HTTP/1.1 200 OK\r\n\r\n").await?;
+        head.clear();
+        while stream.read_line(&mut head).await? > "\r\n".len() {}
+    }
     let header = |name: &str| head.lines().find_map(|line| line.strip_prefix(name)?.strip_prefix(": "));
     let path = head.split([' ', '?']).nth(1).context("no request")?;
     stream.read_exact(&mut vec![0; header("content-length").unwrap_or("0").parse()?]).await?;

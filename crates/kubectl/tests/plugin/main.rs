@@ -113,15 +113,28 @@ impl Installation {
         let mut answers = self.answers.clone();
         answers.extend(changes.iter().map(|(path, answer)| ((*path).to_owned(), answer.clone())));
         let server = format!("http://{}", api_server::start(answers, self.node.data).await);
+        self.expect_with(&json!({"server": server}), &[], arguments, code, wanted).await;
+    }
+
+    /// The same with this cluster in the kubeconfig, and these environment variables.
+    async fn expect_with(
+        &self,
+        cluster: &Value,
+        variables: &[(&str, &str)],
+        arguments: &str,
+        code: i32,
+        wanted: &str,
+    ) {
         let kubeconfig = json!({
             "current-context": "mock",
             "contexts": [{"name": "mock", "context": {"cluster": "mock", "namespace": "shop"}}],
-            "clusters": [{"name": "mock", "cluster": {"server": server}}],
+            "clusters": [{"name": "mock", "cluster": cluster}],
         });
         fs::write(self.folder.path().join("kubeconfig"), kubeconfig.to_string()).unwrap();
         let mut command = Command::new(env!("CARGO_BIN_EXE_kubectl-groupcache"));
         command
             .env_clear()
+            .envs(variables.iter().copied())
             .current_dir(self.folder.path())
             .args(["--kubeconfig=kubeconfig", "--deadline=60s"])
             .args(arguments.split(' '));
@@ -150,6 +163,24 @@ async fn commands_reach_the_nodes_with_the_token_and_the_certificate_of_the_secr
     );
     shop.expect(&[(CLUSTERS, failure(500, "it is not asked"))], &format!("status {direct}"), 0, "orders-0")
         .await;
+}
+
+#[tokio::test]
+async fn requests_and_port_forwards_take_the_proxy_that_kubectl_would() {
+    let shop = Installation::start().await;
+    let mock = api_server::start(shop.answers.clone(), shop.node.data).await.to_string();
+    let url = format!("http://{mock}");
+    let closed = "http://127.0.0.1:1";
+    let only_by_proxy = "http://api.invalid";
+    for (cluster, variables) in [
+        (json!({"server": only_by_proxy}), [("HTTP_PROXY", &*mock), ("NO_PROXY", "127.0.0.1")]),
+        (json!({"server": only_by_proxy, "proxy-url": url}), [("HTTP_PROXY", closed), ("NO_PROXY", "*")]),
+        (json!({"server": url}), [("HTTP_PROXY", closed), ("HTTPS_PROXY", closed)]),
+    ] {
+        shop.expect_with(&cluster, &variables, "status", 0, "orders-0").await;
+    }
+    let invalid = [("HTTPS_PROXY", closed), ("NO_PROXY", "a,,b")];
+    shop.expect_with(&json!({"server": url}), &invalid, "hot", 1, "NO_PROXY cannot be used").await;
 }
 
 #[tokio::test]
