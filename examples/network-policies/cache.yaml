@@ -1,13 +1,6 @@
 # All that the quickstart needs in a namespace that denies traffic by default. The operator adds the nodes' ingress.
 # Apply it with --namespace. For your own cache, replace `quickstart`, and the loader's label and port.
-apiVersion: networking.k8s.io/v1
-kind: NetworkPolicy
-metadata:
-  name: default-deny
-spec:
-  podSelector: {}
-  policyTypes: [Ingress, Egress]
----
+#
 # Nodes look up their loaders, and applications the nodes. There is no `to`, because a node-local DNS cache is no pod.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -18,6 +11,8 @@ spec:
   policyTypes: [Egress]
   egress:
     - ports: [{ port: 53, protocol: UDP }, { port: 53, protocol: TCP }]
+    # A policy sees the port of the pod behind the Service, which on OpenShift is 5353.
+    - ports: [{ port: 5353, protocol: UDP }, { port: 5353, protocol: TCP }]
 ---
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
@@ -56,3 +51,12 @@ spec:
   egress:
     - to: [{ podSelector: { matchLabels: { groupcache.dev/cluster: quickstart } } }]
       ports: [{ port: 8080 }]
+---
+# It comes last, because some network plugins cut the open connections that no policy allows yet.
+apiVersion: networking.k8s.io/v1
+kind: NetworkPolicy
+metadata:
+  name: default-deny
+spec:
+  podSelector: {}
+  policyTypes: [Ingress, Egress]
