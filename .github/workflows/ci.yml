@@ -36,8 +36,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with: { persist-credentials: false }
-      - uses: dtolnay/rust-toolchain@master
-        with: { toolchain: "1.95" }
+      - uses: ./.github/actions/rust
       - uses: Swatinem/rust-cache@v2
       - name: The commands of the README, with a Mac's default limit on open files
         run: |
@@ -51,8 +50,7 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with: { persist-credentials: false }
-      - uses: dtolnay/rust-toolchain@master
-        with: { toolchain: "1.95" }
+      - uses: ./.github/actions/rust
       - uses: Swatinem/rust-cache@v2
       - run: cargo build --locked --package groupcache-client --all-targets
       - run: target/debug/groupcachectl --help

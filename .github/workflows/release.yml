@@ -19,8 +19,8 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with: { persist-credentials: false }
-      - uses: dtolnay/rust-toolchain@master
-        with: { toolchain: "1.95", components: llvm-tools }
+      - uses: ./.github/actions/rust
+        with: { components: llvm-tools }
       - run: cargo xtask optimize
       - uses: actions/upload-artifact@v4
         with: { name: arm64-node, path: target/optimized/groupcache-node, if-no-files-found: error }
@@ -63,8 +63,8 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with: { persist-credentials: false }
-      - uses: actions/setup-go@v6
-        with: { go-version: stable, cache: false }
+      - uses: ./.github/actions/rust
+      - uses: ./.github/actions/go
       - uses: sigstore/cosign-installer@v3
       - uses: docker/login-action@v3
         with:

@@ -71,7 +71,6 @@ jobs:
     steps:
       - uses: actions/checkout@v5
         with: { persist-credentials: false }
-      - uses: dtolnay/rust-toolchain@master
-        with: { toolchain: "1.95" }
+      - uses: ./.github/actions/rust
       - run: cargo xtask demo --kubernetes
       - run: cargo xtask demo --down

@@ -18,6 +18,7 @@ mod poms;
 mod published;
 pub(crate) mod quotes;
 mod shell;
+mod toolchains;
 pub(crate) mod tree;
 mod violation;
 
@@ -45,6 +46,7 @@ const RULES: &[fn(&Tree) -> Vec<Violation>] = &[
     poms::check,
     quotes::check,
     shell::check,
+    toolchains::check,
 ];
 
 /// Prints every violation, and fails if there are any.

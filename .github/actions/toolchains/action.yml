@@ -3,17 +3,13 @@ description: Installs Rust, Go and micromamba. xtask installs everything else th
 runs:
   using: composite
   steps:
-    - uses: dtolnay/rust-toolchain@master
+    - uses: ./.github/actions/rust
       with:
-        # The version in the Dockerfile, with which warnings and instruction counts are enforced.
-        toolchain: "1.95"
         components: clippy, rustfmt, llvm-tools
         targets: aarch64-unknown-linux-gnu, aarch64-unknown-linux-musl, x86_64-unknown-linux-musl
-    - uses: actions/setup-go@v6
-      with:
-        go-version: stable
-        cache: false
+    - uses: ./.github/actions/go
     - uses: mamba-org/setup-micromamba@v2
       with:
+        micromamba-version: 2.9.0-0
         micromamba-binary-path: /usr/local/bin/micromamba
         init-shell: none
