@@ -1,7 +1,7 @@
 # The quickstart loader: a gRPC service that looks up Unicode character names in an SQLite table.
 #
-# The image is a placeholder that `cargo xtask demo` and the tests replace with the image that they build.
-# To apply this file manually, replace localhost/unicode-loader:latest with the image that you pushed.
+# docs/install.md builds the image localhost/unicode-loader:latest for a local cluster. For another cluster, replace
+# that name with the image that you pushed.
 apiVersion: apps/v1
 kind: Deployment
 metadata:
@@ -19,8 +19,6 @@ spec:
       automountServiceAccountToken: false
       securityContext:
         runAsNonRoot: true
-        runAsUser: 65532
-        runAsGroup: 65532
         seccompProfile: { type: RuntimeDefault }
       containers:
         - name: loader

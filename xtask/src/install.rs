@@ -1,9 +1,10 @@
 //! `cargo xtask install`: builds and pushes the images, and installs or upgrades the operator on a user's cluster.
 
 mod checks;
+mod hosts;
 
 use std::fs;
-use std::path::PathBuf;
+use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
@@ -11,9 +12,11 @@ use clap::Args;
 use groupcache_local_kubernetes::images::archive::{Archive, ImageRef, TAG_DIGITS};
 use groupcache_local_kubernetes::images::build::{ImageDefinition, NODE, OPERATOR, UNICODE_LOADER};
 use groupcache_local_kubernetes::images::push;
-use groupcache_local_kubernetes::install::{self, NAMESPACE};
+use groupcache_local_kubernetes::install::{self, NAMESPACE, RELEASE};
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{KubernetesClients, run};
+use serde_json::{Value, json};
+use tempfile::NamedTempFile;
 
 use crate::package::binaries::{Architecture, BuildOptions};
 use crate::package::location::Location;
@@ -39,7 +42,7 @@ pub(crate) struct InstallCommand {
     /// Install the node of `cargo xtask optimize`, as in a release. It needs less CPU time, but takes longer to build
     #[arg(long, conflicts_with = "debug")]
     optimized: bool,
-    /// The architectures to build for [default: those of the cluster's Linux nodes]
+    /// The architectures to build for [default: those of the Linux nodes that the pods can run on]
     #[arg(long = "arch", value_name = "LIST", value_enum, value_delimiter = ',')]
     architectures: Vec<Architecture>,
     /// Set a value of the chart, as with Helm. An upgrade keeps the values of earlier runs
@@ -57,6 +60,14 @@ struct Installation<'a> {
     /// Every call names it, because the user may switch contexts during the build.
     context: String,
     location: Location,
+    overwrite_flags: &'static [&'static str],
+}
+
+/// The architectures to build for.
+struct Platforms {
+    architectures: Vec<Architecture>,
+    /// The chart's values that schedule pods accordingly.
+    values: Value,
 }
 
 /// Checks what can be checked before the build, then builds, pushes, installs and waits.
@@ -70,20 +81,21 @@ pub(crate) fn run(command: &InstallCommand, progress: &Progress) -> Result<()> {
         Some(name) => name.clone(),
         None => checks::current_context(&clients)?,
     };
-    let installation = Installation { command, clients, context, location };
+    let overwrite_flags = checks::overwrite_flags(&clients)?;
+    let installation = Installation { command, clients, context, location, overwrite_flags };
     let mut definitions = vec![NODE, OPERATOR];
     if command.quickstart {
         definitions.push(UNICODE_LOADER);
     }
     let title = format!("checking the cluster of context {}", installation.context);
-    let architectures = progress.step(&title, || installation.check_cluster(progress))?;
+    let platforms = progress.step(&title, || installation.check_cluster(progress))?;
     progress.step(&format!("checking the registry {}", command.registry), || {
         checks::registry(&installation.location, &definitions)
     })?;
 
     let profile = if command.debug { "dev" } else { "release" };
     let build = BuildOptions {
-        architectures,
+        architectures: platforms.architectures,
         profile: profile.to_owned(),
         binaries: None,
         plain: !command.optimized,
@@ -97,7 +109,7 @@ pub(crate) fn run(command: &InstallCommand, progress: &Progress) -> Result<()> {
     let node = push(NODE)?;
     let operator = push(OPERATOR)?;
     let title = format!("installing the operator in context {}", installation.context);
-    progress.step(&title, || installation.install_operator(&operator, &node))?;
+    progress.step(&title, || installation.install_operator(&operator, &node, &platforms.values))?;
     if command.quickstart {
         let loader = push(UNICODE_LOADER)?;
         progress.step("starting the quickstart", || installation.start_quickstart(&loader, &node))?;
@@ -119,14 +131,14 @@ impl Installation<'_> {
         self.clients.kubectl_for(&self.context)
     }
 
-    /// The Helm command that installs or upgrades the release.
-    fn helm_upgrade(&self, operator: &ImageRef, node: &ImageRef) -> Command {
+    /// The Helm command that installs or upgrades the release. The user's values take precedence over `defaults`.
+    fn helm_upgrade(&self, operator: &ImageRef, node: &ImageRef, defaults: Option<&Path>) -> Command {
         // A digest from an earlier installation would take precedence over the new tag.
         let no_digests = [("image.digest", ""), ("nodeImage.digest", "")];
         let helm = self.clients.helm_for(&self.context);
         let mut helm = install::upgrade_command(&install::chart(), helm, operator, node, &no_digests);
-        helm.arg("--reset-then-reuse-values");
-        for file in &self.command.values {
+        helm.arg("--reset-then-reuse-values").args(self.overwrite_flags);
+        for file in defaults.into_iter().chain(self.command.values.iter().map(PathBuf::as_path)) {
             helm.arg("--values").arg(file);
         }
         for value in &self.command.set {
@@ -135,23 +147,42 @@ impl Installation<'_> {
         helm
     }
 
-    /// Returns the architectures to build for.
-    fn check_cluster(&self, progress: &Progress) -> Result<Vec<Architecture>> {
+    fn check_cluster(&self, progress: &Progress) -> Result<Platforms> {
         progress.say(&format!("API server: {}", checks::api_server(|| self.kubectl())?));
         let image = |definition: ImageDefinition| self.location.image(definition.image);
-        let mut objects = checks::chart(self.helm_upgrade(&image(OPERATOR), &image(NODE)))?;
+        let mut release = checks::chart(self.helm_upgrade(&image(OPERATOR), &image(NODE), None))?;
         if self.command.quickstart {
-            objects.push(manifests::quickstart(&image(UNICODE_LOADER))?);
+            release.manifests.push(manifests::quickstart(&image(UNICODE_LOADER))?);
         }
-        checks::permissions(self.kubectl(), &objects)?;
-        if self.command.architectures.is_empty() {
-            return checks::architectures(self.kubectl());
+        checks::permissions(self.kubectl(), &release.manifests)?;
+        let has_pull_secrets = |pods: &Value| pods["imagePullSecrets"].get(0).is_some();
+        if has_pull_secrets(&release.values) && !has_pull_secrets(&release.values["clusterDefaults"]) {
+            progress.say(
+                "imagePullSecrets is only for the operator: caches need clusterDefaults.imagePullSecrets",
+            );
         }
-        Ok(self.command.architectures.clone())
+        self.platforms(&release.values)
     }
 
-    fn install_operator(&self, operator: &ImageRef, node: &ImageRef) -> Result<()> {
-        run::output(&mut self.helm_upgrade(operator, node)).map(drop).with_context(|| {
+    fn platforms(&self, values: &Value) -> Result<Platforms> {
+        let is_given = !self.command.architectures.is_empty();
+        let architectures = if is_given {
+            self.command.architectures.clone()
+        } else {
+            hosts::architectures(|| self.kubectl(), values)?
+        };
+        let values = match architectures[..] {
+            [only] => hosts::restrict_to(only),
+            _ if is_given => hosts::remove_restriction(values),
+            _ => json!({}),
+        };
+        Ok(Platforms { architectures, values })
+    }
+
+    fn install_operator(&self, operator: &ImageRef, node: &ImageRef, defaults: &Value) -> Result<()> {
+        let file = NamedTempFile::new()?;
+        fs::write(&file, defaults.to_string())?;
+        run::output(&mut self.helm_upgrade(operator, node, Some(file.path()))).map(drop).with_context(|| {
             // Helm reports only a timeout if a pod cannot be scheduled or cannot pull its image.
             let mut events = self.kubectl();
             events.args(["events", "--namespace", NAMESPACE, "--types=Warning"]);
@@ -161,8 +192,12 @@ impl Installation<'_> {
     }
 
     fn start_quickstart(&self, loader: &ImageRef, node: &ImageRef) -> Result<()> {
-        let file = tempfile::NamedTempFile::new()?;
-        fs::write(&file, manifests::quickstart(loader)?)?;
+        let mut helm = self.clients.helm_for(&self.context);
+        helm.args(["get", "values", RELEASE, "--namespace", NAMESPACE, "--all", "--output=json"]);
+        let values: Value =
+            serde_json::from_str(&run::output(&mut helm)?).context("reading the chart's values")?;
+        let file = NamedTempFile::new()?;
+        fs::write(&file, manifests::quickstart_with_defaults(loader, &values["clusterDefaults"])?)?;
         quickstart::apply(self.kubectl(), file.path())?;
         // After an upgrade, Ready refers to the old image until a new operator pod has become the leader.
         let has_image = format!("jsonpath={{.status.image}}={node}");

@@ -3,8 +3,7 @@
 use std::process::Command;
 use std::{env, fs};
 
-use anyhow::{Context, Result, bail, ensure};
-use clap::ValueEnum;
+use anyhow::{Context, Result, ensure};
 use groupcache_local_kubernetes::images::archive::{self, Content};
 use groupcache_local_kubernetes::images::build::ImageDefinition;
 use groupcache_local_kubernetes::images::push;
@@ -13,14 +12,13 @@ use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{self, KubernetesClients, host, run};
 use serde_json::{Value, json};
 
-use crate::package::binaries::Architecture;
 use crate::package::location::Location;
 
 /// Finds the tools. Cargo and a C compiler have already built xtask.
 pub(super) fn tools(progress: &Progress) -> Result<KubernetesClients> {
     ensure!(
         cfg!(target_os = "linux"),
-        "this command needs Linux, and this is {}: docs/install.md has the steps with Docker and Helm",
+        "this command needs Linux, and this is {}: docs/images.md has the steps with Docker",
         env::consts::OS
     );
     let clients = tools::installed_clients(host::find_program)?;
@@ -43,9 +41,23 @@ pub(super) fn api_server(kubectl: impl Fn() -> Command) -> Result<String> {
     Ok(url)
 }
 
+/// The flags with which Helm overwrites fields that kubectl has changed. Helm 3 needs none.
+pub(super) fn overwrite_flags(clients: &KubernetesClients) -> Result<&'static [&'static str]> {
+    let version = run::output(Command::new(&clients.helm).args(["version", "--short"]))?;
+    // Helm 4 forces conflicts only with server-side apply, which is not its default for a release from Helm 3.
+    Ok(if version.starts_with("v3.") { &[] } else { &["--server-side=true", "--force-conflicts"] })
+}
+
+/// What Helm would install.
+pub(super) struct DryRun {
+    pub(super) manifests: Vec<String>,
+    /// The values of this run and of earlier ones, without the chart's defaults.
+    pub(super) values: Value,
+}
+
 /// Makes a dry run of the Helm command, which checks the values, the Kubernetes version and conflicts with existing
-/// objects. Returns the manifests of what it would write.
-pub(super) fn chart(mut helm: Command) -> Result<Vec<String>> {
+/// objects.
+pub(super) fn chart(mut helm: Command) -> Result<DryRun> {
     let release = run::output(helm.args(["--dry-run=server", "--output=json"]))
         .context("Helm cannot install the chart")?;
     let release: Value = serde_json::from_str(&release).context("reading Helm's output")?;
@@ -54,7 +66,8 @@ pub(super) fn chart(mut helm: Command) -> Result<Vec<String>> {
     // Helm stores the release in a Secret.
     let metadata = json!({"name": RELEASE, "namespace": NAMESPACE});
     let secret = json!({"apiVersion": "v1", "kind": "Secret", "metadata": metadata});
-    Ok(vec![manifest.to_owned(), namespace.to_string(), secret.to_string()])
+    let manifests = vec![manifest.to_owned(), namespace.to_string(), secret.to_string()];
+    Ok(DryRun { manifests, values: release["config"].clone() })
 }
 
 /// Applies manifests as a dry run. Unlike `kubectl auth can-i`, that also finds roles that the user may not grant.
@@ -75,31 +88,6 @@ pub(super) fn permissions(mut kubectl: Command, manifests: &[String]) -> Result<
     Ok(())
 }
 
-/// The architectures of the cluster's Linux nodes.
-pub(super) fn architectures(mut kubectl: Command) -> Result<Vec<Architecture>> {
-    kubectl.args(["get", "nodes", "--selector=kubernetes.io/os=linux"]);
-    let names = run::output(kubectl.arg("--output=jsonpath={.items[*].status.nodeInfo.architecture}"))
-        .context("cannot list the cluster's nodes: name their architectures with --arch")?;
-    parse_architectures(&names)
-}
-
-fn parse_architectures(names: &str) -> Result<Vec<Architecture>> {
-    let mut found = Vec::new();
-    for name in names.split_whitespace() {
-        let Ok(architecture) = Architecture::from_str(name, false) else {
-            bail!(
-                "the cluster has a node with the unsupported architecture {name}: name the others with --arch, and \
-                 set the chart's nodeSelector and clusterDefaults.nodeSelector"
-            );
-        };
-        if !found.contains(&architecture) {
-            found.push(architecture);
-        }
-    }
-    ensure!(!found.is_empty(), "the cluster has no Linux nodes: name their architectures with --arch");
-    Ok(found)
-}
-
 /// Pushes an empty image without a tag to each repository, because being able to read one says nothing about writing.
 pub(super) fn registry(location: &Location, definitions: &[ImageDefinition]) -> Result<()> {
     for definition in definitions {
@@ -111,24 +99,4 @@ pub(super) fn registry(location: &Location, definitions: &[ImageDefinition]) -> 
         })?;
     }
     Ok(())
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-    use crate::package::binaries::Architecture::{Amd64, Arm64};
-
-    #[test]
-    fn each_architecture_of_the_nodes_is_built_once() {
-        assert_eq!(parse_architectures("arm64 arm64").unwrap(), [Arm64]);
-        assert_eq!(parse_architectures("amd64 arm64 amd64").unwrap(), [Amd64, Arm64]);
-    }
-
-    #[test]
-    fn a_cluster_with_other_nodes_or_none_needs_the_flag() {
-        for (names, cause) in [("amd64 s390x", "architecture s390x"), ("", "no Linux nodes")] {
-            let error = parse_architectures(names).unwrap_err().to_string();
-            assert!(error.contains(cause) && error.contains("--arch"), "{error}");
-        }
-    }
 }

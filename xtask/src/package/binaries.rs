@@ -2,10 +2,11 @@
 
 use std::fs;
 use std::path::PathBuf;
+use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
-use groupcache_local_kubernetes::images::build::{ImageDefinition, NODE};
+use groupcache_local_kubernetes::images::build::{ImageDefinition, NODE, release_packages};
 use groupcache_local_kubernetes::images::optimize;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::{cargo, run, rust};
@@ -155,15 +156,8 @@ impl BuildOptions {
         // A missing cross compiler is reported before the first build.
         let mut builds = Vec::new();
         for Binaries { architecture, node, .. } in &*all {
-            let mut command = cargo::for_images("build", &self.profile, architecture.target());
+            let mut command = self.cargo_build(*architecture, node, definitions);
             rust::prepare_for_target(&mut command, architecture.target(), progress)?;
-            for definition in definitions {
-                // The packages decide the features of shared crates, so the node's is always selected.
-                command.args(["--package", definition.package]);
-                if definition.program != NODE.program || *node == NodeSource::Folder {
-                    command.args(["--bin", definition.program]);
-                }
-            }
             if self.optimizes() && *node == NodeSource::Folder {
                 let name = architecture.name();
                 progress.say(&format!("the node for {name} is a plain build: this machine cannot train it"));
@@ -179,6 +173,23 @@ impl BuildOptions {
             })?;
         }
         Ok(())
+    }
+
+    fn cargo_build(
+        &self,
+        architecture: Architecture,
+        node: &NodeSource,
+        definitions: &[ImageDefinition],
+    ) -> Command {
+        let mut command = cargo::for_images("build", &self.profile, architecture.target());
+        // Always the same packages, so that no binary depends on which others are built with it.
+        command.args(release_packages());
+        for definition in definitions {
+            if definition.program != NODE.program || *node == NodeSource::Folder {
+                command.args(["--bin", definition.program]);
+            }
+        }
+        command
     }
 
     fn folder(&self, architecture: Architecture) -> Result<PathBuf> {
@@ -213,6 +224,7 @@ fn check(binary: &[u8], architecture: Architecture) -> Result<()> {
 #[cfg(test)]
 mod tests {
     use clap::Parser;
+    use groupcache_local_kubernetes::images::build::{OPERATOR, UNICODE_LOADER};
 
     use super::*;
 
@@ -245,6 +257,19 @@ mod tests {
         for flag in ["--plain", "--profile=dev", "--binaries=elsewhere"] {
             assert_eq!(nodes(&[flag]).unwrap(), [NodeSource::Folder, NodeSource::Folder], "{flag}");
         }
+    }
+
+    /// Catches: other features of shared crates, and so new images, when `install` is repeated with `--quickstart`.
+    #[test]
+    fn a_further_binary_selects_no_further_package() {
+        let options = Arguments::parse_from(["package"]).options;
+        let line = |definitions: &[ImageDefinition]| {
+            run::command_line(&options.cargo_build(Architecture::Amd64, &NodeSource::Folder, definitions))
+        };
+        assert_eq!(
+            line(&[NODE, OPERATOR, UNICODE_LOADER]),
+            line(&[NODE, OPERATOR]) + " --bin unicode-loader"
+        );
     }
 
     #[test]

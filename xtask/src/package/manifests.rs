@@ -8,6 +8,7 @@ use anyhow::{Result, ensure};
 use groupcache_local_kubernetes::images::archive::{ImageRef, REGISTRY, append};
 use groupcache_local_kubernetes::install::{self, NAMESPACE, RELEASE};
 use groupcache_local_kubernetes::tools::run;
+use serde_json::Value;
 use tar::Builder;
 use walkdir::WalkDir;
 
@@ -64,6 +65,14 @@ pub(crate) fn quickstart(loader_image: &ImageRef) -> Result<String> {
     Ok(format!("{loader}---\n{}", fs::read_to_string(quickstart::path(CLUSTER_FILE))?))
 }
 
+/// The same, with a loader that is pulled and scheduled like the nodes. `defaults` is the chart's `clusterDefaults`.
+pub(crate) fn quickstart_with_defaults(loader_image: &ImageRef, defaults: &Value) -> Result<String> {
+    const CONTAINERS: &str = "      containers:\n";
+    let fields = ["imagePullSecrets", "nodeSelector", "tolerations"];
+    let lines = fields.map(|field| format!("      {field}: {}\n", defaults[field]));
+    replace(&quickstart(loader_image)?, CONTAINERS, &(lines.concat() + CONTAINERS))
+}
+
 fn replace(text: &str, from: &str, to: &str) -> Result<String> {
     ensure!(text.contains(from), "a file of the release no longer contains `{from}`, which must be replaced");
     Ok(text.replace(from, to))
@@ -102,6 +111,26 @@ mod tests {
         assert!(files.contains_key("groupcache-operator/files/cacheclusters.yaml"));
         let loader = format!("image: ghcr.io/team/cache/groupcache-unicode-loader:{VERSION}");
         assert!(quickstart(&location.image("groupcache-unicode-loader")).unwrap().contains(&loader));
+    }
+
+    #[test]
+    fn the_loader_gets_the_pull_secrets_and_the_placement_of_the_nodes() {
+        let image = Location::new("", None).unwrap().image("groupcache-unicode-loader");
+        let defaults = serde_json::json!({"imagePullSecrets": [{"name": "a"}], "nodeSelector": {"b": "c"}, "tolerations": []});
+
+        let text = quickstart_with_defaults(&image, &defaults).unwrap();
+
+        let expected = "\n      imagePullSecrets: [{\"name\":\"a\"}]\n      nodeSelector: {\"b\":\"c\"}\n";
+        assert_eq!(text.matches(expected).count(), 1, "{text}");
+    }
+
+    /// OpenShift rejects a pod that chooses its user. Elsewhere the image's user applies.
+    #[test]
+    fn the_pods_of_the_quickstart_choose_no_user() {
+        for file in quickstart::FILES {
+            let text = fs::read_to_string(quickstart::path(file)).unwrap();
+            assert!(!text.contains("runAsUser") && !text.contains("runAsGroup"), "{file}");
+        }
     }
 
     /// Catches: a default that pulls from, or links to, the domain of the API group.

@@ -17,6 +17,10 @@ use crate::test::server::Server;
 
 const PROGRAM: &str = "docker-registry";
 const CONFIGURATION: &str = "registry.yml";
+/// The login of a private registry.
+pub(super) const USER: &str = "team";
+pub(super) const PASSWORD: &str = "password";
+const PASSWORD_BCRYPT: &str = "$2b$04$ifsOD/tN27PtlomL.A0UKuGongM6adr0IYhi3CV0LebNCErW58ZJG";
 
 /// A registry on loopback, stopped on drop.
 pub(super) struct Registry {
@@ -27,10 +31,24 @@ pub(super) struct Registry {
 impl Registry {
     /// Starts a registry that stores its images in `folder`.
     pub(super) fn start(folder: &Path) -> Result<Self> {
+        Self::start_with(folder, "")
+    }
+
+    /// The same, but it requires the login of [`USER`].
+    pub(super) fn start_private(folder: &Path) -> Result<Self> {
+        let users = folder.join("htpasswd");
+        fs::write(&users, format!("{USER}:{PASSWORD_BCRYPT}\n"))?;
+        Self::start_with(
+            folder,
+            &format!("auth:\n  htpasswd:\n    realm: test\n    path: {}\n", users.display()),
+        )
+    }
+
+    fn start_with(folder: &Path, settings: &str) -> Result<Self> {
         let address = free_port();
         let storage = folder.join("storage");
         let text = format!(
-            "version: 0.1\nstorage:\n  filesystem:\n    rootdirectory: {}\nhttp:\n  addr: {address}\n",
+            "version: 0.1\nstorage:\n  filesystem:\n    rootdirectory: {}\nhttp:\n  addr: {address}\n{settings}",
             storage.display()
         );
         fs::write(folder.join(CONFIGURATION), text)?;
@@ -45,7 +63,7 @@ impl Registry {
         let mut server =
             Server::start(cluster.inside_node(node, PROGRAM)?.arg("serve").arg(folder.join(CONFIGURATION)))?;
         let mut curl = cluster.inside_node(node, "curl")?;
-        curl.args(["--silent", "--fail", "--noproxy", "*"]).arg(format!("http://{}/v2/", self.address));
+        curl.args(["--silent", "--fail", "--noproxy", "*"]).arg(format!("http://{}/", self.address));
         server.wait_until("the node's registry to listen", || run::output(&mut curl))?;
         Ok(server)
     }

@@ -1,23 +1,29 @@
-//! Runs `cargo xtask install` against a new cluster and registry: its refusals, an installation and an upgrade.
+//! Runs `cargo xtask install` against a new cluster and a private registry: its refusals, an installation and upgrades.
 
 use std::fs;
-use std::os::unix::fs::PermissionsExt;
+use std::os::unix::fs::{PermissionsExt, symlink};
 use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, bail, ensure};
 use groupcache_launcher::ports::free_port;
 use groupcache_local_kubernetes::cluster::Cluster;
+use groupcache_local_kubernetes::images::archive::host_architecture;
+use groupcache_local_kubernetes::images::push;
 use groupcache_local_kubernetes::install::{self, NAMESPACE, RELEASE};
 use groupcache_local_kubernetes::tools::distribution::Distribution;
-use groupcache_local_kubernetes::tools::{self, run};
+use groupcache_local_kubernetes::tools::{self, conda, run};
+use serde_json::{Value, json};
 
 use crate::test::packaged::cluster::{self, CLUSTER};
-use crate::test::registry::Registry;
+use crate::test::registry::{PASSWORD, Registry, USER};
 use crate::test::world::World;
 
 /// The toolchains of a release that the command must not need.
 const UNNEEDED: [&str; 6] = ["go", "pip", "pip3", "npm", "mvn", "micromamba"];
+const HELM_3: &str = "kubernetes-helm=3.19.0";
+/// The file with the registry's login.
+const LOGIN: &str = "login.json";
 
 struct Setup<'a> {
     world: &'a World<'a>,
@@ -31,18 +37,23 @@ pub(super) fn check(world: &World<'_>) -> Result<()> {
     let progress = world.progress;
     tools::ensure_test_tools(progress)?;
     tools::ensure_registry(progress)?;
+    tools::ensure_skopeo(progress)?;
     let folder = tempfile::tempdir()?;
     let folder = folder.path();
     for program in UNNEEDED {
         write_failing_program(folder, program)?;
     }
-    let registry = Registry::start(folder)?;
+    let registry = Registry::start_private(folder)?;
     let checked = Cluster::up(CLUSTER, Some(1), Distribution::quickest(), progress).and_then(|cluster| {
         let _mirror = registry.mirror(folder, &cluster, &cluster.nodes()[0])?;
         let setup = Setup { world, cluster: &cluster, registry: &registry, folder };
         progress.step("mistakes are reported before the build", || setup.check_refusals())?;
-        progress.step("from one command to a served key", || setup.check_installation())?;
-        progress.step("a second run replaces the images and keeps the values", || setup.check_upgrade())
+        setup.log_in()?;
+        progress.step("Helm 3 installs, and --quickstart later replaces no image", || {
+            setup.check_installation()
+        })?;
+        progress.step("Helm 4 overwrites changes by kubectl", || setup.check_overwrite())?;
+        progress.step("an upgrade replaces the images and keeps the values", || setup.check_upgrade())
     });
     checked.and(Cluster::down(CLUSTER, true, progress))
 }
@@ -56,12 +67,17 @@ fn write_failing_program(folder: &Path, name: &str) -> Result<()> {
 impl Setup<'_> {
     /// The command, in a shell that is set up for the cluster.
     fn install(&self, registry: &str, arguments: &[&str]) -> Command {
+        self.install_without_quickstart(registry, &[&["--quickstart"], arguments].concat())
+    }
+
+    fn install_without_quickstart(&self, registry: &str, arguments: &[&str]) -> Command {
         let script =
             format!("{}; PATH={}:$PATH exec \"$@\"", self.cluster.shell_setup(), self.folder.display());
         let mut install = Command::new("sh");
         install.args(["-c", &script, "sh"]).arg(&self.world.xtask);
-        install.args(["install", "--debug", "--quickstart", "--registry", registry]).args(arguments);
+        install.args(["install", "--debug", "--registry", registry]).args(arguments);
         install.env("HELM_CACHE_HOME", self.folder.join("helm-cache"));
+        install.env("REGISTRY_AUTH_FILE", self.folder.join(LOGIN));
         install
     }
 
@@ -86,6 +102,7 @@ impl Setup<'_> {
         };
         refuses(self.install("team", &[]), "invalid registry")?;
         refuses(self.install(&free_port().to_string(), &[]), "cannot push to")?;
+        refuses(self.install(registry, &[]), "log in with")?;
         refuses(self.install(registry, &["--context=unknown"]), "cannot locate context")?;
         refuses(self.install(registry, &["--set=replicas=many"]), "want integer")?;
         refuses(self.install(registry, &["--set=podMonitor.enabled=true"]), "no matches for kind")?;
@@ -117,9 +134,80 @@ impl Setup<'_> {
         self.kubectl(&format!("config set-context {name} --user={name} --cluster={cluster}")).map(drop)
     }
 
+    /// Logs in to the registry, and creates the pull Secrets.
+    fn log_in(&self) -> Result<()> {
+        let file = self.folder.join(LOGIN);
+        let mut login =
+            push::skopeo("login", &["--tls-verify=false", "--username", USER, "--password", PASSWORD]);
+        run::output(login.arg("--authfile").arg(&file).arg(self.registry.address.to_string()))?;
+        self.kubectl(&format!("create namespace {NAMESPACE}"))?;
+        let source = format!("--from-file=.dockerconfigjson={}", file.display());
+        for namespace in [NAMESPACE, "default"] {
+            self.kubectl(&format!("create secret docker-registry pull -n {namespace} {source}"))?;
+        }
+        Ok(())
+    }
+
+    /// The spec of the operator's Deployment, which also names the nodes' image.
+    fn operator(&self) -> Result<Value> {
+        let spec = self.kubectl(&format!("get deployment {RELEASE} -n {NAMESPACE} -o jsonpath={{.spec}}"))?;
+        Ok(serde_json::from_str(&spec)?)
+    }
+
+    /// Scales the operator with kubectl, and checks that the command restores its Deployment exactly.
+    fn check_restored(&self, mut install: Command) -> Result<()> {
+        let before = self.operator()?;
+        self.kubectl(&format!("scale deployment {RELEASE} -n {NAMESPACE} --replicas=0"))?;
+        self.world.run(&mut install)?;
+        let after = self.operator()?;
+        ensure!(before == after, "the operator has changed from {before} to {after}");
+        Ok(())
+    }
+
     fn check_installation(&self) -> Result<()> {
-        self.world.run(&mut self.install(&self.repository("first"), &["--set=replicas=1"]))?;
+        let helm = self.folder.join("helm");
+        symlink(conda::ensure(HELM_3, self.world.progress)?.join("helm"), &helm)?;
+        // A build for this host would fail.
+        let foreign = json!({
+            "apiVersion": "v1",
+            "kind": "Node",
+            "metadata": {"name": "foreign", "labels": {"kubernetes.io/os": "linux"}},
+            "spec": {"taints": [{"key": "pool", "effect": "NoSchedule"}]},
+            "status": {"nodeInfo": {"architecture": "s390x"}},
+        });
+        let file = self.folder.join("host.json");
+        fs::write(&file, foreign.to_string())?;
+        self.kubectl(&format!("create -f {}", file.display()))?;
+
+        let repository = self.repository("first");
+        let values = [
+            "--set=replicas=1,podUser=Assigned",
+            "--set=imagePullSecrets[0].name=pull,clusterDefaults.imagePullSecrets[0].name=pull",
+        ];
+        self.world.run(&mut self.install_without_quickstart(&repository, &values))?;
+        self.check_restored(self.install(&repository, &[]))?;
+        fs::remove_file(helm)?;
+
+        let pods: Value = serde_json::from_str(&self.kubectl("get pods --all-namespaces -o json")?)?;
+        let specs = pods["items"].as_array().into_iter().flatten().map(|pod| &pod["spec"]);
+        let ours: Vec<&Value> =
+            specs.filter(|spec| spec["containers"].to_string().contains(&repository)).collect();
+        ensure!(ours.len() >= 5, "the operator, the loader and three nodes have only {} pods", ours.len());
+        for spec in ours {
+            ensure!(
+                spec["nodeSelector"]["kubernetes.io/arch"] == host_architecture(),
+                "any host may run {spec}"
+            );
+            ensure!(spec["securityContext"]["runAsUser"].is_null(), "a user is chosen in {spec}");
+        }
         cluster::check_value(self.cluster)
+    }
+
+    /// The first run takes the release over from Helm 3, and the second upgrades one of Helm 4.
+    fn check_overwrite(&self) -> Result<()> {
+        let repository = self.repository("first");
+        self.check_restored(self.install(&repository, &[]))?;
+        self.check_restored(self.install(&repository, &[]))
     }
 
     /// Another repository stands for another build: in both cases the images get new names.
