@@ -9,7 +9,7 @@ ARG RUST=1.95
 FROM docker.io/library/rust:${RUST}-slim-bookworm AS build
 # jemalloc is built with make.
 RUN apt-get update && apt-get install --yes --no-install-recommends make rsync
-# The cargo profile. `dev` and `test` compile faster, and the demo uses `test`.
+# The cargo profile. `dev` compiles fastest, but is too slow for production.
 ARG PROFILE=release
 # What to compile. Images that are built with the same list share one build.
 ARG BINARIES="groupcache-node groupcache-operator unicode-loader groupcachectl"
@@ -18,23 +18,17 @@ COPY . /source
 # if the last build was of another clone, so it compiles a copy in which rsync replaces the files that differ.
 #
 # The binaries are statically linked, because the images have no shared libraries. An explicit --target keeps the flag
-# from applying to build scripts and proc macros.
+# from applying to build scripts and proc macros. The packages decide the features of shared crates, so all are always
+# selected, and another list of binaries reuses what has been compiled.
 RUN --mount=type=cache,id=groupcache,target=/cache,sharing=locked \
     set -e; \
-    for binary in $BINARIES; do \
-        case "$binary" in \
-            groupcache-node) set -- "$@" --package groupcache-node --bin groupcache-node ;; \
-            groupcache-operator) set -- "$@" --package groupcache-operator --bin groupcache-operator ;; \
-            unicode-loader) set -- "$@" --package groupcache-examples --bin unicode-loader ;; \
-            groupcachectl) set -- "$@" --package groupcache-client --bin groupcachectl ;; \
-            *) echo "BINARIES has the unknown binary $binary" >&2; exit 1 ;; \
-        esac; \
-    done; \
     target="$(rustc -vV | sed -n 's/^host: //p')"; \
     rsync --recursive --links --checksum --delete --exclude=/target /source/ "/cache/$target"; \
     cd "/cache/$target"; \
     CARGO_HOME=/cache/cargo CARGO_INCREMENTAL=0 RUSTFLAGS="-C target-feature=+crt-static" \
-        cargo build --profile "$PROFILE" --locked --target "$target" "$@"; \
+        cargo build --profile "$PROFILE" --locked --target "$target" \
+        --package groupcache-node --package groupcache-operator --package groupcache-examples \
+        --package groupcache-client $(printf ' --bin %s' $BINARIES); \
     case "$PROFILE" in dev | test) cd "target/$target/debug" ;; *) cd "target/$target/$PROFILE" ;; esac; \
     mkdir /programs; \
     cp $BINARIES /programs/

@@ -57,7 +57,7 @@ pub(crate) fn run(command: &PackageCommand, progress: &Progress) -> Result<()> {
         println!("{:>6.1} MB  {}", fs::metadata(&file)?.len() as f64 / 1e6, file.display());
     }
     println!("\nThe chart and the manifests use the images in {}.", location.registry);
-    println!("Push them there with `cargo xtask publish`, or preload them; see docs/install.md.");
+    println!("Push them there with `cargo xtask publish`, or preload them; see docs/images.md.");
     Ok(())
 }
 

@@ -72,7 +72,8 @@ pub(crate) struct TestCommand {
     /// Continue with the next tier after a failure
     #[arg(long)]
     keep_going: bool,
-    /// Keep the test cluster running; `cargo xtask cluster down --name groupcache-test` removes it
+    /// Keep Docker's build cache and the test cluster; `cargo xtask cluster down --name groupcache-test`
+    /// removes the cluster
     #[arg(long)]
     keep: bool,
     /// Run only the tests whose name contains this word, including those of --all

@@ -344,14 +344,19 @@ pub fn ensure_skopeo(progress: &Progress) -> Result<()> {
     apt::ensure(&[SKOPEO], progress)
 }
 
-/// Installs buildah and debootstrap if missing.
+/// Installs a Docker engine, and what it needs to run without a registry in a network namespace, if missing.
 ///
 /// # Errors
 /// When they cannot be installed.
-pub fn ensure_buildah(progress: &Progress) -> Result<()> {
+pub fn ensure_docker(progress: &Progress) -> Result<()> {
     let packages = [
-        Package { name: "buildah", probe: "buildah", why: "builds the Dockerfile, without Docker" },
+        Package {
+            name: "docker.io",
+            probe: "dockerd",
+            why: "builds the Dockerfile and runs the Compose file",
+        },
         Package { name: "debootstrap", probe: "debootstrap", why: "makes the Dockerfile's base image" },
+        Package { name: "slirp4netns", probe: "slirp4netns", why: "lets Docker's builds download packages" },
     ];
     apt::ensure(&packages, progress)
 }

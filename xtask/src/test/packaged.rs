@@ -2,8 +2,10 @@
 
 mod binaries;
 mod cluster;
-mod dockerfile;
+mod compose;
+mod docker;
 mod from_source;
+mod laptop;
 
 use std::path::Path;
 use std::process::Command;
@@ -54,7 +56,11 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         from_source::check(world)?;
     }
     if is_selected("dockerfile") {
-        dockerfile::check(world)?;
+        let source = fresh_repository::create()?;
+        docker::with(world, |docker| {
+            laptop::check(docker, source.path(), progress)?;
+            compose::check(docker, source.path(), progress)
+        })?;
     }
     if !is_selected("binaries") && !is_selected("install") {
         return Ok(());

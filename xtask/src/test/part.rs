@@ -51,7 +51,7 @@ pub(crate) enum Part {
     PackageLibraries,
     /// The binaries and images of a release, and their installation
     PackageImages,
-    /// Installing from the source with one command, and the Dockerfile
+    /// Installing from the source with one command, and with Docker
     PackageSource,
 }
 

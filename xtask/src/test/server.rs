@@ -27,9 +27,13 @@ impl Server {
         Ok(Self { process: Process::start(command)?, log })
     }
 
+    pub(super) fn id(&self) -> u32 {
+        self.process.child.id()
+    }
+
     /// Stops the process, which leaves its connections open. It is still killed on drop.
     pub(super) fn freeze(&self) -> Result<()> {
-        run::output(Command::new("kill").args(["-STOP", &self.process.child.id().to_string()])).map(drop)
+        run::output(Command::new("kill").args(["-STOP", &self.id().to_string()])).map(drop)
     }
 
     /// Repeats `attempt` until it succeeds. Fails with the end of the server's log if it exits or time runs out.

@@ -38,6 +38,8 @@ pub(crate) struct World<'a> {
     pub(crate) all: bool,
     /// Of those, run only this part.
     pub(crate) part: Option<Part>,
+    /// Whether to keep the cluster and Docker's build cache after the run.
+    pub(crate) keep: bool,
     /// Whether builds run the lints. The quick tiers by themselves do not, so that they need no clippy.
     pub(crate) lints: bool,
     /// Whether rustc is the version pinned in the Dockerfile. Warnings and changed instruction counts fail the run only
@@ -80,6 +82,7 @@ impl<'a> World<'a> {
             binaries: command.binaries.clone(),
             all: command.all || command.part.is_some(),
             part: command.part,
+            keep: command.keep,
             lints,
             repeat: command.repeat.clone(),
             xtask: env::current_exe().context("reading the path of the xtask binary")?,
@@ -103,6 +106,7 @@ impl<'a> World<'a> {
             repeat: self.repeat.clone(),
             all: self.all,
             part: self.part,
+            keep: self.keep,
             lints: self.lints,
             is_pinned_compiler: self.is_pinned_compiler,
             xtask: self.xtask.clone(),

@@ -246,7 +246,7 @@ mod tests {
         for ImageDefinition { image, package, program } in IMAGES {
             let user = archive::USER;
             for line in [
-                format!("--package {package} --bin {program}"),
+                format!("--package {package} "),
                 format!(
                     "FROM scratch AS {image}\nCOPY --from=build /programs/{program} /{program}\n\
                      USER {user}:{user}\nENTRYPOINT [\"/{program}\"]\n"

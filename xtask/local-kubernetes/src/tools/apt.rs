@@ -33,9 +33,11 @@ pub(crate) struct Package {
 }
 
 /// The services of packages. Commands start their own processes instead.
-const SERVICES: [(&str, &str); 10] = [
+const SERVICES: [(&str, &str); 12] = [
     ("containerd", "containerd.service"),
     ("docker-registry", "docker-registry.service"),
+    ("docker.io", "docker.service"),
+    ("docker.io", "docker.socket"),
     ("etcd-server", "etcd.service"),
     ("memcached", "memcached.service"),
     ("nginx-light", "nginx.service"),
