@@ -67,10 +67,10 @@ impl<'a> Batch<'a> {
         self.bytes.len()
     }
 
-    /// Records the size of a value that has arrived for the keys at these positions.
-    fn set_value_bytes(&mut self, places: &[usize], bytes: usize) {
-        for place in places {
-            if let Some(known) = self.bytes.get_mut(*place) {
+    /// Records values that have arrived, as the position of a key and the bytes of its value.
+    pub fn add_values(&mut self, values: impl IntoIterator<Item = (usize, usize)>) {
+        for (place, bytes) in values {
+            if let Some(known) = self.bytes.get_mut(place) {
                 *known = bytes;
                 self.total += bytes;
             }
@@ -122,7 +122,7 @@ impl<'a> Batch<'a> {
             }
             let bytes = value_bytes(&end.0);
             results[index] = Some(end);
-            self.set_value_bytes(&places[index], bytes);
+            self.add_values(places[index].iter().map(|place| (*place, bytes)));
             let answerable = places.partition_point(|at| at[0] < self.answerable());
             if answerable < abort_handles.len() {
                 abort_handles.drain(answerable..).for_each(|handle: AbortHandle| handle.abort());
@@ -142,11 +142,11 @@ mod tests {
         let mut budget = 10;
         let mut batch = Batch::new(vec![0, 4, 0, 4, 0, 4], &mut budget);
         assert_eq!(batch.answerable(), 5, "the last value has none");
-        batch.set_value_bytes(&[0, 4], 1);
+        batch.add_values([(0, 1), (4, 1)]);
         assert_eq!(batch.answerable(), 5);
-        batch.set_value_bytes(&[2], 1);
+        batch.add_values([(2, 1)]);
         assert_eq!(batch.answerable(), 4, "the value that is asked for twice is answered twice");
-        batch.set_value_bytes(&[0], 100);
+        batch.add_values([(0, 100)]);
         assert_eq!(batch.answerable(), 1, "the first always fits");
     }
 }

@@ -14,6 +14,7 @@ use groupcache_store::value::Entry;
 use thiserror::Error;
 use tokio::time::{Instant, timeout_at};
 
+use crate::answer::Served;
 use crate::caller::{TokenError, TokenRequest};
 use crate::handoff::{Page, PageRequest};
 use crate::named::GroupName;
@@ -23,10 +24,10 @@ mod requests;
 
 pub use clients::{KeyPositions, LeaseSecret, Resume};
 pub use requests::{
-    Absent, BarRequest, ClientCopies, ClientCopiesRequest, FetchManyRequest, FetchOptions, FetchOutcome,
-    FetchRequest, HeartbeatOutcome, HeartbeatReply, HeartbeatRequest, KeyValueAnswer, KeyValueRequest,
-    LogCursor, LogPage, LoggedPurge, PeekManyRequest, PeekRequest, PurgeAck, PurgeOutcome, PurgeReport,
-    PurgeRequest, PurgeRound, PurgeTarget, RelayRequest, RemoveId, StoreRequest,
+    Absent, BarRequest, ClientCopies, ClientCopiesRequest, FetchCachedRequest, FetchManyRequest,
+    FetchOptions, FetchOutcome, FetchRequest, HeartbeatOutcome, HeartbeatReply, HeartbeatRequest,
+    KeyValueAnswer, KeyValueRequest, LogCursor, LogPage, LoggedPurge, PeekManyRequest, PeekRequest, PurgeAck,
+    PurgeOutcome, PurgeReport, PurgeRequest, PurgeRound, PurgeTarget, RelayRequest, RemoveId, StoreRequest,
 };
 
 /// Declares each request with the type of its answer, and its name in metrics.
@@ -72,6 +73,9 @@ requests! {
     /// Several keys, from their owner. The answer has the outcomes of the first keys, in their order, at least one; if
     /// it was full, the sender asks again for the rest.
     FetchMany(FetchManyRequest) -> Vec<FetchOutcome>, "fetch_many";
+    /// The hits among several keys, in their order. The receiver answers at once and loads nothing. There are fewer
+    /// answers than keys if their values exceed the limit, or if the receiver cannot serve them now.
+    FetchCached(FetchCachedRequest) -> Vec<Option<Served>>, "fetch_cached";
     /// Drops keys and opens their windows.
     Purge(PurgeRequest) -> PurgeAck, "purge";
     /// Asks whether clients still have copies of what a Remove has purged (N4). It changes nothing.
@@ -124,6 +128,7 @@ impl Answer {
         match self {
             Answer::Fetch(outcome) => outcome.entry_mut().into_iter().collect(),
             Answer::FetchMany(outcomes) => outcomes.iter_mut().filter_map(FetchOutcome::entry_mut).collect(),
+            Answer::FetchCached(hits) => hits.iter_mut().flatten().map(|hit| &mut hit.entry).collect(),
             Answer::Peek(entry) => entry.iter_mut().map(|item| &mut item.entry).collect(),
             Answer::PeekMany(entries) => entries.iter_mut().flatten().map(|item| &mut item.entry).collect(),
             _ => Vec::new(),

@@ -7,8 +7,9 @@ use std::time::Duration;
 use groupcache_cluster::loader::SourceError;
 use groupcache_cluster::named::GroupName;
 use groupcache_cluster::peer::{
-    Answer, BarRequest, Call, FetchManyRequest, FetchOptions, FetchOutcome, FetchRequest, KeyValueAnswer,
-    KeyValueRequest, PeekManyRequest, PeekRequest, PeerError, Process, Reply, Request, StoreRequest,
+    Answer, BarRequest, Call, FetchCachedRequest, FetchManyRequest, FetchOptions, FetchOutcome, FetchRequest,
+    KeyValueAnswer, KeyValueRequest, PeekManyRequest, PeekRequest, PeerError, Process, Reply, Request,
+    StoreRequest,
 };
 use groupcache_cluster::view::Place;
 use groupcache_store::metadata::Item;
@@ -47,6 +48,9 @@ impl Groups {
                 Some(group) => Box::pin(answer_fetch_many(&group, keys, options, deadline, budget)).await?,
                 None => vec![FetchOutcome::UnknownGroup; keys.len()],
             }),
+            Request::FetchCached(request) => {
+                Answer::FetchCached(answer_fetch_cached(group.as_deref(), &request))
+            }
             Request::Purge(request) => {
                 Answer::Purge(answer_purge(self, &name, version, &request).await.into())
             }
@@ -88,6 +92,12 @@ impl Groups {
             }
         };
         Ok(Reply { version: self.version(), answer })
+    }
+
+    /// Handles a [`Request::FetchCached`], which never waits.
+    #[must_use]
+    pub fn answer_fetch_cached(&self, name: &GroupName, request: &FetchCachedRequest) -> Vec<Option<Served>> {
+        answer_fetch_cached(self.get(name).as_deref(), request)
     }
 
     /// True if this node should adopt the sender's newer view before it answers the call.
@@ -175,6 +185,14 @@ async fn answer_fetch_many(
         }
     }
     Ok(outcomes)
+}
+
+/// Serves the keys that are cached. Only a read-through group has any.
+fn answer_fetch_cached(group: Option<&Group>, request: &FetchCachedRequest) -> Vec<Option<Served>> {
+    match group.and_then(|group| group.kind.read_through()) {
+        Some(group) => group.serve_cached_to_peer(request),
+        None => Vec::new(),
+    }
 }
 
 fn check_and_mark(group: &Group, key: &Key, options: FetchOptions) -> Result<(), PeerError> {

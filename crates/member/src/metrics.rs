@@ -12,8 +12,8 @@ groupcache_process::metrics! {
                 (
                     "call",
                     &[
-                        "fetch", "fetch_many", "purge", "store", "peek", "peek_many", "key_value", "ask", "keys_of", "beat", "bar",
-                        "snapshot", "announce", "follow", "describe", "list_page", "relay",
+                        "fetch", "fetch_many", "fetch_cached", "purge", "store", "peek", "peek_many", "key_value", "ask", "keys_of",
+                        "beat", "bar", "snapshot", "announce", "follow", "describe", "list_page", "relay",
                     ],
                 ),
                 ("code", &["ok", "unreachable", "refused", "deadline"]),

@@ -4,7 +4,9 @@
 //! during a slow fetch, and one that sends nothing is treated as unreachable.
 
 use std::borrow::Cow;
+use std::future::ready;
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::future::BoxFuture;
@@ -32,6 +34,7 @@ use crate::wire::invalidation::PurgeCall;
 use crate::wire::{peer_error, span_name};
 
 pub mod breaker;
+mod cached;
 mod call_writer;
 mod exchange;
 mod failure_detector;
@@ -187,6 +190,9 @@ impl PeerClient {
                 }
                 reply
             }),
+            Request::FetchCached(_) if to.link.lacks_fetch_cached.load(Ordering::Relaxed) => {
+                Box::pin(ready(Ok(cached::no_hits())))
+            }
             Request::KeyValue(request) => Box::pin(async move {
                 let reply = key_value::send(&to, &request).await;
                 match &reply {

@@ -70,7 +70,7 @@ macro_rules! called {
 }
 
 called! {
-    FetchRequest FetchManyRequest PurgeRequest StoreRequest BeatRequest BarRequest
+    FetchRequest FetchManyRequest FetchCachedRequest PurgeRequest StoreRequest BeatRequest BarRequest
     PeekRequest PeekManyRequest KeyValueRequest
 }
 
@@ -161,6 +161,7 @@ macro_rules! streamed {
 
 streamed! {
     Fetch(wire::FetchRequest);
+    FetchCached(wire::FetchCachedRequest);
     Purge(wire::PurgeRequest);
     Store(wire::StoreRequest);
     Peek(wire::PeekRequest);

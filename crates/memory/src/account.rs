@@ -23,7 +23,9 @@ pub struct MemoryAccount {
     pub fetches: Budget,
     /// What the missing keys of clients' GetMany calls take until they are loaded or fetched.
     pub batches: Budget,
-    /// The same for the calls of other nodes.
+    /// The same for the calls of other nodes to a zone replica.
+    pub zone_batches: Budget,
+    /// The same for the calls of other nodes to the owner.
     pub peer_batches: Budget,
     /// Values that wait for the rest of their call, or for their turn to be sent.
     pub waiting_values: Budget,
@@ -49,6 +51,7 @@ impl MemoryAccount {
             loads: Budget::within(&working, floor),
             fetches: Budget::within(&working, 0),
             batches: Budget::within(&working, 0),
+            zone_batches: Budget::within(&working, 0),
             peer_batches: Budget::within(&working, 0),
             waiting_values: Budget::within(&working, 0),
             client_responses: Budget::within(&working, floor),
@@ -84,15 +87,15 @@ impl MemoryAccount {
     pub fn usage(&self) -> [(&'static str, u64); 8] {
         let used = |purpose| self.working.used_for(purpose) as u64;
         let table = |table| self.tables.bytes(table) as u64;
-        let loaded =
-            self.loads.taken() + self.fetches.taken() + self.batches.taken() + self.peer_batches.taken();
+        let batches = self.batches.taken() + self.zone_batches.taken() + self.peer_batches.taken();
+        let loaded = self.loads.taken() + self.fetches.taken() + batches;
         let values =
             self.waiting_values.taken() + self.client_responses.taken() + self.peer_responses.taken();
         [
             ("invalidations", table(Table::Invalidations)),
             ("change_feeds", table(Table::ChangeFeeds)),
             ("group_tables", table(Table::Groups)),
-            ("loads", loaded + used(Purpose::Load) + used(Purpose::LoaderWindow)),
+            ("loads", loaded + used(Purpose::Load) + used(Purpose::LoaderWindow) + used(Purpose::Refresh)),
             ("requests", self.requests.taken() + self.messages.taken()),
             ("responses", values + used(Purpose::Output) + used(Purpose::Socket)),
             ("calls", used(Purpose::Call) + used(Purpose::Invalidation) + used(Purpose::RefusedStreams)),

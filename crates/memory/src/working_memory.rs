@@ -57,6 +57,9 @@ const MAX_WINDOW_BYTES: usize = 1 << 20;
 /// The large windows of loaders take at most a fifth of what the other uses leave.
 const FREE_BYTES_PER_WINDOW_BYTE: usize = 4;
 
+/// No caller waits for a refresh, so those of a failing source leave most of the memory to calls.
+const FREE_BYTES_PER_REFRESH_BYTE: usize = 4;
+
 /// Empty buffers may take 1/8 of the memory.
 const SPARE_DIVISOR: usize = 8;
 
@@ -97,6 +100,8 @@ pub enum Purpose {
     Invalidation,
     /// What a load or a call to another node holds beside its value.
     Load,
+    /// Refreshes that wait in a queue.
+    Refresh,
     /// A large flow-control window of a call to a loader. Small ones also work.
     LoaderWindow,
     /// The tables for which the caches have no room.
@@ -421,6 +426,7 @@ impl WorkingMemory {
             Purpose::RefusedStreams => self.used_for(purpose) > limit / REFUSED_STREAMS_DIVISOR,
             Purpose::Socket => self.free() < limit / SOCKET_RESERVE_DIVISOR,
             Purpose::LoaderWindow => self.used_for(purpose) > self.free() / FREE_BYTES_PER_WINDOW_BYTE,
+            Purpose::Refresh => self.used_for(purpose) > self.free() / FREE_BYTES_PER_REFRESH_BYTE,
             Purpose::Spare => self.taken() > limit / 2 || self.used_for(purpose) > limit / SPARE_DIVISOR,
         }
     }

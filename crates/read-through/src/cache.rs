@@ -48,7 +48,7 @@ use crate::insert_meter::InsertMeter;
 use crate::lending::group_loans::GroupLoans;
 use crate::lending::pending::PendingHolders;
 use crate::marks::Marks;
-use crate::owners::is_mine;
+use crate::owners::is_of_peer;
 use crate::predictor::{Cause, Insert, Predictor};
 use crate::previous_rings::{PREVIOUS_RING_LIFETIME, PreviousRings};
 use crate::recorder::Recorder;
@@ -263,7 +263,7 @@ impl LocalCache {
     ///
     /// This is equivalent to the Get starting later: all lookups happen after the wait, and read the clock then (G1).
     pub(crate) async fn wait_for_new_leases(&self, key: &Key, origin: Origin, deadline: Instant) -> bool {
-        self.needs_new_lease(key, origin) && self.wait_for_lease(deadline).await
+        self.needs_new_lease(key.as_bytes(), origin) && self.wait_for_lease(deadline).await
     }
 
     pub(crate) async fn wait_for_lease(&self, deadline: Instant) -> bool {
@@ -272,13 +272,13 @@ impl LocalCache {
             && Box::pin(self.leases.wait_if_expected(time_before_load(deadline), deadline)).await
     }
 
-    pub(crate) fn needs_new_lease(&self, key: &Key, origin: Origin) -> bool {
+    pub(crate) fn needs_new_lease(&self, key: &[u8], origin: Origin) -> bool {
         if !self.leases.renewal_wait().has_begun() {
             return false;
         }
         let state = self.state.load();
         !state.may_serve_to(origin, self.leases.clock().now())
-            && state.view().is_some_and(|view| origin == Origin::Peer || is_mine(view, key))
+            && state.view().is_some_and(|view| origin == Origin::Peer || !is_of_peer(view, key))
     }
 
     /// True while this node has no lease and serves its own clients stale copies, which Removes may have missed.

@@ -64,18 +64,8 @@ impl Fetches {
     ) -> Result<JoinedFlight, GetError> {
         self.recent_requests.note(request.hash, now);
         let joinable = serves && rules::may_join_fetch(request.purge_state.in_window);
-        let coverage = if state.may_hold(request.key.as_bytes()) {
-            Coverage::Always
-        } else if joinable
-            && origin == Origin::Client
-            && state.caches.hot.is_enabled()
-            && self.recent_requests.is_hot(request.hash, now)
-            && self.wants_grant(request.hash, state, now)
-        {
-            Coverage::Grant(Timestamp::of(now).after(self.cache.grant_time()))
-        } else {
-            Coverage::None
-        };
+        let is_hot = serves && origin == Origin::Client && self.recent_requests.is_hot(request.hash, now);
+        let coverage = self.coverage(request, state, is_hot, now);
         let is_zone_replica = state.is_zone_replica(&request.key);
         let policy = match coverage {
             Coverage::Always if joinable && (is_zone_replica || origin == Origin::Peer) => {
@@ -93,6 +83,27 @@ impl Fetches {
         let (waiter, miss) =
             join_or_start(&self.cache, &self.cache.fetch_flights, request, policy, origin, older)?;
         Ok((waiter, miss.map(|miss| Miss { coverage, ..miss })))
+    }
+
+    /// Which writes will reach this node if it fetches the key now. Only a key that `is_hot` gets a grant.
+    pub(crate) fn coverage(
+        &self,
+        request: &KeyRequest,
+        state: &GroupState,
+        is_hot: bool,
+        now: Instant,
+    ) -> Coverage {
+        if state.may_hold(request.key.as_bytes()) {
+            Coverage::Always
+        } else if is_hot
+            && rules::may_join_fetch(request.purge_state.in_window)
+            && state.caches.hot.is_enabled()
+            && self.wants_grant(request.hash, state, now)
+        {
+            Coverage::Grant(Timestamp::of(now).after(self.cache.grant_time()))
+        } else {
+            Coverage::None
+        }
     }
 
     fn wants_grant(&self, hash: u64, state: &GroupState, now: Instant) -> bool {
@@ -230,6 +241,10 @@ impl Fetches {
         context: &FetchContext,
     ) -> Vec<Miss> {
         let Some(owner) = owner else { return misses };
+        if context.unreachable.contains(&owner.name) {
+            self.cache.count_many(Count::FetchFailures, misses.len() as u64);
+            return misses;
+        }
         for miss in &mut misses {
             if has_grant(miss) && !context.can_grant(owner, &miss.request.key) {
                 self.give_up_grant(miss);
@@ -371,57 +386,92 @@ impl Fetches {
         context: &FetchContext,
         outcome: FetchOutcome,
     ) -> Option<FlightOutcome> {
-        let request = &miss.request;
         match outcome {
-            FetchOutcome::Found(Served { entry, keep, metadata, is_hit, .. }) => {
-                self.cache.count(Count::FetchesAnswered);
-                if context.view.is_other_zone(&peer.zone) {
-                    self.cache.count_many(Count::CrossZoneBytes, entry.value_bytes() as u64);
-                }
+            FetchOutcome::Found(answer) => {
                 if let Step::Failover(_) = step {
                     self.cache.count(Count::SecondOwnerFetches);
                 }
                 let now = self.cache.leases.clock().now();
-                let (entry, keep) = context.limit_ttl(entry, keep, now);
-                // An entry that may be cached but has expired is a stale answer of the owner.
-                let stale = keep && entry.is_expired(now);
-                let source = if stale { Source::Stale } else { Source::Peer };
-                let fits = self.cache.fits(entry.value_bytes());
-                if keep && !fits {
-                    self.cache.count(Count::Oversize);
-                }
-                let keep = keep && !stale && fits && context.serves;
-                let mut entry = Item { entry, metadata };
-                let kept = keep && self.keep_copy(miss, context, &entry, now);
-                if kept {
-                    self.cache.share_value(&request.key, &mut entry.entry, now);
-                }
-                // If a key is read less often than it expires, the owner's answer is always stale. It must still
-                // displace a copy of an earlier value.
-                let confirms_copy = stale
-                    && self.cache.state.load().caches.holds_outcome(request.key.as_bytes(), &entry.outcome);
-                if !kept && !confirms_copy {
-                    self.cache.remove_older(
-                        &request.key,
-                        request.hash,
-                        &entry,
-                        request.purge_state.generation,
-                    );
-                }
-                let mut served = Served::new(entry, source, keep);
-                served.is_hit = is_hit;
-                Some(FlightOutcome::Answered(served))
+                let answer = self.receive(peer, answer, context, now);
+                Some(FlightOutcome::Answered(self.update_copy(
+                    &miss.request,
+                    miss.coverage,
+                    answer,
+                    context,
+                    now,
+                )))
             }
             FetchOutcome::LoadError(error) => Some(self.cache.state.load().getters.outcome_of(error)),
             FetchOutcome::UnknownGroup => None,
         }
     }
 
+    /// Counts a peer's answer, and applies this node's settings to it.
+    pub(crate) fn receive(
+        &self,
+        peer: &Member,
+        mut answer: Served,
+        context: &FetchContext,
+        now: Instant,
+    ) -> Served {
+        self.cache.count(Count::FetchesAnswered);
+        let bytes = answer.entry.value_bytes();
+        if context.view.is_other_zone(&peer.zone) {
+            self.cache.count_many(Count::CrossZoneBytes, bytes as u64);
+        }
+        let (entry, keep) = context.limit_ttl(answer.entry, answer.keep, now);
+        // An entry that may be cached but has expired is a stale answer of the owner.
+        let is_stale = keep && entry.is_expired(now);
+        let fits = self.cache.fits(bytes);
+        if keep && !fits {
+            self.cache.count(Count::Oversize);
+        }
+        answer.entry = entry;
+        answer.source = if is_stale { Source::Stale } else { Source::Peer };
+        answer.keep = keep && !is_stale && fits && context.serves;
+        answer.lacks_getter = false;
+        answer
+    }
+
+    /// Keeps a copy of a received answer if that is allowed, and otherwise drops an older one.
+    pub(crate) fn update_copy(
+        &self,
+        request: &KeyRequest,
+        coverage: Coverage,
+        answer: Served,
+        context: &FetchContext,
+        now: Instant,
+    ) -> Served {
+        let Served { source, keep, is_hit, .. } = answer;
+        let mut entry = answer.into_item();
+        let kept = keep && self.keep_copy(request, coverage, context, &entry, now);
+        if kept {
+            self.cache.share_value(&request.key, &mut entry.entry, now);
+        }
+        // If a key is read less often than it expires, the owner's answer is always stale. It must still displace a
+        // copy of an earlier value.
+        let confirms_copy = source == Source::Stale
+            && self.cache.state.load().caches.holds_outcome(request.key.as_bytes(), &entry.outcome);
+        if !kept && !confirms_copy {
+            self.cache.remove_older(&request.key, request.hash, &entry, request.purge_state.generation);
+        }
+        let mut served = Served::new(entry, source, keep);
+        served.is_hit = is_hit;
+        served
+    }
+
     /// Caches a fetched entry as this zone's copy, or as a hot copy if the key is requested often enough. Returns
     /// whether it is cached.
-    fn keep_copy(&self, miss: &Miss, context: &FetchContext, entry: &Item, now: Instant) -> bool {
-        let KeyRequest { key, hash, purge_state, .. } = &miss.request;
-        let (kind, asked) = match miss.coverage {
+    fn keep_copy(
+        &self,
+        request: &KeyRequest,
+        coverage: Coverage,
+        context: &FetchContext,
+        entry: &Item,
+        now: Instant,
+    ) -> bool {
+        let KeyRequest { key, hash, purge_state, .. } = request;
+        let (kind, asked) = match coverage {
             Coverage::Grant(end) if Timestamp::of(now) < end => {
                 (CacheKind::Hot, Asked::Granted(*purge_state, end))
             }

@@ -11,7 +11,7 @@ use groupcache_cluster::activity::recent::Event;
 use groupcache_cluster::answer::{GetError, Origin, ServeError, Served};
 use groupcache_cluster::stats::Count;
 use groupcache_cluster::{caller, rules, simulation};
-use groupcache_memory::budget::Reservation;
+use groupcache_memory::budget::{Budget, Reservation};
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
@@ -70,7 +70,8 @@ impl Gets {
         }
         let get = self.cache.recorder.begin_get(&key, origin);
         let (result, end) = self.miss(key, origin, deadline).await;
-        self.cache.recorder.count_result(get, result, end)
+        self.cache.recorder.count_result(get, &result, end);
+        result
     }
 
     /// The result of a miss, and how it is counted.
@@ -93,14 +94,19 @@ impl Gets {
         self.wait(pending, origin, deadline).await
     }
 
-    /// Whether a GetMany may wait for the memory that others hold. Not if they may be waiting for it in turn: through a
-    /// getter that reads its own group, or through two zone replicas that ask each other.
-    pub(crate) fn may_queue_batches(&self) -> bool {
-        self.forwarding == Forwarding::Never && self.cache.state.load().getters.loader().is_none()
+    /// The memory for the flights of a GetMany. Each step from a client to the owner has its own, because a call holds
+    /// that of one step while it waits for the next.
+    pub(crate) fn batch_budget(&self, origin: Origin) -> &Budget {
+        let memory = &self.cache.memory;
+        match (origin, self.forwarding) {
+            (Origin::Client, _) => &memory.batches,
+            (Origin::Peer, Forwarding::ToOwner) => &memory.zone_batches,
+            (Origin::Peer, Forwarding::Never) => &memory.peer_batches,
+        }
     }
 
     fn join_flight(&self, key: Key, origin: Origin, deadline: Instant) -> PendingGet {
-        match self.join_flights([key], origin, deadline, None).pop() {
+        match self.join_flights([key], origin, deadline, None, &[]).pop() {
             Some(pending) => pending,
             None => unreachable!("there is one result for each key"),
         }
@@ -109,13 +115,15 @@ impl Gets {
     /// Joins or starts a flight for each key: a load if this node is responsible, otherwise a fetch. A peer's Get is
     /// forwarded only by a zone replica, and only to nodes that load it, so requests cannot loop.
     ///
-    /// Loads that start together are batched into loader calls, and fetches are batched by owner.
+    /// Loads that start together are batched into loader calls, and fetches are batched by owner. They skip the
+    /// peers that the caller has just found `unreachable`.
     pub(crate) fn join_flights(
         &self,
         keys: impl IntoIterator<Item = Key>,
         origin: Origin,
         deadline: Instant,
         memory: Option<&Arc<Reservation>>,
+        unreachable: &[String],
     ) -> PerKey<PendingGet> {
         // The generations are read before the view: see `load_conditions`.
         let requests = key_requests(&self.cache, keys, memory);
@@ -167,6 +175,7 @@ impl Gets {
         if !new_fetches.is_empty() {
             let mut context = FetchContext::new(&state, view.clone(), serves);
             context.asks_zone_replica &= origin == Origin::Client;
+            context.unreachable.extend_from_slice(unreachable);
             self.fetches.spawn_fetches(new_fetches, &context);
         }
         pending

@@ -93,11 +93,19 @@ pub(crate) struct Loads {
     peeks: Peeks,
     audit: Audit,
     oversize_warning: Once,
+    /// Each call of the loader holds a clone, also while it waits for its admission.
+    calls: Arc<()>,
 }
 
 impl Loads {
     pub(crate) fn new(cache: Arc<LocalCache>, audit: Audit) -> Arc<Self> {
-        Arc::new(Loads { peeks: Peeks::new(cache.clone()), cache, audit, oversize_warning: Once::new() })
+        let peeks = Peeks::new(cache.clone());
+        Arc::new(Loads { peeks, cache, audit, oversize_warning: Once::new(), calls: Arc::default() })
+    }
+
+    /// The calls of the loader that are running or queued.
+    pub(crate) fn calls(&self) -> usize {
+        Arc::strong_count(&self.calls) - 1
     }
 
     /// Joins or starts the key's load. A load started without a lease can be joined only until it is sent (K3).
@@ -143,10 +151,10 @@ impl Loads {
         self.load(misses).await;
     }
 
-    /// Starts a refresh in the background. Previous owners are not asked, because their copies may be older than this
+    /// Starts refreshes in the background. Previous owners are not asked, because their copies may be older than this
     /// node's own.
-    pub(crate) fn spawn_refresh(self: &Arc<Self>, miss: Miss, state: &GroupState) {
-        let mut load = Box::pin(self.clone().call_loader(vec![miss]));
+    pub(crate) fn spawn_refreshes(self: &Arc<Self>, misses: Vec<Miss>, state: &GroupState) {
+        let mut load = Box::pin(self.clone().load(misses));
         // A getter is on offer only until the Get that causes the refresh returns, so the first step is taken here.
         if state.getters.loader().is_some() && unconstrained(&mut load).now_or_never().is_some() {
             return;
@@ -169,6 +177,7 @@ impl Loads {
 
     /// One call of the loader.
     async fn call_loader(self: Arc<Self>, mut misses: Vec<Miss>) {
+        let _call = self.calls.clone();
         // Only these two, not the whole state: a load may take long, and would keep a cache in memory that was replaced
         // meanwhile.
         let (loader, settings) = {
@@ -177,7 +186,7 @@ impl Loads {
         };
         let timeout = settings.load_timeout;
         let span = start_span("load", &self.cache.name, flights(&misses));
-        let admission = catch_panic(&*loader, admit(&self.cache.name, &*loader, &misses, timeout));
+        let admission = catch_panic(&*loader, admit(&self.cache, &*loader, &misses, timeout));
         // The source is not asked for keys for which no Get waits any more.
         let Some(admission) = span.around(while_active(flights(&misses), pin!(admission))).await else {
             return;

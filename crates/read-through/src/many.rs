@@ -1,80 +1,31 @@
-//! GetMany: missing keys are loaded or fetched in batches, and each key has its own result.
+//! A GetMany, from start to end. Each key has its own result.
+//!
+//! 1. This node answers the keys that it has cached.
+//! 2. `cached` asks each peer once for the keys that are cached there.
+//! 3. `flights` loads or fetches the rest, as single Gets would.
 
 use std::borrow::Borrow;
-use std::collections::hash_map::Entry as Slot;
-use std::collections::{BTreeMap, HashMap};
-use std::sync::Arc;
 
 use groupcache_cluster::activity::recent::Event;
-use groupcache_cluster::answer::{GetError, Origin, ServeError, Served};
-use groupcache_cluster::batch::{Batch, Tally, value_bytes};
+use groupcache_cluster::answer::{Origin, ServeError, Served};
+use groupcache_cluster::batch::Tally;
 use groupcache_cluster::budget::ValueBudget;
 use groupcache_cluster::hit::FromHit;
 use groupcache_cluster::key_list::KeyList;
 use groupcache_cluster::loader::LoadError;
 use groupcache_cluster::stats::{Count, GetInProgress};
-use groupcache_memory::budget::{GroupId, IfLate, Reservation};
-use groupcache_memory::working_memory::Purpose;
-use groupcache_store::value::{IntoKey, Key, KeyError};
+use groupcache_store::value::{IntoKey, Key};
 use tokio::time::Instant;
 
 use crate::cache::LocalCache;
-use crate::get::{Gets, PendingGet, deadline_exceeded};
-use crate::load::CONCURRENT_CALLS;
-use crate::miss::{PerKey, answer_in_place_of_error, no_memory};
+use crate::get::{Gets, deadline_exceeded};
+use crate::many::results::{BatchResults, MissingKey};
 use crate::recorder::{GetResult, count_for_answer, miss_count};
 use crate::state::{GroupState, LookupTime};
 
-/// What a call keeps of each of its keys while it waits.
-const KEY_BYTES: usize = size_of::<BatchKey<'_>>() + 2 * size_of::<usize>();
-
-/// What a missing key takes in addition: its flight, its miss, and the future that waits for it.
-const MISSING_KEY_BYTES: usize = 2 << 10;
-
-/// The task of a call to the loader.
-const LOADER_CALL_BYTES: usize = 8 << 10;
-
-/// One key of a GetMany.
-enum BatchKey<'a> {
-    /// It was cached, or is invalid.
-    Answered(GetResult),
-    /// It needs a load or fetch.
-    Missing(GetInProgress<'a>),
-    /// The same key comes earlier in the call, at this index.
-    Repeated(usize, GetInProgress<'a>),
-}
-
-impl BatchKey<'_> {
-    /// Bytes of the value if it was cached.
-    fn bytes(&self) -> usize {
-        match self {
-            BatchKey::Answered(result) => value_bytes(result),
-            BatchKey::Missing(_) | BatchKey::Repeated(..) => 0,
-        }
-    }
-}
-
-/// For each missing key, all its positions in the call.
-fn places_by_flight(keys: &[BatchKey<'_>]) -> Vec<Vec<usize>> {
-    let mut places = BTreeMap::<usize, Vec<usize>>::new();
-    for (at, key) in keys.iter().enumerate() {
-        match key {
-            BatchKey::Answered(_) => {}
-            BatchKey::Missing(_) => places.entry(at).or_default().push(at),
-            BatchKey::Repeated(first, _) => places.entry(*first).or_default().push(at),
-        }
-    }
-    places.into_values().collect()
-}
-
-/// Discards Gets whose values exceed the budget. The caller requests these keys again.
-fn discard_all(keys: Vec<BatchKey<'_>>) {
-    for key in keys {
-        if let BatchKey::Missing(get) | BatchKey::Repeated(_, get) = key {
-            get.discard();
-        }
-    }
-}
+mod cached;
+mod flights;
+mod results;
 
 /// Serves the keys of a GetMany, as many as fit the budget.
 pub(crate) async fn serve<K: Borrow<[u8]> + Sync>(
@@ -108,10 +59,10 @@ where
     }
 }
 
-/// Answers the `rest` of the keys, which follow the `first` results.
+/// Answers the `rest` of the keys, which follow the `results` so far.
 async fn get_together<K: Borrow<[u8]> + Sync>(
     gets: &Gets,
-    first: Vec<GetResult>,
+    mut results: Vec<GetResult>,
     mut tally: Tally<impl ValueBudget>,
     rest: &[K],
     origin: Origin,
@@ -120,160 +71,109 @@ async fn get_together<K: Borrow<[u8]> + Sync>(
 where
     for<'k> &'k K: IntoKey,
 {
-    let limit = gets.cache.settings().max_key_bytes;
-    let keys: Vec<_> = rest.iter().map(|key| key.into_key(limit)).collect();
-    if keys.iter().flatten().any(|key| gets.cache.needs_new_lease(key, origin)) {
+    if rest.iter().any(|key| gets.cache.needs_new_lease(key.borrow(), origin)) {
         gets.cache.wait_for_lease(deadline).await;
     }
-    let (mut batch_keys, misses) = look_up_all(gets, first, keys, origin, &mut tally);
+    let missing = look_up_all(gets, rest, origin, &mut results, &mut tally);
     let mut budget = tally.into_budget();
-    let mut batch = Batch::new(batch_keys.iter().map(BatchKey::bytes).collect(), &mut budget);
-    let memory = reserve_for_misses(gets, batch_keys.len(), &misses, origin, deadline).await;
-    let pending = match &memory {
-        WaitingMemory::NotNeeded => PerKey::new(),
-        _ if deadline <= Instant::now() => PerKey::new(),
-        WaitingMemory::Reserved(reserved) => gets.join_flights(misses, origin, deadline, Some(reserved)),
-        WaitingMemory::Exhausted => {
-            let error = no_memory(&gets.cache, misses.len());
-            misses.into_iter().map(|key| PendingGet::Rejected(key, Box::new(error.clone()))).collect()
-        }
-    };
-    let flights = places_by_flight(&batch_keys).into_iter().zip(pending);
-    let flights = flights.map(|(places, pending)| (places, gets.wait(pending, origin, deadline)));
-    // The flights run already, so all are awaited at once.
-    let flight_results = batch.collect_results(flights.collect(), usize::MAX).await;
-    let mut flight_results = flight_results.into_iter();
-    let answered = batch.answerable();
-    discard_all(batch_keys.split_off(answered));
-    let mut results = Vec::<GetResult>::with_capacity(answered);
-    for key in batch_keys {
-        let result = match key {
-            BatchKey::Answered(result) => result,
-            BatchKey::Repeated(first, get) => repeat_result(&gets.cache, &results[first], get),
-            BatchKey::Missing(get) => {
-                let (result, end) = flight_results.next().flatten().unwrap_or_else(deadline_exceeded);
-                gets.cache.recorder.count_result(get, result, end)
-            }
-        };
-        results.push(result);
+    let mut batch = BatchResults::new(results, missing, &mut budget);
+    if origin == Origin::Client {
+        cached::fetch_from_peers(gets, &mut batch, deadline).await;
     }
-    results
+    if batch.unanswered().next().is_some() {
+        // Boxed, so that a call with only cached keys does not reserve space for the future.
+        Box::pin(flights::load_or_fetch(gets, &mut batch, origin, deadline)).await;
+    }
+    batch.finish(&gets.cache.recorder)
 }
 
-/// The memory for a call while it waits for its missing keys.
-enum WaitingMemory {
-    /// No key is missing.
-    NotNeeded,
-    Reserved(Arc<Reservation>),
-    Exhausted,
-}
-
-/// Reserves the memory for the `misses` of a call with this many `keys`. It waits behind the group's earlier calls,
-/// unless stale values can answer at once.
-async fn reserve_for_misses(
-    gets: &Gets,
-    keys: usize,
-    misses: &[Key],
-    origin: Origin,
-    deadline: Instant,
-) -> WaitingMemory {
-    if misses.is_empty() {
-        return WaitingMemory::NotNeeded;
-    }
-    let cache = &gets.cache;
-    let held = keys * KEY_BYTES + misses.iter().map(|key| key.as_bytes().len()).sum::<usize>();
-    let calls = misses.len().div_ceil(cache.state.load().loader.max_keys().max(1)).min(CONCURRENT_CALLS);
-    let bytes = (held + misses.len() * MISSING_KEY_BYTES + calls * LOADER_CALL_BYTES) as u64;
-    let budget = if origin == Origin::Peer { &cache.memory.peer_batches } else { &cache.memory.batches };
-    let group = GroupId::of(&cache.name);
-    if let Some(reserved) = budget.try_reserve(group, bytes) {
-        return WaitingMemory::Reserved(Arc::new(reserved));
-    }
-    let has_stale_value = |key| answer_in_place_of_error(cache, key, origin).is_some();
-    if !gets.may_queue_batches() || misses.iter().all(has_stale_value) {
-        return WaitingMemory::Exhausted;
-    }
-    let working = &cache.memory.working;
-    let Some(_waiting) = cache.waiting_gets.admit(held, working) else { return WaitingMemory::Exhausted };
-    let Some(_held) = working.try_charge(Purpose::Call, held) else { return WaitingMemory::Exhausted };
-    match budget.reserve_by(group, bytes, deadline, IfLate::Reject).await {
-        Ok(reserved) => WaitingMemory::Reserved(Arc::new(reserved)),
-        Err(_) => WaitingMemory::Exhausted,
-    }
-}
-
-/// Looks up the keys that follow the `first` results. Also returns the missing ones: each once, in order.
+/// Adds a result for each key, and returns the keys that are missing. Their result is a timeout until they are
+/// answered.
 ///
 /// It stops at the first value that exceeds the budget, so no later one is decompressed, and no later key is loaded.
-fn look_up_all<'a>(
+fn look_up_all<'a, K: Borrow<[u8]>>(
     gets: &'a Gets,
-    first: Vec<GetResult>,
-    keys: Vec<Result<Key, KeyError>>,
+    keys: &[K],
     origin: Origin,
+    results: &mut Vec<GetResult>,
     tally: &mut Tally<impl ValueBudget>,
-) -> (Vec<BatchKey<'a>>, Vec<Key>) {
+) -> Vec<MissingKey<'a>>
+where
+    for<'k> &'k K: IntoKey,
+{
     let state = gets.cache.state.load();
     let now = gets.cache.leases.clock().now();
     let lookup_time = state.lookup_time(origin);
-    let mut firsts = HashMap::new();
-    let mut misses = Vec::new();
-    let mut batch_keys: Vec<_> = first.into_iter().map(BatchKey::Answered).collect();
-    batch_keys.reserve(keys.len());
+    let mut missing = Vec::with_capacity(keys.len());
     for key in keys {
-        let (key, get) = match look_up(gets, &state, key, origin, lookup_time, now) {
-            Lookup::Missing(key, get) => (key, get),
+        match look_up(gets, &state, key, origin, lookup_time, now) {
+            Lookup::Missing { key, has_entry } => {
+                let get = GetInProgress::one_of_many(&gets.cache.recorder.counters, miss_count(origin));
+                missing.push(MissingKey::new(key, results.len(), has_entry, get));
+                results.push(deadline_exceeded().0);
+            }
             Lookup::Answered(result) => {
-                if tally.admit(&result, batch_keys.is_empty()) {
-                    batch_keys.push(BatchKey::Answered(result));
+                if tally.admit(&result, results.is_empty()) {
+                    results.push(result);
                 }
                 if tally.is_full() {
                     break;
                 }
-                continue;
-            }
-        };
-        match firsts.entry(key) {
-            Slot::Occupied(first) => batch_keys.push(BatchKey::Repeated(*first.get(), get)),
-            Slot::Vacant(first) => {
-                misses.push(first.key().clone());
-                first.insert(batch_keys.len());
-                batch_keys.push(BatchKey::Missing(get));
             }
         }
     }
-    (batch_keys, misses)
+    missing
 }
 
 /// What the cache has for one key of a GetMany.
-enum Lookup<'a> {
+enum Lookup {
     Answered(GetResult),
-    Missing(Key, GetInProgress<'a>),
+    Missing { key: Key, has_entry: bool },
 }
 
-fn look_up<'a>(
-    gets: &'a Gets,
+fn look_up(
+    gets: &Gets,
     state: &GroupState,
-    key: Result<Key, KeyError>,
+    key: impl IntoKey,
     origin: Origin,
     lookup_time: Option<LookupTime>,
     now: Instant,
-) -> Lookup<'a> {
-    let key = match key {
-        Ok(key) => key,
-        Err(error) => return Lookup::Answered(Err(LoadError::invalid_key(error).into())),
-    };
+) -> Lookup {
     if let Some(at) = lookup_time
-        && let Some(answer) = gets.cache.cached_at(state, key.as_bytes(), origin, at)
+        && let Some(answer) = gets.cache.cached_at(state, key.bytes(), origin, at)
     {
         return Lookup::Answered(Ok(answer));
     }
-    gets.cache.recorder.note(Event::Get, &key, origin, gets.cache.leases.clock().now());
-    let get = GetInProgress::one_of_many(&gets.cache.recorder.counters, miss_count(origin));
-    if let Some(answer) = gets.refreshes.answer_and_refresh(&key, origin, now) {
+    let key = match key.into_key(state.settings.max_key_bytes) {
+        Ok(key) => key,
+        Err(error) => return Lookup::Answered(Err(LoadError::invalid_key(error).into())),
+    };
+    let has_entry = state.find(key.as_bytes(), origin, now).is_some();
+    if has_entry && let Some(answer) = gets.refreshes.answer_and_refresh(&key, origin, now) {
+        gets.cache.recorder.note(Event::Get, &key, origin, now);
+        let get = GetInProgress::one_of_many(&gets.cache.recorder.counters, miss_count(origin));
         get.end_with(count_for_answer(&answer));
         return Lookup::Answered(Ok(answer));
     }
-    Lookup::Missing(key, get)
+    Lookup::Missing { key, has_entry }
+}
+
+/// Answers a peer with the hits among its keys, until their values exceed `max_bytes`. It neither waits nor loads.
+pub(crate) fn cached_for_peer(cache: &LocalCache, keys: &[Key], max_bytes: usize) -> Vec<Option<Served>> {
+    let state = cache.state.load();
+    let Some(at) = state.lookup_time(Origin::Peer) else { return Vec::new() };
+    state.caches.prefetch(keys);
+    let mut answers = Vec::with_capacity(keys.len());
+    let mut bytes = 0;
+    for key in keys {
+        let answer: Option<Served> = cache.cached_at(&state, key.as_bytes(), Origin::Peer, at);
+        bytes += answer.as_ref().map_or(0, Served::bytes);
+        if bytes > max_bytes {
+            break;
+        }
+        answers.push(answer);
+    }
+    answers
 }
 
 /// Passes the leading hits to `see`. If they are all the keys, this counts as the GetMany.
@@ -309,14 +209,4 @@ fn see_first_hits<'a, A: FromHit>(
         }
     }
     (hits, true)
-}
-
-/// The result for a repeated key in the call, which counts as joined.
-fn repeat_result(cache: &LocalCache, first: &GetResult, get: GetInProgress<'_>) -> GetResult {
-    let end = match first.as_ref().map_err(|failed| &failed.error) {
-        Err(GetError::NotReady) => Count::NotReady,
-        Err(GetError::DeadlineExceeded) => Count::DeadlineExceeded,
-        Ok(_) | Err(GetError::Load(_)) => Count::Joined,
-    };
-    cache.recorder.count_result(get, first.clone(), end)
 }

@@ -25,6 +25,9 @@ use crate::stale::FoundEntry;
 /// The retry delay for callers that were rejected because of too many flights.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
 
+/// What a key of a batch takes while it is loaded or fetched: its flight, its miss, and the future that waits for it.
+pub(crate) const FLIGHT_BYTES: usize = 2 << 10;
+
 /// One item for each key of a call. Most calls have one key, and then need no allocation.
 pub(crate) type PerKey<T> = SmallVec<[T; 1]>;
 
@@ -208,7 +211,7 @@ pub(crate) fn finish_miss(cache: &LocalCache, miss: Miss, outcome: FlightOutcome
     flight.finish(outcome);
 }
 
-fn has_stale_entry(cache: &LocalCache, key: &Key, now: Instant) -> bool {
+pub(crate) fn has_stale_entry(cache: &LocalCache, key: &Key, now: Instant) -> bool {
     let state = cache.state.load();
     let found = state.find(key.as_bytes(), Origin::Client, now);
     found.is_some_and(|found| found.may_replace_error(&state.settings, now))

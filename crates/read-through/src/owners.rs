@@ -5,7 +5,12 @@ use groupcache_store::value::Key;
 
 /// True if this node owns the key, or no member does.
 pub(crate) fn is_mine(view: &View, key: &Key) -> bool {
-    !matches!(view.owner(key.as_bytes()), Some(Place::Peer(_)))
+    !is_of_peer(view, key.as_bytes())
+}
+
+/// True if another member owns the key.
+pub(crate) fn is_of_peer(view: &View, key: &[u8]) -> bool {
+    matches!(view.owner(key), Some(Place::Peer(_)))
 }
 
 /// True if the member of that name owns the key.

@@ -17,7 +17,7 @@ use groupcache_cluster::key_list::KeyList;
 use groupcache_cluster::leases::{Entries, Leases};
 use groupcache_cluster::loader::{LoadError, Loader};
 use groupcache_cluster::named::GroupName;
-use groupcache_cluster::peer::{NoPeers, PeerError, Peers, PurgeTarget};
+use groupcache_cluster::peer::{FetchCachedRequest, NoPeers, PeerError, Peers, PurgeTarget};
 use groupcache_cluster::prediction::Prediction;
 use groupcache_cluster::purges::PurgeNotifier;
 use groupcache_cluster::selector::{RemoveMatchingError, Selector};
@@ -190,6 +190,15 @@ impl ReadThrough {
         see: impl FnMut(Served) -> bool,
     ) {
         many::see_and_count_hits(&self.cache, keys, origin, see);
+    }
+
+    /// Answers a peer from the cache alone. See [`Request::FetchCached`](groupcache_cluster::peer::Request::FetchCached).
+    #[must_use]
+    pub fn serve_cached_to_peer(&self, request: &FetchCachedRequest) -> Vec<Option<Served>> {
+        for key in &request.marked {
+            self.cache.mark(key.as_bytes());
+        }
+        many::cached_for_peer(&self.cache, &request.keys, request.max_bytes)
     }
 
     /// The name by which nodes refer to this group in requests to each other.

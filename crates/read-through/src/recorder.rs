@@ -45,7 +45,13 @@ impl Recorder {
         if hit.outcome == Outcome::NotFound {
             self.counters.add(Count::NotFound);
         }
-        if origin == Origin::Client && self.activity.samples_hit(hit.entry_number()) {
+        self.note_hit(hit.entry_number(), key, origin);
+    }
+
+    /// Records a sample of the clients' hits. `entry` is any number whose low bits differ between keys.
+    #[inline(always)]
+    pub(crate) fn note_hit(&self, entry: usize, key: &[u8], origin: Origin) {
+        if origin == Origin::Client && self.activity.samples_hit(entry) {
             self.note_sampled_hit(key);
         }
     }
@@ -57,19 +63,18 @@ impl Recorder {
     }
 
     /// Counts how a Get ended that missed the fast path.
-    pub(crate) fn count_result(&self, get: GetInProgress<'_>, result: GetResult, end: Count) -> GetResult {
-        if matches!(&result, Ok(answer) if answer.entry.outcome == Outcome::NotFound) {
+    pub(crate) fn count_result(&self, get: GetInProgress<'_>, result: &GetResult, end: Count) {
+        if matches!(result, Ok(answer) if answer.entry.outcome == Outcome::NotFound) {
             self.counters.add(Count::NotFound);
         }
         // Only the node that has a stale entry answers with `keep`.
-        if end == Count::StaleHits && matches!(&result, Ok(answer) if !answer.keep) {
+        if end == Count::StaleHits && matches!(result, Ok(answer) if !answer.keep) {
             self.counters.add(Count::StaleFetches);
         }
-        match &result {
+        match result {
             Ok(answer) if !answer.lacks_getter => get.end_with(end),
             _ => get.end_unanswered(end),
         }
-        result
     }
 
     /// Records an event of a client's Get. A peer's Get is recorded by the node that the client called.

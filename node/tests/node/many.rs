@@ -68,6 +68,9 @@ async fn a_get_many_sends_one_call_to_each_owner() {
     assert!(asker.loaded > 0 && b.loaded > 0 && c.loaded > 0);
     assert_eq!(get_many(&cluster.nodes[0], &keys).await, keys);
     assert_eq!(source.loads_of("key-0"), 1);
+    // Each batch asks both owners for their hits, and the second one needs nothing more.
+    assert_eq!(peer_calls(&cluster.nodes[0], "fetch_cached").await, "4");
+    assert_eq!(peer_calls(&cluster.nodes[0], "fetch_many").await, "2");
 }
 
 #[tokio::test]

@@ -659,6 +659,35 @@ pub struct FetchManyResponse {
     #[prost(message, repeated, tag = "2")]
     pub answers: ::prost::alloc::vec::Vec<FetchResponse>,
 }
+/// FetchCachedRequest asks for those of several keys that are hits. The receiver responds at once, and loads nothing.
+/// Releases before 0.8 respond with the failure UNIMPLEMENTED.
+#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
+pub struct FetchCachedRequest {
+    #[prost(message, optional, tag = "1")]
+    pub caller: ::core::option::Option<Caller>,
+    /// The name of the group.
+    #[prost(string, tag = "2")]
+    pub group: ::prost::alloc::string::String,
+    /// At most 1,024 keys.
+    #[prost(bytes = "bytes", repeated, tag = "3")]
+    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// Those of the keys that the receiver marks before it reads them, as in FetchRequest.
+    #[prost(bytes = "bytes", repeated, tag = "4")]
+    pub marked: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
+    /// The limit for all values together, at most 64 KiB.
+    #[prost(uint32, tag = "5")]
+    pub max_bytes: u32,
+}
+/// FetchCachedResponse carries the hits.
+#[derive(Clone, PartialEq, ::prost::Message)]
+pub struct FetchCachedResponse {
+    /// The receiver's version.
+    #[prost(message, optional, tag = "1")]
+    pub version: ::core::option::Option<Version>,
+    /// Results for the first keys in their order, perhaps none, without `version`. A key that is no hit has no outcome.
+    #[prost(message, repeated, tag = "2")]
+    pub answers: ::prost::alloc::vec::Vec<FetchResponse>,
+}
 /// Pending is a keepalive: the result is not ready yet.
 #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct Pending {}
@@ -1722,7 +1751,7 @@ pub struct ExchangeRequest {
     /// Chosen by the caller, and repeated in every response to this call.
     #[prost(uint64, tag = "1")]
     pub id: u64,
-    #[prost(oneof = "exchange_request::Call", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10")]
+    #[prost(oneof = "exchange_request::Call", tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11")]
     pub call: ::core::option::Option<exchange_request::Call>,
 }
 /// Nested message and enum types in `ExchangeRequest`.
@@ -1750,6 +1779,8 @@ pub mod exchange_request {
         /// Only as the first message, with the id 0.
         #[prost(message, tag = "10")]
         HeartbeatsOnly(super::HeartbeatsOnly),
+        #[prost(message, tag = "11")]
+        FetchCached(super::FetchCachedRequest),
     }
 }
 /// HeartbeatsOnly announces a stream of heartbeats, which the receiver then serves apart from its requests. It has no
@@ -1770,7 +1801,7 @@ pub struct ExchangeResponse {
     pub id: u64,
     #[prost(
         oneof = "exchange_response::Answer",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12"
+        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13"
     )]
     pub answer: ::core::option::Option<exchange_response::Answer>,
 }
@@ -1804,6 +1835,8 @@ pub mod exchange_response {
         KeyValue(super::KeyValueResponse),
         #[prost(message, tag = "12")]
         Busy(super::Busy),
+        #[prost(message, tag = "13")]
+        FetchCached(super::FetchCachedResponse),
     }
 }
 /// Large tells the caller to request the value with Fetch or Peek on another connection, to avoid head-of-line blocking

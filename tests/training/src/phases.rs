@@ -72,6 +72,7 @@ pub(crate) const EVERYWHERE: &[Phase] = &[
         protocols: &[Redis, Grpc, Library],
         calls: 500,
         rising: &["groupcache_get_many_total", "groupcache_load_many_total"],
+        rising_with_peers: &["groupcache_peer_requests_total fetch_cached ok"],
         ..DEFAULT
     },
     Phase {

@@ -77,6 +77,17 @@ pub struct FetchManyRequest {
     pub options: FetchOptions,
 }
 
+/// See [`crate::peer::Request::FetchCached`].
+#[derive(Clone, Debug)]
+pub struct FetchCachedRequest {
+    /// The keys.
+    pub keys: Vec<Key>,
+    /// Those of them that the receiver marks first: see [`FetchOptions::mark`].
+    pub marked: Vec<Key>,
+    /// The limit for all values together. A transport may lower it.
+    pub max_bytes: usize,
+}
+
 /// See [`crate::peer::Peers::relay`].
 #[derive(Clone, Debug)]
 pub struct RelayRequest {

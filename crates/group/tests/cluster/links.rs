@@ -150,6 +150,7 @@ fn kinds(request: &Request) -> (Message, Option<Message>) {
     match request {
         Request::Fetch(_) => (Message::Fetch, Some(Message::FetchReply)),
         Request::FetchMany(_) => (Message::FetchMany, Some(Message::FetchManyReply)),
+        Request::FetchCached(_) => (Message::FetchCached, Some(Message::FetchCachedReply)),
         Request::Purge(_) | Request::ClientCopies(_) | Request::ReleaseLease(_) => (Message::Purge, None),
         Request::Store(_) => (Message::Store, None),
         Request::Peek(_) => (Message::Peek, Some(Message::PeekReply)),

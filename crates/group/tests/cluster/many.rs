@@ -154,9 +154,8 @@ async fn keys_of_an_unreachable_owner_go_to_their_second_owners_in_one_call_each
     assert_eq!(sources[..10], [Source::Peer; 10]);
     assert_eq!(sources[10..], [Source::Loader; 5]);
     assert_eq!(cluster.source.loads(), 15);
-    for node in ["n0", "n1", "n2"] {
-        assert_eq!(cluster.network.count(Message::FetchMany, node), 1);
-    }
+    assert_eq!(cluster.network.count(Message::FetchCached, "n0"), 1);
+    assert_eq!(["n0", "n1", "n2"].map(|node| cluster.network.count(Message::FetchMany, node)), [0, 1, 1]);
     for at in 1..4 {
         assert_eq!(cluster.group(at).stats().load_manys, 1);
     }

@@ -32,6 +32,8 @@ pub(crate) enum Message {
     FetchReply,
     FetchMany,
     FetchManyReply,
+    FetchCached,
+    FetchCachedReply,
     /// A fetch with a getter.
     Relay,
     Purge,
@@ -49,9 +51,10 @@ pub(crate) enum Message {
 }
 
 /// All kinds but the replies.
-const REQUESTS: [Message; 11] = [
+const REQUESTS: [Message; 12] = [
     Message::Fetch,
     Message::FetchMany,
+    Message::FetchCached,
     Message::Relay,
     Message::Purge,
     Message::Store,

@@ -88,13 +88,10 @@ async fn refreshes_use_only_a_part_of_the_loaders_concurrency() {
     }
     cluster.source.wait_for_loads(132).await;
     let stats = cluster.group(0).stats();
-    assert_eq!((cluster.source.loads(), stats.refreshes, stats.loads_shed), (132, 32, 68));
+    assert_eq!((cluster.source.loads(), stats.refreshes, stats.loads_shed), (132, 32, 0));
     cluster.source.hold_answers(false);
-    cluster.wait_until_idle().await;
-    advance_in_steps(SECOND).await;
-    join_all(keys.iter().map(|key| cluster.get(0, key))).await;
-    cluster.wait_until_idle().await;
-    assert_eq!(cluster.group(0).stats().refreshes, 64, "the other keys are refreshed now");
+    cluster.source.wait_for_loads(200).await;
+    assert_eq!(cluster.group(0).stats().refreshes, 100, "the other keys have waited");
 }
 
 #[tokio::test(start_paused = true)]

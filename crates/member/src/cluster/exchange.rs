@@ -12,7 +12,8 @@ use futures::future::{AbortHandle, BoxFuture, abortable};
 use futures::stream::BoxStream;
 use futures::{FutureExt, Stream, StreamExt};
 use groupcache_group::concurrent::Concurrent;
-use groupcache_group::group::Origin;
+use groupcache_group::group::{Origin, Served};
+use groupcache_group::named::GroupName;
 use groupcache_group::peer::{self, Answer, FetchOutcome, PeerError};
 use groupcache_proto::cluster::exchange_request::Call;
 use groupcache_proto::cluster::exchange_response::Answer as Reply;
@@ -122,6 +123,7 @@ impl Exchange {
         let id = request.id;
         let reply = match request.call {
             Some(Call::Fetch(fetch)) => return self.fetch(id, fetch),
+            Some(Call::FetchCached(fetch)) => self.fetch_cached(fetch),
             Some(Call::Purge(purge)) => return self.answer(id, purge),
             Some(Call::Peek(peek)) => return self.answer(id, peek),
             Some(Call::Store(store)) => return self.answer(id, store),
@@ -182,6 +184,22 @@ impl Exchange {
         let answer = self.final_reply(fetch, max_bytes, attempt);
         self.continue_fetch(id, PendingAnswer::begin(Box::pin(answer)));
         None
+    }
+
+    /// Answers with the hits among several keys. It must not wait for a permit, because it sends no keepalives.
+    fn fetch_cached(&mut self, fetch: wire::FetchCachedRequest) -> Result<Reply, Status> {
+        self.server.check_caller(fetch.caller.as_ref())?;
+        let now = self.server.now();
+        let (head, request) = fetch.into_request(now)?;
+        let group = GroupName::received(head.group, head.caller.unwrap_or_default().known_as);
+        let mut hits = self.server.groups.answer_fetch_cached(&group, &request);
+        let bytes = hits.iter().flatten().map(Served::bytes).sum();
+        match self.connection.unsent.try_reserve(&group, bytes) {
+            Some(permit) => self.permits.add(permit),
+            None => hits.clear(),
+        }
+        let reply = peer::Reply { version: self.server.groups.version(), answer: hits };
+        Ok(Reply::FetchCached(wire::FetchCachedRequest::new_answer(reply, now)))
     }
 
     /// Handles a call immediately, or as soon as its response is ready.

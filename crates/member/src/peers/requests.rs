@@ -12,6 +12,7 @@ use tokio::sync::OwnedSemaphorePermit;
 use tokio::time::timeout_at;
 use tonic::transport::Channel;
 
+use crate::peers::cached::fetch_cached;
 use crate::peers::exchange::{Priority, unexpected_answer};
 use crate::peers::many::fetch_many;
 use crate::peers::target::Target;
@@ -26,6 +27,7 @@ pub(super) async fn send(to: &Target<'_>, request: Request) -> Result<Reply, Pee
     let call_permits = &to.link.call_permits;
     match request {
         Request::FetchMany(request) => Box::pin(fetch_many(to, &request)).await,
+        Request::FetchCached(request) => fetch_cached(to, &request).await,
         Request::Purge(request) => purge(to, &PurgeCall::Purge(request)).await,
         Request::ClientCopies(request) => {
             as_client_copies(purge(to, &PurgeCall::ClientCopies(request)).await?)

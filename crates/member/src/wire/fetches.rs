@@ -4,7 +4,9 @@ use std::time::Duration;
 
 use groupcache_group::group::{Served, Source};
 use groupcache_group::loader::{LoadError, SourceError};
-use groupcache_group::peer::{FetchManyRequest, FetchOptions, FetchOutcome, FetchRequest, Reply};
+use groupcache_group::peer::{
+    FetchCachedRequest, FetchManyRequest, FetchOptions, FetchOutcome, FetchRequest, Reply,
+};
 use groupcache_group::value::{Key, Outcome};
 use groupcache_proto::cluster::{self as wire, fetch_response};
 use groupcache_proto::convert;
@@ -15,7 +17,7 @@ use tonic::Status;
 use crate::wire::handoff::{key, keys};
 use crate::wire::metadata::{status_from_wire, status_to_wire};
 use crate::wire::{
-    Head, MAX_MEDIUM_BYTES, RequestMessage, invalid, item_from_wire, item_to_wire, millis,
+    Head, MAX_MEDIUM_BYTES, MAX_SMALL_BYTES, RequestMessage, invalid, item_from_wire, item_to_wire, millis,
     not_found_from_wire, not_found_to_wire,
 };
 
@@ -93,6 +95,44 @@ impl RequestMessage for wire::FetchManyRequest {
         let outcomes = answer.answers.into_iter().map(|answer| Some(fetched(answer, now)?.answer));
         let outcomes = outcomes.collect::<Option<_>>()?;
         Some(Reply { version: convert::version(answer.version.as_ref()), answer: outcomes })
+    }
+}
+
+impl RequestMessage for wire::FetchCachedRequest {
+    type Request = FetchCachedRequest;
+    type Answer = wire::FetchCachedResponse;
+
+    fn new(Head { caller, group, .. }: Head, request: &FetchCachedRequest, _: Instant) -> Self {
+        wire::FetchCachedRequest {
+            caller,
+            group,
+            keys: request.keys.iter().map(Key::to_bytes).collect(),
+            marked: request.marked.iter().map(Key::to_bytes).collect(),
+            max_bytes: request.max_bytes.min(MAX_SMALL_BYTES) as u32,
+        }
+    }
+
+    fn into_request(self, _: Instant) -> Result<(Head, FetchCachedRequest), Status> {
+        let max_bytes = MAX_SMALL_BYTES.min(self.max_bytes as usize);
+        let request = FetchCachedRequest { keys: keys(self.keys)?, marked: keys(self.marked)?, max_bytes };
+        Ok((Head { caller: self.caller, group: self.group, deadline_ms: None }, request))
+    }
+
+    fn new_answer(reply: Reply<Vec<Option<Served>>>, now: Instant) -> wire::FetchCachedResponse {
+        let answers = reply.answer.into_iter().map(|hit| match hit {
+            Some(hit) => response(None, FetchOutcome::Found(hit), now),
+            None => wire::FetchResponse::default(),
+        });
+        let version = Some(convert::version_to_wire(reply.version));
+        wire::FetchCachedResponse { version, answers: answers.collect() }
+    }
+
+    fn read_answer(answer: wire::FetchCachedResponse, now: Instant) -> Option<Reply<Vec<Option<Served>>>> {
+        let hits = answer.answers.into_iter().map(|answer| match fetched(answer, now)?.answer {
+            FetchOutcome::Found(hit) => Some(hit),
+            FetchOutcome::LoadError(_) | FetchOutcome::UnknownGroup => None,
+        });
+        Some(Reply { version: convert::version(answer.version.as_ref()), answer: hits.collect() })
     }
 }
 

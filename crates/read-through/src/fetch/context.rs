@@ -17,7 +17,7 @@ use crate::state::GroupState;
 
 /// Whom a fetch asks.
 #[derive(Clone, Copy, PartialEq, Eq)]
-pub(super) enum Step {
+pub(crate) enum Step {
     /// The key's replica in this node's zone, unless that is the owner.
     ZoneReplica,
     Owner,
@@ -32,7 +32,7 @@ pub(crate) const FETCH_MARGIN: Duration = Duration::from_millis(200);
 /// fetch keep a replaced cache in memory.
 #[derive(Clone)]
 pub(crate) struct FetchContext {
-    pub(super) view: Arc<View>,
+    pub(crate) view: Arc<View>,
     pub(super) serves: bool,
     pub(super) replicated: bool,
     /// True until the zone replicas of a group with zone copies have been asked.
@@ -42,6 +42,8 @@ pub(crate) struct FetchContext {
     ttl: [Option<Duration>; 2],
     /// True for refreshes: they bring newer copies of cached entries, and ask no failover node.
     pub(crate) refresh: bool,
+    /// The peers that have just failed to answer the same batch. They are not asked again.
+    pub(crate) unreachable: Vec<String>,
     /// The earliest deadline of a call, and the time after which the view counts as outdated.
     pub(super) deadline: Instant,
 }
@@ -58,6 +60,7 @@ impl FetchContext {
             replicated,
             ttl,
             refresh: false,
+            unreachable: Vec::new(),
             deadline,
             asks_zone_replica: state.has_zone_copies(),
             restriction: state.restriction.clone(),
@@ -93,7 +96,7 @@ impl FetchContext {
     }
 
     /// The peer to ask in this step. `None` if that is this node, or if there is none.
-    pub(super) fn peer(&self, key: &Key, step: Step) -> Option<&Member> {
+    pub(crate) fn peer(&self, key: &Key, step: Step) -> Option<&Member> {
         let key = key.as_bytes();
         let place = match step {
             Step::ZoneReplica => {
@@ -138,7 +141,7 @@ impl FetchContext {
     }
 
     /// True if direct writes of the key see a mark at this peer.
-    pub(super) fn can_grant(&self, peer: &Member, key: &Key) -> bool {
+    pub(crate) fn can_grant(&self, peer: &Member, key: &Key) -> bool {
         self.restriction.as_ref().is_some_and(|replicas| replicas.contains(&peer.name, key.as_bytes()))
     }
 }

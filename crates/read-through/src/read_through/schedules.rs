@@ -78,7 +78,7 @@ impl World {
 
     /// A Get whose caller cancels, perhaps before anything is sent.
     fn leave(&self) {
-        let pending = self.group.gets.join_flights([key()], Origin::Client, self.soon, None);
+        let pending = self.group.gets.join_flights([key()], Origin::Client, self.soon, None, &[]);
         thread::yield_now();
         drop(pending);
     }

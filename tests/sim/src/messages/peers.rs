@@ -94,7 +94,7 @@ impl MessagePeers {
         let to = node_of(&peer.name);
         let version = call.version;
         let deadline = call.deadline;
-        let is_fetch = matches!(call.request, peer::Request::Fetch(_));
+        let is_fetch = matches!(call.request, peer::Request::Fetch(_) | peer::Request::FetchCached(_));
         let mut next_keepalive_by = if is_fetch { Instant::now() + FIRST_KEEPALIVE } else { deadline };
         let left = deadline.saturating_duration_since(Instant::now());
         let sent = Box::new(Sent { content: call, at: self.clock.now() });
