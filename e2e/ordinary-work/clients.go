@@ -24,6 +24,9 @@ import (
 type unaryClient func(ctx context.Context, operation, key string) ([]byte, error)
 
 func (j *job) newClient(address string, config *tls.Config) client {
+	if j.Operation == "GetMany" && j.Client != "Redis" {
+		return j.newBatchClient(address, config)
+	}
 	var unary unaryClient
 	switch j.Client {
 	case "Redis", "RedisPipe":
@@ -77,13 +80,18 @@ func (j *job) newHTTPClient(address string, config *tls.Config) unaryClient {
 	}
 }
 
-func (j *job) newGRPCClient(address string, config *tls.Config) unaryClient {
+func newChannel(address string, config *tls.Config) *grpc.ClientConn {
 	security := insecure.NewCredentials()
 	if config != nil {
 		security = credentials.NewTLS(config)
 	}
 	channel, err := grpc.NewClient(address, grpc.WithTransportCredentials(security), grpc.WithNoProxy())
 	must(err)
+	return channel
+}
+
+func (j *job) newGRPCClient(address string, config *tls.Config) unaryClient {
+	channel := newChannel(address, config)
 	return func(ctx context.Context, operation, key string) ([]byte, error) {
 		// The generated messages are internal to the library. The group and a Get's value are both field 1, as in
 		// BytesValue, and the key and a Set's value follow.
@@ -99,7 +107,7 @@ func (j *job) newGRPCClient(address string, config *tls.Config) unaryClient {
 	}
 }
 
-func (j *job) newLibraryClient(config *tls.Config) unaryClient {
+func (j *job) newLibraryGroup(config *tls.Config) *groupcache.Group[[]byte] {
 	library, err := groupcache.New(groupcache.Config{
 		Address:      strings.Join(j.Addresses, ","),
 		TLS:          config,
@@ -110,7 +118,11 @@ func (j *job) newLibraryClient(config *tls.Config) unaryClient {
 	ctx, cancel := context.WithTimeout(context.Background(), j.deadline())
 	defer cancel()
 	must(library.Ready(ctx))
-	group := groupcache.NewGroup(library, j.Group, groupcache.Bytes())
+	return groupcache.NewGroup(library, j.Group, groupcache.Bytes())
+}
+
+func (j *job) newLibraryClient(config *tls.Config) unaryClient {
+	group := j.newLibraryGroup(config)
 	return func(ctx context.Context, operation, key string) ([]byte, error) {
 		switch operation {
 		case "Set":

@@ -9,7 +9,7 @@ use groupcache_e2e::scenario::format_time;
 use groupcache_e2e::{program, wait};
 
 use super::cluster::{Budgets, Cluster, Content, TIMEOUT};
-use super::job::{Callers, Client, Job, Keys, Refusals, Report, Until};
+use super::job::{Callers, Client, Job, KEY_VALUE_GROUP, Keys, Operation, Refusals, Report, Until};
 use super::libraries;
 use super::table::Row;
 
@@ -123,6 +123,7 @@ fn prepare(cluster: &mut Cluster, row: &Row) -> Result<()> {
             let Job { group, keys, key_bytes, value_bytes, .. } = *job;
             // A full cache may not keep a key that is read only once.
             cluster.run(&Job {
+                operation: if group == KEY_VALUE_GROUP { Operation::Set } else { Operation::Get },
                 group,
                 keys,
                 key_bytes,

@@ -49,7 +49,7 @@ pub(super) enum Keys {
     New,
     /// The calls share so many keys.
     Repeated(usize),
-    /// The same, and they are loaded before the start.
+    /// The same, and they are loaded or set before the start.
     Cached(usize),
 }
 

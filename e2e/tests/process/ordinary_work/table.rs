@@ -65,6 +65,9 @@ pub(super) const WARM_BATCHES: Row = row(
     Job { calls: 5, value_bytes: 5_000, keys: Keys::Cached(300), ..batches(50, 100) },
 );
 
+const KEY_VALUE_BATCHES: Row =
+    row("batches of a key-value group", Job { group: KEY_VALUE_GROUP, ..WARM_BATCHES.job });
+
 pub(super) const CONNECTION_POOLS: Row = row(
     "HTTP connection pools",
     Job {
@@ -124,6 +127,13 @@ pub(super) const ROWS: &[Row] = &[
     WARM_BATCHES,
     row("cold batches of 100", Job { source_ms: 50, ..batches(20, 100) }),
     row("cold batches of 1,000", Job { source_ms: 50, ..batches(10, 1_000) }),
+    row("batches of cached values of 5 KB", Job { client: Grpc, shared: Some(9), ..WARM_BATCHES.job }),
+    row("batches of cached values of 5 KB", Job { client: Go, shared: Some(5), ..WARM_BATCHES.job }),
+    row("cold batches of 1,000", Job { client: Grpc, source_ms: 50, ..batches(10, 1_000) }),
+    row("cold batches of 1,000", Job { client: Go, shared: Some(1), source_ms: 50, ..batches(10, 1_000) }),
+    KEY_VALUE_BATCHES,
+    row(KEY_VALUE_BATCHES.name, Job { client: Grpc, shared: Some(9), ..KEY_VALUE_BATCHES.job }),
+    row(KEY_VALUE_BATCHES.name, Job { client: Go, shared: Some(5), ..KEY_VALUE_BATCHES.job }),
     Row {
         name: "cached batches beside those of a slow source",
         job: Job { source_ms: 1_000, target: Target::OneNode, ..batches(12, 100) },
