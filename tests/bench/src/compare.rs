@@ -69,6 +69,8 @@ pub enum Row {
     Forwarded,
     /// Large Gets through any node: CPU time, and the latency of small Gets beside them.
     ForwardedLarge,
+    /// Batches through any node, beside twemproxy: CPU time per key.
+    ForwardedMany,
     /// The time until a Lua script that breaks a limit is stopped.
     Scripts,
 }

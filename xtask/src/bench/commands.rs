@@ -25,7 +25,7 @@ const NODE_ROWS: [&str; 5] = ["entries", "loads", "full", COSTS, "scripts"];
 const VALUE_ROWS: [&str; 3] = ["value-entries", "value-loads", "value-hits"];
 
 /// The rows that compare with twemproxy.
-const PROXY_ROWS: [&str; 2] = ["forwarded", "forwarded-large"];
+const PROXY_ROWS: [&str; 3] = ["forwarded", "forwarded-large", "forwarded-many"];
 
 const ROUNDS: u32 = 5;
 const MIX_ROUNDS: u32 = 3;

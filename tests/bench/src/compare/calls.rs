@@ -9,11 +9,11 @@ use anyhow::{Context, ensure};
 use bytes::Bytes;
 use futures::future::try_join_all;
 use groupcache_client::client::Client;
-use groupcache_proto::cache::GetRequest;
 use groupcache_proto::cache::cache_service_client::CacheServiceClient;
 use groupcache_proto::cache::get_response::Outcome;
+use groupcache_proto::cache::{GetManyRequest, GetRequest, GetResponse, key_result};
 use tokio::runtime::Runtime;
-use tonic::transport::Endpoint;
+use tonic::transport::{Channel, Endpoint};
 
 use crate::driver::{Round, timed};
 use crate::keys;
@@ -28,11 +28,10 @@ pub(super) struct Callers<C> {
     names: Arc<[Bytes]>,
 }
 
-impl Callers<CacheServiceClient<tonic::transport::Channel>> {
+impl Callers<CacheServiceClient<Channel>> {
     /// The client that tonic generates from the `.proto` files, with one connection.
     pub(super) fn grpc(address: SocketAddr, order: &[u32]) -> anyhow::Result<Self> {
-        let endpoint = Endpoint::from_shared(format!("http://{address}"))?.tcp_nodelay(true);
-        Self::new(order, async { Ok(CacheServiceClient::new(endpoint.connect().await?)) })
+        Self::new(order, connect(address))
     }
 
     /// Gets one key per call.
@@ -48,6 +47,39 @@ impl Callers<CacheServiceClient<tonic::transport::Channel>> {
             check(&value, index)
         })
     }
+}
+
+impl Callers<Arc<[CacheServiceClient<Channel>]>> {
+    /// The same client with a connection to each node.
+    pub(super) fn grpc_to_each(addresses: &[SocketAddr], order: &[u32]) -> anyhow::Result<Self> {
+        Self::new(order, async { Ok(try_join_all(addresses.iter().copied().map(connect)).await?.into()) })
+    }
+
+    /// Gets several keys per call, at any of the nodes.
+    pub(super) fn get_many(&self, callers: usize, length: Duration, keys: usize) -> anyhow::Result<Round> {
+        self.round(callers, length, keys, |clients, indexes, names| async move {
+            let mut client = clients[indexes[0] as usize / indexes.len() % clients.len()].clone();
+            let request = GetManyRequest { group: keys::GROUP.into(), keys: names };
+            let results = client.get_many(request).await?.into_inner().results;
+            ensure!(results.len() == indexes.len(), "values are missing");
+            for (result, index) in results.into_iter().zip(indexes) {
+                let Some(key_result::Result::Response(GetResponse {
+                    outcome: Some(Outcome::Value(value)),
+                    ..
+                })) = result.result
+                else {
+                    anyhow::bail!("key {index} has no value")
+                };
+                check(&value, index as usize)?;
+            }
+            Ok(())
+        })
+    }
+}
+
+async fn connect(address: SocketAddr) -> anyhow::Result<CacheServiceClient<Channel>> {
+    let endpoint = Endpoint::from_shared(format!("http://{address}"))?.tcp_nodelay(true);
+    Ok(CacheServiceClient::new(endpoint.connect().await?))
 }
 
 impl Callers<Client> {

@@ -87,6 +87,7 @@ impl Compare {
             | Row::Costs
             | Row::Forwarded
             | Row::ForwardedLarge
+            | Row::ForwardedMany
             | Row::Scripts => self.quick || self.node.is_none(),
             _ => false,
         };
@@ -128,7 +129,7 @@ impl Compare {
 fn caption(settings: &Settings) -> String {
     let has = |row: Row| settings.only.contains(&row);
     let has_capacity = [Row::Entries, Row::Loads, Row::ValueEntries, Row::ValueLoads].into_iter().any(has);
-    let has_proxy = has(Row::Forwarded) || has(Row::ForwardedLarge);
+    let has_proxy = [Row::Forwarded, Row::ForwardedLarge, Row::ForwardedMany].into_iter().any(has);
     let mut servers = Vec::new();
     if settings.go.is_some() || has(Row::Costs) || has_proxy {
         servers.push(version(Path::new("redis-server"), "v="));

@@ -73,6 +73,7 @@ pub(super) fn measure(bench: &Bench, row: Row, done: &mut dyn FnMut(Workload)) -
         Row::Costs => costs::measure(bench, done),
         Row::Forwarded => costs::forwarded::small_values(bench, done),
         Row::ForwardedLarge => costs::forwarded::large_values(bench, done),
+        Row::ForwardedMany => costs::batches::measure(bench, done),
         Row::Scripts => costs::scripts::measure(bench).map(done),
     }
 }

@@ -15,6 +15,7 @@ use crate::compare::workloads::costs::servers::{ONE_COPY, READ_THROUGH, Servers,
 use crate::compare::workloads::wire::{CLIENTS, PIPELINE, REDIS};
 use crate::keys;
 
+pub(super) mod batches;
 pub(super) mod forwarded;
 mod nodes;
 mod redis_cluster;
