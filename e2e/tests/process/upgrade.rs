@@ -1,6 +1,7 @@
 //! A rolling upgrade from the previous release to this one and back, under load and with every kind of group.
 //!
-//! Some groups are full, and this release audits others. No read is stale, and no acknowledged write is lost.
+//! Some groups are full, some are audited, and one is read in batches. No read is stale, and no acknowledged write is
+//! lost.
 //!
 //! Guarantees: P1, P3.
 
@@ -22,8 +23,10 @@ use serde_json::{Value, json};
 
 use crate::joined::wait_for_owners;
 use crate::missed_removes::application::{describe_outcomes, outcomes};
+use crate::upgrade::batches::Batches;
 use crate::upgrade::full_groups::FullGroups;
 
+mod batches;
 mod full_groups;
 mod gossip;
 
@@ -44,10 +47,11 @@ fn configuration(counters: &CountingSource, keys: &CountingSource) -> Value {
     json!({
         "resources": {"limits": {"memory": "512Mi"}},
         "groups": [
-            {"name": "unicode", "loaderName": "keys", "maxBytes": "16Mi", "ttlSeconds": 8},
-            {"name": READ_THROUGH_GROUPS[0].0, "loaderName": "counters", "maxBytes": "16Mi", "ttlSeconds": 600},
+            {"name": "unicode", "loaderName": "keys", "maxBytes": "16Mi", "ttlSeconds": 8, "auditPercent": 100},
+            {"name": READ_THROUGH_GROUPS[0].0, "loaderName": "counters", "maxBytes": "16Mi", "ttlSeconds": 600, "auditPercent": 100},
             {"name": READ_THROUGH_GROUPS[1].0, "loaderName": "counters", "mode": "Replicated", "maxBytes": "16Mi"},
             {"name": READ_THROUGH_GROUPS[2].0, "loaderName": "counters", "zoneCopies": "Enabled", "maxBytes": "8Mi"},
+            {"name": batches::GROUP, "loaderName": "counters", "maxBytes": "8Mi"},
             {"name": GROUPS[0], "loader": "None", "maxBytes": "16Mi"},
             {"name": GROUPS[1], "loader": "None", "copies": 2, "maxBytes": "16Mi"},
             {"name": GROUPS[2], "mode": "Replicated", "maxBytes": "16Mi"},
@@ -58,13 +62,6 @@ fn configuration(counters: &CountingSource, keys: &CountingSource) -> Value {
         ],
         "invalidation": {"stalenessBoundSeconds": 2},
     })
-}
-
-/// The configuration for this release. The previous one does not start with it, but gets it from a leader by gossip.
-fn with_audit(mut configuration: Value) -> Value {
-    configuration["groups"][0]["auditPercent"] = 100.into();
-    configuration["groups"][1]["auditPercent"] = 100.into();
-    configuration
 }
 
 /// Waits until the audit has compared a value, and checks that the restarts have caused no finding.
@@ -134,31 +131,32 @@ fn upgrade_and_roll_back(name: &str, discovery: Discovery) -> Result<String> {
     let mut entries = Entries::of_groups(&GROUPS);
     entries.write_batch(&data)?;
     let mut full = FullGroups::fill(&nodes)?;
+    let mut batches = Batches::new(&counters, &nodes);
     let callers = load::start_process(&format!("{name}-load"), &nodes.addresses(), &load::FEW_CALLERS)?;
 
     let mut roll_out_to =
         |binary: &Path, nodes: &mut Nodes, full: &mut FullGroups, when: &str| -> Result<String> {
             let restart_all = || roll_out(binary, nodes, &mut entries);
-            let steps = || background::during(|is_over| full.write_until(is_over), restart_all);
+            let with_batches = || background::during(|is_over| batches.read_until(is_over), restart_all);
+            let steps = || background::during(|is_over| full.write_until(is_over), with_batches);
             let summary = with_checks(&counters, &data, steps)?;
             // These read one key after another, which takes minutes while the checks use all CPU time.
             entries.ensure_readable(&data, when)?;
             full.ensure_intact(when)?;
             Ok(summary)
         };
-    nodes.write_configuration(&with_audit(configuration.clone()))?;
     let upgrade = roll_out_to(&current, &mut nodes, &mut full, "after the upgrade")?;
     full.ensure_ordered_eviction()?;
     ensure_audited(&nodes)?;
-    nodes.write_configuration(&configuration)?;
     let rollback = roll_out_to(&previous, &mut nodes, &mut full, "after the rollback")?;
 
     let report = load::stop_process(callers)?;
     report.ensure_no_errors("during the upgrade and the rollback")?;
     Ok(format!(
-        "{NODES} nodes upgraded from the previous release and rolled back: {}; all {} key-value entries are kept; \
+        "{NODES} nodes upgraded from the previous release and rolled back: {}; {} MGETs; all {} key-value entries are kept; \
          in the upgrade, {upgrade}; in the rollback, {rollback}",
         report.summary(),
+        batches.rounds,
         entries.count()
     ))
 }

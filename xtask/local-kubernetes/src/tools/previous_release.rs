@@ -11,7 +11,7 @@ use crate::tools::cached_build::{self, CachedBuild};
 use crate::tools::{cargo, host, run};
 
 /// The previous release. Update it after each release.
-pub const PREVIOUS: Release = Release { version: "0.6", commit: "2e0adf69b265cb66b465ae5cc6601db08659c707" };
+pub const PREVIOUS: Release = Release { version: "0.7", commit: "69c86e9358e2328fedc64b3c7321045e716e7e71" };
 
 /// The oldest release with whose nodes today's clients work.
 pub const FIFTH: Release = Release { version: "0.5", commit: "38b95e65756fbbd1a1e6c0c48d4358d302e66e89" };
