@@ -9,6 +9,7 @@ import { checkText, shortKey } from "./keys.js";
 import { CACHE_MANAGER_OPTIONS, CACHE_MANAGER_WRAP_OPTIONS, knownOptions } from "./option-names.js";
 import { type CacheManagerOptions, type CacheManagerWrapOptions, ttlOf } from "./options.js";
 import type { Report } from "./report.js";
+import { ALL_KEYS, RunningRemovals } from "./running-removals.js";
 import { SetQueue } from "./set-queue.js";
 import type { Writer } from "./writer.js";
 
@@ -30,6 +31,7 @@ export class CacheManager {
   readonly #prefix: string;
   readonly #ttl: number | undefined;
   readonly #sets = new SetQueue();
+  readonly #removals = new RunningRemovals();
 
   /** @internal */
   constructor(group: Group, writer: Writer, report: Report, close: () => Promise<void>, options: CacheManagerOptions) {
@@ -73,8 +75,8 @@ export class CacheManager {
   /** Once this has succeeded, no call gets the key's old value. */
   async del(key: string): Promise<boolean> {
     const ownKey = this.#keyOf(key);
-    await this.#sets.wait(ownKey);
-    await this.#group.remove(ownKey);
+    const removal = this.#sets.wait(ownKey).then(() => this.#group.remove(ownKey));
+    await this.#removals.add(ownKey, removal);
     return true;
   }
 
@@ -85,8 +87,8 @@ export class CacheManager {
 
   /** Removes the keys of this namespace. */
   async clear(): Promise<boolean> {
-    await this.#sets.waitForAll();
-    await this.#group.removePrefix(this.#prefix);
+    const removal = this.#sets.waitForAll().then(() => this.#group.removePrefix(this.#prefix));
+    await this.#removals.add(ALL_KEYS, removal);
     return true;
   }
 
@@ -110,7 +112,7 @@ export class CacheManager {
     const given = typeof ttl === "object" && ttl !== null ? ttl : { ttl, refreshThreshold };
     const options = this.#known<CacheManagerWrapOptions<T>>("wrap", given, CACHE_MANAGER_WRAP_OPTIONS);
     const ownKey = this.#keyOf(key);
-    await this.#sets.wait(ownKey);
+    await this.#waitForWrites(ownKey);
     let own: Stored<T> | undefined;
     let ttlMs: number | undefined;
     const loadOwn = async () => {
@@ -140,14 +142,22 @@ export class CacheManager {
 
   async #read<T>(key: string): Promise<Stored<T> | undefined> {
     const ownKey = this.#keyOf(key);
-    await this.#sets.wait(ownKey);
+    await this.#waitForWrites(ownKey);
     return this.#group.getIfCached<Stored<T>>(ownKey);
   }
 
-  /** Applications that were written for Redis use keys of any length, such as URLs. */
+  async #waitForWrites(ownKey: string): Promise<void> {
+    await Promise.all([this.#sets.wait(ownKey), this.#removals.wait(ownKey)]);
+  }
+
+  /** Applications that were written for Redis use keys of any length, such as URLs, and IDs that are no strings. */
   #keyOf(key: string): string {
-    checkText("a key", key);
-    return shortKey(this.#prefix + key);
+    const ownKey = this.#prefix + String(key);
+    if (key === undefined || key === null || (typeof key !== "string" && String(key).includes("[object "))) {
+      throw new TypeError(`a key must be a string, a number or an object with its own toString, but is ${String(key)}`);
+    }
+    checkText("a key", ownKey);
+    return shortKey(ownKey);
   }
 
   /** In cache-manager, 0 means no expiry. A TTL from an environment variable is often still a string. */

@@ -1,13 +1,12 @@
 // Returns the results of load tokens, takes a new token for one that is late, and reports those that are not cached.
 
-import { clearTimeout, setTimeout } from "node:timers";
-
 import { messageOf } from "./errors.js";
 import type { NewEntry } from "./format.js";
 import type { GroupApi } from "./group-api.js";
 import type { Delivery, LoadToken } from "./load-token.js";
 import type { Report } from "./report.js";
 import type { SourceView } from "./source-view.js";
+import { waitAtMost } from "./wait-at-most.js";
 
 const DEFAULT_MAX_VALUE_BYTES = 1 << 20;
 /** No node accepts the result of a function that began earlier. */
@@ -90,12 +89,4 @@ export class Results {
       this.#report.uncacheable(subject, `the cache has not kept its ${bytes} bytes; ${cause}`);
     }
   }
-}
-
-/** The work continues afterwards. */
-function waitAtMost(ms: number, work: Promise<void>): Promise<void> {
-  return new Promise((resolve, reject) => {
-    const timer = setTimeout(resolve, ms);
-    void work.finally(() => clearTimeout(timer)).then(resolve, reject);
-  });
 }

@@ -4,6 +4,7 @@ import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import { type Cache, createCache } from "cache-manager";
 import type { CacheManagerOptions, ClientOptions } from "groupcache-client";
@@ -95,6 +96,23 @@ test("settings that have no effect, and values that cannot be stored, cause warn
   assert.match(String(warnings), /stores is ignored.*refreshThreshold is ignored.*not cached/);
 });
 
+test("a key that is no string counts as its text, as in Keyv 5.5", async () => {
+  const { cache } = open(ring.address(0));
+  for (const id of [42, 43n, { toString: () => "44" }, ""]) {
+    await cache.set(id as string, "value");
+    assert.equal(await cache.get(id.toString()), "value");
+    await cache.del(id as string);
+    assert.equal(await cache.get(id.toString()), undefined);
+  }
+});
+
+test("a key without a text of its own is refused, because all such keys would share a value", async () => {
+  const { cache } = open(ring.address(0));
+  for (const key of [undefined, null, { id: 1 }, [{ id: 1 }], "\ud800"]) {
+    await assert.rejects(cache.get(key as string), TypeError);
+  }
+});
+
 test("clear leaves other namespaces alone", async () => {
   const caches = [open(ring.address(0)).cache, open(ring.address(0)).cache];
   await Promise.all(caches.map((cache) => cache.set("key", "value")));
@@ -114,6 +132,41 @@ test("a set that is not awaited comes before the later calls of its process", as
   assert.deepEqual(await Promise.all([cache.get("key"), cache.wrap("key", mustNotRun)]), [49, 49]);
   await sets;
   assert.equal(proxy.requests.filter((request) => request.method === "DELETE").length, 1);
+});
+
+test("a removal that is not awaited comes before the later reads of its process", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  const { cache } = open(proxy.address);
+  proxy.handle = async (request) => {
+    await sleep(request.method === "DELETE" ? 50 : 0);
+    return proxy.forward(request);
+  };
+  for (const remove of [() => cache.del("key"), () => cache.mdel(["key"]), () => cache.clear()]) {
+    for (const read of [() => cache.get("key"), () => cache.wrap("key", () => undefined)]) {
+      // On a busy host, a removal can take longer than reads wait for it.
+      await waitUntil(async () => {
+        await cache.set("key", "old");
+        const start = performance.now();
+        const [, value] = await Promise.all([remove(), read()]);
+        assert.ok(value === undefined || performance.now() - start > 900, "the read has overtaken the removal");
+        return value === undefined;
+      });
+    }
+  }
+});
+
+test("reads go on while a removal hangs", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  const { cache } = open(proxy.address, {}, { writeTimeoutMs: 3_600_000 });
+  const held = new HeldLoad<void>();
+  proxy.handle = async (request) => {
+    await (request.method === "DELETE" && held.load());
+    return proxy.forward(request);
+  };
+  const removals = Promise.all([cache.del("key"), cache.clear()]);
+  assert.deepEqual([await cache.get("key"), await cache.wrap("key", () => "loaded")], [undefined, "loaded"]);
+  held.finish();
+  await removals;
 });
 
 test("a get finds the value of a set, even if the result reaches its owner after the reply", async (t) => {

@@ -9,7 +9,7 @@ import { test, type TestContext } from "node:test";
 import { Cache, CACHE_MANAGER, CacheInterceptor, CacheKey, CacheModule, CacheTTL } from "@nestjs/cache-manager";
 import { Controller, type DynamicModule, Get, Inject, Param, Put, UseInterceptors } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
-import type { Client } from "groupcache-client";
+import { Client } from "groupcache-client";
 import { Keyv } from "keyv";
 
 import { Proxy } from "./proxy.js";
@@ -72,12 +72,18 @@ class Products {
 const READS = ["GET intercepted/1", "GET intercepted/2", "GET all", "GET wrapped/1", "GET by-hand/1"];
 
 function cacheModule(client: Client): DynamicModule {
-  const useFactory = () => client.cacheManager("files", { ttl: 600_000, namespace: randomUUID() });
+  const useFactory = (injected: Client) => injected.cacheManager("files", { ttl: 600_000, namespace: randomUUID() });
   const providers = [
-    { provide: CACHE_MANAGER, useFactory },
+    { provide: Client, useFactory: () => client },
+    { provide: CACHE_MANAGER, inject: [Client], useFactory },
     { provide: Cache, useExisting: CACHE_MANAGER },
   ];
-  return { module: function AppCacheModule() {} as never, global: true, providers, exports: [CACHE_MANAGER, Cache] };
+  return {
+    module: function AppCacheModule() {} as never,
+    global: true,
+    providers,
+    exports: [CACHE_MANAGER, Cache, Client],
+  };
 }
 
 async function start(t: TestContext, cache: DynamicModule) {
