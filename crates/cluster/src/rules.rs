@@ -17,7 +17,7 @@ pub fn raises_generation_first() -> bool {
 /// is known.
 #[inline]
 pub fn may_keep_result(is_current: bool) -> bool {
-    is_current || is_off(Rule::Fence)
+    is_current || is_off(Rule::GenerationCheck)
 }
 
 /// K2: is the key's window open?
@@ -41,7 +41,7 @@ pub fn may_peek(in_window: bool) -> bool {
 /// K3: may the result of a load be cached? `with_lease`: this node held a lease when the load was sent.
 #[inline]
 pub fn may_keep_started(with_lease: bool) -> bool {
-    with_lease || is_off(Rule::KeepWithout)
+    with_lease || is_off(Rule::CacheOnlyUnderLease)
 }
 
 /// K4: the windows that a process begins with.
@@ -53,7 +53,7 @@ pub fn initial_window<T: Default>(after_a_purge: T) -> T {
 /// K6: may a hot copy answer?
 #[inline]
 pub fn may_answer_from_hot(is_client: bool) -> bool {
-    is_client || is_off(Rule::HotIsALeaf)
+    is_client || is_off(Rule::PeersReadMainCache)
 }
 
 /// K6: must this node answer itself, whichever member owns the key?
@@ -89,7 +89,7 @@ pub fn hands_off_tags() -> bool {
 /// G1: may copies be served?
 #[inline]
 pub fn may_serve(has_lease: bool) -> bool {
-    has_lease || is_off(Rule::Grants)
+    has_lease || is_off(Rule::ReadLeases)
 }
 
 /// G1: are renewals needed from a majority of this membership's voters?
@@ -107,13 +107,13 @@ pub fn lease_runs_from(asked: Instant, answered: impl FnOnce() -> Instant) -> In
 /// G3: must a voter reject this node?
 #[inline]
 pub fn must_reject(is_fenced: bool) -> bool {
-    is_fenced && !is_off(Rule::Barred)
+    is_fenced && !is_off(Rule::Fencing)
 }
 
 /// G4: must a voter withhold all renewals?
 #[inline]
 pub fn must_withhold_leases(has_just_started: bool) -> bool {
-    has_just_started && !is_off(Rule::Silence)
+    has_just_started && !is_off(Rule::VoterStartupDelay)
 }
 
 /// G6: may a node keep entries while it is joining?
@@ -173,7 +173,7 @@ pub fn is_proof(has_majorities: bool) -> bool {
 /// Must a caller wait for another caller's fill lock?
 #[inline]
 pub fn must_wait_for_lock(is_taken: bool) -> bool {
-    is_taken && !is_off(Rule::OneTurn)
+    is_taken && !is_off(Rule::ExclusiveFillLock)
 }
 
 /// Request coalescing, not an invalidation rule: does a Get join a running load of its key?

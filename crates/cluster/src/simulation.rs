@@ -23,7 +23,7 @@ pub const USES_BLOCKING_THREADS: bool = cfg!(not(feature = "simulation"));
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum Rule {
     /// K1: a result is cached only if its key was not purged meanwhile.
-    Fence,
+    GenerationCheck,
     /// K1: a purge raises the generation before it drops the copies, not after.
     RaiseAtOnce,
     /// K2: what was fetched in the window after a purge is not cached.
@@ -33,7 +33,7 @@ pub enum Rule {
     /// K2: a peek or a handoff counts as a fetch.
     WindowedPeeks,
     /// K3: the result of a load or fetch that started without a lease is not cached.
-    KeepWithout,
+    CacheOnlyUnderLease,
     /// K4: a process begins with open windows.
     FirstWindow,
     /// S2: a voter logs every purge for the nodes that its membership does not list.
@@ -45,19 +45,19 @@ pub enum Rule {
     /// P14: one that can prove it keeps them.
     KeepWithProof,
     /// K6: only the main cache answers peers.
-    HotIsALeaf,
+    PeersReadMainCache,
     /// K6: a peer's request is not forwarded.
     ForwardOnce,
     /// G1: copies are served only under a lease.
-    Grants,
+    ReadLeases,
     /// G1: a lease needs a majority of every membership in effect, not only of the newest one.
     EveryMajority,
     /// G3: a renewal counts from when the heartbeat was sent.
     FromSending,
     /// G3: a fenced node gets no renewals.
-    Barred,
+    Fencing,
     /// G4: a voter grants no renewals for one staleness bound after it starts.
-    Silence,
+    VoterStartupDelay,
     /// G6: a Joining member caches nothing.
     JoiningKeeps,
     /// R1: a Remove waits for the purges of all members, not only for the owner's.
@@ -69,7 +69,7 @@ pub enum Rule {
     /// R3: there is a second round.
     SecondRound,
     /// One caller at a time holds a key's fill lock.
-    OneTurn,
+    ExclusiveFillLock,
     /// Loads and fetches have separate tables of flights.
     TwoTables,
     /// A Get of a key that is being loaded joins that load.

@@ -8,13 +8,13 @@ use crate::world::{Options, Outcome, RunSeed};
 /// The rules, each with a description of its mutation. The simulation does not detect the absence of the other rules
 /// within 150 seeds, but the model in `tests/model/` does.
 pub const RULES: &[(Rule, &str)] = &[
-    (Rule::Fence, "results are kept although their key was purged meanwhile"),
+    (Rule::GenerationCheck, "results are kept although their key was purged meanwhile"),
     (Rule::RaiseAtOnce, "a purge drops the copies before it raises the generation"),
     (Rule::Window, "there is no window after a purge"),
     (Rule::JoinInWindow, "Gets join fetches in the window after a purge"),
     (Rule::WindowedPeeks, "entries are handed off in the window after a purge"),
-    (Rule::HotIsALeaf, "hot copies answer other nodes"),
-    (Rule::Grants, "copies are served without a lease"),
+    (Rule::PeersReadMainCache, "hot copies answer other nodes"),
+    (Rule::ReadLeases, "copies are served without a lease"),
     (Rule::SecondRound, "a Remove that fenced a member has no second round"),
     (Rule::JoiningKeeps, "joining nodes keep entries"),
     (Rule::ForwardOnce, "forwarded requests are forwarded again"),
@@ -25,7 +25,7 @@ pub const RULES: &[(Rule, &str)] = &[
     (Rule::SecondOwner, "the second owner is not asked if the first is unreachable"),
     (Rule::CatchUp, "a suspended node does not apply the purges that it has missed"),
     (Rule::KeepWithProof, "a suspended node always drops its entries"),
-    (Rule::Barred, "fenced nodes get lease renewals"),
+    (Rule::Fencing, "fenced nodes get lease renewals"),
     (Rule::SkipOnlyExpired, "a round skips an absent member that still has a lease"),
     (Rule::WaitOut, "a Remove does not wait for the leases of unreachable members to expire"),
 ];
@@ -58,7 +58,7 @@ pub const WRITE_RULES: &[(Rule, &str)] = &[
 ];
 
 /// The mutations for replicated key-value groups.
-pub const REPLICATED_RULES: &[(Rule, &str)] = &[(Rule::OneTurn, "every caller gets the fill lock")];
+pub const REPLICATED_RULES: &[(Rule, &str)] = &[(Rule::ExclusiveFillLock, "every caller gets the fill lock")];
 
 /// The mutations for partitioned key-value groups.
 pub const OWNED_RULES: &[(Rule, &str)] = &[(Rule::RecallCopies, "a write leaves the hot copies in place")];

@@ -57,8 +57,8 @@ fn every_guarantee_holds_with_and_without_faults() {
 #[test]
 fn disabling_a_rule_violates_its_guarantee() {
     for (rule, guarantee) in [
-        (Rule::Fence, "P1"),
-        (Rule::HotIsALeaf, "K6"),
+        (Rule::GenerationCheck, "P1"),
+        (Rule::PeersReadMainCache, "K6"),
         (Rule::OwnDeadline, "flight"),
         (Rule::OneLoad, "P4"),
         (Rule::SecondOwner, "P4"),
