@@ -75,7 +75,7 @@ pub async fn run(args: Args, log: LogFilter) -> anyhow::Result<()> {
     let client = client().await.context("cannot find the API server")?;
     let result = tokio::select! {
         () = definition::wait_until_established(&client, &definition) => {
-            run_elected(args, client, &metrics, (&readiness, lease), &shutdown).await
+            run_elected(args, client, &metrics, &readiness, lease, &shutdown).await
         }
         () = shutdown.draining() => Ok(()),
     };
@@ -97,7 +97,8 @@ async fn run_elected(
     args: Args,
     client: Client,
     metrics: &Metrics,
-    (readiness, lease): (&Readiness, Condition),
+    readiness: &Readiness,
+    lease: Condition,
     shutdown: &Shutdown,
 ) -> anyhow::Result<()> {
     let hostname =
@@ -121,16 +122,11 @@ async fn run_elected(
 
     let deposed = CancellationToken::new();
     let stop = CancellationToken::new();
-    let mut controller = tokio::spawn(run_controller(
-        args,
-        client,
-        name,
-        metrics.clone(),
-        elector.claim(),
-        (deposed.clone(), stop.clone()),
-        readiness
-            .condition("clusters", "this operator is the leader but has not listed the CacheClusters yet"),
-    ));
+    let leadership = Leadership { name, claim: elector.claim(), deposed: deposed.clone() };
+    let listed = readiness
+        .condition("clusters", "this operator is the leader but has not listed the CacheClusters yet");
+    let mut controller =
+        tokio::spawn(run_controller(args, client, metrics.clone(), leadership, stop.clone(), listed));
     let is_deposed = tokio::select! {
         () = elector.hold() => true,
         () = deposed.cancelled() => true,
@@ -160,13 +156,19 @@ async fn run_elected(
     Ok(())
 }
 
+/// This process as the holder of the Lease.
+struct Leadership {
+    name: String,
+    claim: Claim,
+    deposed: CancellationToken,
+}
+
 async fn run_controller(
     args: Args,
     client: Client,
-    name: String,
     metrics: Metrics,
-    claim: Claim,
-    (deposed, stop): (CancellationToken, CancellationToken),
+    leadership: Leadership,
+    stop: CancellationToken,
     listed_condition: Condition,
 ) {
     let triggers = TriggerQueue::new();
@@ -175,7 +177,7 @@ async fn run_controller(
     let (statefulsets, statefulsets_writer) = reflector::store();
     let (budgets, budgets_writer) = reflector::store();
     let (policies, policies_writer) = reflector::store();
-    let reporter = Reporter { controller: names::FIELD_MANAGER.to_owned(), instance: Some(name) };
+    let reporter = Reporter { controller: names::FIELD_MANAGER.to_owned(), instance: Some(leadership.name) };
     let context = Arc::new(Context {
         client: client.clone(),
         defaults: Defaults {
@@ -190,8 +192,8 @@ async fn run_controller(
         push: Push::new(triggers.clone(), metrics.clone()),
         recorder: Recorder::new(client.clone(), reporter),
         metrics,
-        claim,
-        deposed,
+        claim: leadership.claim,
+        deposed: leadership.deposed,
         clusters: clusters.clone(),
         started: Instant::now(),
         children: applied::Children { services, statefulsets, budgets, policies },
@@ -200,7 +202,7 @@ async fn run_controller(
         known_versions: KnownVersions::default(),
     });
     let for_deleted = Arc::clone(&context);
-    controller(&args, &client, (clusters, clusters_writer), triggered_clusters(triggers), listed_condition)
+    controller(&args, &client, clusters, clusters_writer, triggered_clusters(triggers), listed_condition)
         .owns_stream(watch_children::<Service>(&args, &client, services_writer))
         .owns_stream(watch_children::<StatefulSet>(&args, &client, statefulsets_writer))
         .owns_stream(watch_children::<PodDisruptionBudget>(&args, &client, budgets_writer))
@@ -227,7 +229,8 @@ fn triggered_clusters(triggers: TriggerQueue) -> impl Stream<Item = ObjectRef<Pa
 fn controller(
     args: &Args,
     client: &Client,
-    (store, writer): (Store<ParsedCluster>, Writer<ParsedCluster>),
+    store: Store<ParsedCluster>,
+    writer: Writer<ParsedCluster>,
     triggers: impl Stream<Item = ObjectRef<ParsedCluster>> + Send + 'static,
     listed_condition: Condition,
 ) -> Controller<ParsedCluster> {

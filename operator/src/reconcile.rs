@@ -7,7 +7,7 @@ use std::time::Duration;
 use groupcache_control::endpoint::Endpoint;
 use groupcache_control::ledger::settle::{SettleInput, Settlement};
 use groupcache_control::ledger::{Ledger, LedgerError, ObservedVersions};
-use groupcache_control::peer_check::{HoldLimit, PeerCheckInput, PeerCheckOutcome};
+use groupcache_control::peer_check::{PeerCheckInput, PeerCheckOutcome};
 use groupcache_control::report::{self, Report};
 use groupcache_control::roster::Roster;
 use groupcache_control::step::{Step, StepInput, step};
@@ -33,7 +33,7 @@ use crate::decide::roll::Rollout;
 use crate::decide::{peers, plan, room, surge};
 use crate::ledger::{recovery, signature, store};
 use crate::names::Key;
-use crate::observe::pods::{NAME_TAKEN, PodFacts, Problem};
+use crate::observe::pods::{NAME_TAKEN, Problem};
 use crate::observe::rejected_pods;
 use crate::observe::{ClusterState, observe, version_in};
 use crate::push::{Target, VersionedSnapshot};
@@ -50,6 +50,14 @@ const CONFLICT_PAUSE: Duration = Duration::from_secs(1);
 /// The bounds of the delay before retrying a rejected object or a missing Secret. Within them, the delay equals how
 /// long the problem has lasted.
 const RETRY_PAUSES: (Duration, Duration) = (Duration::from_secs(10), Duration::from_secs(60));
+
+/// What a reconcile has read from the API server and the nodes.
+#[derive(Clone, Copy)]
+struct Observations<'a> {
+    objects: &'a ClusterState,
+    statefulset: &'a StatefulSet,
+    reports: &'a HashMap<String, Report>,
+}
 
 /// Reconciles one cluster.
 ///
@@ -84,18 +92,13 @@ pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Acti
     problems.extend(errors.error().and_then(|error| context.lasting_problem(&key, error)));
 
     let spec = SpecConfiguration::of(cluster, &observed.pods, &reports);
-    let held = state.hold.members().and_then(|members| usize::try_from(members).ok());
-    let replicas = held.unwrap_or_else(|| surge::effective_replicas(cluster, &statefulset));
-    let limits = (replicas, peers::hold_limit(cluster, &statefulset));
-    let ring = update_ring(cluster, context, &observed, (&certificates, &reports), &spec, limits, &mut state)
-        .await?;
+    let seen = Observations { objects: &observed, statefulset: &statefulset, reports: &reports };
+    let ring = update_ring(cluster, context, seen, &certificates, &spec, &mut state).await?;
     let RingState { ledger, roster, settlement, peers } = &ring;
 
     errors.keep_error(store::update_metadata(&context.client, cluster, &observed.ledger, ledger).await);
 
-    let pods = (observed.pods.as_slice(), &statefulset);
-    let rollout =
-        advance_rollout(cluster, context, pods, (&ring, &reports), missing, &mut state, &mut errors).await;
+    let rollout = advance_rollout(cluster, context, seen, &ring, missing, &mut state, &mut errors).await;
     problems.extend(rollout.problems);
 
     let pinned = state.pinned.as_ref();
@@ -162,20 +165,21 @@ struct RolloutStep {
 async fn advance_rollout(
     cluster: &CacheCluster,
     context: &Context,
-    (pods, statefulset): (&[PodFacts], &StatefulSet),
-    (ring, reports): (&RingState, &HashMap<String, Report>),
+    seen: Observations<'_>,
+    ring: &RingState,
     missing: Option<Problem>,
     state: &mut ReconcileState,
     errors: &mut FirstError,
 ) -> RolloutStep {
+    let Observations { objects, statefulset, reports } = seen;
     let waits = state.pinned.as_ref().and_then(PinnedDefaults::pods_wait);
-    let mut rollout = Rollout::of(cluster, pods, statefulset, (&ring.ledger, reports), waits)
+    let mut rollout = Rollout::of(cluster, &objects.pods, statefulset, &ring.ledger, reports, waits)
         .stopping_at(&ring.peers.not_working);
     let surge_timer =
         state.capacity.update(cluster, statefulset, &mut rollout, missing.as_slice(), Instant::now());
     state.cpu_request.update(&context.recorder, cluster, &rollout).await;
     // A quota that only leaves no room for a surge pod needs no action.
-    let has_all_pods = usize::try_from(cluster.spec.replicas).is_ok_and(|all| pods.len() >= all);
+    let has_all_pods = usize::try_from(cluster.spec.replicas).is_ok_and(|all| objects.pods.len() >= all);
     let missing = missing.filter(|problem| !(has_all_pods && room::is_over_quota(problem)));
     let hold = state.hold.update(cluster, &rollout, &ring.ledger, reports);
     // A broken pod is replaced even so, because the entries may fit once it serves again.
@@ -303,12 +307,12 @@ struct RingState {
 async fn update_ring(
     cluster: &CacheCluster,
     context: &Context,
-    observed: &ClusterState,
-    (certificates, reports): (&certificates::CertificateState, &HashMap<String, Report>),
+    seen: Observations<'_>,
+    certificates: &certificates::CertificateState,
     spec: &SpecConfiguration,
-    (replicas, hold_limit): (usize, HoldLimit),
     state: &mut ReconcileState,
 ) -> Result<RingState, Error> {
+    let Observations { objects: observed, statefulset, reports } = seen;
     let uid = cluster.uid().unwrap_or_default();
     let credentials = state.credentials.as_ref().map(|credentials| credentials.reloader().current());
     let ledger = observed.ledger.verified(credentials.as_deref());
@@ -321,8 +325,9 @@ async fn update_ring(
         claimed_epoch: 0,
     };
     let targets = targets(observed, certificates, state.credentials.as_ref());
-    let nodes = (&*targets, credentials.as_deref());
-    let recovered = recovery::recovered(ledger, &uid, known, &mut state.nodes_asked, nodes).await;
+    let recovered =
+        recovery::recovered(ledger, &uid, known, &mut state.nodes_asked, &targets, credentials.as_deref())
+            .await;
     let known = ObservedVersions { recovered: recovered.is_some(), ..known };
     let ledger = recovered.as_ref().or(ledger);
     // Read only now, because waiting for the nodes takes time.
@@ -332,10 +337,12 @@ async fn update_ring(
         ledger,
         endpoints: &observed.endpoints,
         reports,
-        limit: hold_limit,
+        limit: peers::hold_limit(cluster, statefulset),
         is_reported: peers::is_reported(cluster),
     });
-    let seen = StepInput {
+    let kept = state.hold.members().and_then(|members| usize::try_from(members).ok());
+    let replicas = kept.unwrap_or_else(|| surge::effective_replicas(cluster, statefulset));
+    let input = StepInput {
         now,
         cluster_uid: uid,
         ledger,
@@ -352,7 +359,7 @@ async fn update_ring(
         configuration: spec.for_ledger(ledger),
         signer: state.credentials.as_ref().map(|credentials| credentials.signer().fingerprint()),
     };
-    let Step { roster, next } = match step(seen, &mut state.settling, &mut state.holds) {
+    let Step { roster, next } = match step(input, &mut state.settling, &mut state.holds) {
         Err(refused @ LedgerError::Deposed { .. }) => {
             return Err(stop_if_deposed(cluster, context, state, refused).await);
         }

@@ -43,7 +43,8 @@ impl<'a> Rollout<'a> {
         cluster: &CacheCluster,
         pods: &'a [PodFacts],
         statefulset: &'a StatefulSet,
-        (ledger, reports): (&Ledger, &'a HashMap<String, Report>),
+        ledger: &Ledger,
+        reports: &'a HashMap<String, Report>,
         waits: Option<&'a str>,
     ) -> Self {
         Rollout {

@@ -377,7 +377,7 @@ impl World {
         let statefulset = self.statefulset();
         let pods = self.facts();
         let ledger = self.ledger.as_ref().expect("a ledger");
-        let mut rollout = Rollout::of(&self.cluster, &pods, &statefulset, (ledger, &self.reports), None)
+        let mut rollout = Rollout::of(&self.cluster, &pods, &statefulset, ledger, &self.reports, None)
             .stopping_at(&self.peers.not_working);
         let now = self.began + Duration::from_secs(self.now);
         self.state.capacity.update(&self.cluster, &statefulset, &mut rollout, problems, now);

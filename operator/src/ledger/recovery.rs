@@ -18,7 +18,8 @@ pub async fn recovered(
     cluster_uid: &str,
     known: ObservedVersions,
     nodes_asked: &mut bool,
-    (targets, credentials): (&[Target], Option<&Credentials>),
+    targets: &[Target],
+    credentials: Option<&Credentials>,
 ) -> Option<Ledger> {
     let is_behind = ledger.is_none_or(|ledger| ledger.version() < known.highest());
     if std::mem::replace(nodes_asked, true) && !is_behind {

@@ -67,7 +67,7 @@ pub fn statefulset(
                 rolling_update: None,
             }),
             revision_history_limit: Some(3),
-            template: template(cluster, (defaults, mounts), &selector, overrides),
+            template: template(cluster, defaults, mounts, &selector, overrides),
             selector,
             ..StatefulSetSpec::default()
         }),
@@ -77,7 +77,8 @@ pub fn statefulset(
 
 fn template(
     cluster: &CacheCluster,
-    (defaults, mounts): (&Defaults, &Mounts),
+    defaults: &Defaults,
+    mounts: &Mounts,
     selector: &LabelSelector,
     overrides: PodSpec,
 ) -> PodTemplateSpec {
