@@ -23,7 +23,7 @@ use crate::apply::applied::{AppliedPlan, Children};
 use crate::apply::monitors;
 use crate::certificates::{self, OperatorCredentials};
 use crate::decide::capacity::Capacity;
-use crate::decide::hold::Hold;
+use crate::decide::fit_check::FitCheck;
 use crate::decide::pinned::PinnedDefaults;
 use crate::decide::plan::Defaults;
 use crate::lease::Claim;
@@ -86,7 +86,7 @@ pub struct ReconcileState {
     /// True after the nodes were asked once for their membership.
     pub nodes_asked: bool,
     /// The timers of the roster.
-    pub holds: RosterTimers,
+    pub roster_timers: RosterTimers,
     /// The timers of the check that nodes reach each other.
     pub peer_check: PeerCheck,
     /// The versions that the nodes have adopted, and the running waits.
@@ -104,7 +104,7 @@ pub struct ReconcileState {
     /// The scale-down in progress, while excess pods hand off their keys.
     pub scale_down: ScaleDown,
     /// Whether that scale-down must wait for a group that forbids eviction.
-    pub hold: Hold,
+    pub fit_check: FitCheck,
     /// The surge pod of a rollout, and the pods for which it is making room.
     pub capacity: Capacity,
     /// The warning about nodes without a CPU request.

@@ -6,7 +6,7 @@
 pub mod canary;
 pub mod capacity;
 pub mod deferred;
-pub mod hold;
+pub mod fit_check;
 pub mod peers;
 pub mod pinned;
 pub mod plan;

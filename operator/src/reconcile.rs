@@ -181,15 +181,15 @@ async fn advance_rollout(
     // A quota that only leaves no room for a surge pod needs no action.
     let has_all_pods = usize::try_from(cluster.spec.replicas).is_ok_and(|all| objects.pods.len() >= all);
     let missing = missing.filter(|problem| !(has_all_pods && room::is_over_quota(problem)));
-    let hold = state.hold.update(cluster, &rollout, &ring.ledger, reports);
+    let fit = state.fit_check.update(cluster, &rollout, &ring.ledger, reports);
     // A broken pod is replaced even so, because the entries may fit once it serves again.
-    let is_held = hold.problem.is_some() && rollout.next().is_some_and(|pod| pod.ready);
-    let blocked = if is_held { None } else { evict_next(cluster, context, &rollout, errors).await };
+    let is_too_full = fit.problem.is_some() && rollout.next().is_some_and(|pod| pod.ready);
+    let blocked = if is_too_full { None } else { evict_next(cluster, context, &rollout, errors).await };
     RolloutStep {
         outdated: rollout.outdated().count(),
         blocked,
-        problems: missing.into_iter().chain(hold.problem).collect(),
-        recheck_after: surge_timer.into_iter().chain(hold.recheck_after).min(),
+        problems: missing.into_iter().chain(fit.problem).collect(),
+        recheck_after: surge_timer.into_iter().chain(fit.recheck_after).min(),
     }
 }
 
@@ -340,7 +340,7 @@ async fn update_ring(
         limit: peers::hold_limit(cluster, statefulset),
         is_reported: peers::is_reported(cluster),
     });
-    let kept = state.hold.members().and_then(|members| usize::try_from(members).ok());
+    let kept = state.fit_check.members().and_then(|members| usize::try_from(members).ok());
     let replicas = kept.unwrap_or_else(|| surge::effective_replicas(cluster, statefulset));
     let input = StepInput {
         now,
@@ -359,7 +359,7 @@ async fn update_ring(
         configuration: spec.for_ledger(ledger),
         signer: state.credentials.as_ref().map(|credentials| credentials.signer().fingerprint()),
     };
-    let Step { roster, next } = match step(input, &mut state.settling, &mut state.holds) {
+    let Step { roster, next } = match step(input, &mut state.settling, &mut state.roster_timers) {
         Err(refused @ LedgerError::Deposed { .. }) => {
             return Err(stop_if_deposed(cluster, context, state, refused).await);
         }

@@ -4,12 +4,12 @@
 //! Joining has settled and it has acknowledged the latest version, unless it is [held](crate::peer_check). It is
 //! Draining when it is terminating, is an excess pod, or its process is shutting down. It is removed when it is gone.
 //!
-//! A member that is not ready keeps its keys for [`HOLD_DOWN`], so that a brief stall does not trigger rebalancing. If
-//! more than half of the Active members would be lost at once, the endpoints may be wrong, so a guard keeps them for
-//! [`GUARD_TIMEOUT`]. While no member is ready, those whose pods exist keep their keys. [`hold_down`] says
-//! when a member gets its keys back.
+//! A member that is not ready keeps its keys for [`GRACE_PERIOD`], so that a brief stall does not trigger rebalancing.
+//! If more than half of the Active members would be lost at once, the endpoints may be wrong, so a guard keeps them for
+//! [`GUARD_TIMEOUT`]. While no member is ready, those whose pods exist keep their keys. [`grace_period`] says when
+//! a member gets its keys back.
 
-pub mod hold_down;
+pub mod grace_period;
 
 use std::collections::{BTreeMap, HashMap, HashSet};
 use std::time::Duration;
@@ -21,7 +21,7 @@ use crate::endpoint;
 use crate::endpoint::Endpoint;
 use crate::expiry::NextExpiry;
 use crate::report::Report;
-use crate::roster::hold_down::{HOLD_DOWN, HoldDown};
+use crate::roster::grace_period::{GRACE_PERIOD, GracePeriod};
 
 /// How long the first members wait for each other, so that a ring starts with one membership instead of several.
 pub const FIRST_MEMBERS_WAIT: Duration = Duration::from_secs(5);
@@ -32,7 +32,7 @@ pub const GUARD_TIMEOUT: Duration = Duration::from_secs(60);
 #[derive(Clone, Debug, Default)]
 pub struct RosterTimers {
     /// By pod uid.
-    hold_downs: HashMap<String, HoldDown>,
+    grace_periods: HashMap<String, GracePeriod>,
     /// When a member first became eligible to be the ring's first owner.
     first_since: Option<Instant>,
     guard_since: Option<Instant>,
@@ -158,10 +158,10 @@ fn active_or_demoted(
 ) -> State {
     let uid = &endpoint.pod_uid;
     if endpoint.serving {
-        timers.hold_downs.remove(uid);
+        timers.grace_periods.remove(uid);
         return State::Active;
     }
-    let end = timers.hold_downs.entry(uid.clone()).or_default().end(input.reports.get(uid), input.now);
+    let end = timers.grace_periods.entry(uid.clone()).or_default().end(input.reports.get(uid), input.now);
     if end.is_none_or(|end| expiry.is_running(end)) { State::Active } else { State::Joining }
 }
 
@@ -176,13 +176,13 @@ fn may_own(
         return false;
     }
     if endpoint.serving {
-        timers.hold_downs.remove(uid);
+        timers.grace_periods.remove(uid);
     }
-    let Some(hold_down) = timers.hold_downs.get_mut(uid) else { return true };
+    let Some(grace_period) = timers.grace_periods.get_mut(uid) else { return true };
     let is_due =
-        hold_down.next_attempt(input.reports.get(uid), input.now).is_some_and(|at| !expiry.is_running(at));
+        grace_period.next_attempt(input.reports.get(uid), input.now).is_some_and(|at| !expiry.is_running(at));
     if is_due {
-        hold_down.note_attempt();
+        grace_period.note_attempt();
     }
     is_due
 }
@@ -253,16 +253,16 @@ fn guard(
     let serving = members.values().filter(is_active).filter(|m| input.serves(&m.pod_uid)).count();
     let is_wanted = active_now >= input.replicas;
     let most_lost = lost.len() * 2 > active_before;
-    // Probes do not all fail at the same moment, so unready members count here even during their hold-down.
+    // Probes do not all fail at the same moment, so unready members count here even during their grace period.
     let most_unready = (active_before - serving.min(active_before)) * 2 > active_before;
     if is_wanted || !(most_lost || (most_unready && !demoted.is_empty())) {
         timers.guard_since = None;
         timers.none_serves_since = None;
-        // Probes do not recover at the same moment either: members that the guard kept get a full hold-down.
+        // Probes do not recover at the same moment either: members that the guard kept get a full grace period.
         let late = |m: &&Member| demoted.contains(m.name.as_str()) && guarded_before.contains(&m.pod_uid);
         for member in lost.into_iter().filter(late).filter(|_| !is_wanted) {
-            timers.hold_downs.entry(member.pod_uid.clone()).or_default().restart(input.now);
-            expiry.is_running(input.now + HOLD_DOWN);
+            timers.grace_periods.entry(member.pod_uid.clone()).or_default().restart(input.now);
+            expiry.is_running(input.now + GRACE_PERIOD);
             members.insert(member.name.clone(), member.clone());
         }
         return Vec::new();
@@ -319,7 +319,7 @@ fn member(
 impl RosterTimers {
     /// Removes pods that do not exist any more.
     fn retain(&mut self, present: &HashSet<&str>) {
-        self.hold_downs.retain(|uid, _| present.contains(uid.as_str()));
+        self.grace_periods.retain(|uid, _| present.contains(uid.as_str()));
     }
 }
 

@@ -88,7 +88,7 @@ async fn apply_changes(
         }
         // The ring follows the spec even while the children are left unchanged.
         let pods = statefulset.spec.as_ref().and_then(|spec| spec.replicas).unwrap_or(0);
-        state.hold.request(cluster, pods, Surge::of(&statefulset).replicas(cluster));
+        state.fit_check.request(cluster, pods, Surge::of(&statefulset).replicas(cluster));
         let pending = if is_paused { Vec::new() } else { state.pending.clone() };
         return Ok(ChildrenState { statefulset, problems: Vec::new(), pending });
     };
@@ -98,12 +98,12 @@ async fn apply_changes(
     let surge = state.capacity.surge(present.as_ref());
     let mut effective = cluster.clone();
     let pods = present.as_ref().and_then(|set| set.spec.as_ref()?.replicas).unwrap_or(0);
-    state.hold.request(cluster, pods, surge.replicas(cluster));
-    effective.spec.replicas = state.hold.members().unwrap_or_else(|| surge.replicas(cluster));
+    state.fit_check.request(cluster, pods, surge.replicas(cluster));
+    effective.spec.replicas = state.fit_check.members().unwrap_or_else(|| surge.replicas(cluster));
     let mut wanted = plan::children(&effective, &choice.defaults, &mounts);
     if let Ok(set) = &mut wanted.statefulset {
         let replicas = state.scale_down.replicas(effective.spec.replicas, pods, Instant::now());
-        set.spec.get_or_insert_default().replicas = Some(state.hold.pods().unwrap_or(replicas));
+        set.spec.get_or_insert_default().replicas = Some(state.fit_check.pods().unwrap_or(replicas));
         set.annotations_mut().extend(choice.annotations);
         surge.record(set);
     }

@@ -353,7 +353,8 @@ impl World {
             configuration: None,
             signer: None,
         };
-        if let Some(next) = step(input, &mut self.state.settling, &mut self.state.holds).expect("a step").next
+        if let Some(next) =
+            step(input, &mut self.state.settling, &mut self.state.roster_timers).expect("a step").next
         {
             self.state.written = Some(next.version());
             self.ledger = Some(next);

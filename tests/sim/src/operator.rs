@@ -43,7 +43,7 @@ pub struct Operator {
     ledger: Vec<Ledger>,
     known: ObservedVersions,
     settling: SettlementTracker,
-    holds: RosterTimers,
+    timers: RosterTimers,
     /// The last report of each pod, by uid.
     reports: HashMap<String, Report>,
     /// The uid of the pod in each slot.
@@ -83,7 +83,7 @@ impl Operator {
             ledger: first.into_iter().collect(),
             known: ObservedVersions::default(),
             settling: SettlementTracker::default(),
-            holds: RosterTimers::default(),
+            timers: RosterTimers::default(),
             reports: HashMap::new(),
             pods: pods.iter().map(|pod| (pod.slot, pod.uid.clone())).collect(),
             endpoints: BTreeMap::new(),
@@ -155,7 +155,7 @@ impl Operator {
     /// first restored from an old backup.
     pub fn take_over(&mut self, installed: impl Iterator<Item = Arc<Snapshot>>) {
         self.is_down = false;
-        (self.known, self.settling, self.holds) = Default::default();
+        (self.known, self.settling, self.timers) = Default::default();
         self.reports.clear();
         self.pushes.clear();
         let installed: Vec<Arc<Snapshot>> = installed.collect();
@@ -207,7 +207,7 @@ impl Operator {
             configuration: Some(self.configuration.clone()),
             signer: None,
         };
-        let step = step(input, &mut self.settling, &mut self.holds).expect("a valid membership");
+        let step = step(input, &mut self.settling, &mut self.timers).expect("a valid membership");
         if let Some(next) = step.next {
             let version = next.version();
             shared.note("publishes", OPERATOR, version.epoch, version.sequence);

@@ -42,7 +42,7 @@ fn member(name: &str, state: State) -> Member {
 struct World {
     now: Instant,
     members: Vec<Member>,
-    holds: RosterTimers,
+    timers: RosterTimers,
     reports: HashMap<String, Report>,
     known_joining: HashSet<String>,
     replicas: usize,
@@ -57,7 +57,7 @@ impl World {
             replicas: members.len(),
             staying: usize::MAX,
             members,
-            holds: RosterTimers::default(),
+            timers: RosterTimers::default(),
             reports: HashMap::new(),
             known_joining: HashSet::new(),
             last: Roster::default(),
@@ -106,7 +106,7 @@ impl World {
             replicas: self.replicas,
             staying: self.staying,
         };
-        self.last = roster(&input, &mut self.holds);
+        self.last = roster(&input, &mut self.timers);
         self.members = self.last.members.clone();
         let states: Vec<String> = self.members.iter().map(|m| format!("{}={}", m.name, m.state)).collect();
         states.join(" ")
@@ -187,19 +187,19 @@ async fn most_members_may_drain_together_but_not_all() {
 }
 
 #[tokio::test]
-async fn a_member_loses_its_keys_only_after_the_hold_down() {
+async fn a_member_loses_its_keys_only_after_the_grace_period() {
     let mut world = World::active(&["a", "b", "c"]);
     let not_ready = [endpoint("a"), endpoint("b"), endpoint("c").not_serving()];
     let ready = [endpoint("a"), endpoint("b"), endpoint("c")];
     assert_eq!(world.step(&not_ready), "a=Active b=Active c=Active");
-    assert_eq!(world.last.recheck_after, Some(HOLD_DOWN));
-    world.after(HOLD_DOWN / 2).step(&ready);
+    assert_eq!(world.last.recheck_after, Some(GRACE_PERIOD));
+    world.after(GRACE_PERIOD / 2).step(&ready);
     assert_eq!(
-        world.after(HOLD_DOWN / 2).step(&not_ready),
+        world.after(GRACE_PERIOD / 2).step(&not_ready),
         "a=Active b=Active c=Active",
-        "it was ready meanwhile, so the hold-down starts again"
+        "it was ready meanwhile, so the grace period starts again"
     );
-    assert_eq!(world.after(HOLD_DOWN).step(&not_ready), "a=Active b=Active c=Joining");
+    assert_eq!(world.after(GRACE_PERIOD).step(&not_ready), "a=Active b=Active c=Joining");
     assert_eq!(world.step(&ready), "a=Active b=Active c=Joining", "it joins again like a new member");
     world.settle();
     assert_eq!(
@@ -269,7 +269,7 @@ async fn no_member_loses_its_keys_when_all_become_unready() {
     let mut world = World::active(&["a", "b", "c"]);
     let none = ["a", "b", "c"].map(|name| endpoint(name).not_serving());
     world.step(&none);
-    assert_eq!(world.after(HOLD_DOWN).step(&none), "a=Active b=Active c=Active");
+    assert_eq!(world.after(GRACE_PERIOD).step(&none), "a=Active b=Active c=Active");
     assert_eq!(world.last.guarded, ["a", "b", "c"]);
 }
 
@@ -278,7 +278,7 @@ async fn while_no_member_is_ready_members_with_a_pod_keep_their_keys() {
     let mut world = World::active(&["a", "b", "c", "d"]);
     let none = ["a", "b", "c"].map(|name| endpoint(name).not_serving());
     world.step(&none);
-    world.after(HOLD_DOWN).step(&none);
+    world.after(GRACE_PERIOD).step(&none);
     // An empty ring would answer no Get. Only d, which has no pod, is removed.
     assert_eq!(world.after(GUARD_TIMEOUT).step(&none), "a=Active b=Active c=Active");
     assert_eq!(world.after(GUARD_TIMEOUT).step(&none), "a=Active b=Active c=Active");
@@ -298,23 +298,23 @@ async fn no_member_loses_its_keys_when_all_become_unready_one_after_the_other() 
     world.step(&[none[0].clone(), ready[1].clone(), ready[2].clone()]);
     let moment = Duration::from_secs(1);
     world.after(moment).step(&none);
-    assert_eq!(world.after(HOLD_DOWN - moment).step(&none), "a=Active b=Active c=Active");
-    assert_eq!(world.last.guarded, ["a"], "the hold-down of the others is still running");
+    assert_eq!(world.after(GRACE_PERIOD - moment).step(&none), "a=Active b=Active c=Active");
+    assert_eq!(world.last.guarded, ["a"], "the grace period of the others is still running");
     assert_eq!(world.after(moment).step(&none), "a=Active b=Active c=Active");
     assert_eq!(world.after(GUARD_TIMEOUT).step(&none), "a=Active b=Active c=Active");
 
-    // They become ready again in the same way. The last one gets a new hold-down, once.
+    // They become ready again in the same way. The last one gets a new grace period, once.
     let last = [none[0].clone(), ready[1].clone(), ready[2].clone()];
     world.step(&[none[0].clone(), none[1].clone(), ready[2].clone()]);
     assert_eq!(world.after(moment).step(&last), "a=Active b=Active c=Active");
-    assert_eq!(world.last.recheck_after, Some(HOLD_DOWN));
-    assert_eq!(world.after(HOLD_DOWN).step(&last), "a=Joining b=Active c=Active");
+    assert_eq!(world.last.recheck_after, Some(GRACE_PERIOD));
+    assert_eq!(world.after(GRACE_PERIOD).step(&last), "a=Joining b=Active c=Active");
 
     // When the others recover in time, the only unready member loses its keys as usual.
     let mut world = World::active(&["a", "b", "c"]);
     world.step(&none);
     let one = [none[0].clone(), ready[1].clone(), ready[2].clone()];
-    assert_eq!(world.after(HOLD_DOWN).step(&one), "a=Joining b=Active c=Active");
+    assert_eq!(world.after(GRACE_PERIOD).step(&one), "a=Joining b=Active c=Active");
     // A terminating pod drains even while others are not ready.
     let mut world = World::active(&["a", "b", "c"]);
     let leaves = [endpoint("a").terminating(), none[1].clone(), ready[2].clone()];

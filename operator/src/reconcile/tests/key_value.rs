@@ -12,7 +12,7 @@ async fn nearly_full() -> (World, Value) {
     (world, spec)
 }
 
-fn is_held(world: &World) -> bool {
+fn is_blocked(world: &World) -> bool {
     world.has_condition("Degraded=True/DataDoesNotFit")
 }
 
@@ -43,7 +43,7 @@ async fn a_scale_down_waits_until_the_entries_fit_and_have_moved() {
     assert_stays(&mut world, &pods, 3).await;
     world.replace_operator().await;
     assert_stays(&mut world, &pods, 3).await;
-    assert!(is_held(&world) && world.has_condition("Progressing=False/Stalled"));
+    assert!(is_blocked(&world) && world.has_condition("Progressing=False/Stalled"));
 
     world.migration_is_stuck = true;
     spec["groups"][0]["maxBytes"] = json!("20Mi");
@@ -63,7 +63,7 @@ async fn a_rollout_that_does_not_fit_waits_for_a_surge_pod() {
     spec["rollout"] = json!({"maxSurge": 0});
     world.change(&spec);
     assert_stays(&mut world, &pods, 3).await;
-    assert!(is_held(&world));
+    assert!(is_blocked(&world));
 
     spec["rollout"] = json!({"maxSurge": 1});
     world.change(&spec);
@@ -72,15 +72,15 @@ async fn a_rollout_that_does_not_fit_waits_for_a_surge_pod() {
 }
 
 #[tokio::test(start_paused = true)]
-async fn allowing_eviction_or_scaling_to_zero_ends_a_hold() {
+async fn allowing_eviction_or_scaling_to_zero_unblocks_a_scale_down() {
     for (field, value, pods) in [("/groups/0/eviction", json!("Allowed"), 2), ("/replicas", json!(0), 0)] {
         let (mut world, mut spec) = nearly_full().await;
         spec["replicas"] = json!(2);
         world.change(&spec);
-        world.until("held", is_held).await;
+        world.until("blocked", is_blocked).await;
         *spec.pointer_mut(field).unwrap() = value;
         world.change(&spec);
-        world.until("scaled down", |world| pod_uids(world).len() == pods && !is_held(world)).await;
+        world.until("scaled down", |world| pod_uids(world).len() == pods && !is_blocked(world)).await;
     }
 }
 

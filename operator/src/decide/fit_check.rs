@@ -1,4 +1,4 @@
-//! Holds a scale-down or a rollout that would lose entries of a group that forbids eviction. Pure.
+//! Blocks a scale-down or a rollout that would lose entries of a group that forbids eviction. Pure.
 
 use std::collections::HashMap;
 use std::time::Duration;
@@ -15,7 +15,7 @@ use crate::observe::pods::{DATA_DOES_NOT_FIT, Problem};
 
 /// The scale-down of a cluster with such a group, kept between two reconciles. A new operator checks it again.
 #[derive(Clone, Copy, Debug, Default)]
-pub struct Hold(Option<PendingScaleDown>);
+pub struct FitCheck(Option<PendingScaleDown>);
 
 #[derive(Clone, Copy, Debug)]
 struct PendingScaleDown {
@@ -34,17 +34,17 @@ enum Phase {
     Released,
 }
 
-/// What a reconcile must do about a hold.
+/// The result of a check.
 #[derive(Debug, Default)]
-pub struct HoldOutcome {
-    /// Why the change is held.
+pub struct FitCheckOutcome {
+    /// Why the change is blocked.
     pub problem: Option<Problem>,
     /// When the next reconcile is due.
     pub recheck_after: Option<Duration>,
 }
 
-impl Hold {
-    /// Records that the StatefulSet should go `from` one number of pods `to` another. Scaling to zero is never held.
+impl FitCheck {
+    /// Records that the StatefulSet should go `from` one number of pods `to` another. Scaling to zero is never blocked.
     pub fn request(&mut self, cluster: &CacheCluster, from: i32, to: i32) {
         let is_guarded = (1..from).contains(&to) && cluster.spec.groups.iter().any(Group::forbids_eviction);
         let phase =
@@ -71,21 +71,21 @@ impl Hold {
         rollout: &Rollout<'_>,
         ledger: &Ledger,
         reports: &HashMap<String, Report>,
-    ) -> HoldOutcome {
+    ) -> FitCheckOutcome {
         if cluster.spec.is_paused() {
             self.0 = None;
-            return HoldOutcome::default();
+            return FitCheckOutcome::default();
         }
         let groups = &cluster.spec.groups;
         let check = |departure| fit::check(groups, ledger.snapshot.members(), reports, departure);
         let Some(pending) = &mut self.0 else {
-            // A pod that does not serve cannot hand off anything, so holding it would save no entries.
+            // A pod that does not serve cannot hand off anything, so keeping it would save no entries.
             if let Some(pod) = rollout.next().filter(|pod| pod.ready)
                 && let Fit::TooFull(reason) = check(Departure::Replacement(&pod.name))
             {
-                return held(&format!("the replacement of {}", pod.name), &reason);
+                return blocked(&format!("the replacement of {}", pod.name), &reason);
             }
-            return HoldOutcome::default();
+            return FitCheckOutcome::default();
         };
         let staying = usize::try_from(pending.to).unwrap_or(0);
         let excess = rollout.pods.iter().filter(|pod| is_excess(&pod.name, staying));
@@ -94,15 +94,18 @@ impl Hold {
         pending.phase = match pending.phase {
             Phase::Checking => match check(Departure::ScaleDown(staying)) {
                 Fit::Fits => Phase::Draining,
-                Fit::Unknown => return HoldOutcome::default(),
+                Fit::Unknown => return FitCheckOutcome::default(),
                 Fit::TooFull(reason) => {
-                    return held(&format!("the scale-down from {} to {staying} pods", pending.from), &reason);
+                    return blocked(
+                        &format!("the scale-down from {} to {staying} pods", pending.from),
+                        &reason,
+                    );
                 }
             },
             Phase::Draining if is_drained => Phase::Released,
-            Phase::Draining | Phase::Released => return HoldOutcome::default(),
+            Phase::Draining | Phase::Released => return FitCheckOutcome::default(),
         };
-        HoldOutcome { problem: None, recheck_after: Some(Duration::ZERO) }
+        FitCheckOutcome { problem: None, recheck_after: Some(Duration::ZERO) }
     }
 }
 
@@ -113,8 +116,8 @@ fn is_needed(report: &Report, groups: &[Group]) -> bool {
     report.unreachable.is_none() && states.any(|state| state.is_replica)
 }
 
-fn held(change: &str, reason: &str) -> HoldOutcome {
+fn blocked(change: &str, reason: &str) -> FitCheckOutcome {
     let text =
         format!("{change} is held: {reason}; raise replicas or the limit, remove keys, or allow eviction");
-    HoldOutcome { problem: Some(Problem { reason: DATA_DOES_NOT_FIT, text }), recheck_after: None }
+    FitCheckOutcome { problem: Some(Problem { reason: DATA_DOES_NOT_FIT, text }), recheck_after: None }
 }

@@ -12,15 +12,15 @@ use tokio::time::Instant;
 use crate::report::Report;
 
 /// How long an Active member may be unready before it loses its keys.
-pub const HOLD_DOWN: Duration = Duration::from_secs(30);
+pub const GRACE_PERIOD: Duration = Duration::from_secs(30);
 /// How long a member stays without keys after a failed attempt to copy its entries.
 pub const RETRY_PAUSE: Duration = Duration::from_secs(30);
-/// The time for a copy is at most 32 times [`HOLD_DOWN`].
+/// The time for a copy is at most 32 times [`GRACE_PERIOD`].
 const MAX_DOUBLINGS: u32 = 5;
 
 /// The timers of a member that has been unready as an owner. They are dropped when it is a ready owner again.
 #[derive(Clone, Copy, Debug, Default)]
-pub(super) struct HoldDown {
+pub(super) struct GracePeriod {
     /// Since when it has been an unready owner.
     since: Option<Instant>,
     /// When it lost its keys, if it has not got them back.
@@ -29,7 +29,7 @@ pub(super) struct HoldDown {
     attempts: u32,
 }
 
-impl HoldDown {
+impl GracePeriod {
     /// When an unready owner loses its keys; `None` if it keeps them.
     pub(super) fn end(&mut self, report: Option<&Report>, now: Instant) -> Option<Instant> {
         let is_copying = is_copying(report);
@@ -40,12 +40,12 @@ impl HoldDown {
             return None;
         }
         let doublings = if is_copying == Some(true) { self.attempts.min(MAX_DOUBLINGS) } else { 0 };
-        let end = *self.since.get_or_insert(now) + HOLD_DOWN * (1 << doublings);
+        let end = *self.since.get_or_insert(now) + GRACE_PERIOD * (1 << doublings);
         self.demoted = (end <= now).then_some(now);
         Some(end)
     }
 
-    /// Starts the hold-down again.
+    /// Starts the grace period again.
     pub(super) fn restart(&mut self, now: Instant) {
         self.since = Some(now);
         self.demoted = None;
