@@ -80,20 +80,20 @@ pub fn status(facts: &Facts<'_>) -> CacheClusterStatus {
     let mut findings = vec![
         facts.available(),
         facts.ring_converged(),
-        facts.progressing(),
-        facts.degraded(),
+        progress::condition(facts),
+        degraded::condition(facts),
         facts.configuration_applied(),
         secured::certificates_ready(facts.certificates),
-        facts.loaders_reachable(),
-        facts.paused(),
+        loaders::reachable(facts),
+        deferred::paused(facts),
     ];
     let with_defaults = facts.defaults.fill(facts.cluster);
     findings.push(access::clients_restricted(&with_defaults));
     findings.extend(access::mesh_admitted(&with_defaults));
     findings.extend(voters::spread(&facts.ledger.snapshot, facts.endpoints));
-    findings.extend(facts.changes_followed());
-    findings.extend(facts.queries_verified());
-    findings.extend(facts.promises());
+    findings.extend(feeds::changes_followed(facts));
+    findings.extend(feeds::queries_verified(facts));
+    findings.extend(shared::promises(facts));
     findings.extend(key_value::replicated(&facts.live_reports()));
     findings.extend(features::active(&facts.live_reports()));
     findings.extend(readiness::readiness(&findings, before, facts.now));
@@ -112,7 +112,7 @@ pub fn status(facts: &Facts<'_>) -> CacheClusterStatus {
         image: Some(facts.image.to_owned()),
         endpoints: Some(served::endpoints(facts.cluster)),
         membership: Some(facts.membership()),
-        groups: facts.groups(),
+        groups: served::groups(facts),
         conditions: findings
             .into_iter()
             .map(|finding| finding.condition(before, generation, facts.now))
@@ -156,14 +156,15 @@ impl Facts<'_> {
             return finding(False, reason::SCALED_TO_ZERO, "replicas is 0".to_owned());
         }
         let serving = self.members().filter(|member| self.serves(member)).count();
-        if self.never_configured() {
+        if served::never_configured(self) {
             let text = "nodes have no configuration yet, and reject every Get; see ConfigurationApplied";
             return finding(False, reason::NEVER_CONFIGURED, text.to_owned());
         }
         if serving > 0 {
             return finding(True, reason::SERVING, format!("{serving} of {replicas} nodes serve"));
         }
-        let why = self.first_problem().map_or_else(|| self.why_unavailable(), |(_, text)| text);
+        let why =
+            degraded::first_problem(self).map_or_else(|| served::why_unavailable(self), |(_, text)| text);
         finding(False, reason::NO_NODE_SERVES, format!("no node of the ring is ready: {why}"))
     }
 
@@ -181,7 +182,7 @@ impl Facts<'_> {
             let message = format!("{}{}", behind.join("; "), self.blocked_change());
             return finding(False, reason::NOT_ACKNOWLEDGED, message);
         }
-        let expected = self.ring_hash();
+        let expected = shared::ring_hash(self);
         let different = live.iter().filter_map(|endpoint| {
             let applied = self.reports.get(&endpoint.pod_uid)?.applied?;
             let differs = applied.version == version && applied.ring_hash != expected;
@@ -194,7 +195,7 @@ impl Facts<'_> {
             return finding(False, reason::RINGS_DIFFER, different.join("; "));
         }
         if !self.guarded.is_empty() {
-            return finding(False, reason::MEMBERS_MISSING, self.missing_members());
+            return finding(False, reason::MEMBERS_MISSING, degraded::missing_members(self));
         }
         let joining: Vec<&str> = self.in_state(State::Joining).map(|member| member.name.as_str()).collect();
         if !joining.is_empty() {
@@ -214,7 +215,7 @@ impl Facts<'_> {
     fn configuration_applied(&self) -> Finding {
         let finding = |status, reason, message| Finding::new(CONFIGURATION_APPLIED, status, reason, message);
         if !self.spec_errors.is_empty() {
-            let previous = if self.never_configured() {
+            let previous = if served::never_configured(self) {
                 "nodes have no configuration yet"
             } else {
                 "the previous configuration stays in effect"
@@ -222,7 +223,7 @@ impl Facts<'_> {
             let message = format!("{}; {previous}", self.spec_errors.join("; "));
             return finding(False, reason::INVALID, message);
         }
-        if let Some(deferred) = self.deferred_configuration() {
+        if let Some(deferred) = deferred::configuration(self) {
             return deferred;
         }
         if !self.pending.is_empty() {
@@ -267,7 +268,7 @@ impl Facts<'_> {
         Membership {
             epoch: i64::try_from(version.epoch).unwrap_or(i64::MAX),
             sequence: i64::try_from(version.sequence).unwrap_or(i64::MAX),
-            ring_hash: Some(format!("{:016x}", self.ring_hash())),
+            ring_hash: Some(format!("{:016x}", shared::ring_hash(self))),
             active: count(self.in_state(State::Active).count()),
             joining: count(self.in_state(State::Joining).count()),
             draining: count(self.in_state(State::Draining).count()),

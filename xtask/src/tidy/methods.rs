@@ -20,7 +20,6 @@ const EXCEPTIONS: &[(&str, &[&str])] = &[
     ("crates/sources/", &["Feed"]),
     ("crates/tls/", &["Authority"]),
     ("node/", &["GoPeerServer", "GoPeers"]),
-    ("operator/", &["Facts"]),
     ("tests/bench/", &["Bench"]),
     ("tests/model/", &["Model"]),
     ("tests/sim/", &["World"]),

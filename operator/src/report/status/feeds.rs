@@ -13,45 +13,43 @@ struct FeedFacts<'a> {
     findings: BTreeSet<&'a str>,
 }
 
-impl Facts<'_> {
-    /// `None` if no node has a finding.
-    pub(super) fn queries_verified(&self) -> Option<Finding> {
-        let reports = self.live().filter_map(|endpoint| self.reports.get(&endpoint.pod_uid));
-        let findings: BTreeSet<&str> =
-            reports.flat_map(|report| &report.query_findings).map(String::as_str).collect();
-        let message = Vec::from_iter(findings).join("; ");
-        (!message.is_empty()).then(|| Finding::new(QUERIES_VERIFIED, False, reason::ROWS_AT_RISK, message))
-    }
+/// `None` if no node has a finding.
+pub(super) fn queries_verified(facts: &Facts<'_>) -> Option<Finding> {
+    let reports = facts.live().filter_map(|endpoint| facts.reports.get(&endpoint.pod_uid));
+    let findings: BTreeSet<&str> =
+        reports.flat_map(|report| &report.query_findings).map(String::as_str).collect();
+    let message = Vec::from_iter(findings).join("; ");
+    (!message.is_empty()).then(|| Finding::new(QUERIES_VERIFIED, False, reason::ROWS_AT_RISK, message))
+}
 
-    /// `None` if no node follows a database.
-    pub(super) fn changes_followed(&self) -> Option<Finding> {
-        let mut feeds: BTreeMap<&str, FeedFacts<'_>> = BTreeMap::new();
-        for endpoint in self.live() {
-            let Some(report) = self.reports.get(&endpoint.pod_uid) else { continue };
-            for (database, feed) in &report.feeds {
-                let facts = feeds.entry(database).or_default();
-                facts.behind.extend((!feed.whole).then_some(endpoint.name.as_str()));
-                facts.findings.extend(feed.findings.iter().map(String::as_str));
-            }
+/// `None` if no node follows a database.
+pub(super) fn changes_followed(facts: &Facts<'_>) -> Option<Finding> {
+    let mut feeds: BTreeMap<&str, FeedFacts<'_>> = BTreeMap::new();
+    for endpoint in facts.live() {
+        let Some(report) = facts.reports.get(&endpoint.pod_uid) else { continue };
+        for (database, feed) in &report.feeds {
+            let reported = feeds.entry(database).or_default();
+            reported.behind.extend((!feed.whole).then_some(endpoint.name.as_str()));
+            reported.findings.extend(feed.findings.iter().map(String::as_str));
         }
-        if feeds.is_empty() {
-            return None;
-        }
-        let texts: Vec<String> = feeds.iter().filter_map(|(database, facts)| facts.text(database)).collect();
-        let (status, reason) = if feeds.values().any(|facts| !facts.behind.is_empty()) {
-            (False, reason::CHANGES_MISSED)
-        } else if texts.is_empty() {
-            return Some(Finding::new(
-                CHANGES_FOLLOWED,
-                True,
-                reason::FOLLOWING,
-                "all change feeds are caught up",
-            ));
-        } else {
-            (True, reason::SETUP_INCOMPLETE)
-        };
-        Some(Finding::new(CHANGES_FOLLOWED, status, reason, texts.join("; ")))
     }
+    if feeds.is_empty() {
+        return None;
+    }
+    let texts: Vec<String> = feeds.iter().filter_map(|(database, feed)| feed.text(database)).collect();
+    let (status, reason) = if feeds.values().any(|feed| !feed.behind.is_empty()) {
+        (False, reason::CHANGES_MISSED)
+    } else if texts.is_empty() {
+        return Some(Finding::new(
+            CHANGES_FOLLOWED,
+            True,
+            reason::FOLLOWING,
+            "all change feeds are caught up",
+        ));
+    } else {
+        (True, reason::SETUP_INCOMPLETE)
+    };
+    Some(Finding::new(CHANGES_FOLLOWED, status, reason, texts.join("; ")))
 }
 
 impl FeedFacts<'_> {

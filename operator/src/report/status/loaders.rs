@@ -20,40 +20,33 @@ struct LoaderFailures<'a> {
     failure: &'a str,
 }
 
-impl Facts<'_> {
-    pub(super) fn loaders_reachable(&self) -> Finding {
-        let finding =
-            |status, reason, message: String| Finding::new(LOADERS_REACHABLE, status, reason, message);
-        if !self.cluster.spec.groups.iter().any(Group::needs_named_loader) {
-            return finding(True, reason::NO_LOADERS, "no group has a loader".to_owned());
-        }
-        let mut failing: BTreeMap<&str, LoaderFailures<'_>> = BTreeMap::new();
-        let mut answers = false;
-        for endpoint in self.live() {
-            let Some(report) = self.reports.get(&endpoint.pod_uid) else { continue };
-            for ((group, loader), reach) in &report.loaders {
-                answers |= *reach == Reach::Answers;
-                if let Reach::Fails(failure) = reach {
-                    failing.entry(loader).or_default().add(group, &endpoint.name, failure);
-                }
+pub(super) fn reachable(facts: &Facts<'_>) -> Finding {
+    let finding = |status, reason, message: String| Finding::new(LOADERS_REACHABLE, status, reason, message);
+    if !facts.cluster.spec.groups.iter().any(Group::needs_named_loader) {
+        return finding(True, reason::NO_LOADERS, "no group has a loader".to_owned());
+    }
+    let mut failing: BTreeMap<&str, LoaderFailures<'_>> = BTreeMap::new();
+    let mut answers = false;
+    for endpoint in facts.live() {
+        let Some(report) = facts.reports.get(&endpoint.pod_uid) else { continue };
+        for ((group, loader), reach) in &report.loaders {
+            answers |= *reach == Reach::Answers;
+            if let Reach::Fails(failure) = reach {
+                failing.entry(loader).or_default().add(group, &endpoint.name, failure);
             }
         }
-        if !failing.is_empty() {
-            let mut texts: Vec<String> =
-                failing.iter().take(MAX_NAMED).map(|(loader, failures)| failures.text(loader)).collect();
-            let more = failing.len().saturating_sub(MAX_NAMED);
-            texts.extend((more > 0).then(|| format!("and {more} more")));
-            return finding(False, reason::FAILING, texts.join("; "));
-        }
-        if answers {
-            return finding(
-                True,
-                reason::ANSWERING,
-                "every loader that has been called is healthy".to_owned(),
-            );
-        }
-        finding(Unknown, reason::NOT_ASKED, "no loader has been called yet".to_owned())
     }
+    if !failing.is_empty() {
+        let mut texts: Vec<String> =
+            failing.iter().take(MAX_NAMED).map(|(loader, failures)| failures.text(loader)).collect();
+        let more = failing.len().saturating_sub(MAX_NAMED);
+        texts.extend((more > 0).then(|| format!("and {more} more")));
+        return finding(False, reason::FAILING, texts.join("; "));
+    }
+    if answers {
+        return finding(True, reason::ANSWERING, "every loader that has been called is healthy".to_owned());
+    }
+    finding(Unknown, reason::NOT_ASKED, "no loader has been called yet".to_owned())
 }
 
 impl<'a> LoaderFailures<'a> {

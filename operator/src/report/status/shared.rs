@@ -8,20 +8,18 @@ use crate::report::conditions::ConditionStatus::False;
 use crate::report::conditions::{Finding, PROMISES_HOLD, reason};
 use crate::report::status::Facts;
 
-impl Facts<'_> {
-    /// The settings in effect.
-    pub(super) fn settings_in_force(&self) -> Settings {
-        settings(&self.ledger.configuration).unwrap_or_default()
-    }
+/// The settings in effect.
+pub(super) fn settings_in_force(facts: &Facts<'_>) -> Settings {
+    settings(&facts.ledger.configuration).unwrap_or_default()
+}
 
-    /// The hash of the ring that every node should have.
-    pub(super) fn ring_hash(&self) -> u64 {
-        Placement::new(self.ledger.snapshot.members(), fleet(&self.settings_in_force()).as_ref()).hash()
-    }
+/// The hash of the ring that every node should have.
+pub(super) fn ring_hash(facts: &Facts<'_>) -> u64 {
+    Placement::new(facts.ledger.snapshot.members(), fleet(&settings_in_force(facts)).as_ref()).hash()
+}
 
-    /// The condition with the promises that do not hold because of Go processes; `None` if all promises hold.
-    pub(super) fn promises(&self) -> Option<Finding> {
-        let broken = self.settings_in_force().go_peers?.broken_promises()?;
-        Some(Finding::new(PROMISES_HOLD, False, reason::GO_PEERS, broken))
-    }
+/// The condition with the promises that do not hold because of Go processes; `None` if all promises hold.
+pub(super) fn promises(facts: &Facts<'_>) -> Option<Finding> {
+    let broken = settings_in_force(facts).go_peers?.broken_promises()?;
+    Some(Finding::new(PROMISES_HOLD, False, reason::GO_PEERS, broken))
 }
