@@ -24,7 +24,7 @@ use tokio::time::{Instant, timeout_at};
 
 use crate::cluster::control::Control;
 use crate::gone_members::DeclarationError;
-use crate::join::leader::Leader;
+use crate::join::leader::{self, Leader, follow};
 use crate::long_poll;
 use crate::member_lists::MemberLists;
 use crate::membership::{Membership, Outcome, ThisProcess};
@@ -159,14 +159,14 @@ impl NodeControl {
     /// the loss of another member.
     pub async fn update_ring_readiness(&self, condition: Condition) {
         if let Some(leader) = &self.leader {
-            leader.update_readiness(condition).await;
+            leader::readiness::update(leader, condition).await;
         }
     }
 
     /// With `--join`, the number of unresponsive processes, while the ring lacks a quorum to bootstrap or change.
     #[must_use]
     pub fn missing_processes(&self) -> usize {
-        self.leader.as_ref().map_or(0, |leader| leader.missing_processes())
+        self.leader.as_deref().map_or(0, leader::readiness::missing_processes)
     }
 
     /// With `--join`, waits until the ring has a quorum without this node, which is leaving.
@@ -344,7 +344,7 @@ impl Control for NodeControl {
     }
 
     fn follow(&self, request: FollowRequest) -> Option<FollowResponse> {
-        self.leader.as_ref().map(|leader| leader.handle_follow(request))
+        self.leader.as_ref().map(|leader| follow::handle(leader, request))
     }
 
     fn declare_gone(&self, request: &DeclareGoneRequest) -> Result<DeclareGoneResponse, DeclarationError> {

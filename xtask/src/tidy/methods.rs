@@ -15,7 +15,7 @@ const EXCEPTIONS: &[(&str, &[&str])] = &[
     ("client/", &["Builder", "Client"]),
     ("crates/embedded/", &["Group"]),
     ("crates/group/", &["Groups"]),
-    ("crates/member/", &["NodeControl", "Leader"]),
+    ("crates/member/", &["NodeControl"]),
     ("crates/ports/", &["UnsentResponses"]),
     ("crates/sources/", &["Feed"]),
     ("crates/tls/", &["Authority"]),

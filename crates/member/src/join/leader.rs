@@ -6,9 +6,9 @@
 //!
 //! * This file: determines the role of this process.
 //! * `round`: one round of the leader, which asks all processes to follow it and writes the next membership.
-//! * [`bootstrap`]: writes the first membership of a new ring.
+//! * [`bootstrap`]: which process may start a new ring, and when.
 //! * [`mod@follow`]: handles requests to follow a leader.
-//! * `liveness`: which members are alive, and whether the ring can still elect a leader.
+//! * `liveness`: which members are alive, and which have terminated.
 //! * `readiness`: when this process is ready.
 //! * `observation`: converts gossip and responses to the input of `groupcache-control`.
 //! * `state`: the leader's state between rounds.
@@ -22,6 +22,7 @@ use crate::join::gossip::seeds::Seeds;
 use groupcache_control::leader;
 use groupcache_process::log_limiter::LogLimiter;
 use groupcache_proto::cluster::{Configuration, DeclareGoneRequest};
+use groupcache_ring::{Member, Snapshot, State};
 use groupcache_tls::authority::Authority;
 use parking_lot::Mutex;
 use tokio::sync::watch;
@@ -31,7 +32,7 @@ use crate::gone_members::{DeclarationError, GoneMembers};
 use crate::join::leader::bootstrap::EarlierRing;
 use crate::join::leader::client::LeaderClient;
 use crate::join::leader::follow::FollowedLeader;
-use crate::join::leader::liveness::is_alive;
+use crate::join::leader::liveness::{has_ended, is_alive};
 use crate::join::leader::state::LeaderState;
 use crate::membership::{AdoptedSnapshot, Membership, REPEAT_WARNING_AFTER};
 
@@ -40,7 +41,7 @@ pub mod client;
 pub mod follow;
 mod liveness;
 mod observation;
-mod readiness;
+pub(crate) mod readiness;
 mod round;
 mod state;
 
@@ -163,8 +164,8 @@ impl Leader {
                 self.gone.lock().note_alive(&process.uid());
             }
             let pause = match self.role(&live, &state) {
-                Role::Leader(ring) => self.run_round(&ring, &live, &mut state).await,
-                Role::Bootstrapper => self.bootstrap_ring(&live, &mut state).await,
+                Role::Leader(ring) => round::run(self, &ring, &live, &mut state).await,
+                Role::Bootstrapper => round::bootstrap_ring(self, &live, &mut state).await,
                 Role::Follower => {
                     state = LeaderState { later: state.later, ..LeaderState::default() };
                     ACTIVE_PAUSE
@@ -177,12 +178,40 @@ impl Leader {
         }
     }
 
+    /// Waits until the others have a quorum without this process, which is leaving. If it left while it is the only
+    /// voter of a membership in effect, they would wait for it forever.
+    pub async fn wait_for_quorum_without_me(&self) {
+        while let Some(ring) = self.membership.ring() {
+            let alive = self.alive.borrow().clone();
+            let me = self.me.uid();
+            let stays = |member: &Member| member.pod_uid != me && is_alive(member, &alive);
+            let is_owner = ring.view.my_state() == Some(State::Active);
+            let can_leave = !is_owner && leader::has_majority(ring.view.snapshot(), stays);
+            if can_leave || !ring.view.snapshot().members().iter().any(stays) {
+                return;
+            }
+            sleep(ACTIVE_PAUSE).await;
+        }
+    }
+
+    /// Leaves the ring if it has permanently lost its quorum.
+    fn leave_if_over(&self, ring: &Snapshot, alive: &[Process]) -> bool {
+        let is_over = leader::has_lost_majority(ring, |member| has_ended(member, alive));
+        if is_over {
+            tracing::warn!(
+                "this ring has ended, because a majority of its voters have terminated; bootstrapping a new ring"
+            );
+            self.membership.leave();
+        }
+        is_over
+    }
+
     fn role(&self, alive: &[Process], state: &LeaderState) -> Role {
         let Some(ring) = self.membership.ring() else {
-            let seeds = self.bootstrap_seeds(alive);
+            let seeds = bootstrap::seeds(self, alive);
             let is_bootstrapper = bootstrap::bootstrapper(alive, &seeds)
                 .is_some_and(|bootstrapper| *bootstrapper == self.me.id);
-            return if is_bootstrapper && self.may_bootstrap(alive) {
+            return if is_bootstrapper && bootstrap::may_bootstrap(self, alive) {
                 Role::Bootstrapper
             } else {
                 Role::Follower

@@ -1,4 +1,4 @@
-//! Bootstraps a ring: writes the first membership when no live process belongs to a ring with a leader.
+//! Decides which process may bootstrap a ring when no live process belongs to one with a leader.
 
 use std::collections::HashSet;
 use std::path::PathBuf;
@@ -7,23 +7,13 @@ use std::time::Duration;
 use crate::join::gossip::process::Process;
 use crate::join::gossip::seeds::Seeds;
 use groupcache_control::leader::has_lost_majority;
-use groupcache_control::ledger::ObservedVersions;
-use groupcache_group::view::JOINED_RING_PREFIX;
 use groupcache_proto::cluster::FollowResponse;
 use groupcache_proto::convert;
-use groupcache_ring::{Snapshot, Version};
-use tokio::time::Instant;
+use groupcache_ring::Snapshot;
 
+use crate::join::leader::Leader;
 use crate::join::leader::liveness::has_ended;
 use crate::join::leader::observation::Statuses;
-use crate::join::leader::state::{Bootstrap, LeaderState};
-use crate::join::leader::{ACTIVE_PAUSE, Leader};
-
-/// Minimum wait before bootstrapping, to hear from an existing ring. Its members contact lost members every second.
-const MIN_WAIT: Duration = Duration::from_secs(3);
-/// The wait if some processes do not respond, or belong to a ring, whose leader should contact this process within a
-/// second.
-const MIN_WAIT_FOR_LEADER: Duration = Duration::from_secs(10);
 
 /// After this long without a request to follow, this process assumes that no seed is bootstrapping a ring.
 const BOOTSTRAPPER_TIMEOUT: Duration = Duration::from_secs(5);
@@ -48,89 +38,48 @@ pub struct EarlierRing {
     pub file: PathBuf,
 }
 
-impl Leader {
-    /// False while this node's ring from before its restart may still be running. A second ring would accept writes
-    /// that are lost when the two meet.
-    pub(super) fn may_bootstrap(&self, alive: &[Process]) -> bool {
-        self.unresponsive_ring(alive).is_none()
-    }
+/// False while this node's ring from before its restart may still be running. A second ring would accept writes
+/// that are lost when the two meet.
+pub(super) fn may_bootstrap(leader: &Leader, alive: &[Process]) -> bool {
+    unresponsive_ring(leader, alive).is_none()
+}
 
-    /// This node's ring from before its restart, while most of its members are unresponsive but may still be running.
-    pub(super) fn unresponsive_ring(&self, alive: &[Process]) -> Option<&EarlierRing> {
-        let earlier = self.earlier.as_ref().filter(|_| self.membership.in_force().is_none())?;
-        (!has_lost_majority(&earlier.snapshot, |member| has_ended(member, alive))).then_some(earlier)
-    }
+/// This node's ring from before its restart, while most of its members are unresponsive but may still be running.
+pub(super) fn unresponsive_ring<'a>(leader: &'a Leader, alive: &[Process]) -> Option<&'a EarlierRing> {
+    let earlier = leader.earlier.as_ref().filter(|_| leader.membership.in_force().is_none())?;
+    (!has_lost_majority(&earlier.snapshot, |member| has_ended(member, alive))).then_some(earlier)
+}
 
-    /// The addresses whose processes may bootstrap a ring: the seeds.
-    ///
-    /// Processes that list only each other would all wait for someone else to bootstrap. This process therefore adds
-    /// itself if most seeds are alive and none has asked it to follow for a while. They do not follow it unless their
-    /// own lists include it.
-    pub(super) fn bootstrap_seeds(&self, alive: &[Process]) -> Seeds {
-        let seeds = self.seeds.borrow().clone();
-        let mut with_me = seeds.clone();
-        with_me.addresses.insert(self.me.address);
-        let are_most_alive = at_seeds(alive, &with_me).count() * 2 > with_me.count();
-        let is_asked = self.following.lock().last_asked.elapsed() < BOOTSTRAPPER_TIMEOUT;
-        // Before the names are looked up, the list is empty.
-        if seeds.count() > 0 && are_most_alive && !is_asked { with_me } else { seeds }
-    }
+/// The addresses whose processes may bootstrap a ring: the seeds.
+///
+/// Processes that list only each other would all wait for someone else to bootstrap. This process therefore adds
+/// itself if most seeds are alive and none has asked it to follow for a while. They do not follow it unless their
+/// own lists include it.
+pub(super) fn seeds(leader: &Leader, alive: &[Process]) -> Seeds {
+    let seeds = leader.seeds.borrow().clone();
+    let mut with_me = seeds.clone();
+    with_me.addresses.insert(leader.me.address);
+    let are_most_alive = at_seeds(alive, &with_me).count() * 2 > with_me.count();
+    let is_asked = leader.following.lock().last_asked.elapsed() < BOOTSTRAPPER_TIMEOUT;
+    // Before the names are looked up, the list is empty.
+    if seeds.count() > 0 && are_most_alive && !is_asked { with_me } else { seeds }
+}
 
-    /// The uids of the processes that start as Joining when a ring replaces an earlier one, and so drop their entries.
-    /// The others own keys immediately and keep their key-value groups.
-    ///
-    /// A process that lacks the earlier ring's last membership was partitioned, and would bring back old values. If
-    /// that is the bootstrapping process, all start as Joining, because processes follow only the first owner.
-    pub(super) fn outdated(&self, statuses: &Statuses) -> HashSet<String> {
-        let version = |status: &FollowResponse| convert::version(status.version.as_ref());
-        let last = statuses.values().map(version).max().unwrap_or_default();
-        let has_entries = self.membership.in_force().is_some_and(|ring| ring.view.may_keep());
-        let is_bootstrapper_outdated = has_entries && self.membership.version() < last;
-        let is_outdated = |uid: &str, status: &FollowResponse| {
-            is_bootstrapper_outdated
-                || (uid != self.me.uid() && status.ring_hash != 0 && version(status) < last)
-        };
-        statuses.iter().filter(|(uid, status)| is_outdated(uid, status)).map(|(uid, _)| uid.clone()).collect()
-    }
-
-    /// Asks all processes to follow, and writes the first membership once a majority of the seeds follow and no ring
-    /// with a leader has been seen. Returns the pause until the next round.
-    pub(super) async fn bootstrap_ring(&self, alive: &[Process], state: &mut LeaderState) -> Duration {
-        self.request_followers(None, alive, state).await;
-        let seeds = self.bootstrap_seeds(alive);
-        let me = self.me.uid();
-        let follows = |process: &&Process| state.is_followed_by(&process.uid(), &me);
-        let following = at_seeds(alive, &seeds).filter(follows).count();
-        if following * 2 <= seeds.count() {
-            state.bootstrap = None;
-            return ACTIVE_PAUSE;
-        }
-        let new_bootstrap = || Bootstrap {
-            since: Instant::now(),
-            cluster_uid: format!("{JOINED_RING_PREFIX}{:016x}", rand::random::<u64>()),
-        };
-        let bootstrap = state.bootstrap.get_or_insert_with(new_bootstrap).clone();
-        let is_ring_known = state.statuses.values().any(|status| !status.cluster_uid.is_empty());
-        // A process that is missing from the first membership drops its entries, which may be the last remaining
-        // copies.
-        let is_one_late = !alive.iter().all(|process| state.statuses.contains_key(&process.uid()));
-        if bootstrap.since.elapsed()
-            < if is_ring_known || is_one_late { MIN_WAIT_FOR_LEADER } else { MIN_WAIT }
-        {
-            return ACTIVE_PAUSE;
-        }
-        // Processes may still have versions of an earlier ring: the new one starts above them.
-        let before = match state.epoch {
-            0 | 1 => Version::PROVISIONAL,
-            epoch => Version::new(epoch - 1, 1),
-        };
-        let known = ObservedVersions { status: before, ..ObservedVersions::default() };
-        tracing::info!(
-            ring = bootstrap.cluster_uid,
-            "bootstrapping a ring, because no live process belongs to one with a leader"
-        );
-        self.write_next(bootstrap.cluster_uid, None, known, alive, state)
-    }
+/// The uids of the processes that start as Joining when a ring replaces an earlier one, and so drop their entries.
+/// The others own keys immediately and keep their key-value groups.
+///
+/// A process that lacks the earlier ring's last membership was partitioned, and would bring back old values. If
+/// that is the bootstrapping process, all start as Joining, because processes follow only the first owner.
+pub(super) fn outdated(leader: &Leader, statuses: &Statuses) -> HashSet<String> {
+    let version = |status: &FollowResponse| convert::version(status.version.as_ref());
+    let last = statuses.values().map(version).max().unwrap_or_default();
+    let has_entries = leader.membership.in_force().is_some_and(|ring| ring.view.may_keep());
+    let is_bootstrapper_outdated = has_entries && leader.membership.version() < last;
+    let is_outdated = |uid: &str, status: &FollowResponse| {
+        is_bootstrapper_outdated
+            || (uid != leader.me.uid() && status.ring_hash != 0 && version(status) < last)
+    };
+    statuses.iter().filter(|(uid, status)| is_outdated(uid, status)).map(|(uid, _)| uid.clone()).collect()
 }
 
 #[cfg(test)]

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use groupcache_control::configuration::{immutable_change, is_equivalent};
-use groupcache_control::leader;
+use groupcache_control::leader as election;
 use groupcache_proto::cluster::{FollowRequest, FollowResponse, SignedSnapshot};
 use groupcache_proto::convert;
 use groupcache_ring::{Member, Snapshot, Version};
@@ -49,111 +49,108 @@ impl FollowedLeader {
     }
 }
 
-impl Leader {
-    /// Follows the caller if this process agrees that it should be the leader. Returns the status of this process.
-    pub fn handle_follow(&self, request: FollowRequest) -> FollowResponse {
-        let name = request.caller.map(|caller| caller.node).unwrap_or_default();
-        let offered = request.snapshot.as_ref().and_then(parse);
-        let should_write = self.should_write(&name, &request.pod_uid, offered.as_ref());
-        if should_write {
-            self.following.lock().last_asked = Instant::now();
-        }
-        let follows = should_write && self.try_follow(request.epoch, &request.pod_uid);
-        let faults = match request.snapshot.filter(|_| follows) {
-            Some(signed) => self.adopt(signed, offered.as_ref()),
-            None => Vec::new(),
-        };
-        if let Some(offered) = offered.filter(|_| follows && faults.is_empty()) {
-            self.following.lock().last_sent = Some((request.pod_uid, offered.version()));
-        }
-        self.status(follows, faults)
+/// Follows the caller if this process agrees that it should be the leader. Returns the status of this process.
+pub fn handle(leader: &Leader, request: FollowRequest) -> FollowResponse {
+    let name = request.caller.map(|caller| caller.node).unwrap_or_default();
+    let offered = request.snapshot.as_ref().and_then(parse);
+    let should_write = should_write(leader, &name, &request.pod_uid, offered.as_ref());
+    if should_write {
+        leader.following.lock().last_asked = Instant::now();
     }
-
-    /// Follows the process with this uid, unless this process already follows another one in this epoch or a later one.
-    pub(super) fn try_follow(&self, epoch: u64, uid: &str) -> bool {
-        let mut following = self.following.lock();
-        let is_allowed = following.may_follow(epoch, uid);
-        if is_allowed {
-            following.epoch = epoch;
-            following.uid = uid.to_owned();
-            // Must precede the response that reports the current version: from then on, no snapshot of an earlier
-            // leader may be adopted.
-            self.membership.follow(epoch);
-        }
-        is_allowed
+    let follows = should_write && try_follow(leader, request.epoch, &request.pod_uid);
+    let faults = match request.snapshot.filter(|_| follows) {
+        Some(signed) => adopt(leader, signed, offered.as_ref()),
+        None => Vec::new(),
+    };
+    if let Some(offered) = offered.filter(|_| follows && faults.is_empty()) {
+        leader.following.lock().last_sent = Some((request.pod_uid, offered.version()));
     }
+    status(leader, follows, faults)
+}
 
-    fn should_write(&self, name: &str, uid: &str, offered: Option<&Snapshot>) -> bool {
-        let alive = self.alive.borrow().clone();
-        let is_caller = |member: &Member| member.name == name && member.pod_uid == uid;
-        let writes =
-            |ring: &Snapshot| leader::leader(ring, |member| is_alive(member, &alive)).is_some_and(is_caller);
-        match (self.membership.ring(), offered) {
-            (None, None) => {
-                let bootstrapper = bootstrap::bootstrapper(&alive, &self.seeds.borrow());
-                let is_bootstrapper =
-                    |id| alive.iter().any(|process| process.id == id && process.uid() == uid);
-                bootstrapper.is_some_and(|id| is_bootstrapper(*id)) && self.may_bootstrap(&alive)
+/// Follows the process with this uid, unless this process already follows another one in this epoch or a later one.
+pub(super) fn try_follow(leader: &Leader, epoch: u64, uid: &str) -> bool {
+    let mut following = leader.following.lock();
+    let is_allowed = following.may_follow(epoch, uid);
+    if is_allowed {
+        following.epoch = epoch;
+        following.uid = uid.to_owned();
+        // Must precede the response that reports the current version: from then on, no snapshot of an earlier
+        // leader may be adopted.
+        leader.membership.follow(epoch);
+    }
+    is_allowed
+}
+
+fn should_write(leader: &Leader, name: &str, uid: &str, offered: Option<&Snapshot>) -> bool {
+    let alive = leader.alive.borrow().clone();
+    let is_caller = |member: &Member| member.name == name && member.pod_uid == uid;
+    let writes =
+        |ring: &Snapshot| election::leader(ring, |member| is_alive(member, &alive)).is_some_and(is_caller);
+    match (leader.membership.ring(), offered) {
+        (None, None) => {
+            let bootstrapper = bootstrap::bootstrapper(&alive, &leader.seeds.borrow());
+            let is_bootstrapper = |id| alive.iter().any(|process| process.id == id && process.uid() == uid);
+            bootstrapper.is_some_and(|id| is_bootstrapper(*id)) && bootstrap::may_bootstrap(leader, &alive)
+        }
+        (None, Some(ring)) => writes(ring),
+        (Some(own_ring), None) => writes(own_ring.view.snapshot()),
+        (Some(own_ring), Some(ring)) => {
+            let own_ring = own_ring.view.snapshot();
+            if own_ring.cluster_uid() == ring.cluster_uid() {
+                // The offered snapshot may make another process the leader.
+                return writes(own_ring) || (ring.version() > own_ring.version() && writes(ring));
             }
-            (None, Some(ring)) => writes(ring),
-            (Some(own_ring), None) => writes(own_ring.view.snapshot()),
-            (Some(own_ring), Some(ring)) => {
-                let own_ring = own_ring.view.snapshot();
-                if own_ring.cluster_uid() == ring.cluster_uid() {
-                    // The offered snapshot may make another process the leader.
-                    return writes(own_ring) || (ring.version() > own_ring.version() && writes(ring));
-                }
-                let is_cut_off = self.following.lock().last_served.elapsed() >= CUT_OFF_AFTER;
-                writes(ring) && (is_cut_off || leader::outranks(ring, own_ring))
-            }
+            let is_cut_off = leader.following.lock().last_served.elapsed() >= CUT_OFF_AFTER;
+            writes(ring) && (is_cut_off || election::outranks(ring, own_ring))
         }
     }
+}
 
-    /// Adopts the leader's snapshot. Returns its errors if it is invalid.
-    fn adopt(&self, signed: SignedSnapshot, offered: Option<&Snapshot>) -> Vec<String> {
-        let ring = self.membership.ring();
-        let is_of_another = ring
-            .zip(offered)
-            .is_some_and(|(mine, theirs)| mine.view.snapshot().cluster_uid() != theirs.cluster_uid());
-        // This node stays in its ring until it can adopt the other one's snapshot: its ring may need it for a majority.
-        match self.membership.offer_of_any_ring(signed) {
-            Outcome::Refused(faults) => return faults,
-            Outcome::Adopted if is_of_another => tracing::warn!(
-                "two rings have met, and this node moves to the larger one: it drops its entries"
-            ),
-            _ => {}
+/// Adopts the leader's snapshot. Returns its errors if it is invalid.
+fn adopt(leader: &Leader, signed: SignedSnapshot, offered: Option<&Snapshot>) -> Vec<String> {
+    let ring = leader.membership.ring();
+    let is_of_another = ring
+        .zip(offered)
+        .is_some_and(|(mine, theirs)| mine.view.snapshot().cluster_uid() != theirs.cluster_uid());
+    // This node stays in its ring until it can adopt the other one's snapshot: its ring may need it for a majority.
+    match leader.membership.offer_of_any_ring(signed) {
+        Outcome::Refused(faults) => return faults,
+        Outcome::Adopted if is_of_another => {
+            tracing::warn!("two rings have met, and this node moves to the larger one: it drops its entries");
         }
-        Vec::new()
+        _ => {}
     }
+    Vec::new()
+}
 
-    /// The status of this process.
-    pub(super) fn status(&self, follows: bool, faults: Vec<String>) -> FollowResponse {
-        let following = self.following.lock().clone();
-        let ring = self.membership.ring();
-        let in_force = self.membership.in_force();
-        let local_status = (self.local_status)();
-        // Without a ring, this node's last version tells the bootstrapping process which members are up to date.
-        let earlier =
-            self.earlier.as_ref().filter(|_| ring.is_none()).map(|earlier| earlier.snapshot.version());
-        let version = self.membership.version().max(earlier.unwrap_or_default());
-        FollowResponse {
-            follows,
-            epoch: following.epoch,
-            writer: following.uid,
-            cluster_uid: ring
-                .as_ref()
-                .map_or_else(String::new, |ring| ring.view.snapshot().cluster_uid().to_owned()),
-            version: Some(convert::version_to_wire(version)),
-            ring_hash: in_force.map_or(0, |now| now.view.ring_hash()),
-            boot: self.membership.me().boot,
-            taking_over: local_status.taking_over,
-            draining: local_status.draining,
-            configured: self.own_configuration.is_some(),
-            wanted: self.own_configuration.clone().filter(|own| should_propose(ring.as_ref(), own)),
-            faults,
-            zone: local_status.zone,
-            machine: local_status.machine,
-        }
+/// The status of this process.
+pub(super) fn status(leader: &Leader, follows: bool, faults: Vec<String>) -> FollowResponse {
+    let following = leader.following.lock().clone();
+    let ring = leader.membership.ring();
+    let in_force = leader.membership.in_force();
+    let local_status = (leader.local_status)();
+    // Without a ring, this node's last version tells the bootstrapping process which members are up to date.
+    let earlier =
+        leader.earlier.as_ref().filter(|_| ring.is_none()).map(|earlier| earlier.snapshot.version());
+    let version = leader.membership.version().max(earlier.unwrap_or_default());
+    FollowResponse {
+        follows,
+        epoch: following.epoch,
+        writer: following.uid,
+        cluster_uid: ring
+            .as_ref()
+            .map_or_else(String::new, |ring| ring.view.snapshot().cluster_uid().to_owned()),
+        version: Some(convert::version_to_wire(version)),
+        ring_hash: in_force.map_or(0, |now| now.view.ring_hash()),
+        boot: leader.membership.me().boot,
+        taking_over: local_status.taking_over,
+        draining: local_status.draining,
+        configured: leader.own_configuration.is_some(),
+        wanted: leader.own_configuration.clone().filter(|own| should_propose(ring.as_ref(), own)),
+        faults,
+        zone: local_status.zone,
+        machine: local_status.machine,
     }
 }
 

@@ -27,7 +27,7 @@ use tokio_util::task::AbortOnDropHandle;
 
 use crate::join::leader::bootstrap::EarlierRing;
 use crate::join::leader::client::LeaderClient;
-use crate::join::leader::{Leader, LocalStatus};
+use crate::join::leader::{Leader, LocalStatus, follow, readiness};
 use crate::membership::{Membership, ThisProcess};
 use crate::metrics::SnapshotMetrics;
 
@@ -143,7 +143,7 @@ impl Network {
         let readiness = Readiness::new();
         let in_ring = readiness.condition("ring", "starting");
         let running = tokio::spawn(async move {
-            tokio::join!(leader.run(), leader.update_readiness(in_ring));
+            tokio::join!(leader.run(), readiness::update(&leader, in_ring));
         });
         let gossip = Some(gossip);
         let _leader = AbortOnDropHandle::new(running);
@@ -184,7 +184,7 @@ impl Network {
 
     /// How many processes a ring waits for, by the metric of a process.
     pub(super) fn missing_processes(&self, port: u16) -> usize {
-        self.leader(port).missing_processes()
+        readiness::missing_processes(&self.leader(port))
     }
 
     pub(super) fn leader(&self, port: u16) -> Arc<Leader> {
@@ -351,7 +351,8 @@ impl LeaderClient for SimulatedClient {
     ) -> BoxFuture<'a, Option<FollowResponse>> {
         Box::pin(async move {
             let caller = Some(Caller { node: self.me.name.clone(), ..Caller::default() });
-            Some(self.call(process).await?.handle_follow(FollowRequest { caller, ..request }))
+            let receiver = self.call(process).await?;
+            Some(follow::handle(&receiver, FollowRequest { caller, ..request }))
         })
     }
 
