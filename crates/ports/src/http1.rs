@@ -24,7 +24,7 @@ use crate::deadlines::{TIMEOUT_HEADER, Timing};
 use crate::http1::hyper_fallback::Length;
 use crate::http1_messages::{PlainRequest, Responses};
 use crate::outgoing::SMALL_BYTES;
-use crate::outgoing::calls::ROUTED_CALL_BYTES;
+use crate::outgoing::calls::{ROUTED_CALL_BYTES, RunningCall};
 use crate::poll_on_wake::poll_on_wake;
 use crate::preface::{PeekedStream, Protocol};
 use crate::refusal;
@@ -243,7 +243,7 @@ async fn route(
         refuse(stream).await?;
         return Ok(false);
     };
-    let call = served.connection.unsent.begin_charged(charge.split_off(ROUTED_CALL_BYTES));
+    let call = RunningCall::with_charge(&served.connection.unsent, charge.split_off(ROUTED_CALL_BYTES));
     let stays_open =
         hyper_fallback::answer(stream, request.length, extensions, call, service.clone()).await?;
     if !stays_open {
@@ -266,7 +266,7 @@ async fn wait_for_miss(
             charge = request.wait_for(bytes, served).await;
         }
         // Without memory, the deadline has passed, and the miss reports that.
-        let _call = charge.map(|charge| served.connection.unsent.begin_charged(charge));
+        let _call = charge.map(|charge| RunningCall::with_charge(&served.connection.unsent, charge));
         miss.await
     };
     served.last_use.touch();

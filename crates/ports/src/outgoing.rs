@@ -5,6 +5,7 @@
 //! that wait for a permit or for the rest of their call. `calls` bounds small responses and calls that have no response
 //! yet.
 
+use std::io::{self, IoSlice};
 use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 use std::sync::{Arc, Weak};
 use std::time::Duration;
@@ -14,11 +15,13 @@ use bytes::Bytes;
 use futures::future::AbortHandle;
 use http::{Extensions, Response};
 use parking_lot::Mutex;
+use tokio::io::{AsyncWrite, AsyncWriteExt};
 use tokio::sync::Notify;
 use tokio::time::{Instant, sleep};
 
 use crate::frame_size::DEFAULT_FRAME_BYTES;
 use crate::outgoing::body::TrackedBody;
+use crate::outgoing::buffered::BufferReservation;
 use crate::outgoing::calls::RunningCall;
 use groupcache_memory::account::MemoryAccount;
 use groupcache_memory::budget::{Budget, GroupId, IfLate, Reservation};
@@ -28,7 +31,6 @@ use groupcache_memory::working_memory::{Charge, Purpose, WorkingMemory};
 mod body;
 pub mod buffered;
 pub(super) mod calls;
-mod write;
 
 pub use groupcache_memory::budget::PermitError;
 
@@ -257,6 +259,26 @@ impl UnsentResponses {
         self.shared.chunk_bytes.load(Ordering::Relaxed)
     }
 
+    /// The number of calls in progress on the connection.
+    pub(crate) fn calls(&self) -> usize {
+        self.shared.running.load(Ordering::Relaxed)
+    }
+
+    /// True while the client has not read enough to be sent another answer.
+    pub(crate) fn is_behind(&self) -> bool {
+        self.shared.held.load(Ordering::Relaxed) > 0
+    }
+
+    /// The progress shared by all waiting small responses, because later ones queue behind earlier ones.
+    fn small_progress(&self) -> Arc<SendProgress> {
+        let mut shared = self.shared.small_progress.lock();
+        shared.upgrade().unwrap_or_else(|| {
+            let progress = self.start_sending(Vec::new());
+            *shared = Arc::downgrade(&progress);
+            progress
+        })
+    }
+
     /// Charges for the part of some encoded responses that their permits do not cover.
     fn charge_output(&self, bytes: usize, permits: &[SendPermit]) -> Option<Charge> {
         let permitted: usize = permits.iter().map(|permit| permit.bytes).sum();
@@ -359,6 +381,47 @@ impl UnsentResponses {
         let budget =
             outgoing.budget.reserve_by(group, bytes as u64, deadline, if_late).await.inspect_err(count)?;
         Ok(Some(SendPermit { bytes, _share: share, _budget: budget }))
+    }
+
+    /// Creates a reservation for the values of one call to a group, which can grow to `max_bytes`.
+    pub fn buffer_reservation(&self, group: &str, max_bytes: usize) -> BufferReservation {
+        let reserved = self.shared.outgoing.account.waiting_values.empty_reservation(GroupId::of(group));
+        BufferReservation::new(reserved, max_bytes)
+    }
+
+    /// Writes responses without hyper. Their permits are released once the operating system has taken all bytes.
+    pub async fn write(
+        &self,
+        io: &mut (impl AsyncWrite + Unpin),
+        answers: &[u8],
+        permits: Vec<SendPermit>,
+    ) -> io::Result<()> {
+        if answers.len() < SMALL_BYTES && permits.is_empty() {
+            io.write_all(answers).await?;
+            return io.flush().await;
+        }
+        self.write_vectored(io, &mut [IoSlice::new(answers)], permits).await
+    }
+
+    /// Like [`Self::write`], for a large response in several parts, which are not copied.
+    pub async fn write_vectored(
+        &self,
+        io: &mut (impl AsyncWrite + Unpin),
+        mut parts: &mut [IoSlice<'_>],
+        permits: Vec<SendPermit>,
+    ) -> io::Result<()> {
+        let _charge = self.charge_output(parts.iter().map(|part| part.len()).sum(), &permits);
+        let progress = self.start_sending(permits);
+        // Skips empty parts.
+        IoSlice::advance_slices(&mut parts, 0);
+        while !parts.is_empty() {
+            match io.write_vectored(parts).await? {
+                0 => return Err(io::ErrorKind::WriteZero.into()),
+                written => IoSlice::advance_slices(&mut parts, written),
+            }
+            progress.touch();
+        }
+        io.flush().await
     }
 
     /// Returns when the client reads a response too slowly.

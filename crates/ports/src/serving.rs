@@ -34,7 +34,7 @@ use crate::http2::connection::MESSAGE_TIMEOUT;
 use crate::http2::refused_streams::RefusedStreams;
 use crate::http2::unread_input::UnreadInput;
 use crate::io::BoxedIo;
-use crate::outgoing::calls::{ROUTED_CALL_BYTES, RunningCall};
+use crate::outgoing::calls::{ROUTED_CALL_BYTES, RunningCall, hold_data};
 use crate::peeked_body::PeekedBody;
 use crate::serving::finish_on_drop::FinishOnDrop;
 use crate::serving::removal_body::RemovalBody;
@@ -312,7 +312,7 @@ impl ConnectionService {
             _ if is_resumed => MULTIPLEXED_CALL_BYTES,
             _ => ROUTED_CALL_BYTES,
         };
-        self.0.connection.unsent.begin_call(self.purpose_of(request), bytes)
+        RunningCall::begin(&self.0.connection.unsent, self.purpose_of(request), bytes)
     }
 
     fn purpose_of<B>(&self, request: &Request<B>) -> Purpose {
@@ -333,7 +333,7 @@ impl ConnectionService {
         request.extensions_mut().clear();
         let deadline = Timing::now(deadlines::stated_timeout(request.headers())).deadline();
         let unsent = &self.0.connection.unsent;
-        match unsent.wait_for_call(self.purpose_of(&request), HTTP1_CALL_BYTES, deadline).await {
+        match RunningCall::begin_by(unsent, self.purpose_of(&request), HTTP1_CALL_BYTES, deadline).await {
             Some(call) => self.start_call(request.map(Body::new), arrived, Some(call)).await,
             None => Ok(self.exhausted(request.headers())),
         }
@@ -432,10 +432,10 @@ impl ConnectionService {
     fn hit(&self, mut hit: Response<SmallBody>) -> ServiceResult {
         let unsent = &self.0.connection.unsent;
         if unsent.is_behind() {
-            let Some(call) = unsent.begin_call(Purpose::Call, MULTIPLEXED_CALL_BYTES) else {
+            let Some(call) = RunningCall::begin(unsent, Purpose::Call, MULTIPLEXED_CALL_BYTES) else {
                 return self.refuse(deadlines::is_grpc(hit.headers()));
             };
-            hit.body_mut().data = hit.body_mut().data.take().map(|data| unsent.hold_data(data, call));
+            hit.body_mut().data = hit.body_mut().data.take().map(|data| hold_data(unsent, data, call));
         }
         Ok(hit.map(EitherBody::Left))
     }

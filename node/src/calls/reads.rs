@@ -23,7 +23,7 @@ use groupcache_member::response_memory::ReservedBudget;
 use groupcache_memory::refusals::Reason;
 use groupcache_ports::client_queue;
 use groupcache_ports::deadlines::Timing;
-use groupcache_ports::outgoing::buffered::{BufferReservation, Refetch};
+use groupcache_ports::outgoing::buffered::{BufferReservation, Refetch, reserve_for, wait_for_buffer};
 use groupcache_ports::outgoing::{SendPermit, UnsentResponses};
 use http::HeaderMap;
 use tokio::time::{Instant, timeout_at};
@@ -275,7 +275,7 @@ impl<'a> Reader<'a> {
         };
         let value_bytes = |served: &Served| served.entry.value_bytes();
         let (mut served, permit) =
-            unsent.reserve_for(self.name, first, value_bytes, deadline, refetch).await?;
+            reserve_for(unsent, self.name, first, value_bytes, deadline, refetch).await?;
         // A read that has waited for a load is a miss, even if it finds that value in the cache later.
         served.is_hit &= was_hit || served.source == Source::Stale;
         Ok((served, permit))
@@ -337,7 +337,7 @@ impl<'a> Reader<'a> {
             GetOrLock::Answer(answer) => answer.entry.value_bytes(),
             GetOrLock::Turn(_) => 0,
         };
-        unsent.reserve_for(self.name, first, value_bytes, deadline, refetch).await
+        reserve_for(unsent, self.name, first, value_bytes, deadline, refetch).await
     }
 
     /// The length and the TTL of a value; `None` for a missing key. A key-value group leaves the value at its primary.
@@ -372,7 +372,7 @@ impl<'a> Reader<'a> {
     ) -> Result<(Vec<Result<Served, CallError>>, Option<SendPermit>), CallError> {
         let mut needed = 0;
         loop {
-            let mut buffer = unsent.wait_for_buffer(self.name, needed, MAX_MANY_BYTES, deadline).await?;
+            let mut buffer = wait_for_buffer(unsent, self.name, needed, MAX_MANY_BYTES, deadline).await?;
             let ManyResults { mut results, bytes, end } =
                 self.collect_many(admitted, keys, deadline, &mut buffer).await?;
             match end {

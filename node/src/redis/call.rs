@@ -17,7 +17,7 @@ use groupcache_group::value::Entry;
 use groupcache_member::cluster::MAX_KEYS;
 use groupcache_memory::refusals::Reason;
 use groupcache_ports::deadlines;
-use groupcache_ports::outgoing::buffered::BufferReservation;
+use groupcache_ports::outgoing::buffered::{BufferReservation, wait_for_buffer};
 use groupcache_ports::outgoing::{SMALL_BYTES, SendPermit, UnsentResponses};
 use tokio::time::Instant;
 
@@ -305,7 +305,7 @@ impl Call {
         let (group, _) = self.split_name(&keys[0])?;
         let mut needed = self.awaited_bytes.unwrap_or(0);
         loop {
-            let mut buffer = unsent.wait_for_buffer(&group, needed, max_bytes, self.deadline).await?;
+            let mut buffer = wait_for_buffer(unsent, &group, needed, max_bytes, self.deadline).await?;
             let (answers, end) = self.first_answers(keys, &mut buffer).await?;
             match end {
                 ManyEnd::Complete => {

@@ -10,6 +10,7 @@ use bytes::Bytes;
 use futures::FutureExt;
 use futures::future::Either;
 use groupcache_memory::refusals::Reason;
+use groupcache_ports::outgoing::buffered::reserve_buffered;
 use groupcache_ports::outgoing::{SMALL_BYTES, SendPermit, UnsentResponses};
 use groupcache_ports::poll_on_wake::poll_on_wake;
 use groupcache_ports::spare_buffers::SpareBuffers;
@@ -381,7 +382,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             // Not that of the command, which has ended and may have waited for earlier replies since.
             let deadline = new_deadline();
             // Boxed, because every connection would otherwise have space for this wait.
-            let reserved = Box::pin(self.connection.unsent.reserve_buffered(&buffers, bytes, deadline));
+            let reserved = Box::pin(reserve_buffered(&self.connection.unsent, &buffers, bytes, deadline));
             match self.work.meanwhile(reserved, Replies::Flowing).await {
                 Ok(reserved) => permit = reserved,
                 Err(timeout) => reply = Reply::failure(&timeout.into()),

@@ -16,7 +16,6 @@ const EXCEPTIONS: &[(&str, &[&str])] = &[
     ("crates/embedded/", &["Group"]),
     ("crates/group/", &["Groups"]),
     ("crates/member/", &["NodeControl"]),
-    ("crates/ports/", &["UnsentResponses"]),
     ("crates/sources/", &["Feed"]),
     ("crates/tls/", &["Authority"]),
     ("node/", &["GoPeerServer", "GoPeers"]),

@@ -13,7 +13,7 @@ use crate::cluster::{Answers, Attempt, ClusterServer};
 use crate::response_memory::ReservedBudget;
 use crate::wire::error_status;
 use crate::wire::fetches::{large_notice, response};
-use groupcache_ports::outgoing::buffered::BufferReservation;
+use groupcache_ports::outgoing::buffered::{BufferReservation, reserve_buffered};
 use groupcache_ports::outgoing::{AttachedPermits, SendPermit, UnsentResponses};
 
 /// Maximum value bytes per call, the same limit as for an application's GetMany.
@@ -105,7 +105,8 @@ impl Batch {
             bytes += more;
             count += 1;
         }
-        let permit = self.unsent.reserve_buffered(slice::from_ref(&self.buffer), bytes, self.deadline).await;
+        let permit =
+            reserve_buffered(&self.unsent, slice::from_ref(&self.buffer), bytes, self.deadline).await;
         let permit = permit.map_err(|_| PeerError::DeadlineExceeded)?;
         let now = self.server.now();
         let mut answers = Vec::with_capacity(count);

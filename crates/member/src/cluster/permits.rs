@@ -9,7 +9,7 @@ use groupcache_ring::Version;
 
 use crate::cluster::parked::ParkedAnswer;
 use crate::response_memory::value_bytes;
-use groupcache_ports::outgoing::buffered::Refetch;
+use groupcache_ports::outgoing::buffered::{Refetch, reserve_for};
 use groupcache_ports::outgoing::{PermitError, SendPermit, UnsentResponses};
 
 /// When a client should retry a fetch that was rejected.
@@ -50,7 +50,7 @@ pub(super) async fn with_permit<A: Future<Output = Result<Reply, PeerError>>>(
         _ => again().now_or_never().transpose(),
     };
     let refetch = Refetch { cached, fetch: again };
-    match unsent.reserve_for(&call.group, reply, value_bytes, call.deadline, refetch).await {
+    match reserve_for(unsent, &call.group, reply, value_bytes, call.deadline, refetch).await {
         Ok(permitted) => Ok(permitted),
         Err(Failure::Call(error)) => Err(error),
         Err(Failure::Permit(error)) => without_permit(call, version, error),

@@ -14,6 +14,7 @@ use hyper::rt::Executor;
 use parking_lot::Mutex;
 
 use crate::outgoing::UnsentResponses;
+use crate::outgoing::calls::{HeldAnswer, RunningCall};
 use groupcache_memory::working_memory::{MULTIPLEXED_CALL_BYTES, Purpose};
 
 /// A call in the connection's task.
@@ -132,7 +133,8 @@ impl CallTasks {
         } else {
             // The response is ready, but the client's flow-control window is full.
             let unsent = &self.0.unsent;
-            let answer = unsent.hold(unsent.begin_call(Purpose::Call, MULTIPLEXED_CALL_BYTES));
+            let running = RunningCall::begin(unsent, Purpose::Call, MULTIPLEXED_CALL_BYTES);
+            let answer = HeldAnswer::new(unsent, running);
             tokio::spawn(async move {
                 call.await;
                 drop(answer);

@@ -98,7 +98,7 @@ impl<S: AsyncWrite + Unpin> Inner<S> {
         if written.is_ready() {
             self.held = None;
         } else if self.held.is_none() {
-            self.held = Some(self.responses.hold(None));
+            self.held = Some(HeldAnswer::new(&self.responses, None));
         }
         written
     }

@@ -10,7 +10,7 @@ use bytes::Bytes;
 use http_body::{Frame, SizeHint};
 use tokio::time::{Sleep, sleep};
 
-use crate::outgoing::calls::RunningCall;
+use crate::outgoing::calls::{RunningCall, hold_data};
 use crate::outgoing::{AttachedPermits, SMALL_BYTES, SendPermit, SendProgress, UnsentResponses};
 use crate::peeked_body::size_after;
 use groupcache_memory::working_memory::Charge;
@@ -78,7 +78,7 @@ impl TrackedBody {
         // Copied, because a gRPC answer shares a buffer of 8 KiB.
         let data = Bytes::copy_from_slice(&data);
         match self.call.take_if(|_| self.unsent.is_behind()) {
-            Some(call) => self.unsent.hold_data(data, call),
+            Some(call) => hold_data(&self.unsent, data, call),
             None => data,
         }
     }

@@ -6,7 +6,7 @@ use std::time::Duration;
 use tokio::time::{Instant, timeout};
 
 use crate::outgoing::{PermitError, SMALL_BYTES, SendPermit, UnsentResponses};
-use groupcache_memory::budget::{GroupId, IfLate, Reservation};
+use groupcache_memory::budget::{IfLate, Reservation};
 
 /// How long a permit is held for a value that is fetched again. A slow fetch may be waiting for a loader or a getter
 /// that reads another large value here.
@@ -25,6 +25,10 @@ pub struct BufferReservation {
 }
 
 impl BufferReservation {
+    pub(super) fn new(reserved: Reservation, max_bytes: usize) -> Self {
+        BufferReservation { reserved, max_bytes, kept_bytes: 0, lacked_bytes: 0 }
+    }
+
     /// Grows to this many bytes; false if there is not enough memory now.
     pub fn grow(&mut self, bytes: usize) -> bool {
         let total = self.kept_bytes + bytes;
@@ -79,122 +83,114 @@ enum Permitted<T> {
     NotCached(SendPermit),
 }
 
-impl UnsentResponses {
-    /// Creates a reservation for the values of one call to a group, which can grow to `max_bytes`.
-    pub fn buffer_reservation(&self, group: &str, max_bytes: usize) -> BufferReservation {
-        let reserved = self.shared.outgoing.account.waiting_values.empty_reservation(GroupId::of(group));
-        BufferReservation { reserved, max_bytes, kept_bytes: 0, lacked_bytes: 0 }
+/// Like [`UnsentResponses::buffer_reservation`], but it waits for its first `bytes`. The call must hold no values
+/// meanwhile, or calls that each have a part of theirs would wait for each other.
+///
+/// # Errors
+/// As for [`UnsentResponses::reserve`].
+pub async fn wait_for_buffer(
+    unsent: &UnsentResponses,
+    group: &str,
+    bytes: usize,
+    max_bytes: usize,
+    deadline: Instant,
+) -> Result<BufferReservation, PermitError> {
+    let mut buffer = unsent.buffer_reservation(group, max_bytes);
+    if bytes > 0 {
+        // Boxed, so that the future of a call that does not wait is small.
+        let reserved = Box::pin(buffer.reserved.grow_by(bytes as u64, deadline, unsent.if_late())).await;
+        buffer.reserved = reserved.inspect_err(|error| unsent.shared.outgoing.count_failure(*error))?;
     }
+    Ok(buffer)
+}
 
-    /// The same, but it waits for its first `bytes`. The call must hold no values meanwhile, or calls that each have a
-    /// part of theirs would wait for each other.
-    ///
-    /// # Errors
-    /// As for [`Self::reserve`].
-    pub async fn wait_for_buffer(
-        &self,
-        group: &str,
-        bytes: usize,
-        max_bytes: usize,
-        deadline: Instant,
-    ) -> Result<BufferReservation, PermitError> {
-        let mut buffer = self.buffer_reservation(group, max_bytes);
-        if bytes > 0 {
-            // Boxed, so that the future of a call that does not wait is small.
-            let reserved = Box::pin(buffer.reserved.grow_by(bytes as u64, deadline, self.if_late())).await;
-            buffer.reserved = reserved.inspect_err(|error| self.shared.outgoing.count_failure(*error))?;
+/// Waits for a permit to send buffered values, which count for the group of the first buffer. Like
+/// [`UnsentResponses::reserve_after_write`], it is not rejected early.
+///
+/// # Errors
+/// At the deadline.
+pub async fn reserve_buffered(
+    unsent: &UnsentResponses,
+    buffers: &[BufferReservation],
+    bytes: usize,
+    deadline: Instant,
+) -> Result<Option<SendPermit>, PermitError> {
+    let group = buffers.first().map(|buffer| buffer.reserved.group()).unwrap_or_default();
+    unsent.wait(group, bytes, deadline, IfLate::Wait).await
+}
+
+/// Waits for a permit to send a response. If there is no memory to hold the response meanwhile, drops it and gets
+/// it again when it has its turn; most values are cached by then. Rejecting it instead would fail most of a burst
+/// of forwarded Gets, although all of them can be sent in time.
+pub async fn reserve_for<T, E, A>(
+    unsent: &UnsentResponses,
+    group: &str,
+    answer: T,
+    value_bytes: impl Fn(&T) -> usize,
+    deadline: Instant,
+    refetch: Refetch<impl Fn() -> Result<Option<T>, E>, impl FnOnce() -> A>,
+) -> Result<(T, Option<SendPermit>), E>
+where
+    A: Future<Output = Result<T, E>>,
+    E: From<PermitError>,
+{
+    let Refetch { cached, fetch } = refetch;
+    let permit = match reserve_or_drop(unsent, group, answer, &value_bytes, deadline, &cached).await? {
+        Permitted::Answer(answer, permit) => return Ok((answer, permit)),
+        Permitted::NotCached(permit) => permit,
+    };
+    let mut fetch = pin!(fetch());
+    let answer = match timeout(MAX_REFETCH_HOLD, &mut fetch).await {
+        Ok(Ok(answer)) if (SMALL_BYTES..=permit.bytes).contains(&value_bytes(&answer)) => {
+            return Ok((answer, Some(permit)));
         }
-        Ok(buffer)
-    }
-
-    /// Waits for a permit to send buffered values, which count for the group of the first buffer. Like
-    /// [`Self::reserve_after_write`], it is not rejected early.
-    ///
-    /// # Errors
-    /// At the deadline.
-    pub async fn reserve_buffered(
-        &self,
-        buffers: &[BufferReservation],
-        bytes: usize,
-        deadline: Instant,
-    ) -> Result<Option<SendPermit>, PermitError> {
-        let group = buffers.first().map(|buffer| buffer.reserved.group()).unwrap_or_default();
-        self.wait(group, bytes, deadline, IfLate::Wait).await
-    }
-
-    /// Waits for a permit to send a response. If there is no memory to hold the response meanwhile, drops it and gets
-    /// it again when it has its turn; most values are cached by then. Rejecting it instead would fail most of a burst
-    /// of forwarded Gets, although all of them can be sent in time.
-    pub async fn reserve_for<T, E, A>(
-        &self,
-        group: &str,
-        answer: T,
-        value_bytes: impl Fn(&T) -> usize,
-        deadline: Instant,
-        refetch: Refetch<impl Fn() -> Result<Option<T>, E>, impl FnOnce() -> A>,
-    ) -> Result<(T, Option<SendPermit>), E>
-    where
-        A: Future<Output = Result<T, E>>,
-        E: From<PermitError>,
-    {
-        let Refetch { cached, fetch } = refetch;
-        let permit = match self.reserve_or_drop(group, answer, &value_bytes, deadline, &cached).await? {
-            Permitted::Answer(answer, permit) => return Ok((answer, permit)),
-            Permitted::NotCached(permit) => permit,
-        };
-        let mut fetch = pin!(fetch());
-        let answer = match timeout(MAX_REFETCH_HOLD, &mut fetch).await {
-            Ok(Ok(answer)) if (SMALL_BYTES..=permit.bytes).contains(&value_bytes(&answer)) => {
-                return Ok((answer, Some(permit)));
-            }
-            Ok(result) => {
-                drop(permit);
-                result?
-            }
-            Err(_) => {
-                drop(permit);
-                fetch.await?
-            }
-        };
-        match self.reserve_or_drop(group, answer, &value_bytes, deadline, &cached).await? {
-            Permitted::Answer(answer, permit) => Ok((answer, permit)),
-            // A third attempt would only add load while memory is short.
-            Permitted::NotCached(_) => {
-                self.shared.outgoing.count_failure(PermitError::Overloaded);
-                Err(PermitError::Overloaded.into())
-            }
+        Ok(result) => {
+            drop(permit);
+            result?
+        }
+        Err(_) => {
+            drop(permit);
+            fetch.await?
+        }
+    };
+    match reserve_or_drop(unsent, group, answer, &value_bytes, deadline, &cached).await? {
+        Permitted::Answer(answer, permit) => Ok((answer, permit)),
+        // A third attempt would only add load while memory is short.
+        Permitted::NotCached(_) => {
+            unsent.shared.outgoing.count_failure(PermitError::Overloaded);
+            Err(PermitError::Overloaded.into())
         }
     }
+}
 
-    /// Waits for a permit with the answer if there is memory for that, and otherwise looks it up again afterwards.
-    async fn reserve_or_drop<T, E: From<PermitError>>(
-        &self,
-        group: &str,
-        mut answer: T,
-        value_bytes: impl Fn(&T) -> usize,
-        deadline: Instant,
-        cached: impl Fn() -> Result<Option<T>, E>,
-    ) -> Result<Permitted<T>, E> {
-        loop {
-            let bytes = value_bytes(&answer);
-            if let Some(permit) = self.try_reserve(group, bytes) {
-                return Ok(Permitted::Answer(answer, permit));
+/// Waits for a permit with the answer if there is memory for that, and otherwise looks it up again afterwards.
+async fn reserve_or_drop<T, E: From<PermitError>>(
+    unsent: &UnsentResponses,
+    group: &str,
+    mut answer: T,
+    value_bytes: impl Fn(&T) -> usize,
+    deadline: Instant,
+    cached: impl Fn() -> Result<Option<T>, E>,
+) -> Result<Permitted<T>, E> {
+    loop {
+        let bytes = value_bytes(&answer);
+        if let Some(permit) = unsent.try_reserve(group, bytes) {
+            return Ok(Permitted::Answer(answer, permit));
+        }
+        let mut buffer = unsent.buffer_reservation(group, bytes);
+        if buffer.grow(bytes) {
+            return Ok(Permitted::Answer(answer, unsent.reserve(group, bytes, deadline).await?));
+        }
+        drop(answer);
+        let Some(permit) = unsent.reserve(group, bytes, deadline).await? else {
+            unreachable!("a response without a permit never waits");
+        };
+        match cached()? {
+            Some(found) if value_bytes(&found) <= bytes => {
+                return Ok(Permitted::Answer(found, Some(permit)));
             }
-            let mut buffer = self.buffer_reservation(group, bytes);
-            if buffer.grow(bytes) {
-                return Ok(Permitted::Answer(answer, self.reserve(group, bytes, deadline).await?));
-            }
-            drop(answer);
-            let Some(permit) = self.reserve(group, bytes, deadline).await? else {
-                unreachable!("a response without a permit never waits");
-            };
-            match cached()? {
-                Some(found) if value_bytes(&found) <= bytes => {
-                    return Ok(Permitted::Answer(found, Some(permit)));
-                }
-                Some(larger) => answer = larger,
-                None => return Ok(Permitted::NotCached(permit)),
-            }
+            Some(larger) => answer = larger,
+            None => return Ok(Permitted::NotCached(permit)),
         }
     }
 }
@@ -241,7 +237,7 @@ mod tests {
             let unsent = UnsentResponses::new(&outgoing);
             let fetch = || ready(Ok::<_, PermitError>(answer(&alive)));
             let refetch = Refetch { cached: || Ok(None), fetch };
-            let placed = unsent.reserve_for("g", answer(&alive), Bytes::len, deadline, refetch).await;
+            let placed = reserve_for(&unsent, "g", answer(&alive), Bytes::len, deadline, refetch).await;
             placed.is_ok()
         }));
         assert!(futures::poll!(&mut others).is_pending());
@@ -266,7 +262,7 @@ mod tests {
             };
             let refetch = Refetch { cached: || Ok(None), fetch };
             let unsent = UnsentResponses::new(&nodes[at]);
-            let _response = unsent.reserve_for("g", ALL, |bytes| *bytes, deadline, refetch).await?;
+            let _response = reserve_for(&unsent, "g", ALL, |bytes| *bytes, deadline, refetch).await?;
             sleep(Duration::from_millis(10)).await;
             Ok::<_, PermitError>(())
         };
@@ -287,11 +283,11 @@ mod tests {
         let load = async || {
             let fetch = || ready(Ok::<_, PermitError>(ALL));
             let refetch = Refetch { cached: || Ok(None), fetch };
-            let (nested, _permit) = unsent.reserve_for("g", ALL, |bytes| *bytes, deadline, refetch).await?;
+            let (nested, _permit) = reserve_for(&unsent, "g", ALL, |bytes| *bytes, deadline, refetch).await?;
             Ok::<_, PermitError>(nested)
         };
         let refetch = Refetch { cached: || Ok(None), fetch: load };
-        let mut outer = pin!(unsent.reserve_for("g", ALL, |bytes| *bytes, deadline, refetch));
+        let mut outer = pin!(reserve_for(&unsent, "g", ALL, |bytes| *bytes, deadline, refetch));
         assert!(futures::poll!(&mut outer).is_pending());
         drop(earlier);
         assert_eq!(outer.await.map(|(bytes, _)| bytes), Ok(ALL));

@@ -28,6 +28,33 @@ pub(crate) struct RunningCall {
 }
 
 impl RunningCall {
+    /// Starts a call if there is memory for it. Only the first of a connection may take the last memory, so that a few
+    /// busy clients cannot starve the rest.
+    pub(crate) fn begin(unsent: &UnsentResponses, purpose: Purpose, bytes: usize) -> Option<RunningCall> {
+        let call = Self::with_charge(unsent, unsent.budget().try_charge(purpose, bytes)?);
+        let is_admitted =
+            call.extra.is_none() || purpose == Purpose::Invalidation || unsent.budget().allows_extra_call();
+        is_admitted.then_some(call)
+    }
+
+    /// Starts a call when there is memory for it. `None` at the deadline.
+    pub(crate) async fn begin_by(
+        unsent: &UnsentResponses,
+        purpose: Purpose,
+        bytes: usize,
+        deadline: Instant,
+    ) -> Option<RunningCall> {
+        Some(Self::with_charge(unsent, unsent.budget().wait_for(purpose, bytes, deadline).await?))
+    }
+
+    /// Starts a call that has its memory.
+    pub(crate) fn with_charge(unsent: &UnsentResponses, charge: Charge) -> RunningCall {
+        let others = unsent.shared.running.fetch_add(1, Ordering::Relaxed);
+        let is_extra = others > unsent.shared.open_streams.load(Ordering::Relaxed);
+        let extra = is_extra.then(|| unsent.budget().count_extra_call(charge.bytes()));
+        RunningCall { unsent: unsent.clone(), extra, is_open_stream: false, charge }
+    }
+
     /// Counts a stream as a part of its connection. Idle streams are no backlog, and must not slow down the busy ones.
     pub(super) fn stays_open(&mut self) {
         self.charge.set_purpose(Purpose::Client);
@@ -60,6 +87,14 @@ pub(crate) struct HeldAnswer {
     _call: Option<RunningCall>,
 }
 
+impl HeldAnswer {
+    /// Records that a response must wait for the client to read. A client that stalls for too long is disconnected.
+    pub(crate) fn new(unsent: &UnsentResponses, call: Option<RunningCall>) -> HeldAnswer {
+        unsent.shared.held.fetch_add(1, Ordering::Relaxed);
+        HeldAnswer { unsent: unsent.clone(), progress: unsent.small_progress(), _call: call }
+    }
+}
+
 impl Drop for HeldAnswer {
     fn drop(&mut self) {
         self.progress.touch();
@@ -79,64 +114,9 @@ impl AsRef<[u8]> for HeldData {
     }
 }
 
-impl UnsentResponses {
-    /// Starts a call if there is memory for it. Only the first of a connection may take the last memory, so that a few
-    /// busy clients cannot starve the rest.
-    pub(crate) fn begin_call(&self, purpose: Purpose, bytes: usize) -> Option<RunningCall> {
-        let call = self.begin_charged(self.budget().try_charge(purpose, bytes)?);
-        let is_admitted =
-            call.extra.is_none() || purpose == Purpose::Invalidation || self.budget().allows_extra_call();
-        is_admitted.then_some(call)
-    }
-
-    /// Starts a call when there is memory for it. `None` at the deadline.
-    pub(crate) async fn wait_for_call(
-        &self,
-        purpose: Purpose,
-        bytes: usize,
-        deadline: Instant,
-    ) -> Option<RunningCall> {
-        Some(self.begin_charged(self.budget().wait_for(purpose, bytes, deadline).await?))
-    }
-
-    /// Starts a call that has its memory.
-    pub(crate) fn begin_charged(&self, charge: Charge) -> RunningCall {
-        let others = self.shared.running.fetch_add(1, Ordering::Relaxed);
-        let is_extra = others > self.shared.open_streams.load(Ordering::Relaxed);
-        let extra = is_extra.then(|| self.budget().count_extra_call(charge.bytes()));
-        RunningCall { unsent: self.clone(), extra, is_open_stream: false, charge }
-    }
-
-    /// The number of calls in progress on the connection.
-    pub(crate) fn calls(&self) -> usize {
-        self.shared.running.load(Ordering::Relaxed)
-    }
-
-    /// True while the client has not read enough to be sent another answer.
-    pub(crate) fn is_behind(&self) -> bool {
-        self.shared.held.load(Ordering::Relaxed) > 0
-    }
-
-    /// Records that a response must wait for the client to read. A client that stalls for too long is disconnected.
-    pub(crate) fn hold(&self, call: Option<RunningCall>) -> HeldAnswer {
-        self.shared.held.fetch_add(1, Ordering::Relaxed);
-        HeldAnswer { unsent: self.clone(), progress: self.small_progress(), _call: call }
-    }
-
-    /// The progress shared by all waiting small responses, because later ones queue behind earlier ones.
-    fn small_progress(&self) -> Arc<SendProgress> {
-        let mut shared = self.shared.small_progress.lock();
-        shared.upgrade().unwrap_or_else(|| {
-            let progress = self.start_sending(Vec::new());
-            *shared = Arc::downgrade(&progress);
-            progress
-        })
-    }
-
-    /// The data of a small response to a client that is behind. Its call counts until the data is sent.
-    pub(crate) fn hold_data(&self, data: Bytes, call: RunningCall) -> Bytes {
-        Bytes::from_owner(HeldData { data, _answer: self.hold(Some(call)) })
-    }
+/// The data of a small response to a client that is behind. Its call counts until the data is sent.
+pub(crate) fn hold_data(unsent: &UnsentResponses, data: Bytes, call: RunningCall) -> Bytes {
+    Bytes::from_owner(HeldData { data, _answer: HeldAnswer::new(unsent, Some(call)) })
 }
 
 #[cfg(test)]
@@ -145,7 +125,7 @@ mod tests {
     use crate::outgoing::Outgoing;
 
     fn begin_all(unsent: &UnsentResponses, purpose: Purpose) -> Vec<RunningCall> {
-        std::iter::from_fn(|| unsent.begin_call(purpose, 1)).collect()
+        std::iter::from_fn(|| RunningCall::begin(unsent, purpose, 1)).collect()
     }
 
     /// Catches: calls that leave no memory for new clients, a client library that cannot write beside its stream, and a
@@ -159,7 +139,7 @@ mod tests {
         assert!(!outgoing.working_memory().is_low());
 
         let unsent = UnsentResponses::new(&outgoing);
-        let mut stream = unsent.begin_call(Purpose::Call, 1).unwrap();
+        let mut stream = RunningCall::begin(&unsent, Purpose::Call, 1).unwrap();
         assert_eq!(begin_all(&unsent, Purpose::Call).len(), 0);
         stream.stays_open();
         stream.stays_open();
