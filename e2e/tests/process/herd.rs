@@ -1,8 +1,6 @@
-//! Request coalescing: a thousand callers request one missing key at three nodes, and the slow loader is called once.
+//! Request coalescing: 10,000 callers request one missing key at five nodes, and the slow loader is called once.
 //!
 //! Guarantee: P4.
-
-mod ten_thousand;
 
 use groupcache_e2e::load;
 use groupcache_e2e::loader::ProcessLoader;
@@ -39,9 +37,9 @@ fn herd(name: &'static str, count: usize, callers: u64) -> anyhow::Result<String
     ))
 }
 
-/// Catches: a Get that starts a load instead of joining the flight of its key.
+/// Catches: a limit on the callers of one flight that is too low.
 #[test]
-fn a_thousand_gets_of_a_cold_key_make_one_load() {
+fn ten_thousand_gets_of_a_cold_key_at_five_nodes_make_one_load() {
     let scenario = Scenario::begin("herd");
-    scenario.end(&herd("herd", 3, 1_000).unwrap());
+    scenario.end(&herd("herd", 5, 10_000).unwrap());
 }

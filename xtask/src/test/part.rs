@@ -144,7 +144,7 @@ const LOAD: &[&str] = &[
     "clients::getters::large",
     "compression::long",
     "handoff::large",
-    "herd::ten_thousand",
+    "herd",
     "many_near_caches",
     "memory::calls",
     "memory::mixed",

@@ -127,9 +127,9 @@ fn fresh_logs(name: &str) -> Result<PathBuf> {
 mod tests {
     use super::*;
 
-    fn herds(only: Option<&str>, part: Option<Part>, all: bool) -> Vec<String> {
+    fn handoffs(only: Option<&str>, part: Option<Part>, all: bool) -> Vec<String> {
         let mut files = scenario_files::read("process").unwrap();
-        files.retain(|file| file.module.starts_with("herd") && is_selected(file, only, part, all));
+        files.retain(|file| file.module.starts_with("handoff") && is_selected(file, only, part, all));
         let mut modules: Vec<String> = files.into_iter().map(|file| file.module).collect();
         modules.sort();
         modules
@@ -137,10 +137,10 @@ mod tests {
 
     #[test]
     fn a_long_scenario_runs_with_all_in_its_part_and_by_name() {
-        assert_eq!(herds(None, None, false), ["herd"]);
-        assert_eq!(herds(None, None, true), ["herd", "herd::ten_thousand"]);
-        assert_eq!(herds(None, Some(Part::ProcessLoad), true), ["herd::ten_thousand"]);
-        assert_eq!(herds(Some("herd::ten_"), None, false), ["herd::ten_thousand"]);
-        assert!(herds(Some("misspelled"), None, true).is_empty());
+        assert_eq!(handoffs(None, None, false), ["handoff"]);
+        assert_eq!(handoffs(None, None, true), ["handoff", "handoff::large"]);
+        assert_eq!(handoffs(None, Some(Part::ProcessLoad), true), ["handoff::large"]);
+        assert_eq!(handoffs(Some("handoff::large::five_"), None, false), ["handoff::large"]);
+        assert!(handoffs(Some("misspelled"), None, true).is_empty());
     }
 }
