@@ -15,7 +15,7 @@ use groupcache_proto::cluster::cluster_service_server::ClusterService;
 use groupcache_proto::cluster::{self as wire, fetch_response};
 use groupcache_proto::convert;
 use tokio::time::Instant;
-use tonic::{Request, Response, Status, Streaming};
+use tonic::{Request, Response, Status};
 
 use crate::cluster::control::Control;
 use crate::cluster::parked::ParkedAnswers;
@@ -215,8 +215,6 @@ impl ClusterServer {
 #[tonic::async_trait]
 impl ClusterService for ClusterServer {
     type FetchStream = Answers<wire::FetchResponse>;
-    type KeysOfStream = Answers<wire::KeysOfResponse>;
-    type ExchangeStream = Answers<wire::ExchangeResponse>;
     type FetchManyStream = Answers<wire::FetchManyResponse>;
 
     async fn fetch(
@@ -373,26 +371,11 @@ impl ClusterService for ClusterServer {
         Ok(Response::new(wire::BarResponse { version, remaining: remaining.collect() }))
     }
 
-    async fn keys_of(&self, _: Request<wire::KeysOfRequest>) -> Result<Response<Self::KeysOfStream>, Status> {
-        Err(Status::unimplemented(TOO_OLD))
-    }
-
     async fn peek_many(
         &self,
         request: Request<wire::PeekManyRequest>,
     ) -> Result<Response<wire::PeekManyResponse>, Status> {
         self.respond_with_values(request).await
-    }
-
-    async fn exchange(
-        &self,
-        _: Request<Streaming<wire::ExchangeRequest>>,
-    ) -> Result<Response<Self::ExchangeStream>, Status> {
-        Err(Status::unimplemented("this node serves these calls only on peer streams, not over gRPC"))
-    }
-
-    async fn ask(&self, _: Request<wire::AskRequest>) -> Result<Response<wire::AskResponse>, Status> {
-        Err(Status::failed_precondition(TOO_OLD))
     }
 
     async fn fetch_many(

@@ -1370,30 +1370,6 @@ pub struct GroupDescription {
     #[prost(uint64, tag = "5")]
     pub hot_bytes: u64,
 }
-/// KeysOfRequest asks for keys that the caller owns.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct KeysOfRequest {
-    #[prost(message, optional, tag = "1")]
-    pub caller: ::core::option::Option<Caller>,
-    /// The name of the group.
-    #[prost(string, tag = "2")]
-    pub group: ::prost::alloc::string::String,
-    /// The maximum number of keys to return.
-    #[prost(uint32, tag = "3")]
-    pub limit: u32,
-    /// The caller's remaining timeout, in milliseconds.
-    #[prost(uint64, tag = "4")]
-    pub deadline_ms: u64,
-}
-/// KeysOfResponse is a part of the list. The first one is sent even if there are no keys.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct KeysOfResponse {
-    /// The version that the receiver used to compute the owners. If it is older than the caller's, retry.
-    #[prost(message, optional, tag = "1")]
-    pub version: ::core::option::Option<Version>,
-    #[prost(bytes = "bytes", repeated, tag = "2")]
-    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-}
 /// PeekManyRequest reads many keys from the main cache.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct PeekManyRequest {
@@ -1449,302 +1425,6 @@ pub struct KeyValueResponse {
     #[prost(bytes = "bytes", optional, tag = "2")]
     pub body: ::core::option::Option<::prost::bytes::Bytes>,
 }
-/// AskRequest is a request about a key-value group that uses the write protocol of releases before 0.2.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct AskRequest {
-    #[prost(message, optional, tag = "1")]
-    pub caller: ::core::option::Option<Caller>,
-    /// The name of the group.
-    #[prost(string, tag = "2")]
-    pub group: ::prost::alloc::string::String,
-    /// The caller's remaining timeout, in milliseconds.
-    #[prost(uint64, tag = "3")]
-    pub deadline_ms: u64,
-    #[prost(oneof = "ask_request::Question", tags = "4, 5, 6, 7, 8, 9, 10, 11, 12, 13")]
-    pub question: ::core::option::Option<ask_request::Question>,
-}
-/// Nested message and enum types in `AskRequest`.
-pub mod ask_request {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Question {
-        /// Report whether the receiver is in sync.
-        #[prost(message, tag = "4")]
-        Standing(super::StandingQuestion),
-        /// Return a part of the entries.
-        #[prost(message, tag = "5")]
-        Part(super::PartQuestion),
-        /// Return the value of this key, or acquire its fill lock for the caller.
-        #[prost(bytes, tag = "6")]
-        Turn(::prost::bytes::Bytes),
-        /// Store the value that was computed under a fill lock.
-        #[prost(message, tag = "7")]
-        Fill(super::Filling),
-        /// These writes have reached every node.
-        #[prost(message, tag = "8")]
-        Finished(super::FinishedChanges),
-        /// Extend the fill lock: the caller is still computing the value.
-        #[prost(message, tag = "9")]
-        Extend(super::TurnExtension),
-        /// Acquire the update lock of this key for the caller.
-        #[prost(bytes, tag = "10")]
-        UpdateTurn(::prost::bytes::Bytes),
-        /// Return the receiver's own entry of this key, in an Owned group.
-        #[prost(bytes, tag = "11")]
-        Read(::prost::bytes::Bytes),
-        /// List the receiver's keys, in an Owned group.
-        #[prost(message, tag = "12")]
-        List(super::ListQuestion),
-        /// List the writes that the receiver applied within this many milliseconds, in an Owned group.
-        #[prost(uint64, tag = "13")]
-        ChangesWithinMs(u64),
-    }
-}
-/// StandingQuestion asks whether the receiver is in sync, and when it last fenced the caller.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct StandingQuestion {}
-/// PartQuestion asks for a part of the group's entries.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct PartQuestion {
-    /// A random id of the transfer, the same for all of its parts.
-    #[prost(fixed64, tag = "1")]
-    pub copy: u64,
-    /// The index of the part, from 0.
-    #[prost(uint32, tag = "2")]
-    pub part: u32,
-    /// In an Owned group: return only entries of the caller's partition.
-    #[prost(message, optional, tag = "3")]
-    pub share: ::core::option::Option<WantedShare>,
-}
-/// WantedShare selects the entries of the caller's partition that it does not have yet.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct WantedShare {
-    /// A hash of the Active members. On a mismatch, the receiver responds with `not_whole`.
-    #[prost(fixed64, tag = "1")]
-    pub ring: u64,
-    /// The Active members of the previous ring, if the caller has its complete partition of that ring.
-    #[prost(string, repeated, tag = "2")]
-    pub former_ring: ::prost::alloc::vec::Vec<::prost::alloc::string::String>,
-}
-/// ListQuestion asks for keys in the order of their hashes (XXH64).
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListQuestion {
-    /// The lowest hash.
-    #[prost(fixed64, tag = "1")]
-    pub from: u64,
-    /// The maximum number of keys to return.
-    #[prost(uint32, tag = "2")]
-    pub limit: u32,
-    /// Only keys that begin with one of these; at most 16.
-    #[prost(bytes = "bytes", repeated, tag = "3")]
-    pub prefixes: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-}
-/// Filling carries the value that was computed under a fill lock. Without an outcome, it releases the lock.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Filling {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub key: ::prost::bytes::Bytes,
-    /// GivenTurn.token.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub token: ::prost::bytes::Bytes,
-    /// The TTL in milliseconds. Defaults to the group's TTL, and is capped at it.
-    #[prost(uint64, optional, tag = "5")]
-    pub ttl_ms: ::core::option::Option<u64>,
-    #[prost(oneof = "filling::Outcome", tags = "3, 4")]
-    pub outcome: ::core::option::Option<filling::Outcome>,
-}
-/// Nested message and enum types in `Filling`.
-pub mod filling {
-    #[derive(Clone, PartialEq, Eq, Hash, ::prost::Oneof)]
-    pub enum Outcome {
-        #[prost(bytes, tag = "3")]
-        Value(::prost::bytes::Bytes),
-        /// The key does not exist.
-        #[prost(message, tag = "4")]
-        NotFound(super::NotFound),
-    }
-}
-/// TurnExtension identifies the fill lock to extend.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct TurnExtension {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub key: ::prost::bytes::Bytes,
-    /// GivenTurn.token.
-    #[prost(bytes = "bytes", tag = "2")]
-    pub token: ::prost::bytes::Bytes,
-}
-/// FinishedChanges lists writes that have reached every node, so that no node needs to complete them.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct FinishedChanges {
-    /// The versions of the writes, as in Change.number.
-    #[prost(fixed64, repeated, tag = "1")]
-    pub numbers: ::prost::alloc::vec::Vec<u64>,
-}
-/// AskResponse is the response to an AskRequest.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct AskResponse {
-    /// The receiver's version.
-    #[prost(message, optional, tag = "1")]
-    pub version: ::core::option::Option<Version>,
-    #[prost(
-        oneof = "ask_response::Told",
-        tags = "2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 13, 14"
-    )]
-    pub told: ::core::option::Option<ask_response::Told>,
-}
-/// Nested message and enum types in `AskResponse`.
-pub mod ask_response {
-    #[derive(Clone, PartialEq, ::prost::Oneof)]
-    pub enum Told {
-        /// For `standing`.
-        #[prost(message, tag = "2")]
-        Standing(super::Standing),
-        /// For `part`.
-        #[prost(message, tag = "3")]
-        Part(super::CopiedPart),
-        /// For `turn`: the value of the key.
-        #[prost(message, tag = "4")]
-        Entry(super::Entry),
-        /// For `turn`: the key does not exist.
-        #[prost(message, tag = "5")]
-        NotFound(super::NotFound),
-        /// For `turn`: the caller holds the fill lock and should compute the value.
-        #[prost(message, tag = "6")]
-        Turn(super::GivenTurn),
-        /// For `fill` and `finished`: success.
-        #[prost(message, tag = "7")]
-        Done(super::Done),
-        /// For `fill`: the token belongs to a different key.
-        #[prost(message, tag = "8")]
-        Foreign(super::ForeignToken),
-        /// For `fill`: the token has expired. For `turn`: another caller still holds the lock.
-        #[prost(message, tag = "9")]
-        Lapsed(super::LapsedToken),
-        /// For `fill`: why the value was not stored.
-        #[prost(string, tag = "10")]
-        Failed(::prost::alloc::string::String),
-        /// The receiver is not in sync. Try another node.
-        #[prost(message, tag = "11")]
-        NotWhole(super::NotWhole),
-        /// For `read`.
-        #[prost(message, tag = "12")]
-        Reading(super::Reading),
-        /// For `list`.
-        #[prost(message, tag = "13")]
-        Listed(super::ListedKeys),
-        /// For `changes_within_ms`, if the receiver's history covers that period.
-        #[prost(message, tag = "14")]
-        Changes(super::RecentChanges),
-    }
-}
-/// RecentChanges lists the latest writes on one node.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct RecentChanges {
-    /// The XXH64 of each write's key.
-    #[prost(fixed64, repeated, tag = "1")]
-    pub hashes: ::prost::alloc::vec::Vec<u64>,
-    /// The version of each write.
-    #[prost(fixed64, repeated, tag = "2")]
-    pub numbers: ::prost::alloc::vec::Vec<u64>,
-    /// The version of the last Flush.
-    #[prost(uint64, tag = "3")]
-    pub flushed: u64,
-    /// The highest write version that the node knows.
-    #[prost(uint64, tag = "4")]
-    pub highest: u64,
-    /// True if the node is in sync: it has missed no write.
-    #[prost(bool, tag = "5")]
-    pub whole: bool,
-}
-/// Reading is the result of reading a key on one node.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Reading {
-    /// Absent: no value. Its source_version is the version of the write that stored it.
-    #[prost(message, optional, tag = "1")]
-    pub entry: ::core::option::Option<Entry>,
-    /// The basis for an atomic write that is computed from this read.
-    #[prost(message, optional, tag = "2")]
-    pub basis: ::core::option::Option<Basis>,
-    /// True if the result is authoritative: the node is a replica of the key and has its complete partition.
-    #[prost(bool, tag = "3")]
-    pub certain: bool,
-}
-/// ListedKeys has the first keys of a list.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ListedKeys {
-    #[prost(bytes = "bytes", repeated, tag = "1")]
-    pub keys: ::prost::alloc::vec::Vec<::prost::bytes::Bytes>,
-    /// True if further keys may follow.
-    #[prost(bool, tag = "2")]
-    pub more: bool,
-}
-/// Standing reports whether the receiver is in sync, and when it last fenced the caller.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Standing {
-    /// True if it is in sync: it has missed no write and may serve its entries. In a Replicated group, it has all entries.
-    #[prost(bool, tag = "1")]
-    pub whole: bool,
-    /// True if it has had all entries since its process started.
-    #[prost(bool, tag = "2")]
-    pub remembers: bool,
-    /// Milliseconds since its process started.
-    #[prost(uint64, tag = "3")]
-    pub lived_ms: u64,
-    /// Milliseconds since it last fenced the caller. Absent: never.
-    #[prost(uint64, optional, tag = "4")]
-    pub barred_ms: ::core::option::Option<u64>,
-    /// The highest write version that it knows.
-    #[prost(uint64, tag = "5")]
-    pub highest: u64,
-    /// The number of entries in its main cache.
-    #[prost(uint64, tag = "6")]
-    pub entries: u64,
-    /// In an Owned group: the WantedShare.ring for which its partition is complete. Absent: none.
-    #[prost(fixed64, optional, tag = "7")]
-    pub complete_for: ::core::option::Option<u64>,
-}
-/// CopiedPart is a part of the group's entries.
-#[derive(Clone, PartialEq, ::prost::Message)]
-pub struct CopiedPart {
-    /// The number of parts.
-    #[prost(uint32, tag = "1")]
-    pub parts: u32,
-    /// The highest write version that the receiver knows.
-    #[prost(uint64, tag = "2")]
-    pub highest: u64,
-    #[prost(message, repeated, tag = "3")]
-    pub entries: ::prost::alloc::vec::Vec<KeyedEntry>,
-}
-/// KeyedEntry is an entry with its key.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct KeyedEntry {
-    #[prost(bytes = "bytes", tag = "1")]
-    pub key: ::prost::bytes::Bytes,
-    /// Its source_version is the version of the write that stored it.
-    #[prost(message, optional, tag = "2")]
-    pub entry: ::core::option::Option<Entry>,
-}
-/// GivenTurn means that the caller has acquired the fill lock for a missing value.
-#[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct GivenTurn {
-    /// Opaque; for Filling.token.
-    #[prost(bytes = "bytes", tag = "1")]
-    pub token: ::prost::bytes::Bytes,
-    /// Milliseconds until the lock expires and passes to another caller.
-    #[prost(uint64, tag = "2")]
-    pub lapses_in_ms: u64,
-}
-/// Done means success.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct Done {}
-/// ForeignToken means that a token belongs to a different key.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct ForeignToken {}
-/// LapsedToken means that a token has expired, or that another caller holds the lock.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct LapsedToken {}
-/// NotWhole means that the receiver is not in sync.
-#[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Message)]
-pub struct NotWhole {}
 /// ExchangeRequest is one call on a stream between two nodes.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]
 pub struct ExchangeRequest {
@@ -2398,33 +2078,6 @@ pub mod cluster_service_client {
                 );
             self.inner.unary(req, path, codec).await
         }
-        /// KeysOf fails with UNIMPLEMENTED. HandoffService has replaced it.
-        pub async fn keys_of(
-            &mut self,
-            request: impl tonic::IntoRequest<super::KeysOfRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::KeysOfResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/groupcache.cluster.v1.ClusterService/KeysOf",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("groupcache.cluster.v1.ClusterService", "KeysOf"),
-                );
-            self.inner.server_streaming(req, path, codec).await
-        }
         /// PeekMany is Peek for many keys.
         pub async fn peek_many(
             &mut self,
@@ -2451,33 +2104,6 @@ pub mod cluster_service_client {
                     GrpcMethod::new("groupcache.cluster.v1.ClusterService", "PeekMany"),
                 );
             self.inner.unary(req, path, codec).await
-        }
-        /// Exchange fails with UNIMPLEMENTED. Nodes send its messages on peer streams, without gRPC.
-        pub async fn exchange(
-            &mut self,
-            request: impl tonic::IntoStreamingRequest<Message = super::ExchangeRequest>,
-        ) -> std::result::Result<
-            tonic::Response<tonic::codec::Streaming<super::ExchangeResponse>>,
-            tonic::Status,
-        > {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/groupcache.cluster.v1.ClusterService/Exchange",
-            );
-            let mut req = request.into_streaming_request();
-            req.extensions_mut()
-                .insert(
-                    GrpcMethod::new("groupcache.cluster.v1.ClusterService", "Exchange"),
-                );
-            self.inner.streaming(req, path, codec).await
         }
         /// FetchMany is Fetch for several keys of one owner.
         pub async fn fetch_many(
@@ -2529,28 +2155,6 @@ pub mod cluster_service_client {
                 .insert(
                     GrpcMethod::new("groupcache.cluster.v1.ClusterService", "Follow"),
                 );
-            self.inner.unary(req, path, codec).await
-        }
-        /// Ask carries the requests of key-value groups: sync status, entries, keys, recent writes, and fill and update locks.
-        pub async fn ask(
-            &mut self,
-            request: impl tonic::IntoRequest<super::AskRequest>,
-        ) -> std::result::Result<tonic::Response<super::AskResponse>, tonic::Status> {
-            self.inner
-                .ready()
-                .await
-                .map_err(|e| {
-                    tonic::Status::unknown(
-                        format!("Service was not ready: {}", e.into()),
-                    )
-                })?;
-            let codec = tonic_prost::ProstCodec::default();
-            let path = http::uri::PathAndQuery::from_static(
-                "/groupcache.cluster.v1.ClusterService/Ask",
-            );
-            let mut req = request.into_request();
-            req.extensions_mut()
-                .insert(GrpcMethod::new("groupcache.cluster.v1.ClusterService", "Ask"));
             self.inner.unary(req, path, codec).await
         }
     }
@@ -2636,17 +2240,6 @@ pub mod cluster_service_server {
             tonic::Response<super::DescribeResponse>,
             tonic::Status,
         >;
-        /// Server streaming response type for the KeysOf method.
-        type KeysOfStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::KeysOfResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// KeysOf fails with UNIMPLEMENTED. HandoffService has replaced it.
-        async fn keys_of(
-            &self,
-            request: tonic::Request<super::KeysOfRequest>,
-        ) -> std::result::Result<tonic::Response<Self::KeysOfStream>, tonic::Status>;
         /// PeekMany is Peek for many keys.
         async fn peek_many(
             &self,
@@ -2655,17 +2248,6 @@ pub mod cluster_service_server {
             tonic::Response<super::PeekManyResponse>,
             tonic::Status,
         >;
-        /// Server streaming response type for the Exchange method.
-        type ExchangeStream: tonic::codegen::tokio_stream::Stream<
-                Item = std::result::Result<super::ExchangeResponse, tonic::Status>,
-            >
-            + std::marker::Send
-            + 'static;
-        /// Exchange fails with UNIMPLEMENTED. Nodes send its messages on peer streams, without gRPC.
-        async fn exchange(
-            &self,
-            request: tonic::Request<tonic::Streaming<super::ExchangeRequest>>,
-        ) -> std::result::Result<tonic::Response<Self::ExchangeStream>, tonic::Status>;
         /// Server streaming response type for the FetchMany method.
         type FetchManyStream: tonic::codegen::tokio_stream::Stream<
                 Item = std::result::Result<super::FetchManyResponse, tonic::Status>,
@@ -2683,11 +2265,6 @@ pub mod cluster_service_server {
             &self,
             request: tonic::Request<super::FollowRequest>,
         ) -> std::result::Result<tonic::Response<super::FollowResponse>, tonic::Status>;
-        /// Ask carries the requests of key-value groups: sync status, entries, keys, recent writes, and fill and update locks.
-        async fn ask(
-            &self,
-            request: tonic::Request<super::AskRequest>,
-        ) -> std::result::Result<tonic::Response<super::AskResponse>, tonic::Status>;
     }
     /// ClusterService is used by the nodes of a cluster and by its operator. It is not exposed to applications, except for
     /// Describe, which the data port also serves.
@@ -3216,52 +2793,6 @@ pub mod cluster_service_server {
                     };
                     Box::pin(fut)
                 }
-                "/groupcache.cluster.v1.ClusterService/KeysOf" => {
-                    #[allow(non_camel_case_types)]
-                    struct KeysOfSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::ServerStreamingService<super::KeysOfRequest>
-                    for KeysOfSvc<T> {
-                        type Response = super::KeysOfResponse;
-                        type ResponseStream = T::KeysOfStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::KeysOfRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::keys_of(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = KeysOfSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.server_streaming(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
                 "/groupcache.cluster.v1.ClusterService/PeekMany" => {
                     #[allow(non_camel_case_types)]
                     struct PeekManySvc<T: ClusterService>(pub Arc<T>);
@@ -3303,54 +2834,6 @@ pub mod cluster_service_server {
                                 max_encoding_message_size,
                             );
                         let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/groupcache.cluster.v1.ClusterService/Exchange" => {
-                    #[allow(non_camel_case_types)]
-                    struct ExchangeSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::StreamingService<super::ExchangeRequest>
-                    for ExchangeSvc<T> {
-                        type Response = super::ExchangeResponse;
-                        type ResponseStream = T::ExchangeStream;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::ResponseStream>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<
-                                tonic::Streaming<super::ExchangeRequest>,
-                            >,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::exchange(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = ExchangeSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.streaming(method, req).await;
                         Ok(res)
                     };
                     Box::pin(fut)
@@ -3431,50 +2914,6 @@ pub mod cluster_service_server {
                     let inner = self.inner.clone();
                     let fut = async move {
                         let method = FollowSvc(inner);
-                        let codec = tonic_prost::ProstCodec::default();
-                        let mut grpc = tonic::server::Grpc::new(codec)
-                            .apply_compression_config(
-                                accept_compression_encodings,
-                                send_compression_encodings,
-                            )
-                            .apply_max_message_size_config(
-                                max_decoding_message_size,
-                                max_encoding_message_size,
-                            );
-                        let res = grpc.unary(method, req).await;
-                        Ok(res)
-                    };
-                    Box::pin(fut)
-                }
-                "/groupcache.cluster.v1.ClusterService/Ask" => {
-                    #[allow(non_camel_case_types)]
-                    struct AskSvc<T: ClusterService>(pub Arc<T>);
-                    impl<
-                        T: ClusterService,
-                    > tonic::server::UnaryService<super::AskRequest> for AskSvc<T> {
-                        type Response = super::AskResponse;
-                        type Future = BoxFuture<
-                            tonic::Response<Self::Response>,
-                            tonic::Status,
-                        >;
-                        fn call(
-                            &mut self,
-                            request: tonic::Request<super::AskRequest>,
-                        ) -> Self::Future {
-                            let inner = Arc::clone(&self.0);
-                            let fut = async move {
-                                <T as ClusterService>::ask(&inner, request).await
-                            };
-                            Box::pin(fut)
-                        }
-                    }
-                    let accept_compression_encodings = self.accept_compression_encodings;
-                    let send_compression_encodings = self.send_compression_encodings;
-                    let max_decoding_message_size = self.max_decoding_message_size;
-                    let max_encoding_message_size = self.max_encoding_message_size;
-                    let inner = self.inner.clone();
-                    let fut = async move {
-                        let method = AskSvc(inner);
                         let codec = tonic_prost::ProstCodec::default();
                         let mut grpc = tonic::server::Grpc::new(codec)
                             .apply_compression_config(

@@ -1,6 +1,7 @@
 //! The tier `compatibility`: compares the Rust API, the Go API and the `.proto` files with the previous release.
 
 mod crates;
+mod deleted_calls;
 mod exports;
 mod facts;
 mod go_api;
@@ -50,6 +51,7 @@ pub(crate) fn install_tools(progress: &Progress) -> Result<()> {
 }
 
 fn check_protocol(previous: &Path, world: &World<'_>) -> Result<()> {
+    deleted_calls::remove_from(&previous.join("proto/proto"))?;
     let mut buf = Command::new(conda::ensure(BUF, world.progress)?.join("buf"));
     buf.args(["breaking", "--config", BUF_CONFIG, "--against-config", BUF_CONFIG]);
     buf.current_dir(host::workspace().join("proto/proto")).arg("--against").arg(previous.join("proto/proto"));
