@@ -12,7 +12,7 @@ use crate::peers::exchange::{Priority, unexpected_answer};
 use crate::peers::links::MAX_BULK_BYTES;
 use crate::peers::stream_error::StreamError;
 use crate::peers::target::Target;
-use crate::peers::{MARGIN, acquire, call_result};
+use crate::peers::{MARGIN, acquire};
 use crate::wire::{MAX_SMALL_BYTES, StreamMessage};
 
 pub(super) async fn send(to: &Target<'_>, request: &KeyValueRequest) -> Result<Reply, PeerError> {
@@ -35,8 +35,8 @@ pub(super) async fn send(to: &Target<'_>, request: &KeyValueRequest) -> Result<R
     let message: wire::KeyValueRequest = to.message(MARGIN, request);
     match to.link.exchange.ask_with(priority, message.into_call(), to.deadline).await {
         Ok(StreamAnswer::KeyValue(answer)) => to.read_answer::<wire::KeyValueRequest>(answer),
+        // As a mere failure, this would let the group start empty although the old node has its entries.
         Ok(StreamAnswer::Failure(failure)) if Code::from(failure.code) == Code::Unimplemented => {
-            Box::pin(check_name(to)).await?;
             without_body(KeyValueAnswer::Unsupported)
         }
         Ok(other) => Err(unexpected_answer(other)),
@@ -50,18 +50,4 @@ pub(super) async fn send(to: &Target<'_>, request: &KeyValueRequest) -> Result<R
 async fn reserve_bytes<'a>(to: &'a Target<'_>, bytes: usize) -> Result<SemaphorePermit<'a>, PeerError> {
     let permit = to.link.bulk_bytes.acquire_many(bytes.min(MAX_BULK_BYTES) as u32);
     timeout_at(to.deadline, permit).await.ok().and_then(Result::ok).ok_or(PeerError::DeadlineExceeded)
-}
-
-/// Release 0.1 rejects the message before it checks whom it is for, and a member of that release blocks all rounds. So
-/// another node at the member's address must not count as one.
-async fn check_name(to: &Target<'_>) -> Result<(), PeerError> {
-    let mut client = to.link.client.clone();
-    let name = call_result(timeout_at(to.deadline, client.describe(wire::DescribeRequest {})).await)?
-        .into_inner()
-        .node;
-    if name == to.peer {
-        Ok(())
-    } else {
-        Err(PeerError::Refused(format!("this is the node {name}, not {}", to.peer).into()))
-    }
 }
