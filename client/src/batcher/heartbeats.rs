@@ -8,16 +8,14 @@ use tokio::sync::Notify;
 
 use crate::leased::Lease;
 
-/// A resumable lease is renewed for this long after its last use (C10).
+/// A lease is renewed for this long after its last use (C10).
 const IDLE_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum LeaseKind {
+enum Handshake {
     NotRequested,
     Requested,
-    Resumable,
-    /// From a node of release 0.3. It ends with its stream, and its copies with its expiry.
-    Plain,
+    Identified,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -36,7 +34,7 @@ enum Phase {
 /// Keeps a lease alive while one stream carries it, and suspends it when dropped.
 pub(super) struct Heartbeats {
     pub(super) lease: Lease,
-    kind: LeaseKind,
+    handshake: Handshake,
     /// For the stream's first request.
     resume: Option<wire::Resume>,
     /// The last use of the lease, until it is idle.
@@ -44,8 +42,6 @@ pub(super) struct Heartbeats {
     phase: Phase,
     /// The last handled invalidation, until it is acknowledged.
     handled: Option<u64>,
-    /// The sequence of the newest loan, until it is recalled. A plain lease is renewed as long as there is one.
-    newest_loan: Option<u64>,
 }
 
 impl std::fmt::Debug for Heartbeats {
@@ -60,12 +56,11 @@ impl Heartbeats {
         let (lease, resume) = lease.move_to(writer);
         Heartbeats {
             lease,
-            kind: LeaseKind::NotRequested,
+            handshake: Handshake::NotRequested,
             resume,
             used_at: None,
             phase: Phase::Due,
             handled: None,
-            newest_loan: None,
         }
     }
 
@@ -80,9 +75,9 @@ impl Heartbeats {
 
     /// The first step in handling a response (C12). Returns the lease to which its invalidations apply.
     pub(super) fn identify(&mut self, response: &wire::LeaseResponse) -> Lease {
-        if self.kind == LeaseKind::Requested {
+        if self.handshake == Handshake::Requested {
             self.lease.identify(&response.lease_id);
-            self.kind = if response.lease_id.is_empty() { LeaseKind::Plain } else { LeaseKind::Resumable };
+            self.handshake = Handshake::Identified;
         }
         self.lease.clone()
     }
@@ -93,10 +88,8 @@ impl Heartbeats {
         if self.is_released() {
             return None;
         }
-        self.newest_loan = self.newest_loan.max(response.loans.iter().map(|loan| loan.sequence).max());
-        for invalidation in &response.invalidations {
+        if let Some(invalidation) = response.invalidations.last() {
             self.handled = Some(invalidation.sequence);
-            self.newest_loan.take_if(|newest| *newest < invalidation.recall_below);
         }
         let renewal = response.renewal.as_ref()?;
         let Phase::Sent(sent_at) = self.phase else { return None };
@@ -134,17 +127,16 @@ impl Heartbeats {
             heartbeat,
             acknowledged: self.handled.unwrap_or(0),
             release,
-            resumable: self.kind == LeaseKind::NotRequested,
+            resumable: self.handshake == Handshake::NotRequested,
             resume: self.resume.clone(),
         })
     }
 
     fn is_needed(&self) -> bool {
-        match self.kind {
+        match self.handshake {
             // Writes may be waiting for the lease of the last stream (C11).
-            LeaseKind::NotRequested | LeaseKind::Requested => self.is_resuming(),
-            LeaseKind::Resumable => self.used_at.is_some() || self.lease.is_used(),
-            LeaseKind::Plain => self.newest_loan.is_some(),
+            Handshake::NotRequested | Handshake::Requested => self.is_resuming(),
+            Handshake::Identified => self.used_at.is_some() || self.lease.is_used(),
         }
     }
 
@@ -158,8 +150,8 @@ impl Heartbeats {
         let request = self.request(has_calls)?;
         self.handled = None;
         self.resume = None;
-        if self.kind == LeaseKind::NotRequested {
-            self.kind = LeaseKind::Requested;
+        if self.handshake == Handshake::NotRequested {
+            self.handshake = Handshake::Requested;
         }
         if request.heartbeat {
             let now = self.lease.now();
@@ -234,7 +226,7 @@ mod tests {
     }
 
     #[tokio::test(start_paused = true)]
-    async fn a_renewal_counts_from_its_heartbeat_and_only_calls_and_loans_need_one() {
+    async fn a_renewal_counts_from_its_heartbeat_and_only_calls_and_reads_need_one() {
         let origin = Instant::now();
         let cache = Arc::new(LeasedCache::new(1 << 20, Arc::new(move || origin.elapsed())));
         let mut heartbeats = Heartbeats::new(&Lease::new(cache.clone()), Arc::default());
@@ -244,8 +236,7 @@ mod tests {
 
         advance(Duration::from_millis(300)).await;
         let renewal = Some(wire::Renewal { lease_ms: 1_000, next_heartbeat_ms: 400 });
-        let response =
-            wire::LeaseResponse { renewal, loans: vec![wire::Loan::default()], ..Default::default() };
+        let response = wire::LeaseResponse { renewal, lease_id: "id".into(), ..Default::default() };
         heartbeats.identify(&response);
         assert_eq!(heartbeats.receive(&response), Some(Duration::from_millis(100)));
         store(&heartbeats.lease);
@@ -254,7 +245,7 @@ mod tests {
         assert!(cache.look_up("g", b"k").is_none());
 
         heartbeats.set_due();
-        assert!(heartbeats.request(false).unwrap().heartbeat);
+        assert!(heartbeats.take_request(false).unwrap().heartbeat);
         let recall = wire::Invalidation { sequence: 7, recall_below: 7, ..Default::default() };
         heartbeats.receive(&wire::LeaseResponse { invalidations: vec![recall], ..Default::default() });
         assert_eq!(
