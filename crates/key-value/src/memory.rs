@@ -3,7 +3,7 @@
 //! A primary holds `reservations` at the replicas of its keys. Each node grants them from its `budget`. When that is
 //! used up, it turns to `expiry` and then to `eviction`. Their `removals` wait for other nodes, among which there may
 //! be `slow_nodes`. The `manager` connects these under the replica's lock, and the `worker` does what no write has
-//! triggered. The `clock` lets entries age at the same pace on all nodes, and a `repair` follows an upgrade.
+//! triggered. The `clock` lets entries age at the same pace on all nodes, and a new participant runs a `repair`.
 
 mod budget;
 mod clock;

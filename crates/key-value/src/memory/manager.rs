@@ -58,8 +58,7 @@ enum Waiters {
 }
 
 impl MemoryManager {
-    /// `None` if the layout does not order evictions, or leaves this node out. `may_differ`: replicas have evicted on
-    /// their own.
+    /// `None` if the layout leaves this node out. `may_differ`: an earlier one did, and no repair has completed since.
     pub(crate) fn new(placement: &Placement, recency: &Recency, may_differ: bool) -> Option<Self> {
         let me = placement.me.filter(|_| !is_off(Rule::OrderEvictions))?;
         let participants = placement.layout.participants.len();

@@ -1,6 +1,8 @@
-//! Makes the replicas agree again after they have evicted on their own, as they do beside release 0.2.
+//! Compares a node's keys with their other replicas when it becomes a participant of a layout that keeps its entries.
 //!
-//! Each node lists its keys to their other replicas. If one lacks a key, the primary replicates it again.
+//! A joining node gets here, because it first activates a layout without itself. It lists the keys that it has, usually
+//! none. If a replica lacks one, the primary replicates it again. Nodes of the previous release send such lists too,
+//! and wait for the answers.
 
 use std::collections::BTreeMap;
 
