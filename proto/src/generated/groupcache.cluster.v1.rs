@@ -797,7 +797,7 @@ pub struct PurgeRequest {
     #[prost(uint64, tag = "5")]
     pub window_ms: u64,
     /// The round of the invalidation. 1: the initial purge. 2: repeated after a wait, because a node was unreachable.
-    /// 3, without keys: no purge, but asks whether clients still hold copies (PurgeResponse.holds).
+    /// 3, without keys: no purge, but asks whether clients still hold copies (PurgeResponse.client_copies).
     #[prost(uint32, tag = "6")]
     pub round: u32,
     /// A random id of the invalidation.
@@ -926,8 +926,7 @@ pub struct PurgeResponse {
     pub refused: bool,
     /// For a write: the highest write version that the receiver knows. 0: it did not apply the write, either because it
     /// cannot tell whether a later one exists or because of an atomic write.
-    /// For a purge: for how many milliseconds clients may still serve copies. Without `holds`, these are the clients of
-    /// the receiver's predecessor, and matter only if the caller knows that the group lends.
+    /// For a purge: `clients_ms` if `holds` is set, otherwise `predecessor_clients_ms`.
     #[prost(uint64, tag = "6")]
     pub highest: u64,
     /// True if the receiver's release supports atomic writes.
@@ -945,13 +944,31 @@ pub struct PurgeResponse {
     /// True if the receiver's release supports PurgeRequest.tags and prefixes. Otherwise it has ignored them.
     #[prost(bool, tag = "10")]
     pub knows_tags: bool,
-    /// For a purge, with `holds`: the keys that clients still hold. Bit n of these four words stands for the keys whose
+    /// With `clients_ms` or `holds`: the keys that clients still hold. Bit n of these four words stands for the keys whose
     /// position in the purge is n modulo 256. Empty: all keys.
     #[prost(fixed64, repeated, tag = "11")]
     pub held_keys: ::prost::alloc::vec::Vec<u64>,
     /// For a direct write: the keys that other nodes may have, as in `held_keys`. Empty: the receiver cannot tell.
     #[prost(uint64, repeated, tag = "12")]
     pub marked_keys: ::prost::alloc::vec::Vec<u64>,
+    /// For how many milliseconds clients may still serve copies of what was purged. Release 0.7 neither sends nor reads
+    /// this, so `refused`, `holds` and `highest` repeat it. Absent: see those.
+    #[prost(oneof = "purge_response::ClientCopies", tags = "13, 14")]
+    pub client_copies: ::core::option::Option<purge_response::ClientCopies>,
+}
+/// Nested message and enum types in `PurgeResponse`.
+pub mod purge_response {
+    /// For how many milliseconds clients may still serve copies of what was purged. Release 0.7 neither sends nor reads
+    /// this, so `refused`, `holds` and `highest` repeat it. Absent: see those.
+    #[derive(Clone, Copy, PartialEq, Eq, Hash, ::prost::Oneof)]
+    pub enum ClientCopies {
+        /// The receiver's own clients. See `held_keys`.
+        #[prost(uint64, tag = "13")]
+        ClientsMs(u64),
+        /// The clients of the receiver's predecessor. They matter only if the caller knows that the group lends.
+        #[prost(uint64, tag = "14")]
+        PredecessorClientsMs(u64),
+    }
 }
 /// StoreRequest sends a value to the owner of its key.
 #[derive(Clone, PartialEq, Eq, Hash, ::prost::Message)]

@@ -13,6 +13,7 @@ use groupcache_group::peer::{
 };
 use groupcache_group::selector::Selector;
 use groupcache_group::value::Key;
+use groupcache_proto::cluster::purge_response::ClientCopies as WireCopies;
 use groupcache_proto::cluster::{self as wire, beat_response};
 use groupcache_proto::convert;
 use groupcache_ring::snapshot::MAX_MEMBERS;
@@ -239,33 +240,45 @@ fn outcome_to_wire(outcome: PurgeOutcome) -> wire::PurgeResponse {
     }
 }
 
-/// Uses the fields of the writes of release 0.1. A coordinator of a release without lending would ignore a new field,
-/// and succeed while clients hold copies. It takes these for a refusal, so it tries again or fences the node.
+/// Release 0.7 reads only `refused`, `holds` and `highest`, and would otherwise succeed while clients hold copies.
 fn copies_to_wire(copies: ClientCopies) -> wire::PurgeResponse {
     let none = wire::PurgeResponse::default();
+    let rounded_up = |time| millis(time).saturating_add(1);
     match copies {
         ClientCopies::Dropped => none,
         ClientCopies::Held(time, keys) => wire::PurgeResponse {
+            client_copies: Some(WireCopies::ClientsMs(rounded_up(time))),
             held_keys: keys.0.to_vec(),
             refused: true,
             holds: true,
-            highest: millis(time).saturating_add(1),
+            highest: rounded_up(time),
             ..none
         },
-        ClientCopies::OfPredecessor(time) => {
-            wire::PurgeResponse { highest: millis(time).saturating_add(1), ..none }
-        }
+        ClientCopies::OfPredecessor(time) => wire::PurgeResponse {
+            client_copies: Some(WireCopies::PredecessorClientsMs(rounded_up(time))),
+            highest: rounded_up(time),
+            ..none
+        },
     }
 }
 
 fn copies_from_wire(response: &wire::PurgeResponse) -> ClientCopies {
-    match Duration::from_millis(response.highest) {
-        Duration::ZERO => ClientCopies::Dropped,
-        time if response.holds => ClientCopies::Held(
-            time,
-            response.held_keys[..].try_into().map_or(KeyPositions::ALL, KeyPositions),
-        ),
-        time => ClientCopies::OfPredecessor(time),
+    match response.client_copies.or_else(|| copies_in_old_fields(response)) {
+        None => ClientCopies::Dropped,
+        Some(WireCopies::ClientsMs(ms)) => {
+            let keys = response.held_keys[..].try_into().map_or(KeyPositions::ALL, KeyPositions);
+            ClientCopies::Held(Duration::from_millis(ms), keys)
+        }
+        Some(WireCopies::PredecessorClientsMs(ms)) => ClientCopies::OfPredecessor(Duration::from_millis(ms)),
+    }
+}
+
+/// Release 0.7 sends only these.
+fn copies_in_old_fields(response: &wire::PurgeResponse) -> Option<WireCopies> {
+    match response.highest {
+        0 => None,
+        ms if response.holds => Some(WireCopies::ClientsMs(ms)),
+        ms => Some(WireCopies::PredecessorClientsMs(ms)),
     }
 }
 

@@ -146,6 +146,23 @@ async fn a_node_that_does_not_name_the_held_keys_may_hold_all() {
     }
 }
 
+/// Catches: a Remove that succeeds early beside a release that sends only one of the two forms.
+#[tokio::test(start_paused = true)]
+async fn the_copies_of_clients_are_read_from_the_old_fields_or_the_new_ones() {
+    let time = Duration::from_millis(40);
+    let read = |sent| match wire::PurgeRequest::read_answer(sent, Instant::now()).unwrap().answer {
+        PurgeAnswer::Purge(ack) => ack.outcome,
+        _ => panic!("not the answer to a purge"),
+    };
+    for copies in [ClientCopies::Held(time, KeyPositions([5, 0, 0, 1])), ClientCopies::OfPredecessor(time)] {
+        let reply = Reply { version: Version::new(1, 1), answer: PurgeAnswer::ClientCopies(copies) };
+        let both = wire::PurgeRequest::new_answer(reply, Instant::now());
+        let old = wire::PurgeResponse { client_copies: None, ..both.clone() };
+        let new = wire::PurgeResponse { refused: false, holds: false, highest: 0, ..both };
+        assert_eq!(read(old), read(new));
+    }
+}
+
 /// The answer to a request of this type, as the caller reads it.
 fn answered<M: RequestMessage>(answer: AnswerTo<M>) -> AnswerTo<M> {
     let message = M::new_answer(Reply { version: Version::new(1, 1), answer }, Instant::now());
