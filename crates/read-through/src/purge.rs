@@ -77,7 +77,8 @@ pub(crate) fn purge_as_replica(
             marked.insert(at);
         }
     }
-    // A restricted process has run for long enough to know all valid marks (D7).
+    // D7: a process restricts itself only after the grants from before its start have expired. Until then it may lack
+    // marks, and a direct write would miss the copies behind them.
     let knows_marks =
         cache.state.load().restriction.as_ref().is_some_and(|set| set.placement == Some(placement));
     let purged = purge(cache, &PurgeTarget::Keys(keys.clone()), window, None, store_follows);

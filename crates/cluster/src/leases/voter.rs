@@ -202,7 +202,7 @@ impl Voter {
         fenced
     }
 
-    /// How long ago the node was last fenced; zero if it is fenced now (W5).
+    /// How long ago the node was last fenced; zero if it is fenced now.
     pub fn last_fenced(&mut self, node: &str, now: Instant) -> Option<Duration> {
         self.forget_expired(node, now);
         if self.fences.contains_key(node) {

@@ -124,7 +124,8 @@ fn judge(context: &mut Context<'_>, removals: &mut Removals, nominated: &LastUse
     if context.is_pinned(key.as_bytes()) {
         return Verdict::Kept(0);
     }
-    // It may be a recall. A write counts as a use where it is applied.
+    // The pending change may be a recall of hot copies, which is no use of the key: counting it would keep unread
+    // entries longer than newer ones. If it is a write, it counts as a use when it is applied.
     if is_pending {
         return postpone(context, key);
     }

@@ -155,7 +155,8 @@ impl Repeats {
         let time = self.cache.leases.bound() * 2 + self.cache.settings().purge_timeout * 4;
         let scope = Scope::new(self.cache.clone(), view, after(Instant::now(), time));
         let mut removal = Removal::new(scope, Rounds::new(remove.what.clone(), remove.source_version, false));
-        // No caller waits, so neither does this for clients, whose invalidations are on their way.
+        // Unlike a caller's Remove (N4), this does not wait for clients. Their invalidations are already sent, and
+        // waiting for a slow one would only delay the other repeats.
         if removal.coordinate().await.is_err() && removal.unfinished().is_some() {
             self.push(Unfinished { attempts: remove.attempts + 1, ..remove });
             return false;
