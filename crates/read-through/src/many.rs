@@ -162,7 +162,7 @@ fn look_up(
 pub(crate) fn cached_for_peer(cache: &LocalCache, keys: &[Key], max_bytes: usize) -> Vec<Option<Served>> {
     let state = cache.state.load();
     let Some(at) = state.lookup_time(Origin::Peer) else { return Vec::new() };
-    state.caches.prefetch(keys);
+    state.caches.prefetch_main(keys);
     let mut answers = Vec::with_capacity(keys.len());
     let mut bytes = 0;
     for key in keys {

@@ -628,6 +628,13 @@ impl Caches {
         }
     }
 
+    /// The same in the main cache alone, which is all that other nodes read.
+    pub fn prefetch_main(&self, keys: &[impl Borrow<[u8]>]) {
+        if keys.len() >= MIN_PREFETCHED_KEYS {
+            self.main.store.prefetch(keys);
+        }
+    }
+
     /// Drops the key's entries from both caches. Call it under the generation lock.
     pub fn remove(&self, key: &[u8]) {
         self.both().for_each(|cache| cache.remove(key));

@@ -18,7 +18,7 @@ use groupcache_ports::outgoing::SMALL_BYTES;
 use tokio::time::Instant;
 
 use crate::redis::call::{Call, CallResult, Failure, RunWithKeys};
-use crate::redis::keys::EVERYTHING;
+use crate::redis::keys::{EVERYTHING, Keys};
 use crate::redis::reply::Reply;
 
 /// Maximum number of commands in progress per client, and so the number of callers that can share a connection.
@@ -79,11 +79,21 @@ pub(super) struct Started {
     pub(super) call: Call,
     /// Hashes of its keys.
     pub(super) keys: Vec<u64>,
+    /// Set instead of `keys` for a read that is alone in the queue. Most clients wait for its reply, so no later command
+    /// needs the hashes.
+    pub(super) unhashed: Option<Keys>,
     /// The memory of its words.
     pub(super) bytes: usize,
 }
 
 impl Started {
+    fn add_uses(&self, keys: &mut HashMap<u64, Uses, RandomState>) {
+        for key in &self.keys {
+            let uses = keys.entry(*key).or_default();
+            *(if self.read.is_none() { &mut uses.writes } else { &mut uses.reads }) += 1;
+        }
+    }
+
     /// True if it runs even if its client has given up.
     fn must_finish(&self) -> bool {
         ALWAYS_RUN.iter().any(|name| self.call.words[0].eq_ignore_ascii_case(name.as_bytes()))
@@ -160,6 +170,16 @@ impl Queue {
         }
     }
 
+    /// Hashes the keys of a read that has been alone so far. Call it before a further command starts.
+    pub(super) fn hash_remaining_keys(&mut self) {
+        if let Some(InProgress { run: Some(first), .. }) = self.commands.front_mut()
+            && let Some(keys) = first.unhashed.take()
+        {
+            first.keys = first.call.key_hashes(keys);
+            first.add_uses(&mut self.keys);
+        }
+    }
+
     /// True if an earlier command must end first.
     pub(super) fn blocks(&self, keys: &[u64], is_write: bool) -> bool {
         if self.keys.contains_key(&EVERYTHING) || (keys == [EVERYTHING] && !self.is_empty()) {
@@ -201,10 +221,7 @@ impl Queue {
         if self.is_abandoned && !command.must_finish() {
             result = canceled();
         }
-        for key in &command.keys {
-            let uses = self.keys.entry(*key).or_default();
-            *(if command.read.is_none() { &mut uses.writes } else { &mut uses.reads }) += 1;
-        }
+        command.add_uses(&mut self.keys);
         self.writes += usize::from(command.read.is_none());
         self.running_bytes += command.bytes;
         self.running.push(Numbered { number: self.next_number(), result });

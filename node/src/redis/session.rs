@@ -187,6 +187,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             Ok(command) => command,
             Err(refused) => return self.finish(Err(refused.into())).await,
         };
+        self.work.queue.hash_remaining_keys();
         let queue = &self.work.queue;
         let (run, is_write) = match command.action {
             Action::Read(run) => (run, false),
@@ -234,10 +235,13 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
                 self.finish(Err(Failure::NoMemory(0))).await;
             }
             Either::Right(result) => {
-                let keys = keys.unwrap_or_else(|| call.key_hashes(command.keys));
+                let is_alone = keys.is_none() && !is_write && self.work.queue.is_empty();
+                let unhashed = is_alone.then_some(command.keys);
+                let keys =
+                    if is_alone { Vec::new() } else { keys.unwrap_or_else(|| call.key_hashes(command.keys)) };
                 let read = (!is_write).then_some(run);
                 let bytes = bytes_of(&call.words);
-                self.work.queue.push_running(Started { read, call, keys, bytes }, result);
+                self.work.queue.push_running(Started { read, call, keys, unhashed, bytes }, result);
             }
         }
     }
@@ -289,9 +293,10 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         match run(&mut self.client, &call) {
             Either::Left(result) => self.finish(result).await,
             Either::Right(result) => {
-                self.work
-                    .queue
-                    .push_running(Started { read: None, call, keys: vec![EVERYTHING], bytes }, result);
+                self.work.queue.push_running(
+                    Started { read: None, call, keys: vec![EVERYTHING], unhashed: None, bytes },
+                    result,
+                );
             }
         }
     }
