@@ -69,7 +69,7 @@ pub(crate) struct TestCommand {
     /// Run one part of what --all adds to --ci
     #[arg(long, value_enum, conflicts_with_all = ["tiers", "system", "ci", "all"])]
     part: Option<Part>,
-    /// Continue with the next tier after a failure
+    /// With --system, --ci or --all, continue with the next tier after a failure, as other runs do
     #[arg(long)]
     keep_going: bool,
     /// Keep Docker's build cache and the test cluster; `cargo xtask cluster down --name groupcache-test`
@@ -136,7 +136,7 @@ pub(crate) fn run(command: &TestCommand, progress: &Progress) -> Result<()> {
     let lints = tiers.iter().any(|tier| tier.level() != Level::Quick);
     let mut world = World::new(progress, interrupt.clone(), command, lints)?;
     let started = Instant::now();
-    let schedule = Schedule::new(run_tier, command.keep_going);
+    let schedule = Schedule::new(run_tier, command.keep_going || level == Level::Quick);
     let rows = if level == Level::Ci {
         schedule.run_overlapped(&tiers, &mut world)
     } else {
