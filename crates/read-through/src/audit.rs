@@ -1,6 +1,6 @@
 //! The audit: finds values that have changed at the source without a Remove. See `docs/design/audit.md`.
 //!
-//! 1. The owner refreshes a sample of its entries early (`audit_schedule`), and compares the result with the entry.
+//! 1. The owner refreshes a sample of its entries early (`schedule`), and compares the result with the entry.
 //! 2. If they differ, the key is a suspect for a grace period, in which its Remove may still arrive.
 //! 3. The first load after that gives the verdict.
 
@@ -14,14 +14,20 @@ use groupcache_store::metadata::{Item, Metadata};
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
-use crate::audit_schedule::sample;
+use crate::audit::fingerprint::Fingerprint;
+use crate::audit::schedule::sample;
+use crate::audit::suspects::Suspect;
 use crate::cache::LocalCache;
-use crate::fingerprint::Fingerprint;
 use crate::generation::PurgeState;
+use crate::invalidation::remove::Removes;
 use crate::owners::is_mine;
-use crate::remove::Removes;
 use crate::state::GroupState;
-use crate::suspects::Suspect;
+
+pub(crate) mod fingerprint;
+pub(crate) mod report;
+pub(crate) mod schedule;
+pub(crate) mod start;
+pub(crate) mod suspects;
 
 /// How long after a change its Remove may arrive, beside the source's lag.
 const GRACE_PERIOD: Duration = Duration::from_secs(30);

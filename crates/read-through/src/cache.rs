@@ -38,28 +38,28 @@ use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use crate::audit_schedule;
+use crate::audit;
+use crate::audit::suspects::Suspects;
+use crate::direct::grant_policy::GrantPolicy;
+use crate::direct::marks::Marks;
+use crate::direct::replica_set::ReplicaSet;
 use crate::flight::Flights;
-use crate::flight_outcome::FlightOutcome;
 use crate::generation::{Generation, Generations, PurgeEffect, PurgeState};
-use crate::getters::Getters;
-use crate::grant_policy::GrantPolicy;
+use crate::get::flight_outcome::FlightOutcome;
+use crate::get::getters::Getters;
+use crate::get::waiting_gets::WaitingGets;
+use crate::get::withdrawals::Withdrawals;
+use crate::handoff::previous_rings::{PREVIOUS_RING_LIFETIME, PreviousRings};
 use crate::insert_meter::InsertMeter;
+use crate::invalidation::tombstones::{Tombstone, Tombstones};
 use crate::lending::group_loans::GroupLoans;
 use crate::lending::pending::PendingHolders;
-use crate::marks::Marks;
 use crate::owners::is_of_peer;
 use crate::predictor::{Cause, Insert, Predictor};
-use crate::previous_rings::{PREVIOUS_RING_LIFETIME, PreviousRings};
 use crate::recorder::Recorder;
-use crate::replica_set::ReplicaSet;
 use crate::state::{CacheKind, GroupState, LookupTime};
-use crate::suspects::Suspects;
 use crate::sync::Mutex;
-use crate::tombstones::{Tombstone, Tombstones};
 use crate::ttl::Ttls;
-use crate::waiting_gets::WaitingGets;
-use crate::withdrawals::Withdrawals;
 
 /// From this size on, a second copy of a value costs more than a lookup.
 pub(crate) const SHARED_VALUE_BYTES: usize = 256 << 10;
@@ -600,7 +600,7 @@ impl LocalCache {
         let prepared = match asked {
             Asked::Granted(_, end) if !is_off(Rule::EndGrants) => prepared.usable_until(end),
             _ if kind == CacheKind::Main => {
-                audit_schedule::schedule(prepared, &state, &self.suspects, key, hash, entry)
+                audit::schedule::schedule(prepared, &state, &self.suspects, key, hash, entry)
             }
             _ => prepared,
         };

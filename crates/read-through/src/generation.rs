@@ -36,8 +36,8 @@ use groupcache_store::timestamp::Timestamp;
 use thiserror::Error;
 use tokio::time::Instant;
 
+use crate::invalidation::tombstones::Checkpoint;
 use crate::sync::{Mutex, shards};
-use crate::tombstones::Checkpoint;
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::rules;
 

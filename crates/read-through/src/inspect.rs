@@ -8,10 +8,10 @@ use groupcache_cluster::view::{Place, View};
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
-use crate::audit_schedule::next_audit;
+use crate::audit::schedule::next_audit;
 use crate::cache::LocalCache;
+use crate::direct::replica_set::Replication;
 use crate::owners::is_mine;
-use crate::replica_set::Replication;
 
 /// The keys with the most Gets, waits and loads.
 pub(crate) fn hot_keys(cache: &LocalCache) -> Vec<HotKey> {

@@ -14,10 +14,10 @@ use groupcache_store::value::Key;
 use parking_lot::Mutex;
 use tokio::time::Instant;
 
+use crate::invalidation::tombstones::{Tombstone, Tombstones};
 use crate::predictor::miniatures::{EntryShape, HALF, Miniatures, Misses};
 use crate::predictor::throttle::HitThrottle;
 use crate::state::GroupState;
-use crate::tombstones::{Tombstone, Tombstones};
 
 mod miniatures;
 mod throttle;

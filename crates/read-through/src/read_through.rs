@@ -34,22 +34,26 @@ use tokio::time::Instant;
 
 use crate::audit::Audit;
 use crate::cache::LocalCache;
+use crate::direct::replica_set::{ReplicaSet, Replication};
+use crate::direct::restrict;
 use crate::get::Gets;
+use crate::get::history::connect_getters;
+use crate::get::refresh::may_serve_stale;
+use crate::get::{many, peek};
 use crate::handoff::Handoff;
+use crate::handoff::source::HandoffSource;
 use crate::handoff::throttle::Throttle;
-use crate::handoff_source::HandoffSource;
-use crate::history::connect_getters;
 use crate::insert_meter::InsertMeter;
+use crate::invalidation::purge::{Purged, StoreError};
+use crate::invalidation::remove::Removes;
+use crate::invalidation::{purge, set};
 use crate::lending::borrower::Borrower;
 use crate::lending::lender::Lender;
+use crate::lending::loan;
 use crate::lending::messages::Loan;
 use crate::owners::is_mine;
-use crate::purge::{Purged, StoreError};
-use crate::refresh::may_serve_stale;
-use crate::remove::Removes;
-use crate::replica_set::{ReplicaSet, Replication};
 use crate::ttl::Ttls;
-use crate::{audit_start, inspect, loan, many, peek, purge, restrict, set, ttl_change};
+use crate::{audit, inspect, ttl};
 
 /// A read-through group on one node.
 pub struct ReadThrough {
@@ -252,7 +256,7 @@ impl ReadThrough {
         self.cache.configure(settings, loader);
         connect_getters(&self.cache);
         if is_shorter {
-            ttl_change::cap_entries(self.cache.clone());
+            ttl::change::cap_entries(self.cache.clone());
         }
     }
 
@@ -261,7 +265,7 @@ impl ReadThrough {
         let audits_more = policies.audit_percent > self.cache.state.load().policies.audit_percent;
         self.cache.set_policies(policies);
         if audits_more {
-            audit_start::sample_cached_entries(self.cache.clone());
+            audit::start::sample_cached_entries(self.cache.clone());
         }
     }
 

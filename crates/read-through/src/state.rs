@@ -19,12 +19,12 @@ use groupcache_store::timestamp::Timestamp;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 
+use crate::direct::replica_set::{ReplicaSet, Replication};
 use crate::flight::JoinPolicy;
-use crate::getters::Getters;
+use crate::get::getters::Getters;
+use crate::get::stale::{FoundEntry, stale_if_error, stale_while_revalidate};
+use crate::handoff::previous_rings::PreviousRings;
 use crate::owners::is_mine;
-use crate::previous_rings::PreviousRings;
-use crate::replica_set::{ReplicaSet, Replication};
-use crate::stale::{FoundEntry, stale_if_error, stale_while_revalidate};
 
 /// One of a group's two caches.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

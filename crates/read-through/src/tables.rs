@@ -7,7 +7,7 @@ use std::time::Duration;
 
 use groupcache_cluster::stats::Count;
 
-use crate::history::MAX_VIEW_AGE;
+use crate::get::history::MAX_VIEW_AGE;
 use crate::read_through::ReadThrough;
 
 /// The tables of one read-through group.

@@ -7,6 +7,8 @@ use groupcache_cluster::settings::Settings;
 use groupcache_store::metadata::Item;
 use tokio::time::Instant;
 
+pub(crate) mod change;
+
 /// The TTLs of a group. [`Duration::MAX`] stands for no limit.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(crate) struct Ttls {

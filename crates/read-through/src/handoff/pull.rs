@@ -24,9 +24,9 @@ use tokio::time::{Instant, sleep};
 use crate::cache::{Asked, LocalCache};
 use crate::generation::PurgeState;
 use crate::handoff::eviction::UnownedEntries;
+use crate::handoff::previous_rings::donor;
 use crate::handoff::throttle::{CALL_COST, Throttle, cost};
 use crate::owners::is_mine;
-use crate::previous_rings::donor;
 use crate::state::CacheKind;
 use crate::steps::for_each_yielding;
 

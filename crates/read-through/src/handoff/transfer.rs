@@ -10,7 +10,7 @@ use parking_lot::Mutex;
 use tokio::time::{Instant, sleep};
 
 use crate::handoff::pull::{CALL_TIMEOUT, PAGES_OF_HEADROOM, PAUSE, PullError, Puller};
-use crate::handoff_source::STALL_TIMEOUT;
+use crate::handoff::source::STALL_TIMEOUT;
 
 /// How often a long transfer logs its progress.
 const LOG_INTERVAL: Duration = Duration::from_secs(10);

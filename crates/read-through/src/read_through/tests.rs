@@ -19,9 +19,9 @@ use tokio::sync::Semaphore;
 
 use super::*;
 use crate::cache::Asked;
-use crate::flight_outcome::FlightOutcome;
 use crate::generation::PurgeState;
-use crate::miss::key_requests;
+use crate::get::flight_outcome::FlightOutcome;
+use crate::get::miss::key_requests;
 use crate::state::CacheKind;
 
 #[derive(Clone, Debug)]

@@ -11,7 +11,7 @@ use groupcache_store::scale::Scale;
 
 use self::Step::*;
 use super::*;
-use crate::purge::purge;
+use crate::invalidation::purge::purge;
 
 const WINDOW: Duration = Duration::from_secs(1);
 

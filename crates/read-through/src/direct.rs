@@ -1,0 +1,9 @@
+//! What lets a write skip the nodes that cannot have its key. See `docs/design/direct-writes.md`.
+//!
+//! A write reaches its key's `replica_set`, and all members if `marks` says that another node may have a copy.
+//! `grant_policy` decides which keys are worth that, and `restrict` drops the entries that such writes would miss.
+
+pub(crate) mod grant_policy;
+pub(crate) mod marks;
+pub(crate) mod replica_set;
+pub(crate) mod restrict;

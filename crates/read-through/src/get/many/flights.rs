@@ -1,0 +1,121 @@
+//! The keys of a GetMany that no node has answered from its cache. Each joins or starts a flight, as a single Get does.
+
+use std::collections::HashMap;
+use std::collections::hash_map::Entry;
+use std::sync::Arc;
+
+use groupcache_cluster::activity::recent::Event;
+use groupcache_cluster::answer::{GetError, Origin};
+use groupcache_cluster::expiry::after;
+use groupcache_cluster::stats::Count;
+use groupcache_memory::budget::{GroupId, IfLate, Reservation};
+use groupcache_memory::working_memory::Purpose;
+use groupcache_store::value::Key;
+use tokio::time::Instant;
+
+use crate::get::load::CONCURRENT_CALLS;
+use crate::get::many::results::BatchResults;
+use crate::get::miss::{FLIGHT_BYTES, PerKey, answer_in_place_of_error, no_memory};
+use crate::get::{Gets, PendingGet};
+use crate::recorder::GetResult;
+
+/// The task of a call to the loader.
+const LOADER_CALL_BYTES: usize = 8 << 10;
+
+/// In a group with getters, a call waits for memory for this fraction of the load timeout.
+const GETTER_WAIT_SHARE: u32 = 2;
+
+/// Answers the keys that have no result yet.
+pub(super) async fn load_or_fetch(
+    gets: &Gets,
+    batch: &mut BatchResults<'_>,
+    origin: Origin,
+    deadline: Instant,
+) {
+    let now = gets.cache.leases.clock().now();
+    for (_, missing) in batch.unanswered() {
+        gets.cache.recorder.note(Event::Get, &missing.key, origin, now);
+    }
+    let indexes = indexes_by_key(batch);
+    let keys: Vec<Key> = indexes.iter().map(|of_key| batch.missing[of_key[0]].key.clone()).collect();
+    let memory = reserve(gets, batch.bytes(), &keys, origin, deadline).await.map(Arc::new);
+    if deadline <= Instant::now() {
+        return;
+    }
+    let pending: PerKey<PendingGet> = if memory.is_some() {
+        gets.join_flights(keys, origin, deadline, memory.as_ref(), &batch.unreachable)
+    } else {
+        let error = no_memory(&gets.cache, keys.len());
+        keys.into_iter().map(|key| PendingGet::Rejected(key, Box::new(error.clone()))).collect()
+    };
+    let mut flights = Vec::with_capacity(pending.len());
+    for (of_key, pending) in indexes.iter().zip(pending) {
+        let places = of_key.iter().map(|index| batch.missing[*index].at).collect();
+        flights.push((places, gets.wait(pending, origin, deadline)));
+    }
+    // The flights run already, so all are awaited at once.
+    let results = batch.sizes.collect_results(flights, usize::MAX).await;
+    for (of_key, result) in indexes.iter().zip(results) {
+        let Some((result, end)) = result else { continue };
+        for repeated in &of_key[1..] {
+            batch.answer(*repeated, result.clone(), count_for_repeat(&result));
+        }
+        batch.answer(of_key[0], result, end);
+    }
+}
+
+/// For each different key without a result, its indexes among the missing keys.
+fn indexes_by_key(batch: &BatchResults<'_>) -> Vec<Vec<usize>> {
+    let mut indexes = Vec::<Vec<usize>>::new();
+    let mut seen = HashMap::<&Key, usize>::new();
+    for (index, missing) in batch.unanswered() {
+        match seen.entry(&missing.key) {
+            Entry::Occupied(first) => indexes[*first.get()].push(index),
+            Entry::Vacant(first) => {
+                first.insert(indexes.len());
+                indexes.push(vec![index]);
+            }
+        }
+    }
+    indexes
+}
+
+/// Reserves the memory for the flights of these keys, and for the bytes that their call has `held` so far. It waits
+/// behind the group's earlier calls, unless stale values can answer at once.
+async fn reserve(
+    gets: &Gets,
+    held: usize,
+    keys: &[Key],
+    origin: Origin,
+    deadline: Instant,
+) -> Option<Reservation> {
+    let cache = &gets.cache;
+    let calls = keys.len().div_ceil(cache.state.load().loader.max_keys().max(1)).min(CONCURRENT_CALLS);
+    let bytes = (held + keys.len() * FLIGHT_BYTES + calls * LOADER_CALL_BYTES) as u64;
+    let budget = gets.batch_budget(origin);
+    let group = GroupId::of(&cache.name);
+    if let Some(reserved) = budget.try_reserve(group, bytes) {
+        return Some(reserved);
+    }
+    if keys.iter().all(|key| answer_in_place_of_error(cache, key, origin).is_some()) {
+        return None;
+    }
+    let working = &cache.memory.working;
+    let _waiting = cache.waiting_gets.admit(held, working)?;
+    let _held = working.try_charge(Purpose::Call, held)?;
+    let mut until = deadline;
+    // The calls that hold the memory may be waiting for this one, if a getter has sent it.
+    if cache.state.load().getters.loader().is_some() {
+        until = until.min(after(Instant::now(), cache.settings().load_timeout / GETTER_WAIT_SHARE));
+    }
+    budget.reserve_by(group, bytes, until, IfLate::Reject).await.ok()
+}
+
+/// How a key is counted that has occurred earlier in the call.
+fn count_for_repeat(first: &GetResult) -> Count {
+    match first.as_ref().map_err(|failed| &failed.error) {
+        Err(GetError::NotReady) => Count::NotReady,
+        Err(GetError::DeadlineExceeded) => Count::DeadlineExceeded,
+        Ok(_) | Err(GetError::Load(_)) => Count::Joined,
+    }
+}
