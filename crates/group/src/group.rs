@@ -252,7 +252,7 @@ impl Group {
         see: impl FnMut(Served) -> bool,
     ) {
         match &self.kind {
-            Kind::ReadThrough(group) => group.serve_cached_first(keys, origin, see),
+            Kind::ReadThrough(group) => group.cached_first(keys, origin, see),
             Kind::KeyValue(group) => many::cached_first(group, keys, origin, see),
         }
     }

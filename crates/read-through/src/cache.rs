@@ -38,7 +38,7 @@ use groupcache_store::value::{Entry, Key, Outcome};
 use tokio::runtime::Handle;
 use tokio::time::Instant;
 
-use crate::audit;
+use crate::audit::schedule::schedule;
 use crate::audit::suspects::Suspects;
 use crate::direct::grant_policy::GrantPolicy;
 use crate::direct::marks::Marks;
@@ -599,9 +599,7 @@ impl LocalCache {
         };
         let prepared = match asked {
             Asked::Granted(_, end) if !is_off(Rule::EndGrants) => prepared.usable_until(end),
-            _ if kind == CacheKind::Main => {
-                audit::schedule::schedule(prepared, &state, &self.suspects, key, hash, entry)
-            }
+            _ if kind == CacheKind::Main => schedule(prepared, &state, &self.suspects, key, hash, entry),
             _ => prepared,
         };
         let bytes = prepared.stored_bytes();

@@ -12,6 +12,7 @@ use groupcache_cluster::direct::PlacementId;
 use groupcache_cluster::explanation::{Explanation, FailedRemove, HotKey};
 use groupcache_cluster::failure::{RemoveError, SetError};
 use groupcache_cluster::handoff::{Page, PageRequest, Progress};
+use groupcache_cluster::hit::FromHit;
 use groupcache_cluster::hit::without_metadata;
 use groupcache_cluster::key_list::KeyList;
 use groupcache_cluster::leases::{Entries, Leases};
@@ -182,21 +183,16 @@ impl ReadThrough {
     /// this call counts as the GetMany.
     ///
     /// `keys` is a slice of keys or an iterator of byte slices. A slice is faster, because its entries are prefetched.
-    pub fn cached_first<'a>(&self, keys: impl KeyList<'a>, origin: Origin, see: impl FnMut(Answer) -> bool) {
-        many::see_and_count_hits(&self.cache, keys, origin, see);
-    }
-
-    /// Like [`Self::cached_first`], with the values' metadata.
-    pub fn serve_cached_first<'a>(
+    pub fn cached_first<'a, A: FromHit>(
         &self,
         keys: impl KeyList<'a>,
         origin: Origin,
-        see: impl FnMut(Served) -> bool,
+        see: impl FnMut(A) -> bool,
     ) {
         many::see_and_count_hits(&self.cache, keys, origin, see);
     }
 
-    /// Answers a peer from the cache alone. See [`Request::FetchCached`](groupcache_cluster::peer::Request::FetchCached).
+    /// Answers a peer from the cache alone.
     #[must_use]
     pub fn serve_cached_to_peer(&self, request: &FetchCachedRequest) -> Vec<Option<Served>> {
         for key in &request.marked {

@@ -79,8 +79,8 @@ pub(super) struct Started {
     pub(super) call: Call,
     /// Hashes of its keys.
     pub(super) keys: Vec<u64>,
-    /// Set instead of `keys` for a read that is alone in the queue. Most clients wait for its reply, so no later command
-    /// needs the hashes.
+    /// Set instead of `keys` for a read that is alone in the queue. Most clients wait for its reply, so no later
+    /// command needs the hashes.
     pub(super) unhashed: Option<Keys>,
     /// The memory of its words.
     pub(super) bytes: usize,

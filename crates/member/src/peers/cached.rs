@@ -14,7 +14,7 @@ use crate::peers::exchange::unexpected_answer;
 use crate::peers::target::Target;
 use crate::wire::{MAX_SMALL_BYTES, StreamMessage};
 
-/// Asks for the hits among the keys, once there is memory for their values. Fails immediately while the breaker is open.
+/// Asks for the hits among the keys, once there is memory for their values. Fails while the breaker is open.
 pub(super) async fn fetch_cached(to: &Target<'_>, request: &FetchCachedRequest) -> Result<Reply, PeerError> {
     let bytes = request.max_bytes.min(MAX_SMALL_BYTES) as u64;
     let reserved =

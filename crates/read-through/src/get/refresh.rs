@@ -23,7 +23,7 @@ use groupcache_cluster::stats::Count;
 use groupcache_store::value::Key;
 use tokio::time::{Instant, sleep, timeout};
 
-use crate::audit;
+use crate::audit::schedule::time_ahead;
 use crate::cache::LocalCache;
 use crate::flight::{JoinPolicy, Waiter};
 use crate::get::fetch::Fetches;
@@ -105,7 +105,7 @@ impl Upstream {
     /// If only the audit wants the entry refreshed now: the time until an ordinary refresh or load is due.
     fn audit_ahead(self, state: &GroupState, found: &FoundEntry, now: Instant) -> Option<Duration> {
         match self {
-            Upstream::Source => audit::schedule::time_ahead(state, found, now),
+            Upstream::Source => time_ahead(state, found, now),
             Upstream::Owner => None,
         }
     }

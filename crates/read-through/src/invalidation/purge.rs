@@ -14,7 +14,7 @@ use groupcache_store::value::Key;
 use thiserror::Error;
 use tokio::time::Instant;
 
-use crate::audit;
+use crate::audit::schedule::schedule;
 use crate::cache::LocalCache;
 use crate::generation::{Generation, Generations, PurgeEffect, TooManyChanges};
 use crate::invalidation::sweep::Sweeper;
@@ -236,7 +236,7 @@ pub(crate) fn store(
     };
     let compressed = state.caches.main.compress(&prepared);
     let prepared = prepared.with_compressed(compressed.as_ref());
-    let prepared = audit::schedule::schedule(prepared, &state, &cache.suspects, key, hash, entry);
+    let prepared = schedule(prepared, &state, &cache.suspects, key, hash, entry);
     let own_purge = cache.generations.purged_at(hash);
     // While a node waits for renewals under a new membership, it serves nothing, but misses no purge (G2).
     let is_renewing = !state.serves(now) && cache.leases.covered_until().is_some_and(|until| now < until);

@@ -1,8 +1,8 @@
 //! Fetches the keys of a GetMany that other nodes have cached, in one call to each.
 //!
-//! These keys need no flights: the peer answers at once, so there is no wait to share, and it loads nothing, so there is
-//! no load to coalesce. Each answer is read after its Get has begun, under the peer's lease (P1). A copy is kept by the
-//! same rules as after a flight.
+//! These keys need no flights: the peer answers at once, so there is no wait to share, and it loads nothing, so there
+//! is no load to coalesce. Each answer is read after its Get has begun, under the peer's lease (P1). A copy is kept by
+//! the same rules as after a flight.
 
 use futures::StreamExt;
 use groupcache_cluster::answer::{Origin, Served};

@@ -1,4 +1,4 @@
-//! The refreshes that are due, oldest first, and the number of tasks that send them. Each task makes one call at a time.
+//! The refreshes that are due, oldest first, and the tasks that send them. Each task makes one call at a time.
 
 use std::collections::{HashSet, VecDeque};
 use std::mem::take;
