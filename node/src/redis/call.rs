@@ -67,6 +67,8 @@ pub(super) struct Call {
     pub(super) draft: Option<Arc<Draft>>,
     /// True if the command runs on a thread for blocking work, where it may take long.
     pub(super) may_block: bool,
+    /// The version of the protocol that the client speaks.
+    pub(super) version: u8,
     /// When all of its waits end.
     pub(super) deadline: Instant,
     /// The name of the command and its arguments.
@@ -151,6 +153,9 @@ pub(super) fn new_deadline() -> Instant {
 
 /// The keys of one group, with their positions in the command.
 type GroupKeys<'k> = (Cow<'k, str>, Vec<usize>, Vec<&'k [u8]>);
+
+/// The groups that have admitted a command. Each decides once, or a command with many keys would always be shed.
+type AdmittedGroups<'k> = Vec<(Cow<'k, str>, Admitted)>;
 
 impl Call {
     pub(super) fn calls(&self) -> CallerCalls<'_> {
@@ -294,27 +299,50 @@ impl Call {
         }
     }
 
-    /// Gets all keys in their order, with the size of their values and memory for them. If one key fails, the command
-    /// fails: nil would mean that there is no such key.
-    pub(super) async fn answers(
+    /// Gets all keys in their order, and passes them with their answers to `add`, a chunk at a time. Returns what that
+    /// has collected, the size of the values and memory for them. If one key fails, the command fails: nil would mean
+    /// that there is no such key.
+    pub(super) async fn answers<T: Default>(
         &self,
         keys: &[Bytes],
-    ) -> Result<(Vec<Served>, usize, Vec<BufferReservation>), Failure> {
+        add: impl Fn(&mut T, &[Bytes], Vec<Served>),
+    ) -> Result<(T, usize, Vec<BufferReservation>), Failure> {
         let Connection { server, unsent, .. } = &*self.connection;
         let max_bytes = server.max_transaction_bytes;
         let (group, _) = self.split_name(&keys[0])?;
         let mut needed = self.awaited_bytes.unwrap_or(0);
         loop {
             let mut buffer = wait_for_buffer(unsent, &group, needed, max_bytes, self.deadline).await?;
-            let (answers, end) = self.first_answers(keys, &mut buffer).await?;
+            let mut collected = T::default();
+            let mut bytes = 0;
+            let mut answered = 0;
+            let mut end = ManyEnd::Complete;
+            let mut admitted = Vec::new();
+            for names in keys.chunks(MAX_KEYS) {
+                if answered > 0 {
+                    // Hits never wait, and a long command must not delay other clients.
+                    tokio::task::yield_now().await;
+                }
+                let answers;
+                (answers, end) = self.first_answers(names, &mut admitted, &mut buffer).await?;
+                answered += answers.len();
+                if end != ManyEnd::Complete {
+                    break;
+                }
+                bytes += answers.iter().map(|answer| answer.entry.value_bytes()).sum::<usize>();
+                add(&mut collected, names, answers);
+            }
             match end {
                 ManyEnd::Complete => {
-                    let bytes = answers.iter().map(|answer| answer.entry.value_bytes()).sum();
                     buffer.release_unused();
-                    return Ok((answers, bytes, if bytes < SMALL_BYTES { Vec::new() } else { vec![buffer] }));
+                    return Ok((
+                        collected,
+                        bytes,
+                        if bytes < SMALL_BYTES { Vec::new() } else { vec![buffer] },
+                    ));
                 }
                 ManyEnd::TooLarge => return Err(self.reply_too_large()),
-                ManyEnd::NoMemory => needed = buffer.next_size(answers.len(), keys.len()),
+                ManyEnd::NoMemory => needed = buffer.next_size(answered, keys.len()),
             }
             if self.awaited_bytes.is_none() {
                 return Err(Failure::NoMemory(needed));
@@ -323,13 +351,14 @@ impl Call {
     }
 
     /// Gets as many keys as `buffer` can hold.
-    async fn first_answers(
+    async fn first_answers<'k>(
         &self,
-        keys: &[Bytes],
+        keys: &'k [Bytes],
+        admitted: &mut AdmittedGroups<'k>,
         buffer: &mut BufferReservation,
     ) -> Result<(Vec<Served>, ManyEnd), CallError> {
-        let ([name], None) = (keys, &self.draft) else {
-            return self.read(keys, |answer| answer, Some(buffer)).await;
+        let ([name], None, true) = (keys, &self.draft, admitted.is_empty()) else {
+            return self.read(keys, admitted, |answer| answer, Some(buffer)).await;
         };
         let (group, key) = self.split_key(name)?;
         let reader = Reader::open(self.calls(), &group)?;
@@ -376,7 +405,8 @@ impl Call {
             |(group, ..): &GroupKeys<'_>| groups.get(&**group).is_some_and(|group| group.is_key_value());
         // Loads are batched.
         if self.draft.is_some() || !self.by_group(keys)?.iter().all(is_key_value) {
-            let (lengths, _) = self.read(keys, |answer| answer.entry.value().map(<[u8]>::len), None).await?;
+            let length = |answer: Served| answer.entry.value().map(<[u8]>::len);
+            let (lengths, _) = self.read(keys, &mut Vec::new(), length, None).await?;
             return Ok(lengths);
         }
         // Once for the command, or one with many keys would always be shed.
@@ -419,9 +449,10 @@ impl Call {
 
     /// Gets the keys in chunks that fit a GetMany, and maps each answer with `see`. If that keeps the values, `kept` is
     /// their memory, and the read ends early when it is full.
-    async fn read<T>(
+    async fn read<'k, T>(
         &self,
-        names: &[Bytes],
+        names: &'k [Bytes],
+        admitted_groups: &mut AdmittedGroups<'k>,
         see: impl Fn(Served) -> T,
         mut kept: Option<&mut BufferReservation>,
     ) -> Result<(Vec<T>, ManyEnd), CallError> {
@@ -433,7 +464,12 @@ impl Call {
         let mut places = Vec::with_capacity(names.len());
         for (group, at, keys) in self.by_group(names)? {
             let reader = Reader::open(calls, &group)?;
-            let admitted = reader.admit(None)?;
+            let earlier =
+                admitted_groups.iter().find(|(name, _)| *name == group).map(|(_, admitted)| *admitted);
+            let admitted = earlier.map_or_else(|| reader.admit(None), Ok)?;
+            if earlier.is_none() {
+                admitted_groups.push((group.clone(), admitted));
+            }
             let first = places.len();
             places.extend(at);
             // Each part has at least its first key.

@@ -60,6 +60,18 @@ impl Output {
         slices
     }
 
+    /// The same as parts that can be kept. The text is copied, because its buffer has spare room.
+    pub(super) fn into_parts(self) -> Vec<Bytes> {
+        let mut parts = Vec::with_capacity(2 * self.values.len() + 1);
+        let mut start = 0;
+        for (position, value) in self.values {
+            parts.extend([Bytes::copy_from_slice(&self.text[start..position]), value]);
+            start = position;
+        }
+        parts.push(Bytes::copy_from_slice(&self.text[start..]));
+        parts
+    }
+
     /// Drops the replies that were written.
     pub(super) fn clear(&mut self) {
         self.values = Vec::new();

@@ -104,7 +104,7 @@ pub(super) fn to_tokens(reply: &Reply) -> Option<Vec<Token<'_>>> {
                 remaining.extend(items.iter().rev());
                 Token::Array(items.len())
             }
-            Reply::ArrayOf(_) | Reply::Map(_) | Reply::Push(_) => return None,
+            Reply::ArrayOf(_) | Reply::Encoded(_) | Reply::Map(_) | Reply::Push(_) => return None,
         });
     }
     Some(tokens)

@@ -31,6 +31,8 @@ pub(super) enum Reply {
     Array(Vec<Reply>),
     /// The beginning of an array. Its items are the next replies.
     ArrayOf(usize),
+    /// The parts of a long reply in the client's protocol version. As an array, it would take several times the memory.
+    Encoded(Vec<Bytes>),
     /// Names with their values.
     Map(Vec<(Reply, Reply)>),
     /// An out-of-band message (RESP3 only).
@@ -133,6 +135,7 @@ impl Reply {
                 items.iter().for_each(|item| item.write(version, output));
             }
             Reply::ArrayOf(items) => head(b'*', length(*items)),
+            Reply::Encoded(parts) => parts.iter().for_each(|part| output.put_value(part)),
             Reply::Push(items) => {
                 head(if version == 3 { b'>' } else { b'*' }, length(items.len()));
                 items.iter().for_each(|item| item.write(version, output));

@@ -223,6 +223,7 @@ impl ReceiveBuffer {
             }
         };
         let words: Words = self.words.drain(..).map(word).collect();
+        self.words.shrink_to(PART_WORDS);
         if words.len() == count && self.split_removal.is_none() {
             return Ok(Some(words));
         }

@@ -311,6 +311,7 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
             watch: self.client.transactions.watch.clone(),
             draft: None,
             may_block: false,
+            version: self.client.version,
             deadline: new_deadline(),
             words,
         }

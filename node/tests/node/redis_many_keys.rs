@@ -1,4 +1,4 @@
-//! Listing and removing very many keys with one command, which is how frameworks clear a cache.
+//! Reading, listing and removing very many keys with one command, which is how frameworks warm and clear a cache.
 
 use std::collections::HashSet;
 use std::ops::Range;
@@ -87,6 +87,33 @@ async fn the_reply_to_keys_is_one_item_of_a_transaction() {
     let queued = "+QUEUED\r\n".repeat(4);
     let replies = format!("+OK\r\n{queued}*4\r\n+OK\r\n*1\r\n$2\r\nab\r\n*0\r\n*1\r\n$2\r\nab\r\n+PONG\r\n");
     client.call("MULTI\r\nSET ab 1\r\nKEYS a*\r\nKEYS b*\r\nKEYS ab\r\nEXEC\r\nPING", &replies).await;
+}
+
+/// Catches: chunks of a reply that are out of order, or encoded for another version of the protocol.
+#[tokio::test(flavor = "multi_thread")]
+async fn a_long_mget_returns_each_value_in_its_place() {
+    let groups = ["a", "b"].map(|name| format!(r#"{{"name":"{name}","loader":"None","maxBytes":"4Mi"}}"#));
+    let cluster = start_with(1, &format!(r#"{{"groups":[{}]}}"#, groups.join(","))).await;
+    let mut client = BulkClient::connect(&cluster).await;
+    let keys: Vec<String> = (0..2_049).map(|number| format!("{}:{number}", ["a", "b"][number % 2])).collect();
+    let value = |number: usize| number.to_string().repeat(if number % 700 == 1 { 5_000 } else { 1 });
+    for (number, key) in keys.iter().enumerate().filter(|(number, _)| number % 5 != 0) {
+        assert_eq!(client.call("SET", &[key.clone(), value(number)]).await, "+OK");
+    }
+
+    for nil in ["$-1", "_"] {
+        assert_eq!(client.call("MGET", &keys).await, "*2049");
+        for number in 0..keys.len() {
+            if number % 5 == 0 {
+                assert_eq!(client.line().await, nil);
+            } else {
+                assert_eq!(client.string().await, value(number));
+            }
+        }
+        client.send("HELLO", &["3".to_owned()]).await;
+        client.send("PING", &[]).await;
+        while client.line().await != "+PONG" {}
+    }
 }
 
 /// Catches: a page that ends between keys with the same hash.

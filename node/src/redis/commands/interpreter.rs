@@ -54,6 +54,8 @@ impl CommandInterpreter {
             watch: None,
             draft: Some(draft),
             may_block: false,
+            // Its replies are encoded by the node that has the client.
+            version: 2,
             deadline: new_deadline(),
             words: Words::default(),
         }

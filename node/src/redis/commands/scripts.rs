@@ -223,8 +223,13 @@ fn to_value(reply: Reply) -> Value {
         Reply::Integer(number) => Value::Integer(number),
         Reply::Bulk(bytes) => Value::Bytes(bytes),
         Reply::Array(items) => Value::Array(items.into_iter().map(to_value).collect()),
-        // The last three come only from commands that scripts cannot use.
-        Reply::Nil | Reply::NilArray | Reply::ArrayOf(_) | Reply::Map(_) | Reply::Push(_) => Value::Nil,
+        // The last four come only from commands that scripts cannot use, or not with a draft.
+        Reply::Nil
+        | Reply::NilArray
+        | Reply::ArrayOf(_)
+        | Reply::Encoded(_)
+        | Reply::Map(_)
+        | Reply::Push(_) => Value::Nil,
     }
 }
 

@@ -10,6 +10,7 @@ use futures::stream::{self, StreamExt, TryStreamExt};
 use groupcache_group::group::{Expiry, Served, Update};
 use groupcache_group::operation::{Condition, value_of};
 use groupcache_group::value::Outcome;
+use groupcache_member::cluster::MAX_KEYS;
 use groupcache_ports::outgoing::{SMALL_BYTES, SendPermit};
 
 use crate::access::rules::Verb;
@@ -21,6 +22,7 @@ use crate::redis::commands::expiry::{ExpiryFormat, parse_integer};
 use crate::redis::commands::updates::{after_failed_set, set_if};
 use crate::redis::commands::{Command, MANY};
 use crate::redis::keys::Keys;
+use crate::redis::output::Output;
 use crate::redis::reply::Reply;
 use crate::redis::request::detach;
 
@@ -86,17 +88,47 @@ fn value_result(call: &Call, group: &str, answer: Served, permit: Option<SendPer
 
 async fn get_many(call: Call) -> CallResult {
     let keys = &call.words[1..];
-    let (answers, bytes, buffers) = call.answers(keys).await?;
+    if keys.len() > MAX_KEYS && call.draft.is_none() {
+        // Boxed, so that the future of an ordinary MGET is small.
+        return Box::pin(get_in_chunks(&call)).await;
+    }
+    let (answers, bytes, buffers) = call.answers(keys, keep_all).await?;
     let copies = call.copies(keys.iter().zip(&answers));
     let reply = Reply::Array(answers.into_iter().map(value).collect());
     Ok(CommandResult { bytes, buffers, copies, ..reply.into() })
+}
+
+fn keep_all(all: &mut Vec<Served>, _: &[Bytes], mut answers: Vec<Served>) {
+    if all.is_empty() {
+        *all = answers;
+    } else {
+        all.append(&mut answers);
+    }
+}
+
+/// An MGET that encodes each chunk of values as it arrives, so that small ones take little more than their own size.
+async fn get_in_chunks(call: &Call) -> CallResult {
+    let keys = &call.words[1..];
+    let add = |(parts, copies): &mut (Vec<Bytes>, Vec<_>), names: &[Bytes], answers: Vec<Served>| {
+        copies.extend(call.copies(names.iter().zip(&answers)));
+        let mut output = Output::default();
+        if parts.is_empty() {
+            Reply::ArrayOf(keys.len()).write(call.version, &mut output);
+        }
+        for answer in answers {
+            value(answer).write(call.version, &mut output);
+        }
+        parts.extend(output.into_parts());
+    };
+    let ((parts, copies), bytes, buffers) = call.answers(keys, add).await?;
+    Ok(CommandResult { bytes, buffers, copies, ..Reply::Encoded(parts).into() })
 }
 
 /// GETRANGE. Both ends are included, and negative ones count from the end of the value.
 async fn get_range(call: Call) -> CallResult {
     let first = parse_integer(&call.words[2])?;
     let last = parse_integer(&call.words[3])?;
-    let (answers, bytes, buffers) = call.answers(&call.words[1..2]).await?;
+    let (answers, bytes, buffers) = call.answers(&call.words[1..2], keep_all).await?;
     let value = value_of(Some(&answers[0].entry)).cloned().unwrap_or_default();
     let index = |end: i64| (if end < 0 { end + value.len() as i64 } else { end }).max(0) as usize;
     let range = index(first)..value.len().min(index(last).saturating_add(1));
