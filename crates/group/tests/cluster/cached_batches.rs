@@ -133,6 +133,24 @@ async fn a_batch_gets_all_its_stale_values_within_one_timeout_of_a_hanging_sourc
     assert!(started.elapsed() < load_timeout * 5 / 4, "{:?}", started.elapsed());
 }
 
+#[tokio::test(start_paused = true)]
+async fn a_batch_gets_stale_values_while_its_call_outlasts_the_timeout_and_is_then_cached() {
+    let load_timeout = Duration::from_secs(1);
+    let with_stale_values = stale(Duration::ZERO, 10 * MINUTE);
+    let cluster = Cluster::with_settings(3, Settings { load_timeout, ..with_stale_values }).await;
+    let keys = cached_at_n1(&cluster, 4).await;
+    sleep(2 * MINUTE).await;
+    cluster.source.set_max_keys(100);
+    *cluster.source.extra_time.lock() = MINUTE;
+    cluster.source.hold_answers(true);
+    let started = Instant::now();
+    assert_eq!(read(&cluster, 0, &keys).await, [(Source::Stale, 0); 4]);
+    assert!(started.elapsed() < load_timeout * 5 / 4, "{:?}", started.elapsed());
+    cluster.source.hold_answers(false);
+    sleep(load_timeout).await;
+    assert_eq!(read(&cluster, 1, &keys).await, [(Source::Main, 0); 4]);
+}
+
 /// Catches: a batch that waits for a silent peer twice before it fails over.
 #[tokio::test(start_paused = true)]
 async fn an_unreachable_owner_is_asked_once_and_its_keys_go_to_the_next_node() {

@@ -74,6 +74,8 @@ pub(crate) struct Source {
     pub(crate) tags_with_key: AtomicBool,
     pub(crate) capacity: AtomicUsize,
     pub(crate) has_late_feed: AtomicBool,
+    /// What a call may take beyond the load timeout, as when it is repeated for each key.
+    pub(crate) extra_time: Mutex<Duration>,
 }
 
 impl Default for Source {
@@ -98,6 +100,7 @@ impl Default for Source {
             tags_with_key: AtomicBool::new(false),
             capacity: AtomicUsize::new(usize::MAX),
             has_late_feed: AtomicBool::new(false),
+            extra_time: Mutex::default(),
         }
     }
 }
@@ -221,7 +224,7 @@ impl Loader for Source {
     fn admit<'a>(&'a self, _: &'a LoadRequest) -> BoxFuture<'a, Result<Admission, LoadError>> {
         Box::pin(async {
             self.hold_admission.subscribe().wait_for(|hold| !hold).await.unwrap();
-            Ok(Admission::free())
+            Ok(Admission::free().with_extra_time(*self.extra_time.lock()))
         })
     }
 

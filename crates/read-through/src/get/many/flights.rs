@@ -2,28 +2,34 @@
 
 use std::collections::HashMap;
 use std::collections::hash_map::Entry;
+use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use groupcache_cluster::activity::recent::Event;
 use groupcache_cluster::answer::{GetError, Origin};
 use groupcache_cluster::expiry::after;
+use groupcache_cluster::settings::AbandonedLoads;
 use groupcache_cluster::stats::Count;
 use groupcache_memory::budget::{GroupId, IfLate, Reservation};
 use groupcache_memory::working_memory::Purpose;
 use groupcache_store::value::Key;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
 use crate::get::load::CONCURRENT_CALLS;
 use crate::get::many::results::BatchResults;
 use crate::get::miss::{FLIGHT_BYTES, PerKey, answer_in_place_of_error, no_memory};
 use crate::get::{Gets, PendingGet};
-use crate::recorder::GetResult;
+use crate::recorder::{GetResult, count_for_answer};
 
 /// The task of a call to the loader.
 const LOADER_CALL_BYTES: usize = 8 << 10;
 
 /// In a group with getters, a call waits for memory for this fraction of the load timeout.
 const GETTER_WAIT_SHARE: u32 = 2;
+
+/// A stale value is answered this long after the load timeout, so that a load which simply times out ends first.
+const STALE_MARGIN: Duration = Duration::from_millis(50);
 
 /// Answers the keys that have no result yet.
 pub(super) async fn load_or_fetch(
@@ -48,10 +54,13 @@ pub(super) async fn load_or_fetch(
         let error = no_memory(&gets.cache, keys.len());
         keys.into_iter().map(|key| PendingGet::Rejected(key, Box::new(error.clone()))).collect()
     };
+    let stale_at = time_for_stale_values(gets);
     let mut flights = Vec::with_capacity(pending.len());
     for (of_key, pending) in indexes.iter().zip(pending) {
         let places = of_key.iter().map(|index| batch.missing[*index].at).collect();
-        flights.push((places, gets.wait(pending, origin, deadline)));
+        let missing = &batch.missing[of_key[0]];
+        let stale = stale_at.filter(|_| missing.has_entry).map(|at| (missing.key.clone(), at));
+        flights.push((places, wait(gets, pending, stale, origin, deadline)));
     }
     // The flights run already, so all are awaited at once.
     let results = batch.sizes.collect_results(flights, usize::MAX).await;
@@ -62,6 +71,36 @@ pub(super) async fn load_or_fetch(
         }
         batch.answer(of_key[0], result, end);
     }
+}
+
+/// When a batch stops waiting for the keys that have a stale value. A call for several keys that times out is repeated
+/// for each of them, which takes several timeouts. `None` if those loads would end with their Gets.
+fn time_for_stale_values(gets: &Gets) -> Option<Instant> {
+    let settings = gets.cache.settings();
+    let is_allowed = !settings.stale_if_error.is_zero() && settings.abandoned_loads == AbandonedLoads::Finish;
+    is_allowed.then(|| after(Instant::now(), settings.load_timeout.saturating_add(STALE_MARGIN)))
+}
+
+/// Waits for a flight. From the time in `stale` on, that key's stale value will do.
+async fn wait(
+    gets: &Gets,
+    pending: PendingGet,
+    stale: Option<(Key, Instant)>,
+    origin: Origin,
+    deadline: Instant,
+) -> (GetResult, Count) {
+    let mut result = pin!(gets.wait(pending, origin, deadline));
+    if let Some((key, at)) = stale {
+        // Boxed, because most keys have no stale value.
+        if let Ok(result) = Box::pin(timeout_at(at, &mut result)).await {
+            return result;
+        }
+        if let Some(answer) = answer_in_place_of_error(&gets.cache, &key, origin) {
+            let end = count_for_answer(&answer);
+            return (Ok(answer), end);
+        }
+    }
+    result.await
 }
 
 /// For each different key without a result, its indexes among the missing keys.
