@@ -190,7 +190,7 @@ impl Output {
                groupcachectl --address {} status    # or top, hot, explain; installed separately\n\n\
              Open http://{admin}/ to see the ring, the rates and the hot keys.\n\
              Type `kill {}` here (not in a shell) to simulate a node crash. Ctrl-C stops everything.",
-            nodes.iter().map(|node| local(node.data).to_string()).collect::<Vec<_>>().join(","),
+            local(first.data),
             nodes.len() - 1,
             admin = local(first.admin)
         );

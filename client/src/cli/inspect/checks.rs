@@ -6,8 +6,8 @@ use groupcache_proto::inspect::{GroupStatus, StatusResponse};
 use groupcache_proto::inspection::printable;
 use groupcache_ring::snapshot::MAX_VOTERS;
 
-use crate::cli::check_list::Check;
 use crate::cli::check_list::Verdict::{Failed, Warning};
+use crate::cli::check_list::{Check, Verdict};
 use crate::cli::inspect::responses::NodeResponses;
 use crate::cli::inspect::stats::totals;
 use crate::cli::inspect::{audit, refusals, voters, writes};
@@ -200,11 +200,12 @@ fn of_loaders(nodes: &[StatusResponse]) -> Check {
     let mut untested = Vec::new();
     for group in totals(nodes) {
         if group.loads + group.failures == 0.0 && group.loader.is_some_and(|loader| loader != CALLER_LOADER) {
-            untested.push(format!("group {}: no load since the nodes started", group.name));
+            untested.push(format!("group {}: not tried yet; get a key that is not cached", group.name));
         }
     }
-    let remedy = "get a key that is not cached, and check again";
-    Check::new([NAME, "a loader has not been tried yet"], Warning, untested, remedy)
+    // No warning, because every new cluster is in this state.
+    let name = if untested.is_empty() { NAME } else { "no loader has failed" };
+    Check { name, problem: "", result: Verdict::Ok, findings: untested, remedy: None }
 }
 
 /// Every group of every node, with the node's name.
@@ -333,24 +334,25 @@ mod tests {
     use groupcache_proto::inspect::{LoaderStatus, Member};
 
     use super::*;
-    use crate::cli::check_list::Verdict;
 
-    /// The verdict on a group with this loader, given its loads at each node.
-    fn verdict_on(loader: Option<&str>, loads: [u64; 2]) -> Verdict {
+    /// What the check says about a group with this loader, given its loads at each node.
+    fn verdict_on(loader: Option<&str>, loads: [u64; 2]) -> (&'static str, usize) {
         let loader = loader.map(|name| LoaderStatus { name: name.to_owned(), ..LoaderStatus::default() });
         let nodes = loads.map(|loads| StatusResponse {
             groups: vec![GroupStatus { loads, loader: loader.clone(), ..GroupStatus::default() }],
             ..StatusResponse::default()
         });
-        of_loaders(&nodes).result
+        let check = of_loaders(&nodes);
+        assert_eq!(check.result, Verdict::Ok);
+        (check.name, check.findings.len())
     }
 
     #[test]
-    fn a_loader_passes_only_after_a_load_at_some_node() {
-        assert_eq!(verdict_on(Some("people"), [0, 0]), Warning);
-        assert_eq!(verdict_on(Some("people"), [0, 1]), Verdict::Ok);
-        assert_eq!(verdict_on(Some("Caller"), [0, 0]), Verdict::Ok);
-        assert_eq!(verdict_on(None, [0, 0]), Verdict::Ok);
+    fn a_loader_is_said_to_answer_only_after_a_load_at_some_node() {
+        assert_eq!(verdict_on(Some("people"), [0, 0]), ("no loader has failed", 1));
+        assert_eq!(verdict_on(Some("people"), [0, 1]), ("every loader answers", 0));
+        assert_eq!(verdict_on(Some("Caller"), [0, 0]), ("every loader answers", 0));
+        assert_eq!(verdict_on(None, [0, 0]), ("every loader answers", 0));
     }
 
     /// Whether a ring with members in these states can lose one, if only the first `answering` of them answer.
