@@ -36,7 +36,7 @@ impl Output {
     }
 
     pub(super) fn is_empty(&self) -> bool {
-        self.text.is_empty()
+        self.text.is_empty() && self.values.is_empty()
     }
 
     /// True if it should be written before more replies are added.
