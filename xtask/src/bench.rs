@@ -37,7 +37,7 @@ const HANDOFF: &str = "handoff";
 const SECTIONS: [&str; 8] = [MAIN, MIXES, COSTS, GO_CLIENT, CAPACITY, COMPRESSION, OVERLOAD, GOODPUT];
 
 /// The other values of `--only`. Validated here because the benchmark binary takes minutes to build.
-const OTHERS: [&str; 22] = [
+const OTHERS: [&str; 23] = [
     "hit",
     "memory",
     "entries",
@@ -57,6 +57,7 @@ const OTHERS: [&str; 22] = [
     "changes",
     "forwarded",
     "forwarded-large",
+    "forwarded-many",
     "scripts",
     PYTHON_CLIENT,
     HANDOFF,
