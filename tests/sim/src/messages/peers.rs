@@ -228,6 +228,7 @@ impl Peers for MessagePeers {
                 peer::Request::FetchMany(request) => {
                     (request.keys.clone(), self.fetch_many(peer, request, &call).await)
                 }
+                peer::Request::FetchCached(request) => (request.keys.clone(), self.send(peer, call).await),
                 peer::Request::Peek(request) => {
                     return self.peek(peer, vec![request.key.clone()], call).await;
                 }
