@@ -64,7 +64,8 @@ pub(crate) fn run(command: &SimCommand) -> Result<()> {
 /// When cargo does not report the host target.
 pub(crate) fn build() -> Result<Command> {
     let mut command = cargo::optimised("build")?;
-    command.args(["--bin", "sim", "--features", "groupcache-sim/wire", "--package", "groupcache-sim"]);
+    command.args(["--bin", "sim", "--package", "groupcache-sim"]);
+    command.args(["--features", "groupcache-sim/wire,groupcache-sim/hooks"]);
     command.args(release_packages());
     Ok(command)
 }

@@ -14,7 +14,7 @@
 //! * [`maintenance`]: frees a group's expired entries in the background.
 //! * [`hit`], [`key_list`]: the results and the keys of the fast path. [`activity`]: hot keys and recent loads.
 //! * [`rules`]: the rules of the invalidation protocol, which `docs/design/invalidation.md` states.
-//! * [`trace`]: OpenTelemetry spans. [`simulation`]: test hooks.
+//! * [`trace`]: OpenTelemetry spans. [`simulation`]: test hooks. [`watch`]: a channel with a fixed order of wake-ups.
 
 pub mod activity;
 pub mod answer;
@@ -50,4 +50,5 @@ pub mod simulation;
 pub mod stats;
 pub mod trace;
 pub mod view;
+pub mod watch;
 pub mod write_deadlines;

@@ -1,23 +1,26 @@
 //! Test hooks for deterministic simulation: a seed for all randomness, and a switch to disable each rule.
 //!
-//! It also replaces [`watch`], because the runtime's version wakes waiters in random order.
-//!
-//! Without the feature `simulation`, which no released binary enables, all rules apply and this compiles to nothing.
+//! They exist in builds with debug assertions, so that the simulation shares the build of the other tests, and do
+//! nothing until a thread calls [`begin`]. In a release build they compile to nothing, unless it has the feature
+//! `simulation`, which no released binary enables.
 //!
 //! Internal: for this project's tests, with no stable API.
 
+use std::cell::Cell;
+
 use ahash::RandomState;
-use tokio::time::Instant;
+use tokio::time::{Instant, timeout_at};
 
-#[cfg(not(feature = "simulation"))]
-pub use tokio::sync::watch;
+const HAS_HOOKS: bool = cfg!(any(debug_assertions, feature = "simulation"));
 
-#[cfg(feature = "simulation")]
-pub mod watch;
-
-/// Whether blocking threads are used to free full caches and list their entries. In the simulation they would run at
-/// unpredictable times.
-pub const USES_BLOCKING_THREADS: bool = cfg!(not(feature = "simulation"));
+thread_local! {
+    static IS_SIMULATING: Cell<bool> = const { Cell::new(false) };
+    /// One bit for each [`Rule`] that is off.
+    static OFF: Cell<u128> = const { Cell::new(0) };
+    static SEED: Cell<Option<u64>> = const { Cell::new(None) };
+    static LEADER_DEADLINE: Cell<Option<Instant>> = const { Cell::new(None) };
+    static FLYING: Cell<Option<FlightInfo>> = const { Cell::new(None) };
+}
 
 /// A rule that the simulation can disable, to verify that its checkers notice.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
@@ -179,135 +182,112 @@ pub struct FlightInfo {
     pub started: Instant,
 }
 
-#[cfg(not(feature = "simulation"))]
-mod inert {
-    use std::cell::Cell;
-
-    use tokio::time::Instant;
-
-    use super::{FlightInfo, RandomState, Rule};
-
-    /// Always false: all rules are in effect.
-    #[inline]
-    pub const fn is_off(_: Rule) -> bool {
-        false
+/// Switches rules off and seeds the randomness, for this thread from now on.
+///
+/// # Panics
+/// In a build without hooks, where no seed would replay.
+pub fn begin(seed: u64, rules_off: &[Rule]) {
+    IS_SIMULATING.set(true);
+    assert!(is_simulating(), "this build has no test hooks: use `cargo xtask sim`");
+    seed_hashers(seed);
+    OFF.set(0);
+    for rule in rules_off {
+        switch_off(*rule);
     }
+}
 
-    thread_local! {
-        static SEED: Cell<Option<u64>> = const { Cell::new(None) };
-    }
+#[inline]
+fn is_simulating() -> bool {
+    HAS_HOOKS && IS_SIMULATING.get()
+}
 
-    /// Seeds this thread's hashers from now on, in a debug build.
-    pub fn seed_hashers(seed: u64) {
+/// Whether blocking threads are used to free full caches and list their entries. In the simulation they would run at
+/// unpredictable times.
+#[inline]
+pub fn uses_blocking_threads() -> bool {
+    !is_simulating()
+}
+
+/// Switches a rule off for this thread, until the next [`begin`].
+pub fn switch_off(rule: Rule) {
+    OFF.set(OFF.get() | 1 << rule as u32);
+}
+
+/// True if this thread has switched the rule off.
+#[inline]
+pub fn is_off(rule: Rule) -> bool {
+    HAS_HOOKS && OFF.get() & (1 << rule as u32) != 0
+}
+
+/// Seeds this thread's hashers from now on.
+pub fn seed_hashers(seed: u64) {
+    SEED.set(Some(seed));
+}
+
+/// Seeded by the operating system, unless a test has called [`seed_hashers`] or [`begin`].
+pub fn random_state() -> RandomState {
+    if HAS_HOOKS && let Some(previous) = SEED.get() {
+        let seed = previous.wrapping_add(0x9E37_79B9_7F4A_7C15);
         SEED.set(Some(seed));
+        return RandomState::with_seeds(seed, !seed, seed.rotate_left(17), seed.rotate_left(43));
     }
+    RandomState::new()
+}
 
-    /// Seeded by the operating system, unless a test has called [`seed_hashers`].
-    pub fn random_state() -> RandomState {
-        if cfg!(debug_assertions)
-            && let Some(seed) = SEED.get()
-        {
-            let state = RandomState::with_seeds(seed, !seed, seed.rotate_left(17), seed.rotate_left(43));
-            SEED.set(Some(state.hash_one(seed)));
-            return state;
+/// Records the deadline of the Get that may start the next flight.
+#[inline]
+pub fn set_leader_deadline(deadline: Instant) {
+    if is_off(Rule::OwnDeadline) {
+        LEADER_DEADLINE.set(Some(deadline));
+    }
+}
+
+/// Records the flight whose load begins next.
+#[inline]
+pub fn record_flight(flying: FlightInfo) {
+    if is_simulating() {
+        FLYING.set(Some(flying));
+    }
+}
+
+/// The flight whose load begins: for a loader, when it is called.
+#[must_use]
+pub fn flying() -> Option<FlightInfo> {
+    FLYING.take()
+}
+
+/// Runs a flight to its end; or, if [`Rule::OwnDeadline`] is off, only until its first caller's deadline.
+pub fn limit_to_leader<T>(run: impl Future<Output = T>) -> impl Future<Output = Option<T>> {
+    let deadline = if is_off(Rule::OwnDeadline) { LEADER_DEADLINE.take() } else { None };
+    async move {
+        if HAS_HOOKS && let Some(deadline) = deadline {
+            // Boxed, so that the timer does not enlarge every flight.
+            return Box::pin(timeout_at(deadline, run)).await.ok();
         }
-        RandomState::new()
-    }
-
-    /// Does nothing outside the simulation.
-    #[inline]
-    pub const fn set_leader_deadline(_: Instant) {}
-
-    /// Does nothing outside the simulation.
-    #[inline]
-    pub const fn record_flight(_: FlightInfo) {}
-
-    /// Runs a flight to its end.
-    #[inline]
-    pub async fn limit_to_leader<T>(run: impl Future<Output = T>) -> Option<T> {
         Some(run.await)
     }
 }
 
-#[cfg(feature = "simulation")]
-mod active {
-    use std::cell::Cell;
+#[cfg(test)]
+mod tests {
+    use std::thread;
 
-    use tokio::time::{Instant, timeout_at};
+    use super::*;
 
-    use super::{FlightInfo, RandomState, Rule};
+    /// Catches: hooks that leak from a simulation into the other tests of its process.
+    #[test]
+    fn the_hooks_apply_only_to_a_thread_that_has_begun() {
+        let state = || (is_off(Rule::Window), uses_blocking_threads(), random_state().hash_one(0));
+        let simulate = move || {
+            begin(7, &[Rule::Window]);
+            state()
+        };
+        let first = thread::spawn(simulate).join().unwrap();
+        let replayed = thread::spawn(simulate).join().unwrap();
+        let other = thread::spawn(state).join().unwrap();
 
-    thread_local! {
-        static OFF: Cell<u128> = const { Cell::new(0) };
-        // Random until `begin`, so that real nodes that are built with this feature do not get the same ids.
-        static SEED: Cell<u64> = Cell::new(RandomState::new().hash_one(0u8));
-        static LEADER: Cell<Option<Instant>> = const { Cell::new(None) };
-        static FLYING: Cell<Option<FlightInfo>> = const { Cell::new(None) };
-    }
-
-    /// Switches rules off and seeds the randomness, for this thread from now on.
-    pub fn begin(seed: u64, rules_off: &[Rule]) {
-        SEED.set(seed);
-        OFF.set(0);
-        for rule in rules_off {
-            switch_off(*rule);
-        }
-    }
-
-    /// Seeds this thread's hashers from now on.
-    pub fn seed_hashers(seed: u64) {
-        SEED.set(seed);
-    }
-
-    /// Switches a rule off for this thread, until the next [`begin`].
-    pub fn switch_off(rule: Rule) {
-        OFF.set(OFF.get() | 1 << rule as u32);
-    }
-
-    /// True if this thread has switched the rule off.
-    #[inline]
-    pub fn is_off(rule: Rule) -> bool {
-        OFF.get() & (1 << rule as u32) != 0
-    }
-
-    /// Derived from this thread's seed.
-    pub fn random_state() -> RandomState {
-        let seed = SEED.get().wrapping_add(0x9E37_79B9_7F4A_7C15);
-        SEED.set(seed);
-        RandomState::with_seeds(seed, !seed, seed.rotate_left(17), seed.rotate_left(43))
-    }
-
-    /// Records the deadline of the Get that may start the next flight.
-    pub fn set_leader_deadline(deadline: Instant) {
-        LEADER.set(Some(deadline));
-    }
-
-    /// Records the flight whose load begins next.
-    pub fn record_flight(flying: FlightInfo) {
-        FLYING.set(Some(flying));
-    }
-
-    /// The flight whose load begins: for a loader, when it is called.
-    #[must_use]
-    pub fn flying() -> Option<FlightInfo> {
-        FLYING.take()
-    }
-
-    /// Runs a flight to its end; or, if [`Rule::OwnDeadline`] is off, only until its first caller's deadline.
-    pub fn limit_to_leader<T>(run: impl Future<Output = T>) -> impl Future<Output = Option<T>> {
-        let leader = LEADER.take().filter(|_| is_off(Rule::OwnDeadline));
-        async move {
-            match leader {
-                Some(deadline) => timeout_at(deadline, run).await.ok(),
-                None => Some(run.await),
-            }
-        }
+        assert!(matches!(first, (true, false, _)));
+        assert_eq!(replayed, first);
+        assert!(matches!(other, (false, true, hash) if hash != first.2));
     }
 }
-
-#[cfg(feature = "simulation")]
-pub use active::{begin, flying, switch_off};
-#[cfg(feature = "simulation")]
-pub use active::{is_off, limit_to_leader, random_state, record_flight, seed_hashers, set_leader_deadline};
-#[cfg(not(feature = "simulation"))]
-pub use inert::{is_off, limit_to_leader, random_state, record_flight, seed_hashers, set_leader_deadline};

@@ -8,7 +8,7 @@ use std::time::Duration;
 
 use groupcache_cluster::expiry::after;
 use groupcache_cluster::rules;
-use groupcache_cluster::simulation::watch;
+use groupcache_cluster::watch;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
 

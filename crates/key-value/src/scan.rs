@@ -6,7 +6,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use futures::future::join_all;
 use groupcache_cluster::answer::Origin;
-use groupcache_cluster::simulation::USES_BLOCKING_THREADS;
+use groupcache_cluster::simulation::uses_blocking_threads;
 use groupcache_ring::hash::xxh64;
 use groupcache_store::value::Key;
 use tokio::time::Instant;
@@ -168,7 +168,7 @@ async fn own_keys(
         });
         first.into_sorted_vec()
     };
-    let listed = if USES_BLOCKING_THREADS { tokio::task::spawn_blocking(list).await.ok()? } else { list() };
+    let listed = if uses_blocking_threads() { tokio::task::spawn_blocking(list).await.ok()? } else { list() };
     // A sweep under a later layout may have removed keys during the scan.
     let after = node.table.contents().placement.clone()?;
     (after.reads_all || after.layout.epoch == placement.layout.epoch).then_some(listed)

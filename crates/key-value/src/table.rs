@@ -17,7 +17,7 @@ use groupcache_cluster::named::GroupName;
 use groupcache_cluster::peer::PurgeTarget;
 use groupcache_cluster::purges::{Purge, PurgeNotifier};
 use groupcache_cluster::settings::{Eviction, Settings};
-use groupcache_cluster::simulation::{Rule, USES_BLOCKING_THREADS, is_off};
+use groupcache_cluster::simulation::{Rule, is_off, uses_blocking_threads};
 use groupcache_cluster::stats::{Count, Counters, FreedEntries, Stats};
 use groupcache_ring::hash::xxh64;
 use groupcache_store::cache::{Cache, Caches, Hit, ManualCache, Record, Size};
@@ -460,7 +460,7 @@ impl Table {
         self.contents.store(Arc::new(next));
         // Freeing a full cache is slow.
         if replaces_caches
-            && USES_BLOCKING_THREADS
+            && uses_blocking_threads()
             && former.caches.both().any(|cache| cache.entries() > 0)
             && let Ok(runtime) = Handle::try_current()
         {

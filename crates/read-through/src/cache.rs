@@ -24,9 +24,10 @@ use groupcache_cluster::peer::{Call, Peers, PurgeTarget};
 use groupcache_cluster::purges::{Purge, PurgeNotifier};
 use groupcache_cluster::rules;
 use groupcache_cluster::settings::{NearCache, Policies, QuorumLoss, Settings};
-use groupcache_cluster::simulation::{self, Rule, USES_BLOCKING_THREADS, is_off, watch};
+use groupcache_cluster::simulation::{self, Rule, is_off, uses_blocking_threads};
 use groupcache_cluster::stats::{Count, FreedEntries, Sizes, Stats};
 use groupcache_cluster::view::View;
+use groupcache_cluster::watch;
 use groupcache_memory::account::MemoryAccount;
 use groupcache_ring::Version;
 use groupcache_store::cache::{Cache, Caches, Usage};
@@ -445,7 +446,7 @@ impl LocalCache {
         let replaces_caches = !Arc::ptr_eq(&former.caches, &new.caches);
         self.state.store(Arc::new(new));
         if replaces_caches
-            && USES_BLOCKING_THREADS
+            && uses_blocking_threads()
             && let Ok(runtime) = Handle::try_current()
         {
             runtime.spawn_blocking(move || drop(former));

@@ -22,7 +22,7 @@ pub(crate) const LINTER: (&str, &str) = ("RUSTC_WORKSPACE_WRAPPER", "clippy-driv
 pub(crate) enum Build {
     /// The tests of the default members: what `cargo test` builds.
     Unit,
-    /// The simulation, which needs the cache with test hooks that no other binary may have.
+    /// The simulation over messages. It reuses the output of [`Build::Unit`].
     Simulation,
     /// The tests and binaries of all crates except the simulation. It reuses the output of [`Build::Unit`].
     Main,

@@ -8,7 +8,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use groupcache_cluster::expiry::expiry_time;
 use groupcache_cluster::peer::PurgeTarget;
-use groupcache_cluster::simulation::USES_BLOCKING_THREADS;
+use groupcache_cluster::simulation::uses_blocking_threads;
 use groupcache_cluster::stats::Count;
 use groupcache_cluster::view::Place;
 use groupcache_read_through::{TooManyChanges, leading_items, most_recently_used};
@@ -28,7 +28,7 @@ pub(crate) async fn keys_owned_by(group: &KeyValue, owner: &str, limit: usize) -
     let caches = group.engine.caches();
     let owner = owner.to_owned();
     let list = move || most_recently_used(&caches.main, &view, &owner, limit);
-    if USES_BLOCKING_THREADS { tokio::task::spawn_blocking(list).await.ok() } else { Some(list()) }
+    if uses_blocking_threads() { tokio::task::spawn_blocking(list).await.ok() } else { Some(list()) }
 }
 
 /// Drops keys on this node. Returns the number for [`store_item`] if there is one key, else 0.

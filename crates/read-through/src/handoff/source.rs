@@ -11,7 +11,7 @@ use groupcache_cluster::answer::Origin;
 use groupcache_cluster::handoff::{Cursor, Page, PageRequest};
 use groupcache_cluster::peer::PeerError;
 use groupcache_cluster::rules;
-use groupcache_cluster::simulation::USES_BLOCKING_THREADS;
+use groupcache_cluster::simulation::uses_blocking_threads;
 use groupcache_cluster::view::View;
 use groupcache_ring::State;
 use groupcache_store::cache::Cache;
@@ -151,7 +151,7 @@ impl HandoffSource {
             let _permit = permit;
             most_recently_used(&state.caches.main, &view, &name, limit)
         };
-        if USES_BLOCKING_THREADS { tokio::task::spawn_blocking(list).await.ok() } else { Some(list()) }
+        if uses_blocking_threads() { tokio::task::spawn_blocking(list).await.ok() } else { Some(list()) }
     }
 }
 

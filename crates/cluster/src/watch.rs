@@ -1,8 +1,8 @@
 //! A `watch` channel like the runtime's, but its receivers are woken in the order in which they began to wait.
 //!
-//! The runtime's version wakes them in random order, which no seed can reproduce.
+//! The runtime's version wakes them in random order, so the simulation could not replay a seed.
 //!
-//! Internal: for this project's tests, with no stable API.
+//! Internal: for this project's crates, with no stable API.
 
 use std::sync::Arc;
 
