@@ -60,7 +60,7 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
             background.step("compiling the tests of the Go client", go_client::compile_tests)?;
             lint_all(&examples, &node, &background)
         });
-        let tested = test_all(&examples, &python_path, &node, progress);
+        let tested = test_all(&examples, &python_path, &node, world);
         let wait = || linting.join().unwrap_or_else(|payload| panic::resume_unwind(payload));
         tested.and(progress.step("waiting for the linters", wait))
     })?;
@@ -72,12 +72,13 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     Ok(())
 }
 
-fn test_all(examples: &Examples, python_path: &OsString, node: &Path, progress: &Progress) -> Result<()> {
+fn test_all(examples: &Examples, python_path: &OsString, node: &Path, world: &World<'_>) -> Result<()> {
+    let progress = world.progress;
     for language in LANGUAGES {
         let title = format!("the client and the loader in {EXAMPLES}/{language}");
         progress.step(&title, || check_example(examples, language, node))?;
     }
-    java_client::check(node, progress)?;
+    java_client::check(node, world)?;
     progress.step("the OpenAPI description", || check_openapi(examples, node))?;
     progress.step("the example for load tokens", || load_tokens::check(node, progress))?;
     node_client::check(node, progress)?;

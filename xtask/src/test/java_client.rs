@@ -12,6 +12,7 @@ use groupcache_local_kubernetes::tools::{cargo, host, run};
 
 use crate::java_modules::{self, CLIENT, STARTER, jar, maven};
 use crate::test::server::{self, curl};
+use crate::test::world::World;
 
 const PAGE: &str = "docs/java.md";
 
@@ -34,12 +35,16 @@ pub(super) fn prepare(progress: &Progress) -> Result<()> {
     Ok(())
 }
 
-/// Builds, lints and tests all modules, and runs the page's first example.
-pub(super) fn check(node: &Path, progress: &Progress) -> Result<()> {
-    let name = "groupcache-node";
-    let oldest_node = FIFTH.ensure_built(&[name], progress)?.join(name);
+/// Builds, lints and tests all modules, and runs the page's first example. With `--all`, also tests them with the
+/// oldest supported nodes.
+pub(super) fn check(node: &Path, world: &World<'_>) -> Result<()> {
+    let progress = world.progress;
     let mut verify = maven(progress)?;
-    verify.arg("verify").env("GROUPCACHE_NODE", node).env("OLDEST_RELEASE_NODE", oldest_node);
+    verify.arg("verify").env("GROUPCACHE_NODE", node);
+    if world.all {
+        let name = "groupcache-node";
+        verify.env("OLDEST_RELEASE_NODE", FIFTH.ensure_built(&[name], progress)?.join(name));
+    }
     progress.step("linting and testing the Java libraries", || run::inherit_output(&mut verify))?;
     progress.step(&format!("the first example of {PAGE}"), || check_example(node))
 }

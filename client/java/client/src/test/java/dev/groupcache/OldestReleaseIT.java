@@ -2,7 +2,9 @@
 package dev.groupcache;
 
 import dev.groupcache.nodes.TestCluster;
+import org.junit.jupiter.api.Tag;
 
+@Tag("oldest-release")
 class OldestReleaseIT extends NodeContract {
     @Override
     TestCluster startCluster() {

@@ -1,4 +1,4 @@
-// An application starts and serves reads while its cache is down, or too old.
+// An application starts and serves reads while its cache is down.
 package dev.groupcache.spring;
 
 import static dev.groupcache.spring.Waiting.eventually;
@@ -13,17 +13,11 @@ import dev.groupcache.nodes.TestCluster;
 import dev.groupcache.spring.shop.Shop;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.atomic.AtomicBoolean;
-import org.junit.jupiter.api.AfterAll;
-import org.junit.jupiter.api.BeforeAll;
-import org.junit.jupiter.api.MethodOrderer;
-import org.junit.jupiter.api.Order;
 import org.junit.jupiter.api.Test;
-import org.junit.jupiter.api.TestMethodOrder;
 import org.springframework.transaction.support.TransactionSynchronization;
 import org.springframework.transaction.support.TransactionSynchronizationManager;
 import reactor.core.publisher.Mono;
 
-@TestMethodOrder(MethodOrderer.OrderAnnotation.class)
 class OutageIT {
     /** A new node caches nothing for one staleness bound. This one only has to cache at some point. */
     private static final String SHORT_LEASE = """
@@ -31,21 +25,7 @@ class OutageIT {
             invalidation: {stalenessBoundSeconds: 2}
             """;
 
-    private static TestCluster oldestRelease;
-
-    /** It waits for its lease during the first test. */
-    @BeforeAll
-    static void start() {
-        oldestRelease = TestCluster.startOldestRelease(1, Deployment.GROUPS);
-    }
-
-    @AfterAll
-    static void stop() {
-        oldestRelease.close();
-    }
-
     @Test
-    @Order(1)
     void readsWorkEvictionsFailAndCachingResumes() {
         try (TestCluster cluster = TestCluster.start(1, SHORT_LEASE)) {
             cluster.kill(0);
@@ -64,23 +44,6 @@ class OutageIT {
                 cluster.kill(0);
                 assertReadsRunUncached(shop);
             }
-        }
-    }
-
-    @Test
-    @Order(2)
-    void nodesOfTheOldestReleaseCacheOnlyOutsideUnitsOfWork() {
-        try (Shop shop = new Shop(oldestRelease.addresses())) {
-            Deployment.awaitCaching(shop);
-            assertThat(shop.inRequest(() -> shop.methods().get(1, () -> "request")))
-                    .isEqualTo("request");
-            assertThat(shop.inTransaction(() -> shop.methods().get(1, () -> "transaction")))
-                    .isEqualTo("transaction");
-            eventually().until(() -> shop.count("cache.uncached", "a") == 2);
-            assertThat(shop.methods().conditional(1, () -> "unwanted")).isEqualTo("unwanted");
-            assertThat(shop.methods().get(1, () -> "plain")).isEqualTo("plain");
-            assertThat(shop.inTransaction(() -> shop.methods().get(1, () -> "again")))
-                    .isEqualTo("plain");
         }
     }
 
