@@ -8,7 +8,7 @@ use anyhow::Result;
 use groupcache_local_kubernetes::api_server::Release;
 use groupcache_local_kubernetes::progress::Progress;
 use groupcache_local_kubernetes::tools::distribution::Distribution;
-use groupcache_local_kubernetes::tools::previous_release::{FIFTH, PREVIOUS};
+use groupcache_local_kubernetes::tools::previous_release::PREVIOUS;
 use groupcache_local_kubernetes::tools::{self, host};
 
 use crate::test::compiled::Build;
@@ -29,13 +29,11 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
 }
 
 fn compile(world: &mut World<'_>) -> Result<()> {
-    for build in [Build::Unit, Build::Main, Build::Postgres] {
+    world.compiled(Build::Unit)?;
+    for build in [Build::Main, Build::Postgres] {
         nextest::list_binaries(build, world)?;
     }
-    for release in [PREVIOUS, FIFTH] {
-        release.ensure_built(&["groupcache-node"], world.progress)?;
-    }
-    Ok(())
+    PREVIOUS.ensure_built(&["groupcache-node"], world.progress).map(drop)
 }
 
 /// Installs the tools of CI. Each tier also installs what it lacks, so a tool that is missing here only costs time.

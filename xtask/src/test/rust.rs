@@ -19,10 +19,10 @@ const LONG: &str = "long::";
 /// The tests of [`Build::Main`] that have tiers of their own, besides those of the default members.
 const OTHER_TIERS: &str = "package(=groupcache-model) | binary_id(=groupcache-e2e::process) | binary_id(=groupcache-e2e::kubernetes)";
 
-/// Runs the tests of the default members. The default tiers by themselves need nothing but Rust, so they use
-/// `cargo test`.
+/// Runs the tests of the default members with `cargo test`, which needs nothing but Rust. CI does the same, so that it
+/// notices a test that disturbs the other threads of its process.
 pub(crate) fn unit(world: &mut World<'_>) -> Result<()> {
-    if world.lints || world.repeat.is_wanted() {
+    if world.repeat.is_wanted() {
         return run_tests(Build::Unit, "all()", world);
     }
     world.compiled(Build::Unit)?;
@@ -35,7 +35,7 @@ pub(crate) fn unit(world: &mut World<'_>) -> Result<()> {
 }
 
 fn cargo_test(world: &World<'_>) -> Command {
-    let mut command = cargo::command();
+    let mut command = compiled::cargo_command(world.lints);
     command.args(["test", "--locked", "--no-fail-fast", "--tests", "--"]).args(&world.only);
     if !world.all {
         command.args(["--skip", LONG]);

@@ -26,10 +26,8 @@ enum Stage {
 
 fn stage(tier: Tier) -> Stage {
     match tier {
-        Tier::Build | Tier::Docs => Stage::First,
-        Tier::Unit | Tier::Services | Tier::Tooling | Tier::Process | Tier::Clients | Tier::Chart => {
-            Stage::Foreground
-        }
+        Tier::Build | Tier::Unit | Tier::Docs => Stage::First,
+        Tier::Services | Tier::Tooling | Tier::Process | Tier::Clients | Tier::Chart => Stage::Foreground,
         Tier::Simulation
         | Tier::Checks
         | Tier::Compatibility
