@@ -96,9 +96,14 @@ async fn an_offer_is_cached_unless_its_key_was_removed_since_its_view_began() {
     let cluster = start(1).await;
     let client = connect(Client::builder(), &cluster).await;
     client.remove("app", "unused").await.unwrap();
-    // A view must be younger than the node's lease, by a margin for the drift of clocks.
-    until(async || client.offer("app", "first", Loaded::value("v"), &client.begin_view()).await.unwrap())
-        .await;
+    // A view must be younger than the node's lease, by a share of its age for the drift of clocks. The last one below
+    // is a second old.
+    until(async || {
+        let view = client.begin_view();
+        sleep(Duration::from_secs(1)).await;
+        client.offer("app", "first", Loaded::value("v"), &view).await.unwrap()
+    })
+    .await;
     let before = client.begin_view();
     client.remove("app", "removed").await.unwrap();
     assert_eq!(client.offer("app", "removed", Loaded::value("old"), &before).await, Ok(false));
