@@ -43,7 +43,7 @@ const OVER_PROTOCOLS: [Way; 8] = [
     Way { name: "a miss over HTTP", arguments: &["http", "miss"], runs: RUNS, expected: 175_900 },
     Way { name: "a miss over gRPC", arguments: &["grpc", "miss"], runs: RUNS, expected: 334_200 },
     Way { name: "a miss over Session", arguments: &["session", "miss"], runs: RUNS, expected: 299_500 },
-    Way { name: "a miss over Redis", arguments: &["redis", "miss"], runs: RUNS, expected: 185_900 },
+    Way { name: "a miss over Redis", arguments: &["redis", "miss"], runs: RUNS, expected: 177_100 },
 ];
 
 const RUNS: [u64; 2] = [100, 1_100];

@@ -13,6 +13,7 @@ use tokio::time::{Instant, sleep};
 use crate::calls::{Client, Failure, FillGuard, GetAnswer, GetResult};
 use crate::messages::exemption::Exemption;
 use crate::messages::node::Node;
+use crate::messages::peers::BATCH_KEYS;
 use crate::tags;
 
 /// An application that calls a node.
@@ -44,7 +45,10 @@ impl Client for EmbeddedClient {
     async fn get(&self, keys: Vec<Key>, deadline: Instant) -> Vec<GetResult> {
         let answers = match &keys[..] {
             [key] => vec![self.group.get(key.clone(), Origin::Client, deadline).await],
-            _ => self.group.get_many(&keys, Origin::Client, deadline, usize::MAX).await,
+            _ => {
+                let answers = self.group.get_many(&keys, Origin::Client, deadline, usize::MAX);
+                BATCH_KEYS.scope(keys.clone(), answers).await
+            }
         };
         answers.into_iter().map(|answer| self.result(answer)).collect()
     }

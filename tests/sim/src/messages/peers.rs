@@ -23,6 +23,12 @@ use crate::shared::{Shared, node_of};
 const FIRST_KEEPALIVE: Duration = Duration::from_millis(150);
 const NEXT_KEEPALIVE: Duration = Duration::from_millis(1500);
 
+tokio::task_local! {
+    /// The keys of the GetMany that this task serves. A peer that it cannot reach is skipped for all of them, also as a
+    /// failover node.
+    pub static BATCH_KEYS: Vec<Key>;
+}
+
 /// A call that waits for replies. If it is dropped, the call is cancelled.
 #[derive(Debug)]
 pub struct PeerCall {
@@ -228,7 +234,7 @@ impl Peers for MessagePeers {
                 peer::Request::FetchMany(request) => {
                     (request.keys.clone(), self.fetch_many(peer, request, &call).await)
                 }
-                peer::Request::FetchCached(request) => (request.keys.clone(), self.send(peer, call).await),
+                peer::Request::FetchCached(_) => (BATCH_KEYS.get(), self.send(peer, call).await),
                 peer::Request::Peek(request) => {
                     return self.peek(peer, vec![request.key.clone()], call).await;
                 }

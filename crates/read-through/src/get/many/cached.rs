@@ -70,7 +70,7 @@ pub(super) async fn fetch_from_peers(gets: &Gets, batch: &mut BatchResults<'_>, 
     while let Some((peer, asked, reply)) = replies.next().await {
         match reply {
             Ok(reply) => accept(gets, batch, peer, &asked, reply.answer, &context),
-            Err(PeerError::Unreachable(_)) => batch.unreachable.push(peer.name.clone()),
+            Err(PeerError::Unreachable(_)) => batch.unreachable.push((peer.name.clone(), Instant::now())),
             Err(PeerError::Refused(_) | PeerError::DeadlineExceeded) => {}
         }
     }

@@ -49,7 +49,7 @@ pub(super) async fn load_or_fetch(
         return;
     }
     let pending: PerKey<PendingGet> = if memory.is_some() {
-        gets.join_flights(keys, origin, deadline, memory.as_ref(), &batch.unreachable)
+        gets.join_flights(keys, origin, deadline, memory.as_ref(), &batch.recently_unreachable())
     } else {
         let error = no_memory(&gets.cache, keys.len());
         keys.into_iter().map(|key| PendingGet::Rejected(key, Box::new(error.clone()))).collect()

@@ -1,11 +1,17 @@
 //! The results of a GetMany, while those of its missing keys arrive.
 
+use std::time::Duration;
+
 use groupcache_cluster::batch::{Batch, value_bytes};
 use groupcache_cluster::budget::ValueBudget;
 use groupcache_cluster::stats::{Count, GetInProgress};
 use groupcache_store::value::Key;
+use tokio::time::Instant;
 
 use crate::recorder::{GetResult, Recorder};
+
+/// How long a batch skips a peer that it could not reach. After a longer wait, the peer may be back and loading its keys.
+const UNREACHABLE_TIME: Duration = Duration::from_secs(1);
 
 /// A key that this node could not answer from its cache.
 pub(super) struct MissingKey<'a> {
@@ -31,8 +37,8 @@ pub(super) struct BatchResults<'a> {
     pub(super) missing: Vec<MissingKey<'a>>,
     /// The sizes of the values, which decide how many keys can be answered.
     pub(super) sizes: Batch<'a>,
-    /// The names of the peers that have not answered a call for cached keys.
-    pub(super) unreachable: Vec<String>,
+    /// The names of the peers that have not answered a call for cached keys, and when that call failed.
+    pub(super) unreachable: Vec<(String, Instant)>,
 }
 
 impl<'a> BatchResults<'a> {
@@ -56,6 +62,12 @@ impl<'a> BatchResults<'a> {
         let answerable = self.sizes.answerable();
         let missing = self.missing.iter().enumerate();
         missing.filter(move |(_, missing)| missing.end.is_none() && missing.at < answerable)
+    }
+
+    /// The peers that the flights need not ask again.
+    pub(super) fn recently_unreachable(&self) -> Vec<String> {
+        let recent = self.unreachable.iter().filter(|(_, at)| at.elapsed() < UNREACHABLE_TIME);
+        recent.map(|(name, _)| name.clone()).collect()
     }
 
     /// Sets the result of the key at this index in `missing`. Its value must have been added to `sizes`.
