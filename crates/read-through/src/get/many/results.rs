@@ -10,7 +10,7 @@ use tokio::time::Instant;
 
 use crate::recorder::{GetResult, Recorder};
 
-/// How long a batch skips a peer that it could not reach. After a longer wait, the peer may be back and loading its keys.
+/// How long a batch skips a peer that it could not reach. Later, the peer may be back and loading its keys.
 const UNREACHABLE_TIME: Duration = Duration::from_secs(1);
 
 /// A key that this node could not answer from its cache.
