@@ -154,7 +154,7 @@ impl Output {
         }
     }
 
-    /// Example commands that can be copied and pasted.
+    /// Example commands that can be copied and pasted. They have no comments, which zsh would take for arguments.
     fn help(&self, spec: &ClusterSpec, nodes: &[NodeStatus]) -> String {
         let groups = settings(&spec.configuration).unwrap_or_default().groups;
         let (Some(first), Some(group)) = (nodes.first(), groups.first()) else {
@@ -165,29 +165,34 @@ impl Output {
         let path = format!("/v1/groups/{}/keys/{key}", group.name);
         let last = nodes.last().unwrap_or(first);
         let [here, there] = [first, last].map(|node| format!("{scheme}://{}{path}", local(node.data)));
-        let mut text = "\nTry:\n".to_owned();
+        let mut text = "\n".to_owned();
         if let (Some(first), Some(last)) = (first.redis, last.redis) {
             let tls = if spec.certificate.is_some() { " --tls" } else { "" };
             let [set, get] =
                 [first, last].map(local).map(|at| format!("redis-cli{tls} -h {} -p {}", at.ip(), at.port()));
+            text += "Try the Redis port:\n";
             text += &format!("  {set} SET {0}:{key} hello\n  {get} GET {0}:{key}\n", group.name);
         }
-        text += &match group.needs_named_loader() {
-            false => format!("  curl -X PUT -d hello {here}\n  curl -i {there}    # from another node\n"),
-            true => {
-                format!("  curl {here}\n  curl -i {there}    # from another node, without another load\n")
-            }
-        };
+        if group.needs_named_loader() {
+            text += "Read a key, then read it from another node without another load:\n";
+            text += &format!("  curl {here}\n  curl -i {there}\n");
+        } else {
+            text += "Store a value, and read it from another node:\n";
+            text += &format!("  curl -X PUT -d hello {here}\n  curl -i {there}\n");
+        }
         if let Some(names) = self.names {
             text += &format!(
-                "  curl http://{names}/loads?key={key}    # the number of loader calls\n  \
-                   curl -X PUT -d FERRIS http://{names}/names/{key}    # change the source, then\n"
+                "Count the loader's calls, and change the source:\n  \
+                   curl \"http://{names}/loads?key={key}\"\n  \
+                   curl -X PUT -d FERRIS http://{names}/names/{key}\n"
             );
         }
         text += &format!(
-            "  curl -X DELETE {here}    # remove it from every node\n  \
+            "Remove the key from every node:\n  \
+               curl -X DELETE {here}\n\
+             Inspect the cluster (groupcachectl is installed separately, and also has top, hot and explain):\n  \
                curl http://{admin}/metrics\n  \
-               groupcachectl --address {} status    # or top, hot, explain; installed separately\n\n\
+               groupcachectl --address {} status\n\n\
              Open http://{admin}/ to see the ring, the rates and the hot keys.\n\
              Type `kill {}` here (not in a shell) to simulate a node crash. Ctrl-C stops everything.",
             local(first.data),

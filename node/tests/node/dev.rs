@@ -152,6 +152,7 @@ fn it_prints_its_redis_port_and_commands_for_a_key_value_group() {
     ] {
         assert!(printed.contains(&expected), "{expected} is missing in {printed}");
     }
+    assert!(!printed.contains('#'), "zsh takes a comment for arguments: {printed}");
     std::net::TcpStream::connect(("127.0.0.1", redis)).unwrap();
 }
 

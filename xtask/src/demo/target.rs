@@ -196,7 +196,7 @@ impl Target {
         self.kubectl(&[verb, &["--raw", &raw]].concat())
     }
 
-    /// Suggested next steps. They also work when pasted as one block.
+    /// Suggested next steps. They also work when pasted as one block, into bash or zsh.
     pub(crate) fn next_commands(&self, key: &str, images: &Images) -> String {
         let setup = match self {
             Self::Local(cluster) => cluster.shell_setup(),
@@ -209,17 +209,17 @@ impl Target {
             _ => "cargo xtask demo --down".to_owned(),
         };
         format!(
-            "The cluster keeps running. Next:\n\n  \
+            "The cluster keeps running. To read a value, remove it from every node, and scale out:\n\n  \
              {setup}\n  \
              kubectl port-forward service/quickstart-lb 8080 >/dev/null &\n  \
              url=http://127.0.0.1:8080/v1/groups/unicode/keys/{key}\n  \
-             curl -sS --retry 20 --retry-connrefused -w '\\n' $url                   # read a value\n  \
-             curl -X DELETE $url                                                    # invalidate it on every node\n  \
+             curl -sS --retry 20 --retry-connrefused -w '\\n' $url\n  \
+             curl -X DELETE $url\n  \
              kill $!\n  \
              kubectl run ctl --quiet --rm --attach --restart=Never --image={ctl} -- --address=quickstart:8080 describe\n  \
-             kubectl scale cachecluster/quickstart --replicas=5                     # scale out\n  \
+             kubectl scale cachecluster/quickstart --replicas=5\n  \
              kubectl wait cachecluster/quickstart --for=jsonpath='{{.status.readyReplicas}}'=5 --timeout=2m\n  \
-             kubectl wait cachecluster/quickstart --for=condition=RingConverged     # wait for the ring to converge\n\n\
+             kubectl wait cachecluster/quickstart --for=condition=RingConverged\n\n\
              To write your own loader: docs/your-own-loader.md\n\
              To remove everything: {down}",
             ctl = images.ctl,

@@ -42,7 +42,7 @@ pub(super) fn of(nodes: &NodeResponses<StatusResponse>) -> Vec<Check> {
         ["every node answers", "a node does not answer"],
         Failed,
         silent,
-        "check the address and the token, and read the log of that node; an overloaded node may be slow to accept connections",
+        "check that it runs, its address and the token, and read its log; an overloaded node may be slow to accept connections",
     )];
     if nodes.answers.is_empty() && other_releases.is_empty() {
         return checks;
