@@ -32,6 +32,7 @@ pub mod grpc;
 pub mod heap;
 pub mod http;
 mod inspect;
+mod memory_pressure;
 pub mod metrics;
 mod names;
 pub mod node;

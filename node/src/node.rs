@@ -33,6 +33,7 @@ use crate::data::{encrypted, endpoints};
 use crate::exporter::Exporter;
 use crate::inspect::page::Page;
 use crate::inspect::{self, Inspector};
+use crate::memory_pressure;
 use crate::overload::monitor;
 use crate::overload::shedder::Shedder;
 use crate::program::NodeProgram;
@@ -168,12 +169,17 @@ impl Node {
         })
     }
 
-    /// Starts to measure the queue delay, and to shed load by it. That is only right for a node that has its process to
-    /// itself.
+    /// Starts to measure the queue delay, and to shed load by it. In a container, also starts to evict entries when the
+    /// process nears the memory limit. Both are only right for a node that has its process to itself.
     pub fn monitor_load(&mut self) {
         let groups = Arc::clone(self.groups());
         let monitor = monitor::run(Arc::clone(&self.shedder), Arc::clone(&self.clients), groups);
         self.member.background.spawn(control_thread::isolate(monitor));
+        let memory = self.config.member.memory;
+        if memory.fills_container() {
+            let tables = self.groups().memory().tables.clone();
+            self.member.background.spawn(memory_pressure::relieve_forever(memory, tables));
+        }
     }
 
     /// Decides which reads are shed.

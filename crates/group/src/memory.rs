@@ -116,14 +116,14 @@ impl NodeTables {
         let total = budgets.iter().copied().fold(0, u64::saturating_add);
         memory.tables.set_ceiling(total / CEILING_DIVISOR, groups.len());
         let excess = memory.tables.excess() as u64;
-        let in_caches = excess.min(total / MAX_ROOM_DIVISOR);
+        let in_caches = (excess + memory.tables.extra_room()).min(total / MAX_ROOM_DIVISOR);
         for (group, budget) in groups.iter().zip(budgets) {
             let share = u128::from(in_caches) * u128::from(budget) / u128::from(total.max(1));
             let (caches, _) = group.compressible_caches();
             caches.make_room_for_tables(share as u64);
         }
         let most = memory.working.limit() / MAX_WORKING_DIVISOR;
-        self.from_working_memory.resize(most.min((excess - in_caches) as usize));
+        self.from_working_memory.resize(most.min(excess.saturating_sub(in_caches) as usize));
     }
 }
 

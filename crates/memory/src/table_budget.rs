@@ -5,7 +5,7 @@
 //! ceiling, at which each merges its records and so invalidates more than was asked.
 
 use std::sync::Arc;
-use std::sync::atomic::{AtomicUsize, Ordering};
+use std::sync::atomic::{AtomicU64, AtomicUsize, Ordering};
 
 use tokio::sync::Notify;
 
@@ -38,6 +38,7 @@ struct Counters {
     guaranteed: AtomicUsize,
     ceiling: AtomicUsize,
     min_share: AtomicUsize,
+    extra_room: AtomicU64,
     grown: Notify,
 }
 
@@ -50,6 +51,7 @@ impl TableBudget {
             guaranteed: AtomicUsize::new(usize::MAX),
             ceiling: AtomicUsize::new(usize::MAX),
             min_share: AtomicUsize::new(0),
+            extra_room: AtomicU64::new(0),
             grown: Notify::new(),
         }))
     }
@@ -66,6 +68,19 @@ impl TableBudget {
         let ceiling = self.0.guaranteed.load(Ordering::Relaxed).saturating_add(extra_bytes);
         self.0.ceiling.store(ceiling, Ordering::Relaxed);
         self.0.min_share.store(ceiling / groups.max(1) / MIN_SHARE_DIVISOR, Ordering::Relaxed);
+    }
+
+    /// Asks entries to leave this much memory free, beside the room for the [excess](Self::excess).
+    pub fn set_extra_room(&self, bytes: u64) {
+        if self.0.extra_room.swap(bytes, Ordering::Relaxed) < bytes {
+            self.0.grown.notify_one();
+        }
+    }
+
+    /// What [`Self::set_extra_room`] has asked for.
+    #[must_use]
+    pub fn extra_room(&self) -> u64 {
+        self.0.extra_room.load(Ordering::Relaxed)
     }
 
     /// The bytes of all tables of one kind.
@@ -87,7 +102,7 @@ impl TableBudget {
         self.under_ceiling() > self.0.ceiling.load(Ordering::Relaxed) / 2
     }
 
-    /// Waits until the excess may have grown.
+    /// Waits until the excess or the extra room may have grown.
     pub async fn growth(&self) {
         self.0.grown.notified().await;
     }

@@ -1,0 +1,105 @@
+//! Makes cached entries give up memory while the process is close to its container's limit.
+//!
+//! A node counts what it allocates, but not the gaps in its heap. They grow when a full cache changes its mix of sizes,
+//! and can then fill the margin that a large value needs to overdraw its budget.
+
+use std::time::Duration;
+
+use groupcache_member::memory::Memory;
+use groupcache_memory::table_budget::TableBudget;
+use groupcache_process::process_metrics::resident_bytes;
+use tokio::time::sleep;
+
+/// The time between two readings, and the same while the process is below half of the threshold.
+const INTERVAL: Duration = Duration::from_millis(100);
+const IDLE_INTERVAL: Duration = Duration::from_secs(1);
+
+/// Entries give up memory once less than 1/3 is free of what the groups leave: at 90% of the limit, if they have 70%.
+const FREE_DIVISOR: u64 = 3;
+
+/// They give up at most 1/8 of the limit, which is more than the gaps take.
+const MAX_ROOM_DIVISOR: u64 = 8;
+
+/// They get it back in this many steps. That takes a minute, so the next burst of a flood still finds the room.
+const RETURN_STEPS: u64 = 600;
+
+/// How much memory the entries should leave free.
+struct Room {
+    threshold: u64,
+    max_bytes: u64,
+    bytes: u64,
+}
+
+impl Room {
+    fn new(memory: Memory) -> Self {
+        let threshold = memory.limit - (memory.limit - memory.groups) / FREE_DIVISOR;
+        Room { threshold, max_bytes: memory.limit / MAX_ROOM_DIVISOR, bytes: 0 }
+    }
+
+    fn adjust(&mut self, resident: u64) {
+        if resident > self.threshold {
+            self.bytes = (self.bytes + resident - self.threshold).min(self.max_bytes);
+        } else {
+            self.bytes = self.bytes.saturating_sub(self.max_bytes.div_ceil(RETURN_STEPS));
+        }
+    }
+}
+
+/// Watches the resident memory, until this is dropped. It is only right for a node that has its process to itself.
+pub(crate) async fn relieve_forever(memory: Memory, tables: TableBudget) {
+    let mut room = Room::new(memory);
+    loop {
+        // A reading fails while the process has no free file descriptor.
+        let resident = resident_bytes().unwrap_or(0);
+        let had_room = room.bytes > 0;
+        room.adjust(resident);
+        if room.bytes > 0 && !had_room {
+            tracing::info!(
+                resident,
+                limit = memory.limit,
+                "evicting entries to stay within the memory limit"
+            );
+        }
+        tables.set_extra_room(room.bytes);
+        let is_idle = room.bytes == 0 && resident < room.threshold / 2;
+        sleep(if is_idle { IDLE_INTERVAL } else { INTERVAL }).await;
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use groupcache_member::memory::Origin;
+
+    use super::*;
+
+    const MIB: u64 = 1 << 20;
+
+    fn room(groups_mib: u64) -> Room {
+        Room::new(Memory { limit: 1_000 * MIB, groups: groups_mib * MIB, origin: Origin::ControlGroup })
+    }
+
+    #[test]
+    fn entries_stay_below_the_threshold_whatever_the_share_of_the_groups() {
+        for (groups_mib, resident_mib) in [(700, 900), (880, 960)] {
+            let mut room = room(groups_mib);
+            room.adjust(resident_mib * MIB);
+            assert_eq!(room.bytes, 0);
+            room.adjust((resident_mib + 1) * MIB);
+            assert_eq!(room.bytes, MIB);
+        }
+    }
+
+    #[test]
+    fn the_room_is_bounded_and_is_returned_slowly() {
+        let mut room = room(700);
+        for _ in 0..10 {
+            room.adjust(950 * MIB);
+        }
+        assert_eq!(room.bytes, 125 * MIB);
+        for _ in 0..RETURN_STEPS {
+            assert!(room.bytes > 0);
+            room.adjust(800 * MIB);
+        }
+        assert_eq!(room.bytes, 0);
+    }
+}
