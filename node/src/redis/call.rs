@@ -377,7 +377,7 @@ impl Call {
         server.calls.count_refusal(Reason::TooLarge);
         let limit = server.max_transaction_bytes;
         Reply::error(format!(
-            "ERR the values are more than {limit} bytes together; ask for fewer keys at a time"
+            "ERR the values and their metadata are more than {limit} bytes together; ask for fewer keys at a time"
         ))
         .into()
     }

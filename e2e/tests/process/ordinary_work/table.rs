@@ -125,9 +125,10 @@ pub(super) const ROWS: &[Row] = &[
     row("large Sets", Job { shared: Some(1), ..large_sets(Grpc) }),
     row("batches of cached keys", Job { calls: 10, keys: Keys::Cached(1_000), ..batches(50, 100) }),
     WARM_BATCHES,
+    // With their content type, the values are just within the limit of one MGET.
     row(
         "one batch of 200,000 keys",
-        Job { value_bytes: 40, keys: Keys::Cached(1_000), ..batches(1, 200_000) },
+        Job { value_bytes: 24, keys: Keys::Cached(1_000), ..batches(1, 200_000) },
     ),
     row("cold batches of 100", Job { source_ms: 50, ..batches(20, 100) }),
     row("cold batches of 1,000", Job { source_ms: 50, ..batches(10, 1_000) }),
