@@ -132,6 +132,10 @@ pub(crate) fn run(command: &TestCommand, progress: &Progress) -> Result<()> {
         !command.repeat.is_wanted() || tiers.iter().all(|tier| tier.has_named_tests()),
         "only the tiers unit, services, tooling, schedules, model, process and kubernetes can be repeated: name one of them"
     );
+    let is_default_run = level == Level::Quick && named.is_empty();
+    if is_default_run {
+        progress.say("On two cores, this takes about 20 minutes the first time, and 7 afterwards.");
+    }
     let interrupt = Interrupt::listen()?;
     let lints = tiers.iter().any(|tier| tier.level() != Level::Quick);
     let mut world = World::new(progress, interrupt.clone(), command, lints)?;
@@ -146,7 +150,7 @@ pub(crate) fn run(command: &TestCommand, progress: &Progress) -> Result<()> {
     let cleaned = if command.keep { Ok(()) } else { world.clean_up() };
     print!("{}", report::steps(&progress.step_times()));
     print!("{}", report::table(&rows, started.elapsed()));
-    if level == Level::Quick && named.is_empty() {
+    if is_default_run {
         println!(
             "\nCI also runs the tiers of `cargo xtask test --system`, which needs root and installs more tools."
         );
