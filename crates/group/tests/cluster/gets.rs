@@ -164,6 +164,21 @@ async fn all_nodes_ask_the_second_owner_if_the_owner_is_unreachable() {
 }
 
 #[tokio::test(start_paused = true)]
+async fn silent_owners_are_asked_once_even_if_their_timeouts_add_up_to_the_load_timeout() {
+    let mut settings = settings();
+    settings.load_timeout = Duration::from_secs(1);
+    let cluster = Cluster::with_settings(3, settings).await;
+    let key = cluster.key_owned_by(&[0, 1]);
+    // The timeout of a node that is short of CPU.
+    let timeout = Duration::from_millis(650);
+    cluster.network.time_out_fetches("n0", timeout);
+    cluster.network.time_out_fetches("n1", timeout);
+    let answer = cluster.get_with_deadline(2, &key, Instant::now() + timeout * 3).await;
+    assert_eq!(answer.unwrap().source, Source::Loader);
+    assert_eq!(["n0", "n1"].map(|node| cluster.network.count(Message::Fetch, node)), [1, 1]);
+}
+
+#[tokio::test(start_paused = true)]
 async fn without_reachable_owners_a_node_loads_a_key_itself_and_keeps_it_briefly() {
     let cluster = Cluster::start(4).await;
     let key = cluster.key_owned_by(&[0, 1]);

@@ -128,6 +128,8 @@ enum LinkState {
     Slow(Duration),
     /// Calls fail immediately, as if the node were unreachable.
     Blocked,
+    /// Calls time out after this long.
+    Silent(Duration),
 }
 
 impl Network {
@@ -172,6 +174,11 @@ impl Network {
         for message in REQUESTS {
             self.block(message, node);
         }
+    }
+
+    /// Lets fetches from a node fail after a timeout, as if their packets were dropped.
+    pub(crate) fn time_out_fetches(&self, node: &str, timeout: Duration) {
+        self.set_state(Message::Fetch, node, LinkState::Silent(timeout));
     }
 
     /// Freezes a node until [`Network::rejoin`]: it makes no calls, and those to it wait.
@@ -257,10 +264,10 @@ impl Network {
             tokio::time::sleep(Duration::from_millis(random_below(max_delay))).await;
         }
         let state = link.subscribe().wait_for(|(_, state)| *state != LinkState::Held).await.unwrap().1;
-        if let LinkState::Slow(delay) = state {
+        if let LinkState::Slow(delay) | LinkState::Silent(delay) = state {
             tokio::time::sleep(delay).await;
         }
-        if state == LinkState::Blocked {
+        if matches!(state, LinkState::Blocked | LinkState::Silent(_)) {
             Err(PeerError::Unreachable(format!("{node} is cut off").into()))
         } else {
             Ok(())

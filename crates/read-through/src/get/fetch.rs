@@ -6,6 +6,7 @@
 
 use std::pin::pin;
 use std::sync::Arc;
+use std::time::Duration;
 
 use futures::future::{BoxFuture, join_all};
 use groupcache_cluster::answer::{GetError, Origin, Served, Source};
@@ -38,6 +39,9 @@ use crate::state::{CacheKind, GroupState};
 
 mod call_time;
 pub(crate) mod context;
+
+/// A call that fails later than this has waited for a load. A silent node times out sooner.
+const LONG_CALL: Duration = Duration::from_secs(1);
 
 /// Fetches keys from their owners, and keeps copies of the hot ones.
 pub(crate) struct Fetches {
@@ -208,8 +212,11 @@ impl Fetches {
         if failover_node.is_none() {
             return self.load_instead(misses, context).await;
         }
+        let asked = Instant::now();
         let unanswered = self.fetch_from(failover_node, Step::Failover(rank), misses, context).await;
-        if context.is_outdated() {
+        // After a long wait, the owner may be back. But the timeouts of silent nodes can also add up to the load
+        // timeout, and a partitioned node would then ask them again and again instead of loading.
+        if context.is_outdated() && asked.elapsed() > LONG_CALL {
             return self.fetch_again(unanswered, context);
         }
         self.fetch_from_failover_nodes(unanswered, rank + 1, context).await;
