@@ -50,7 +50,10 @@ pub(crate) async fn relieve_forever(memory: Memory, tables: TableBudget) {
     let mut room = Room::new(memory);
     loop {
         // A reading fails while the process has no free file descriptor.
-        let resident = resident_bytes().unwrap_or(0);
+        let Some(resident) = resident_bytes() else {
+            sleep(INTERVAL).await;
+            continue;
+        };
         let had_room = room.bytes > 0;
         room.adjust(resident);
         if room.bytes > 0 && !had_room {

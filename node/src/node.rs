@@ -178,7 +178,8 @@ impl Node {
         let memory = self.config.member.memory;
         if memory.fills_container() {
             let tables = self.groups().memory().tables.clone();
-            self.member.background.spawn(memory_pressure::relieve_forever(memory, tables));
+            let relief = memory_pressure::relieve_forever(memory, tables);
+            self.member.background.spawn(control_thread::isolate(relief));
         }
     }
 
