@@ -109,7 +109,7 @@ pub enum CallError {
     Encoded(String),
     /// The response would be too large.
     #[error(
-        "the values of this GetMany are more than {MAX_MANY_BYTES} bytes together; ask for fewer keys at a time"
+        "the values of this GetMany are more than {MAX_MANY_BYTES} bytes together, with their metadata; ask for fewer keys at a time"
     )]
     TooLarge,
 }
