@@ -16,9 +16,9 @@ use anyhow::{Result, ensure};
 use clap::builder::PossibleValuesParser;
 use clap::{Args, Subcommand};
 use groupcache_local_kubernetes::output::Output;
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::host;
-use groupcache_local_kubernetes::tools::interrupt::Interrupt;
+use groupcache_tools::host;
+use groupcache_tools::interrupt::Interrupt;
+use groupcache_tools::progress::Progress;
 
 use crate::bench::commands::Commands;
 

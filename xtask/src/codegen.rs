@@ -1,8 +1,7 @@
 //! Generates the Rust and Go code of the .proto files, or checks that the committed code is up to date.
 
 use anyhow::{Context, Result};
-use groupcache_local_kubernetes::tools::cargo;
-use groupcache_local_kubernetes::tools::run;
+use groupcache_tools::{cargo, run};
 
 use crate::go_module;
 

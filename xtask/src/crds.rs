@@ -3,8 +3,7 @@
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use groupcache_local_kubernetes::tools::cargo;
-use groupcache_local_kubernetes::tools::run;
+use groupcache_tools::{cargo, run};
 
 /// Generates the files, or with `check` compares them with the committed ones.
 ///

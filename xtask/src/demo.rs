@@ -14,10 +14,10 @@ mod target;
 use anyhow::{Context, Result, bail};
 use clap::Args;
 use groupcache_local_kubernetes::output::Output;
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::cargo::Profile;
-use groupcache_local_kubernetes::tools::interrupt::Interrupt;
-use groupcache_local_kubernetes::tools::{self, cargo};
+use groupcache_tools::cargo::Profile;
+use groupcache_tools::interrupt::Interrupt;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{cargo, programs};
 
 use crate::demo::audit::ForgottenRemove;
 use crate::demo::local::LocalNodes;
@@ -73,7 +73,7 @@ pub(crate) fn run(command: &DemoCommand, progress: &Progress) -> Result<()> {
     }
     if command.postgres {
         // Before the build, which takes minutes.
-        tools::ensure_postgres(progress)?;
+        programs::ensure_postgres(progress)?;
     }
     let profile = if command.release { Profile::Release } else { Profile::Dev };
     let title = "building the node and groupcachectl";

@@ -4,8 +4,8 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{cargo, conda, host, run};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{cargo, conda, host, run};
 
 /// Pinned, because another version may accept or reject different crates.
 const PACKAGE: &str = "cargo-deny=0.19.0";

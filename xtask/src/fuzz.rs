@@ -7,8 +7,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail};
 use clap::Args;
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{cargo, host, run};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{cargo, host, run};
 
 /// Compiler flags that report code coverage to libFuzzer, as cargo-fuzz sets them without a sanitizer. We avoid
 /// cargo-fuzz because users would have to build it first, and its address sanitizer finds little in safe Rust.

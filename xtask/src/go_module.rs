@@ -5,7 +5,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use groupcache_local_kubernetes::tools::{go, host, run};
+use groupcache_tools::{go, host, run};
 
 use crate::package::location::Location;
 use crate::tidy::tree::Tree;

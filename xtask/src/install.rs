@@ -13,8 +13,9 @@ use groupcache_local_kubernetes::images::archive::{Archive, ImageRef, TAG_DIGITS
 use groupcache_local_kubernetes::images::build::{ImageDefinition, NODE, OPERATOR, UNICODE_LOADER};
 use groupcache_local_kubernetes::images::push;
 use groupcache_local_kubernetes::install::{self, NAMESPACE, RELEASE};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{KubernetesClients, run};
+use groupcache_tools::programs::KubernetesClients;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::run;
 use serde_json::{Value, json};
 use tempfile::NamedTempFile;
 

@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::Result;
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{self, host};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{host, programs};
 
 use crate::package::output::VERSION;
 
@@ -27,7 +27,7 @@ pub(crate) fn jar(module: &str, suffix: &str) -> PathBuf {
 
 /// Installs Maven and a JDK if they are missing.
 pub(crate) fn maven(progress: &Progress) -> Result<Command> {
-    tools::ensure_maven(progress)?;
+    programs::ensure_maven(progress)?;
     let mut maven = Command::new("mvn");
     // A build is too short to gain from the optimizing compiler or from G1. The variable may also name a proxy.
     let options = env::var("MAVEN_OPTS").unwrap_or_default();

@@ -23,9 +23,9 @@ mod tidy;
 use std::process::ExitCode;
 
 use clap::{Parser, Subcommand};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::host;
 use groupcache_local_kubernetes::{cluster, images};
+use groupcache_tools::host;
+use groupcache_tools::progress::Progress;
 
 /// The limit on open files that child processes inherit. The tests run many nodes in one process, and macOS allows 256
 /// files by default.

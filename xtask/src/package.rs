@@ -20,9 +20,9 @@ use groupcache_local_kubernetes::images::archive::{self, Archive, Content, appen
 use groupcache_local_kubernetes::images::build::{
     IMAGES, ImageDefinition, PLUGIN, UNICODE_LOADER, release_binaries,
 };
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::distribution::Distribution;
-use groupcache_local_kubernetes::tools::{self, cargo, host, python};
+use groupcache_tools::distribution::Distribution;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{cargo, host, programs, python};
 use tar::Builder;
 
 use crate::package::binaries::{Binaries, BuildOptions};
@@ -79,7 +79,7 @@ pub(crate) fn write(
     build: &BuildOptions,
     progress: &Progress,
 ) -> Result<Vec<Archive>> {
-    let helm = tools::ensure_clients(Distribution::quickest(), progress)?.helm;
+    let helm = programs::ensure_clients(Distribution::quickest(), progress)?.helm;
     let definitions: Vec<_> = release_binaries().collect();
     let built = build.binaries(&definitions, progress)?;
     let mut wheels = Vec::new();

@@ -7,9 +7,9 @@ use std::{env, fs};
 use anyhow::{Context, Result, ensure};
 use clap::Args;
 use groupcache_local_kubernetes::images::push;
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::distribution::Distribution;
-use groupcache_local_kubernetes::tools::{self, host, run};
+use groupcache_tools::distribution::Distribution;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{host, programs, run};
 
 use crate::package;
 use crate::package::output::{self, CHECKSUMS, IMAGE_LIST, VERSION};
@@ -83,8 +83,8 @@ pub(crate) fn push_to_registry(folder: &Path, progress: &Progress) -> Result<Vec
         "this package is for preloading: write it with --repository or --registry"
     );
     let is_local = push::is_local(registry);
-    tools::ensure_skopeo(progress)?;
-    let mut helm = Command::new(tools::ensure_clients(Distribution::quickest(), progress)?.helm);
+    programs::ensure_skopeo(progress)?;
+    let mut helm = Command::new(programs::ensure_clients(Distribution::quickest(), progress)?.helm);
     for Image { registry, name, .. } in &images {
         let to = format!("{registry}/{name}:{VERSION}");
         let mut skopeo = push::copy_command(&output::image_file(name), &to);

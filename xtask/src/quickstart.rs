@@ -4,7 +4,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use groupcache_local_kubernetes::tools::{host, run};
+use groupcache_tools::{host, run};
 
 /// The directory of the quickstart, relative to the repository root.
 const FOLDER: &str = "examples/quickstart";

@@ -1,7 +1,7 @@
 //! Generates the tables of docs/operations/metrics.md and docs/reference/flags.md from what the crates declare.
 
 use anyhow::{Context, Result};
-use groupcache_local_kubernetes::tools::{cargo, run};
+use groupcache_tools::{cargo, run};
 
 /// Runs the tests that verify the tables, in the mode in which they rewrite them.
 ///

@@ -6,7 +6,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use groupcache_local_kubernetes::tools::host;
+use groupcache_tools::host;
 
 use crate::go_module;
 use crate::package::location::Location;

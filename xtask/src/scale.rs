@@ -9,10 +9,10 @@ use groupcache_local_kubernetes::cluster::Cluster;
 use groupcache_local_kubernetes::images::build::{self, ImageDefinition};
 use groupcache_local_kubernetes::install;
 use groupcache_local_kubernetes::output::Output;
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::distribution::Distribution;
-use groupcache_local_kubernetes::tools::interrupt::Interrupt;
-use groupcache_local_kubernetes::tools::{host, run};
+use groupcache_tools::distribution::Distribution;
+use groupcache_tools::interrupt::Interrupt;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{host, run};
 
 /// The name of the local Kubernetes cluster, which is recreated for every round.
 const CLUSTER: &str = "groupcache-scale";

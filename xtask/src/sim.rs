@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::Result;
 use clap::Args;
 use groupcache_local_kubernetes::images::build::release_packages;
-use groupcache_local_kubernetes::tools::{cargo, run};
+use groupcache_tools::{cargo, run};
 
 /// The simulation's flag to run over the node's real transport.
 pub(crate) const WIRE: &str = "--wire";

@@ -8,8 +8,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{cargo, conda, host, run};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{cargo, conda, host, run};
 
 use crate::tidy::tree::Tree;
 

@@ -42,8 +42,8 @@ use std::time::Instant;
 
 use anyhow::{Result, bail, ensure};
 use clap::Args;
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::interrupt::Interrupt;
+use groupcache_tools::interrupt::Interrupt;
+use groupcache_tools::progress::Progress;
 
 use crate::test::part::Part;
 use crate::test::repeat::Repeat;

@@ -79,7 +79,7 @@ fn violations(workspace: &Path) -> Result<Vec<Violation>> {
 #[cfg(test)]
 mod tests {
     use super::*;
-    use groupcache_local_kubernetes::tools::host;
+    use groupcache_tools::host;
 
     #[test]
     fn the_workspace_has_no_violations() {

@@ -9,14 +9,15 @@ use std::time::{Duration, Instant};
 use anyhow::{Result, bail};
 use groupcache_launcher::ports::free_port;
 use groupcache_launcher::process::Process;
+use groupcache_tools::distribution::Distribution;
+use groupcache_tools::programs::KubernetesClients;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{conda, programs, run};
 use rcgen::KeyPair;
 use serde_json::json;
 use tempfile::TempDir;
 
 use crate::cluster::certificates::{random_token, write_private};
-use crate::progress::Progress;
-use crate::tools::distribution::Distribution;
-use crate::tools::{self, KubernetesClients, conda, run};
 
 /// How long a server may take to become ready.
 const START_TIMEOUT: Duration = Duration::from_secs(180);
@@ -70,9 +71,9 @@ impl ApiServer {
     /// # Errors
     /// When a program cannot be installed, or the server does not become ready; the message quotes its log.
     pub fn start(release: Release, progress: &Progress) -> Result<Self> {
-        let etcd = tools::ensure_etcd(progress)?;
+        let etcd = programs::ensure_etcd(progress)?;
         let programs = release.ensure(progress)?;
-        let clients = tools::ensure_clients(Distribution::quickest(), progress)?;
+        let clients = programs::ensure_clients(Distribution::quickest(), progress)?;
         let folder = tempfile::tempdir()?;
         let mut server = ApiServer { release, clients, processes: Vec::new(), folder };
         let [port, store, peers] = [(); 3].map(|()| free_port().port());

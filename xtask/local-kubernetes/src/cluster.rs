@@ -22,12 +22,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
+use groupcache_tools::distribution::Distribution;
+use groupcache_tools::programs::KubernetesTools;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{host, programs};
 
 use crate::cluster::plan::{NodePlan, Plan};
 use crate::images::archive::Archive;
-use crate::progress::Progress;
-use crate::tools::distribution::Distribution;
-use crate::tools::{self, KubernetesTools, host};
 
 /// The default name of clusters.
 pub const DEFAULT_NAME: &str = "groupcache";
@@ -67,7 +68,7 @@ impl Cluster {
                     plan.nodes
                 );
             }
-            let tools = tools::ensure_cluster_tools(plan.distribution, progress)?;
+            let tools = programs::ensure_cluster_tools(plan.distribution, progress)?;
             progress.set_logs(&plan.paths().logs);
             boot::make_ready(&plan, &tools, progress)?;
             return Ok(Self { plan, tools });
@@ -80,7 +81,7 @@ impl Cluster {
     }
 
     fn boot(name: &str, nodes: u8, distribution: Distribution, progress: &Progress) -> Result<Self> {
-        let tools = tools::ensure_cluster_tools(distribution, progress)?;
+        let tools = programs::ensure_cluster_tools(distribution, progress)?;
         let (plan, listener) = registry::register(name, nodes, distribution)?;
         let paths = plan.paths();
         progress.set_logs(&paths.logs);
@@ -105,7 +106,7 @@ impl Cluster {
         let plan = registry::find(name)?.with_context(|| {
             format!("there is no cluster {name}: start it with `cargo xtask cluster up --name {name}`")
         })?;
-        let tools = tools::ensure_cluster_tools(plan.distribution, progress)?;
+        let tools = programs::ensure_cluster_tools(plan.distribution, progress)?;
         let _lock = registry::lock(name, progress)?;
         boot::repair(&plan, &tools, progress)
     }
@@ -129,7 +130,7 @@ impl Cluster {
         if !status::all_components_running(&plan) {
             bail!("some components of cluster {name} have exited: {start}");
         }
-        let cluster = Self { tools: tools::ensure_kubernetes(plan.distribution, progress)?, plan };
+        let cluster = Self { tools: programs::ensure_kubernetes(plan.distribution, progress)?, plan };
         progress.set_logs(&cluster.logs());
         Ok(cluster)
     }

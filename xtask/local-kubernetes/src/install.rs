@@ -4,11 +4,10 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{host, run};
 
 use crate::images::archive::ImageRef;
-use crate::progress::Progress;
-use crate::tools::host;
-use crate::tools::run;
 
 /// The name of the Helm release, of the chart and of the operator's Deployment.
 pub const RELEASE: &str = "groupcache-operator";

@@ -3,11 +3,11 @@
 use std::process::Command;
 
 use anyhow::{Result, bail};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{host, run};
 use serde_json::{Value, json};
 
 use crate::cluster::{DEFAULT_NAME, DEFAULT_NODES};
-use crate::progress::Progress;
-use crate::tools::{host, run};
 
 /// The name that kind gives to our cluster's context in the user's kubeconfig.
 pub const CONTEXT: &str = "kind-groupcache";

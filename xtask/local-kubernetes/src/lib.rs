@@ -2,8 +2,7 @@
 //!
 //! * [`kind`] or [`cluster`]: the local Kubernetes. [`api_server`]: an API server alone, which validates objects.
 //! * [`images`]: builds the project's images. [`install`]: installs the operator with its chart.
-//! * [`tools`]: installs or builds third-party programs when they are first needed.
-//! * [`progress`] and [`output`]: print the steps of a command and its result.
+//! * [`output`]: the formats in which a command prints its result.
 //!
 //! `cargo xtask` is the command line of this library.
 
@@ -13,5 +12,3 @@ pub mod images;
 pub mod install;
 pub mod kind;
 pub mod output;
-pub mod progress;
-pub mod tools;

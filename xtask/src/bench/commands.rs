@@ -7,8 +7,8 @@ use anyhow::{Context, Result};
 use groupcache_local_kubernetes::images::build::{self, NODE};
 use groupcache_local_kubernetes::images::optimize;
 use groupcache_local_kubernetes::output::Output;
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{self, cargo, conda, go, go_bench, host, python, run};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{cargo, conda, go, go_bench, host, programs, python, run};
 
 use crate::bench::{
     BenchCommand, CAPACITY, COMPRESSION, COSTS, GO_CLIENT, GOODPUT, HANDOFF, MAIN, MIXES, OVERLOAD,
@@ -149,7 +149,7 @@ impl<'a> Commands<'a> {
     }
 
     fn go_client(&mut self, default_rounds: u32, flags: &[&str]) -> Result<Command> {
-        tools::ensure_stores(self.progress)?;
+        programs::ensure_stores(self.progress)?;
         let mut bench = go::command(&host::workspace().join("tests/bench/go-client"))?;
         bench.args(["run", ".", "-rounds"]).arg(self.rounds(default_rounds).to_string());
         bench.arg("-node").arg(self.node()?).args(flags);
@@ -172,12 +172,12 @@ impl<'a> Commands<'a> {
     }
 
     fn comparison(&mut self, rows: &[&str], rounds: u32) -> Result<Command> {
-        tools::ensure_stores(self.progress)?;
+        programs::ensure_stores(self.progress)?;
         let mut bench = self.rust_benchmark("compare")?;
         bench.args(["--rounds", &rounds.to_string(), "--only", &rows.join(",")]);
         let has_proxy = rows.iter().any(|row| PROXY_ROWS.contains(row));
         if has_proxy {
-            tools::ensure_twemproxy(self.progress)?;
+            programs::ensure_twemproxy(self.progress)?;
         }
         if has_proxy || rows.iter().all(|row| NODE_ROWS.contains(row) || VALUE_ROWS.contains(row)) {
             bench.arg("--node").arg(self.node()?);
@@ -185,7 +185,7 @@ impl<'a> Commands<'a> {
             bench.arg("--go").arg(go_bench::ensure_built(self.progress)?);
         }
         if rows.contains(&"languages") {
-            bench.arg("--languages").arg(tools::ensure_languages(self.progress)?);
+            bench.arg("--languages").arg(programs::ensure_languages(self.progress)?);
         }
         if let Some(node) = &self.options.baseline_node {
             bench.arg("--baseline-node").arg(node);

@@ -5,8 +5,8 @@ use std::process::Command;
 
 use anyhow::Result;
 use clap::Args;
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{self, cargo, go, host, run};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{cargo, go, host, programs, run};
 
 /// The options of `cargo xtask bench overload`.
 #[derive(Args)]
@@ -20,7 +20,7 @@ pub(super) struct OverloadCommand {
 }
 
 pub(super) fn command(node: &Path, progress: &Progress) -> Result<Command> {
-    tools::ensure_stores(progress)?;
+    programs::ensure_stores(progress)?;
     let mut bench = Command::new(build(progress)?);
     bench.arg("-node").arg(std::path::absolute(node)?);
     Ok(bench)

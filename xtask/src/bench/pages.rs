@@ -91,7 +91,7 @@ fn machine() -> String {
 
 #[cfg(test)]
 mod tests {
-    use groupcache_local_kubernetes::tools::host;
+    use groupcache_tools::host;
     use tempfile::TempDir;
 
     use super::*;

@@ -6,8 +6,8 @@ use anyhow::Result;
 use groupcache_local_kubernetes::images::build::Images;
 use groupcache_local_kubernetes::install;
 use groupcache_local_kubernetes::output::Output;
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::interrupt::Interrupt;
+use groupcache_tools::interrupt::Interrupt;
+use groupcache_tools::progress::Progress;
 
 use crate::demo::cache::{COLD_KEY, DemoCache, Traffic};
 use crate::demo::jobs::Job;

@@ -12,7 +12,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail, ensure};
 use groupcache_launcher::process::Process;
-use groupcache_local_kubernetes::tools::run;
+use groupcache_tools::run;
 use minreq::Method;
 use serde_json::Value;
 use tempfile::TempDir;

@@ -6,10 +6,10 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result};
 use groupcache_launcher::ports;
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::host;
 use groupcache_postgres_server::client::Client;
 use groupcache_postgres_server::server::{Options, Server};
+use groupcache_tools::host;
+use groupcache_tools::progress::Progress;
 use minreq::Method;
 use serde_json::{Value, json};
 

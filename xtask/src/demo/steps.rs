@@ -5,7 +5,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result};
-use groupcache_local_kubernetes::progress::Progress;
+use groupcache_tools::progress::Progress;
 
 use crate::demo::cache::{COLD_KEY, DemoCache, Traffic};
 use crate::demo::results::{AfterPause, Removes, Results};

@@ -10,9 +10,10 @@ use groupcache_local_kubernetes::images::build::{self, Images};
 use groupcache_local_kubernetes::images::{docker, push};
 use groupcache_local_kubernetes::install;
 use groupcache_local_kubernetes::kind::{self, Availability};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::distribution::Distribution;
-use groupcache_local_kubernetes::tools::{self, KubernetesClients, host, run};
+use groupcache_tools::distribution::Distribution;
+use groupcache_tools::programs::KubernetesClients;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{host, programs, run};
 
 use crate::quickstart::{self, CLUSTER_FILE, FILES};
 
@@ -51,7 +52,7 @@ impl Choice {
             Self::Local { nodes } => match kind::availability() {
                 Availability::Available => {
                     // Report a missing tool before a cluster is created.
-                    tools::find_clients(progress)?;
+                    programs::find_clients(progress)?;
                     kind::up(nodes, progress)?;
                     Self::new(Some(kind::CONTEXT), None, nodes).up(progress)
                 }
@@ -63,7 +64,7 @@ impl Choice {
                 ))),
             },
             Self::Context { name, registry } => {
-                let target = Target::Context { name, registry, tools: tools::find_clients(progress)? };
+                let target = Target::Context { name, registry, tools: programs::find_clients(progress)? };
                 target.kubectl(&["version"]).context("the context's API server is unreachable")?;
                 Ok(target)
             }

@@ -8,8 +8,9 @@ use groupcache_local_kubernetes::images::archive::{self, Content};
 use groupcache_local_kubernetes::images::build::ImageDefinition;
 use groupcache_local_kubernetes::images::push;
 use groupcache_local_kubernetes::install::{NAMESPACE, RELEASE};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{self, KubernetesClients, host, run};
+use groupcache_tools::programs::KubernetesClients;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{host, programs, run};
 use serde_json::{Value, json};
 
 use crate::package::location::Location;
@@ -21,9 +22,9 @@ pub(super) fn tools(progress: &Progress) -> Result<KubernetesClients> {
         "this command needs Linux, and this is {}: docs/images.md has the steps with Docker",
         env::consts::OS
     );
-    let clients = tools::installed_clients(host::find_program)?;
+    let clients = programs::installed_clients(host::find_program)?;
     host::find_program("make").context("`make` is not on PATH: install it and try again")?;
-    tools::ensure_skopeo(progress)?;
+    programs::ensure_skopeo(progress)?;
     Ok(clients)
 }
 

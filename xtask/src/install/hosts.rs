@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
 use clap::ValueEnum;
-use groupcache_local_kubernetes::tools::run;
+use groupcache_tools::run;
 use serde_json::{Value, json};
 
 use crate::package::binaries::Architecture;

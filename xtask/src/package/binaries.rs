@@ -8,8 +8,8 @@ use anyhow::{Context, Result, ensure};
 use clap::{Args, ValueEnum};
 use groupcache_local_kubernetes::images::build::{ImageDefinition, NODE, release_packages};
 use groupcache_local_kubernetes::images::optimize;
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{cargo, run, rust};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{cargo, run, rust};
 
 /// A processor architecture that releases support, on Linux.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]

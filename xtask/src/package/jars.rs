@@ -4,8 +4,8 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use groupcache_local_kubernetes::images::archive::append;
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::run;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::run;
 use tar::Builder;
 
 use crate::java_modules::{self, CLIENT, STARTER, jar, maven};

@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use groupcache_local_kubernetes::images::archive::{ImageRef, REGISTRY, append};
 use groupcache_local_kubernetes::install::{self, NAMESPACE, RELEASE};
-use groupcache_local_kubernetes::tools::run;
+use groupcache_tools::run;
 use serde_json::Value;
 use tar::Builder;
 use walkdir::WalkDir;

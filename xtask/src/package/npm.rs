@@ -6,8 +6,8 @@ use std::process::Command;
 use std::{env, fs};
 
 use anyhow::{Context, Result};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{conda, host, run};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{conda, host, run};
 
 use crate::package::output::VERSION;
 

@@ -8,7 +8,7 @@ use std::process::Command;
 use anyhow::{Context, Result, ensure};
 use groupcache_local_kubernetes::images::archive::sha256;
 use groupcache_local_kubernetes::install::RELEASE;
-use groupcache_local_kubernetes::tools::run;
+use groupcache_tools::run;
 
 /// The version of the workspace, the chart and the images.
 pub(crate) const VERSION: &str = env!("CARGO_PKG_VERSION");

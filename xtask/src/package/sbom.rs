@@ -5,7 +5,7 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result};
 use groupcache_local_kubernetes::images::build::release_packages;
-use groupcache_local_kubernetes::tools::{cargo, run};
+use groupcache_tools::{cargo, run};
 use serde_json::{Value, json};
 
 use crate::java_modules::{CLIENT, STARTER};

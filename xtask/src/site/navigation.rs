@@ -60,7 +60,7 @@ fn link(page: &File) -> String {
 
 #[cfg(test)]
 mod tests {
-    use groupcache_local_kubernetes::tools::host;
+    use groupcache_tools::host;
 
     use super::*;
 

@@ -6,10 +6,10 @@ use std::{panic, thread};
 
 use anyhow::Result;
 use groupcache_local_kubernetes::api_server::Release;
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::distribution::Distribution;
-use groupcache_local_kubernetes::tools::previous_release::PREVIOUS;
-use groupcache_local_kubernetes::tools::{self, host};
+use groupcache_tools::distribution::Distribution;
+use groupcache_tools::previous_release::PREVIOUS;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{host, programs};
 
 use crate::test::compiled::Build;
 use crate::test::world::World;
@@ -48,11 +48,11 @@ pub(crate) fn install_tools(progress: &Progress) -> Result<()> {
         nextest::install(progress)?;
         checks::install_tools(progress)?;
         compatibility::install_tools(progress)?;
-        tools::ensure_valgrind(progress)?;
+        programs::ensure_valgrind(progress)?;
         // First, because it also builds the drivers of Java and Spring for the scenarios.
         clients::install_tools(progress)?;
         process::install_tools(runs_in_ci, progress)?;
         Release::Oldest.ensure(progress)?;
-        tools::ensure_cluster_tools(Distribution::quickest(), progress).map(drop)
+        programs::ensure_cluster_tools(Distribution::quickest(), progress).map(drop)
     })
 }

@@ -7,8 +7,8 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 use groupcache_local_kubernetes::api_server::{ApiServer, Release};
 use groupcache_local_kubernetes::install;
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::run;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::run;
 use serde_json::json;
 
 use crate::test::examples;

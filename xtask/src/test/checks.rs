@@ -4,8 +4,8 @@ use std::collections::BTreeSet;
 use std::process::Command;
 
 use anyhow::{Context, Result, bail, ensure};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{cargo, conda, host, run};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{cargo, conda, host, run};
 
 use crate::test::compiled::{Build, MAIN_PACKAGES};
 use crate::test::world::World;

@@ -4,7 +4,7 @@ use std::ffi::OsStr;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use groupcache_local_kubernetes::tools::{host, run};
+use groupcache_tools::{host, run};
 
 /// Lints files and directories. A relative path starts at the repository root.
 pub(super) fn check(paths: &[impl AsRef<OsStr>]) -> Result<()> {

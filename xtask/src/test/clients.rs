@@ -11,9 +11,9 @@ use std::{panic, thread};
 use anyhow::{Context, Result, ensure};
 use groupcache_launcher::ports::free_port;
 use groupcache_local_kubernetes::images::archive::host_architecture;
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::grpc_examples::{self, EXAMPLES, PYTHON_LIBRARIES};
-use groupcache_local_kubernetes::tools::{self, conda, go, host, python, run};
+use groupcache_tools::grpc_examples::{self, EXAMPLES, PYTHON_LIBRARIES};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{conda, go, host, programs, python, run};
 use serde_json::Value;
 
 use crate::go_module;
@@ -36,8 +36,8 @@ pub(crate) fn install_tools(progress: &Progress) -> Result<()> {
     }
     npm::ensure_node(progress)?;
     python::ensure_test_libraries(progress)?;
-    tools::ensure_java(progress)?;
-    tools::ensure_redis(progress)?;
+    programs::ensure_java(progress)?;
+    programs::ensure_redis(progress)?;
     java_client::prepare(progress)?;
     grpc_examples::ensure_built(progress).map(drop)
 }
@@ -49,7 +49,7 @@ pub(crate) fn install_tools(progress: &Progress) -> Result<()> {
 pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     let progress = world.progress;
     let node = node(world)?;
-    tools::ensure_test_tools(progress)?;
+    programs::ensure_test_tools(progress)?;
     let examples = Examples { root: grpc_examples::ensure_built(progress)? };
     let python_path = python_client::assemble(world)?;
     // The tests run in real time and leave much of the CPU idle, which is enough for the compiler and the linters.

@@ -15,9 +15,9 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::previous_release::PREVIOUS;
-use groupcache_local_kubernetes::tools::{conda, host};
+use groupcache_tools::previous_release::PREVIOUS;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{conda, host};
 
 use crate::test::world::World;
 

@@ -9,8 +9,8 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use cargo_metadata::diagnostic::DiagnosticLevel;
 use cargo_metadata::{Artifact, Message, PackageId};
-use groupcache_local_kubernetes::tools::cargo;
-use groupcache_local_kubernetes::tools::interrupt::Interrupt;
+use groupcache_tools::cargo;
+use groupcache_tools::interrupt::Interrupt;
 
 /// Compiles the workspace's own crates with clippy-driver, which is rustc with lints. `cargo clippy` would compile
 /// every dependency a second time. Release binaries are compiled without it, because it skips some optimizations.

@@ -4,7 +4,7 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use groupcache_local_kubernetes::api_server::ApiServer;
-use groupcache_local_kubernetes::tools::run;
+use groupcache_tools::run;
 use serde_json::{Value, json};
 
 /// Objects that are valid without fields.

@@ -8,8 +8,8 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
 use groupcache_local_kubernetes::api_server::ApiServer;
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{host, run};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{host, run};
 use walkdir::WalkDir;
 
 use crate::quickstart;

@@ -5,7 +5,7 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use groupcache_local_kubernetes::tools::{host, run};
+use groupcache_tools::{host, run};
 use tempfile::TempDir;
 
 /// A repository whose only commit has the workspace's files, including uncommitted changes.

@@ -7,8 +7,8 @@ use std::process::Command;
 use anyhow::Result;
 use groupcache_local_kubernetes::cluster::Cluster;
 use groupcache_local_kubernetes::images::archive::{self, Content, ImageRef};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{conda, go, host, run};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{conda, go, host, run};
 
 use crate::go_module::{self, FOLDER};
 use crate::test::process::ORDINARY_WORK;

@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, ensure};
-use groupcache_local_kubernetes::tools::{self, cargo, run};
+use groupcache_tools::{cargo, programs, run};
 
 use crate::test::compiled::{Build, Compiled};
 use crate::test::world::World;
@@ -59,7 +59,7 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
         world.progress.say("skipping the instruction counts: the expected counts are known only for x86-64");
         return Ok(());
     }
-    tools::ensure_valgrind(world.progress)?;
+    programs::ensure_valgrind(world.progress)?;
     let tested = world.compiled(Build::Main)?;
     let mut ways = vec![(tested.program("hits")?.clone(), IN_THE_PROCESS)];
     for way in OVER_PROTOCOLS {

@@ -6,9 +6,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::{env, fs};
 
 use anyhow::{Context, Result, ensure};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::previous_release::FIFTH;
-use groupcache_local_kubernetes::tools::{cargo, host, run};
+use groupcache_tools::previous_release::FIFTH;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{cargo, host, run};
 
 use crate::java_modules::{self, CLIENT, STARTER, jar, maven};
 use crate::test::server::{self, curl};

@@ -8,8 +8,8 @@ use groupcache_local_kubernetes::cluster::Cluster;
 use groupcache_local_kubernetes::images::build::{self, Images};
 use groupcache_local_kubernetes::images::python;
 use groupcache_local_kubernetes::install;
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{self, previous_release};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{previous_release, programs};
 
 use crate::test::compiled::Build;
 use crate::test::part::Part;
@@ -47,9 +47,9 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
 
 fn run_in_cluster(world: &mut World<'_>, mut scenarios: Scenarios, full_run: bool) -> Result<()> {
     let progress = world.progress;
-    tools::ensure_test_tools(progress)?;
+    programs::ensure_test_tools(progress)?;
     if scenarios.has("together::operator_metrics") {
-        tools::ensure_promtool(progress)?;
+        programs::ensure_promtool(progress)?;
     }
     let programs = world.programs()?;
     if full_run {

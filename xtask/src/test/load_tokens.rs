@@ -5,8 +5,8 @@ use std::path::Path;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{self, host, run};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{host, programs, run};
 
 use crate::test::checkstyle;
 use crate::test::server::{self, Node, curl};
@@ -16,7 +16,7 @@ const TESTS: &str = "e2e/load-tokens";
 
 /// Runs all checks.
 pub(super) fn check(node: &Path, progress: &Progress) -> Result<()> {
-    tools::ensure_java(progress)?;
+    programs::ensure_java(progress)?;
     let scratch = tempfile::tempdir()?;
     let (mut nodes, groups) = start_ring(node)?;
     lint_and_compile_java(scratch.path())?;

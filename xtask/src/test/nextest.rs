@@ -5,8 +5,8 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{cargo, conda, host};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{cargo, conda, host};
 
 use crate::test::compiled::{Build, LINTER};
 use crate::test::world::World;

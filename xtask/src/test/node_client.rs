@@ -5,8 +5,8 @@ use std::sync::OnceLock;
 use std::{panic, thread};
 
 use anyhow::Result;
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{host, run};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{host, run};
 
 use crate::package::npm::NodePackage;
 use crate::test::fresh_repository;

@@ -13,7 +13,7 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use groupcache_local_kubernetes::images::build::{MAX_BYTES, check_size};
 use groupcache_local_kubernetes::images::push;
-use groupcache_local_kubernetes::tools::{self, cargo, python, run, rust};
+use groupcache_tools::{cargo, programs, python, run, rust};
 
 use crate::package::binaries::{Architecture, BuildOptions};
 use crate::package::location::Location;
@@ -65,8 +65,8 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     if !is_selected("binaries") && !is_selected("install") {
         return Ok(());
     }
-    tools::ensure_test_tools(progress)?;
-    tools::ensure_registry(progress)?;
+    programs::ensure_test_tools(progress)?;
+    programs::ensure_registry(progress)?;
     let storage = tempfile::tempdir()?;
     let folder = tempfile::tempdir()?;
     let registry = Registry::start(storage.path())?;
@@ -97,8 +97,10 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
 
 /// Builds each crate that may be published from its archive, as a user of crates.io would.
 fn check_crates(world: &World<'_>) -> Result<()> {
-    let metadata =
-        cargo_metadata::MetadataCommand::new().no_deps().current_dir(tools::host::workspace()).exec()?;
+    let metadata = cargo_metadata::MetadataCommand::new()
+        .no_deps()
+        .current_dir(groupcache_tools::host::workspace())
+        .exec()?;
     let public = metadata.packages.iter().filter(|package| package.publish.is_none());
     let selection: Vec<_> = public.map(|package| format!("--package={}", package.name)).collect();
     ensure!(!selection.is_empty(), "no crate may be published");
@@ -107,7 +109,7 @@ fn check_crates(world: &World<'_>) -> Result<()> {
 
 /// Installs the Python client from its wheel, and from a Git URL.
 fn check_python(world: &mut World<'_>) -> Result<()> {
-    tools::ensure_postgres(world.progress)?;
+    programs::ensure_postgres(world.progress)?;
     let node = clients::node(world)?;
     let folder = tempfile::tempdir()?;
     let wheel = python::build_wheel(&cargo::host_target()?, "release", folder.path(), world.progress)?;

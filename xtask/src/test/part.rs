@@ -228,7 +228,7 @@ const ROLLOUTS: &[&str] = &[
 mod tests {
     use std::fs;
 
-    use groupcache_local_kubernetes::tools::host;
+    use groupcache_tools::host;
 
     use super::*;
     use crate::test::{packaged, scenario_files};

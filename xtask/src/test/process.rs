@@ -3,8 +3,8 @@
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{self, cargo, conda, go, go_fleet, host, previous_release, run};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{cargo, conda, go, go_fleet, host, previous_release, programs, run};
 
 use crate::bench::overload;
 use crate::test::compiled::{Build, Compiled};
@@ -102,15 +102,15 @@ pub(crate) fn install_tools(
     progress: &Progress,
 ) -> Result<Vec<(&'static str, PathBuf)>> {
     let mut settings = Vec::new();
-    tools::ensure_test_tools(progress)?;
+    programs::ensure_test_tools(progress)?;
     if WITH_NAMESPACES.iter().any(|module| runs(module)) {
-        tools::ensure_network_tools(progress)?;
+        programs::ensure_network_tools(progress)?;
     }
     if runs("alerts") || runs("dashboard") || runs("metrics") {
-        tools::ensure_promtool(progress)?;
+        programs::ensure_promtool(progress)?;
     }
     if runs("browser") || runs("site") {
-        tools::ensure_chromium(progress)?;
+        programs::ensure_chromium(progress)?;
     }
     if WITH_DRIVERS.iter().any(|module| runs(module)) {
         let build = || build_go_driver(&go_module::folder(), "go-driver");
@@ -126,13 +126,13 @@ pub(crate) fn install_tools(
         settings.push(("TRAEFIK", conda::ensure(TRAEFIK, progress)?.join("traefik")));
     }
     if runs("connections") || runs("traces::from_go") {
-        settings.push(("LANGUAGES", tools::ensure_languages(progress)?));
+        settings.push(("LANGUAGES", programs::ensure_languages(progress)?));
     }
     if runs("existing_api") || runs("clients::proxies") {
-        tools::ensure_nginx(progress)?;
+        programs::ensure_nginx(progress)?;
     }
     if runs("frameworks") || runs("existing_api") {
-        settings.push(("FRAMEWORKS", tools::ensure_frameworks(progress)?));
+        settings.push(("FRAMEWORKS", programs::ensure_frameworks(progress)?));
     }
     if runs("ordinary_work") {
         let title = "building the callers of ordinary workloads";
@@ -142,16 +142,16 @@ pub(crate) fn install_tools(
         settings.push(("OVERLOAD_BENCH", overload::build(progress)?));
     }
     if runs("rails_and_laravel") {
-        tools::ensure_rails_and_laravel(progress)?;
+        programs::ensure_rails_and_laravel(progress)?;
     }
     if runs("redis_clients") {
-        settings.push(("REDIS_CLIENTS", tools::ensure_redis_clients(progress)?));
+        settings.push(("REDIS_CLIENTS", programs::ensure_redis_clients(progress)?));
     }
     if runs("site") {
         settings.push(("SITE", site::build(progress)?));
     }
     if runs("traces") {
-        settings.push(("TRACES", tools::ensure_opentelemetry(progress)?));
+        settings.push(("TRACES", programs::ensure_opentelemetry(progress)?));
     }
     if runs("go_fleet") {
         settings.push(("GO_FLEET", go_fleet::ensure_built(progress)?));

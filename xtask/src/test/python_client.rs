@@ -7,9 +7,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::python::{self, CLIENT};
-use groupcache_local_kubernetes::tools::{self, cargo, host, run};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::python::{self, CLIENT};
+use groupcache_tools::{cargo, host, programs, run};
 
 use crate::test::compiled::Build;
 use crate::test::world::World;
@@ -20,7 +20,7 @@ const SOURCES: [&str; 4] =
 /// Returns a `PYTHONPATH` with the package and the libraries of its tests. The extension module is the one that was
 /// compiled with the other tests, because maturin would compile all dependencies again.
 pub(super) fn assemble(world: &mut World<'_>) -> Result<OsString> {
-    tools::ensure_postgres(world.progress)?;
+    programs::ensure_postgres(world.progress)?;
     let compiled = world.compiled(Build::Main)?;
     let library = compiled.libraries.values().find(|library| library.target.name == "groupcache_python");
     let extension = library.and_then(|library| library.filenames.first());

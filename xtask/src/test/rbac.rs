@@ -8,7 +8,7 @@ use std::path::Path;
 use anyhow::{Context, Result, bail};
 use groupcache_local_kubernetes::cluster::Cluster;
 use groupcache_local_kubernetes::install;
-use groupcache_local_kubernetes::tools::run;
+use groupcache_tools::run;
 use serde_json::Value;
 
 /// Permissions that may be unused in a full run, formatted as [`Permission`] prints them, each with a reason.

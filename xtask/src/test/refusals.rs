@@ -6,9 +6,9 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 use groupcache_local_kubernetes::api_server::{ApiServer, Release};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::distribution::Distribution;
-use groupcache_local_kubernetes::tools::run;
+use groupcache_tools::distribution::Distribution;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::run;
 use serde_json::{Value, json};
 
 /// A value that makes a CacheCluster invalid.

@@ -10,8 +10,8 @@ use anyhow::{Context, Result, bail};
 use groupcache_launcher::ports::free_port;
 use groupcache_local_kubernetes::cluster::Cluster;
 use groupcache_local_kubernetes::images::{build, push};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{self, run};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{programs, run};
 
 use crate::test::server::Server;
 
@@ -74,8 +74,8 @@ impl Registry {
 /// # Errors
 /// When an image is missing in the registry, or differs from the built one.
 pub(crate) fn run(programs: &BTreeMap<&'static str, PathBuf>, progress: &Progress) -> Result<()> {
-    tools::ensure_registry(progress)?;
-    tools::ensure_skopeo(progress)?;
+    programs::ensure_registry(progress)?;
+    programs::ensure_skopeo(progress)?;
     let folder = tempfile::tempdir()?;
     let registry = progress.step("starting a registry", || Registry::start(folder.path()))?;
     let archives = build::pack(&build::IMAGES, programs, progress)?;

@@ -10,8 +10,8 @@ use anyhow::{Context, Result, bail};
 use groupcache_local_kubernetes::cluster::Cluster;
 use groupcache_local_kubernetes::images::build::Images;
 use groupcache_local_kubernetes::install::{self, NAMESPACE, RELEASE};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::run;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::run;
 use serde_json::{Value, json};
 use walkdir::WalkDir;
 

@@ -4,7 +4,7 @@ use std::fmt::Write;
 use std::time::Duration;
 
 use anyhow::Error;
-use groupcache_local_kubernetes::progress::StepTime;
+use groupcache_tools::progress::StepTime;
 
 use crate::test::tier::Tier;
 

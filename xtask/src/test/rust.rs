@@ -4,9 +4,9 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use cargo_metadata::MetadataCommand;
-use groupcache_local_kubernetes::tools::{self, cargo, conda, host, pgbouncer, run};
 use groupcache_postgres_server::client::PROGRAMS_VARIABLE;
 use groupcache_postgres_server::pooler;
+use groupcache_tools::{cargo, conda, host, pgbouncer, programs, run};
 
 use crate::test::compiled::{self, Build};
 use crate::test::nextest;
@@ -45,7 +45,7 @@ fn cargo_test(world: &World<'_>) -> Command {
 
 /// Runs the tests with PostgreSQL. With `--all`, they run again with recent versions of PostgreSQL and PgBouncer.
 pub(crate) fn services(world: &mut World<'_>) -> Result<()> {
-    tools::ensure_test_tools(world.progress)?;
+    programs::ensure_test_tools(world.progress)?;
     run_tests(Build::Postgres, "all()", world)?;
     if !world.all {
         return Ok(());
@@ -58,7 +58,7 @@ pub(crate) fn services(world: &mut World<'_>) -> Result<()> {
 
 /// Runs all tests that belong to no other tier.
 pub(crate) fn tooling(world: &mut World<'_>) -> Result<()> {
-    tools::ensure_test_tools(world.progress)?;
+    programs::ensure_test_tools(world.progress)?;
     let metadata = MetadataCommand::new().current_dir(host::workspace()).no_deps().exec()?;
     let mut filterset = format!("all() - ({OTHER_TIERS})");
     for package in metadata.workspace_default_packages() {
@@ -143,6 +143,7 @@ mod tests {
             "python",
             "scale",
             "sim",
+            "tools",
             "training",
             "xtask",
         ];

@@ -3,7 +3,7 @@
 use std::fs;
 
 use anyhow::Result;
-use groupcache_local_kubernetes::tools::host;
+use groupcache_tools::host;
 use walkdir::WalkDir;
 
 /// A file with scenarios.

@@ -5,7 +5,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
-use groupcache_local_kubernetes::tools::cargo;
+use groupcache_tools::cargo;
 
 use crate::test::compiled::Build;
 use crate::test::nextest;

@@ -5,7 +5,7 @@ use std::time::Instant;
 use std::{panic, thread};
 
 use anyhow::Result;
-use groupcache_local_kubernetes::tools::host;
+use groupcache_tools::host;
 
 use crate::test::report::{Outcome, Row};
 use crate::test::tier::Tier;

@@ -7,7 +7,7 @@ use std::{fs, thread};
 use anyhow::{Result, bail};
 use groupcache_launcher::node::{Ports, member_flags};
 use groupcache_launcher::process::Process;
-use groupcache_local_kubernetes::tools::run;
+use groupcache_tools::run;
 use tempfile::NamedTempFile;
 
 /// Long enough for an emulated process on a busy machine.

@@ -9,10 +9,10 @@ use std::sync::Arc;
 use anyhow::{Context, Result};
 use groupcache_local_kubernetes::cluster::Cluster;
 use groupcache_local_kubernetes::images::build::{self, IMAGES, Images, NODE};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::distribution::Distribution;
-use groupcache_local_kubernetes::tools::interrupt::Interrupt;
-use groupcache_local_kubernetes::tools::{cargo, host};
+use groupcache_tools::distribution::Distribution;
+use groupcache_tools::interrupt::Interrupt;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{cargo, host};
 
 use crate::test::TestCommand;
 use crate::test::compiled::{Build, Compiled};

@@ -5,7 +5,7 @@ use std::path::Path;
 
 use anyhow::{Context, Result};
 use cargo_metadata::{CargoOpt, DependencyKind, Metadata, MetadataCommand, PackageId};
-use groupcache_local_kubernetes::tools::cargo;
+use groupcache_tools::cargo;
 
 use crate::tidy::allowed_dependencies::{AllowedDependencies, PAGE};
 use crate::tidy::violation::Violation;

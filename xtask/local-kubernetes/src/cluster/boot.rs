@@ -8,6 +8,9 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use groupcache_tools::programs::KubernetesTools;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::run;
 use serde_json::Value;
 
 use crate::cluster::cgroup::Cgroups;
@@ -15,9 +18,6 @@ use crate::cluster::daemon::{self, Component, Daemon};
 use crate::cluster::plan::{NodePlan, Plan};
 use crate::cluster::{certificates, control_plane, network, node};
 use crate::images::archive::{self, Archive, Content};
-use crate::progress::Progress;
-use crate::tools::KubernetesTools;
-use crate::tools::run;
 
 /// How long the API server, a containerd or the nodes may take to start. They need up to a third of this on a busy
 /// machine with two cores.

@@ -4,12 +4,12 @@ use std::ffi::OsString;
 
 use anyhow::{Result, bail};
 use clap::{Args, Subcommand};
+use groupcache_tools::distribution::Distribution;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::run;
 
 use crate::cluster::{Cluster, DEFAULT_NAME, api_proxy, registry, status};
 use crate::output::Output;
-use crate::progress::Progress;
-use crate::tools::distribution::Distribution;
-use crate::tools::run;
 
 /// A command for a local cluster.
 #[derive(Args)]

@@ -7,12 +7,12 @@ use std::path::PathBuf;
 use std::process::Stdio;
 
 use anyhow::{Context, Result};
+use groupcache_tools::host;
+use groupcache_tools::programs::KubernetesTools;
 use serde_json::{Value, json};
 
 use crate::cluster::daemon::Component;
 use crate::cluster::plan::Plan;
-use crate::tools::KubernetesTools;
-use crate::tools::host;
 
 /// Writes the files that the control plane's components read.
 ///

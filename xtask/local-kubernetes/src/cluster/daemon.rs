@@ -8,12 +8,12 @@ use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, bail};
+use groupcache_tools::run;
 use rustix::process::{Pid, Signal, kill_process};
 
 use crate::cluster::cgroup::Cgroups;
 use crate::cluster::network;
 use crate::cluster::plan::Paths;
-use crate::tools::run;
 
 /// The cgroup of these components, below that of the cluster.
 const GROUP: &str = "programs";

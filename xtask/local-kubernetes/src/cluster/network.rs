@@ -6,10 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use groupcache_tools::{host, run};
 
 use crate::cluster::plan::{self, NodePlan, Plan};
-use crate::tools::host;
-use crate::tools::run;
 
 /// The directory in which iproute2 keeps its namespaces.
 const NAMESPACES: &str = "/run/netns";

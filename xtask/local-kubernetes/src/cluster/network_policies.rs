@@ -3,12 +3,12 @@
 use std::path::Path;
 
 use anyhow::Result;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{network_policies, run};
 
 use crate::cluster::daemon::Component;
 use crate::cluster::plan::{NodePlan, Plan};
 use crate::cluster::{boot, network};
-use crate::progress::Progress;
-use crate::tools::{network_policies, run};
 
 /// The beginning of the controllers' names.
 pub(crate) const PREFIX: &str = "kube-router-";

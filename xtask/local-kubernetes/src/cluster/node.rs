@@ -5,14 +5,13 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use groupcache_tools::programs::KubernetesTools;
+use groupcache_tools::{host, run};
 use serde_json::{Value, json};
 
 use crate::cluster::daemon::Component;
 use crate::cluster::plan::{NodePlan, Plan};
 use crate::images::archive::Archive;
-use crate::tools::KubernetesTools;
-use crate::tools::host;
-use crate::tools::run;
 
 /// The directory in which Debian installs the CNI plugins.
 const CNI_PLUGINS: &str = "/usr/lib/cni";

@@ -4,9 +4,8 @@ use std::net::Ipv4Addr;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Result, bail};
+use groupcache_tools::distribution::Distribution;
 use serde::{Deserialize, Serialize};
-
-use crate::tools::distribution::Distribution;
 
 /// The maximum number of clusters per machine. Each uses one /24 and two /16 networks in 10.0.0.0/8, and one host port.
 pub(crate) const MAX_CLUSTERS: u8 = 32;

@@ -5,10 +5,10 @@ use std::net::TcpListener;
 use std::path::Path;
 
 use anyhow::{Context, Result, bail};
+use groupcache_tools::distribution::Distribution;
+use groupcache_tools::progress::Progress;
 
 use crate::cluster::plan::{MAX_CLUSTERS, Paths, Plan};
-use crate::progress::Progress;
-use crate::tools::distribution::Distribution;
 
 /// The parent of all clusters' state directories.
 const STATE: &str = "/var/lib/groupcache";

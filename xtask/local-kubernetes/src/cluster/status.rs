@@ -4,6 +4,8 @@ use std::fmt::Write;
 use std::path::PathBuf;
 
 use anyhow::Result;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::run;
 use serde::Serialize;
 use serde_json::Value;
 
@@ -11,8 +13,6 @@ use crate::cluster::boot;
 use crate::cluster::daemon;
 use crate::cluster::plan::Plan;
 use crate::cluster::{Cluster, network_policies, registry, teardown};
-use crate::progress::Progress;
-use crate::tools::run;
 
 /// etcd, the API server and its proxy, the controller manager, the scheduler and CoreDNS: see `boot`.
 const CONTROL_PLANE_COMPONENTS: usize = 6;

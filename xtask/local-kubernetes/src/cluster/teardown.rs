@@ -7,14 +7,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::run;
 
 use crate::cluster::cgroup::Cgroups;
 use crate::cluster::daemon;
 use crate::cluster::network;
 use crate::cluster::plan::Paths;
 use crate::cluster::{kernel, registry};
-use crate::progress::Progress;
-use crate::tools::run;
 
 /// The directory in which the CNI library stores its results. The path cannot be configured.
 const CNI_RESULTS: &str = "/var/lib/cni/results";

@@ -5,13 +5,13 @@ use std::env;
 use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result, bail};
+use groupcache_tools::cargo::{self, Profile};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::run;
 
 use crate::cluster::Cluster;
 use crate::images::archive::{self, Archive, Content, ImageRef};
 use crate::images::libraries;
-use crate::progress::Progress;
-use crate::tools::cargo::{self, Profile};
-use crate::tools::run;
 
 /// The maximum size of an image. It contains one static binary, and pods should start quickly. Only tests
 /// enforce it, because the size also depends on the user's compiler and architecture.
@@ -223,7 +223,7 @@ pub fn programs(
 #[cfg(test)]
 mod tests {
     use super::*;
-    use crate::tools::host;
+    use groupcache_tools::host;
 
     #[test]
     fn an_oversized_image_is_rejected_with_both_sizes() {

@@ -6,12 +6,12 @@ use std::path::{Path, PathBuf};
 
 use anyhow::{Context, Result};
 use clap::Args;
+use groupcache_tools::progress::Progress;
 
 use crate::cluster::{Cluster, DEFAULT_NAME};
 use crate::images::archive::Archive;
 use crate::images::build::{self, IMAGES, Images, NODE};
 use crate::images::{optimize, push, python};
-use crate::progress::Progress;
 
 /// The options of `cargo xtask images`.
 #[derive(Args)]

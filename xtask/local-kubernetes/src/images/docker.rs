@@ -4,11 +4,11 @@ use std::fs;
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{host, run};
 
 use crate::images::archive::{ImageRef, REGISTRY, TAG_DIGITS};
 use crate::images::build::{ImageDefinition, Images};
-use crate::progress::Progress;
-use crate::tools::{host, run};
 
 /// Builds all images with a cargo profile, and loads them into every node of a kind cluster.
 ///

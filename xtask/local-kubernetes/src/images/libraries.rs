@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use groupcache_tools::run;
 
 use crate::images::archive::Content;
-use crate::tools::run;
 
 /// Adds the shared libraries of binaries and modules, with the paths that they have on this machine.
 ///

@@ -7,11 +7,11 @@ use std::{env, fs};
 use anyhow::{Context, Result, bail, ensure};
 use cargo_metadata::Message;
 use cargo_metadata::diagnostic::DiagnosticLevel;
+use groupcache_tools::cargo::{self, Profile};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{cached_build, llvm, run};
 
 use crate::images::build::NODE;
-use crate::progress::Progress;
-use crate::tools::cargo::{self, Profile};
-use crate::tools::{cached_build, llvm, run};
 
 /// The package and the binary of the workload.
 const TRAINING: &str = "groupcache-training";

@@ -6,11 +6,11 @@ use std::net::IpAddr;
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{host, programs, run};
 
 use crate::images::archive::{Archive, ImageRef};
 use crate::images::build::{self, Images};
-use crate::progress::Progress;
-use crate::tools::{self, host, run};
 
 /// Images by name.
 type Archives = BTreeMap<&'static str, Archive>;
@@ -77,7 +77,7 @@ impl Pusher {
         if host::find_program("skopeo").is_none() && host::find_program("docker").is_some() {
             return Ok(Self::Docker);
         }
-        tools::ensure_skopeo(progress).context(
+        programs::ensure_skopeo(progress).context(
             "pushing images needs skopeo or docker; without them, write the images with `cargo xtask images --save FOLDER`, and push them from another machine",
         )?;
         Ok(Self::Skopeo)

@@ -6,14 +6,14 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result, bail};
+use groupcache_tools::apt::{self, Package};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::run;
 
 use crate::cluster::Cluster;
 use crate::images::archive::{self, Archive, Content, ImageRef};
 use crate::images::build;
 use crate::images::libraries;
-use crate::progress::Progress;
-use crate::tools::apt::{self, Package};
-use crate::tools::run;
 
 /// The interpreter, its standard library and the shared libraries of both take about 45 MB.
 const MAX_BYTES: usize = 80_000_000;

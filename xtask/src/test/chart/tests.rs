@@ -1,6 +1,6 @@
 //! Checks that the steps of the `chart` tier cover every value of the chart.
 
-use groupcache_local_kubernetes::tools::host;
+use groupcache_tools::host;
 
 use super::*;
 

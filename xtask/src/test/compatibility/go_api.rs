@@ -4,8 +4,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{go, host, run};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{go, host, run};
 
 use crate::go_module;
 

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use groupcache_local_kubernetes::tools::cached_build::{self, CachedBuild};
-use groupcache_local_kubernetes::tools::previous_release::PREVIOUS;
-use groupcache_local_kubernetes::tools::{host, run};
+use groupcache_tools::cached_build::{self, CachedBuild};
+use groupcache_tools::previous_release::PREVIOUS;
+use groupcache_tools::{host, run};
 
 use crate::test::compatibility::crates::Crates;
 use crate::test::compatibility::exports::Scope;

@@ -9,7 +9,7 @@ use std::{panic, thread};
 
 use anyhow::{Context, Result};
 use cargo_metadata::{CargoOpt, DependencyKind, Metadata, MetadataCommand, NodeDep, PackageId};
-use groupcache_local_kubernetes::tools::{cargo, run};
+use groupcache_tools::{cargo, run};
 
 use crate::test::compiled::Compiled;
 

@@ -2,7 +2,7 @@
 
 use std::fs;
 
-use groupcache_local_kubernetes::tools::run;
+use groupcache_tools::run;
 
 use crate::test::compatibility::crates::Crates;
 use crate::test::compatibility::exports::Scope;

@@ -6,8 +6,8 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Result, ensure};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::{run, rust};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{run, rust};
 
 use crate::package::binaries::Architecture::{self, Amd64, Arm64};
 use crate::package::output::{self, VERSION};

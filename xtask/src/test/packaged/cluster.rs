@@ -5,9 +5,9 @@ use std::path::Path;
 use anyhow::{Result, ensure};
 use groupcache_local_kubernetes::cluster::Cluster;
 use groupcache_local_kubernetes::install::{self, NAMESPACE, RELEASE};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::distribution::Distribution;
-use groupcache_local_kubernetes::tools::run;
+use groupcache_tools::distribution::Distribution;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::run;
 
 use crate::package::output::{self, INSTALL, QUICKSTART, VERSION};
 use crate::test::registry::Registry;

@@ -5,8 +5,8 @@ use std::path::Path;
 use std::time::SystemTime;
 
 use anyhow::{Context, Result, ensure};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::run;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::run;
 
 use crate::test::clients;
 use crate::test::packaged::docker::Docker;

@@ -6,9 +6,9 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 
 use anyhow::{Context, Result};
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::cached_build::{self, CachedBuild};
-use groupcache_local_kubernetes::tools::{self, cargo, conda, host, run};
+use groupcache_tools::cached_build::{self, CachedBuild};
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{cargo, conda, host, programs, run};
 use serde_json::json;
 use tempfile::{NamedTempFile, TempDir};
 
@@ -38,8 +38,8 @@ pub(super) struct Docker<'a> {
 /// Runs `check` with an engine, and removes its images and its build cache unless they are to be kept.
 pub(super) fn with(world: &World<'_>, check: impl FnOnce(&Docker<'_>) -> Result<()>) -> Result<()> {
     host::require_root_on_linux()?;
-    tools::ensure_network_tools(world.progress)?;
-    tools::ensure_docker(world.progress)?;
+    programs::ensure_network_tools(world.progress)?;
+    programs::ensure_docker(world.progress)?;
     fs::create_dir_all(STORAGE)?;
     let checked = Docker::start(world).and_then(|docker| {
         world.progress.step("making the base image", || docker.make_rust_image())?;

@@ -11,8 +11,8 @@ use groupcache_local_kubernetes::cluster::Cluster;
 use groupcache_local_kubernetes::images::archive::host_architecture;
 use groupcache_local_kubernetes::images::push;
 use groupcache_local_kubernetes::install::{self, NAMESPACE, RELEASE};
-use groupcache_local_kubernetes::tools::distribution::Distribution;
-use groupcache_local_kubernetes::tools::{self, conda, run};
+use groupcache_tools::distribution::Distribution;
+use groupcache_tools::{conda, programs, run};
 use serde_json::{Value, json};
 
 use crate::test::packaged::cluster::{self, CLUSTER};
@@ -35,9 +35,9 @@ struct Setup<'a> {
 
 pub(super) fn check(world: &World<'_>) -> Result<()> {
     let progress = world.progress;
-    tools::ensure_test_tools(progress)?;
-    tools::ensure_registry(progress)?;
-    tools::ensure_skopeo(progress)?;
+    programs::ensure_test_tools(progress)?;
+    programs::ensure_registry(progress)?;
+    programs::ensure_skopeo(progress)?;
     let folder = tempfile::tempdir()?;
     let folder = folder.path();
     for program in UNNEEDED {

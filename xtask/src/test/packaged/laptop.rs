@@ -7,9 +7,9 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use groupcache_local_kubernetes::cluster::Cluster;
-use groupcache_local_kubernetes::progress::Progress;
-use groupcache_local_kubernetes::tools::distribution::Distribution;
-use groupcache_local_kubernetes::tools::{self, host};
+use groupcache_tools::distribution::Distribution;
+use groupcache_tools::progress::Progress;
+use groupcache_tools::{host, programs};
 
 use crate::test::packaged::cluster::CLUSTER;
 use crate::test::packaged::docker::Docker;
@@ -31,7 +31,7 @@ fn commands() -> Result<Vec<String>> {
 
 /// `source` is a copy of the repository.
 pub(super) fn check(docker: &Docker<'_>, source: &Path, progress: &Progress) -> Result<()> {
-    tools::ensure_test_tools(progress)?;
+    programs::ensure_test_tools(progress)?;
     let checked = run_commands(docker, source, progress);
     checked.and(Cluster::down(CLUSTER, true, progress))
 }
@@ -42,7 +42,7 @@ fn run_commands(docker: &Docker<'_>, source: &Path, progress: &Progress) -> Resu
     ensure!(first == "kind create cluster", "the first command is {first}");
     let cluster = Cluster::up(CLUSTER, Some(1), Distribution::quickest(), progress)?;
     let home = tempfile::tempdir()?;
-    let clients = tools::ensure_clients(Distribution::quickest(), progress)?.kubectl.with_file_name("");
+    let clients = programs::ensure_clients(Distribution::quickest(), progress)?.kubectl.with_file_name("");
     let shell = |line: &str| {
         // In the cluster's network namespace, the port that the page forwards is free.
         let mut bash = cluster.inside("bash");

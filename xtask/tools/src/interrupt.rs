@@ -6,7 +6,7 @@ use std::sync::{Arc, Mutex, MutexGuard, PoisonError};
 use anyhow::{Context, Result, bail};
 use rustix::process::{Pid, Signal, kill_process_group};
 
-use crate::tools::run;
+use crate::run;
 
 /// The exit code that shells expect after an interrupt.
 const EXIT_CODE: i32 = 130;

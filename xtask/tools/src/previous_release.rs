@@ -6,9 +6,9 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
+use crate::cached_build::{self, CachedBuild};
 use crate::progress::Progress;
-use crate::tools::cached_build::{self, CachedBuild};
-use crate::tools::{cargo, host, run};
+use crate::{cargo, host, run};
 
 /// The previous release. Update it after each release.
 pub const PREVIOUS: Release = Release { version: "0.7", commit: "69c86e9358e2328fedc64b3c7321045e716e7e71" };

@@ -6,10 +6,10 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
+use crate::apt::{self, Package};
+use crate::cached_build::{self, CachedBuild};
 use crate::progress::Progress;
-use crate::tools::apt::{self, Package};
-use crate::tools::cached_build::{self, CachedBuild};
-use crate::tools::{cargo, host, run, rust};
+use crate::{cargo, host, run, rust};
 
 /// The Python client, in the workspace.
 pub const CLIENT: &str = "client/python";

@@ -6,9 +6,9 @@ use std::process::Command;
 
 use anyhow::{Result, bail};
 
+use crate::apt::{self, Package};
 use crate::progress::Progress;
-use crate::tools::apt::{self, Package};
-use crate::tools::{cargo, conda, run};
+use crate::{cargo, conda, run};
 
 /// The oldest Rust that builds the workspace.
 pub const MINIMUM: &str = env!("CARGO_PKG_RUST_VERSION");

@@ -5,16 +5,16 @@ use std::process::Command;
 
 use anyhow::{Context, Result, bail};
 
+use crate::cached_build::{self, CachedBuild};
+use crate::host;
 use crate::progress::Progress;
-use crate::tools::cached_build::{self, CachedBuild};
-use crate::tools::host;
-use crate::tools::run;
+use crate::run;
 
 /// The oldest version of Go that builds the pinned module: (major, minor).
 const OLDEST_GO: (u32, u32) = (1, 26);
 
 /// The version of Kubernetes in the pinned module.
-pub(crate) const KUBERNETES_VERSION: &str = "v1.35.4";
+pub const KUBERNETES_VERSION: &str = "v1.35.4";
 
 /// Binaries that one command builds from the same module, so that shared packages are compiled once.
 pub struct Programs {

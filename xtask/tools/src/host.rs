@@ -6,7 +6,7 @@ use std::{env, fs};
 
 use anyhow::{Context, Result, bail};
 
-use crate::tools::run;
+use crate::run;
 
 /// The advice for machines that cannot run a local cluster.
 pub const ALTERNATIVES: &str = "A local cluster needs root on a Debian-like Linux, because it creates network namespaces, cgroups and mounts.\n\

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 
+use crate::cached_build::{self, CachedBuild};
 use crate::progress::Progress;
-use crate::tools::cached_build::{self, CachedBuild};
-use crate::tools::{go, host, run};
+use crate::{go, host, run};
 
 /// One binary for each library, and one that prints the owners of keys.
 const PROGRAMS: [&str; 4] = ["./golang", "./groupcachego", "./mailgun", "./rings"];

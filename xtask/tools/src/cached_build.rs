@@ -7,8 +7,8 @@ use std::path::{Path, PathBuf};
 use anyhow::{Context, Result};
 use sha2::{Digest, Sha256};
 
+use crate::host;
 use crate::progress::Progress;
-use crate::tools::host;
 
 /// A build and its directory in the cache.
 pub struct CachedBuild<'a> {

@@ -1,33 +1,14 @@
 //! Installs or builds the third-party tools that xtask commands need.
 
-pub(crate) mod apt;
-pub mod cached_build;
-pub mod cargo;
-pub mod conda;
-pub mod distribution;
-pub mod go;
-pub mod go_bench;
-pub mod go_fleet;
-pub mod grpc_examples;
-pub mod host;
-pub mod interrupt;
-pub mod languages;
-pub mod llvm;
-pub(crate) mod network_policies;
-pub mod pgbouncer;
-pub mod previous_release;
-pub mod python;
-pub mod run;
-pub mod rust;
-
 use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result};
 
+use crate::apt::{self, JDK, LANGUAGE_PACKAGES, MAVEN, Package};
+use crate::distribution::Distribution;
 use crate::progress::Progress;
-use crate::tools::apt::Package;
-use crate::tools::distribution::Distribution;
+use crate::{go, grpc_examples, host, languages};
 
 /// The paths of the clients, which work with any Kubernetes cluster.
 pub struct KubernetesClients {
@@ -59,10 +40,13 @@ impl KubernetesClients {
 #[derive(Clone, Debug)]
 pub struct KubernetesTools {
     /// The directory with kube-apiserver, kube-controller-manager, kube-scheduler, kube-proxy, kubelet and coredns.
-    pub(crate) components: PathBuf,
-    pub(crate) kubectl: PathBuf,
-    pub(crate) pause: PathBuf,
-    pub(crate) helm: PathBuf,
+    pub components: PathBuf,
+    /// kubectl.
+    pub kubectl: PathBuf,
+    /// The program of each pod's first container.
+    pub pause: PathBuf,
+    /// Helm.
+    pub helm: PathBuf,
 }
 
 const ETCD: Package = Package { name: "etcd-server", probe: "etcd", why: "stores the cluster's objects" };
@@ -100,16 +84,6 @@ const NETWORK_PACKAGES: &[Package] = &[
     Package { name: "util-linux", probe: "nsenter", why: "starts nodes in the network namespaces" },
     Package { name: "iptables", probe: "iptables-restore", why: "partitions a node from its peers" },
 ];
-
-/// The packages of clients and loaders in other languages.
-const LANGUAGE_PACKAGES: &[Package] =
-    &[Package { name: "python3-pip", probe: "pip3", why: "installs gRPC for Python" }, JDK, MAVEN];
-
-const MAVEN: Package =
-    Package { name: "maven", probe: "mvn", why: "builds Java libraries and installs others" };
-
-const JDK: Package =
-    Package { name: "default-jdk-headless", probe: "javac", why: "runs a client and a loader in Java" };
 
 const CHECKSTYLE: Package =
     Package { name: "checkstyle", probe: "checkstyle", why: "lints the Java example" };
@@ -381,7 +355,7 @@ pub fn ensure_promtool(progress: &Progress) -> Result<()> {
 ///
 /// # Errors
 /// When it cannot be installed.
-pub(crate) fn ensure_etcd(progress: &Progress) -> Result<PathBuf> {
+pub fn ensure_etcd(progress: &Progress) -> Result<PathBuf> {
     apt::ensure(&[ETCD], progress)?;
     host::find_program(ETCD.probe).context("etcd is not installed")
 }
@@ -400,7 +374,7 @@ pub fn ensure_cluster_tools(distribution: Distribution, progress: &Progress) -> 
 ///
 /// # Errors
 /// When Go is missing or too old, or an installation or a build fails.
-pub(crate) fn ensure_kubernetes(distribution: Distribution, progress: &Progress) -> Result<KubernetesTools> {
+pub fn ensure_kubernetes(distribution: Distribution, progress: &Progress) -> Result<KubernetesTools> {
     let KubernetesClients { kubectl, helm } = ensure_clients(distribution, progress)?;
     let components = distribution.ensure_servers(progress)?;
     let pause = go::ensure_built(&go::PAUSE, progress)?.join("pause");

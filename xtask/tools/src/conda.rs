@@ -7,7 +7,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use crate::progress::Progress;
-use crate::tools::{host, run};
+use crate::{host, run};
 
 /// The file that marks a finished installation. An environment contains its own path, so it cannot be installed
 /// elsewhere and then moved into place.

@@ -9,9 +9,9 @@ use std::sync::atomic::{AtomicBool, Ordering};
 
 use anyhow::{Context, Result, bail};
 
+use crate::host;
 use crate::progress::Progress;
-use crate::tools::host;
-use crate::tools::run;
+use crate::run;
 
 /// Debian asks this file whether an installed package may start its service.
 const POLICY: &str = "/usr/sbin/policy-rc.d";
@@ -24,13 +24,24 @@ static IS_UPDATED: AtomicBool = AtomicBool::new(false);
 
 /// A Debian package.
 #[derive(Debug)]
-pub(crate) struct Package {
-    pub(crate) name: &'static str,
+pub struct Package {
+    /// The name in apt.
+    pub name: &'static str,
     /// An executable name or absolute path that exists if the package is installed.
-    pub(crate) probe: &'static str,
+    pub probe: &'static str,
     /// The purpose, which is printed during the installation.
-    pub(crate) why: &'static str,
+    pub why: &'static str,
 }
+
+/// The packages of clients and loaders in other languages.
+pub(crate) const LANGUAGE_PACKAGES: &[Package] =
+    &[Package { name: "python3-pip", probe: "pip3", why: "installs gRPC for Python" }, JDK, MAVEN];
+
+pub(crate) const MAVEN: Package =
+    Package { name: "maven", probe: "mvn", why: "builds Java libraries and installs others" };
+
+pub(crate) const JDK: Package =
+    Package { name: "default-jdk-headless", probe: "javac", why: "runs a client and a loader in Java" };
 
 /// The services of packages. Commands start their own processes instead.
 const SERVICES: [(&str, &str); 12] = [
@@ -53,7 +64,7 @@ const SERVICES: [(&str, &str); 12] = [
 ///
 /// # Errors
 /// When a package is missing and cannot be installed: without root, without apt, or because apt fails.
-pub(crate) fn ensure(packages: &[Package], progress: &Progress) -> Result<()> {
+pub fn ensure(packages: &[Package], progress: &Progress) -> Result<()> {
     let missing: Vec<&Package> =
         packages.iter().filter(|package| host::find_program(package.probe).is_none()).collect();
     if missing.is_empty() {

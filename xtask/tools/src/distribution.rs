@@ -6,7 +6,7 @@ use anyhow::Result;
 use serde::{Deserialize, Serialize};
 
 use crate::progress::Progress;
-use crate::tools::{conda, go, host};
+use crate::{conda, go, host};
 
 /// The newest release that conda-forge has.
 const PACKAGED_VERSION: &str = "1.34.3";
@@ -48,7 +48,7 @@ impl Distribution {
     }
 
     /// The directory with the control plane, kubelet, kube-proxy and CoreDNS.
-    pub(crate) fn ensure_servers(self, progress: &Progress) -> Result<PathBuf> {
+    pub fn ensure_servers(self, progress: &Progress) -> Result<PathBuf> {
         match self {
             Self::Packaged => ensure_packages(progress),
             Self::Source => go::ensure_built(&go::SERVERS, progress),

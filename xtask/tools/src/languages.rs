@@ -5,9 +5,9 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
+use crate::cached_build::{self, CachedBuild};
 use crate::progress::Progress;
-use crate::tools::cached_build::{self, CachedBuild};
-use crate::tools::{go, grpc_examples, host, run};
+use crate::{go, grpc_examples, host, run};
 
 /// The lists of libraries, and the sources of the program in Go. The other programs need no build.
 const SOURCES: [&str; 11] = [
@@ -40,7 +40,7 @@ pub fn ensure_built(name: &str, title: &str, progress: &Progress) -> Result<Path
 
 /// Like [`ensure_built`]. With the directory of the built examples, the programs in Go and Python can import the code
 /// that was generated for those.
-pub(super) fn ensure_built_with(
+pub(crate) fn ensure_built_with(
     name: &str,
     title: &str,
     examples: Option<&Path>,

@@ -6,7 +6,7 @@ use std::process::Command;
 use anyhow::{Context, Result};
 
 use crate::progress::Progress;
-use crate::tools::{cargo, conda, run};
+use crate::{cargo, conda, run};
 
 const PROFDATA: &str = "llvm-profdata";
 

@@ -7,10 +7,10 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 
+use crate::apt::{self, Package};
+use crate::cached_build::{self, CachedBuild};
 use crate::progress::Progress;
-use crate::tools::apt::{self, Package};
-use crate::tools::cached_build::{self, CachedBuild};
-use crate::tools::run;
+use crate::run;
 
 const KEYRING: &str = "/usr/share/keyrings/debian-archive-keyring.gpg";
 const SUITE: &str = "trixie main";

@@ -7,10 +7,10 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 
+use crate::apt::{self, Package};
+use crate::cached_build::{self, CachedBuild};
 use crate::progress::Progress;
-use crate::tools::apt::{self, Package};
-use crate::tools::cached_build::{self, CachedBuild};
-use crate::tools::{go, host, run};
+use crate::{go, host, run};
 
 const NAME: &str = "network-policies";
 
@@ -24,7 +24,7 @@ const IPSET: Package =
 ///
 /// # Errors
 /// When a package cannot be installed, or the controller does not build.
-pub(crate) fn ensure_built(progress: &Progress) -> Result<PathBuf> {
+pub fn ensure_built(progress: &Progress) -> Result<PathBuf> {
     apt::ensure(&[IPSET], progress)?;
     let source = source();
     let version =

@@ -8,8 +8,8 @@ use std::process::Command;
 use anyhow::{Context, Result};
 use cargo_metadata::MetadataCommand;
 
-use crate::tools::host;
-use crate::tools::run;
+use crate::host;
+use crate::run;
 
 /// Prefixes of the variables that `cargo run` sets to describe the running binary, here xtask.
 const XTASK_VARIABLES: [&str; 4] = ["CARGO_PKG_", "CARGO_MANIFEST_", "CARGO_BIN_", "CARGO_CRATE_"];
@@ -105,7 +105,7 @@ pub fn target_folder() -> Result<PathBuf> {
 }
 
 /// Adds static linking to the user's flags, because the images have no C library.
-pub(crate) fn static_flags(user_flags: &str) -> String {
+pub fn static_flags(user_flags: &str) -> String {
     format!("{user_flags} -C target-feature=+crt-static").trim().to_owned()
 }
 

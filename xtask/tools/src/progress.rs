@@ -98,7 +98,7 @@ impl Progress {
     }
 
     /// Sets the directory of logs that [`finish`](Self::finish) prints after a failure.
-    pub(crate) fn set_logs(&self, folder: &Path) {
+    pub fn set_logs(&self, folder: &Path) {
         self.state().logs = Some(folder.display().to_string());
     }
 

@@ -4,9 +4,9 @@ use std::path::PathBuf;
 
 use anyhow::Result;
 
+use crate::cached_build::{self, CachedBuild};
 use crate::progress::Progress;
-use crate::tools::cached_build::{self, CachedBuild};
-use crate::tools::{go, host, run};
+use crate::{go, host, run};
 
 /// The files of the binary. A change of one of them causes a new build.
 const SOURCES: [&str; 8] =

@@ -7,10 +7,10 @@ use std::process::Command;
 use anyhow::Result;
 use walkdir::WalkDir;
 
+use crate::apt::{self, LANGUAGE_PACKAGES, Package};
+use crate::cached_build::{self, CachedBuild};
 use crate::progress::Progress;
-use crate::tools::apt::{self, Package};
-use crate::tools::cached_build::{self, CachedBuild};
-use crate::tools::{LANGUAGE_PACKAGES, go, host, run};
+use crate::{go, host, run};
 
 /// The examples, in the workspace and in the copy.
 pub const EXAMPLES: &str = "examples/grpc";
@@ -95,7 +95,7 @@ fn generate(folder: &Path) -> Command {
 }
 
 /// The source files at or below a path.
-pub(super) fn files_in(path: &Path) -> Result<Vec<PathBuf>> {
+pub(crate) fn files_in(path: &Path) -> Result<Vec<PathBuf>> {
     let is_source = |entry: &walkdir::DirEntry| {
         entry.depth() == 0 || !OUTPUTS.iter().any(|name| entry.file_name() == *name)
     };
@@ -105,7 +105,7 @@ pub(super) fn files_in(path: &Path) -> Result<Vec<PathBuf>> {
 }
 
 /// Copies files that are below `from` to the same relative paths below `to`.
-pub(super) fn copy(files: &[PathBuf], from: &Path, to: &Path) -> Result<()> {
+pub(crate) fn copy(files: &[PathBuf], from: &Path, to: &Path) -> Result<()> {
     for file in files {
         let target = to.join(file.strip_prefix(from)?);
         fs::create_dir_all(target.parent().unwrap_or(to))?;
