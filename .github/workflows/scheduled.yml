@@ -9,36 +9,36 @@ permissions:
   contents: read
 
 jobs:
-  part:
+  profile:
     runs-on: ubuntu-24.04
     timeout-minutes: 240
     strategy:
       fail-fast: false
       matrix:
-        part:
-          - workspace
-          - services
-          - clients
-          - model
-          - simulation
-          - simulation-key-value
-          - transport
-          - transport-direct
-          - process
-          - process-clients
-          - process-key-value
-          - process-linearizable
-          - process-load
-          - process-faults
-          - process-integrations
-          - kubernetes
-          - kubernetes-faults
-          - kubernetes-handoff
-          - kubernetes-rollouts
-          - kubernetes-network
-          - package-libraries
-          - package-images
-          - package-source
+        profile:
+          - long-workspace
+          - long-services
+          - long-clients
+          - long-model
+          - long-simulation
+          - long-simulation-key-value
+          - long-transport
+          - long-transport-direct
+          - long-process
+          - long-process-clients
+          - long-process-key-value
+          - long-process-linearizable
+          - long-process-load
+          - long-process-faults
+          - long-process-integrations
+          - long-kubernetes
+          - long-kubernetes-faults
+          - long-kubernetes-handoff
+          - long-kubernetes-rollouts
+          - long-kubernetes-network
+          - long-package-libraries
+          - long-package-images
+          - long-package-source
     # The system tests need Debian and root, and create network namespaces, cgroups and mounts.
     container:
       image: buildpack-deps:bookworm
@@ -54,15 +54,15 @@ jobs:
       - uses: Swatinem/rust-cache@v2
         with:
           cache-directories: ~/.cache/groupcache
-          # A cache for each part would exceed the repository's quota.
+          # A cache for each profile would exceed the repository's quota.
           shared-key: long-tests
-          save-if: ${{ matrix.part == 'kubernetes' }}
-      - run: cargo xtask test --keep-going "--part=$PART"
+          save-if: ${{ matrix.profile == 'long-kubernetes' }}
+      - run: cargo xtask test "$PROFILE"
         env:
-          PART: ${{ matrix.part }}
+          PROFILE: ${{ matrix.profile }}
       - uses: actions/upload-artifact@v4
         if: failure()
-        with: { name: "test-logs-${{ matrix.part }}", path: target/test-logs }
+        with: { name: "test-logs-${{ matrix.profile }}", path: target/test-logs }
 
   kind-demo:
     # The runner comes with Docker, kind, kubectl and Helm.

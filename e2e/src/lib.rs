@@ -1,8 +1,8 @@
 //! Helpers for the end-to-end scenarios in `tests/`, which run the real binaries and a real Kubernetes cluster.
 //!
 //! The scenarios use the system as users do: through kubectl, `groupcachectl` and HTTP. Binaries, images and the
-//! kubeconfig come from environment variables that start with `GROUPCACHE_E2E_`, which `cargo xtask test process` and
-//! `cargo xtask test kubernetes` set. Scenarios poll for a condition with [`wait`] instead of sleeping.
+//! kubeconfig come from environment variables that start with `GROUPCACHE_E2E_`, which `cargo xtask test` sets.
+//! Scenarios poll for a condition with [`wait`] instead of sleeping.
 
 pub mod audit;
 pub mod background;
@@ -15,6 +15,7 @@ pub mod child_process;
 pub mod client_histories;
 pub mod cluster_network;
 pub mod collector;
+pub mod compose;
 pub mod compressible;
 pub mod contract;
 pub mod counting;
@@ -56,11 +57,14 @@ pub mod peer_firewall;
 pub mod postgres;
 pub mod program;
 pub mod promtool;
+pub mod python_client;
 pub mod readers;
 pub mod redis;
+pub mod registry;
 pub mod release;
 pub mod scenario;
 pub mod scraper;
+pub mod server;
 pub mod service;
 pub mod settings;
 pub mod sized;

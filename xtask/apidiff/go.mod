@@ -1,4 +1,4 @@
-// Pins the tool with which the tier `compatibility` compares the API of the Go client with the previous release.
+// Pins the tool with which the profile `compatibility` compares the API of the Go client with the previous release.
 module groupcache.dev/xtask/apidiff
 
 go 1.26.0

@@ -3,7 +3,7 @@
 use anyhow::{Context, Result};
 use groupcache_tools::{cargo, run};
 
-use crate::go_module;
+use crate::go_codegen;
 
 /// Generates the files, or with `check` compares them with the committed ones.
 ///
@@ -16,5 +16,5 @@ pub(crate) fn run(check: bool) -> Result<()> {
     command.args(["run", "--quiet", "--locked", "--example", "protogen", "--"]);
     command.arg(if check { "--check" } else { "--write" });
     run::inherit_output(&mut command).context("generating the Rust code of the .proto files")?;
-    if check { go_module::check() } else { go_module::generate() }
+    if check { go_codegen::check() } else { go_codegen::generate() }
 }

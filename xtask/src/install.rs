@@ -13,6 +13,7 @@ use groupcache_local_kubernetes::images::archive::{Archive, ImageRef, TAG_DIGITS
 use groupcache_local_kubernetes::images::build::{ImageDefinition, NODE, OPERATOR, UNICODE_LOADER};
 use groupcache_local_kubernetes::images::push;
 use groupcache_local_kubernetes::install::{self, NAMESPACE, RELEASE};
+use groupcache_local_kubernetes::quickstart;
 use groupcache_tools::programs::KubernetesClients;
 use groupcache_tools::progress::Progress;
 use groupcache_tools::run;
@@ -22,7 +23,6 @@ use tempfile::NamedTempFile;
 use crate::package::binaries::{Architecture, BuildOptions};
 use crate::package::location::Location;
 use crate::package::{self, manifests};
-use crate::quickstart;
 
 /// The arguments of `cargo xtask install`.
 #[derive(Args)]

@@ -6,12 +6,10 @@ mod crds;
 mod demo;
 mod deny;
 mod fuzz;
-mod go_module;
+mod go_codegen;
 mod install;
-mod java_modules;
 mod package;
 mod publish;
-mod quickstart;
 mod reference;
 mod repository;
 mod scale;
@@ -48,9 +46,9 @@ enum Command {
     /// Needs Linux, make, kubectl, Helm and skopeo. It checks them, the chart's values, your permissions and the
     /// registry before it compiles.
     Install(install::InstallCommand),
-    /// Run the default test tiers, or the named ones
+    /// Run the default profiles of tests, or the named ones
     Test(test::TestCommand),
-    /// Install the tools that the system tests need; otherwise each tier installs its own
+    /// Install the tools that the system tests need; otherwise each profile installs its own
     Tools,
     /// Benchmark this cache against other caches on this machine
     ///

@@ -7,7 +7,6 @@ mod jars;
 mod krew;
 pub(crate) mod location;
 pub(crate) mod manifests;
-pub(crate) mod npm;
 pub(crate) mod output;
 mod sbom;
 
@@ -22,7 +21,7 @@ use groupcache_local_kubernetes::images::build::{
 };
 use groupcache_tools::distribution::Distribution;
 use groupcache_tools::progress::Progress;
-use groupcache_tools::{cargo, host, programs, python};
+use groupcache_tools::{cargo, host, node_package, programs, python};
 use tar::Builder;
 
 use crate::package::binaries::{Binaries, BuildOptions};
@@ -69,16 +68,11 @@ pub(crate) fn folder_or_default(folder: Option<&Path>) -> Result<PathBuf> {
     folder.map_or_else(|| Ok(cargo::target_folder()?.join("package")), |folder| Ok(folder.to_owned()))
 }
 
-/// Builds and writes all files of the package. Returns its images.
+/// Builds and writes all files of the package.
 ///
 /// # Errors
 /// When a build fails or the directory cannot be written.
-pub(crate) fn write(
-    folder: &Path,
-    location: &Location,
-    build: &BuildOptions,
-    progress: &Progress,
-) -> Result<Vec<Archive>> {
+fn write(folder: &Path, location: &Location, build: &BuildOptions, progress: &Progress) -> Result<()> {
     let helm = programs::ensure_clients(Distribution::quickest(), progress)?.helm;
     let definitions: Vec<_> = release_binaries().collect();
     let built = build.binaries(&definitions, progress)?;
@@ -89,7 +83,7 @@ pub(crate) fn write(
             wheels.push(wheel(&target, &build.profile, progress)?);
         }
     }
-    let tarball = build.binaries.is_none().then(|| npm::tarball(progress)).transpose()?;
+    let tarball = build.binaries.is_none().then(|| node_package::tarball(progress)).transpose()?;
     let jars = if build.binaries.is_none() { Some(jars::build(progress)?) } else { None };
     progress.step(&format!("writing {}", folder.display()), || {
         let mut output = Output::create(folder)?;
@@ -105,14 +99,14 @@ pub(crate) fn write(
             jars.add_to(&mut output)?;
         }
         output.add("groupcache.yaml", krew::manifest(location, &downloads).as_bytes())?;
-        let images = add_images(&mut output, location, &built)?;
+        add_images(&mut output, location, &built)?;
         output.add_compressed(&output::chart_file(), &manifests::chart(location)?)?;
         output.add(INSTALL, manifests::install(&helm, &folder.join(output::chart_file()))?.as_bytes())?;
         output.add(QUICKSTART, manifests::quickstart(&location.image(UNICODE_LOADER.image))?.as_bytes())?;
         let architectures: Vec<_> = built.iter().map(|binaries| binaries.architecture).collect();
         let clients = jars.as_ref().map(|jars| sbom::clients(&jars.libraries)).unwrap_or_default();
         output.add(&format!("groupcache-{VERSION}.cdx.json"), &sbom::write(&architectures, &clients)?)?;
-        output.finish().map(|()| images)
+        output.finish()
     })
 }
 
@@ -136,16 +130,14 @@ fn programs(binaries: &Binaries) -> Result<Vec<u8>> {
     Ok(tar.into_inner()?)
 }
 
-fn add_images(output: &mut Output, location: &Location, built: &[Binaries]) -> Result<Vec<Archive>> {
-    let mut images = Vec::new();
+fn add_images(output: &mut Output, location: &Location, built: &[Binaries]) -> Result<()> {
+    let mut list = String::new();
     for definition in IMAGES {
         let image = image(definition, location, built)?;
         output.add(&output::image_file(definition.image), &image.bytes)?;
-        images.push(image);
+        list.push_str(&format!("{}@{}\n", image.reference, image.digest));
     }
-    let list: Vec<_> = images.iter().map(|image| format!("{}@{}\n", image.reference, image.digest)).collect();
-    output.add(IMAGE_LIST, list.concat().as_bytes())?;
-    Ok(images)
+    output.add(IMAGE_LIST, list.as_bytes()).map(drop)
 }
 
 /// Packs an image for all architectures that were built.

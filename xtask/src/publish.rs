@@ -32,10 +32,10 @@ pub(crate) struct PublishCommand {
 }
 
 /// An image in the list of a package.
-pub(crate) struct Image {
-    pub(crate) registry: String,
-    pub(crate) name: String,
-    pub(crate) digest: String,
+struct Image {
+    registry: String,
+    name: String,
+    digest: String,
 }
 
 /// Publishes the package.
@@ -73,7 +73,7 @@ pub(crate) fn run(command: &PublishCommand, progress: &Progress) -> Result<()> {
 ///
 /// # Errors
 /// When the registry rejects one.
-pub(crate) fn push_to_registry(folder: &Path, progress: &Progress) -> Result<Vec<Image>> {
+fn push_to_registry(folder: &Path, progress: &Progress) -> Result<Vec<Image>> {
     let list = fs::read_to_string(folder.join(IMAGE_LIST))?;
     let images: Option<Vec<Image>> = list.lines().map(parse_image).collect();
     let images = images.with_context(|| format!("{IMAGE_LIST} does not list images of version {VERSION}"))?;

@@ -6,9 +6,9 @@ use std::path::Path;
 
 use anyhow::{Context, Result, ensure};
 use clap::Args;
-use groupcache_tools::host;
+use groupcache_tools::{go_module, host};
 
-use crate::go_module;
+use crate::go_codegen;
 use crate::package::location::Location;
 
 /// The arguments of `cargo xtask repository`.
@@ -70,7 +70,7 @@ pub(crate) fn run(command: &RepositoryCommand) -> Result<()> {
 
 fn set(root: &Path, url: &str) -> Result<()> {
     let changed = changed_files(root, url)?;
-    go_module::set_import_path(root, &go_module::import_path(url)?)?;
+    go_module::set_import_path(root, &go_codegen::import_path(url)?)?;
     for (file, text) in changed {
         fs::write(root.join(file), text).with_context(|| format!("writing {file}"))?;
     }
@@ -79,7 +79,7 @@ fn set(root: &Path, url: &str) -> Result<()> {
 
 fn check(root: &Path, url: &str) -> Result<()> {
     let mut stale: Vec<&str> = changed_files(root, url)?.into_keys().collect();
-    if go_module::declared_path(root)? != go_module::import_path(url)? {
+    if go_module::declared_path(root)? != go_codegen::import_path(url)? {
         stale.push(go_module::FOLDER);
     }
     ensure!(stale.is_empty(), "{url} is not set in {}: run `cargo xtask repository {url}`", stale.join(", "));

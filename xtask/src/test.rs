@@ -1,161 +1,103 @@
-//! `cargo xtask test`: runs the tests in tiers. `--ci` adds the system tests, and `--all` the long tests too.
+//! `cargo xtask test`: installs the tools of each profile, builds it, and runs its tests.
 
 pub(crate) mod build;
-mod chart;
-mod checks;
-mod checkstyle;
 mod clients;
-mod compatibility;
-pub(crate) mod compiled;
-mod empty_objects;
-mod examples;
-mod fresh_repository;
-mod go_client;
-mod hung_node;
-mod instructions;
-mod java_client;
 mod kubernetes;
-mod load_tokens;
-mod nextest;
-mod node_client;
-mod packaged;
-mod part;
+mod options;
 mod process;
-mod python_client;
-mod rbac;
-mod refusals;
-mod registry;
-mod release;
+mod profile;
 mod repeat;
 mod report;
 mod rust;
-mod scenario_files;
-mod scenarios;
 mod schedule;
-mod server;
+mod selection;
 mod simulation;
-mod tier;
 mod world;
 
-use std::path::PathBuf;
 use std::time::Instant;
 
 use anyhow::{Result, bail, ensure};
 use clap::Args;
-use groupcache_tools::interrupt::Interrupt;
 use groupcache_tools::progress::Progress;
 
-use crate::test::part::Part;
-use crate::test::repeat::Repeat;
+use crate::test::options::Options;
+use crate::test::profile::{Kind, Profile};
 use crate::test::schedule::Schedule;
-use crate::test::tier::{Level, Tier};
 use crate::test::world::World;
 
-/// The options of `cargo xtask test`.
+/// The profiles that nextest does not run, so that it cannot repeat them.
+const NOT_REPEATABLE: [&str; 3] = ["build", "docs", "simulation"];
+
+/// The arguments of `cargo xtask test`.
 #[derive(Args)]
 pub(crate) struct TestCommand {
-    /// The tiers to run [default: unit, docs and simulation, which need only Rust, make and a C compiler]
-    #[arg(value_enum)]
-    tiers: Vec<Tier>,
+    /// The profiles to run [default: unit, docs and simulation, which need only Rust, make and a C compiler]
+    #[arg(value_parser = profile::by_name())]
+    profiles: Vec<&'static Profile>,
     /// Run the system tests instead. Needs Debian, root, Go and micromamba, and installs the other tools
-    #[arg(long, conflicts_with_all = ["tiers", "all"])]
+    #[arg(long, conflicts_with_all = ["profiles", "all"])]
     system: bool,
-    /// Run the default tiers and the system tests, as CI does
-    #[arg(long, conflicts_with_all = ["tiers", "system", "all", "only"])]
+    /// Run the default profiles and the system tests, as CI does
+    #[arg(long, conflicts_with_all = ["profiles", "system", "all", "only"])]
     ci: bool,
-    /// Run every tier, and the long tests: more seeds and every scenario, with release binaries
+    /// Also run the long profiles. With named profiles, add their long tests, and use release binaries
     #[arg(long)]
     all: bool,
-    /// Run one part of what --all adds to --ci
-    #[arg(long, value_enum, conflicts_with_all = ["tiers", "system", "ci", "all"])]
-    part: Option<Part>,
-    /// With --system, --ci or --all, continue with the next tier after a failure, as other runs do
+    /// The same as the profile long-NAME
+    #[arg(long, value_name = "NAME", value_parser = profile::by_part(), hide_possible_values = true)]
+    #[arg(conflicts_with_all = ["profiles", "system", "ci", "all"])]
+    part: Option<&'static Profile>,
+    /// With --system, --ci or --all, continue with the next profile after a failure, as other runs do
     #[arg(long)]
     keep_going: bool,
-    /// Keep Docker's build cache and the test cluster; `cargo xtask cluster down --name groupcache-test`
-    /// removes the cluster
-    #[arg(long)]
-    keep: bool,
-    /// Run only the tests whose name contains this word, including those of --all
-    #[arg(long, value_name = "WORD")]
-    only: Option<String>,
-    /// In the tiers clients and package, use the static binaries in FOLDER/amd64 and FOLDER/arm64
-    #[arg(long, value_name = "FOLDER")]
-    binaries: Option<PathBuf>,
-    /// In the tiers process, clients and kubernetes, test this node, such as that of `cargo xtask optimize`. The other
-    /// binaries are then test builds
-    #[arg(long, value_name = "PROGRAM", conflicts_with = "binaries")]
-    node: Option<PathBuf>,
     #[command(flatten)]
-    repeat: Repeat,
+    options: Options,
 }
 
-fn run_tier(tier: Tier, world: &mut World<'_>) -> Result<()> {
-    match tier {
-        Tier::Build => build::run(world),
-        Tier::Unit => rust::unit(world),
-        Tier::Docs => rust::docs(world),
-        Tier::Simulation => simulation::run(world),
-        Tier::Checks => checks::run(world),
-        Tier::Services => rust::services(world),
-        Tier::Tooling => rust::tooling(world),
-        Tier::Schedules => rust::schedules(world),
-        Tier::Transport => simulation::transport(world),
-        Tier::Instructions => instructions::run(world),
-        Tier::Process => process::run(world),
-        Tier::Clients => clients::run(world),
-        Tier::Chart => chart::run(world),
-        Tier::Kubernetes => kubernetes::run(world),
-        Tier::Model => rust::model(world),
-        Tier::Compatibility => compatibility::run(world),
-        Tier::Package => packaged::run(world),
+impl TestCommand {
+    /// The kinds of profile that run if none is named.
+    fn kinds(&self) -> &'static [Kind] {
+        match self {
+            Self { all: true, .. } => &[Kind::Default, Kind::System, Kind::Long],
+            Self { ci: true, .. } => &[Kind::Build, Kind::Default, Kind::System],
+            Self { system: true, .. } => &[Kind::System],
+            _ => &[Kind::Default],
+        }
     }
 }
 
-/// Runs the tiers and prints a table of the results.
+/// Runs the profiles and prints a table of the results.
 ///
 /// # Errors
-/// When a tier failed or did not run.
+/// When a profile failed or did not run.
 pub(crate) fn run(command: &TestCommand, progress: &Progress) -> Result<()> {
-    let level = match command {
-        TestCommand { all: true, .. } => Level::All,
-        TestCommand { ci: true, .. } => Level::Ci,
-        TestCommand { system: true, .. } => Level::System,
-        _ => Level::Quick,
-    };
-    let named = match command.part {
-        Some(part) => part.tiers(),
-        None => &command.tiers,
-    };
-    let tiers = Tier::selected(named, level);
+    let named = if command.part.is_some() { command.part.as_slice() } else { &command.profiles };
+    let profiles = profile::selected(named, command.kinds());
     ensure!(
-        !command.repeat.is_wanted() || tiers.iter().all(|tier| tier.has_named_tests()),
-        "only the tiers unit, services, tooling, schedules, model, process and kubernetes can be repeated: name one of them"
+        !command.options.repeat.is_wanted()
+            || profiles.iter().all(|profile| !NOT_REPEATABLE.contains(&profile.name)),
+        "the profiles {} cannot be repeated: name another one",
+        NOT_REPEATABLE.join(", ")
     );
-    let is_default_run = level == Level::Quick && named.is_empty();
+    let has_level = command.all || command.ci || command.system;
+    let is_default_run = !has_level && named.is_empty();
     if is_default_run {
         progress.say("On two cores, this takes about 20 minutes the first time, and 7 afterwards.");
     }
-    let interrupt = Interrupt::listen()?;
-    let lints = tiers.iter().any(|tier| tier.level() != Level::Quick);
-    let mut world = World::new(progress, interrupt.clone(), command, lints)?;
+    let lints = profiles.iter().any(|profile| profile.kind != Kind::Default);
+    let mut world = World::new(progress, &command.options, lints)?;
     let started = Instant::now();
-    let schedule = Schedule::new(run_tier, command.keep_going || level == Level::Quick);
-    let rows = if level == Level::Ci {
-        schedule.run_overlapped(&tiers, &mut world)
+    let schedule = Schedule::new(command.keep_going || !has_level, command.all && !named.is_empty());
+    let rows = if command.ci {
+        schedule.run_overlapped(&profiles, &mut world)
     } else {
-        schedule.run_in_order(&tiers, &mut world)
+        schedule.run_in_order(&profiles, &mut world)
     };
-    // Also runs after a failure or an interrupt, so that no test cluster is left behind.
-    let cleaned = if command.keep { Ok(()) } else { world.clean_up() };
     print!("{}", report::steps(&progress.step_times()));
     print!("{}", report::table(&rows, started.elapsed()));
     if is_default_run {
-        println!(
-            "\nCI also runs the tiers of `cargo xtask test --system`, which needs root and installs more tools."
-        );
+        println!("\nCI also runs `cargo xtask test --system`, which needs root and installs more tools.");
     }
-    cleaned?;
     match report::failures(&rows) {
         None => Ok(()),
         Some(text) => bail!("{text}"),

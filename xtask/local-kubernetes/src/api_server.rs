@@ -112,16 +112,6 @@ impl ApiServer {
         command
     }
 
-    /// A Helm command for this server, which writes nothing into the user's home.
-    pub fn helm(&self) -> Command {
-        let mut command = Command::new(&self.clients.helm);
-        command.env("KUBECONFIG", self.path("kubeconfig"));
-        for variable in ["HELM_CACHE_HOME", "HELM_CONFIG_HOME", "HELM_DATA_HOME"] {
-            command.env(variable, self.path("helm"));
-        }
-        command
-    }
-
     fn path(&self, name: impl AsRef<Path>) -> PathBuf {
         self.folder.path().join(name)
     }

@@ -4,6 +4,7 @@ pub mod archive;
 pub mod build;
 pub mod command;
 pub mod docker;
+pub mod go_application;
 pub(crate) mod libraries;
 pub mod optimize;
 pub mod push;

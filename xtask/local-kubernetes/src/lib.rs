@@ -12,3 +12,4 @@ pub mod images;
 pub mod install;
 pub mod kind;
 pub mod output;
+pub mod quickstart;

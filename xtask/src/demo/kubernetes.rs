@@ -6,6 +6,7 @@ use anyhow::Result;
 use groupcache_local_kubernetes::images::build::Images;
 use groupcache_local_kubernetes::install;
 use groupcache_local_kubernetes::output::Output;
+use groupcache_local_kubernetes::quickstart::{self, ACCESS_FILE, CLUSTER_FILE, NAME};
 use groupcache_tools::interrupt::Interrupt;
 use groupcache_tools::progress::Progress;
 
@@ -15,7 +16,6 @@ use crate::demo::results::Report;
 use crate::demo::steps;
 use crate::demo::target::{Choice, Target};
 use crate::demo::{debug_build_warning, print_results};
-use crate::quickstart::{self, ACCESS_FILE, CLUSTER_FILE, NAME};
 
 /// Installs everything, runs the demo, and leaves the cluster running.
 ///

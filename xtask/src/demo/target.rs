@@ -10,12 +10,11 @@ use groupcache_local_kubernetes::images::build::{self, Images};
 use groupcache_local_kubernetes::images::{docker, push};
 use groupcache_local_kubernetes::install;
 use groupcache_local_kubernetes::kind::{self, Availability};
+use groupcache_local_kubernetes::quickstart::{self, CLUSTER_FILE, FILES};
 use groupcache_tools::distribution::Distribution;
 use groupcache_tools::programs::KubernetesClients;
 use groupcache_tools::progress::Progress;
 use groupcache_tools::{host, programs, run};
-
-use crate::quickstart::{self, CLUSTER_FILE, FILES};
 
 /// The cluster selected on the command line.
 pub(crate) enum Choice {

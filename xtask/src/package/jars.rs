@@ -4,11 +4,11 @@ use std::fs;
 
 use anyhow::{Context, Result, ensure};
 use groupcache_local_kubernetes::images::archive::append;
+use groupcache_tools::java_modules::{self, CLIENT, STARTER, jar, maven};
 use groupcache_tools::progress::Progress;
 use groupcache_tools::run;
 use tar::Builder;
 
-use crate::java_modules::{self, CLIENT, STARTER, jar, maven};
 use crate::package::output::{Output, VERSION};
 
 /// Each artifact with its POM. That of the client leaves out the libraries that its jar contains.

@@ -7,13 +7,13 @@ use std::process::Command;
 use anyhow::{Result, ensure};
 use groupcache_local_kubernetes::images::archive::{ImageRef, REGISTRY, append};
 use groupcache_local_kubernetes::install::{self, NAMESPACE, RELEASE};
+use groupcache_local_kubernetes::quickstart::{self, CLUSTER_FILE};
 use groupcache_tools::run;
 use serde_json::Value;
 use tar::Builder;
 use walkdir::WalkDir;
 
 use crate::package::location::Location;
-use crate::quickstart::{self, CLUSTER_FILE};
 
 /// The files of the chart as Helm packages them, in a directory with the name of the chart.
 pub(super) fn chart(location: &Location) -> Result<Vec<u8>> {

@@ -5,10 +5,10 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use anyhow::{Context, Result};
 use groupcache_local_kubernetes::images::build::release_packages;
+use groupcache_tools::java_modules::{CLIENT, STARTER};
 use groupcache_tools::{cargo, run};
 use serde_json::{Value, json};
 
-use crate::java_modules::{CLIENT, STARTER};
 use crate::package::binaries::Architecture;
 use crate::package::jars::Library;
 use crate::package::output::VERSION;

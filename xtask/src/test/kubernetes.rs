@@ -1,79 +1,92 @@
-//! The tier `kubernetes`: the scenarios of `e2e/tests/kubernetes`, with the operator installed as users install it.
+//! Prepares the scenarios of `e2e/tests/kubernetes`: a cluster, with the operator installed as users install it.
 
 use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
 use groupcache_local_kubernetes::cluster::Cluster;
-use groupcache_local_kubernetes::images::build::{self, Images};
-use groupcache_local_kubernetes::images::python;
+use groupcache_local_kubernetes::images::build::{self, IMAGES, Images};
+use groupcache_local_kubernetes::images::{go_application, python};
 use groupcache_local_kubernetes::install;
+use groupcache_tools::builds::Build;
+use groupcache_tools::distribution::Distribution;
 use groupcache_tools::progress::Progress;
 use groupcache_tools::{previous_release, programs};
 
-use crate::test::compiled::Build;
-use crate::test::part::Part;
-use crate::test::scenarios::Scenarios;
-use crate::test::world::{self, World};
-use crate::test::{go_client, rbac, registry, release};
+use crate::test::selection::Selection;
+use crate::test::world::World;
 
-/// Installs the operator and runs the scenarios. Each prints its result in one line.
+/// The name of the test cluster, which is separate from the demo's cluster.
+const CLUSTER: &str = "groupcache-test";
+
+/// Needs a cluster that enforces them, in which the other scenarios could not call pods from outside.
+const NETWORK_POLICIES: &str = "alone::network_policies";
+/// Needs a cluster of three hosts.
+const ZONES: &str = "alone::zones";
+/// Runs in every cluster, after the scenarios.
+const PERMISSIONS: &str = "permissions";
+/// Installs the operator itself, before the scenarios.
+const INSTALLATION: &str = "installation::the_operator";
+
+/// Runs the scenarios. Each prints its result in one line.
 ///
 /// # Errors
-/// When a scenario fails; the message names the directory with the logs and the state of the cluster. Also when the
-/// operator has too few RBAC permissions, or more than it needs.
+/// When a scenario fails; the message names the directory with the logs and the state of the cluster.
 pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
-    let mut scenarios = Scenarios::find("kubernetes", world)?;
-    let with_three_hosts = scenarios.split_off("alone::zones")?;
-    let with_policies = scenarios.split_off("alone::network_policies")?;
-    if !scenarios.is_empty() {
-        // Such a run also tests the operator's installation, and uses all of its permissions.
-        let full_run =
-            world.all && world.only.is_none() && matches!(world.part, None | Some(Part::Kubernetes));
-        run_in_cluster(world, scenarios, full_run)?;
+    let scenarios = Selection::new(Build::Main, "binary(=kubernetes)", world)?;
+    let mut runs = Vec::new();
+    let usual = scenarios.without(&[NETWORK_POLICIES, ZONES]);
+    if !usual.is_empty() {
+        runs.push((usual, world.profile.to_owned()));
     }
-    // After the others, which call pods from outside the cluster. Enforcement cannot be turned off.
-    if let Some(scenarios) = with_policies {
-        let progress = world.progress;
-        world.cluster()?.enforce_network_policies(progress)?;
-        run_in_cluster(world, scenarios, false)?;
+    for module in [NETWORK_POLICIES, ZONES].into_iter().filter(|module| scenarios.has(module)) {
+        let logs = format!("{}-{}", world.profile, module.replace("::", "-"));
+        runs.push((scenarios.with_only(&[module, PERMISSIONS]), logs));
     }
-    if let Some(scenarios) = with_three_hosts {
-        world.replace_cluster(3)?;
-        run_in_cluster(world, scenarios, false)?;
+    let last = runs.len() - 1;
+    for (index, (scenarios, logs)) in runs.into_iter().enumerate() {
+        let result = run_in_cluster(scenarios, &logs, world);
+        // Also after a failure or an interrupt, so that no test cluster is left behind.
+        let is_kept = world.options.keep && (index == last || result.is_err());
+        if !is_kept && Cluster::exists(CLUSTER) {
+            Cluster::down(CLUSTER, true, world.progress)?;
+        }
+        result?;
     }
     Ok(())
 }
 
-fn run_in_cluster(world: &mut World<'_>, mut scenarios: Scenarios, full_run: bool) -> Result<()> {
+fn run_in_cluster(mut scenarios: Selection, logs: &str, world: &mut World<'_>) -> Result<()> {
     let progress = world.progress;
+    let logs = scenarios.set_logs(logs)?;
     programs::ensure_test_tools(progress)?;
     if scenarios.has("together::operator_metrics") {
         programs::ensure_promtool(progress)?;
     }
-    let programs = world.programs()?;
-    if full_run {
-        registry::run(&programs, progress)?;
+    let binaries = world.programs()?;
+    scenarios.set_programs(&binaries);
+    scenarios.set("XTASK", world.compiled(Build::Main)?.program("groupcache-xtask")?);
+    let archives = build::pack(&IMAGES, &binaries, progress)?;
+
+    // Only the long tests can afford to build the newest supported release.
+    let distribution = if world.all { Distribution::Source } else { Distribution::quickest() };
+    let hosts = if scenarios.has(ZONES) { 3 } else { 2 };
+    let cluster = &Cluster::up(CLUSTER, Some(hosts), distribution, progress)?;
+    if scenarios.has(NETWORK_POLICIES) {
+        cluster.enforce_network_policies(progress)?;
     }
-    let groupcachectl = programs.get("groupcachectl").context("groupcachectl was not built")?;
-    scenarios.set("GROUPCACHECTL", groupcachectl);
-    scenarios.set("KUBECTL_GROUPCACHE", world.compiled(Build::Main)?.program("kubectl-groupcache")?);
-    scenarios.set("XTASK", &world.xtask);
-    let needs_python = world.all || world.only.is_some();
-    let (cluster, images) = world.cluster_with_images()?;
-    if needs_python {
+    let Images { node, operator, unicode_loader, ctl } = &build::import(cluster, &archives, progress)?;
+    if world.all || world.options.only.is_some() {
         scenarios.set("PYTHON_IMAGE", python::load(cluster, progress)?.to_string());
     }
-    let installed = if full_run {
-        release::run(cluster, images, progress)
-    } else {
-        install::operator(cluster.helm(), &images.operator, &images.node, progress)
-    };
-    installed
-        .inspect_err(|_| save_operator_state(cluster, scenarios.logs()))
-        .with_context(|| format!("the operator's state is in {}", scenarios.logs().display()))?;
+    if !scenarios.has(INSTALLATION) {
+        install::operator(cluster.helm(), operator, node, progress)
+            .inspect_err(|_| save_operator_state(cluster, &logs))
+            .with_context(|| format!("the operator's state is in {}", logs.display()))?;
+    } else if world.options.only.is_none() {
+        scenarios.set("ALL_SCENARIOS", "1");
+    }
     scenarios.set("CHART", install::chart());
-    let Images { node, operator, unicode_loader, ctl } = images;
     for (name, image) in [("NODE", node), ("OPERATOR", operator), ("LOADER", unicode_loader), ("CTL", ctl)] {
         scenarios.set(&format!("{name}_IMAGE"), image.to_string());
     }
@@ -81,35 +94,26 @@ fn run_in_cluster(world: &mut World<'_>, mut scenarios: Scenarios, full_run: boo
         set_previous_release(cluster, &mut scenarios, progress)?;
     }
     if scenarios.has("alone::go_application") {
-        let image = progress.step("building a Go application", || go_client::import_application(cluster))?;
+        let image = progress.step("building a Go application", || go_application::import(cluster))?;
         scenarios.set("GO_APPLICATION_IMAGE", image.to_string());
     }
     set_cluster(cluster, &mut scenarios);
-    let logs = format!(
-        "the scenarios' logs are in {}, the cluster's logs in {}",
-        scenarios.logs().display(),
-        cluster.logs().display()
-    );
-    let result = scenarios.run(world).context(logs);
-    // Permissions are checked even after a failure, because a missing one may be the cause. Unused permissions are
-    // reported only if all scenarios of a full run have passed.
-    let all_passed = full_run && result.is_ok();
-    let cluster = world.cluster()?;
-    let permissions =
-        progress.step("checking the operator's RBAC permissions", || rbac::check(cluster, all_passed));
-    match (result, permissions) {
-        (Err(error), Err(permissions)) => Err(error).context(format!("{permissions:#}")),
-        (result, permissions) => result.and(permissions),
-    }
+    scenarios.run(world).with_context(|| {
+        format!(
+            "the scenarios' logs are in {}, the cluster's in {}",
+            logs.display(),
+            cluster.logs().display()
+        )
+    })
 }
 
 /// Tells the scenarios where the cluster is, and which of its processes and hosts they may stop.
-fn set_cluster(cluster: &Cluster, scenarios: &mut Scenarios) {
+fn set_cluster(cluster: &Cluster, scenarios: &mut Selection) {
     scenarios.set("KUBECTL", cluster.kubectl().get_program());
     scenarios.set("HELM", cluster.helm().get_program());
     scenarios.set("KUBECONFIG", cluster.kubeconfig());
     scenarios.set("NETWORK", cluster.network());
-    scenarios.set("CLUSTER", world::CLUSTER);
+    scenarios.set("CLUSTER", CLUSTER);
     scenarios.set("CLUSTER_PIDS", cluster.pids());
     scenarios.set("MACHINES", cluster.nodes().join(" "));
     scenarios.set("CLUSTER_LOGS", cluster.logs());
@@ -119,7 +123,7 @@ fn set_cluster(cluster: &Cluster, scenarios: &mut Scenarios) {
 
 /// Imports the images of the previous release, from which upgrades start, and passes their names and its chart to the
 /// scenarios.
-fn set_previous_release(cluster: &Cluster, scenarios: &mut Scenarios, progress: &Progress) -> Result<()> {
+fn set_previous_release(cluster: &Cluster, scenarios: &mut Selection, progress: &Progress) -> Result<()> {
     let folder =
         previous_release::PREVIOUS.ensure_built(&["groupcache-node", "groupcache-operator"], progress)?;
     let (node, operator) = build::import_release(cluster, &folder, progress)?;

@@ -1,22 +1,20 @@
-//! The tier `process`: the scenarios of `e2e/tests/process`, which run the binaries as local processes.
+//! Prepares the scenarios of `e2e/tests/process`, which run the binaries as local processes.
 
-use std::path::{Path, PathBuf};
+use std::path::PathBuf;
 
 use anyhow::{Context, Result};
+use groupcache_tools::builds::{Build, Compiled};
 use groupcache_tools::progress::Progress;
-use groupcache_tools::{cargo, conda, go, go_fleet, host, previous_release, programs, run};
+use groupcache_tools::{
+    cargo, conda, go_fleet, go_programs, host, java_modules, node_package, previous_release, programs, python,
+};
 
 use crate::bench::overload;
-use crate::test::compiled::{Build, Compiled};
-use crate::test::scenarios::Scenarios;
+use crate::site;
+use crate::test::selection::Selection;
 use crate::test::world::World;
-use crate::test::{java_client, node_client, python_client};
-use crate::{go_module, site};
 
 const TRAEFIK: &str = "traefik=3.7";
-
-/// The callers and the source of the scenario `ordinary_work`, in Go.
-pub(super) const ORDINARY_WORK: &str = "e2e/ordinary-work";
 
 /// The scenarios that use the drivers of the client libraries.
 const WITH_DRIVERS: &[&str] = &["clients", "ordinary_work::long"];
@@ -40,19 +38,19 @@ const WITH_NAMESPACES: &[&str] = &[
 /// # Errors
 /// When a binary does not build or a scenario fails; the message names the directory of the logs.
 pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
-    if world.only.is_none() {
+    if world.options.only.is_none() {
         // Only the scenarios that create network namespaces need root. With `--only`, they may not be selected.
         host::require_root_on_linux()?;
     }
-    // Before the build, which takes minutes, so that a misspelled `--only` fails immediately.
-    let mut scenarios = Scenarios::find("process", world)?;
+    let mut scenarios = Selection::new(Build::Main, "binary(=process)", world)?;
     for (variable, path) in install_tools(|module| scenarios.has(module), world.progress)? {
         scenarios.set(variable, path);
     }
     if WITH_DRIVERS.iter().any(|module| scenarios.has(module)) {
-        scenarios.set("RUST_DRIVER", world.compiled(Build::Main)?.program("driver")?);
+        let compiled = world.compiled(Build::Main)?;
+        scenarios.set("RUST_DRIVER", compiled.program("driver")?);
         scenarios.set("PYTHON_DRIVER", host::workspace().join("client/python/tests/driver.py"));
-        scenarios.set("PYTHON_PATH", python_client::assemble(world)?);
+        scenarios.set("PYTHON_PATH", python::assemble_client(&compiled, world.progress)?);
         if world.all {
             scenarios.set("CLIENTS", "all");
         }
@@ -85,12 +83,9 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     } else {
         world.programs()?
     };
-    for (name, path) in binaries {
-        scenarios.set(&name.to_uppercase().replace('-', "_"), path);
-    }
-    scenarios
-        .run(world)
-        .with_context(|| format!("the logs of the scenarios are in {}", scenarios.logs().display()))
+    scenarios.set_programs(&binaries);
+    let logs = scenarios.set_logs(world.profile)?;
+    scenarios.run(world).with_context(|| format!("the logs of the scenarios are in {}", logs.display()))
 }
 
 /// Installs the tools of the modules that are to run. Returns the settings that tell the scenarios where they are.
@@ -113,14 +108,14 @@ pub(crate) fn install_tools(
         programs::ensure_chromium(progress)?;
     }
     if WITH_DRIVERS.iter().any(|module| runs(module)) {
-        let build = || build_go_driver(&go_module::folder(), "go-driver");
-        settings.push(("GO_DRIVER", progress.step("building the driver of the Go client", build)?));
-        settings.extend(java_client::build_drivers(progress)?);
-        settings.extend(node_client::build_driver(progress)?);
+        let title = "building the driver of the Go client";
+        settings.push(("GO_DRIVER", progress.step(title, go_programs::build_driver)?));
+        settings.extend(java_modules::build_drivers(progress)?);
+        settings.extend(node_package::build_driver(progress)?);
     }
     if runs("clients::stale_reads") {
         let title = "building the driver of the previous Go client";
-        settings.push(("PREVIOUS_GO_DRIVER", progress.step(title, build_previous_go_driver)?));
+        settings.push(("PREVIOUS_GO_DRIVER", progress.step(title, go_programs::build_previous_driver)?));
     }
     if runs("clients::proxies::traefik") {
         settings.push(("TRAEFIK", conda::ensure(TRAEFIK, progress)?.join("traefik")));
@@ -136,7 +131,7 @@ pub(crate) fn install_tools(
     }
     if runs("ordinary_work") {
         let title = "building the callers of ordinary workloads";
-        settings.push(("ORDINARY_WORK", progress.step(title, build_ordinary_work)?));
+        settings.push(("ORDINARY_WORK", progress.step(title, go_programs::build_ordinary_work)?));
     }
     if runs("overload") {
         settings.push(("OVERLOAD_BENCH", overload::build(progress)?));
@@ -169,24 +164,4 @@ fn build_large_page_node(world: &World<'_>) -> Result<PathBuf> {
     let title = "compiling a node with pages of 64 KiB";
     let compiled = world.progress.step(title, || Compiled::run(&mut command, &world.interrupt))?;
     compiled.program("groupcache-node").cloned()
-}
-
-fn build_ordinary_work() -> Result<PathBuf> {
-    let program = cargo::target_folder()?.join("ordinary-work");
-    let mut go = go::command(&host::workspace().join(ORDINARY_WORK))?;
-    run::output(go.args(["build", "-buildvcs=false", "-o"]).arg(&program))?;
-    Ok(program)
-}
-
-fn build_previous_go_driver() -> Result<PathBuf> {
-    let sources = tempfile::tempdir()?;
-    previous_release::THIRD.extract(sources.path())?;
-    build_go_driver(&sources.path().join(go_module::FOLDER), "previous-go-driver")
-}
-
-fn build_go_driver(module: &Path, name: &str) -> Result<PathBuf> {
-    let driver = cargo::target_folder()?.join(name);
-    let mut go = go::command(module)?;
-    run::output(go.args(["build", "-buildvcs=false", "-o"]).arg(&driver).arg("./internal/driver"))?;
-    Ok(driver)
 }

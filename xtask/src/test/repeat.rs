@@ -15,7 +15,7 @@ const THREADS_PER_CPU: usize = 2;
 /// How often to repeat the tests.
 #[derive(Args, Clone, Debug)]
 pub(crate) struct Repeat {
-    /// Run the tests of a tier this many times, without retries, and stop at the first failure
+    /// Run the tests of a profile this many times, without retries, and stop at the first failure
     #[arg(long = "repeat", value_name = "ROUNDS", group = "rounds or minutes", value_parser = clap::value_parser!(u32).range(1..))]
     rounds: Option<u32>,
     /// Like --repeat, but for this many minutes, for example 30 or 0.5; the last round runs to completion

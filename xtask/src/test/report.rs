@@ -1,4 +1,4 @@
-//! The result of a test run: tables of the steps and the tiers, and a list of the failures.
+//! The result of a test run: tables of the steps and the profiles, and a list of the failures.
 
 use std::fmt::Write;
 use std::time::Duration;
@@ -6,23 +6,21 @@ use std::time::Duration;
 use anyhow::Error;
 use groupcache_tools::progress::StepTime;
 
-use crate::test::tier::Tier;
-
 /// Shorter steps are left out of the table.
 const LONG_STEP: Duration = Duration::from_secs(5);
 
-/// The result of one tier.
+/// The result of one profile.
 pub(crate) struct Row {
-    pub(crate) tier: Tier,
+    pub(crate) profile: &'static str,
     pub(crate) elapsed: Duration,
     pub(crate) outcome: Outcome,
 }
 
-/// Whether a tier passed.
+/// Whether a profile passed.
 pub(crate) enum Outcome {
     Passed,
     Failed(Error),
-    /// The tier was skipped after a failure. The run as a whole then fails, too.
+    /// The profile was skipped after a failure. The run as a whole then fails, too.
     DidNotRun,
 }
 
@@ -47,21 +45,21 @@ pub(crate) fn steps(steps: &[StepTime]) -> String {
     text
 }
 
-/// The table of the tiers. The total can be less than their sum, because some run at the same time.
+/// The table of the profiles. The total can be less than their sum, because some run at the same time.
 pub(crate) fn table(rows: &[Row], total: Duration) -> String {
-    let mut text = String::from("\ntier         minutes  result\n");
+    let mut text = String::from("\nprofile                    minutes  result\n");
     let mut line = |name: &str, elapsed: Duration, outcome: &str| {
         // Writing to a string cannot fail.
-        writeln!(text, "{name:<13}{:>7.1}  {outcome}", elapsed.as_secs_f64() / 60.0).ok();
+        writeln!(text, "{name:<27}{:>7.1}  {outcome}", elapsed.as_secs_f64() / 60.0).ok();
     };
     for row in rows {
-        line(&row.tier.name(), row.elapsed, row.outcome.name());
+        line(row.profile, row.elapsed, row.outcome.name());
     }
     line("all", total, if failures(rows).is_none() { "passed" } else { "FAILED" });
     text
 }
 
-/// The tiers that failed or did not run, with the reasons; `None` if all passed.
+/// The profiles that failed or did not run, with the reasons; `None` if all passed.
 pub(crate) fn failures(rows: &[Row]) -> Option<String> {
     let lines: Vec<String> = rows
         .iter()
@@ -71,7 +69,7 @@ pub(crate) fn failures(rows: &[Row]) -> Option<String> {
                 let causes: Vec<String> = error.chain().map(ToString::to_string).collect();
                 Some(causes.join(": "))
             }
-            Outcome::DidNotRun => Some(format!("tier {} did not run", row.tier.name())),
+            Outcome::DidNotRun => Some(format!("profile {} did not run", row.profile)),
         })
         .collect();
     (!lines.is_empty()).then(|| lines.join("\n"))
@@ -83,15 +81,15 @@ mod tests {
 
     use super::*;
 
-    fn row(tier: Tier, outcome: Outcome) -> Row {
-        Row { tier, elapsed: Duration::from_secs(90), outcome }
+    fn row(profile: &'static str, outcome: Outcome) -> Row {
+        Row { profile, elapsed: Duration::from_secs(90), outcome }
     }
 
     #[test]
-    fn a_tier_that_did_not_run_is_a_failure() {
-        let text = failures(&[row(Tier::Unit, Outcome::Passed), row(Tier::Docs, Outcome::DidNotRun)]);
+    fn a_profile_that_did_not_run_is_a_failure() {
+        let text = failures(&[row("unit", Outcome::Passed), row("docs", Outcome::DidNotRun)]);
 
-        assert_eq!(text.as_deref(), Some("tier docs did not run"));
+        assert_eq!(text.as_deref(), Some("profile docs did not run"));
     }
 
     #[test]
@@ -111,17 +109,17 @@ mod tests {
     #[test]
     fn the_table_shows_minutes_and_results() {
         let rows = [
-            row(Tier::Unit, Outcome::Passed),
-            row(Tier::Docs, Outcome::Failed(anyhow!("red").context("tier docs"))),
+            row("unit", Outcome::Passed),
+            row("docs", Outcome::Failed(anyhow!("red").context("profile docs"))),
         ];
 
         assert_eq!(
             table(&rows, Duration::from_secs(180)),
-            "\ntier         minutes  result\n\
-             unit             1.5  passed\n\
-             docs             1.5  FAILED\n\
-             all              3.0  FAILED\n"
+            "\nprofile                    minutes  result\n\
+             unit                           1.5  passed\n\
+             docs                           1.5  FAILED\n\
+             all                            3.0  FAILED\n"
         );
-        assert_eq!(failures(&rows).as_deref(), Some("tier docs: red"));
+        assert_eq!(failures(&rows).as_deref(), Some("profile docs: red"));
     }
 }

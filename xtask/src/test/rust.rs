@@ -1,4 +1,4 @@
-//! The tiers that consist of ordinary Rust tests: `unit`, `docs`, `services`, `tooling`, `schedules` and `model`.
+//! Runs the profiles that need no more than a build and a few tools.
 
 use std::process::Command;
 
@@ -6,37 +6,35 @@ use anyhow::{Result, ensure};
 use cargo_metadata::MetadataCommand;
 use groupcache_postgres_server::client::PROGRAMS_VARIABLE;
 use groupcache_postgres_server::pooler;
+use groupcache_tools::builds::{self, Build};
 use groupcache_tools::{cargo, conda, host, pgbouncer, programs, run};
 
-use crate::test::compiled::{self, Build};
-use crate::test::nextest;
+use crate::test::selection::{NO_LONG_TESTS, Selection};
 use crate::test::world::World;
 
 /// The conda-forge package that `--all` tests besides Debian's.
 const RECENT_POSTGRES: &str = "postgresql=18";
 /// The modules of tests that run only with `--all`.
 const LONG: &str = "long::";
-/// The tests of [`Build::Main`] that have tiers of their own, besides those of the default members.
-const OTHER_TIERS: &str = "package(=groupcache-model) | binary_id(=groupcache-e2e::process) | binary_id(=groupcache-e2e::kubernetes)";
 
 /// Runs the tests of the default members with `cargo test`, which needs nothing but Rust. CI does the same, so that it
 /// notices a test that disturbs the other threads of its process.
 pub(crate) fn unit(world: &mut World<'_>) -> Result<()> {
-    if world.repeat.is_wanted() {
-        return run_tests(Build::Unit, "all()", world);
+    if world.options.repeat.is_wanted() {
+        return Selection::new(Build::Unit, "all()", world)?.run(world);
     }
     world.compiled(Build::Unit)?;
-    if let Some(word) = &world.only {
+    if let Some(word) = &world.options.only {
         let list = run::output(cargo_test(world).arg("--list"))?;
-        ensure!(list.contains(": test\n"), "no test of tier unit has {word:?} in its name");
+        ensure!(list.contains(": test\n"), "no test of this profile has {word:?} in its name");
     }
     // As many as in `.config/nextest.toml`, which has the reason.
     world.run(cargo_test(world).arg("--test-threads=8"))
 }
 
 fn cargo_test(world: &World<'_>) -> Command {
-    let mut command = compiled::cargo_command(world.lints);
-    command.args(["test", "--locked", "--no-fail-fast", "--tests", "--"]).args(&world.only);
+    let mut command = builds::cargo_command(world.lints);
+    command.args(["test", "--locked", "--no-fail-fast", "--tests", "--"]).args(&world.options.only);
     if !world.all {
         command.args(["--skip", LONG]);
     }
@@ -46,41 +44,64 @@ fn cargo_test(world: &World<'_>) -> Command {
 /// Runs the tests with PostgreSQL. With `--all`, they run again with recent versions of PostgreSQL and PgBouncer.
 pub(crate) fn services(world: &mut World<'_>) -> Result<()> {
     programs::ensure_test_tools(world.progress)?;
-    run_tests(Build::Postgres, "all()", world)?;
+    let tests = Selection::new(Build::Postgres, "all()", world)?;
+    tests.run(world)?;
     if !world.all {
         return Ok(());
     }
-    let mut recent = nextest::command(Build::Postgres, "all()", world)?;
-    recent.env(PROGRAMS_VARIABLE, conda::ensure(RECENT_POSTGRES, world.progress)?);
-    recent.env(pooler::PROGRAM_VARIABLE, pgbouncer::ensure_recent(world.progress)?);
-    nextest::run(&mut recent, world)
+    let postgres = conda::ensure(RECENT_POSTGRES, world.progress)?;
+    let pgbouncer = pgbouncer::ensure_recent(world.progress)?;
+    tests.run_with(&[(PROGRAMS_VARIABLE, postgres), (pooler::PROGRAM_VARIABLE, pgbouncer)], world)
 }
 
-/// Runs all tests that belong to no other tier.
+/// Checks the source, and then that no build had a warning.
+pub(crate) fn checks(world: &mut World<'_>) -> Result<()> {
+    programs::ensure_protoc(world.progress)?;
+    let mut tests = Selection::new(Build::Main, NO_LONG_TESTS, world)?;
+    tests.set("TEST_BINARIES", world.list_binaries(Build::Main)?);
+    // Even after a failure, so that a developer sees all problems of a change in one run.
+    let result = tests.run(world);
+    let mut warnings = 0;
+    for build in Build::ALL {
+        warnings += world.compiled(build)?.warnings;
+    }
+    ensure!(
+        warnings == 0 || !world.is_pinned_compiler,
+        "the builds had {warnings} warnings, which are above"
+    );
+    result
+}
+
+pub(crate) fn compatibility(world: &mut World<'_>) -> Result<()> {
+    Selection::new(Build::Main, NO_LONG_TESTS, world)?.run(world)
+}
+
 pub(crate) fn tooling(world: &mut World<'_>) -> Result<()> {
     programs::ensure_test_tools(world.progress)?;
-    let metadata = MetadataCommand::new().current_dir(host::workspace()).no_deps().exec()?;
-    let mut filterset = format!("all() - ({OTHER_TIERS})");
-    for package in metadata.workspace_default_packages() {
-        filterset.push_str(&format!(" - package(={})", package.name));
-    }
-    run_tests(Build::Main, &filterset, world)
+    Selection::new(Build::Main, NO_LONG_TESTS, world)?.run(world)
 }
 
-/// Runs the tests that explore thread interleavings.
 pub(crate) fn schedules(world: &mut World<'_>) -> Result<()> {
-    run_tests(Build::Schedules, "test(schedules)", world)
+    Selection::new(Build::Schedules, NO_LONG_TESTS, world)?.run(world)
 }
 
-/// Runs the model checker.
 pub(crate) fn model(world: &mut World<'_>) -> Result<()> {
-    run_tests(Build::Model, "all()", world)
+    Selection::new(Build::Model, NO_LONG_TESTS, world)?.run(world)
 }
 
-fn run_tests(build: Build, filterset: &str, world: &mut World<'_>) -> Result<()> {
-    let filterset = if world.all { filterset.to_owned() } else { format!("({filterset}) - test({LONG})") };
-    let mut command = nextest::command(build, &filterset, world)?;
-    nextest::run(&mut command, world)
+pub(crate) fn instructions(world: &mut World<'_>) -> Result<()> {
+    if !cfg!(target_arch = "x86_64") {
+        world.progress.say("skipping the instruction counts: the expected counts are known only for x86-64");
+        return Ok(());
+    }
+    programs::ensure_valgrind(world.progress)?;
+    Selection::new(Build::Main, "binary(=checks) & test(/^instructions::/)", world)?.run(world)
+}
+
+/// Runs the profiles `unit`, `docs` and `instructions` with their long tests.
+pub(crate) fn workspace(world: &mut World<'_>) -> Result<()> {
+    let results = [unit(world), docs(world), instructions(world)];
+    results.into_iter().collect()
 }
 
 /// Runs the doc tests. With `--all`, also builds the documentation, without warnings.
@@ -104,7 +125,7 @@ pub(crate) fn docs(world: &mut World<'_>) -> Result<()> {
         }
         world.run(&mut rustdoc)?;
     }
-    let mut command = compiled::cargo_command(world.lints);
+    let mut command = builds::cargo_command(world.lints);
     command.args(["test", "--locked", "--doc"]);
     // `--doc` ignores `doctest = false`, and would compile those libraries only to find no test.
     let metadata = MetadataCommand::new().current_dir(host::workspace()).no_deps().exec()?;
@@ -115,38 +136,4 @@ pub(crate) fn docs(world: &mut World<'_>) -> Result<()> {
         }
     }
     world.run(&mut command)
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    /// Catches: a product crate that is missing from the default members, so that `cargo test` skips it.
-    #[test]
-    fn only_examples_and_test_tools_are_not_default_members() {
-        let metadata = MetadataCommand::new().current_dir(host::workspace()).no_deps().exec().unwrap();
-        let tested = metadata.workspace_default_packages();
-        let mut others = metadata.workspace_packages();
-        others.retain(|package| tested.iter().all(|other| other.id != package.id));
-        let mut names: Vec<&str> = others.iter().map(|package| package.name.as_str()).collect();
-        names.sort_unstable();
-        let expected = [
-            "bench",
-            "e2e",
-            "examples",
-            "launcher",
-            "local-kubernetes",
-            "model",
-            "postgres-server",
-            "proxy",
-            // Its tests need Python.
-            "python",
-            "scale",
-            "sim",
-            "tools",
-            "training",
-            "xtask",
-        ];
-        assert_eq!(names, expected.map(|name| format!("groupcache-{name}")));
-    }
 }

@@ -1,14 +1,13 @@
-//! The tiers `simulation` and `transport`: run clusters in virtual time, and check the guarantees.
+//! Runs clusters in virtual time, and checks the guarantees. The default run has no nextest, so these are commands.
 
 use std::path::PathBuf;
 use std::process::Command;
 
 use anyhow::{Context, Result};
+use groupcache_tools::builds::Build;
 
 use crate::sim;
-use crate::test::compiled::Build;
-use crate::test::nextest;
-use crate::test::part::Part;
+use crate::test::selection::{NO_LONG_TESTS, Selection};
 use crate::test::world::World;
 
 /// The number of seeds without `--all`. Most bugs show up in the first few.
@@ -38,17 +37,23 @@ const KEY_VALUE: [(Option<&str>, u64); 5] = [
 /// When a guarantee was violated, or a disabled rule went unnoticed. The simulation prints the command that reproduces
 /// the failure.
 pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
-    // The build with the real transport can do everything, but takes longer. The system tiers need it anyway.
+    read_through(world)?;
+    key_value(world)
+}
+
+pub(crate) fn read_through(world: &mut World<'_>) -> Result<()> {
+    run_kinds(&READ_THROUGH, world)
+}
+
+pub(crate) fn key_value(world: &mut World<'_>) -> Result<()> {
+    run_kinds(&KEY_VALUE, world)
+}
+
+fn run_kinds(kinds: &[(Option<&str>, u64)], world: &mut World<'_>) -> Result<()> {
+    // The build with the real transport can do everything, but takes longer. The system tests need it anyway.
     let build = if world.lints { Build::Transport } else { Build::Simulation };
     let program = program(world, build)?;
-    let mut kinds = Vec::new();
-    if is_selected(Part::Simulation, world) {
-        kinds.extend(READ_THROUGH);
-    }
-    if is_selected(Part::SimulationKeyValue, world) {
-        kinds.extend(KEY_VALUE);
-    }
-    for (kind, seeds) in kinds {
+    for &(kind, seeds) in kinds {
         world
             .run(Command::new(&program).args(kind).args(limit(world, seeds)))
             .context("a seed violated a guarantee")?;
@@ -66,39 +71,36 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
 /// # Errors
 /// When a test fails, or a guarantee was violated.
 pub(crate) fn transport(world: &mut World<'_>) -> Result<()> {
-    // These are the same as in CI, and would cost a part a second build.
-    if world.part.is_none() {
-        let mut tests = nextest::command(Build::Transport, "all()", world)?;
-        nextest::run(&mut tests, world)?;
-    }
+    Selection::new(Build::Transport, NO_LONG_TESTS, world)?.run(world)?;
+    transport_seeds(world)?;
+    if world.all { direct_seeds(world) } else { Ok(()) }
+}
+
+pub(crate) fn transport_seeds(world: &mut World<'_>) -> Result<()> {
     let program = program(world, Build::Transport)?;
-    if is_selected(Part::Transport, world) {
-        let mut command = Command::new(&program);
-        command.arg(sim::WIRE).args(limit(world, WIRE_SEEDS));
-        world.run(&mut command).context("a seed violated a guarantee over the real transport")?;
+    world
+        .run(Command::new(&program).arg(sim::WIRE).args(limit(world, WIRE_SEEDS)))
+        .context("a seed violated a guarantee over the real transport")?;
+    // Without `--all`, the simulation's own tests cover near caches and late writes.
+    if !world.all {
+        return Ok(());
     }
-    // Without `--all`, the tests above cover near caches and late writes.
-    if world.all && is_selected(Part::Transport, world) {
-        for flag in ["--seeds=1000", "--mutations"] {
-            world
-                .run(Command::new(&program).args([sim::WIRE, sim::NEAR, flag]))
-                .context("the simulation of near caches failed")?;
-            world
-                .run(Command::new(&program).args([sim::WIRE, sim::WRITES, flag]))
-                .context("the simulation of late writes failed")?;
-        }
-    }
-    if world.all && is_selected(Part::TransportDirect, world) {
+    for flag in ["--seeds=1000", "--mutations"] {
         world
-            .run(Command::new(&program).args([sim::WIRE, sim::NEAR, sim::DIRECT, "--seeds=1000"]))
-            .context("the simulation of near caches with direct writes failed")?;
+            .run(Command::new(&program).args([sim::WIRE, sim::NEAR, flag]))
+            .context("the simulation of near caches failed")?;
+        world
+            .run(Command::new(&program).args([sim::WIRE, sim::WRITES, flag]))
+            .context("the simulation of late writes failed")?;
     }
     Ok(())
 }
 
-/// False if `--part` names another part.
-fn is_selected(part: Part, world: &World<'_>) -> bool {
-    world.part.is_none_or(|named| named == part)
+pub(crate) fn direct_seeds(world: &mut World<'_>) -> Result<()> {
+    let program = program(world, Build::Transport)?;
+    world
+        .run(Command::new(program).args([sim::WIRE, sim::NEAR, sim::DIRECT, "--seeds=1000"]))
+        .context("the simulation of near caches with direct writes failed")
 }
 
 /// The simulation's binary. The long runs of `--all` need an optimized one.

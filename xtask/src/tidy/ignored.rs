@@ -22,7 +22,7 @@ impl<'a> Visit<'a> for Attributes<'_> {
     fn visit_attribute(&mut self, attribute: &'a syn::Attribute) {
         if attribute.path().is_ident("ignore") {
             let line = attribute.pound_token.spans[0].start().line;
-            let remedy = "make it run in its tier, or assert what happens today and say why that is wrong";
+            let remedy = "make it run in a profile, or assert what happens today and say why that is wrong";
             self.violations.push(Violation::new(self.path, line, "an ignored test never runs", remedy));
         }
         visit::visit_attribute(self, attribute);

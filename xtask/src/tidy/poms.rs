@@ -1,6 +1,7 @@
 //! Rule: the Java libraries, and the pages that tell how to install them, have the version of the workspace.
 
-use crate::java_modules::FOLDER;
+use groupcache_tools::java_modules::FOLDER;
+
 use crate::package::output::VERSION;
 use crate::tidy::tree::{File, Tree};
 use crate::tidy::violation::Violation;

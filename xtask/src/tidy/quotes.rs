@@ -1,6 +1,8 @@
 //! Rule: code blocks in certain pages are exact copies of files in this repository, or of a paragraph of a Go
 //! function.
 
+use groupcache_tools::markdown::{Block, blocks};
+
 use crate::tidy::tree::Tree;
 use crate::tidy::violation::Violation;
 
@@ -39,37 +41,6 @@ fn is_paragraph_of_go_function(block: &Block<'_>, tree: &Tree) -> bool {
     let paragraph = format!("\n\n\t{}\n\n", block.text.trim_end().replace('\n', "\n\t"));
     let mut sources = tree.files.iter().filter(|file| file.path.starts_with("client/go/"));
     block.language == "go" && sources.any(|file| file.text.contains(&paragraph))
-}
-
-/// A fenced code block of a page.
-pub(crate) struct Block<'a> {
-    /// The line of the opening fence.
-    pub(crate) line: usize,
-    pub(crate) language: &'a str,
-    pub(crate) text: String,
-}
-
-/// The fenced blocks of a page, in order.
-pub(crate) fn blocks(text: &str) -> Vec<Block<'_>> {
-    let mut found: Vec<Block<'_>> = Vec::new();
-    let mut inside = false;
-    for (index, line) in text.lines().enumerate() {
-        match line.strip_prefix("```") {
-            Some(_) if inside => inside = false,
-            Some(language) => {
-                inside = true;
-                found.push(Block { line: index + 1, language: language.trim(), text: String::new() });
-            }
-            None if inside => {
-                if let Some(block) = found.last_mut() {
-                    block.text.push_str(line);
-                    block.text.push('\n');
-                }
-            }
-            None => {}
-        }
-    }
-    found
 }
 
 #[cfg(test)]

@@ -1,7 +1,8 @@
 //! Rule: commands in pages can be pasted into interactive zsh, which has no comments and fails on a glob without a
 //! match.
 
-use crate::tidy::quotes::{Block, blocks};
+use groupcache_tools::markdown::{Block, blocks};
+
 use crate::tidy::tree::Tree;
 use crate::tidy::violation::Violation;
 

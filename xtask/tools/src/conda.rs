@@ -9,6 +9,17 @@ use anyhow::{Context, Result};
 use crate::progress::Progress;
 use crate::{host, run};
 
+/// Docker Compose, which validates the Compose file.
+pub const COMPOSE: &str = "docker-compose=5.5.1";
+/// The linter of shell scripts.
+pub const SHELLCHECK: &str = "shellcheck=0.11";
+/// The linter of Go.
+pub const STATICCHECK: &str = "staticcheck=2026.1";
+/// The linter of the workflows.
+pub const ACTIONLINT: &str = "actionlint=1.7.12";
+/// Compares `.proto` files.
+pub const BUF: &str = "buf=1.66.0";
+
 /// The file that marks a finished installation. An environment contains its own path, so it cannot be installed
 /// elsewhere and then moved into place.
 const INSTALLED: &str = ".installed";

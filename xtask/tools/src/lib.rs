@@ -1,6 +1,7 @@
 //! What xtask and the system tests share: installers of third-party programs, calls of cargo, and earlier releases.
 
 pub mod apt;
+pub mod builds;
 pub mod cached_build;
 pub mod cargo;
 pub mod conda;
@@ -8,12 +9,18 @@ pub mod distribution;
 pub mod go;
 pub mod go_bench;
 pub mod go_fleet;
+pub mod go_module;
+pub mod go_programs;
 pub mod grpc_examples;
 pub mod host;
 pub mod interrupt;
+pub mod java_modules;
 pub mod languages;
 pub mod llvm;
+pub mod markdown;
 pub mod network_policies;
+pub mod nextest;
+pub mod node_package;
 pub mod pgbouncer;
 pub mod previous_release;
 pub mod programs;

@@ -174,6 +174,16 @@ pub fn ensure_npm(progress: &Progress) -> Result<()> {
     apt::ensure(&[NPM], progress)
 }
 
+/// Installs protoc if missing.
+///
+/// # Errors
+/// When it cannot be installed.
+pub fn ensure_protoc(progress: &Progress) -> Result<()> {
+    let package =
+        Package { name: "protobuf-compiler", probe: "protoc", why: "generates the code of the Go client" };
+    apt::ensure(&[package], progress)
+}
+
 /// Installs nginx if missing.
 ///
 /// # Errors

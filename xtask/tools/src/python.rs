@@ -1,12 +1,14 @@
 //! Installs the tools of the Python client, and builds its wheel.
 
-use std::fs;
+use std::ffi::OsString;
 use std::path::{Path, PathBuf};
 use std::process::Command;
+use std::{env, fs};
 
 use anyhow::{Context, Result};
 
 use crate::apt::{self, Package};
+use crate::builds::Compiled;
 use crate::cached_build::{self, CachedBuild};
 use crate::progress::Progress;
 use crate::{cargo, host, run, rust};
@@ -42,6 +44,24 @@ pub fn ensure_test_libraries(progress: &Progress) -> Result<PathBuf> {
     CachedBuild { name: "python-client", version: &version, title }.ensure(progress, |folder| {
         run::output(install_into(folder).arg("--requirement").args(&requirements)).map(drop)
     })
+}
+
+/// Returns a `PYTHONPATH` with the package and the libraries of its tests. The extension module is the one that was
+/// compiled with the other tests, because maturin would compile all dependencies again.
+pub fn assemble_client(compiled: &Compiled, progress: &Progress) -> Result<OsString> {
+    let library = compiled.libraries.values().find(|library| library.target.name == "groupcache_python");
+    let extension = library.and_then(|library| library.filenames.first());
+    let extension = extension.context("the extension module was not built")?;
+    let folder = cargo::target_folder()?.join("python-client");
+    if folder.exists() {
+        fs::remove_dir_all(&folder)?;
+    }
+    fs::create_dir(&folder)?;
+    run::output(
+        Command::new("cp").arg("-R").arg(host::workspace().join(CLIENT).join("groupcache")).arg(&folder),
+    )?;
+    fs::copy(extension, folder.join("groupcache/_native.abi3.so"))?;
+    Ok(env::join_paths([folder, ensure_test_libraries(progress)?])?)
 }
 
 /// Builds the wheel in an empty directory, and returns its path. It runs with glibc 2.28 or musl 1.2, as the target

@@ -1,4 +1,4 @@
-"""Makes calls with the example's options: calls.py ADDRESSES. See xtask/src/test/hung_node.rs."""
+"""Makes calls with the example's options: calls.py ADDRESSES. See e2e/tests/clients/hung_node.rs."""
 
 import os
 import sys

@@ -1,6 +1,6 @@
 //! The API server rejects invalid CacheClusters, and its message names the field and the rule.
 //!
-//! The objects of `xtask/src/test/refusals.rs` are not repeated here.
+//! The objects of `e2e/tests/chart/refusals.rs` are not repeated here.
 
 use anyhow::{Result, ensure};
 use groupcache_e2e::namespace::scenario;

@@ -1,4 +1,4 @@
-// Command calls makes calls with the example's channel: calls ADDRESSES. See xtask/src/test/hung_node.rs.
+// Command calls makes calls with the example's channel: calls ADDRESSES. See e2e/tests/clients/hung_node.rs.
 package main
 
 import (

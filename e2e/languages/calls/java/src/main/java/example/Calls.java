@@ -20,7 +20,7 @@ import java.util.ArrayList;
 import java.util.List;
 import java.util.Scanner;
 
-/** Makes calls with the example's channel: Calls ADDRESSES. See xtask/src/test/hung_node.rs. */
+/** Makes calls with the example's channel: Calls ADDRESSES. See e2e/tests/clients/hung_node.rs. */
 final class Calls {
   private Calls() {}
 

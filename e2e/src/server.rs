@@ -1,0 +1,89 @@
+//! Runs servers in the background for the length of a test.
+
+use std::process::{Command, Stdio};
+use std::time::{Duration, Instant};
+use std::{fs, thread};
+
+use anyhow::{Result, bail};
+use groupcache_launcher::node::{Ports, member_flags};
+use groupcache_launcher::process::Process;
+use groupcache_tools::run;
+use tempfile::NamedTempFile;
+
+/// Long enough for an emulated process on a busy machine.
+const TIMEOUT: Duration = Duration::from_secs(120);
+const POLL_INTERVAL: Duration = Duration::from_millis(200);
+
+/// A running process, killed on drop.
+pub struct Server {
+    process: Process,
+    log: NamedTempFile,
+}
+
+impl Server {
+    /// Starts the command, with its output in a temporary file.
+    pub fn start(command: &mut Command) -> Result<Self> {
+        let log = NamedTempFile::new()?;
+        command.stdin(Stdio::null()).stdout(log.as_file().try_clone()?).stderr(log.as_file().try_clone()?);
+        Ok(Self { process: Process::start(command)?, log })
+    }
+
+    /// The id of the process.
+    pub fn id(&self) -> u32 {
+        self.process.child.id()
+    }
+
+    /// Stops the process, which leaves its connections open. It is still killed on drop.
+    pub fn freeze(&self) -> Result<()> {
+        run::output(Command::new("kill").args(["-STOP", &self.id().to_string()])).map(drop)
+    }
+
+    /// Repeats `attempt` until it succeeds. Fails with the end of the server's log if it exits or time runs out.
+    pub fn wait_until<T>(&mut self, what: &str, mut attempt: impl FnMut() -> Result<T>) -> Result<T> {
+        let started = Instant::now();
+        loop {
+            let error = match attempt() {
+                Ok(value) => return Ok(value),
+                Err(error) => error,
+            };
+            let exit = self.process.child.try_wait()?;
+            if exit.is_some() || started.elapsed() > TIMEOUT {
+                let state = exit.map_or("is running".to_owned(), |status| format!("ended ({status})"));
+                bail!(
+                    "waiting for {what}: {error:#}\nThe server {state}:\n{}",
+                    run::last_lines(self.log.path(), 20)
+                );
+            }
+            thread::sleep(POLL_INTERVAL);
+        }
+    }
+}
+
+/// A node of [`start_ring`].
+pub struct Node {
+    /// Its process.
+    pub server: Server,
+    /// Its addresses.
+    pub ports: Ports,
+}
+
+/// Starts a ring with one node for each command, and waits until all are ready.
+pub fn start_ring(commands: &mut [Command], config: &str) -> Result<Vec<Node>> {
+    let file = NamedTempFile::new()?;
+    fs::write(&file, config)?;
+    let ring = commands.iter().map(|_| Ports::free()).collect::<Result<Vec<_>>>()?;
+    let mut nodes = Vec::new();
+    for (index, command) in commands.iter_mut().enumerate() {
+        let server = Server::start(command.args(member_flags(&ring, index, file.path())))?;
+        nodes.push(Node { server, ports: ring[index] });
+    }
+    for Node { server, ports } in &mut nodes {
+        server.wait_until("a node to be ready", || curl(&[&format!("http://{}/readyz", ports.admin)]))?;
+    }
+    Ok(nodes)
+}
+
+/// Makes an HTTP request. The error for a status of 400 or above contains the body.
+pub fn curl(arguments: &[&str]) -> Result<String> {
+    run::output(Command::new("curl").args(["--silent", "--fail-with-body", "--noproxy", "*"]).args(arguments))
+}
