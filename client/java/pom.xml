@@ -198,8 +198,8 @@
         <module>../../tests/bench/spring</module>
       </modules>
     </profile>
-    <!-- These tests need a node of release 0.5, which takes minutes to build. `cargo xtask test` does so in the part
-         `clients`. -->
+    <!-- These tests need a node of release 0.5, which takes minutes to build. `cargo xtask test` does so in the profile
+         `long-clients`. -->
     <profile>
       <id>without-oldest-release</id>
       <activation>

@@ -25,8 +25,8 @@ use crate::test::profile::{Kind, Profile};
 use crate::test::schedule::Schedule;
 use crate::test::world::World;
 
-/// The profiles that nextest does not run, so that it cannot repeat them.
-const NOT_REPEATABLE: [&str; 3] = ["build", "docs", "simulation"];
+/// Parts of the names of the profiles that nextest does not run as a whole, so that it cannot repeat them.
+const NOT_REPEATABLE: [&str; 5] = ["build", "docs", "simulation", "transport", "workspace"];
 
 /// The arguments of `cargo xtask test`.
 #[derive(Args)]
@@ -73,12 +73,13 @@ impl TestCommand {
 pub(crate) fn run(command: &TestCommand, progress: &Progress) -> Result<()> {
     let named = if command.part.is_some() { command.part.as_slice() } else { &command.profiles };
     let profiles = profile::selected(named, command.kinds());
-    ensure!(
-        !command.options.repeat.is_wanted()
-            || profiles.iter().all(|profile| !NOT_REPEATABLE.contains(&profile.name)),
-        "the profiles {} cannot be repeated: name another one",
-        NOT_REPEATABLE.join(", ")
-    );
+    for Profile { name, .. } in &profiles {
+        let is_repeatable = !NOT_REPEATABLE.iter().any(|part| name.contains(part));
+        ensure!(
+            is_repeatable || !command.options.repeat.is_wanted(),
+            "the profile {name} cannot be repeated"
+        );
+    }
     let has_level = command.all || command.ci || command.system;
     let is_default_run = !has_level && named.is_empty();
     if is_default_run {

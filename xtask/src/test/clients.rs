@@ -1,10 +1,12 @@
 //! Prepares the tests of what users take away: the clients, the chart and the packages.
 
 use anyhow::Result;
+use groupcache_local_kubernetes::api_server::Release;
 use groupcache_local_kubernetes::cluster::Cluster;
 use groupcache_local_kubernetes::images::archive::host_architecture;
 use groupcache_tools::builds::Build;
 use groupcache_tools::conda::{self, COMPOSE, SHELLCHECK, STATICCHECK};
+use groupcache_tools::distribution::Distribution;
 use groupcache_tools::previous_release::FIFTH;
 use groupcache_tools::progress::Progress;
 use groupcache_tools::{grpc_examples, java_modules, node_package, programs, python};
@@ -38,12 +40,19 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     if world.all && tests.has("java") {
         tests.set("OLDEST_RELEASE_NODE", FIFTH.ensure_built(&[NODE], world.progress)?.join(NODE));
     }
+    if world.all && tests.has("api_servers") {
+        // Building it would exceed the timeout of a test.
+        Release::Newest(Distribution::Source).ensure(world.progress)?;
+    }
     tests.run(world)
 }
 
 pub(crate) fn chart(world: &mut World<'_>) -> Result<()> {
     let mut tests = Selection::new(Build::Main, NO_LONG_TESTS, world)?;
     tests.set_programs(&world.programs()?);
+    if world.all {
+        Release::Newest(Distribution::Source).ensure(world.progress)?;
+    }
     tests.run(world)
 }
 

@@ -24,7 +24,7 @@ const NETWORK_POLICIES: &str = "alone::network_policies";
 /// Needs a cluster of three hosts.
 const ZONES: &str = "alone::zones";
 /// Runs in every cluster, after the scenarios.
-const PERMISSIONS: &str = "permissions";
+const PERMISSIONS: &str = "permissions::no_request";
 /// Installs the operator itself, before the scenarios.
 const INSTALLATION: &str = "installation::the_operator";
 
@@ -41,19 +41,26 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     }
     for module in [NETWORK_POLICIES, ZONES].into_iter().filter(|module| scenarios.has(module)) {
         let logs = format!("{}-{}", world.profile, module.replace("::", "-"));
-        runs.push((scenarios.with_only(&[module, PERMISSIONS]), logs));
+        runs.push((scenarios.with_only(&[module]), logs));
     }
-    let last = runs.len() - 1;
-    for (index, (scenarios, logs)) in runs.into_iter().enumerate() {
+    for (scenarios, logs) in runs {
+        // A cluster that this run has kept may have other hosts, policies or versions.
+        if world.has_kept_cluster {
+            remove_cluster(world.progress)?;
+        }
         let result = run_in_cluster(scenarios, &logs, world);
+        world.has_kept_cluster = world.options.keep;
         // Also after a failure or an interrupt, so that no test cluster is left behind.
-        let is_kept = world.options.keep && (index == last || result.is_err());
-        if !is_kept && Cluster::exists(CLUSTER) {
-            Cluster::down(CLUSTER, true, world.progress)?;
+        if !world.options.keep {
+            remove_cluster(world.progress)?;
         }
         result?;
     }
     Ok(())
+}
+
+fn remove_cluster(progress: &Progress) -> Result<()> {
+    if Cluster::exists(CLUSTER) { Cluster::down(CLUSTER, true, progress) } else { Ok(()) }
 }
 
 fn run_in_cluster(mut scenarios: Selection, logs: &str, world: &mut World<'_>) -> Result<()> {
@@ -79,13 +86,6 @@ fn run_in_cluster(mut scenarios: Selection, logs: &str, world: &mut World<'_>) -
     if world.all || world.options.only.is_some() {
         scenarios.set("PYTHON_IMAGE", python::load(cluster, progress)?.to_string());
     }
-    if !scenarios.has(INSTALLATION) {
-        install::operator(cluster.helm(), operator, node, progress)
-            .inspect_err(|_| save_operator_state(cluster, &logs))
-            .with_context(|| format!("the operator's state is in {}", logs.display()))?;
-    } else if world.options.only.is_none() {
-        scenarios.set("ALL_SCENARIOS", "1");
-    }
     scenarios.set("CHART", install::chart());
     for (name, image) in [("NODE", node), ("OPERATOR", operator), ("LOADER", unicode_loader), ("CTL", ctl)] {
         scenarios.set(&format!("{name}_IMAGE"), image.to_string());
@@ -98,7 +98,23 @@ fn run_in_cluster(mut scenarios: Selection, logs: &str, world: &mut World<'_>) -
         scenarios.set("GO_APPLICATION_IMAGE", image.to_string());
     }
     set_cluster(cluster, &mut scenarios);
-    scenarios.run(world).with_context(|| {
+    let installed = if scenarios.has(INSTALLATION) {
+        scenarios.with_only(&[INSTALLATION]).run(world)
+    } else {
+        install::operator(cluster.helm(), operator, node, progress)
+    };
+    installed
+        .inspect_err(|_| save_operator_state(cluster, &logs))
+        .with_context(|| format!("the operator's state is in {}", logs.display()))?;
+    let others = scenarios.without(&[INSTALLATION, PERMISSIONS]);
+    let result = if others.is_empty() { Ok(()) } else { others.run(world) };
+    // Permissions are checked even after a failure, because a missing one may be the cause. Unused ones are reported
+    // only if all scenarios of a full run have passed.
+    if result.is_ok() && scenarios.has(INSTALLATION) && world.options.only.is_none() {
+        scenarios.set("ALL_SCENARIOS", "1");
+    }
+    let permissions = scenarios.instead(&format!("binary(=kubernetes) & test(/^{PERMISSIONS}/)")).run(world);
+    result.and(permissions).with_context(|| {
         format!(
             "the scenarios' logs are in {}, the cluster's in {}",
             logs.display(),

@@ -98,8 +98,11 @@ pub(crate) fn instructions(world: &mut World<'_>) -> Result<()> {
     Selection::new(Build::Main, "binary(=checks) & test(/^instructions::/)", world)?.run(world)
 }
 
-/// Runs the profiles `unit`, `docs` and `instructions` with their long tests.
+/// Runs the profiles `unit`, `docs` and `instructions` with their long tests. `--only` selects among the first.
 pub(crate) fn workspace(world: &mut World<'_>) -> Result<()> {
+    if world.options.only.is_some() {
+        return unit(world);
+    }
     let results = [unit(world), docs(world), instructions(world)];
     results.into_iter().collect()
 }

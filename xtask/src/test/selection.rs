@@ -20,6 +20,7 @@ pub(crate) const NO_LONG_TESTS: &str = "default()";
 pub(crate) struct Selection {
     build: Build,
     filterset: String,
+    only: Option<String>,
     names: Vec<String>,
     variables: Vec<(String, OsString)>,
 }
@@ -33,7 +34,8 @@ impl Selection {
     pub(crate) fn new(build: Build, with_long_tests: &str, world: &mut World<'_>) -> Result<Self> {
         let is_widened = !world.profile.starts_with("long-") && (world.all || world.options.only.is_some());
         let filterset = if is_widened { with_long_tests } else { NO_LONG_TESTS }.to_owned();
-        let mut selection = Self { build, filterset, names: Vec::new(), variables: Vec::new() };
+        let only = world.options.only.clone();
+        let mut selection = Self { build, filterset, only, names: Vec::new(), variables: Vec::new() };
         let list = run::output(selection.command("list", world)?.arg("--message-format=json"))?;
         selection.names = nextest::matching_tests(&list)?.into_iter().map(|test| test.name).collect();
         let word = world.options.only.as_deref().unwrap_or_default();
@@ -58,6 +60,11 @@ impl Selection {
     /// All tests except those of these modules.
     pub(crate) fn without(&self, modules: &[&str]) -> Self {
         self.narrowed("-", modules, false)
+    }
+
+    /// Other tests with the same environment, whatever `--only` says.
+    pub(crate) fn instead(&self, filterset: &str) -> Self {
+        Self { filterset: filterset.to_owned(), only: None, names: Vec::new(), ..self.clone() }
     }
 
     fn narrowed(&self, operator: &str, modules: &[&str], keeps_them: bool) -> Self {
@@ -113,7 +120,7 @@ impl Selection {
         let mut nextest = cargo::in_workspace(nextest::install(world.progress)?);
         nextest.args(["nextest", verb, "--profile", world.profile]);
         nextest.args(["--ignore-default-filter", "--filterset", &self.filterset]);
-        nextest.arg("--binaries-metadata").arg(world.list_binaries(self.build)?).args(&world.options.only);
+        nextest.arg("--binaries-metadata").arg(world.list_binaries(self.build)?).args(&self.only);
         Ok(nextest)
     }
 }

@@ -29,6 +29,8 @@ pub(crate) struct World<'a> {
     pub(crate) lints: bool,
     /// Whether rustc is the version pinned in the Dockerfile. Warnings fail the run only with that version.
     pub(crate) is_pinned_compiler: bool,
+    /// Whether `--keep` has left the test cluster running.
+    pub(crate) has_kept_cluster: bool,
     /// For each build, the file in which cargo-nextest has listed its test binaries.
     test_binaries: BTreeMap<Build, PathBuf>,
     compiled: BTreeMap<Build, Arc<Compiled>>,
@@ -36,10 +38,10 @@ pub(crate) struct World<'a> {
 
 impl<'a> World<'a> {
     /// # Errors
-    /// When the compiler version cannot be read, or the given node does not exist.
+    /// When the compiler version cannot be read, or a given path does not exist.
     pub(crate) fn new(progress: &'a Progress, options: &'a Options, lints: bool) -> Result<Self> {
-        if let Some(node) = &options.node {
-            ensure!(node.is_file(), "cannot find the node {}", node.display());
+        for path in options.node.iter().chain(&options.binaries) {
+            ensure!(path.exists(), "cannot find {}", path.display());
         }
         let other_compiler = cargo::other_compiler()?;
         if lints && let Some((installed, pinned)) = &other_compiler {
@@ -55,6 +57,7 @@ impl<'a> World<'a> {
             all: false,
             lints,
             is_pinned_compiler: other_compiler.is_none(),
+            has_kept_cluster: false,
             test_binaries: BTreeMap::new(),
             compiled: BTreeMap::new(),
         })

@@ -90,6 +90,9 @@ pub fn ensure(packages: &[Package], progress: &Progress) -> Result<()> {
         for package in &missing {
             progress.say(&format!("{}: {}", package.name, package.why));
         }
+        // Tests that run at the same time may lack the same package, and apt does not wait to update its lists.
+        let lock = std::fs::File::create("/run/groupcache-apt.lock")?;
+        lock.lock()?;
         let _guard = ServiceGuard::new()?;
         if !IS_UPDATED.load(Ordering::Relaxed) {
             run::output(apt_get().arg("update"))?;
