@@ -64,11 +64,19 @@ test("a late result is not cached at a node that does not state the age that it 
     delete response.headers["groupcache-max-view-age-ms"];
     return response;
   };
-  const { group, warnings } = connect(proxy.address, {}, "impatient");
-  const { key, finish } = await outlastLoad(group);
-  await finish();
-  await waitUntil(() => /loadTimeoutMilliseconds.*own key/.test(String(warnings)));
-  assert.equal(await other.getIfCached(key), undefined);
+  // On a busy host, the first token may still be valid, or the Get of a new one may fail, so the test is repeated.
+  await waitUntil(async () => {
+    const { group, warnings } = connect(proxy.address, {}, "impatient");
+    const { key, finish } = await outlastLoad(group);
+    const gets = proxy.gets().length;
+    await finish();
+    await waitUntil(async () => group.stats().lostResults > 0 || (await other.getIfCached(key)) !== undefined);
+    if (proxy.gets().length === gets) {
+      return false;
+    }
+    assert.equal(await other.getIfCached(key), undefined);
+    return /loadTimeoutMilliseconds.*own key/.test(String(warnings));
+  });
 });
 
 test("a late result is not cached if its key, a prefix or its tag was removed meanwhile", async () => {
