@@ -387,12 +387,13 @@ impl Nodes {
     }
 }
 
-/// A configuration with the group `unicode`, which has this gRPC loader.
+/// A configuration with the group `unicode`, which has this gRPC loader. The example loader runs one query at a time,
+/// so on a busy machine its queue can outlast the default timeout of one second.
 #[must_use]
 pub fn unicode_configuration(loader: SocketAddr) -> Value {
     json!({
         "groups": [{"name": "unicode", "loader": "names", "maxBytes": "16Mi", "ttl": "1h", "negativeTtl": "1m"}],
-        "loaders": [{"name": "names", "grpc": {"target": loader.to_string()}}],
+        "loaders": [{"name": "names", "grpc": {"target": loader.to_string()}, "timeout": "4s"}],
         "stalenessBound": BOUND, "purgeTimeout": "1s",
     })
 }
