@@ -6,6 +6,7 @@
 
 pub mod audit;
 pub mod background;
+pub mod batches;
 pub mod browser;
 pub mod cachecluster;
 pub mod caller;

@@ -33,8 +33,8 @@ pub struct Sources {
     network: ClusterNetwork,
     /// The source of the group `unicode`. It has every key.
     pub keys: CountingSource,
-    /// The source of the group `counters`, which only the checker uses.
-    counters: CountingSource,
+    /// The source of the groups whose values are checked, such as `counters`.
+    pub counters: CountingSource,
 }
 
 impl Sources {

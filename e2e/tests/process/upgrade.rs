@@ -10,6 +10,7 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
+use groupcache_e2e::batches::{self, Batches};
 use groupcache_e2e::caller::Address;
 use groupcache_e2e::checker::{Check, Workload};
 use groupcache_e2e::counting::CountingSource;
@@ -23,10 +24,8 @@ use serde_json::{Value, json};
 
 use crate::joined::wait_for_owners;
 use crate::missed_removes::application::{describe_outcomes, outcomes};
-use crate::upgrade::batches::Batches;
 use crate::upgrade::full_groups::FullGroups;
 
-mod batches;
 mod full_groups;
 mod gossip;
 
@@ -131,7 +130,7 @@ fn upgrade_and_roll_back(name: &str, discovery: Discovery) -> Result<String> {
     let mut entries = Entries::of_groups(&GROUPS);
     entries.write_batch(&data)?;
     let mut full = FullGroups::fill(&nodes)?;
-    let mut batches = Batches::new(&counters, &nodes);
+    let mut batches = Batches::new(&counters, nodes.nodes.iter().map(|node| node.redis().into()).collect());
     let callers = load::start_process(&format!("{name}-load"), &nodes.addresses(), &load::FEW_CALLERS)?;
 
     let mut roll_out_to =

@@ -1,7 +1,7 @@
 //! An upgrade from the previous release to this one and back, under load and with every kind of group.
 //!
-//! In each direction Helm replaces the operator, which then replaces the nodes. No read is stale, and no acknowledged
-//! write is lost.
+//! In each direction Helm replaces the operator, which then replaces the nodes. No read is stale, no batch fails, and
+//! no acknowledged write is lost.
 //!
 //! Guarantees: P1, P3.
 
@@ -9,6 +9,7 @@ use std::time::Instant;
 
 use anyhow::{Result, ensure};
 use groupcache_e2e::background;
+use groupcache_e2e::batches::Batches;
 use groupcache_e2e::cachecluster::{CacheCluster, ClusterSpec, NAME};
 use groupcache_e2e::checker::Check;
 use groupcache_e2e::cluster_network::ClusterNetwork;
@@ -30,7 +31,8 @@ use crate::alone::direct_writes::wait_for_both_paths;
 const NODES: u32 = 4;
 
 /// The groups in addition to the Owned read-through groups that every cluster has.
-const EXTRA_GROUPS: [&str; 5] = [
+const EXTRA_GROUPS: [&str; 6] = [
+    "{name: batches, maxBytes: 4Mi, loaderName: counters}",
     "{name: direct-counters, maxBytes: 4Mi, loaderName: counters, hotCachePercent: 0}",
     "{name: replicated-counters, maxBytes: 8Mi, mode: Replicated, loaderName: counters}",
     "{name: pages, maxBytes: 4Mi, loader: None}",
@@ -38,6 +40,10 @@ const EXTRA_GROUPS: [&str; 5] = [
     "{name: flags, maxBytes: 8Mi, mode: Replicated}",
 ];
 const KEY_VALUE_GROUPS: [&str; 3] = ["pages", "sessions", "flags"];
+
+/// Callers that read with GetMany through the Service, as an application does.
+const BATCH_CALLERS: [&str; 6] =
+    ["--group=unicode", "--keys=1000", "--batch=100", "--callers=4", "--rate=2000", "--until-signal"];
 
 /// Catches: a ledger, a certificate or an object that one of the releases cannot read; a message between nodes that one
 /// of them misunderstands; key-value entries that one release cannot copy from the other; a direct write that skips
@@ -54,7 +60,9 @@ fn a_cluster_is_upgraded_from_the_previous_release_and_rolled_back_under_load() 
         // Every membership change takes about one staleness bound.
         let spec =
             ClusterSpec { replicas: NODES, bound_seconds: 2, extra_groups: &EXTRA_GROUPS, ..sources.spec() };
-        let cluster = CacheCluster::create(kubectl, &spec)?;
+        kubectl.apply(&format!("{}  redis: {{}}\n", spec.yaml()))?;
+        let cluster = CacheCluster::existing(kubectl);
+        cluster.wait_converged(NODES)?;
         let uid = uid(kubectl)?;
         let fleet = Fleet::follow(kubectl, NODES as usize)?;
         sources.fill(&fleet, 1000)?;
@@ -63,6 +71,8 @@ fn a_cluster_is_upgraded_from_the_previous_release_and_rolled_back_under_load() 
         network.run_inside(|| entries.write_batch(&nodes))?;
         let versions = Versions::watch(kubectl, &network, &fleet)?;
         let load = PodLoad::start(kubectl, "callers", &cluster.address(), &load::FEW_CALLERS)?;
+        let mut batches = Batches::new(&sources.counters, fleet.redis());
+        let batch_callers = PodLoad::start(kubectl, "batch-callers", &cluster.address(), &BATCH_CALLERS)?;
         let checks = [
             sources.check(&fleet)?,
             sources.check_group(&fleet, "replicated-counters")?,
@@ -82,9 +92,11 @@ fn a_cluster_is_upgraded_from_the_previous_release_and_rolled_back_under_load() 
                 cluster.wait_complete(NODES)?;
                 Ok(())
             };
+            let with_batches =
+                || background::during(|is_over| network.run_inside(|| batches.read_until(is_over)), roll_out);
             background::during(
                 |is_over| network.run_inside(|| entries.write_until(&nodes, is_over)),
-                roll_out,
+                with_batches,
             )?;
             let took = started.elapsed();
             network.run_inside(|| entries.ensure_readable(&nodes, when))?;
@@ -95,16 +107,20 @@ fn a_cluster_is_upgraded_from_the_previous_release_and_rolled_back_under_load() 
         let rollback = change_release(Release::roll_back, "after the rollback")?;
 
         let report = load.stop()?;
+        let batch_report = batch_callers.stop()?;
         let [owned, replicated, direct] = checks.map(Check::end);
         report.ensure_no_errors("during the upgrade and the rollback")?;
+        batch_report.ensure_no_errors("in batches")?;
         owned.ensure_none_stale()?;
         replicated.ensure_none_stale()?;
         direct.ensure_none_stale()?;
         ensure!(uid == self::uid(kubectl)?, "the CacheCluster was replaced");
         Ok(format!(
-            "upgraded from the previous release in {upgrade}, rolled back in {rollback}; {}; {}; \
+            "upgraded from the previous release in {upgrade}, rolled back in {rollback}; {}; in batches, {}; {} MGETs; {}; \
              all {} key-value entries are kept; Owned: {}; Replicated: {}; direct writes: {}",
             report.summary(),
+            batch_report.summary(),
+            batches.rounds,
             versions.end()?,
             entries.count(),
             owned.summary(),

@@ -1,4 +1,4 @@
-//! Batch reads through every node throughout the upgrade and the rollback.
+//! Reads batches through every node while nodes are replaced, and checks each value.
 
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -6,31 +6,40 @@ use std::thread;
 use std::time::Duration;
 
 use anyhow::{Result, ensure};
-use groupcache_e2e::counting::CountingSource;
-use groupcache_e2e::node::{Node, Nodes};
-use groupcache_e2e::redis::Connection;
 
-pub(super) const GROUP: &str = "pages";
+use crate::caller::Address;
+use crate::counting::CountingSource;
+use crate::redis::Connection;
+
+/// The read-through group that the batches read.
+pub const GROUP: &str = "batches";
 const KEYS: usize = 100;
 const PAUSE: Duration = Duration::from_millis(50);
 const LIMIT: Duration = Duration::from_secs(30);
 
-pub(super) struct Batches<'a> {
+/// A Redis client that reads the same keys again and again.
+#[derive(Debug)]
+pub struct Batches<'a> {
     source: &'a CountingSource,
-    ports: Vec<SocketAddr>,
+    ports: Vec<Address>,
     /// The value of each key at the source.
     values: Vec<u64>,
-    pub(super) rounds: usize,
+    /// The number of MGETs so far.
+    pub rounds: usize,
 }
 
 impl<'a> Batches<'a> {
-    pub(super) fn new(source: &'a CountingSource, nodes: &Nodes) -> Self {
-        let ports = nodes.nodes.iter().map(Node::redis).collect();
+    /// Reads at these Redis ports. `source` is that of [`GROUP`].
+    #[must_use]
+    pub fn new(source: &'a CountingSource, ports: Vec<Address>) -> Self {
         Batches { source, ports, values: vec![0; KEYS], rounds: 0 }
     }
 
     /// In each round, changes and removes one key, and then reads all of them through another node.
-    pub(super) fn read_until(&mut self, is_over: &AtomicBool) -> Result<()> {
+    ///
+    /// # Errors
+    /// When a value is wrong, or a call fails at two nodes.
+    pub fn read_until(&mut self, is_over: &AtomicBool) -> Result<()> {
         let keys: Vec<String> = (0..KEYS).map(|index| format!("{GROUP}:page-{index}")).collect();
         let mut mget = vec!["MGET"];
         mget.extend(keys.iter().map(String::as_str));
@@ -49,7 +58,7 @@ impl<'a> Batches<'a> {
 
     /// Returns the elements of the reply. One node at a time is restarting, so a failed call is repeated at the next.
     fn call(&self, node: usize, words: &[&str], elements: usize) -> Result<Vec<String>> {
-        let port = |node| self.ports[node % self.ports.len()];
+        let port = |node: usize| self.ports[node % self.ports.len()].now();
         call_at(port(node), words, elements).or_else(|_| call_at(port(node + 1), words, elements))
     }
 }
