@@ -51,7 +51,7 @@ impl KilledProgram {
     fn restore(&mut self) -> Result<()> {
         // `drop` must not try again: a second attempt would fail as well.
         self.restarted = true;
-        let mut command = Command::new(settings::path("XTASK")?);
+        let mut command = Command::new(settings::program("groupcache-xtask")?);
         let output =
             program::run(command.args(["cluster", "mend", "--name", &settings::text("CLUSTER")?]), None)?;
         ensure!(output.success, "{} was not restarted: {}{}", self.name, output.stdout, output.stderr);

@@ -72,7 +72,6 @@ fn run_in_cluster(mut scenarios: Selection, logs: &str, world: &mut World<'_>) -
     }
     let binaries = world.programs()?;
     scenarios.set_programs(&binaries);
-    scenarios.set("XTASK", world.compiled(Build::Main)?.program("groupcache-xtask")?);
     let archives = build::pack(&IMAGES, &binaries, progress)?;
 
     // Only the long tests can afford to build the newest supported release.

@@ -5,12 +5,11 @@ use std::fs;
 use std::path::Path;
 
 use anyhow::{Context, Result};
+use groupcache_tools::host::SKIPPED_FOLDERS;
 use walkdir::WalkDir;
 
 use crate::tidy::violation::Violation;
 
-/// Directories to which the rules do not apply.
-const SKIPPED_FOLDERS: [&str; 6] = [".git", "target", "generated", "node_modules", "dist", ".venv"];
 /// Generated files, to which the rules do not apply.
 const SKIPPED_FILES: [&str; 3] = ["Cargo.lock", "go.sum", "package-lock.json"];
 

@@ -40,6 +40,9 @@ pub(crate) const LANGUAGE_PACKAGES: &[Package] =
 pub(crate) const MAVEN: Package =
     Package { name: "maven", probe: "mvn", why: "builds Java libraries and installs others" };
 
+pub(crate) const PROTOC: Package =
+    Package { name: "protobuf-compiler", probe: "protoc", why: "generates the code of gRPC clients" };
+
 pub(crate) const JDK: Package =
     Package { name: "default-jdk-headless", probe: "javac", why: "runs a client and a loader in Java" };
 

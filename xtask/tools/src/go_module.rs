@@ -13,8 +13,6 @@ use crate::{go, host, run};
 pub const FOLDER: &str = "client/go";
 /// Stands in while Cargo.toml names no repository. The domain is reserved, so nobody else can serve a module there.
 pub const NO_REPOSITORY: &str = "groupcache.example";
-/// Directories that contain no source.
-const SKIPPED: [&str; 6] = [".git", "target", "generated", "node_modules", "dist", ".venv"];
 
 /// The module's directory in the workspace.
 pub fn folder() -> PathBuf {
@@ -32,8 +30,9 @@ pub fn set_import_path(root: &Path, path: &str) -> Result<()> {
     }
     let go_root = run::output(go::command(root)?.args(["env", "GOROOT"]))?;
     let gofmt = Path::new(go_root.trim()).join("bin/gofmt");
-    let is_source =
-        |entry: &DirEntry| entry.depth() == 0 || !SKIPPED.iter().any(|name| entry.file_name() == *name);
+    let is_source = |entry: &DirEntry| {
+        entry.depth() == 0 || !host::SKIPPED_FOLDERS.iter().any(|name| entry.file_name() == *name)
+    };
     for entry in WalkDir::new(root).into_iter().filter_entry(is_source) {
         let entry = entry?;
         let name = entry.file_name().to_string_lossy();

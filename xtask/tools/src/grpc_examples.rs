@@ -25,10 +25,8 @@ const SOURCES: [&str; 4] = [EXAMPLES, "proto/proto", "client/service-config.json
 const OUTPUTS: [&str; 8] =
     [".venv", "generated", "node_modules", "dist", "target", "__pycache__", ".mypy_cache", ".ruff_cache"];
 
-const PACKAGES: [Package; 2] = [
-    Package { name: "protobuf-compiler", probe: "protoc", why: "generates the code of the examples" },
-    Package { name: "npm", probe: "npm", why: "installs gRPC for Node.js" },
-];
+const PACKAGES: [Package; 2] =
+    [apt::PROTOC, Package { name: "npm", probe: "npm", why: "installs gRPC for Node.js" }];
 
 /// Returns the root of the copy. Building checks the types of the Go, TypeScript and Java examples.
 ///

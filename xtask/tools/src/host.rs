@@ -13,6 +13,9 @@ pub const ALTERNATIVES: &str = "A local cluster needs root on a Debian-like Linu
     Without root you can run the demo with kind, which needs Docker, or on an existing cluster: `cargo xtask demo --context NAME` (see `kubectl config get-contexts`).\n\
     Some tests need no root: `cargo xtask test unit` and, on Linux, `cargo xtask test process --only NAME` for all scenarios except `cut_off`.";
 
+/// Directories of the workspace that contain no handwritten source.
+pub const SKIPPED_FOLDERS: [&str; 6] = [".git", "target", "generated", "node_modules", "dist", ".venv"];
+
 /// Directories of system executables that a user's PATH often lacks.
 const SYSTEM_FOLDERS: [&str; 4] = ["/usr/local/sbin", "/usr/sbin", "/sbin", "/usr/bin"];
 

@@ -179,9 +179,7 @@ pub fn ensure_npm(progress: &Progress) -> Result<()> {
 /// # Errors
 /// When it cannot be installed.
 pub fn ensure_protoc(progress: &Progress) -> Result<()> {
-    let package =
-        Package { name: "protobuf-compiler", probe: "protoc", why: "generates the code of the Go client" };
-    apt::ensure(&[package], progress)
+    apt::ensure(&[apt::PROTOC], progress)
 }
 
 /// Installs nginx if missing.
