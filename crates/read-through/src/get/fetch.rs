@@ -40,7 +40,8 @@ use crate::state::{CacheKind, GroupState};
 mod call_time;
 pub(crate) mod context;
 
-/// A call that fails later than this has waited for a load. A silent node times out sooner.
+/// A call that fails later than this is taken to have waited for a load. A silent node times out sooner, unless this
+/// node has just stalled for long.
 const LONG_CALL: Duration = Duration::from_secs(1);
 
 /// Fetches keys from their owners, and keeps copies of the hot ones.
