@@ -201,7 +201,8 @@ fn serve(protocol: Protocol, groups: Arc<Groups>, stream: DuplexStream) -> Resul
     Ok(())
 }
 
-#[tokio::main(flavor = "current_thread")]
+// With a running clock, timers would add more instructions the longer a run takes.
+#[tokio::main(flavor = "current_thread", start_paused = true)]
 async fn main() -> Result<()> {
     let mut arguments = std::env::args().skip(1);
     let protocol = match arguments.next().as_deref() {
