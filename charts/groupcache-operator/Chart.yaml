@@ -2,8 +2,8 @@ apiVersion: v2
 name: groupcache-operator
 description: Kubernetes operator for groupcache, a distributed read-through cache with request coalescing.
 type: application
-version: 0.7.0
-appVersion: "0.7.0"
+version: 0.8.0
+appVersion: "0.8.0"
 kubeVersion: ">=1.30.0-0"
 keywords: [cache, groupcache, operator]
 annotations:

@@ -5,7 +5,7 @@
   <parent>
     <groupId>dev.groupcache</groupId>
     <artifactId>groupcache-parent</artifactId>
-    <version>0.7.0</version>
+    <version>0.8.0</version>
   </parent>
   <artifactId>groupcache-spring-boot-starter</artifactId>
   <name>groupcache Spring Boot starter</name>

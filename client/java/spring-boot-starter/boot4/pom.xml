@@ -5,7 +5,7 @@
   <parent>
     <groupId>dev.groupcache</groupId>
     <artifactId>groupcache-parent</artifactId>
-    <version>0.7.0</version>
+    <version>0.8.0</version>
     <relativePath>../..</relativePath>
   </parent>
   <artifactId>groupcache-spring-boot-4-tests</artifactId>
