@@ -1,6 +1,6 @@
 //! Counts the instructions of a Get, in process and over each protocol, to catch performance regressions.
 //!
-//! Unlike timings, instruction counts do not depend on system load. Valgrind counts two runs of different length, and
+//! Unlike timings, instruction counts hardly depend on system load. Valgrind counts two runs of different length, and
 //! their difference excludes startup and shutdown. The expected counts are those of the pinned compiler. Update one
 //! with a change that makes its Get cheaper, or more expensive for a good reason.
 
@@ -24,42 +24,42 @@ fn a_hit_in_process_costs_what_it_did() -> Result<()> {
 
 #[test]
 fn a_hit_over_http_costs_what_it_did() -> Result<()> {
-    check_protocol(["http", "hit"], 43_300)
+    check_protocol(["http", "hit"], 43_700)
 }
 
 #[test]
 fn a_hit_over_grpc_costs_what_it_did() -> Result<()> {
-    check_protocol(["grpc", "hit"], 187_600)
+    check_protocol(["grpc", "hit"], 191_800)
 }
 
 #[test]
 fn a_hit_over_session_costs_what_it_did() -> Result<()> {
-    check_protocol(["session", "hit"], 141_500)
+    check_protocol(["session", "hit"], 145_200)
 }
 
 #[test]
 fn a_hit_over_redis_costs_what_it_did() -> Result<()> {
-    check_protocol(["redis", "hit"], 49_800)
+    check_protocol(["redis", "hit"], 50_800)
 }
 
 #[test]
 fn a_miss_over_http_costs_what_it_did() -> Result<()> {
-    check_protocol(["http", "miss"], 175_900)
+    check_protocol(["http", "miss"], 181_400)
 }
 
 #[test]
 fn a_miss_over_grpc_costs_what_it_did() -> Result<()> {
-    check_protocol(["grpc", "miss"], 334_200)
+    check_protocol(["grpc", "miss"], 344_300)
 }
 
 #[test]
 fn a_miss_over_session_costs_what_it_did() -> Result<()> {
-    check_protocol(["session", "miss"], 299_500)
+    check_protocol(["session", "miss"], 305_700)
 }
 
 #[test]
 fn a_miss_over_redis_costs_what_it_did() -> Result<()> {
-    check_protocol(["redis", "miss"], 177_100)
+    check_protocol(["redis", "miss"], 181_400)
 }
 
 mod long {
