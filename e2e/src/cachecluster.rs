@@ -46,6 +46,8 @@ pub struct ClusterSpec {
     pub memory: &'static str,
     /// The memory budget of each group.
     pub max_bytes: &'static str,
+    /// Whether the nodes have a Redis port.
+    pub redis: bool,
 }
 
 impl ClusterSpec {
@@ -64,6 +66,7 @@ impl ClusterSpec {
             cpu: "50m",
             memory: "128Mi",
             max_bytes: "16Mi",
+            redis: false,
         }
     }
 
@@ -79,6 +82,9 @@ impl ClusterSpec {
         let mut line = |text: String| yaml.push_str(&(text + "\n"));
         if let Some(image) = &self.image {
             line(format!("  image: {image:?}"));
+        }
+        if self.redis {
+            line("  redis: {}".to_owned());
         }
         line("  loaders:".to_owned());
         let loaders = [("names", Some(&self.loader)), ("counters", self.counters.as_ref())];

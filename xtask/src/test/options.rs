@@ -8,7 +8,7 @@ use crate::test::repeat::Repeat;
 
 #[derive(Args)]
 pub(crate) struct Options {
-    /// Run only the tests whose name contains this word, including long ones
+    /// Run only the tests whose name contains this word. Except in the profile unit, that includes long ones
     #[arg(long, value_name = "WORD")]
     pub(crate) only: Option<String>,
     /// Keep Docker's build cache and the test cluster; `cargo xtask cluster down --name groupcache-test`

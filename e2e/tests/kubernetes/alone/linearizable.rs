@@ -42,10 +42,10 @@ fn histories_are_linearizable_with_the_operator() {
             drain_seconds: 10,
             extra_groups: &GROUPS,
             memory: "256Mi",
+            redis: true,
             ..base
         };
-        kubectl.apply(&format!("{}  redis: {{}}\n", spec.yaml()))?;
-        CacheCluster::existing(kubectl).wait_converged(3)?;
+        CacheCluster::create(kubectl, &spec)?;
         let fleet = Fleet::follow(kubectl, 3)?;
         let histories = Histories::new(fleet.redis());
         // The clients need the cluster's network, and kubectl needs the host's.

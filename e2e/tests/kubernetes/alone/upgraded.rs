@@ -58,11 +58,14 @@ fn a_cluster_is_upgraded_from_the_previous_release_and_rolled_back_under_load() 
         Release::uninstall(kubectl)?;
         previous.install()?;
         // Every membership change takes about one staleness bound.
-        let spec =
-            ClusterSpec { replicas: NODES, bound_seconds: 2, extra_groups: &EXTRA_GROUPS, ..sources.spec() };
-        kubectl.apply(&format!("{}  redis: {{}}\n", spec.yaml()))?;
-        let cluster = CacheCluster::existing(kubectl);
-        cluster.wait_converged(NODES)?;
+        let spec = ClusterSpec {
+            replicas: NODES,
+            bound_seconds: 2,
+            extra_groups: &EXTRA_GROUPS,
+            redis: true,
+            ..sources.spec()
+        };
+        let cluster = CacheCluster::create(kubectl, &spec)?;
         let uid = uid(kubectl)?;
         let fleet = Fleet::follow(kubectl, NODES as usize)?;
         sources.fill(&fleet, 1000)?;
@@ -85,12 +88,8 @@ fn a_cluster_is_upgraded_from_the_previous_release_and_rolled_back_under_load() 
             let started = Instant::now();
             let roll_out = || {
                 change()?;
-                // A rollout begins with the highest ordinal.
-                for pod in before.iter().rev() {
-                    cluster.wait_replaced(pod)?;
-                }
-                cluster.wait_complete(NODES)?;
-                Ok(())
+                cluster.wait_all_replaced(&before)?;
+                cluster.wait_complete(NODES)
             };
             let with_batches =
                 || background::during(|is_over| network.run_inside(|| batches.read_until(is_over)), roll_out);
