@@ -12,12 +12,14 @@ mod rust;
 mod schedule;
 mod selection;
 mod simulation;
+mod unit;
 mod world;
 
 use std::time::Instant;
 
 use anyhow::{Result, bail, ensure};
 use clap::Args;
+use groupcache_tools::builds::Build;
 use groupcache_tools::progress::Progress;
 
 use crate::test::options::Options;
@@ -88,8 +90,12 @@ pub(crate) fn run(command: &TestCommand, progress: &Progress) -> Result<()> {
     let lints = profiles.iter().any(|profile| profile.kind != Kind::Default);
     let mut world = World::new(progress, &command.options, lints)?;
     let started = Instant::now();
+    if is_default_run {
+        // Before the simulation's build takes cargo's lock. In CI, the profile `build` does this.
+        world.compiled(Build::Unit)?;
+    }
     let schedule = Schedule::new(command.keep_going || !has_level, command.all && !named.is_empty());
-    let rows = if command.ci {
+    let rows = if command.ci || is_default_run {
         schedule.run_overlapped(&profiles, &mut world)
     } else {
         schedule.run_in_order(&profiles, &mut world)

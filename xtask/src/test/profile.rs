@@ -4,7 +4,7 @@ use anyhow::{Context, Result};
 use clap::builder::{PossibleValue, PossibleValuesParser, TypedValueParser};
 
 use crate::test::world::World;
-use crate::test::{build, clients, kubernetes, process, rust, simulation};
+use crate::test::{build, clients, kubernetes, process, rust, simulation, unit};
 
 /// The beginning of the name of each long profile.
 const LONG: &str = "long-";
@@ -36,7 +36,8 @@ pub(crate) enum Kind {
     Union,
 }
 
-/// Where a profile runs in CI. Tests in real time leave much of the CPU idle, but fail if they have to wait for it.
+/// Where a profile runs in CI and in the run without flags. Tests in real time leave much of the CPU idle, but fail if
+/// they have to wait for it.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub(crate) enum Stage {
     /// Before the others. These use cargo's build lock, which the background holds for minutes.
@@ -60,8 +61,8 @@ const PROFILES: &[Profile] = &[
     profile(
         "unit",
         Kind::Default,
-        Stage::First,
-        rust::unit,
+        Stage::Foreground,
+        unit::run,
         "Unit and integration tests, as in `cargo test`",
     ),
     profile("docs", Kind::Default, Stage::First, rust::docs, "Doc tests"),

@@ -1,45 +1,18 @@
 //! Runs the profiles that need no more than a build and a few tools.
 
-use std::process::Command;
-
 use anyhow::{Result, ensure};
 use cargo_metadata::MetadataCommand;
 use groupcache_postgres_server::client::PROGRAMS_VARIABLE;
 use groupcache_postgres_server::pooler;
 use groupcache_tools::builds::{self, Build};
-use groupcache_tools::{cargo, conda, host, pgbouncer, programs, run};
+use groupcache_tools::{cargo, conda, host, pgbouncer, programs};
 
 use crate::test::selection::{NO_LONG_TESTS, Selection};
+use crate::test::unit;
 use crate::test::world::World;
 
 /// The conda-forge package that `--all` tests besides Debian's.
 const RECENT_POSTGRES: &str = "postgresql=18";
-/// The modules of tests that run only with `--all`.
-const LONG: &str = "long::";
-
-/// Runs the tests of the default members with `cargo test`, which needs nothing but Rust. CI does the same, so that it
-/// notices a test that disturbs the other threads of its process.
-pub(crate) fn unit(world: &mut World<'_>) -> Result<()> {
-    if world.options.repeat.is_wanted() {
-        return Selection::new(Build::Unit, "all()", world)?.run(world);
-    }
-    world.compiled(Build::Unit)?;
-    if let Some(word) = &world.options.only {
-        let list = run::output(cargo_test(world).arg("--list"))?;
-        ensure!(list.contains(": test\n"), "no test of this profile has {word:?} in its name");
-    }
-    // As many as in `.config/nextest.toml`, which has the reason.
-    world.run(cargo_test(world).arg("--test-threads=8"))
-}
-
-fn cargo_test(world: &World<'_>) -> Command {
-    let mut command = builds::cargo_command(world.lints);
-    command.args(["test", "--locked", "--no-fail-fast", "--tests", "--"]).args(&world.options.only);
-    if !world.all {
-        command.args(["--skip", LONG]);
-    }
-    command
-}
 
 /// Runs the tests with PostgreSQL. With `--all`, they run again with recent versions of PostgreSQL and PgBouncer.
 pub(crate) fn services(world: &mut World<'_>) -> Result<()> {
@@ -101,9 +74,9 @@ pub(crate) fn instructions(world: &mut World<'_>) -> Result<()> {
 /// Runs the profiles `unit`, `docs` and `instructions` with their long tests. `--only` selects among the first.
 pub(crate) fn workspace(world: &mut World<'_>) -> Result<()> {
     if world.options.only.is_some() {
-        return unit(world);
+        return unit::run(world);
     }
-    let results = [unit(world), docs(world), instructions(world)];
+    let results = [unit::run(world), docs(world), instructions(world)];
     results.into_iter().collect()
 }
 

@@ -10,8 +10,8 @@ use anyhow::{Context, Result};
 use cargo_metadata::diagnostic::DiagnosticLevel;
 use cargo_metadata::{Artifact, Message, PackageId};
 
-use crate::cargo;
 use crate::interrupt::Interrupt;
+use crate::{cargo, host};
 
 /// Compiles the workspace's own crates with clippy-driver, which is rustc with lints. `cargo clippy` would compile
 /// every dependency a second time. Release binaries are compiled without it, because it skips some optimizations.
@@ -106,11 +106,37 @@ pub fn cargo_command(lints: bool) -> Command {
     command
 }
 
+/// A binary of tests.
+pub struct TestBinary {
+    /// The name of its target.
+    pub name: String,
+    /// Its main file, relative to the workspace.
+    pub source: PathBuf,
+    /// The path of the binary.
+    pub program: PathBuf,
+    /// The directory of its package, in which `cargo test` runs it.
+    pub package: PathBuf,
+}
+
+impl TestBinary {
+    fn of(artifact: Artifact) -> Option<Self> {
+        let source = artifact.target.src_path.as_std_path();
+        Some(Self {
+            source: source.strip_prefix(host::workspace()).unwrap_or(source).to_owned(),
+            name: artifact.target.name,
+            program: artifact.executable?.into(),
+            package: artifact.manifest_path.parent()?.into(),
+        })
+    }
+}
+
 /// The result of a build.
 #[derive(Default)]
 pub struct Compiled {
     /// The path of each binary, by name.
     pub programs: BTreeMap<String, PathBuf>,
+    /// The test binaries, in the order of their main files.
+    pub tests: Vec<TestBinary>,
     /// The libraries and macros, including those of third parties.
     pub libraries: BTreeMap<PackageId, Artifact>,
     /// The number of compiler and lint warnings.
@@ -152,14 +178,16 @@ impl Compiled {
                 Message::CompilerArtifact(artifact) if artifact.executable.is_none() => {
                     compiled.libraries.insert(artifact.package_id.clone(), artifact);
                 }
-                Message::CompilerArtifact(Artifact { executable: Some(path), target, profile, .. })
-                    if !profile.test =>
-                {
+                Message::CompilerArtifact(artifact) if artifact.profile.test => {
+                    compiled.tests.extend(TestBinary::of(artifact));
+                }
+                Message::CompilerArtifact(Artifact { executable: Some(path), target, .. }) => {
                     compiled.programs.insert(target.name, path.into());
                 }
                 _ => {}
             }
         }
+        compiled.tests.sort_by(|one, other| one.source.cmp(&other.source));
         Ok(compiled)
     }
 
