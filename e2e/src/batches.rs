@@ -1,5 +1,6 @@
 //! Reads batches through every node while nodes are replaced, and checks each value.
 
+use std::io;
 use std::net::SocketAddr;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
@@ -38,7 +39,7 @@ impl<'a> Batches<'a> {
     /// In each round, changes and removes one key, and then reads all of them through another node.
     ///
     /// # Errors
-    /// When a value is wrong, or a call fails at two nodes.
+    /// When a value is wrong, or a reply is an error, or the connections to two nodes fail.
     pub fn read_until(&mut self, is_over: &AtomicBool) -> Result<()> {
         let keys: Vec<String> = (0..KEYS).map(|index| format!("{GROUP}:page-{index}")).collect();
         let mut mget = vec!["MGET"];
@@ -56,10 +57,14 @@ impl<'a> Batches<'a> {
         Ok(())
     }
 
-    /// Returns the elements of the reply. One node at a time is restarting, so a failed call is repeated at the next.
+    /// Returns the elements of the reply. One node at a time is restarting, so after a broken connection the call is
+    /// repeated at the next.
     fn call(&self, node: usize, words: &[&str], elements: usize) -> Result<Vec<String>> {
         let port = |node: usize| self.ports[node % self.ports.len()].now();
-        call_at(port(node), words, elements).or_else(|_| call_at(port(node + 1), words, elements))
+        match call_at(port(node), words, elements) {
+            Err(error) if error.is::<io::Error>() => call_at(port(node + 1), words, elements),
+            result => result,
+        }
     }
 }
 
