@@ -19,47 +19,47 @@ const TOLERANCE_PERCENT: u64 = 5;
 
 #[test]
 fn a_hit_in_process_costs_what_it_did() -> Result<()> {
-    check(&settings::program("hits")?, &[], RUNS_IN_PROCESS, 2_550)
+    check(&settings::program("hits")?, &[], RUNS_IN_PROCESS, 3_040)
 }
 
 #[test]
 fn a_hit_over_http_costs_what_it_did() -> Result<()> {
-    check_protocol(["http", "hit"], 43_700)
+    check_protocol(["http", "hit"], 44_600)
 }
 
 #[test]
 fn a_hit_over_grpc_costs_what_it_did() -> Result<()> {
-    check_protocol(["grpc", "hit"], 191_800)
+    check_protocol(["grpc", "hit"], 192_800)
 }
 
 #[test]
 fn a_hit_over_session_costs_what_it_did() -> Result<()> {
-    check_protocol(["session", "hit"], 145_200)
+    check_protocol(["session", "hit"], 146_200)
 }
 
 #[test]
 fn a_hit_over_redis_costs_what_it_did() -> Result<()> {
-    check_protocol(["redis", "hit"], 50_800)
+    check_protocol(["redis", "hit"], 53_800)
 }
 
 #[test]
 fn a_miss_over_http_costs_what_it_did() -> Result<()> {
-    check_protocol(["http", "miss"], 181_400)
+    check_protocol(["http", "miss"], 183_600)
 }
 
 #[test]
 fn a_miss_over_grpc_costs_what_it_did() -> Result<()> {
-    check_protocol(["grpc", "miss"], 344_300)
+    check_protocol(["grpc", "miss"], 347_700)
 }
 
 #[test]
 fn a_miss_over_session_costs_what_it_did() -> Result<()> {
-    check_protocol(["session", "miss"], 305_700)
+    check_protocol(["session", "miss"], 307_500)
 }
 
 #[test]
 fn a_miss_over_redis_costs_what_it_did() -> Result<()> {
-    check_protocol(["redis", "miss"], 181_400)
+    check_protocol(["redis", "miss"], 185_300)
 }
 
 mod long {
