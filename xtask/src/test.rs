@@ -85,7 +85,7 @@ pub(crate) fn run(command: &TestCommand, progress: &Progress) -> Result<()> {
     let has_level = command.all || command.ci || command.system;
     let is_default_run = !has_level && named.is_empty();
     if is_default_run {
-        progress.say("On two cores, this takes about 20 minutes the first time, and 7 afterwards.");
+        progress.say("On two cores, this takes 10 to 20 minutes the first time, and about 5 afterwards.");
     }
     let lints = profiles.iter().any(|profile| profile.kind != Kind::Default);
     let mut world = World::new(progress, &command.options, lints)?;
