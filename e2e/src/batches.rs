@@ -17,6 +17,8 @@ pub const GROUP: &str = "batches";
 const KEYS: usize = 100;
 const PAUSE: Duration = Duration::from_millis(50);
 const LIMIT: Duration = Duration::from_secs(30);
+/// The end of the error replies of a node that has started, but has no membership yet.
+const NOT_READY: &str = "try another node";
 
 /// A Redis client that reads the same keys again and again.
 #[derive(Debug)]
@@ -39,7 +41,7 @@ impl<'a> Batches<'a> {
     /// In each round, changes and removes one key, and then reads all of them through another node.
     ///
     /// # Errors
-    /// When a value is wrong, or a reply is an error, or the connections to two nodes fail.
+    /// When a value is wrong, or a ready node replies with an error, or two nodes are unreachable or not ready.
     pub fn read_until(&mut self, is_over: &AtomicBool) -> Result<()> {
         let keys: Vec<String> = (0..KEYS).map(|index| format!("{GROUP}:page-{index}")).collect();
         let mut mget = vec!["MGET"];
@@ -57,12 +59,14 @@ impl<'a> Batches<'a> {
         Ok(())
     }
 
-    /// Returns the elements of the reply. One node at a time is restarting, so after a broken connection the call is
-    /// repeated at the next.
+    /// Returns the elements of the reply. One node at a time is restarting, and no Service keeps calls away from it. So
+    /// the call is repeated at the next node if this one is unreachable or not ready.
     fn call(&self, node: usize, words: &[&str], elements: usize) -> Result<Vec<String>> {
         let port = |node: usize| self.ports[node % self.ports.len()].now();
         match call_at(port(node), words, elements) {
-            Err(error) if error.is::<io::Error>() => call_at(port(node + 1), words, elements),
+            Err(error) if error.is::<io::Error>() || error.to_string().ends_with(NOT_READY) => {
+                call_at(port(node + 1), words, elements)
+            }
             result => result,
         }
     }
