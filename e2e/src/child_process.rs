@@ -9,8 +9,8 @@ use anyhow::{Context, Result, bail};
 use groupcache_launcher::process::Process;
 
 use crate::log::Log;
-use crate::program;
 use crate::settings;
+use crate::signal;
 use crate::wait;
 
 /// A running process. It is killed when this is dropped.
@@ -78,7 +78,7 @@ impl ChildProcess {
         Ok(self.process.child.try_wait()?.is_none())
     }
 
-    /// Sends a signal by its name, for example `TERM` or `KILL`.
+    /// Sends a signal by its name, as [`signal::send`] does.
     ///
     /// # Errors
     /// When the process has exited.
@@ -87,8 +87,7 @@ impl ChildProcess {
             bail!("{} has already exited; its output is in {}", self.name, self.log.path().display());
         }
         // The process has not been reaped yet, so its PID cannot have been reused.
-        program::output(Command::new("kill").args(["-s", signal, &self.id().to_string()]), None)?;
-        Ok(())
+        signal::send(signal, &self.id().to_string())
     }
 
     /// Waits until it exits.

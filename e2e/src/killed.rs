@@ -8,6 +8,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::program;
 use crate::settings;
+use crate::signal;
 use crate::wait;
 
 const LIMIT: Duration = Duration::from_secs(10);
@@ -29,7 +30,7 @@ impl KilledProgram {
         let name = format!("kubelet-{host}");
         let pid = pid_of(&name)?;
         ensure!(is_running(&pid), "{name} has ended before it was killed");
-        program::output(Command::new("kill").args(["-s", "KILL", &pid]), None)?;
+        signal::send("KILL", &pid)?;
         let killed = Self { name, restarted: false };
         wait::until(&format!("the end of {}", killed.name), LIMIT, || {
             ensure!(!is_running(&pid), "it runs");

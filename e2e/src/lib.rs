@@ -68,6 +68,7 @@ pub mod scraper;
 pub mod server;
 pub mod service;
 pub mod settings;
+pub mod signal;
 pub mod sized;
 pub mod sources;
 pub mod stopped;

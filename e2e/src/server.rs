@@ -10,6 +10,8 @@ use groupcache_launcher::process::Process;
 use groupcache_tools::run;
 use tempfile::NamedTempFile;
 
+use crate::signal;
+
 /// Long enough for an emulated process on a busy machine.
 const TIMEOUT: Duration = Duration::from_secs(120);
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -35,7 +37,7 @@ impl Server {
 
     /// Stops the process, which leaves its connections open. It is still killed on drop.
     pub fn freeze(&self) -> Result<()> {
-        run::output(Command::new("kill").args(["-STOP", &self.id().to_string()])).map(drop)
+        signal::send("STOP", &self.id().to_string())
     }
 
     /// Repeats `attempt` until it succeeds. Fails with the end of the server's log if it exits or time runs out.

@@ -1,12 +1,11 @@
 //! Pauses a process with SIGSTOP, as if its host hung: its connections stay open.
 
 use std::fs;
-use std::process::Command;
 
 use anyhow::{Context, Result};
 
 use crate::killed;
-use crate::program;
+use crate::signal;
 use crate::undo::Undo;
 
 /// Pauses the API server until the result is dropped.
@@ -27,10 +26,8 @@ pub fn container(variable: &str) -> Result<Undo<'static>> {
 }
 
 fn stop(name: &str, pid: String) -> Result<Undo<'static>> {
-    let signal =
-        move |signal| program::output(Command::new("kill").args(["-s", signal, &pid]), None).map(drop);
-    signal("STOP")?;
-    Ok(Undo::later(format!("{name} is still stopped"), move || signal("CONT")))
+    signal::send("STOP", &pid)?;
+    Ok(Undo::later(format!("{name} is still stopped"), move || signal::send("CONT", &pid)))
 }
 
 /// The process of the container with this environment variable. The hosts of the local cluster are namespaces of this

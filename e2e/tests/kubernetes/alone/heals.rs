@@ -7,7 +7,6 @@
 //!
 //! Guarantee: P1.
 
-use std::process::Command;
 use std::thread::sleep;
 use std::time::{Duration, Instant};
 
@@ -20,7 +19,7 @@ use groupcache_e2e::kubectl::Kubectl;
 use groupcache_e2e::namespace::scenario;
 use groupcache_e2e::scenario::format_time;
 use groupcache_e2e::sources::Sources;
-use groupcache_e2e::{program, settings, stopped, wait};
+use groupcache_e2e::{settings, signal, stopped, wait};
 use serde_json::json;
 
 const GROUPS: [&str; 4] = [
@@ -146,7 +145,7 @@ fn inject(fault: Fault, kubectl: &Kubectl, spec: &mut ClusterSpec, random: &mut 
 pub(super) fn kill(pod: &Pod) -> Result<()> {
     let find = || stopped::pid_in_container(&format!("POD_UID={}", pod.uid));
     let pid = find()?;
-    program::output(Command::new("kill").args(["-s", "KILL", &pid]), None)?;
+    signal::send("KILL", &pid)?;
     wait::until("the process to exit", Duration::from_secs(15), || {
         ensure!(!find().is_ok_and(|found| found == pid), "process {pid} is running");
         Ok(())

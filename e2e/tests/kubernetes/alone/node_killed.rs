@@ -2,7 +2,6 @@
 //!
 //! Guarantee: P8.
 
-use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
@@ -11,8 +10,8 @@ use groupcache_e2e::load::{self, PodLoad};
 use groupcache_e2e::loader::PodLoader;
 use groupcache_e2e::namespace::scenario;
 use groupcache_e2e::operator::Operator;
-use groupcache_e2e::program;
 use groupcache_e2e::scenario::format_time;
+use groupcache_e2e::signal;
 use groupcache_e2e::stopped;
 use groupcache_e2e::wait;
 
@@ -55,5 +54,5 @@ fn a_killed_node_restarts_with_its_stored_membership() {
 
 fn kill(pod: &Pod) -> Result<()> {
     let pid = stopped::pid_in_container(&format!("POD_UID={}", pod.uid))?;
-    program::output(Command::new("kill").args(["-s", "KILL", &pid]), None).map(drop)
+    signal::send("KILL", &pid)
 }

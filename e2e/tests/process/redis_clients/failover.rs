@@ -125,7 +125,7 @@ fn leave(client: &str, program: &mut Program, healthy: SocketAddr) -> Result<()>
         ensure!(!reply.starts_with('-'), "{reply}");
         Ok(reply)
     })?;
-    ensure!(value == "$-1", "a write that had failed was sent again: its key is {value}");
+    ensure!(value == "$-1", "a write that had failed ({answer}) was sent again: its key is {value}");
     Ok(())
 }
 
