@@ -18,7 +18,7 @@ use tokio::time::{Instant, advance, sleep};
 
 use crate::callers::long_deadline;
 use crate::network::{Cluster, GROUP, Message, default_deadline, key, settings};
-use crate::source::{Source, counter};
+use crate::source::{Response, Source, counter};
 
 fn value(counter: u64) -> Bytes {
     Bytes::copy_from_slice(&counter.to_le_bytes())
@@ -33,6 +33,46 @@ async fn every_node_answers_a_set_value_without_a_load() {
         assert_eq!(counter(&cluster.get(at, &key).await.unwrap()), 7);
     }
     assert_eq!(cluster.source.loads(), 0);
+}
+
+/// Catches: a load that is sent after the Set, and replaces or drops its value.
+#[tokio::test(start_paused = true)]
+async fn a_load_that_was_queued_before_a_set_leaves_its_value() {
+    for source_has_key in [true, false] {
+        let cluster = Cluster::start(3).await;
+        let key = cluster.key_owned_by(&[1]);
+        if !source_has_key {
+            cluster.source.respond_with(Response::NotFound);
+        }
+        cluster.source.hold_admission(true);
+        let set = async {
+            sleep(Duration::from_millis(10)).await;
+            cluster.group(2).set(key.clone(), value(7), None, None, default_deadline()).await.unwrap();
+            sleep(Duration::from_millis(10)).await;
+            cluster.source.hold_admission(false);
+        };
+        let (queued, ()) = tokio::join!(cluster.get(1, &key), set);
+        queued.unwrap();
+        for at in 0..3 {
+            assert_eq!(counter(&cluster.get(at, &key).await.unwrap()), 7);
+        }
+        assert_eq!(cluster.source.loads(), 1);
+    }
+}
+
+#[tokio::test(start_paused = true)]
+async fn a_load_that_was_queued_before_a_remove_is_cached() {
+    let cluster = Cluster::start(3).await;
+    let key = cluster.key_owned_by(&[1]);
+    cluster.source.hold_admission(true);
+    let remove = async {
+        sleep(Duration::from_millis(10)).await;
+        cluster.remove(2, &key).await.unwrap();
+        cluster.source.hold_admission(false);
+    };
+    let (queued, ()) = tokio::join!(cluster.get(1, &key), remove);
+    assert_eq!(queued.unwrap().source, AnswerSource::Loader);
+    assert_eq!(cluster.get(1, &key).await.unwrap().source, AnswerSource::Main);
 }
 
 /// Between the rounds another caller may have removed the key, and the value would undo that.

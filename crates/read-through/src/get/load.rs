@@ -207,10 +207,8 @@ impl Loads {
         }
         let timeout = timeout.saturating_add(admission.extra_time);
         let deadline = after(Instant::now(), timeout);
-        let sent: Vec<LoadConditions> = misses
-            .iter()
-            .map(|miss| self.load_conditions(&miss.request, &loader, misses.len() == 1))
-            .collect();
+        let sent: Vec<LoadConditions> =
+            misses.iter().map(|miss| self.load_conditions(miss, &loader, misses.len() == 1)).collect();
         let batch = self.batch_request(&misses, deadline);
         if let Some(results) = batch.as_ref().and_then(|batch| loader.load_each(batch)) {
             let mut open = misses.into_iter().zip(sent).enumerate().collect();
@@ -335,17 +333,18 @@ impl Loads {
     /// Records the state as a load is sent. The generation is read before the view: if a view that forbids keeping
     /// entries is adopted in between, either it is seen here, or it has already raised the generation (K1, K3).
     /// Only a key that `is_alone` in its call is revalidated.
-    fn load_conditions(
-        &self,
-        request: &KeyRequest,
-        loader: &Arc<dyn Loader>,
-        is_alone: bool,
-    ) -> LoadConditions {
+    fn load_conditions(&self, miss: &Miss, loader: &Arc<dyn Loader>, is_alone: bool) -> LoadConditions {
+        let request = &miss.request;
         let sent_at = self.cache.leases.clock().now();
         let mut purge_state = self.cache.purge_state(request.hash, sent_at);
         let state = self.cache.state.load();
         // The loader was replaced while the load was queued. A Flush of its values must cover this one, too.
-        if !Arc::ptr_eq(loader, &state.loader) {
+        let has_old_loader = !Arc::ptr_eq(loader, &state.loader);
+        // A Set has stored its value while the load was queued, and near caches may have borrowed it. The result would
+        // replace it here, but not there (P3). A value that arrives after this lookup raises the generation.
+        let is_superseded =
+            purge_state.last_purge > request.purge_state.generation && miss.has_newer_entry(&state, sent_at);
+        if has_old_loader || is_superseded {
             purge_state.generation = request.purge_state.generation;
         }
         let budget = &self.cache.memory.working;

@@ -21,6 +21,7 @@ use crate::flight::{FlightLeader, Flights, JoinPolicy, LateJoin, TooManyFlights,
 use crate::generation::PurgeState;
 use crate::get::flight_outcome::FlightOutcome;
 use crate::get::stale::FoundEntry;
+use crate::state::GroupState;
 
 /// The retry delay for callers that were rejected because of too many flights.
 const RETRY_AFTER: Duration = Duration::from_secs(1);
@@ -70,6 +71,13 @@ impl Miss {
     pub(crate) fn deadline(&self) -> Instant {
         let deadline = self.flight.deadline();
         self.wait_limit.map_or(deadline, |limit| limit.min(deadline))
+    }
+
+    /// True if the main cache has a fresh entry that has arrived since the flight began.
+    pub(crate) fn has_newer_entry(&self, state: &GroupState, now: Instant) -> bool {
+        let older = self.stale.as_ref().map(|stale| stale.entry.freshness.loaded().instant());
+        let found = state.find(self.request.key.as_bytes(), Origin::Peer, now);
+        found.is_some_and(|found| found.is_fresh_after(older, now))
     }
 }
 
