@@ -1,4 +1,4 @@
-//! Reads batches through every node while nodes are replaced, and checks each value.
+//! Reads batches through every ready node while nodes are replaced, and checks each value.
 
 use std::io;
 use std::net::SocketAddr;
@@ -8,8 +8,8 @@ use std::time::Duration;
 
 use anyhow::{Result, ensure};
 
-use crate::caller::Address;
 use crate::counting::CountingSource;
+use crate::endpoints::Endpoints;
 use crate::redis::Connection;
 
 /// The read-through group that the batches read.
@@ -17,14 +17,12 @@ pub const GROUP: &str = "batches";
 const KEYS: usize = 100;
 const PAUSE: Duration = Duration::from_millis(50);
 const LIMIT: Duration = Duration::from_secs(30);
-/// The end of the error replies of a node that has started, but has no membership yet.
-const NOT_READY: &str = "try another node";
 
 /// A Redis client that reads the same keys again and again.
 #[derive(Debug)]
 pub struct Batches<'a> {
     source: &'a CountingSource,
-    ports: Vec<Address>,
+    ports: Endpoints,
     /// The value of each key at the source.
     values: Vec<u64>,
     /// The number of MGETs so far.
@@ -34,14 +32,14 @@ pub struct Batches<'a> {
 impl<'a> Batches<'a> {
     /// Reads at these Redis ports. `source` is that of [`GROUP`].
     #[must_use]
-    pub fn new(source: &'a CountingSource, ports: Vec<Address>) -> Self {
+    pub fn new(source: &'a CountingSource, ports: Endpoints) -> Self {
         Batches { source, ports, values: vec![0; KEYS], rounds: 0 }
     }
 
     /// In each round, changes and removes one key, and then reads all of them through another node.
     ///
     /// # Errors
-    /// When a value is wrong, or a ready node replies with an error, or two nodes are unreachable or not ready.
+    /// When a value is wrong, or a reply is an error, or the connections to two nodes fail.
     pub fn read_until(&mut self, is_over: &AtomicBool) -> Result<()> {
         let keys: Vec<String> = (0..KEYS).map(|index| format!("{GROUP}:page-{index}")).collect();
         let mut mget = vec!["MGET"];
@@ -59,13 +57,14 @@ impl<'a> Batches<'a> {
         Ok(())
     }
 
-    /// Returns the elements of the reply. One node at a time is restarting, and no Service keeps calls away from it. So
-    /// the call is repeated at the next node if this one is unreachable or not ready.
+    /// Returns the elements of the reply. A node can stop before it leaves the endpoints, so after a broken connection
+    /// the call is repeated at the next.
     fn call(&self, node: usize, words: &[&str], elements: usize) -> Result<Vec<String>> {
-        let port = |node: usize| self.ports[node % self.ports.len()].now();
-        match call_at(port(node), words, elements) {
-            Err(error) if error.is::<io::Error>() || error.to_string().ends_with(NOT_READY) => {
-                call_at(port(node + 1), words, elements)
+        let ports = self.ports.addresses();
+        ensure!(!ports.is_empty(), "no node is ready");
+        match call_at(ports[node % ports.len()], words, elements) {
+            Err(error) if error.is::<io::Error>() => {
+                call_at(ports[(node + 1) % ports.len()], words, elements)
             }
             result => result,
         }

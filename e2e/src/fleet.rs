@@ -12,6 +12,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::cachecluster::{LABEL, NAME};
 use crate::caller::Address;
+use crate::endpoints::Endpoints;
 use crate::kubectl::Kubectl;
 use crate::wait;
 use crate::watch::Watch;
@@ -21,8 +22,9 @@ const POLL_INTERVAL: Duration = Duration::from_millis(20);
 const LIMIT: Duration = Duration::from_secs(30);
 const DATA_PORT: u16 = 8080;
 const REDIS_PORT: u16 = 6379;
-/// The output of the watch for each pod: name, UID, address.
-const LINE: &str = "{.metadata.name} {.metadata.uid} {.status.podIP}";
+/// The output of the watch for each pod: name, UID, address, readiness.
+const LINE: &str =
+    r#"{.metadata.name} {.metadata.uid} {.status.podIP} {.status.conditions[?(@.type=="Ready")].status}"#;
 
 /// Follows the pods of the scenario's cluster until it is dropped.
 #[derive(Debug)]
@@ -37,6 +39,7 @@ pub struct Fleet {
 struct FleetState {
     stopped: AtomicBool,
     nodes: Mutex<BTreeMap<String, NewestPod>>,
+    ready_redis: Endpoints,
 }
 
 /// The newest pod of one node.
@@ -94,6 +97,12 @@ impl Fleet {
         self.shared.nodes().values().map(|pod| pod.redis.clone()).collect()
     }
 
+    /// The Redis ports of only those nodes whose pods are ready.
+    #[must_use]
+    pub fn ready_redis(&self) -> Endpoints {
+        self.shared.ready_redis.clone()
+    }
+
     /// The addresses, for other threads.
     #[must_use]
     pub fn pod_addresses(&self) -> PodAddresses {
@@ -136,6 +145,11 @@ impl FleetState {
         };
         let Ok(address) = address.parse::<IpAddr>() else { return };
         let [data, redis] = [DATA_PORT, REDIS_PORT].map(|port| SocketAddr::new(address, port));
+        if words.next() == Some("True") {
+            self.ready_redis.insert(name, redis);
+        } else {
+            self.ready_redis.remove(name);
+        }
         let mut nodes = self.nodes();
         let pod = nodes.entry(name.to_owned()).or_insert_with(|| NewestPod {
             uid: uid.to_owned(),

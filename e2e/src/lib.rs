@@ -26,6 +26,7 @@ pub mod diagnostics;
 pub mod documents;
 pub mod driver;
 pub mod echo;
+pub mod endpoints;
 pub mod entries;
 pub mod fault;
 pub mod fixture;

@@ -14,6 +14,7 @@ use groupcache_e2e::batches::{self, Batches};
 use groupcache_e2e::caller::Address;
 use groupcache_e2e::checker::{Check, Workload};
 use groupcache_e2e::counting::CountingSource;
+use groupcache_e2e::endpoints::Endpoints;
 use groupcache_e2e::entries::Entries;
 use groupcache_e2e::key_value::{GROUPS, data_ports};
 use groupcache_e2e::lan::Lan;
@@ -82,13 +83,18 @@ fn wait_for_all(nodes: &Nodes) -> Result<()> {
     nodes.wait_serving()
 }
 
-/// Restarts one node after another with this binary, under continuous writes.
-fn roll_out(binary: &Path, nodes: &mut Nodes, entries: &mut Entries) -> Result<()> {
+/// Restarts one node after another with this binary, under continuous writes. A node is among the endpoints while it
+/// drains, but not from its exit until it is ready again.
+fn roll_out(binary: &Path, nodes: &mut Nodes, redis: &Endpoints, entries: &mut Entries) -> Result<()> {
     let data = data_ports(&nodes.nodes);
     let restart_all = || {
-        for node in 0..NODES {
-            nodes.stop(node)?;
-            nodes.launch_binary(binary, node)?;
+        for index in 0..NODES {
+            nodes.stop(index)?;
+            redis.remove(&nodes.nodes[index].name);
+            nodes.launch_binary(binary, index)?;
+            let node = &nodes.nodes[index];
+            node.wait_ready()?;
+            redis.insert(&node.name, node.redis());
             wait_for_all(nodes)?;
         }
         Ok(())
@@ -130,12 +136,16 @@ fn upgrade_and_roll_back(name: &str, discovery: Discovery) -> Result<String> {
     let mut entries = Entries::of_groups(&GROUPS);
     entries.write_batch(&data)?;
     let mut full = FullGroups::fill(&nodes)?;
-    let mut batches = Batches::new(&counters, nodes.nodes.iter().map(|node| node.redis().into()).collect());
+    let redis = Endpoints::default();
+    for node in &nodes.nodes {
+        redis.insert(&node.name, node.redis());
+    }
+    let mut batches = Batches::new(&counters, redis.clone());
     let callers = load::start_process(&format!("{name}-load"), &nodes.addresses(), &load::FEW_CALLERS)?;
 
     let mut roll_out_to =
         |binary: &Path, nodes: &mut Nodes, full: &mut FullGroups, when: &str| -> Result<String> {
-            let restart_all = || roll_out(binary, nodes, &mut entries);
+            let restart_all = || roll_out(binary, nodes, &redis, &mut entries);
             let with_batches = || background::during(|is_over| batches.read_until(is_over), restart_all);
             let steps = || background::during(|is_over| full.write_until(is_over), with_batches);
             let summary = with_checks(&counters, &data, steps)?;

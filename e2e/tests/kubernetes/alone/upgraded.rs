@@ -74,7 +74,7 @@ fn a_cluster_is_upgraded_from_the_previous_release_and_rolled_back_under_load() 
         network.run_inside(|| entries.write_batch(&nodes))?;
         let versions = Versions::watch(kubectl, &network, &fleet)?;
         let load = PodLoad::start(kubectl, "callers", &cluster.address(), &load::FEW_CALLERS)?;
-        let mut batches = Batches::new(&sources.counters, fleet.redis());
+        let mut batches = Batches::new(&sources.counters, fleet.ready_redis());
         let batch_callers = PodLoad::start(kubectl, "batch-callers", &cluster.address(), &BATCH_CALLERS)?;
         let checks = [
             sources.check(&fleet)?,
