@@ -55,11 +55,15 @@ export class Results {
         break;
       }
       if (answer.kind === "token") {
-        if (answer.token.covers(view)) {
-          return answer.token.complete(entry);
+        if (!answer.token.covers(view)) {
+          await answer.token.decline();
+          break;
         }
-        await answer.token.decline();
-        break;
+        const delivery = await answer.token.complete(entry);
+        // The token can be that of another caller's load, which was passed on just before it timed out.
+        if (delivery.outcome !== "expired") {
+          return delivery;
+        }
       }
     }
     return { outcome: "expired" };

@@ -3,6 +3,7 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
+import { setTimeout as sleep } from "node:timers/promises";
 
 import type { Group } from "groupcache-client";
 
@@ -10,6 +11,10 @@ import { Proxy } from "./proxy.js";
 import { connect } from "./ring.js";
 import { ring } from "./shared-ring.js";
 import { HeldLoad, mustNotRun, waitUntil } from "./waiting.js";
+
+/** Enough for all Gets of a late result. */
+const ATTEMPT_MS = 5000;
+const POLL_INTERVAL_MS = 5;
 
 const other = connect(ring.addresses, {}, "impatient").group;
 
@@ -33,16 +38,24 @@ async function outlastLoad(group: Group): Promise<{ key: string; finish: () => P
   }
 }
 
-/** On a busy host, the new token can expire too, so the test is repeated. */
+/** Returns whether the result of a function that outlasts its load is cached. */
+async function isCachedLate(group: Group, meanwhile: (key: string) => Promise<unknown>): Promise<boolean> {
+  const { key, finish } = await outlastLoad(group);
+  await meanwhile(key);
+  await finish();
+  const giveUpAt = Date.now() + ATTEMPT_MS;
+  while ((await other.getIfCached(key)) === undefined) {
+    if (Date.now() > giveUpAt) {
+      return false;
+    }
+    await sleep(POLL_INTERVAL_MS);
+  }
+  return group.stats().lostResults === 0 && (await other.getOrLoad(key, mustNotRun)) === "late";
+}
+
+/** A node accepts a result that arrives just as its load times out, but does not cache it. So the test is repeated. */
 async function assertCached(meanwhile: (key: string) => Promise<unknown>): Promise<void> {
-  await waitUntil(async () => {
-    const { group } = connect(ring.addresses, {}, "impatient");
-    const { key, finish } = await outlastLoad(group);
-    await meanwhile(key);
-    await finish();
-    await waitUntil(async () => group.stats().lostResults > 0 || (await other.getIfCached(key)) !== undefined);
-    return group.stats().lostResults === 0 && (await other.getOrLoad(key, mustNotRun)) === "late";
-  });
+  await waitUntil(() => isCachedLate(connect(ring.addresses, {}, "impatient").group, meanwhile));
 }
 
 test("a late result is cached, although other keys were removed meanwhile", async () => {
@@ -54,6 +67,24 @@ test("a late result is cached after the next caller's load has timed out too", a
     const next = new HeldLoad<string>();
     void other.getOrLoad(key, next.load);
     return next.started();
+  });
+});
+
+test("a late result takes a third token if its second has expired too", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  let results = 0;
+  proxy.handle = async (request) => {
+    if (request.body.toString().includes("late") && ++results === 2) {
+      const key = /[0-9a-f-]{36}/.exec(request.path)?.[0] ?? "";
+      // This returns when the load of the second token has timed out.
+      await other.getOrLoad(key, () => "own", { ttlMs: 0 });
+    }
+    return proxy.forward(request);
+  };
+  await waitUntil(async () => {
+    results = 0;
+    const { group } = connect(proxy.address, {}, "impatient");
+    return (await isCachedLate(group, async () => {})) && results > 2;
   });
 });
 
