@@ -60,7 +60,7 @@ export class Results {
           break;
         }
         const delivery = await answer.token.complete(entry);
-        // The token can be that of another caller's load, which was passed on just before it timed out.
+        // The token can be that of another caller's load, which had little time left.
         if (delivery.outcome !== "expired") {
           return delivery;
         }

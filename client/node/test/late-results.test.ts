@@ -3,7 +3,6 @@
 import assert from "node:assert/strict";
 import { randomUUID } from "node:crypto";
 import { test } from "node:test";
-import { setTimeout as sleep } from "node:timers/promises";
 
 import type { Group } from "groupcache-client";
 
@@ -11,10 +10,6 @@ import { Proxy } from "./proxy.js";
 import { connect } from "./ring.js";
 import { ring } from "./shared-ring.js";
 import { HeldLoad, mustNotRun, waitUntil } from "./waiting.js";
-
-/** Enough for all Gets of a late result. */
-const ATTEMPT_MS = 5000;
-const POLL_INTERVAL_MS = 5;
 
 const other = connect(ring.addresses, {}, "impatient").group;
 
@@ -38,22 +33,20 @@ async function outlastLoad(group: Group): Promise<{ key: string; finish: () => P
   }
 }
 
+async function waitUntilCachedOrLost(group: Group, key: string): Promise<void> {
+  await waitUntil(async () => group.stats().lostResults > 0 || (await other.getIfCached(key)) !== undefined);
+}
+
 /** Returns whether the result of a function that outlasts its load is cached. */
 async function isCachedLate(group: Group, meanwhile: (key: string) => Promise<unknown>): Promise<boolean> {
   const { key, finish } = await outlastLoad(group);
   await meanwhile(key);
   await finish();
-  const giveUpAt = Date.now() + ATTEMPT_MS;
-  while ((await other.getIfCached(key)) === undefined) {
-    if (Date.now() > giveUpAt) {
-      return false;
-    }
-    await sleep(POLL_INTERVAL_MS);
-  }
+  await waitUntilCachedOrLost(group, key);
   return group.stats().lostResults === 0 && (await other.getOrLoad(key, mustNotRun)) === "late";
 }
 
-/** A node accepts a result that arrives just as its load times out, but does not cache it. So the test is repeated. */
+/** On a busy host, the new tokens can expire too, so the test is repeated. */
 async function assertCached(meanwhile: (key: string) => Promise<unknown>): Promise<void> {
   await waitUntil(() => isCachedLate(connect(ring.addresses, {}, "impatient").group, meanwhile));
 }
@@ -75,9 +68,8 @@ test("a late result takes a third token if its second has expired too", async (t
   let results = 0;
   proxy.handle = async (request) => {
     if (request.body.toString().includes("late") && ++results === 2) {
-      const key = /[0-9a-f-]{36}/.exec(request.path)?.[0] ?? "";
-      // This returns when the load of the second token has timed out.
-      await other.getOrLoad(key, () => "own", { ttlMs: 0 });
+      // Waiting for the timeout would race with the owner's timer, so this ends the token instead.
+      await proxy.forward({ ...request, headers: { ...request.headers, "groupcache-operation": "declined" } });
     }
     return proxy.forward(request);
   };
@@ -101,7 +93,7 @@ test("a late result is not cached at a node that does not state the age that it 
     const { key, finish } = await outlastLoad(group);
     const gets = proxy.gets().length;
     await finish();
-    await waitUntil(async () => group.stats().lostResults > 0 || (await other.getIfCached(key)) !== undefined);
+    await waitUntilCachedOrLost(group, key);
     if (proxy.gets().length === gets) {
       return false;
     }

@@ -299,6 +299,23 @@ async fn a_holder_whose_load_fails_can_ask_for_the_stale_value() {
     }
 }
 
+/// The token's timer races with the load's, so this uses many keys.
+#[tokio::test]
+async fn a_token_does_not_pass_on_when_its_load_times_out() {
+    let cluster = Cluster::start(2, configuration(&json!({ "loadTimeoutMilliseconds": 3_000 }))).await;
+    let mut pairs = Vec::new();
+    for (index, node) in cluster.nodes.iter().cycle().take(40).enumerate() {
+        let caller = Caller { reads: node, returns: node, key: cluster.key_of(0, &format!("slow-{index}")) };
+        pairs.push(async move {
+            caller.token().await;
+            caller.get(OFFER).await
+        });
+    }
+    for response in join_all(pairs).await {
+        assert_response(&response, 502, "");
+    }
+}
+
 #[tokio::test]
 async fn a_result_for_a_node_that_is_gone_fails_with_that_cause() {
     let mut cluster = Cluster::start(3, configuration(&json!({}))).await;

@@ -45,17 +45,22 @@ pub(super) struct TokenAttempt {
 impl TokenAttempt {
     /// Gives the token's result to the load, unless the token expires or the load ends first.
     pub(super) async fn hold(self, result: impl Future<Output = Option<GetterResult>>, expiry: Instant) {
-        let canceled =
-            poll_fn(|cx| if has_open(&self.attempts, cx) { Poll::Pending } else { Poll::Ready(()) });
         let result = tokio::select! {
             biased;
             result = result => result,
-            () = canceled => None,
+            () = self.canceled() => None,
             () = sleep_until(expiry) => None,
         };
         if let Some(result) = result {
             self.attempts.finish(self.id, result);
+        } else if Instant::now() >= self.deadline {
+            // The owner's timer may fire later than this one. The next caller would get a token with no time left.
+            self.canceled().await;
         }
+    }
+
+    async fn canceled(&self) {
+        poll_fn(|cx| if has_open(&self.attempts, cx) { Poll::Pending } else { Poll::Ready(()) }).await;
     }
 }
 
