@@ -24,7 +24,7 @@ use crate::source::Source;
 #[tokio::main]
 async fn main() -> Result<()> {
     let node = PathBuf::from(env::args_os().nth(1).context("usage: groupcache-training NODE_BINARY")?);
-    let source = Source::start().await?;
+    let source = Source::start()?;
     // It starts first, because it allows direct writes only after a minute.
     let mut secure = Cluster::start(&node, Setup::Secure, 5, &source).await?;
 

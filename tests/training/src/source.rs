@@ -15,12 +15,16 @@ use hyper::server::conn::http1;
 use hyper::service::service_fn;
 use hyper::{Method, StatusCode};
 use hyper_util::rt::TokioIo;
-use tokio::net::TcpListener;
+use tokio::net::{TcpListener, TcpSocket};
 use tonic::transport::Server;
 use tonic::transport::server::TcpIncoming;
 use tonic::{Request, Response, Status};
 
 use crate::groups;
+
+/// Pipelined misses open hundreds of connections at once. One that finds the queue full is retried only after a
+/// second, when its load has failed.
+const BACKLOG: u32 = 4096;
 
 /// The addresses of the servers, which run until the process ends.
 pub(crate) struct Source {
@@ -29,15 +33,21 @@ pub(crate) struct Source {
 }
 
 impl Source {
-    pub(crate) async fn start() -> Result<Self> {
-        let http = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
-        let grpc = TcpListener::bind((Ipv4Addr::LOCALHOST, 0)).await?;
+    pub(crate) fn start() -> Result<Self> {
+        let http = listen()?;
+        let grpc = listen()?;
         let source = Self { http: http.local_addr()?, grpc: grpc.local_addr()? };
         tokio::spawn(serve_http(http));
         let incoming = TcpIncoming::from(grpc).with_nodelay(Some(true));
         tokio::spawn(Server::builder().serve_with_incoming(LoaderServiceServer::new(GrpcLoader), incoming));
         Ok(source)
     }
+}
+
+fn listen() -> Result<TcpListener> {
+    let socket = TcpSocket::new_v4()?;
+    socket.bind((Ipv4Addr::LOCALHOST, 0).into())?;
+    Ok(socket.listen(BACKLOG)?)
 }
 
 async fn serve_http(listener: TcpListener) -> Result<()> {
