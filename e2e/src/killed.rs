@@ -29,11 +29,11 @@ impl KilledProgram {
     pub fn kubelet(host: &str) -> Result<Self> {
         let name = format!("kubelet-{host}");
         let pid = pid_of(&name)?;
-        ensure!(is_running(&pid), "{name} has ended before it was killed");
+        ensure!(signal::is_running(&pid), "{name} has ended before it was killed");
         signal::send("KILL", &pid)?;
         let killed = Self { name, restarted: false };
         wait::until(&format!("the end of {}", killed.name), LIMIT, || {
-            ensure!(!is_running(&pid), "it runs");
+            ensure!(!signal::is_running(&pid), "it runs");
             Ok(())
         })?;
         Ok(killed)
@@ -45,7 +45,7 @@ impl KilledProgram {
     /// When it does not start.
     pub fn start_again(mut self) -> Result<()> {
         self.restore()?;
-        ensure!(is_running(&pid_of(&self.name)?), "{} was started again, but has ended", self.name);
+        ensure!(signal::is_running(&pid_of(&self.name)?), "{} was started again, but has ended", self.name);
         Ok(())
     }
 
@@ -80,11 +80,4 @@ pub fn pid_of(program: &str) -> Result<String> {
     let note = fs::read_to_string(&file).with_context(|| format!("reading {}", file.display()))?;
     let pid = note.split_whitespace().next().with_context(|| format!("{} is empty", file.display()))?;
     Ok(pid.to_owned())
-}
-
-/// Whether a process runs. A zombie does not.
-fn is_running(pid: &str) -> bool {
-    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).unwrap_or_default();
-    let state = stat.rsplit_once(')').and_then(|(_, rest)| rest.split_whitespace().next());
-    state.is_some_and(|state| !["Z", "X"].contains(&state))
 }

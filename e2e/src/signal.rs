@@ -1,4 +1,4 @@
-//! Sends signals to processes of this machine.
+//! Sends signals to processes of this machine, and reads their states.
 
 use std::process::Command;
 use std::time::{Duration, Instant};
@@ -25,9 +25,21 @@ pub fn send(signal: &str, pid: &str) -> Result<()> {
 /// can still serve a request until then.
 fn wait_until_stopped(pid: &str) -> Result<()> {
     let started = Instant::now();
-    while !fs::read_to_string(format!("/proc/{pid}/status"))?.contains("\nState:\tT") {
+    while state_of(pid) != Some('T') {
         ensure!(started.elapsed() < STOP_LIMIT, "process {pid} has not stopped");
         thread::sleep(POLL_INTERVAL);
     }
     Ok(())
+}
+
+/// Whether a process runs. A zombie does not.
+pub(crate) fn is_running(pid: &str) -> bool {
+    !matches!(state_of(pid), None | Some('Z' | 'X'))
+}
+
+/// The letter that `ps` shows, if the process exists.
+fn state_of(pid: &str) -> Option<char> {
+    let stat = fs::read_to_string(format!("/proc/{pid}/stat")).ok()?;
+    let (_, after_name) = stat.rsplit_once(')')?;
+    after_name.trim_start().chars().next()
 }

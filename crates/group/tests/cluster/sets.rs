@@ -24,6 +24,11 @@ fn value(counter: u64) -> Bytes {
     Bytes::copy_from_slice(&counter.to_le_bytes())
 }
 
+/// Paused time advances only when all other tasks wait.
+async fn until_idle() {
+    sleep(Duration::from_millis(10)).await;
+}
+
 #[tokio::test(start_paused = true)]
 async fn every_node_answers_a_set_value_without_a_load() {
     let cluster = Cluster::start(3).await;
@@ -46,9 +51,9 @@ async fn a_load_that_was_queued_before_a_set_leaves_its_value() {
         }
         cluster.source.hold_admission(true);
         let set = async {
-            sleep(Duration::from_millis(10)).await;
+            until_idle().await;
             cluster.group(2).set(key.clone(), value(7), None, None, default_deadline()).await.unwrap();
-            sleep(Duration::from_millis(10)).await;
+            until_idle().await;
             cluster.source.hold_admission(false);
         };
         let (queued, ()) = tokio::join!(cluster.get(1, &key), set);
@@ -66,7 +71,7 @@ async fn a_load_that_was_queued_before_a_remove_is_cached() {
     let key = cluster.key_owned_by(&[1]);
     cluster.source.hold_admission(true);
     let remove = async {
-        sleep(Duration::from_millis(10)).await;
+        until_idle().await;
         cluster.remove(2, &key).await.unwrap();
         cluster.source.hold_admission(false);
     };
