@@ -113,6 +113,7 @@ impl Call {
             let enough_time = spec.timeout >= ENOUGH_TIME && member;
             write = Some(PendingWrite::begin(shared, &spec, enough_time, serves_copies));
         }
+        shared.running_calls.fetch_add(1, Ordering::Relaxed);
         let called_at = shared.now();
         let shared = Arc::clone(shared);
         Call { spec, shared, called_at, at_member: member, gets, write, cancellation: Arc::default() }
@@ -302,6 +303,12 @@ impl Call {
     }
 }
 
+impl Drop for Call {
+    fn drop(&mut self) {
+        self.shared.running_calls.fetch_sub(1, Ordering::Relaxed);
+    }
+}
+
 /// A running Get of one key. The checker counts it until it is dropped.
 #[derive(Debug)]
 struct PendingGet {
@@ -361,7 +368,6 @@ impl PendingWrite {
             shared.checker.lock().registers.begin_write(*key, *counter, removes, call);
         }
         let record = shared.checker.lock().begin_write(keys, enough_time, majority);
-        shared.running_writes.fetch_add(1, Ordering::Relaxed);
         PendingWrite { shared: Arc::clone(shared), record, timeout: spec.timeout, ended: false }
     }
 
@@ -378,7 +384,6 @@ impl PendingWrite {
 
 impl Drop for PendingWrite {
     fn drop(&mut self) {
-        self.shared.running_writes.fetch_sub(1, Ordering::Relaxed);
         if !self.ended {
             // The node may continue until the deadline after its caller has cancelled. Without faults, its purges
             // finish within one window.

@@ -22,8 +22,8 @@ pub struct Shared {
     pub keys: Arc<[Key]>,
     now: AtomicU64,
     interrupted: [AtomicU64; MAX_NODES],
-    /// The number of Removes, Sets and Flushes whose callers wait.
-    pub running_writes: AtomicUsize,
+    /// The number of calls whose callers wait.
+    pub running_calls: AtomicUsize,
     /// The database that loads read.
     pub database: Mutex<Database>,
     /// The checker.
@@ -39,7 +39,7 @@ impl Shared {
         Arc::new(Shared {
             now: AtomicU64::new(0),
             interrupted: Default::default(),
-            running_writes: AtomicUsize::new(0),
+            running_calls: AtomicUsize::new(0),
             database: Mutex::new(Database::new(&plan)),
             checker: Mutex::new(Checker::new(&plan)),
             journal: Mutex::new(Journal::new(keep_journal)),

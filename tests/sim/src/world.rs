@@ -411,14 +411,14 @@ impl<N: Network> World<N> {
         false
     }
 
-    /// Waits until no load or write is in progress and all processes are idle. On timeout, reports a violation and
+    /// Waits until no load or call is in progress and all processes are idle. On timeout, reports a violation and
     /// returns false.
     fn wait_until_idle(&mut self, when: &str, is_idle: impl Fn(&ProcessState) -> bool) -> bool {
         for _ in 0..IDLE_LIMIT {
             self.step(false, false);
-            // Writes must have ended too, as a Set in progress may still store a value.
+            // A call without a flight may still store a value: a Set, or a batch that asks for cached keys first.
             let running =
-                self.shared.database.lock().running() + self.shared.running_writes.load(Ordering::Relaxed);
+                self.shared.database.lock().running() + self.shared.running_calls.load(Ordering::Relaxed);
             if running == 0 && self.processes().iter().all(|(_, process)| is_idle(process)) {
                 return true;
             }
