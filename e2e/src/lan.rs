@@ -15,7 +15,7 @@ use std::process::{self, Command};
 use anyhow::{Context, Result, ensure};
 use rustix::thread::{LinkNameSpaceType, move_into_link_name_space};
 
-use crate::{program, signal};
+use crate::program;
 
 /// The folder in which iproute2 keeps network namespaces.
 const NAMESPACES: &str = "/run/netns";
@@ -257,7 +257,7 @@ fn sweep() -> Result<()> {
         let pids = ip(["netns", "pids", &name])?;
         for pid in pids.split_whitespace() {
             // The process may have ended meanwhile.
-            signal::send("KILL", pid).ok();
+            program::run(Command::new("kill").args(["-s", "KILL", pid]), None)?;
         }
         ip(["netns", "delete", &name])
             .with_context(|| format!("removing a namespace of the dead process {pid}"))?;

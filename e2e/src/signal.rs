@@ -26,6 +26,7 @@ pub fn send(signal: &str, pid: &str) -> Result<()> {
 fn wait_until_stopped(pid: &str) -> Result<()> {
     let started = Instant::now();
     while state_of(pid) != Some('T') {
+        ensure!(is_running(pid), "process {pid} has ended instead of stopping");
         ensure!(started.elapsed() < STOP_LIMIT, "process {pid} has not stopped");
         thread::sleep(POLL_INTERVAL);
     }

@@ -25,7 +25,7 @@ fn value(counter: u64) -> Bytes {
 }
 
 /// Paused time advances only when all other tasks wait.
-async fn until_idle() {
+async fn let_other_tasks_run() {
     sleep(Duration::from_millis(10)).await;
 }
 
@@ -51,9 +51,9 @@ async fn a_load_that_was_queued_before_a_set_leaves_its_value() {
         }
         cluster.source.hold_admission(true);
         let set = async {
-            until_idle().await;
+            let_other_tasks_run().await;
             cluster.group(2).set(key.clone(), value(7), None, None, default_deadline()).await.unwrap();
-            until_idle().await;
+            let_other_tasks_run().await;
             cluster.source.hold_admission(false);
         };
         let (queued, ()) = tokio::join!(cluster.get(1, &key), set);
@@ -71,7 +71,7 @@ async fn a_load_that_was_queued_before_a_remove_is_cached() {
     let key = cluster.key_owned_by(&[1]);
     cluster.source.hold_admission(true);
     let remove = async {
-        until_idle().await;
+        let_other_tasks_run().await;
         cluster.remove(2, &key).await.unwrap();
         cluster.source.hold_admission(false);
     };
