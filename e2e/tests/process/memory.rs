@@ -25,7 +25,7 @@ use serde_json::json;
 const LIMIT: &str = "256Mi";
 /// Nine tenths of the limit, in KiB.
 const MAX_KIB: u64 = 256 * 1024 * 9 / 10;
-/// A release build has about 18 MiB of its code in memory.
+/// A release build has 19.5 MiB of its code in memory, of which 0.9 are relocated.
 const RELEASE_CODE_KIB: u64 = 20 * 1024;
 const MIB: usize = 1 << 20;
 const GET_TIMEOUT: Duration = Duration::from_secs(10);
@@ -47,12 +47,36 @@ fn start_node(scenario: &str) -> Result<Nodes> {
 
 /// The peak memory of the first node, in KiB, without the code that only a debug build has.
 pub(crate) fn peak(nodes: &mut Nodes) -> Result<u64> {
-    let status = fs::read_to_string(format!("/proc/{}/status", nodes.nodes[0].process()?.id()))?;
+    let pid = nodes.nodes[0].process()?.id();
+    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
     let read = |field: &str| -> Result<u64> {
-        let line = status.lines().find_map(|line| line.strip_prefix(field)).context("no memory in /proc")?;
-        Ok(line.trim().trim_end_matches(" kB").parse()?)
+        kibibytes(status.lines().find_map(|line| line.strip_prefix(field)).context("no memory in /proc")?)
     };
-    Ok(read("VmHWM:")? - read("RssFile:")?.saturating_sub(RELEASE_CODE_KIB))
+    let code = read("RssFile:")? + relocated_code(pid)?;
+    Ok(read("VmHWM:")? - code.saturating_sub(RELEASE_CODE_KIB))
+}
+
+/// The pages of a program in which the dynamic linker has filled in addresses, in KiB. `RssFile` omits them, and a
+/// debug build has three times as many as a release build.
+fn relocated_code(pid: u32) -> Result<u64> {
+    let mut is_read_only_file = false;
+    let mut total = 0;
+    for line in fs::read_to_string(format!("/proc/{pid}/smaps"))?.lines() {
+        if let Some(size) = line.strip_prefix("Anonymous:") {
+            if is_read_only_file {
+                total += kibibytes(size)?;
+            }
+        } else if let Some((addresses, mapping)) = line.split_once(' ')
+            && addresses.contains('-')
+        {
+            is_read_only_file = mapping.starts_with("r--p") && mapping.contains('/');
+        }
+    }
+    Ok(total)
+}
+
+fn kibibytes(size: &str) -> Result<u64> {
+    Ok(size.trim().trim_end_matches(" kB").parse()?)
 }
 
 /// Gets several keys in one call. Returns the number of values; the node has rejected the other keys.
