@@ -64,6 +64,7 @@ pub mod readers;
 pub mod redis;
 pub mod registry;
 pub mod release;
+pub mod resident_memory;
 pub mod scenario;
 pub mod scraper;
 pub mod server;

@@ -9,9 +9,10 @@ use std::fs;
 use std::thread;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use groupcache_e2e::lease_stream::LeaseStream;
 use groupcache_e2e::node::{Node, Nodes};
+use groupcache_e2e::resident_memory::ResidentMemory;
 use groupcache_e2e::scenario::{Scenario, format_time};
 use groupcache_e2e::{http, sized, wait};
 use serde_json::json;
@@ -77,12 +78,7 @@ pub(crate) fn cpu_seconds(node: &mut Node) -> Result<f64> {
 
 /// The most memory that the node has used, without its code.
 fn peak_mebibytes(node: &mut Node) -> Result<u64> {
-    let status = fs::read_to_string(format!("/proc/{}/status", node.process()?.id()))?;
-    let kibibytes = |field| -> Result<u64> {
-        let line = status.lines().find_map(|line| line.strip_prefix(field)).context("the node has exited")?;
-        Ok(line.trim().trim_end_matches(" kB").parse()?)
-    };
-    Ok((kibibytes("VmHWM:")? - kibibytes("RssFile:")?) / 1024)
+    Ok(ResidentMemory::of(node.process()?.id())?.peak_anonymous_mib())
 }
 
 /// Catches: a directory without a bound, clients that do not fit beside a full cache, and expensive heartbeats.

@@ -5,17 +5,17 @@
 mod calls;
 mod mixed;
 
-use std::fs;
 use std::io::Write;
 use std::net::{SocketAddr, TcpStream};
 use std::process::Command;
 use std::thread;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use groupcache_e2e::caller::Caller;
 use groupcache_e2e::node::Nodes;
 use groupcache_e2e::program;
+use groupcache_e2e::resident_memory::{ResidentMemory, relocated_code_kib};
 use groupcache_e2e::scenario::Scenario;
 use groupcache_e2e::settings;
 use groupcache_e2e::sized::{self, SLOW_PREFIX};
@@ -48,35 +48,9 @@ fn start_node(scenario: &str) -> Result<Nodes> {
 /// The peak memory of the first node, in KiB, without the code that only a debug build has.
 pub(crate) fn peak(nodes: &mut Nodes) -> Result<u64> {
     let pid = nodes.nodes[0].process()?.id();
-    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let read = |field: &str| -> Result<u64> {
-        kibibytes(status.lines().find_map(|line| line.strip_prefix(field)).context("no memory in /proc")?)
-    };
-    let code = read("RssFile:")? + relocated_code(pid)?;
-    Ok(read("VmHWM:")? - code.saturating_sub(RELEASE_CODE_KIB))
-}
-
-/// The pages of a program in which the dynamic linker has filled in addresses, in KiB. `RssFile` omits them, and a
-/// debug build has three times as many as a release build.
-fn relocated_code(pid: u32) -> Result<u64> {
-    let mut is_read_only_file = false;
-    let mut total = 0;
-    for line in fs::read_to_string(format!("/proc/{pid}/smaps"))?.lines() {
-        if let Some(size) = line.strip_prefix("Anonymous:") {
-            if is_read_only_file {
-                total += kibibytes(size)?;
-            }
-        } else if let Some((addresses, mapping)) = line.split_once(' ')
-            && addresses.contains('-')
-        {
-            is_read_only_file = mapping.starts_with("r--p") && mapping.contains('/');
-        }
-    }
-    Ok(total)
-}
-
-fn kibibytes(size: &str) -> Result<u64> {
-    Ok(size.trim().trim_end_matches(" kB").parse()?)
+    let memory = ResidentMemory::of(pid)?;
+    let code = memory.file_kib + relocated_code_kib(pid)?;
+    Ok(memory.peak_kib - code.saturating_sub(RELEASE_CODE_KIB))
 }
 
 /// Gets several keys in one call. Returns the number of values; the node has rejected the other keys.

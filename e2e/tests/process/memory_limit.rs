@@ -21,6 +21,7 @@ use anyhow::{Context, Result, ensure};
 use groupcache_e2e::cgroup::Cgroup;
 use groupcache_e2e::node::{Node, Nodes};
 use groupcache_e2e::redis::Connection;
+use groupcache_e2e::resident_memory::ResidentMemory;
 use groupcache_e2e::scenario::Scenario;
 use groupcache_e2e::sized::{self, SLOW_PREFIX};
 use groupcache_e2e::{http, http2, noise, settings, wait};
@@ -186,7 +187,7 @@ impl LimitedNode {
             ensure!(now <= std::mem::replace(&mut last, now) && now > 0, "{now} MiB");
             Ok(())
         })?;
-        let process = self.mebibytes("RssAnon:")?;
+        let process = self.anonymous_mib()?;
         ensure!(process + last < LIMIT_MIB, "{process} MiB in the process, and {last} MiB in send buffers");
         Ok(())
     }
@@ -293,7 +294,7 @@ impl LimitedNode {
     fn survived<T>(&mut self, step: &str, result: Result<T>) -> Result<T> {
         let mut last = 0;
         wait::until("the memory to stop growing", TIMEOUT, || {
-            let now = self.mebibytes("RssAnon:").unwrap_or_default();
+            let now = self.anonymous_mib().unwrap_or_default();
             ensure!(now <= std::mem::replace(&mut last, now), "{now} MiB");
             Ok(())
         })?;
@@ -302,10 +303,12 @@ impl LimitedNode {
         result.with_context(|| format!("with {step}"))
     }
 
-    fn mebibytes(&mut self, field: &str) -> Result<u64> {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.nodes.nodes[0].process()?.id()))?;
-        let line = status.lines().find_map(|line| line.strip_prefix(field)).context("the node has exited")?;
-        Ok(line.trim().trim_end_matches(" kB").parse::<u64>()? / 1024)
+    fn memory(&mut self) -> Result<ResidentMemory> {
+        ResidentMemory::of(self.nodes.nodes[0].process()?.id())
+    }
+
+    fn anonymous_mib(&mut self) -> Result<u64> {
+        Ok(self.memory()?.anonymous_kib / 1024)
     }
 
     /// Flushes the group, and waits until its memory is returned. Returns the summary of the scenario.
@@ -317,11 +320,11 @@ impl LimitedNode {
         let flushed = wait::until("memory to be returned", TIMEOUT, || {
             // jemalloc has no timer: it returns the pages of a burst's last millisecond with the next large block.
             ensure!(redis.call(&["SET", "overwritten", value(0, 100_000)])? == "+OK");
-            let used = self.mebibytes("RssAnon:")?;
+            let used = self.anonymous_mib()?;
             ensure!(used < LIMIT_MIB / 3, "{used} MiB");
             Ok(used)
         })?;
-        let peak = self.mebibytes("VmHWM:")? - self.mebibytes("RssFile:")?;
+        let peak = self.memory()?.peak_anonymous_mib();
         Ok(format!(
             "not killed at {LIMIT_MIB} MiB: at most {peak} MiB without code, {flushed} MiB after a Flush"
         ))

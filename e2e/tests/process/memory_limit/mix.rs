@@ -8,7 +8,6 @@
 mod callers;
 mod long;
 
-use std::fs;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::thread;
 use std::time::{Duration, Instant};
@@ -19,6 +18,7 @@ use groupcache_e2e::compressible::CompressibleSource;
 use groupcache_e2e::metrics::Metrics;
 use groupcache_e2e::node::{Node, Nodes};
 use groupcache_e2e::redis::Connection;
+use groupcache_e2e::resident_memory::ResidentMemory;
 use groupcache_e2e::scenario::Scenario;
 use groupcache_e2e::{noise, wait};
 use serde_json::json;
@@ -177,10 +177,7 @@ fn metrics(node: &Node) -> Result<Metrics> {
 }
 
 fn read(node: &Node, pid: u32) -> Result<Reading> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status"))?;
-    let line =
-        status.lines().find_map(|line| line.strip_prefix("RssAnon:")).context("the node was killed")?;
-    let resident = line.trim().trim_end_matches(" kB").parse::<f64>()? / 1024.0;
+    let resident = ResidentMemory::of(pid).context("the node was killed")?.anonymous_kib as f64 / 1024.0;
     Ok(Reading { resident, counted: metrics(node)?.total("memory_bytes")? / MIB })
 }
 

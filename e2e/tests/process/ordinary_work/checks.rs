@@ -1,10 +1,10 @@
 //! Runs one workload at its ordinary size or at ten times that, and checks what callers, nodes and source have seen.
 
-use std::fs;
 use std::thread;
 use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
+use groupcache_e2e::resident_memory::ResidentMemory;
 use groupcache_e2e::scenario::format_time;
 use groupcache_e2e::{program, wait};
 
@@ -194,9 +194,7 @@ fn make_calls(cluster: &Cluster, row: &Row, size: Size) -> Result<Vec<(Job, Repo
 
 /// The memory of a process without its code; `None` if it has ended.
 fn anonymous_mib(pid: u32) -> Option<u64> {
-    let status = fs::read_to_string(format!("/proc/{pid}/status")).ok()?;
-    let line = status.lines().find_map(|line| line.strip_prefix("RssAnon:"))?;
-    Some(line.trim().trim_end_matches(" kB").parse::<u64>().ok()? / 1024)
+    Some(ResidentMemory::of(pid).ok()?.anonymous_kib / 1024)
 }
 
 impl Measurement {

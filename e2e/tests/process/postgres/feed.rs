@@ -18,6 +18,7 @@ use anyhow::{Context, Result, ensure};
 use groupcache_e2e::caller::Caller;
 use groupcache_e2e::node::Nodes;
 use groupcache_e2e::postgres::{self, PASSWORD};
+use groupcache_e2e::resident_memory::ResidentMemory;
 use groupcache_e2e::scenario::{Scenario, format_count, format_time};
 use groupcache_e2e::wait;
 use groupcache_postgres_server::server::Server;
@@ -139,9 +140,7 @@ impl FeedCluster {
 
     /// The peak memory of a node, in KiB.
     fn peak(&mut self, node: usize) -> Result<u64> {
-        let status = fs::read_to_string(format!("/proc/{}/status", self.nodes.nodes[node].process()?.id()))?;
-        let peak = status.lines().find_map(|line| line.strip_prefix("VmHWM:")?.split_whitespace().next());
-        Ok(peak.context("/proc does not report the peak memory")?.parse()?)
+        Ok(ResidentMemory::of(self.nodes.nodes[node].process()?.id())?.peak_kib)
     }
 
     /// Waits until each node has each row as it is in the database.
