@@ -53,6 +53,8 @@ pub struct Check {
     threads: Vec<JoinHandle<()>>,
     /// Threads that Remove.
     removers: u64,
+    /// Threads that Get.
+    readers: usize,
     started: Instant,
 }
 
@@ -62,6 +64,8 @@ struct CheckState {
     floors: Vec<AtomicU64>,
     reads: AtomicU64,
     failed_reads: AtomicU64,
+    /// The time from the end of a reader's last round to the end of one that failed, summed over the readers.
+    unanswered_ms: AtomicU64,
     removes: AtomicU64,
     failed_removes: AtomicU64,
     stale: AtomicU64,
@@ -80,6 +84,8 @@ pub struct Verdict {
     pub reads: u64,
     /// Reads that failed, usually because the node could not be reached.
     pub failed_reads: u64,
+    /// The share of the readers' time in which their Gets failed, from 0 to 1.
+    pub unanswered_share: f64,
     /// Removes that succeeded.
     pub removes: u64,
     /// Removes that failed, or could not reach their node.
@@ -148,7 +154,8 @@ impl Check {
             }
         }
         let removers = (load.keys * load.removers) as u64;
-        Self { shared, threads, removers, started: Instant::now() }
+        let readers = nodes.len() * load.readers;
+        Self { shared, threads, removers, readers, started: Instant::now() }
     }
 
     /// Successful Removes so far.
@@ -180,9 +187,12 @@ impl Check {
             thread.join().ok();
         }
         let read = |counter: &AtomicU64| counter.load(Ordering::Relaxed);
+        let took = self.started.elapsed();
+        let unanswered = Duration::from_millis(read(&self.shared.unanswered_ms));
         Verdict {
             reads: read(&self.shared.reads),
             failed_reads: read(&self.shared.failed_reads),
+            unanswered_share: unanswered.div_duration_f64(took) / self.readers as f64,
             removes: read(&self.shared.removes),
             failed_removes: read(&self.shared.failed_removes),
             stale: read(&self.shared.stale),
@@ -190,7 +200,7 @@ impl Check {
             violations: examples(&self.shared.violations),
             failed_remove_examples: examples(&self.shared.failed_remove_examples),
             failed_read_examples: examples(&self.shared.failed_read_examples),
-            took: self.started.elapsed(),
+            took,
         }
     }
 }
@@ -223,8 +233,7 @@ impl CheckState {
             if matches!(response, Ok((204, _))) {
                 self.floors[key].fetch_max(counter, Ordering::SeqCst);
                 self.removes.fetch_add(1, Ordering::Relaxed);
-                let took = u64::try_from(started.elapsed().as_millis()).unwrap_or(u64::MAX);
-                self.longest_remove_ms.fetch_max(took, Ordering::Relaxed);
+                self.longest_remove_ms.fetch_max(milliseconds_since(started), Ordering::Relaxed);
             } else {
                 self.failed_removes.fetch_add(1, Ordering::Relaxed);
                 let node = nodes[at].now();
@@ -245,6 +254,7 @@ impl CheckState {
         let mut at = seed;
         let mut round = seed;
         while !self.stopped.load(Ordering::Relaxed) {
+            let started = Instant::now();
             thread::sleep(load.pause);
             at = (at * 31 + 17) % 10_007;
             let key = keys[at % keys.len()];
@@ -253,6 +263,7 @@ impl CheckState {
             for _ in 0..gets {
                 if !self.read_key(&mut caller, node, group, key) {
                     thread::sleep(RETRY_PAUSE);
+                    self.unanswered_ms.fetch_add(milliseconds_since(started), Ordering::Relaxed);
                     break;
                 }
             }
@@ -288,6 +299,10 @@ impl CheckState {
     }
 }
 
+fn milliseconds_since(start: Instant) -> u64 {
+    u64::try_from(start.elapsed().as_millis()).unwrap_or(u64::MAX)
+}
+
 /// Adds an example, unless there are enough already.
 fn add_example(examples: &Mutex<Vec<String>>, describe: impl FnOnce() -> String) {
     let mut examples = examples.lock().unwrap_or_else(PoisonError::into_inner);
@@ -311,13 +326,20 @@ impl Verdict {
         Ok(())
     }
 
-    /// Fails the scenario if more than a quarter of the reads failed. Node restarts fail about a tenth of the reads on
-    /// a busy machine, and less elsewhere.
+    /// Fails the scenario if Gets failed for more than a quarter of the readers' time.
+    ///
+    /// The share of the calls would depend on the host: on a slow one fewer Gets are answered per second, while a
+    /// stopped node still refuses one after each pause.
     ///
     /// # Errors
-    /// With the counts.
+    /// With the first failed Gets.
     pub fn ensure_most_answered(&self) -> Result<()> {
-        ensure!(self.failed_reads * 3 <= self.reads, "too few Gets were answered: {}", self.summary());
+        ensure!(
+            self.unanswered_share <= 0.25,
+            "too few Gets were answered: {}: {:#?}",
+            self.summary(),
+            self.failed_read_examples
+        );
         Ok(())
     }
 
@@ -331,12 +353,13 @@ impl Verdict {
             format!(" ({})", self.failed_remove_examples.join("; "))
         };
         format!(
-            "{} Removes succeeded ({rate:.0}/s, longest {} ms), {} did not{why}; {} reads checked, {} unanswered; {} stale",
+            "{} Removes succeeded ({rate:.0}/s, longest {} ms), {} did not{why}; {} reads checked, {} unanswered ({:.0}% of the time); {} stale",
             format_count(self.removes),
             self.longest_remove.as_millis(),
             format_count(self.failed_removes),
             format_count(self.reads),
             format_count(self.failed_reads),
+            self.unanswered_share * 100.0,
             self.stale
         )
     }
