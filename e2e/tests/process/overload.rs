@@ -9,7 +9,7 @@
 
 use std::fs;
 use std::process::Command;
-use std::time::Duration;
+use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
 use groupcache_e2e::child_process::ChildProcess;
@@ -24,6 +24,8 @@ const LOAD: [&str; 5] = ["-protocol=http+redis", "-millicores=200", "-keys=1500"
 const PHASES: [&str; 6] =
     ["-base=0.4", "-measure=2", "-before=1", "-overload=12", "-after=30", "-until-recovered"];
 const LIMIT: Duration = Duration::from_secs(300);
+/// How long to repeat runs that the host was too slow for.
+const SLOW_HOST_LIMIT: Duration = Duration::from_secs(600);
 
 /// Returns the row of results, and the output with a line for each second.
 fn run_benchmark(name: &str, flags: &[&str]) -> Result<(Value, String)> {
@@ -39,25 +41,44 @@ fn run_benchmark(name: &str, flags: &[&str]) -> Result<(Value, String)> {
     Ok((rows.pop().context("the benchmark wrote no row")?, benchmark.log_text()))
 }
 
-fn run(name: &'static str, flags: &[&str]) {
-    let scenario = Scenario::begin(name);
-    let (row, output) = run_benchmark(name, flags).expect("the benchmark failed");
-    let figure = |name: &str| row[name].as_f64().expect("a number");
-
-    assert!(figure("failedDuring") > 0.0, "the nodes were not overloaded:\n{output}");
-    for count in ["expiredLeases", "failedProbes", "loads", "wrongValues"] {
-        assert_eq!(row[count], 0, "{count}:\n{output}");
+/// Returns a summary if the nodes have kept serving.
+fn check(row: &Value) -> Result<String> {
+    let figure = |name: &str| row[name].as_f64().with_context(|| format!("the row has no {name}"));
+    ensure!(figure("failedDuring")? > 0.0, "the nodes were not overloaded");
+    for count in ["expiredLeases", "failedProbes", "loads"] {
+        ensure!(row[count] == 0, "{count} is {}", row[count]);
     }
     // These bounds only tell service from collapse. The benchmark measures the figures, with release builds.
-    let goodput = figure("goodputPercent");
-    let quiet = figure("quietPercent");
-    assert!(goodput >= 20.0, "the goodput collapsed:\n{output}");
-    assert!(quiet >= 80.0, "the quiet group was starved:\n{output}");
-    assert_eq!(row["recovered"], true, "the nodes did not recover:\n{output}");
-    scenario.end(&format!(
+    let goodput = figure("goodputPercent")?;
+    let quiet = figure("quietPercent")?;
+    ensure!(goodput >= 20.0, "the goodput collapsed");
+    ensure!(quiet >= 80.0, "the quiet group was starved");
+    ensure!(row["recovered"] == true, "the nodes did not recover");
+    Ok(format!(
         "goodput was {goodput:.0}% of the capacity, {quiet:.0}% of a quiet group's Gets succeeded, recovery took {} s",
         row["recoverySeconds"]
-    ));
+    ))
+}
+
+fn run(name: &'static str, flags: &[&str]) {
+    let scenario = Scenario::begin(name);
+    let started = Instant::now();
+    loop {
+        let (row, output) = run_benchmark(name, flags).expect("the benchmark failed");
+        assert_eq!(row["wrongValues"], 0, "Gets returned wrong values:\n{output}");
+        let failure = match check(&row) {
+            Ok(summary) => return scenario.end(&summary),
+            Err(failure) => failure,
+        };
+        // Calls and probes also time out in a driver that gets no CPU time. The nodes cannot cause that: they have a
+        // quota, and the driver does not wait for them.
+        assert_eq!(row["driverWasLate"], true, "{failure}:\n{output}");
+        assert!(
+            started.elapsed() < SLOW_HOST_LIMIT,
+            "{failure}, but the host is too slow to tell:\n{output}"
+        );
+        println!("repeating a run in which the driver fell behind its schedule: {failure}");
+    }
 }
 
 /// Catches: heartbeats or probes that wait behind requests; a busy owner that is taken for dead; a flood that starves

@@ -67,6 +67,7 @@ func (r *result) row() row {
 		Loads:            all.loads,
 		WrongValues:      all.flood[wrongValue] + all.quiet[wrongValue],
 		DriverMillicores: overload.driverMillis / len(r.overload),
+		DriverWasLate:    percentile(all.lags, 99) > r.options.deadline/10,
 	}
 }
 
@@ -78,7 +79,8 @@ func (r *result) warnings() []string {
 	if wrong := r.row().WrongValues; wrong > 0 {
 		add("%d Gets returned a wrong value", wrong)
 	}
-	if lag := percentile(all.lags, 99); lag > r.options.deadline/10 {
+	if r.row().DriverWasLate {
+		lag := percentile(all.lags, 99)
 		add("the driver was a bottleneck: 1%% of the calls began over %v late; use fewer -millicores", lag)
 	}
 	if r.row().GoodputPercent > 125 {

@@ -26,6 +26,7 @@ type row struct {
 	Loads            int     `json:"loads"`
 	WrongValues      int     `json:"wrongValues"`
 	DriverMillicores int     `json:"driverMillicores"`
+	DriverWasLate    bool    `json:"driverWasLate"`
 }
 
 var columns = []string{
