@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::process::Command;
 use std::time::Duration;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use groupcache_launcher::node::Ports;
 use groupcache_launcher::ports;
 use groupcache_proxy::Proxy;
@@ -19,7 +19,8 @@ use crate::lan::LanHost;
 use crate::settings;
 use crate::wait;
 
-const START_LIMIT: Duration = Duration::from_secs(30);
+/// A node is ready once it has copied its share of the key-value entries, which takes half a minute on a starved host.
+const START_LIMIT: Duration = Duration::from_secs(120);
 /// How long a node keeps serving after SIGTERM. It is shorter than the 5 s between two address lookups of clients,
 /// because a failed connection makes them resolve again immediately.
 const DRAIN: &str = "2s";
@@ -524,9 +525,9 @@ impl Node {
             ensure!(response.status == 200, "{response:?}");
             Ok(())
         })
-        .with_context(|| {
+        .map_err(|error| {
             let log = self.process.as_ref().map(ChildProcess::log_text).unwrap_or_default();
-            format!("the node's log: {log}")
+            anyhow!("{error:#}\nthe node's log:\n{log}")
         })
     }
 }

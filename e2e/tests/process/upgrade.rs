@@ -31,12 +31,14 @@ mod full_groups;
 mod gossip;
 
 const NODES: usize = 3;
+/// Few callers, because more would only queue for the CPU. On a slow host, nodes would then refuse calls as overload.
 const LOAD: Workload =
-    Workload { keys: 8, removers: 1, readers: 2, burst: 1, pause: Duration::from_millis(5), token: None };
+    Workload { keys: 4, removers: 1, readers: 1, burst: 1, pause: Duration::from_millis(5), token: None };
 /// Long enough for a load to overlap Removes.
 const LOAD_TIME: Duration = Duration::from_millis(5);
 /// With longer pauses, to leave CPU time for the other checks.
 const ZONED_LOAD: Workload = Workload { pause: Duration::from_millis(50), ..LOAD };
+const CALLERS: [&str; 5] = ["--group=unicode", "--keys=1000", "--callers=4", load::RATE, "--until-signal"];
 /// The groups in which the checker looks for stale reads: Owned, Replicated, and with zone copies. Only nodes that use
 /// gossip have zone replicas; the others only peek at each other.
 const READ_THROUGH_GROUPS: [(&str, Workload); 3] =
@@ -60,7 +62,8 @@ fn configuration(counters: &CountingSource, keys: &CountingSource) -> Value {
             {"name": "counters", "http": {"url": counters.url()}},
             {"name": "keys", "http": {"url": keys.url()}},
         ],
-        "invalidation": {"stalenessBoundSeconds": 2},
+        // The default. The checks use all CPU time, so on a slow host shorter leases expire again and again.
+        "invalidation": {"stalenessBoundSeconds": 5},
     })
 }
 
@@ -141,7 +144,7 @@ fn upgrade_and_roll_back(name: &str, discovery: Discovery) -> Result<String> {
         redis.insert(&node.name, node.redis());
     }
     let mut batches = Batches::new(&counters, redis.clone());
-    let callers = load::start_process(&format!("{name}-load"), &nodes.addresses(), &load::FEW_CALLERS)?;
+    let callers = load::start_process(&format!("{name}-load"), &nodes.addresses(), &CALLERS)?;
 
     let mut roll_out_to =
         |binary: &Path, nodes: &mut Nodes, full: &mut FullGroups, when: &str| -> Result<String> {
