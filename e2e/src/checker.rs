@@ -238,10 +238,8 @@ impl CheckState {
                 self.failed_removes.fetch_add(1, Ordering::Relaxed);
                 let node = nodes[at].now();
                 let took = started.elapsed();
-                let why = response
-                    .map_or_else(|error| format!("{error:#}"), |(status, body)| format!("{status} {body}"));
                 add_example(&self.failed_remove_examples, || {
-                    format!("{name} at {node} after {took:.1?}: {why}")
+                    format!("{name} at {node} after {took:.1?}: {}", describe(&response))
                 });
                 at = (at + 1) % callers.len();
                 thread::sleep(RETRY_PAUSE);
@@ -280,7 +278,9 @@ impl CheckState {
             }
             other => {
                 self.failed_reads.fetch_add(1, Ordering::Relaxed);
-                add_example(&self.failed_read_examples, || format!("at {}: {other:?}", node.now()));
+                add_example(&self.failed_read_examples, || {
+                    format!("at {}: {}", node.now(), describe(&other))
+                });
                 false
             }
         }
@@ -296,6 +296,13 @@ impl CheckState {
         add_example(&self.violations, || {
             format!("{node} answered {body:?} for key-{key} whose floor was {floor}")
         });
+    }
+}
+
+fn describe(response: &Result<(u16, String)>) -> String {
+    match response {
+        Ok((status, body)) => format!("{status} {}", body.trim_end()),
+        Err(error) => format!("{error:#}"),
     }
 }
 
