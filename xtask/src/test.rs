@@ -2,6 +2,7 @@
 
 pub(crate) mod build;
 mod clients;
+mod failures;
 mod kubernetes;
 mod options;
 mod process;

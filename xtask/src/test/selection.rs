@@ -6,10 +6,11 @@ use std::fs;
 use std::path::PathBuf;
 use std::process::Command;
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Context, Result, anyhow, ensure};
 use groupcache_tools::builds::Build;
 use groupcache_tools::{cargo, nextest, run};
 
+use crate::test::failures::Failures;
 use crate::test::world::World;
 
 /// The filterset of a profile to which `--all` and `--only` add no tests.
@@ -113,7 +114,11 @@ impl Selection {
         nextest.args(world.options.repeat.nextest_flags());
         nextest.envs(self.variables.iter().cloned()).envs(variables.iter().cloned());
         let _load = world.options.repeat.start_load();
-        world.run(&mut nextest)
+        let failures = Failures::watch(world.profile);
+        world.run(&mut nextest).map_err(|error| match failures.describe() {
+            Ok(text) if !text.is_empty() => anyhow!("{error:#}\n{text}"),
+            _ => error,
+        })
     }
 
     fn command(&self, verb: &str, world: &mut World<'_>) -> Result<Command> {
