@@ -7,6 +7,7 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use futures::{StreamExt, TryStreamExt, stream};
+use groupcache_launcher::ports::free_port;
 use groupcache_proto::cache::cache_service_server::{CacheService, CacheServiceServer};
 use groupcache_proto::cache::session_service_server::{SessionService, SessionServiceServer};
 use groupcache_proto::cache::*;
@@ -59,7 +60,8 @@ impl Stub {
     pub(crate) fn start_with(reply: Reply, mut server: Server) -> Stub {
         let runtime =
             tokio::runtime::Builder::new_multi_thread().worker_threads(1).enable_all().build().unwrap();
-        let listener = std::net::TcpListener::bind("127.0.0.1:0").unwrap();
+        // The kernel could give an ephemeral port to another test's server, while a client still calls a killed stub.
+        let listener = std::net::TcpListener::bind(free_port()).unwrap();
         listener.set_nonblocking(true).unwrap();
         let address = listener.local_addr().unwrap();
         let node = Node {
