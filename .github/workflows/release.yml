@@ -37,7 +37,7 @@ jobs:
       GROUPCACHE_REPOSITORY: ${{ github.server_url }}/${{ github.repository }}
     steps:
       - uses: actions/checkout@v5
-        # The Python client's tests unpack earlier releases from the history.
+        # The Python client's tests unpack the previous release from the history.
         with: { persist-credentials: false, fetch-depth: 0 }
       # In a container, the checkout belongs to another user.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"

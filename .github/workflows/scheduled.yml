@@ -46,7 +46,7 @@ jobs:
       volumes: [/var/lib/groupcache]
     steps:
       - uses: actions/checkout@v5
-        # The upgrade tests build earlier releases from the history.
+        # The upgrade tests build the previous release from the history.
         with: { persist-credentials: false, fetch-depth: 0 }
       # In a container, the checkout belongs to another user.
       - run: git config --global --add safe.directory "$GITHUB_WORKSPACE"

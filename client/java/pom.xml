@@ -198,18 +198,5 @@
         <module>../../tests/bench/spring</module>
       </modules>
     </profile>
-    <!-- These tests need a node of release 0.5, which takes minutes to build. `cargo xtask test` does so in the profile
-         `long-clients`. -->
-    <profile>
-      <id>without-oldest-release</id>
-      <activation>
-        <property>
-          <name>!env.OLDEST_RELEASE_NODE</name>
-        </property>
-      </activation>
-      <properties>
-        <excludedGroups>oldest-release</excludedGroups>
-      </properties>
-    </profile>
   </profiles>
 </project>

@@ -3,7 +3,7 @@
 use crate::settings;
 
 use Feature::{Flush, KeyValue, NearCache, PlainEntries, Sessions, Tags};
-use Language::{Go, Java, Node, PreviousGo, Python, Rust, Spring};
+use Language::{Go, Java, Node, Python, Rust, Spring};
 
 /// A client library. `drivers/README.md` says where its driver is.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -20,8 +20,6 @@ pub enum Language {
     Node,
     /// `client/java/spring-boot-starter/`
     Spring,
-    /// `client/go/` of release 0.3, the first that had it. Its driver lacks the newer commands.
-    PreviousGo,
 }
 
 /// The clients of this release.
@@ -52,7 +50,6 @@ impl Language {
             Rust | Go | Python | Java => &[NearCache, Tags, Flush, PlainEntries, KeyValue, Sessions],
             Node => &[Tags, PlainEntries],
             Spring => &[NearCache, Flush],
-            PreviousGo => &[NearCache, Tags, Flush, PlainEntries],
         };
         features.contains(&feature)
     }

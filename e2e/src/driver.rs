@@ -258,7 +258,6 @@ fn command_for(language: Language) -> Result<Command> {
         Language::Java => Ok(java_command(&settings::path("JAVA_DRIVER")?.join("*"), "Driver")),
         Language::Node => node_command(),
         Language::Spring => Ok(java_command(&settings::path("SPRING_CLASS_PATH")?, "SpringDriver")),
-        Language::PreviousGo => Ok(Command::new(settings::path("PREVIOUS_GO_DRIVER")?)),
     }
 }
 

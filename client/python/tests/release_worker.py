@@ -1,8 +1,8 @@
-"""An application that runs with this release or an earlier one. It evaluates one expression per line of input."""
+"""An application that runs with this release or the previous one. It evaluates one expression per line of input."""
 
 import os
 import sys
-from dataclasses import dataclass, field, make_dataclass
+from dataclasses import dataclass
 from datetime import datetime
 from decimal import Decimal
 from typing import Any
@@ -13,13 +13,8 @@ from sqlalchemy import Column, Integer, String, create_engine, orm
 from cluster import connect
 from groupcache import Pickle
 
-IS_NEW = sys.argv[1] == "new"
 cache = connect(os.environ["CACHE_ADDRESS"])
 source = {"text": ""}
-
-
-def if_new(**options: Any) -> dict[str, Any]:
-    return options if IS_NEW else {}
 
 
 @dataclass
@@ -27,7 +22,10 @@ class Row:
     text: str
 
 
-User: Any = make_dataclass("User", [("text", str), *[("blocked", bool, field(default=False))] * IS_NEW])
+@dataclass
+class User:
+    text: str
+    blocked: bool = False
 
 
 @cache.cached("users")
@@ -45,19 +43,19 @@ def pickled() -> Row:
     return Row(source["text"])
 
 
-@cache.cached("users", codec=Pickle(**if_new(secret="secret")))
+@cache.cached("users", codec=Pickle(secret="secret"))
 def signed() -> str:
     return source["text"]
 
 
-@cache.cached("users", **if_new(version=2))
+@cache.cached("users", version=2)
 def versioned() -> str:
     return source["text"]
 
 
 @cache.cached("users")
 def user() -> User:
-    return User(source["text"], **if_new(blocked=True))
+    return User(source["text"], blocked=True)
 
 
 @cache.cached("users")

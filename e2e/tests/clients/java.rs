@@ -17,13 +17,7 @@ const PAGE: &str = "docs/java.md";
 #[test]
 fn the_suites_pass_and_the_first_example_of_the_page_works() -> Result<()> {
     let node = &settings::program("groupcache-node")?;
-    let mut verify = maven(&Progress::default())?;
-    verify.arg("verify").env("GROUPCACHE_NODE", node);
-    // Only the long tests have it.
-    if let Ok(oldest) = settings::path("OLDEST_RELEASE_NODE") {
-        verify.env("OLDEST_RELEASE_NODE", oldest);
-    }
-    run::inherit_output(&mut verify)?;
+    run::inherit_output(maven(&Progress::default())?.arg("verify").env("GROUPCACHE_NODE", node))?;
     check_example(node)
 }
 

@@ -1,7 +1,6 @@
 //! Compares the APIs in Rust and Go and the `.proto` files with the previous release.
 
 mod crates;
-mod deleted_calls;
 mod exports;
 mod facts;
 mod go_api;

@@ -1,5 +1,6 @@
 //! Compares the `.proto` files with those of the previous release.
 
+use std::path::Path;
 use std::process::Command;
 
 use anyhow::Result;
@@ -8,19 +9,58 @@ use groupcache_tools::previous_release::PREVIOUS;
 use groupcache_tools::progress::Progress;
 use groupcache_tools::{host, run};
 
-use crate::deleted_calls;
+const FOLDER: &str = "proto/proto";
 
-/// buf's strictest rules: they also protect code that applications have generated from the files.
-const BUF_CONFIG: &str = r#"{"version": "v2", "breaking": {"use": ["FILE"]}}"#;
+/// buf's strictest rules also protect code that applications have generated from the files. Only nodes and the operator
+/// use `groupcache/cluster`, so there it is enough that the encoding stays the same.
+const BUF_CONFIGS: [&str; 2] = [
+    r#"{"version": "v2", "breaking": {"use": ["FILE"], "ignore": ["groupcache/cluster"]}}"#,
+    r#"{"version": "v2", "breaking": {"use": ["WIRE"]}}"#,
+];
 
 #[test]
 fn the_proto_files_have_no_breaking_change() -> Result<()> {
     let previous = tempfile::tempdir()?;
-    let previous = previous.path();
-    PREVIOUS.extract(previous)?;
-    deleted_calls::remove_from(&previous.join("proto/proto"))?;
-    let mut buf = Command::new(conda::ensure(BUF, &Progress::default())?.join("buf"));
-    buf.args(["breaking", "--config", BUF_CONFIG, "--against-config", BUF_CONFIG]);
-    buf.current_dir(host::workspace().join("proto/proto")).arg("--against").arg(previous.join("proto/proto"));
-    run::inherit_output(&mut buf)
+    PREVIOUS.extract(previous.path())?;
+    check(&previous.path().join(FOLDER), &host::workspace().join(FOLDER))
+}
+
+fn check(previous: &Path, current: &Path) -> Result<()> {
+    let program = conda::ensure(BUF, &Progress::default())?.join("buf");
+    for config in BUF_CONFIGS {
+        let mut buf = Command::new(&program);
+        buf.args(["breaking", "--config", config, "--against-config", config]);
+        run::inherit_output(buf.current_dir(current).arg("--against").arg(previous))?;
+    }
+    Ok(())
+}
+
+#[cfg(test)]
+mod tests {
+    use std::fs;
+
+    use tempfile::TempDir;
+
+    use super::*;
+
+    fn release(folder: &str, fields: &str) -> TempDir {
+        let root = tempfile::tempdir().unwrap();
+        let folder = root.path().join(folder);
+        fs::create_dir_all(&folder).unwrap();
+        fs::write(folder.join("a.proto"), format!("syntax = \"proto3\"; message A {{ {fields} }}")).unwrap();
+        root
+    }
+
+    fn is_allowed(folder: &str, fields: &str) -> bool {
+        check(release(folder, "string old = 1;").path(), release(folder, fields).path()).is_ok()
+    }
+
+    #[test]
+    fn only_fields_between_nodes_may_be_renamed_and_none_renumbered() {
+        assert!(is_allowed("groupcache/v1", "string old = 1; string new = 2;"));
+        assert!(!is_allowed("groupcache/v1", "string new = 1;"));
+        assert!(is_allowed("groupcache/cluster/v1", "string new = 1;"));
+        assert!(is_allowed("groupcache/cluster/v1", "reserved 1;"));
+        assert!(!is_allowed("groupcache/cluster/v1", "string old = 2;"));
+    }
 }

@@ -7,7 +7,6 @@ use groupcache_local_kubernetes::images::archive::host_architecture;
 use groupcache_tools::builds::Build;
 use groupcache_tools::conda::{self, COMPOSE, SHELLCHECK, STATICCHECK};
 use groupcache_tools::distribution::Distribution;
-use groupcache_tools::previous_release::FIFTH;
 use groupcache_tools::progress::Progress;
 use groupcache_tools::{grpc_examples, java_modules, node_package, programs, python};
 
@@ -37,9 +36,6 @@ pub(crate) fn run(world: &mut World<'_>) -> Result<()> {
     install_tools(world.progress)?;
     set_node(&mut tests, world)?;
     tests.set("PYTHON_PATH", python::assemble_client(&*world.compiled(Build::Main)?, world.progress)?);
-    if world.all && tests.has("java") {
-        tests.set("OLDEST_RELEASE_NODE", FIFTH.ensure_built(&[NODE], world.progress)?.join(NODE));
-    }
     if world.all && tests.has("api_servers") {
         // Building it would exceed the timeout of a test.
         Release::Newest(Distribution::Source).ensure(world.progress)?;

@@ -113,10 +113,6 @@ pub(crate) fn install_tools(
         settings.extend(java_modules::build_drivers(progress)?);
         settings.extend(node_package::build_driver(progress)?);
     }
-    if runs("clients::stale_reads") {
-        let title = "building the driver of the previous Go client";
-        settings.push(("PREVIOUS_GO_DRIVER", progress.step(title, go_programs::build_previous_driver)?));
-    }
     if runs("clients::proxies::traefik") {
         settings.push(("TRAEFIK", conda::ensure(TRAEFIK, progress)?.join("traefik")));
     }

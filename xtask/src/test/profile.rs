@@ -135,7 +135,7 @@ const PROFILES: &[Profile] = &[
     profile("package", Kind::Union, Stage::Last, clients::package, "The three profiles long-package-*"),
     long("long-workspace", rust::workspace, "Long Rust tests, the API documentation, an optimized hit"),
     long("long-services", rust::services, "Long tests with PostgreSQL, also with a recent release"),
-    long("long-clients", clients::run, "The clients and the chart, with release binaries and old nodes"),
+    long("long-clients", clients::run, "The clients and the chart, with release binaries"),
     long("long-model", rust::model, "Model checking"),
     long(
         "long-simulation",

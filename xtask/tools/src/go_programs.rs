@@ -8,7 +8,7 @@ use anyhow::Result;
 
 use crate::go_module::{self, FOLDER};
 use crate::progress::Progress;
-use crate::{cargo, go, host, previous_release, run};
+use crate::{cargo, go, host, run};
 
 /// The callers and the source of the scenario `ordinary_work`.
 pub const ORDINARY_WORK: &str = "e2e/ordinary-work";
@@ -21,13 +21,6 @@ pub fn build_ordinary_work() -> Result<PathBuf> {
 /// Builds the driver of the Go client.
 pub fn build_driver() -> Result<PathBuf> {
     build(&go_module::folder(), "./internal/driver", "go-driver")
-}
-
-/// Builds the driver of the first Go client that was released.
-pub fn build_previous_driver() -> Result<PathBuf> {
-    let sources = tempfile::tempdir()?;
-    previous_release::THIRD.extract(sources.path())?;
-    build(&sources.path().join(FOLDER), "./internal/driver", "previous-go-driver")
 }
 
 fn build(module: &Path, package: &str, name: &str) -> Result<PathBuf> {

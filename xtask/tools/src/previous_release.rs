@@ -1,4 +1,4 @@
-//! Earlier releases from the Git history, for the upgrade and compatibility tests.
+//! The previous release from the Git history, for the upgrade and compatibility tests.
 
 use std::fs;
 use std::path::{Path, PathBuf};
@@ -11,13 +11,7 @@ use crate::progress::Progress;
 use crate::{cargo, host, run};
 
 /// The previous release. Update it after each release.
-pub const PREVIOUS: Release = Release { version: "0.7", commit: "69c86e9358e2328fedc64b3c7321045e716e7e71" };
-
-/// The oldest release with whose nodes today's clients work.
-pub const FIFTH: Release = Release { version: "0.5", commit: "38b95e65756fbbd1a1e6c0c48d4358d302e66e89" };
-
-/// The first release with a Go client. Its clients work with all later nodes.
-pub const THIRD: Release = Release { version: "0.3", commit: "577b46941e6c79ec755de0f0d6d4d32f9f41238b" };
+pub const PREVIOUS: Release = Release { version: "0.8", commit: "c3d8d152b8d2fd4d4b802912649232c067350553" };
 
 /// Gives third-party crates the features that they have in the tests: those of the whole workspace, and, because an
 /// example is built, those of its dev-dependencies.

@@ -185,7 +185,6 @@ fn run(
         }
     }
     if !sharing.is_empty() {
-        sharing.push(Language::PreviousGo);
         run_together(name, sharing, count, discovery, disruptions.to_vec(), duration);
     }
 }
