@@ -105,7 +105,6 @@ enum Command {
         check: bool,
     },
     /// Generate the reference pages of metrics and flags from their declarations
-    #[command(alias = "metrics")]
     Reference,
     /// Build the manual as a site with navigation and search, in target/site
     ///

@@ -46,10 +46,6 @@ pub(crate) struct TestCommand {
     /// Also run the long profiles. With named profiles, add their long tests, and use release binaries
     #[arg(long)]
     all: bool,
-    /// The same as the profile long-NAME
-    #[arg(long, value_name = "NAME", value_parser = profile::by_part(), hide_possible_values = true)]
-    #[arg(conflicts_with_all = ["profiles", "system", "ci", "all"])]
-    part: Option<&'static Profile>,
     /// With --system, --ci or --all, continue with the next profile after a failure, as other runs do
     #[arg(long)]
     keep_going: bool,
@@ -74,7 +70,7 @@ impl TestCommand {
 /// # Errors
 /// When a profile failed or did not run.
 pub(crate) fn run(command: &TestCommand, progress: &Progress) -> Result<()> {
-    let named = if command.part.is_some() { command.part.as_slice() } else { &command.profiles };
+    let named = &command.profiles;
     let profiles = profile::selected(named, command.kinds());
     for Profile { name, .. } in &profiles {
         let is_repeatable = !NOT_REPEATABLE.iter().any(|part| name.contains(part));

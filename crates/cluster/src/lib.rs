@@ -24,7 +24,6 @@ pub mod budget;
 pub mod caller;
 pub mod clock;
 pub mod concurrent;
-mod deprecated;
 pub mod direct;
 pub mod expiry;
 pub mod explanation;

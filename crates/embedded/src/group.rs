@@ -79,13 +79,6 @@ impl<T, F> Group<T, F> {
         Group { timeout, ..self.clone() }
     }
 
-    /// The former name of [`Group::with_timeout`].
-    #[must_use]
-    #[deprecated(note = "renamed to `with_timeout`")]
-    pub fn within(&self, timeout: Duration) -> Self {
-        self.with_timeout(timeout)
-    }
-
     /// Invalidates a key on every instance.
     ///
     /// Once this returns `Ok`, no instance serves the old value. Update the data source first, or a concurrent Get may

@@ -40,18 +40,6 @@ pub use groupcache_cluster::settings::{
 
 pub use groupcache_key_value::results::{FillError, FillLock, GetOrLock, UpdateError};
 
-// These two are re-exports, which cannot warn: a type alias cannot name a trait, or import variants.
-#[deprecated(note = "renamed to `GetOrLock`")]
-#[doc(hidden)]
-pub use GetOrLock as GetOrTurn;
-#[deprecated(note = "renamed to `ValueBudget`")]
-#[doc(hidden)]
-pub use ValueBudget as ValueRoom;
-
-#[deprecated(note = "renamed to `FillLock`")]
-#[doc(hidden)]
-pub type FillTurn = FillLock;
-
 /// A cache group on one node. Share it behind an `Arc`.
 pub struct Group {
     pub(crate) kind: Kind,
@@ -702,28 +690,5 @@ impl Group {
     #[must_use]
     pub fn audit_report(&self) -> Option<AuditReport> {
         groupcache_read_through::audit_report(self.kind.read_through()?)
-    }
-
-    #[deprecated(note = "renamed to `is_key_value`")]
-    #[doc(hidden)]
-    pub fn has_no_loader(&self) -> bool {
-        self.is_key_value()
-    }
-
-    #[deprecated(note = "renamed to `get_or_lock`")]
-    #[doc(hidden)]
-    pub async fn get_or_turn(self: &Arc<Self>, key: Key, deadline: Instant) -> Result<GetOrLock, GetError> {
-        self.get_or_lock(key, deadline).await
-    }
-
-    #[deprecated(note = "renamed to `extend_fill_lock`")]
-    #[doc(hidden)]
-    pub async fn extend_turn(
-        self: &Arc<Self>,
-        key: Key,
-        token: Bytes,
-        deadline: Instant,
-    ) -> Result<(), FillError> {
-        self.extend_fill_lock(key, token, deadline).await
     }
 }

@@ -75,7 +75,6 @@
 pub mod attempts;
 pub mod caller;
 pub mod compression;
-mod deprecated;
 pub mod direct;
 mod dispatch;
 pub mod group;
@@ -92,7 +91,6 @@ pub mod pool;
 pub mod primary;
 pub mod roles;
 
-pub use deprecated::*;
 #[doc(hidden)]
 pub use groupcache_cluster::concurrent;
 pub use groupcache_cluster::{

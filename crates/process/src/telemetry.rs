@@ -86,37 +86,11 @@ fn parse(filter: &str) -> anyhow::Result<EnvFilter> {
             LEVELS.join(", ")
         );
     }
-    EnvFilter::builder().parse(with_moved_modules(filter.trim())).with_context(|| {
+    // A space after a comma would become part of the next target.
+    let directives: Vec<&str> = filter.split(',').map(str::trim).collect();
+    EnvFilter::builder().parse(directives.join(",")).with_context(|| {
         format!("{filter:?} is not a log filter; write a level, or a list such as `info,groupcache=debug`")
     })
-}
-
-/// Pairs of an earlier log target, and a target to which some of its code has moved.
-const MOVED: [(&str, &str); 9] = [
-    ("groupcache_node", "groupcache_ports"),
-    ("groupcache_node", "groupcache_member"),
-    ("groupcache_member", "groupcache_ports"),
-    ("groupcache_member::ports", "groupcache_ports"),
-    ("groupcache_gossip", "groupcache_member::join::gossip"),
-    ("groupcache_group", "groupcache_cluster"),
-    ("groupcache_group", "groupcache_key_value"),
-    ("groupcache_group", "groupcache_read_through"),
-    ("groupcache_group", "groupcache_store"),
-];
-
-/// Extends the filter to modules that have moved out of the crates it names, so that old filters keep working.
-fn with_moved_modules(filter: &str) -> String {
-    let given: Vec<&str> = filter.split(',').map(str::trim).collect();
-    let mut directives: Vec<String> = Vec::new();
-    for directive in &given {
-        // A target without a level enables all levels.
-        let (target, level) = directive.split_once('=').unwrap_or((directive, "trace"));
-        let moved = MOVED.iter().filter(|(from, _)| *from == target);
-        directives.extend(moved.map(|(_, to)| format!("{to}={level}")));
-    }
-    // The last directive for a target wins, so the user's own come last.
-    directives.extend(given.into_iter().map(str::to_owned));
-    directives.join(",")
 }
 
 /// Finds a bare word that is not a level, in a filter without a global level. It would be parsed as a module name, and
@@ -143,20 +117,6 @@ mod tests {
         assert!(error.contains("is not a log filter"), "{error}");
     }
 
-    /// Catches: a filter from before the split of a crate that hides half of what it showed.
-    #[test]
-    fn a_filter_for_a_crate_applies_to_its_previous_modules() {
-        let filter = parse("info, groupcache_node=debug").unwrap().to_string();
-        assert!(
-            filter.contains("groupcache_member=debug") && filter.contains("groupcache_node=debug"),
-            "{filter}"
-        );
-        for previous in ["groupcache_node", "groupcache_member", "groupcache_member::ports"] {
-            let filter = parse(&format!("info,{previous}=debug")).unwrap().to_string();
-            assert!(filter.contains("groupcache_ports=debug"), "{filter}");
-        }
-    }
-
     /// The crates of a group whose debug events pass the filter.
     fn debugged_crates(filter: &str) -> Vec<&'static str> {
         let subscriber = tracing_subscriber::registry().with(parse(filter).unwrap());
@@ -172,12 +132,11 @@ mod tests {
     }
 
     #[test]
-    fn a_filter_for_groups_covers_their_crates_unless_it_names_them() {
+    fn the_target_groupcache_covers_all_crates_unless_the_filter_names_them() {
         let all = ["cluster", "key-value", "read-through", "store"];
-        assert_eq!(debugged_crates("info,groupcache_group=debug"), all);
-        assert_eq!(debugged_crates("info,groupcache_group"), all);
-        assert_eq!(debugged_crates("groupcache_store=warn,groupcache_group=debug"), all[..3]);
-        assert!(debugged_crates("debug,groupcache_group=info").is_empty());
+        assert_eq!(debugged_crates("info,groupcache=debug"), all);
+        assert_eq!(debugged_crates("groupcache_store=warn, groupcache=debug\n"), all[..3]);
+        assert!(debugged_crates("debug,groupcache=info").is_empty());
     }
 
     /// Catches: a process without a log because of a misspelt level.

@@ -10,7 +10,6 @@
 //! compared. [`shares`] predicts how evenly backups are spread. [`zones`] finds the replicas of a key in other zones.
 
 pub mod continuum;
-mod deprecated;
 pub mod etag;
 pub mod fleet;
 pub mod hash;
@@ -25,14 +24,10 @@ pub mod voter_history;
 pub mod zones;
 
 pub use continuum::Library;
-pub use deprecated::*;
 pub use fleet::SharedRing;
 pub use member::{Member, State};
 pub use placement::Placement;
 pub use previous::PreviousMembership;
 pub use rendezvous::Ring;
-#[deprecated(note = "renamed to `SnapshotError`")]
-#[doc(hidden)]
-pub use snapshot::SnapshotError as Fault;
 pub use snapshot::{Snapshot, SnapshotError};
 pub use version::Version;

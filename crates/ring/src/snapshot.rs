@@ -283,15 +283,6 @@ fn is_address(address: &str) -> bool {
     })
 }
 
-// A re-export, because variants cannot be imported through a type alias.
-#[deprecated(note = "renamed to `SnapshotError`")]
-#[doc(hidden)]
-pub use SnapshotError as Fault;
-
-#[deprecated(note = "renamed to `MAX_VOTERS`")]
-#[doc(hidden)]
-pub const MAX_GRANTORS: usize = MAX_VOTERS;
-
 #[cfg(test)]
 mod tests {
     use super::*;

@@ -337,14 +337,6 @@ impl Group {
         required.whole().unwrap_or_default()
     }
 
-    /// The former name of [`Group::is_key_value`].
-    #[deprecated(note = "renamed to `is_key_value`")]
-    #[doc(hidden)]
-    #[must_use]
-    pub fn has_no_loader(&self) -> bool {
-        self.is_key_value()
-    }
-
     /// Validates the group settings.
     pub(crate) fn check(&self, errors: &mut ValidationErrors) {
         let path = &entry("groups", &self.name);
@@ -458,11 +450,6 @@ pub enum GroupLoader {
     /// A read-through group: one of the applications that wait for a missing key loads it with its own function.
     Caller,
 }
-
-/// The former name of [`GroupLoader`].
-#[deprecated(note = "renamed to `GroupLoader`")]
-#[doc(hidden)]
-pub type WithoutLoader = GroupLoader;
 
 /// What a key-value group does when it is full. Defaults to `Allowed`.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]

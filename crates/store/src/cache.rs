@@ -257,18 +257,6 @@ impl Cache {
         self.store.change_refresh(found.key.as_bytes(), found.freshness.loaded(), postpone);
     }
 
-    /// The same as [`Cache::claim_refresh_of`].
-    #[deprecated(since = "0.7.0", note = "use `describe` and `claim_refresh_of`")]
-    pub fn claim_refresh(&self, found: &StoredEntry, time: Duration, now: Instant) -> bool {
-        self.claim_refresh_of(&found.summary(), time, now)
-    }
-
-    /// The same as [`Cache::postpone_refresh_of`].
-    #[deprecated(since = "0.7.0", note = "use `describe` and `postpone_refresh_of`")]
-    pub fn postpone_refresh(&self, found: &StoredEntry, pause: Duration, now: Instant) {
-        self.postpone_refresh_of(&found.summary(), pause, now);
-    }
-
     /// One step of a scan, which visits up to about 1,000 entries, hidden ones too. Returns the position of the next
     /// step; `None` at the end. `visit` runs under a lock, and must not use the cache.
     ///

@@ -8,9 +8,6 @@ const LARGE_GROUP_BYTES: u64 = 32 << 20;
 
 const MAX_DIVISOR: u64 = 16;
 
-/// About what a read-through group takes beside its entries and its predictor, with full tables.
-const FULL_BYTES: usize = 1 << 20;
-
 /// How much of its full size each table of a group has: a power of two between 1/16 and 1.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Scale {
@@ -35,22 +32,6 @@ impl Scale {
     #[must_use]
     pub fn apply(self, full: usize) -> usize {
         (full >> self.halvings).max(1)
-    }
-
-    /// An estimate of the memory of a group beside its entries and its predictor.
-    #[deprecated(since = "0.7.0", note = "groups count their tables")]
-    #[must_use]
-    pub fn uncounted_bytes(self) -> u64 {
-        self.apply(FULL_BYTES) as u64
-    }
-
-    /// The most that these estimates add up to for this many groups that share `total_bytes` in any way.
-    #[deprecated(since = "0.7.0", note = "groups count their tables")]
-    #[must_use]
-    pub fn max_uncounted_bytes(total_bytes: u64, groups: usize) -> u64 {
-        let smallest = Scale::of_group(0, groups).apply(FULL_BYTES) * groups;
-        // A group of just over half of `LARGE_GROUP_BYTES` has the most for its size.
-        smallest as u64 + total_bytes / (LARGE_GROUP_BYTES / 2 / FULL_BYTES as u64)
     }
 }
 

@@ -85,7 +85,7 @@ const PROFILES: &[Profile] = &[
         Kind::System,
         Stage::Background,
         rust::compatibility,
-        "The APIs, compared with the previous release",
+        "The Go API and the .proto files, compared with the previous release",
     ),
     profile("services", Kind::System, Stage::Foreground, rust::services, "Tests with PostgreSQL"),
     profile(
@@ -193,12 +193,6 @@ pub(crate) fn by_name() -> impl TypedValueParser<Value = &'static Profile> {
         PossibleValue::new(profile.name).help(profile.content).aliases(profile.name.strip_prefix(LONG))
     });
     PossibleValuesParser::new(names).try_map(|name| find(&name).or_else(|_| find(&format!("{LONG}{name}"))))
-}
-
-/// Parses the name of a long profile without its prefix.
-pub(crate) fn by_part() -> impl TypedValueParser<Value = &'static Profile> {
-    let names = PROFILES.iter().filter_map(|profile| profile.name.strip_prefix(LONG));
-    PossibleValuesParser::new(names).try_map(|name| find(&format!("{LONG}{name}")))
 }
 
 fn find(name: &str) -> Result<&'static Profile> {

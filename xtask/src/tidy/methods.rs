@@ -71,13 +71,8 @@ fn is_exception(path: &str, name: &str) -> bool {
     EXCEPTIONS.iter().any(|(krate, names)| path.starts_with(krate) && names.contains(&name))
 }
 
-/// Deprecated aliases are kept apart, and do not count.
 fn methods(block: &ItemImpl) -> usize {
-    let counts = |item: &&ImplItem| match item {
-        ImplItem::Fn(method) => !method.attrs.iter().any(|attribute| attribute.path().is_ident("deprecated")),
-        _ => false,
-    };
-    block.items.iter().filter(counts).count()
+    block.items.iter().filter(|item| matches!(item, ImplItem::Fn(_))).count()
 }
 
 /// Checks the types of one name. Each file that defines one may have methods; no other file may.
@@ -120,8 +115,8 @@ mod tests {
     }
 
     #[test]
-    fn traits_deprecated_aliases_and_other_types_of_the_same_name_are_allowed() {
-        for second in ["impl T for A { fn b() {} }", "impl A { #[deprecated] fn b() {} }", DEFINITION] {
+    fn traits_and_other_types_of_the_same_name_are_allowed() {
+        for second in ["impl T for A { fn b() {} }", DEFINITION] {
             assert_eq!(lines(second), [""; 0]);
         }
     }

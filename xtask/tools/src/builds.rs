@@ -8,7 +8,7 @@ use std::process::Command;
 
 use anyhow::{Context, Result};
 use cargo_metadata::diagnostic::DiagnosticLevel;
-use cargo_metadata::{Artifact, Message, PackageId};
+use cargo_metadata::{Artifact, Message};
 
 use crate::interrupt::Interrupt;
 use crate::{cargo, host};
@@ -44,12 +44,12 @@ pub const MAIN_PACKAGES: &str = "--workspace --exclude groupcache-sim --features
 const WIRE_PACKAGES: &str = "--workspace --features groupcache-sim/wire";
 
 /// Builds with the profile of `cargo test`.
-pub const BUILD: &str = "build --profile=test";
+const BUILD: &str = "build --profile=test";
 
 /// With this small example, a build of a few targets shares its dependencies with the tests. Cargo enables the features
 /// of dev-dependencies only if it builds a test or an example. It also compiles a macro's dependency with other LTO
 /// settings if no target needs it at run time, as this one needs `unicode-ident`; that would rebuild nearly everything.
-pub const TEST_FEATURES: &str = "--example=protogen";
+const TEST_FEATURES: &str = "--example=protogen";
 
 impl Build {
     /// The builds that cover all code.
@@ -138,7 +138,7 @@ pub struct Compiled {
     /// The test binaries, in the order of their main files.
     pub tests: Vec<TestBinary>,
     /// The libraries and macros, including those of third parties.
-    pub libraries: BTreeMap<PackageId, Artifact>,
+    pub libraries: Vec<Artifact>,
     /// The number of compiler and lint warnings.
     pub warnings: usize,
 }
@@ -176,7 +176,7 @@ impl Compiled {
                 }
                 Message::CompilerArtifact(artifact) if artifact.target.is_custom_build() => {}
                 Message::CompilerArtifact(artifact) if artifact.executable.is_none() => {
-                    compiled.libraries.insert(artifact.package_id.clone(), artifact);
+                    compiled.libraries.push(artifact);
                 }
                 Message::CompilerArtifact(artifact) if artifact.profile.test => {
                     compiled.tests.extend(TestBinary::of(artifact));

@@ -24,7 +24,7 @@ const CARGO_CONFIG: &str = ".cargo/config.toml";
 pub struct Release {
     version: &'static str,
     /// The commit from which it was built.
-    pub commit: &'static str,
+    commit: &'static str,
 }
 
 impl Release {
@@ -58,10 +58,7 @@ impl Release {
 
     /// Extracts the release into the target directory. Returns its sources, and a `cargo build` that shares compiled
     /// third-party crates with the tests. The caller adds the targets.
-    ///
-    /// # Errors
-    /// When the Git history does not contain the commit.
-    pub fn prepare_build(self) -> Result<(PathBuf, Command)> {
+    fn prepare_build(self) -> Result<(PathBuf, Command)> {
         let shared = cargo::target_folder()?;
         let sources = shared.join("releases").join(self.commit);
         self.extract(&sources)?;

@@ -49,7 +49,7 @@ pub fn ensure_test_libraries(progress: &Progress) -> Result<PathBuf> {
 /// Returns a `PYTHONPATH` with the package and the libraries of its tests. The extension module is the one that was
 /// compiled with the other tests, because maturin would compile all dependencies again.
 pub fn assemble_client(compiled: &Compiled, progress: &Progress) -> Result<OsString> {
-    let library = compiled.libraries.values().find(|library| library.target.name == "groupcache_python");
+    let library = compiled.libraries.iter().find(|library| library.target.name == "groupcache_python");
     let extension = library.and_then(|library| library.filenames.first());
     let extension = extension.context("the extension module was not built")?;
     let folder = cargo::target_folder()?.join("python-client");

@@ -47,8 +47,6 @@ impl Keys {
             unicode().take(limit).collect()
         } else {
             let pattern = load.key_pattern.as_deref().unwrap_or("key-{}");
-            // Earlier releases document {n}, which the help cannot show: clap prints it as a line break.
-            let pattern = pattern.replace("{n}", "{}");
             (0..limit).map(|n| Bytes::from(pattern.replace("{}", &n.to_string()))).collect()
         };
         ensure!(!keys.is_empty(), "there are no keys");

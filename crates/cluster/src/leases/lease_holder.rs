@@ -121,12 +121,6 @@ impl LeaseHolder {
         has_expired || may_not_cache
     }
 
-    #[deprecated(note = "use `adopt_at`, which first ends an expired lease")]
-    #[doc(hidden)]
-    pub fn adopt(&mut self, view: &Arc<View>) -> bool {
-        self.replace_view(view)
-    }
-
     fn replace_view(&mut self, view: &Arc<View>) -> bool {
         let lowered = std::mem::take(&mut self.lowered);
         let same = !lowered && self.view.as_ref().is_some_and(|before| before.has_same_quorum(view));
@@ -213,16 +207,6 @@ impl LeaseHolder {
         if self.expire_if_due(now) {
             expire();
         }
-        self.record_renewal(voter, term, sent, length);
-    }
-
-    #[deprecated(note = "use `add_lease_at`, which first ends an expired lease")]
-    #[doc(hidden)]
-    pub fn add_lease(&mut self, voter: &str, term: u64, sent: Instant, length: Duration) {
-        self.record_renewal(voter, term, sent, length);
-    }
-
-    fn record_renewal(&mut self, voter: &str, term: u64, sent: Instant, length: Duration) {
         if term != self.term {
             return;
         }

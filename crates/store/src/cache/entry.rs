@@ -46,16 +46,6 @@ impl StoredEntry {
     pub fn source_version(&self) -> Option<u64> {
         self.item.source_version
     }
-
-    pub(super) fn summary(&self) -> EntrySummary {
-        EntrySummary {
-            key: self.key.clone(),
-            freshness: self.freshness,
-            has_value: self.item.value().is_some(),
-            stale_while_revalidate: self.item.metadata.stale_while_revalidate(),
-            stale_if_error: self.item.metadata.stale_if_error(),
-        }
-    }
 }
 
 /// What decides how an entry may be used. It lacks the value, so it is cheap to keep during a load.

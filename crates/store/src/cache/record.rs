@@ -16,7 +16,7 @@ use crate::cache::usage::{Queue, Usage, UseCounter, idle_time};
 use crate::freshness::Freshness;
 use crate::metadata::{Item, Metadata, StoredTags, has_validators};
 use crate::timestamp::Timestamp;
-use crate::value::{Entry, Key, Outcome};
+use crate::value::{Key, Outcome};
 
 /// The optional fields, in their order from the end of the cell.
 const HAS_VERSION: u16 = 1;
@@ -143,24 +143,6 @@ impl<'a> Record<'a> {
     /// The entry with its metadata, unless it is compressed. The [cache](crate::cache::Cache) returns any entry.
     pub fn plain_item(&self) -> Option<Item> {
         (!self.is_compressed()).then(|| Item { entry: self.hit().entry(), metadata: self.metadata() })
-    }
-
-    /// The value; `None` for "no such key". Only nodes compress values, and they must not call this.
-    #[deprecated(since = "0.6.0", note = "use `plain_item` or `value_len`")]
-    pub fn value(&self) -> Option<&'a [u8]> {
-        (!self.header.has(IS_NOT_PLAIN)).then(|| self.stored_value())
-    }
-
-    /// The entry. Only nodes compress values, and they must not call this.
-    #[deprecated(since = "0.6.0", note = "use `plain_item`")]
-    pub fn entry(&self) -> Entry {
-        self.hit().entry()
-    }
-
-    /// The entry with its metadata. Only nodes compress values, and they must not call this.
-    #[deprecated(since = "0.6.0", note = "use `plain_item`")]
-    pub fn item(&self) -> Item {
-        Item { entry: self.hit().entry(), metadata: self.metadata() }
     }
 
     /// The metadata.
