@@ -1,7 +1,8 @@
-// The client's bearer token, which may come from a file that changes.
+// The client's bearer token, from an option, a file that changes, or the environment.
 
 import { readFileSync } from "node:fs";
 import { performance } from "node:perf_hooks";
+import process from "node:process";
 
 import type { ClientOptions } from "./options.js";
 
@@ -18,9 +19,11 @@ export class BearerToken {
     }
     this.#file = tokenFile;
     if (tokenFile !== undefined) {
-      this.#token = checked(readFileSync(tokenFile, "utf8"));
+      this.#token = readToken(tokenFile);
     } else if (token !== undefined) {
-      this.#token = checked(token);
+      this.#token = parseToken(token, "the option token");
+    } else {
+      this.#token = parseToken(process.env.GROUPCACHE_TOKEN ?? "", "the environment variable GROUPCACHE_TOKEN");
     }
   }
 
@@ -28,7 +31,7 @@ export class BearerToken {
     if (this.#file !== undefined && performance.now() - this.#readAt >= RELOAD_MS) {
       this.#readAt = performance.now();
       try {
-        this.#token = checked(readFileSync(this.#file, "utf8"));
+        this.#token = readToken(this.#file);
       } catch {
         // The file is being replaced. The previous token stays valid during a rotation.
       }
@@ -37,10 +40,19 @@ export class BearerToken {
   }
 }
 
-function checked(text: string): string {
-  const token = text.trim();
-  if (!/^[ -~]+$/.test(token)) {
-    throw new TypeError("the token is empty, or has characters other than printable ASCII");
+function readToken(file: string): string {
+  const token = parseToken(readFileSync(file, "utf8"), `the token file ${file}`);
+  if (token === undefined) {
+    throw new TypeError(`the token file ${file} is empty`);
   }
   return token;
+}
+
+/** Empty text means no token. The error never shows the text, because it ends up in logs. */
+function parseToken(text: string, source: string): string | undefined {
+  const token = text.trim();
+  if (!/^[ -~]*$/.test(token)) {
+    throw new TypeError(`${source} has characters other than printable ASCII; it must contain only the token`);
+  }
+  return token === "" ? undefined : token;
 }

@@ -4,7 +4,7 @@ import { abortable } from "./abort.js";
 import { Format } from "./format.js";
 import { checkText } from "./keys.js";
 import { CALL_OPTIONS, knownOptions, VALUE_CALL_OPTIONS, WRAP_OPTIONS } from "./option-names.js";
-import { type CallOptions, checkValueOptions, type ValueOptions, type WrapOptions } from "./options.js";
+import { type CallOptions, checkValueOptions, type Codec, type ValueOptions, type WrapOptions } from "./options.js";
 import type { Read, Reader } from "./reader.js";
 import type { Remover } from "./remover.js";
 import type { Report, Stats } from "./report.js";
@@ -78,7 +78,7 @@ export class Group {
   wrap<A extends unknown[], T>(
     name: string,
     load: (...args: A) => T | PromiseLike<T>,
-    options: WrapOptions<NoInfer<A>, T> = {},
+    options: NoInfer<WrapOptions<A, T>> & { codec?: Codec<T> } = {},
   ): CachedFunction<A, T> {
     checkFunction(load);
     const known = this.#known(name, options, WRAP_OPTIONS);

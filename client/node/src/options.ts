@@ -3,7 +3,7 @@
 export interface ClientOptions {
   /** Enables TLS, as an address with `https://` does. */
   tls?: TlsOptions;
-  /** The bearer token. */
+  /** The bearer token, or an empty string for none. Default: the environment variable `GROUPCACHE_TOKEN`. */
   token?: string;
   /** A file with the bearer token, which is read again every second. */
   tokenFile?: string;

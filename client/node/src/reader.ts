@@ -3,7 +3,7 @@
 import { AsyncResource } from "node:async_hooks";
 
 import { Batches } from "./batches.js";
-import { isUnavailable, messageOf } from "./errors.js";
+import { CacheError, messageOf } from "./errors.js";
 import type { Entry, Format } from "./format.js";
 import type { Answer, GroupApi } from "./group-api.js";
 import type { LoadToken } from "./load-token.js";
@@ -118,7 +118,11 @@ export class Reader {
     try {
       return await get;
     } catch (error) {
-      if (!isUnavailable(error)) {
+      if (!(error instanceof CacheError)) {
+        throw error;
+      }
+      if (error.code !== "unavailable") {
+        this.#report.refused(error);
         throw error;
       }
       this.#report.unavailable(error.message);

@@ -1,5 +1,6 @@
 // Counts what happens in a group, and warns of each problem once.
 
+import type { CacheError } from "./errors.js";
 import { type WarningHandler, Warnings } from "./warnings.js";
 
 /** The counts of one group in this process. */
@@ -69,6 +70,11 @@ export class Report {
 
   unavailable(reason: string): void {
     this.#count("unavailable", "reads", `the cache is unavailable: ${reason}`);
+  }
+
+  /** The call throws too, but a framework may treat that as a miss, as the CacheInterceptor of NestJS does. */
+  refused({ code, message }: CacheError): void {
+    this.#warnings.once(`refused ${code}`, `reads in the group ${this.#group} fail: ${message}`);
   }
 
   suppressedError(subject: string, reason: string): void {

@@ -13,6 +13,8 @@ import { HeldLoad, mustNotRun, times, waitUntil } from "./waiting.js";
 /** An address of the ring's subnet at which nothing listens. */
 const UNUSED_IP = ring.address(0).replace(/\d+:\d+$/, "99");
 const UNUSED = `${UNUSED_IP}:${DATA_PORT}`;
+/** The tests mock its addresses. A node without tokens refuses other names. */
+const SERVICE = "localhost";
 
 test("calls go to another node if one refuses, cuts or is not ready", async (t) => {
   const cutting = await Proxy.start(t, ring.address(0));
@@ -133,7 +135,7 @@ test("after an idle time, a call uses new addresses, or the old ones if DNS does
   const [ip, port] = proxy.address.split(":");
   const replacement = await Proxy.start(t, ring.address(0), { host: UNUSED_IP, port: Number(port) });
   const lookup = t.mock.method(dns, "lookup", async () => [{ address: ip, family: 4 }]);
-  const { group } = connect(`cache.test:${port}`, { fallback: false });
+  const { group } = connect(`${SERVICE}:${port}`, { fallback: false });
   await group.set("idle", "cached");
 
   const now = performance.now.bind(performance);
@@ -156,7 +158,7 @@ test("the addresses of a headless Service are followed, and outlive a killed nod
   await connect(ring.addresses).group.set("service", "cached");
   let ips = [UNUSED_IP];
   t.mock.method(dns, "lookup", async () => ips.map((address) => ({ address, family: 4 })));
-  const { group } = connect(`cache.test:${DATA_PORT}`);
+  const { group } = connect(`${SERVICE}:${DATA_PORT}`);
   assert.equal(await group.getOrLoad("service", () => "direct"), "direct");
   ips = ring.ips;
   await waitUntil(async () => (await group.getOrLoad("service", () => "direct")) === "cached");

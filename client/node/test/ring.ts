@@ -38,6 +38,9 @@ const STARTING = { intervalMs: 500, timeoutMs: 180_000 };
 /** With these, a busy host does not look like a failure. */
 export const PATIENT = { nodeTimeoutMs: TIMEOUT_MS, renewMs: TIMEOUT_MS, writeTimeoutMs: TIMEOUT_MS };
 
+// The tests choose their own tokens.
+delete process.env.GROUPCACHE_TOKEN;
+
 // A signal would otherwise end the process without the handlers that stop its nodes.
 process.on("SIGTERM", () => process.exit(1));
 process.on("SIGINT", () => process.exit(1));
@@ -54,10 +57,11 @@ export function connect(address: string | string[], options: ClientOptions = {},
   return { client, group: client.group(name), warnings };
 }
 
+const scratch = mkdtempSync(join(tmpdir(), "groupcache-"));
+process.on("exit", () => rmSync(scratch, { recursive: true, force: true }));
+
 export function scratchFolder(): string {
-  const folder = mkdtempSync(join(tmpdir(), "groupcache-"));
-  process.on("exit", () => rmSync(folder, { recursive: true, force: true }));
-  return folder;
+  return mkdtempSync(join(scratch, "test-"));
 }
 
 export class Ring {

@@ -265,7 +265,7 @@ test("invalid settings are refused with their cause", async () => {
   }
   assert.throws(() => new Client("http://cache:1", { tls: {} }), /contradicts/);
   assert.throws(() => new Client("cache:1", { tls: { ca: "ca.pem" } }), /not the name of a file/);
-  assert.throws(() => new Client("cache:1", { token: "" }), /token is empty/);
+  assert.throws(() => new Client("cache:1", { token: "tökén" }), /option token.*ASCII/);
   assert.throws(() => new Client("cache:1", { renewMs: Infinity }), /renewMs/);
   const { group } = connect(ring.addresses);
   await assert.rejects(group.getOrLoad("a", mustNotRun, { ttlMs: -1 }), /ttlMs/);
