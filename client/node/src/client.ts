@@ -72,11 +72,12 @@ export class Client {
       checkText("the name of a group", name);
       const api = new GroupApi(name, this.#cluster, this.#slots, this.#timeouts);
       const report = new Report(name, this.#options.onWarning);
-      const remover = new Remover(api, report, this.#failedRemovals, this.#options.mode === "off");
+      const isOff = this.#options.mode === "off";
+      const remover = new Remover(api, report, this.#failedRemovals, isOff);
       const results = new Results(api, report);
       const reader = new Reader(api, report, results, this.#sameTicks, this.#options.fallback ?? true);
       const writer = new Writer(api, report, results, reader, remover, this.#bypass);
-      parts = { group: new Group(report, reader, writer, remover, this.#bypass), writer, report };
+      parts = { group: new Group(report, reader, writer, remover, this.#bypass, isOff), writer, report };
       this.#groups.set(name, parts);
     }
     return parts;

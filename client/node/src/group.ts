@@ -2,6 +2,7 @@
 
 import { abortable } from "./abort.js";
 import { Format } from "./format.js";
+import { FunctionNames } from "./function-names.js";
 import { checkText } from "./keys.js";
 import { CALL_OPTIONS, knownOptions, VALUE_CALL_OPTIONS, WRAP_OPTIONS } from "./option-names.js";
 import { type CallOptions, checkValueOptions, type Codec, type ValueOptions, type WrapOptions } from "./options.js";
@@ -11,9 +12,6 @@ import type { Report, Stats } from "./report.js";
 import { checkList } from "./tags.js";
 import { Wrapped } from "./wrapped.js";
 import type { Write, Writer } from "./writer.js";
-
-/** Bounds the memory of an application that makes up names of functions at run time. */
-const MAX_NAMES = 10_000;
 
 /** A function whose results are cached. */
 export interface CachedFunction<A extends unknown[], T> {
@@ -35,15 +33,17 @@ export class Group {
   readonly #writer: Writer;
   readonly #remover: Remover;
   readonly #bypass: () => boolean;
-  readonly #names = new Set<string>();
+  readonly #names: FunctionNames | undefined;
 
   /** @internal */
-  constructor(report: Report, reader: Reader, writer: Writer, remover: Remover, bypass: () => boolean) {
+  constructor(report: Report, reader: Reader, writer: Writer, remover: Remover, bypass: () => boolean, isOff: boolean) {
     this.#report = report;
     this.#reader = reader;
     this.#writer = writer;
     this.#remover = remover;
     this.#bypass = bypass;
+    // Without a cache, functions share nothing.
+    this.#names = isOff ? undefined : new FunctionNames();
   }
 
   /** Returns the key's value. On a miss, one caller of all processes runs `load`, which must read the source itself. */
@@ -74,7 +74,7 @@ export class Group {
     );
   }
 
-  /** Caches the results of `load` by its arguments. `name` starts their keys, and must be unique in the group. */
+  /** Caches the results of `load` by its arguments. `name` starts their keys. Throws if another function has it. */
   wrap<A extends unknown[], T>(
     name: string,
     load: (...args: A) => T | PromiseLike<T>,
@@ -84,11 +84,7 @@ export class Group {
     const known = this.#known(name, options, WRAP_OPTIONS);
     checkValueOptions(known);
     const wrapped = new Wrapped(name, load, known);
-    if (this.#names.has(name)) {
-      this.#report.mistake(name, "the name is wrapped twice, so both functions share their results");
-    } else if (this.#names.size < MAX_NAMES) {
-      this.#names.add(name);
-    }
+    this.#names?.claim(name, load);
     return this.#cachedFunction(wrapped, undefined);
   }
 

@@ -79,7 +79,7 @@ test("with mode off, nothing is sent, and keys are still checked", async (t) => 
   assert.throws(() => new Client("cache:1", { bypass: true as never }), /bypass/);
 });
 
-test("an option that is ignored and a name that is wrapped twice warn once", async () => {
+test("an option that is ignored warns once", async () => {
   const { group, warnings } = connect(ring.addresses);
   for (let count = 0; count < 3; count++) {
     assert.equal(await group.getOrLoad("mistakes", () => 1, { ttl: 1, unset: undefined, ttlMs: 60_000 } as never), 1);
@@ -87,19 +87,37 @@ test("an option that is ignored and a name that is wrapped twice warn once", asy
     await group.remove("mistakes", { force: true } as never);
     group.wrap("twice", mustNotRun, { signal: AbortSignal.abort() } as never);
   }
-  const expected = [
-    /^getOrLoad.*option ttl is/,
-    /^set.*not an object.*ttlMs/,
-    /force/,
-    /signal/,
-    /^twice.*wrapped twice/,
-  ];
+  const expected = [/^getOrLoad.*option ttl is/, /^set.*not an object.*ttlMs/, /force/, /signal/];
   assert.equal(warnings.length, expected.length);
   expected.forEach((pattern, index) => assert.match(warnings[index] ?? "", pattern));
 
   const ofClient = connect("cache:1", { keyPrefix: "a", tls: { servername: "b" } } as ClientOptions).warnings;
   await waitUntil(() => ofClient.length === 2);
   assert.match(String(ofClient), /keyPrefix.*servername.*serverName/);
+});
+
+test("a second function cannot have a name, however many names there are", async () => {
+  const { group } = connect(ring.addresses);
+  function finderOf(tenant: string, name: string) {
+    return group.wrap(name, (id: number) => `${tenant} ${id}`);
+  }
+  await times(10_001, async (index) => finderOf("other", `filler${index}`));
+  const first = finderOf("a", "tenants");
+  assert.equal(await first(1), "a 1");
+  assert.throws(() => finderOf("b", "tenants"), { name: "TypeError", message: /tenants is already wrapped.*tenant/ });
+  assert.equal(await first(1), "a 1");
+  assert.deepEqual([await finderOf("a", "tenants:a")(1), await finderOf("b", "tenants:b")(1)], ["a 1", "b 1"]);
+});
+
+test("a name can be wrapped again with the same function, by a new client, and with mode off", async () => {
+  const { group, warnings } = connect(ring.addresses);
+  let loads = 0;
+  const load = () => ++loads;
+  assert.deepEqual([await group.wrap("again", load)(), await group.wrap("again", load)()], [1, 1]);
+  assert.deepEqual(warnings, []);
+  assert.equal(await connect(ring.addresses).group.wrap("again", mustNotRun)(), 1);
+  const off = connect(ring.addresses, { mode: "off" }).group;
+  assert.deepEqual(await times(2, (index) => off.wrap("again", () => index)()), [0, 1]);
 });
 
 test("default and rest parameters are part of the key", async () => {
