@@ -8,6 +8,7 @@ import type { Group } from "./group.js";
 import { checkText, shortKey } from "./keys.js";
 import { CACHE_MANAGER_OPTIONS, CACHE_MANAGER_WRAP_OPTIONS, knownOptions } from "./option-names.js";
 import { type CacheManagerOptions, type CacheManagerWrapOptions, ttlOf } from "./options.js";
+import type { Hit } from "./reader.js";
 import type { Report } from "./report.js";
 import { ALL_KEYS, RunningRemovals } from "./running-removals.js";
 import { SetQueue } from "./set-queue.js";
@@ -46,16 +47,18 @@ export class CacheManager {
   }
 
   async get<T>(key: string): Promise<T | undefined> {
-    return (await this.#read<T>(key))?.value;
+    return (await this.#read<T>(key))?.value.value;
   }
 
   mget<T>(keys: string[]): Promise<(T | undefined)[]> {
     return Promise.all(keys.map((key) => this.get<T>(key)));
   }
 
-  /** Returns when the value expires, in milliseconds since 1970, if it was stored with a TTL. */
+  /** Returns when the value expires, in milliseconds since 1970. That can be earlier than its TTL says. */
   async ttl(key: string): Promise<number | undefined> {
-    return (await this.#read(key))?.expires;
+    const hit = await this.#read(key);
+    const expires = hit && Math.min(hit.value.expires ?? Infinity, Date.now() + (hit.ttlSeconds + 1) * 1000);
+    return expires === Infinity ? undefined : expires;
   }
 
   /** In an outage it warns and returns, and the key's removal is repeated in the background. */
@@ -140,10 +143,10 @@ export class CacheManager {
     return this.disconnect();
   }
 
-  async #read<T>(key: string): Promise<Stored<T> | undefined> {
+  async #read<T>(key: string): Promise<Hit<Stored<T>> | undefined> {
     const ownKey = this.#keyOf(key);
     await this.#waitForWrites(ownKey);
-    return this.#group.getIfCached<Stored<T>>(ownKey);
+    return this.#group.lookUp(ownKey, new Format<Stored<T>>({}));
   }
 
   async #waitForWrites(ownKey: string): Promise<void> {

@@ -17,7 +17,8 @@ const MAX_GET_MS = 10_000;
 const FIRST_PAUSE_MS = 50;
 
 export type Answer =
-  | { kind: "entry"; entry: Entry; ageSeconds: number }
+  /** Both times are rounded down. `ttlSeconds` is what remains, or Infinity. */
+  | { kind: "entry"; entry: Entry; ageSeconds: number; ttlSeconds: number }
   | { kind: "token"; token: LoadToken }
   /** Another caller's load has failed or has ended with "not found", or no load was offered. */
   | { kind: "no value" };
@@ -110,7 +111,8 @@ export class GroupApi {
 function answerOf(response: Response): Answer {
   const entry = entryOf(response);
   if (entry !== undefined) {
-    return { kind: "entry", entry, ageSeconds: Number(response.headers.age) };
+    const ttl = /; ttl=(-?\d+)/.exec(String(response.headers["cache-status"]))?.[1];
+    return { kind: "entry", entry, ageSeconds: Number(response.headers.age), ttlSeconds: Number(ttl ?? Infinity) };
   }
   if (["no-such-key", "loader-failed", "not-cached"].includes(problemOf(response).type)) {
     return { kind: "no value" };

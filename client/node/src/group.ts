@@ -6,7 +6,7 @@ import { FunctionNames } from "./function-names.js";
 import { checkText } from "./keys.js";
 import { CALL_OPTIONS, knownOptions, VALUE_CALL_OPTIONS, WRAP_OPTIONS } from "./option-names.js";
 import { type CallOptions, checkValueOptions, type Codec, type ValueOptions, type WrapOptions } from "./options.js";
-import type { Read, Reader } from "./reader.js";
+import type { Hit, Read, Reader } from "./reader.js";
 import type { Remover } from "./remover.js";
 import type { Report, Stats } from "./report.js";
 import { checkList } from "./tags.js";
@@ -69,9 +69,13 @@ export class Group {
     checkText("a key", key);
     const known = this.#known("getIfCached", options, VALUE_CALL_OPTIONS);
     checkValueOptions(known);
-    return abortable(known.signal, async () =>
-      this.#bypass() ? undefined : this.#reader.readIfCached(key, new Format(known)),
-    );
+    const hit = await abortable(known.signal, () => this.lookUp(key, new Format(known)));
+    return hit?.value;
+  }
+
+  /** @internal */
+  async lookUp<T>(key: string, format: Format<T>): Promise<Hit<T> | undefined> {
+    return this.#bypass() ? undefined : this.#reader.readIfCached(key, format);
   }
 
   /** Caches the results of `load` by its arguments. `name` starts their keys. Throws if another function has it. */

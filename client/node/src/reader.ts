@@ -24,6 +24,12 @@ export interface Read<T> {
   signal: AbortSignal | undefined;
 }
 
+export interface Hit<T> {
+  value: T;
+  /** What remains, rounded down, or Infinity. */
+  ttlSeconds: number;
+}
+
 interface Call extends Read<unknown> {
   /** The function runs with the AsyncLocalStorage of its own caller, not with that of the batch. */
   context: AsyncResource;
@@ -58,7 +64,7 @@ export class Reader {
     });
   }
 
-  async readIfCached<T>(key: string, format: Format<T>): Promise<T | undefined> {
+  async readIfCached<T>(key: string, format: Format<T>): Promise<Hit<T> | undefined> {
     const answer = await this.#sameTicks.gets.join(this.#orMiss(this.#api.getIfCached(key)));
     if (answer.kind !== "entry") {
       return undefined;
@@ -66,7 +72,7 @@ export class Reader {
     try {
       const value = format.decode(answer.entry);
       this.#report.stats.hits++;
-      return value;
+      return { value, ttlSeconds: answer.ttlSeconds };
     } catch (error) {
       this.#report.undecodable("getIfCached", messageOf(error));
       return undefined;

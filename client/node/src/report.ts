@@ -81,6 +81,14 @@ export class Report {
     this.#count("suppressedErrors", subject, `the old value is returned, because the function has failed: ${reason}`);
   }
 
+  cutTtl(subject: string, ttlMs: number, keptMs: number): void {
+    this.#warnings.once(
+      `cut ${subject}`,
+      `${subject} in the group ${this.#group}: a value with a TTL of ${Math.round(ttlMs / 1000)} s is kept for only ` +
+        `${keptMs / 1000} s. Unless a node has just failed, raise or remove the group's ttlSeconds, or shorten the TTL`,
+    );
+  }
+
   /** A mistake in the application's code, which is not counted. */
   mistake(subject: string, message: string): void {
     const warning = `${subject} in the group ${this.#group}: ${message}`;

@@ -6,6 +6,7 @@ import type { GroupApi } from "./group-api.js";
 import type { Delivery, LoadToken } from "./load-token.js";
 import type { Report } from "./report.js";
 import type { SourceView } from "./source-view.js";
+import { TtlCheck } from "./ttl-check.js";
 import { waitAtMost } from "./wait-at-most.js";
 
 const DEFAULT_MAX_VALUE_BYTES = 1 << 20;
@@ -25,12 +26,14 @@ const EXPIRED =
 export class Results {
   readonly #api: GroupApi;
   readonly #report: Report;
+  readonly #ttls: TtlCheck;
   /** A node tells neither the group's limit nor that it has dropped a result, so larger ones are read back. */
   #fittingBytes = DEFAULT_MAX_VALUE_BYTES;
 
   constructor(api: GroupApi, report: Report) {
     this.#api = api;
     this.#report = report;
+    this.#ttls = new TtlCheck(api, report);
   }
 
   /** `view` began before the value was read. Without one, a late result is lost. */
@@ -72,9 +75,12 @@ export class Results {
   async #conclude(subject: string, key: string, entry: NewEntry, delivery: Delivery): Promise<void> {
     if (delivery.outcome !== "accepted") {
       this.#report.lostResult(subject, delivery.outcome === "expired" ? EXPIRED : delivery.reason);
-    } else if (entry.body.length > this.#fittingBytes && entry.headers["groupcache-ttl-ms"] !== "0") {
+      return;
+    }
+    if (entry.body.length > this.#fittingBytes && entry.headers["groupcache-ttl-ms"] !== "0") {
       await this.#checkSize(subject, key, entry.body.length);
     }
+    await this.#ttls.check(subject, key, entry);
   }
 
   async #checkSize(subject: string, key: string, bytes: number): Promise<void> {

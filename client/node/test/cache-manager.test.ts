@@ -86,6 +86,39 @@ test("a TTL reaches the nodes, also from a string, and 0 leaves that of the grou
   assert.throws(() => client.cacheManager("files", { ttl: "1h" as never }), TypeError);
 });
 
+test("a TTL that the group cuts causes a warning, and ttl() says when the value really expires", async () => {
+  const { client, warnings } = connect(ring.addresses);
+  const cache = client.cacheManager("tolerant", { namespace: randomUUID() });
+  const start = Date.now();
+  await times(20, (index) => cache.set(`fits ${index}`, 1, 30_000 * (index + 1)));
+  await cache.set("none", 1);
+  assert.deepEqual(warnings, []);
+  await cache.set("day", 1, 86_400_000);
+  assert.match(String(warnings), /^set in the group tolerant: .* 86400 s is kept for only \d{3} s.*ttlSeconds/);
+  for (const key of ["day", "none"]) {
+    const expires = (await cache.ttl(key)) ?? NaN;
+    assert.ok(expires >= start + 539_000 && expires <= Date.now() + 601_000, `${key}: ${expires - start} ms`);
+  }
+});
+
+test("a TTL is read back when it is longer than the earlier ones, and once a minute", async (t) => {
+  let now = performance.now();
+  t.mock.method(performance, "now", () => now);
+  const proxy = await Proxy.start(t, ring.address(0));
+  const { group, warnings } = connect(proxy.address, {}, "tolerant");
+  const cached = group.wrap(randomUUID(), (seconds: number) => seconds, { ttlMs: (seconds) => seconds * 1000 });
+  async function isReadBack(seconds: number): Promise<boolean> {
+    proxy.requests.length = 0;
+    await cached(seconds);
+    return proxy.requests.some((request) => request.headers["cache-control"] === "only-if-cached");
+  }
+  assert.deepEqual([await isReadBack(100), await isReadBack(99), await isReadBack(600)], [true, false, true]);
+  now += 61_000;
+  assert.deepEqual([await isReadBack(98), warnings], [true, []]);
+  await cached(700);
+  assert.match(String(warnings), /TTL of 700 s/);
+});
+
 test("settings that have no effect, and values that cannot be stored, cause warnings", async () => {
   const { cache, warnings } = open(ring.address(0), { stores: [] } as never);
   await cache.wrap("refreshed", () => 1, { refreshThreshold: 1 } as never);
