@@ -2,12 +2,19 @@
 
 import { randomUUID } from "node:crypto";
 
+import { apiVersionOf } from "./api-version.js";
 import { encode } from "./encoding.js";
 import { Format } from "./format.js";
 import type { Group } from "./group.js";
 import { checkText, shortKey } from "./keys.js";
 import { CACHE_MANAGER_OPTIONS, CACHE_MANAGER_WRAP_OPTIONS, knownOptions } from "./option-names.js";
-import { type CacheManagerOptions, type CacheManagerWrapOptions, ttlOf } from "./options.js";
+import {
+  type ApiVersion,
+  type CacheManagerOptions,
+  type CacheManagerTtl,
+  type CacheManagerWrapOptions,
+  ttlOf,
+} from "./options.js";
 import type { Hit } from "./reader.js";
 import type { Report } from "./report.js";
 import { ALL_KEYS, RunningRemovals } from "./running-removals.js";
@@ -16,6 +23,12 @@ import type { Writer } from "./writer.js";
 
 /** Marks a Buffer in JSON. No value can have this property by accident. */
 const BUFFER = randomUUID();
+
+interface Item<T, Ttl> {
+  key: string;
+  value: T;
+  ttl?: Ttl;
+}
 
 interface Stored<T> {
   value: T;
@@ -30,7 +43,8 @@ export class CacheManager {
   readonly #report: Report;
   readonly #close: () => Promise<void>;
   readonly #prefix: string;
-  readonly #ttl: number | undefined;
+  readonly #version: ApiVersion;
+  readonly #defaultTtlMs: number | undefined;
   readonly #sets = new SetQueue();
   readonly #removals = new RunningRemovals();
 
@@ -40,14 +54,15 @@ export class CacheManager {
     this.#writer = writer;
     this.#report = report;
     this.#close = close;
-    const { namespace = "cache", ttl } = this.#known("cacheManager", options, CACHE_MANAGER_OPTIONS);
+    const { namespace = "cache", ttl, apiVersion } = this.#known("cacheManager", options, CACHE_MANAGER_OPTIONS);
     checkText("a namespace", namespace);
     this.#prefix = `${namespace}:`;
-    this.#ttl = this.#ttlMs(ttl);
+    this.#version = apiVersionOf(apiVersion);
+    this.#defaultTtlMs = ttlMsOf(ttl, Infinity);
   }
 
   async get<T>(key: string): Promise<T | undefined> {
-    return (await this.#read<T>(key))?.value.value;
+    return this.#orMiss((await this.#read<T>(key))?.value.value);
   }
 
   mget<T>(keys: string[]): Promise<(T | undefined)[]> {
@@ -58,20 +73,22 @@ export class CacheManager {
   async ttl(key: string): Promise<number | undefined> {
     const hit = await this.#read(key);
     const expires = hit && Math.min(hit.value.expires ?? Infinity, Date.now() + (hit.ttlSeconds + 1) * 1000);
-    return expires === Infinity ? undefined : expires;
+    return this.#orMiss(expires === Infinity ? undefined : expires);
   }
 
   /** In an outage it warns and returns, and the key's removal is repeated in the background. */
-  async set<T>(key: string, value: T, ttl?: number): Promise<T> {
-    const ttlMs = value === undefined ? 0 : this.#ttlMs(ttl);
+  async set<T>(key: string, value: T, ...ttl: [ttl?: CacheManagerTtl]): Promise<T> {
+    const ttlMs = value === undefined ? 0 : this.#ttlMs(ttl[0], ttl.length > 0);
     const write = { key: this.#keyOf(key), value: stored(value, ttlMs), format: new Format<Stored<T>>({ ttlMs }) };
     const send = this.#writer.prepareSet(write, (cached) => isSame(cached, write.value, ttlMs));
     await this.#sets.add(write.key, send);
     return value;
   }
 
-  async mset<T>(list: { key: string; value: T; ttl?: number }[]): Promise<{ key: string; value: T; ttl?: number }[]> {
-    await Promise.all(list.map(({ key, value, ttl }) => this.set(key, value, ttl)));
+  async mset<T, Ttl extends CacheManagerTtl = number>(list: Item<T, Ttl>[]): Promise<Item<T, Ttl>[]> {
+    await Promise.all(
+      list.map((item) => ("ttl" in item ? this.set(item.key, item.value, item.ttl) : this.set(item.key, item.value))),
+    );
     return list;
   }
 
@@ -109,10 +126,11 @@ export class CacheManager {
   async wrap<T>(
     key: string,
     load: () => T | Promise<T>,
-    ttl?: CacheManagerWrapOptions<T>["ttl"] | CacheManagerWrapOptions<T>,
-    refreshThreshold?: unknown,
+    ...rest: [ttl?: CacheManagerWrapOptions<T>["ttl"] | CacheManagerWrapOptions<T>, refreshThreshold?: unknown]
   ): Promise<T | Stored<T>> {
+    const [ttl, refreshThreshold] = rest;
     const given = typeof ttl === "object" && ttl !== null ? ttl : { ttl, refreshThreshold };
+    const hasTtl = rest.length > 0 && "ttl" in given;
     const options = this.#known<CacheManagerWrapOptions<T>>("wrap", given, CACHE_MANAGER_WRAP_OPTIONS);
     const ownKey = this.#keyOf(key);
     await this.#waitForWrites(ownKey);
@@ -121,7 +139,9 @@ export class CacheManager {
     const loadOwn = async () => {
       const value = await load();
       ttlMs =
-        value === undefined ? 0 : this.#ttlMs(typeof options.ttl === "function" ? options.ttl(value) : options.ttl);
+        value === undefined
+          ? 0
+          : this.#ttlMs(typeof options.ttl === "function" ? options.ttl(value) : options.ttl, hasTtl);
       const result = stored(value, ttlMs);
       own = { ...result, value };
       return result;
@@ -163,15 +183,28 @@ export class CacheManager {
     return shortKey(ownKey);
   }
 
-  /** In cache-manager, 0 means no expiry. A TTL from an environment variable is often still a string. */
-  #ttlMs(ttl: number | undefined): number | undefined {
-    const ttlMs = Number(ttl ?? this.#ttl ?? 0);
-    return ttlOf(ttlMs === 0 ? Infinity : Math.max(ttlMs, 0));
+  /** `isPassed` tells an explicit `undefined` from a TTL that was left out. */
+  #ttlMs(ttl: CacheManagerTtl, isPassed: boolean): number | undefined {
+    if (this.#version === 8) {
+      return isPassed ? ttlMsOf(ttl, 0) : this.#defaultTtlMs;
+    }
+    return ttl === undefined || ttl === null ? this.#defaultTtlMs : ttlMsOf(ttl, Infinity);
+  }
+
+  /** The type leaves out the `null` of version 6, whose applications use the types of cache-manager. */
+  #orMiss<T>(value: T | undefined): T | undefined {
+    return this.#version === 6 ? (value ?? (null as never)) : value;
   }
 
   #known<O extends object>(subject: string, options: O, names: object): Partial<O> {
     return knownOptions(options, names, (message) => this.#report.mistake(subject, message));
   }
+}
+
+/** Returns `undefined` for no expiry. A TTL from an environment variable is often still a string. */
+function ttlMsOf(ttl: CacheManagerTtl, meaningOfZero: number): number | undefined {
+  const ttlMs = Number(ttl ?? Infinity);
+  return ttlOf(ttlMs === 0 ? meaningOfZero : Math.max(ttlMs, 0));
 }
 
 function stored<T>(value: T, ttlMs: number | undefined): Stored<T> {

@@ -33,7 +33,7 @@ const VALUE_OPTIONS: OptionNames<ValueOptions<never>> = { ttlMs: true, tags: tru
 export const CALL_OPTIONS: OptionNames<CallOptions> = { signal: true };
 export const VALUE_CALL_OPTIONS = { ...VALUE_OPTIONS, ...CALL_OPTIONS };
 export const WRAP_OPTIONS: OptionNames<WrapOptions<never, never>> = { ...VALUE_OPTIONS, key: true };
-export const CACHE_MANAGER_OPTIONS: OptionNames<CacheManagerOptions> = { ttl: true, namespace: true };
+export const CACHE_MANAGER_OPTIONS: OptionNames<CacheManagerOptions> = { ttl: true, namespace: true, apiVersion: true };
 export const CACHE_MANAGER_WRAP_OPTIONS: OptionNames<CacheManagerWrapOptions<never>> = { ttl: true, raw: true };
 
 /** Warns of each option that is not among the names. Returns no options instead of something that is not an object. */

@@ -71,16 +71,23 @@ export interface WrapOptions<A extends unknown[], T> extends Omit<ValueOptions<T
   key?: (...args: A) => readonly unknown[];
 }
 
+export type ApiVersion = 6 | 7 | 8;
+
 export interface CacheManagerOptions {
-  /** The default TTL in milliseconds, which shortens the group's. 0 leaves that. */
+  /** The major version of cache-manager to follow. With 6, a miss is `null`. Default: the one that is installed. */
+  apiVersion?: ApiVersion;
+  /** The default TTL in milliseconds, or 0 for none. The group's TTL applies too. */
   ttl?: number;
   /** Starts all keys, followed by a colon. Default: `cache`. */
   namespace?: string;
 }
 
+/** In milliseconds. What 0, `null` and `undefined` mean depends on the version of cache-manager. */
+export type CacheManagerTtl = number | null | undefined;
+
 export interface CacheManagerWrapOptions<T> {
   /** Replaces the default TTL. */
-  ttl?: number | ((value: T) => number);
+  ttl?: CacheManagerTtl | ((value: T) => CacheManagerTtl);
   /** Returns `{ value, expires }`. */
   raw?: boolean;
 }

@@ -3,16 +3,18 @@
 import assert from "node:assert/strict";
 import { AsyncLocalStorage } from "node:async_hooks";
 import { randomUUID } from "node:crypto";
+import { mkdirSync, writeFileSync } from "node:fs";
+import { join } from "node:path";
 import { test } from "node:test";
 import { setTimeout as sleep } from "node:timers/promises";
 
-import { type Cache, createCache } from "cache-manager";
+import type { Cache } from "cache-manager";
 import type { CacheManagerOptions, ClientOptions } from "groupcache-client";
-import { Keyv } from "keyv";
 
 import { Application } from "./application-process.js";
+import { API_VERSIONS, realCacheManager } from "./cache-managers.js";
 import { Proxy, type Request } from "./proxy.js";
-import { connect } from "./ring.js";
+import { connect, scratchFolder } from "./ring.js";
 import { ring } from "./shared-ring.js";
 import { HeldLoad, mustNotRun, times, waitUntil } from "./waiting.js";
 
@@ -38,7 +40,6 @@ async function resultsOf(cache: Calls): Promise<unknown[]> {
   for (const value of [new Product(), Buffer.from("bytes"), "", 0, false, null, undefined]) {
     results.push((await cache.set("set", value)) === value, await cache.get("set"));
     results.push((await cache.wrap("wrap", () => value)) === value, await cache.wrap("wrap", () => "loaded again"));
-    // Unlike a get, it waits for a result that is on its way to the owner.
     results.push(await cache.wrap("wrap", mustNotRun), await cache.get("wrap"), await cache.del("wrap"));
   }
   const long = "/search?q=" + "é".repeat(2000);
@@ -47,28 +48,74 @@ async function resultsOf(cache: Calls): Promise<unknown[]> {
   results.push(await cache.mget(keys), await cache.mdel(keys.slice(1)), await cache.mget(keys));
   results.push(await cache.clear(), await cache.mget(keys));
   const start = Date.now();
-  await cache.set("default", 1);
-  await cache.set("own", 1, 7_200_000);
-  await cache.set("endless", 1, 0);
-  await cache.wrap(
-    "by result",
-    () => 3,
-    (hours) => hours * 3_600_000,
-  );
-  await cache.wrap("endless result", () => 1, 0);
-  for (const key of ["default", "own", "endless", "by result", "endless result"]) {
-    const value = await cache.wrap(key, mustNotRun);
+  const writes: ((key: string) => Promise<unknown>)[] = [
+    (key) => cache.set(key, 1),
+    (key) => cache.mset([{ key, value: 1 }]),
+    (key) => cache.wrap(key, () => 1),
+    (key) => cache.wrap(key, () => 1, {} as never),
+  ];
+  for (const ttl of [7_200_000, 0, -1000, null, undefined] as number[]) {
+    writes.push(
+      (key) => cache.set(key, "old").then(() => cache.set(key, 1, ttl)),
+      (key) => cache.mset([{ key, value: 1, ttl }]),
+      (key) => cache.wrap(key, () => 1, ttl),
+      (key) => cache.wrap(key, () => 1, { ttl } as never),
+      (key) =>
+        cache.wrap(
+          key,
+          () => ttl ?? 1,
+          (result) => (result === 1 ? ttl : result),
+        ),
+    );
+  }
+  for (const [index, write] of writes.entries()) {
+    const key = `ttl ${index}`;
+    await write(key);
+    const value = await cache.get(key);
     const expires = await cache.ttl(key);
-    results.push(value, expires && Math.round((expires - start) / 3_600_000));
+    results.push({ key, value, hours: expires && Math.round((expires - start) / 3_600_000) });
   }
   return [...results, await cache.disconnect()];
 }
 
-test("calls have the results of cache-manager with a store that serializes, as that for Redis does", async () => {
-  const { cache, warnings } = open(ring.address(0), { ttl: 3_600_000 });
-  const real = createCache({ stores: [new Keyv()], ttl: 3_600_000 });
-  assert.deepEqual(await resultsOf(cache), await resultsOf(real));
-  assert.deepEqual(warnings, []);
+for (const apiVersion of API_VERSIONS) {
+  test(`calls have the results of cache-manager ${apiVersion}`, async () => {
+    const { cache, warnings } = open(ring.address(0), { ttl: 3_600_000, apiVersion });
+    assert.deepEqual(await resultsOf(cache), await resultsOf(realCacheManager(apiVersion, 3_600_000)));
+    assert.deepEqual(warnings, []);
+  });
+}
+
+/** Returns a subfolder of an application that has this version of cache-manager. */
+function installed(version: string): string {
+  const folder = scratchFolder();
+  mkdirSync(join(folder, "node_modules/cache-manager"), { recursive: true });
+  writeFileSync(join(folder, "node_modules/cache-manager/package.json"), JSON.stringify({ version }));
+  return join(folder, "dist");
+}
+
+test("the installed version of cache-manager is followed, and an unknown one is refused at the start", async (t) => {
+  const { argv } = process;
+  t.after(() => (process.argv = argv));
+  const cwd = t.mock.method(process, "cwd");
+  function start(ofScript: string, workingDirectory: string, options: CacheManagerOptions = {}) {
+    process.argv = ["node", join(ofScript, "main")];
+    cwd.mock.mockImplementation(() => workingDirectory);
+    return open(ring.address(0), options).cache;
+  }
+  async function missAndZeroTtl(cache: Calls): Promise<unknown[]> {
+    await cache.set("zero", "kept", 0);
+    return [await cache.get("missing"), await cache.get("zero")];
+  }
+  const none = scratchFolder();
+  assert.deepEqual(await missAndZeroTtl(start(installed("6.4.3"), none)), [null, "kept"]);
+  assert.deepEqual(await missAndZeroTtl(start(none, installed("7.2.9"))), [undefined, "kept"]);
+  assert.deepEqual(await missAndZeroTtl(start(installed("8.0.1"), installed("8.0.0"))), [undefined, undefined]);
+  assert.deepEqual(await missAndZeroTtl(start(installed("5.7.6"), none, { apiVersion: 7 })), [undefined, "kept"]);
+  assert.throws(() => start(installed("5.7.6"), none), /not that of 5; install/);
+  assert.throws(() => start(installed("10.0.0"), none), /not that of 10; install/);
+  assert.throws(() => start(none, none), /cannot find.*apiVersion/);
+  assert.throws(() => start(installed("7.2.9"), installed("8.0.1")), /both.*apiVersion/);
 });
 
 test("a TTL reaches the nodes, also from a string, and 0 leaves that of the group", async (t) => {

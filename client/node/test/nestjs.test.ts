@@ -9,9 +9,10 @@ import { test, type TestContext } from "node:test";
 import { Cache, CACHE_MANAGER, CacheInterceptor, CacheKey, CacheModule, CacheTTL } from "@nestjs/cache-manager";
 import { Controller, type DynamicModule, Get, Inject, Param, Put, UseInterceptors } from "@nestjs/common";
 import { NestFactory } from "@nestjs/core";
-import { Client } from "groupcache-client";
+import { type CacheManagerOptions, Client } from "groupcache-client";
 import { Keyv } from "keyv";
 
+import { API_VERSIONS, realCacheManager } from "./cache-managers.js";
 import { Proxy } from "./proxy.js";
 import { connect } from "./ring.js";
 import { ring } from "./shared-ring.js";
@@ -71,8 +72,9 @@ class Products {
 
 const READS = ["GET intercepted/1", "GET intercepted/2", "GET all", "GET wrapped/1", "GET by-hand/1"];
 
-function cacheModule(client: Client): DynamicModule {
-  const useFactory = (injected: Client) => injected.cacheManager("files", { ttl: 600_000, namespace: randomUUID() });
+function cacheModule(client: Client, options: CacheManagerOptions = {}): DynamicModule {
+  const useFactory = (injected: Client) =>
+    injected.cacheManager("files", { ttl: 600_000, namespace: randomUUID(), ...options });
   const providers = [
     { provide: Client, useFactory: () => client },
     { provide: CACHE_MANAGER, inject: [Client], useFactory },
@@ -118,6 +120,21 @@ test("a NestJS application has the same hits and responses as with its CacheModu
   assert.equal(responses.filter((response) => response.startsWith("200 HIT")).length, 7);
   assert.deepEqual(warnings, []);
 });
+
+for (const apiVersion of API_VERSIONS) {
+  test(`a NestJS application has the same hits and responses as with cache-manager ${apiVersion}`, async (t) => {
+    const { client, warnings } = connect(ring.address(0));
+    const own = await start(t, cacheModule(client, { apiVersion }));
+    const extraProviders = [{ provide: CACHE_MANAGER, useValue: realCacheManager(apiVersion, 600_000) }];
+    const real = await start(t, CacheModule.registerAsync({ isGlobal: true, useFactory: () => ({}), extraProviders }));
+    const requests = [...READS, ...READS, "PUT 1", ...READS, ...READS];
+    const responses = await own.send(requests);
+    assert.deepEqual(responses, await real.send(requests));
+    // From version 8 on, @CacheTTL(0) stores nothing.
+    assert.equal(responses.filter((response) => response.startsWith("200 HIT")).length, apiVersion === 8 ? 5 : 7);
+    assert.deepEqual(warnings, []);
+  });
+}
 
 test("a NestJS application serves reads in an outage, and its shutdown reports lost removals", async (t) => {
   const proxy = await Proxy.start(t, ring.address(0));
