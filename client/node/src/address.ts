@@ -4,9 +4,8 @@ import dns from "node:dns/promises";
 import { performance } from "node:perf_hooks";
 import { clearTimeout, setTimeout } from "node:timers";
 
-import { Endpoint } from "./endpoint.js";
+import type { Endpoint } from "./endpoint.js";
 import { messageOf } from "./errors.js";
-import type { Transport } from "./transport.js";
 
 const RESOLVE_MS = 5000;
 /** Limits the lookups while no node is healthy. */
@@ -30,7 +29,7 @@ export function parseAddress(address: string, hasTls: boolean): URL {
 
 export class Address {
   readonly #url: URL;
-  readonly #transport: Transport;
+  readonly #newEndpoint: (ip: string) => Endpoint;
   readonly #timeoutMs: number;
   #endpoints: readonly Endpoint[] = [];
   #lookup: Promise<void> | undefined;
@@ -40,9 +39,9 @@ export class Address {
   /** Why there are no endpoints. */
   failure: string;
 
-  constructor(url: URL, transport: Transport, timeoutMs: number) {
+  constructor(url: URL, newEndpoint: (ip: string) => Endpoint, timeoutMs: number) {
     this.#url = url;
-    this.#transport = transport;
+    this.#newEndpoint = newEndpoint;
     this.#timeoutMs = timeoutMs;
     this.failure = `no answer from DNS for ${url.hostname}`;
   }
@@ -81,7 +80,7 @@ export class Address {
 
   #endpointAt(ip: string): Endpoint {
     const known = this.#endpoints.find((endpoint) => endpoint.ip === ip);
-    return known ?? new Endpoint({ url: this.#url, ip }, this.#transport, this.#timeoutMs);
+    return known ?? this.#newEndpoint(ip);
   }
 }
 

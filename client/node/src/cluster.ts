@@ -6,7 +6,7 @@
 import { performance } from "node:perf_hooks";
 
 import { Address, parseAddress } from "./address.js";
-import type { Endpoint } from "./endpoint.js";
+import { Endpoint } from "./endpoint.js";
 import { CacheError, messageOf } from "./errors.js";
 import { errorOf, isWrongPort, problemOf, type Request, type Response } from "./messages.js";
 import type { ClientOptions } from "./options.js";
@@ -37,7 +37,10 @@ export class Cluster {
   constructor(addresses: readonly string[], options: ClientOptions, nodeTimeoutMs: number) {
     const transport = new Transport(options);
     const urls = addresses.map((address) => parseAddress(address.trim(), options.tls !== undefined));
-    this.#addresses = urls.map((url) => new Address(url, transport, nodeTimeoutMs));
+    const suspectAll = () => this.#endpoints().forEach((endpoint) => endpoint.suspect());
+    this.#addresses = urls.map(
+      (url) => new Address(url, (ip) => new Endpoint({ url, ip }, transport, nodeTimeoutMs, suspectAll), nodeTimeoutMs),
+    );
   }
 
   /** Whether no node has answered the last request. */

@@ -47,6 +47,26 @@ test("a hung node gets only probes until it answers again", async (t) => {
   await waitUntil(async () => (await group.getOrLoad("hung", () => "direct")) === "cached");
 });
 
+test("if all nodes hang, the first read waits for one node timeout, and the next for none", async (t) => {
+  const proxies = await times(5, () => Proxy.start(t, ring.address(0)));
+  proxies.forEach((proxy) => (proxy.handle = never));
+  const { group } = connect(
+    proxies.map((proxy) => proxy.address),
+    { nodeTimeoutMs: 400 },
+  );
+  // The client counts ticks of its timers, so this one is delayed by a busy host just as much.
+  let ticks = 0;
+  const ticker = setInterval(() => ticks++, 50);
+  t.after(() => clearInterval(ticker));
+  assert.equal(await group.getOrLoad("all hang", () => "direct"), "direct");
+  assert.equal(await group.getOrLoad("all hang again", () => "direct"), "direct");
+  assert.ok(ticks < 14, `the reads took ${ticks / 8} node timeouts`);
+
+  await connect(ring.address(0)).group.set("all hang", "cached");
+  proxies.slice(0, 1).forEach((proxy) => (proxy.handle = (request) => proxy.forward(request)));
+  await waitUntil(async () => (await group.getOrLoad("all hang", () => "direct")) === "cached");
+});
+
 test("a Get at a hung node moves to another", async (t) => {
   const proxy = await Proxy.start(t, ring.address(0));
   proxy.handle = never;
