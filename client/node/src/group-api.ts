@@ -50,15 +50,6 @@ export class GroupApi {
     return answerOf(response);
   }
 
-  /** Waits for the key's running load. Nodes of 0.7 and older acknowledge a result before its owner has it. */
-  async waitForLoad(key: string): Promise<void> {
-    const { nodeTimeoutMs } = this.timeouts;
-    const path = pathOf(this.group, "keys", key);
-    const headers = { range: "bytes=0-0", "groupcache-timeout-ms": String(Math.min(nodeTimeoutMs, MAX_GET_MS)) };
-    const request = { purpose: "get", method: "GET", path, headers, timeoutMs: 2 * nodeTimeoutMs } as const;
-    await this.#slots.run(() => this.#cluster.send(request));
-  }
-
   /**
    * Repeats the removal until it succeeds, is rejected, or the write timeout has passed. With `failsFast`, it also ends
    * when no node answers.

@@ -28,9 +28,9 @@ export class LoadToken {
   /** Any other node would have to forward the token to this one. */
   readonly #issuer: Endpoint;
   readonly #timeoutMs: number;
-  /** NaN from a node of 0.7 or older, which allows no earlier view. */
+  /** 0 if the node allows no earlier view. */
   readonly #maxViewAgeMs: number;
-  readonly #renewals: NodeJS.Timeout | undefined;
+  readonly #renewals: NodeJS.Timeout;
   #isRenewing = false;
 
   constructor(cluster: Cluster, slots: GetSlots, path: string, { response, endpoint }: Reply, timeoutMs: number) {
@@ -40,13 +40,10 @@ export class LoadToken {
     this.#token = String(response.headers["groupcache-load-token"]);
     this.#issuer = endpoint;
     this.#timeoutMs = timeoutMs;
-    this.#maxViewAgeMs = Number(response.headers["groupcache-max-view-age-ms"]);
-    // Without this header, as from a node of 0.5, the token lasts for the whole load.
+    this.#maxViewAgeMs = Number(response.headers["groupcache-max-view-age-ms"] ?? 0);
     const periodMs = Number(response.headers["groupcache-renew-ms"]);
-    if (periodMs > 0) {
-      const expiry = performance.now() + Number(response.headers["groupcache-load-ms"]);
-      this.#renewals = setInterval(() => void this.#renew(periodMs, expiry), periodMs / RENEWALS_PER_PERIOD).unref();
-    }
+    const expiry = performance.now() + Number(response.headers["groupcache-load-ms"]);
+    this.#renewals = setInterval(() => void this.#renew(periodMs, expiry), periodMs / RENEWALS_PER_PERIOD).unref();
   }
 
   /** Whether nothing has invalidated the key since the view began. */
@@ -84,7 +81,7 @@ export class LoadToken {
     await this.#giveUp("failed", {}, message);
   }
 
-  /** The same, and returns the old entry if the waiting callers get that. Nodes of 0.6 and older never return it. */
+  /** The same, and returns the old entry if the waiting callers get that. */
   async failAndGet(message: string): Promise<Entry | undefined> {
     const response = await this.#giveUp("failed", { prefer: "return=representation" }, message);
     return response && entryOf(response);

@@ -20,7 +20,7 @@ const MAX_LATE_WAIT_MS = 250;
 const EXPIRED =
   "its token had expired, because the load took longer than the group's loadTimeoutMilliseconds or the client's " +
   "loadTimeoutMs, the event loop was blocked for about renewMs, or a node has stopped. Such a result is cached only " +
-  "within a minute, if nothing may have invalidated its key meanwhile, and by nodes newer than 0.7. " +
+  "within a minute, and if nothing may have invalidated its key meanwhile. " +
   "A function that reads its own key also waits that long";
 
 export class Results {
@@ -86,7 +86,6 @@ export class Results {
   async #checkSize(subject: string, key: string, bytes: number): Promise<void> {
     let answer;
     try {
-      await this.#api.waitForLoad(key);
       answer = await this.#api.getIfCached(key);
     } catch {
       // The next large value is checked again.

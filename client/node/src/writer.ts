@@ -63,9 +63,8 @@ export class Writer {
       } catch (error) {
         return this.#reportOutage("set", error);
       }
-      if (entry !== undefined && (await this.#store("set", write, entry)) !== undefined) {
-        // As with Redis, the next read must find the value.
-        await this.#api.waitForLoad(write.key).catch((error: unknown) => this.#reportOutage("set", error));
+      if (entry !== undefined) {
+        await this.#store("set", write, entry);
       }
     };
   }

@@ -8,7 +8,7 @@ import { setTimeout as sleep } from "node:timers/promises";
 
 import { Application } from "./application-process.js";
 import { Proxy } from "./proxy.js";
-import { connect, scratchFolder } from "./ring.js";
+import { scratchFolder } from "./ring.js";
 import { ring } from "./shared-ring.js";
 import { HeldLoad, mustNotRun, times, waitUntil } from "./waiting.js";
 
@@ -92,17 +92,5 @@ describe("a load token", { concurrency: true }, () => {
     held.finish("late");
     assert.deepEqual([await blocked, await holder.read("blocked")], ["late", "blocked"]);
     await waitUntil(async () => (await holder.stats()).lostResults === 1);
-  });
-
-  test("is not renewed at a node that does not offer that", async (t) => {
-    const proxy = await Proxy.start(t, ring.address(0));
-    proxy.handle = (request) => {
-      delete request.headers["groupcache-renew-ms"];
-      return proxy.forward(request);
-    };
-    const { group } = connect(proxy.address, { renewMs: 100 });
-    await group.getOrLoad("release 0.5", () => sleep(300, "value"));
-    assert.equal(await group.getOrLoad("release 0.5", mustNotRun), "value");
-    assert.equal(proxy.requests.filter((request) => request.method === "POST").length, 1);
   });
 });
