@@ -7,7 +7,12 @@ import { encode } from "./encoding.js";
 import { Format } from "./format.js";
 import type { Group } from "./group.js";
 import { checkText, shortKey } from "./keys.js";
-import { CACHE_MANAGER_OPTIONS, CACHE_MANAGER_WRAP_OPTIONS, knownOptions } from "./option-names.js";
+import {
+  CACHE_MANAGER_OPTIONS,
+  CACHE_MANAGER_WRAP_OPTIONS,
+  checkOptionNames,
+  type Refreshing,
+} from "./option-names.js";
 import {
   type ApiVersion,
   type CacheManagerOptions,
@@ -54,7 +59,8 @@ export class CacheManager {
     this.#writer = writer;
     this.#report = report;
     this.#close = close;
-    const { namespace = "cache", ttl, apiVersion } = this.#known("cacheManager", options, CACHE_MANAGER_OPTIONS);
+    this.#checkOptions("cacheManager", options, CACHE_MANAGER_OPTIONS);
+    const { namespace = "cache", ttl, apiVersion } = options;
     checkText("a namespace", namespace);
     this.#prefix = `${namespace}:`;
     this.#version = apiVersionOf(apiVersion);
@@ -81,7 +87,9 @@ export class CacheManager {
     const ttlMs = value === undefined ? 0 : this.#ttlMs(ttl[0], ttl.length > 0);
     const write = { key: this.#keyOf(key), value: stored(value, ttlMs), format: new Format<Stored<T>>({ ttlMs }) };
     const send = this.#writer.prepareSet(write, (cached) => isSame(cached, write.value, ttlMs));
-    await this.#sets.add(write.key, send);
+    // Otherwise an earlier removal that nobody awaits could take the new value.
+    const removals = this.#removals.wait(write.key);
+    await this.#sets.add(write.key, () => removals.then(send));
     return value;
   }
 
@@ -95,7 +103,7 @@ export class CacheManager {
   /** Once this has succeeded, no call gets the key's old value. */
   async del(key: string): Promise<boolean> {
     const ownKey = this.#keyOf(key);
-    const removal = this.#sets.wait(ownKey).then(() => this.#group.remove(ownKey));
+    const removal = this.#sets.finish(ownKey).then(() => this.#group.remove(ownKey));
     await this.#removals.add(ownKey, removal);
     return true;
   }
@@ -107,7 +115,7 @@ export class CacheManager {
 
   /** Removes the keys of this namespace. */
   async clear(): Promise<boolean> {
-    const removal = this.#sets.waitForAll().then(() => this.#group.removePrefix(this.#prefix));
+    const removal = this.#sets.finishAll().then(() => this.#group.removePrefix(this.#prefix));
     await this.#removals.add(ALL_KEYS, removal);
     return true;
   }
@@ -129,9 +137,10 @@ export class CacheManager {
     ...rest: [ttl?: CacheManagerWrapOptions<T>["ttl"] | CacheManagerWrapOptions<T>, refreshThreshold?: unknown]
   ): Promise<T | Stored<T>> {
     const [ttl, refreshThreshold] = rest;
-    const given = typeof ttl === "object" && ttl !== null ? ttl : { ttl, refreshThreshold };
-    const hasTtl = rest.length > 0 && "ttl" in given;
-    const options = this.#known<CacheManagerWrapOptions<T>>("wrap", given, CACHE_MANAGER_WRAP_OPTIONS);
+    const options: CacheManagerWrapOptions<T> & Refreshing =
+      typeof ttl === "object" && ttl !== null ? ttl : { ttl, refreshThreshold };
+    const hasTtl = rest.length > 0 && "ttl" in options;
+    this.#checkOptions("wrap", options, CACHE_MANAGER_WRAP_OPTIONS);
     const ownKey = this.#keyOf(key);
     await this.#waitForWrites(ownKey);
     let own: Stored<T> | undefined;
@@ -154,7 +163,7 @@ export class CacheManager {
 
   /** Waits for the running sets, and closes the client. Later calls still work. */
   async disconnect(): Promise<undefined> {
-    await this.#sets.waitForAll();
+    await this.#sets.finishAll();
     await this.#close();
   }
 
@@ -196,8 +205,14 @@ export class CacheManager {
     return this.#version === 6 ? (value ?? (null as never)) : value;
   }
 
-  #known<O extends object>(subject: string, options: O, names: object): Partial<O> {
-    return knownOptions(options, names, (message) => this.#report.mistake(subject, message));
+  #checkOptions(subject: string, options: object, names: object): void {
+    checkOptionNames(subject, options, names);
+    if ((options as Refreshing).refreshThreshold !== undefined) {
+      this.#report.mistake(
+        subject,
+        "refreshThreshold has no effect; set the group's staleWhileRevalidateSeconds instead",
+      );
+    }
   }
 }
 

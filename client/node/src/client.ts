@@ -7,14 +7,13 @@ import { GetSlots } from "./get-slots.js";
 import { GroupApi } from "./group-api.js";
 import { Group } from "./group.js";
 import { checkText } from "./keys.js";
-import { CLIENT_OPTIONS, knownOptions, TLS_OPTIONS } from "./option-names.js";
+import { checkOptionNames, CLIENT_OPTIONS, TLS_OPTIONS } from "./option-names.js";
 import { bypassOf, type CacheManagerOptions, type ClientOptions, type Timeouts, timeoutsOf } from "./options.js";
 import { Reader } from "./reader.js";
 import { Remover } from "./remover.js";
 import { Report } from "./report.js";
 import { Results } from "./results.js";
 import { SameTick } from "./same-tick.js";
-import { Warnings } from "./warnings.js";
 import { Writer } from "./writer.js";
 
 interface GroupParts {
@@ -38,7 +37,11 @@ export class Client {
   constructor(address: string | readonly string[], options: ClientOptions = {}) {
     const addresses = Array.isArray(address) ? address.join() : (address as string);
     checkText("the address", addresses);
-    this.#options = checkedOptions(options);
+    checkOptionNames("Client", options, CLIENT_OPTIONS);
+    if (typeof options.tls === "object") {
+      checkOptionNames("tls", options.tls, TLS_OPTIONS);
+    }
+    this.#options = options;
     this.#timeouts = timeoutsOf(this.#options);
     this.#bypass = bypassOf(this.#options);
     this.#slots = new GetSlots(this.#timeouts);
@@ -82,13 +85,4 @@ export class Client {
     }
     return parts;
   }
-}
-
-function checkedOptions(given: ClientOptions): ClientOptions {
-  const warnings = new Warnings(given?.onWarning);
-  const options = knownOptions(given, CLIENT_OPTIONS, (message) => warnings.once(message, `new Client: ${message}`));
-  if (typeof options.tls === "object") {
-    knownOptions(options.tls, TLS_OPTIONS, (message) => warnings.once(message, `tls of new Client: ${message}`));
-  }
-  return options;
 }

@@ -4,7 +4,7 @@ import { abortable } from "./abort.js";
 import { Format } from "./format.js";
 import { FunctionNames } from "./function-names.js";
 import { checkText } from "./keys.js";
-import { CALL_OPTIONS, knownOptions, VALUE_CALL_OPTIONS, WRAP_OPTIONS } from "./option-names.js";
+import { CALL_OPTIONS, checkOptionNames, VALUE_CALL_OPTIONS, WRAP_OPTIONS } from "./option-names.js";
 import { type CallOptions, checkValueOptions, type Codec, type ValueOptions, type WrapOptions } from "./options.js";
 import type { Hit, Read, Reader } from "./reader.js";
 import type { Remover } from "./remover.js";
@@ -54,10 +54,10 @@ export class Group {
   ): Promise<T> {
     checkText("a key", key);
     checkFunction(load);
-    const known = this.#known("getOrLoad", options, VALUE_CALL_OPTIONS);
-    checkValueOptions(known);
-    const { signal } = known;
-    const read = { subject: "getOrLoad", key, format: new Format(known), load: () => load(), signal };
+    checkOptionNames("getOrLoad", options, VALUE_CALL_OPTIONS);
+    checkValueOptions(options);
+    const { signal } = options;
+    const read = { subject: "getOrLoad", key, format: new Format(options), load: () => load(), signal };
     return abortable(signal, () => this.#read(read));
   }
 
@@ -67,9 +67,9 @@ export class Group {
     options: Pick<ValueOptions<T>, "version" | "codec"> & CallOptions = {},
   ): Promise<T | undefined> {
     checkText("a key", key);
-    const known = this.#known("getIfCached", options, VALUE_CALL_OPTIONS);
-    checkValueOptions(known);
-    const hit = await abortable(known.signal, () => this.lookUp(key, new Format(known)));
+    checkOptionNames("getIfCached", options, VALUE_CALL_OPTIONS);
+    checkValueOptions(options);
+    const hit = await abortable(options.signal, () => this.lookUp(key, new Format(options)));
     return hit?.value;
   }
 
@@ -85,9 +85,9 @@ export class Group {
     options: NoInfer<WrapOptions<A, T>> & { codec?: Codec<T> } = {},
   ): CachedFunction<A, T> {
     checkFunction(load);
-    const known = this.#known(name, options, WRAP_OPTIONS);
-    checkValueOptions(known);
-    const wrapped = new Wrapped(name, load, known);
+    checkOptionNames(name, options, WRAP_OPTIONS);
+    checkValueOptions(options);
+    const wrapped = new Wrapped(name, load, options);
     this.#names?.claim(name, load);
     return this.#cachedFunction(wrapped, undefined);
   }
@@ -108,37 +108,33 @@ export class Group {
   /** Once this has succeeded, no call gets the key's old value. Call it after the source has changed. */
   async remove(key: string, options: CallOptions = {}): Promise<void> {
     checkText("a key", key);
-    const { signal } = this.#known("remove", options, CALL_OPTIONS);
-    await this.#remover.key(key, signal);
+    checkOptionNames("remove", options, CALL_OPTIONS);
+    await this.#remover.key(key, options.signal);
   }
 
   /** Invalidates the values that have any of these tags. */
   async removeTags(tags: readonly string[], options: CallOptions = {}): Promise<void> {
     checkList("tags", tags);
-    const { signal } = this.#known("removeTags", options, CALL_OPTIONS);
-    await this.#remover.tags([...tags], signal);
+    checkOptionNames("removeTags", options, CALL_OPTIONS);
+    await this.#remover.tags([...tags], options.signal);
   }
 
   /** Invalidates the keys that start with the prefix. */
   async removePrefix(prefix: string, options: CallOptions = {}): Promise<void> {
     checkText("a prefix", prefix);
-    const { signal } = this.#known("removePrefix", options, CALL_OPTIONS);
-    await this.#remover.prefix(prefix, signal);
+    checkOptionNames("removePrefix", options, CALL_OPTIONS);
+    await this.#remover.prefix(prefix, options.signal);
   }
 
   stats(): Stats {
     return { ...this.#report.stats };
   }
 
-  #known<O extends object>(subject: string, options: O, names: object): Partial<O> {
-    return knownOptions(options, names, (message) => this.#report.mistake(subject, message));
-  }
-
   #write<T>(subject: string, key: string, value: T, options: ValueOptions<T> & CallOptions): Write<T> {
     checkText("a key", key);
-    const known = this.#known(subject, options, VALUE_CALL_OPTIONS);
-    checkValueOptions(known);
-    return { key, value, format: new Format(known), signal: known.signal };
+    checkOptionNames(subject, options, VALUE_CALL_OPTIONS);
+    checkValueOptions(options);
+    return { key, value, format: new Format(options), signal: options.signal };
   }
 
   async #read<T>(read: Read<T>): Promise<T> {

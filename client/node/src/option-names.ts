@@ -1,4 +1,4 @@
-// Finds options that would be ignored, such as those of other libraries.
+// Refuses options that would be ignored, such as those of other libraries.
 
 import type {
   CacheManagerOptions,
@@ -33,23 +33,36 @@ const VALUE_OPTIONS: OptionNames<ValueOptions<never>> = { ttlMs: true, tags: tru
 export const CALL_OPTIONS: OptionNames<CallOptions> = { signal: true };
 export const VALUE_CALL_OPTIONS = { ...VALUE_OPTIONS, ...CALL_OPTIONS };
 export const WRAP_OPTIONS: OptionNames<WrapOptions<never, never>> = { ...VALUE_OPTIONS, key: true };
-export const CACHE_MANAGER_OPTIONS: OptionNames<CacheManagerOptions> = { ttl: true, namespace: true, apiVersion: true };
-export const CACHE_MANAGER_WRAP_OPTIONS: OptionNames<CacheManagerWrapOptions<never>> = { ttl: true, raw: true };
 
-/** Warns of each option that is not among the names. Returns no options instead of something that is not an object. */
-export function knownOptions<O extends object>(options: O, names: object, warn: (message: string) => void): Partial<O> {
-  if (typeof options !== "object" || options === null || Array.isArray(options)) {
-    warn(`options that are not an object are ignored; ${advice(names)}`);
-    return {};
-  }
-  for (const name in options) {
-    if (!Object.hasOwn(names, name) && options[name] !== undefined) {
-      warn(`the option ${name} is ignored; ${advice(names)}`);
-    }
-  }
-  return options;
+/** `refreshThreshold` passes, because no value outlives its TTL without it. */
+export const CACHE_MANAGER_OPTIONS: OptionNames<CacheManagerOptions & Refreshing> = {
+  ttl: true,
+  namespace: true,
+  apiVersion: true,
+  refreshThreshold: true,
+};
+export const CACHE_MANAGER_WRAP_OPTIONS: OptionNames<CacheManagerWrapOptions<never> & Refreshing> = {
+  ttl: true,
+  raw: true,
+  refreshThreshold: true,
+};
+
+export interface Refreshing {
+  refreshThreshold?: unknown;
 }
 
-function advice(names: object): string {
-  return `the options are { ${Object.keys(names).join(", ")} }`;
+/** A misspelled TTL, tag or key prefix would otherwise leave stale values, or those of another application. */
+export function checkOptionNames(subject: string, options: object, names: object): void {
+  if (typeof options !== "object" || options === null || Array.isArray(options)) {
+    throw new TypeError(`the options of ${subject} must be an object with any of ${listOf(names)}`);
+  }
+  for (const name in options) {
+    if (!Object.hasOwn(names, name) && options[name as keyof object] !== undefined) {
+      throw new TypeError(`${subject} has no option ${name}; its options are ${listOf(names)}`);
+    }
+  }
+}
+
+function listOf(names: object): string {
+  return Object.keys(names).join(", ");
 }

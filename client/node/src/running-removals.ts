@@ -1,4 +1,4 @@
-// Keeps reads behind a removal that nobody awaits, as one connection to Redis does.
+// Keeps reads and sets behind a removal that nobody awaits, as one connection to Redis does.
 
 import { waitAtMost } from "./wait-at-most.js";
 

@@ -3,22 +3,23 @@
 // A set takes several requests. Otherwise it could store its value after a later removal by the same process.
 
 interface Queued {
-  /** Until it starts. */
-  send: (() => Promise<void>) | undefined;
+  send: () => Promise<void>;
+  /** Until it starts, or a removal waits for it. */
+  isReplaceable: boolean;
   done: Promise<void>;
 }
 
 export class SetQueue {
   readonly #last = new Map<string, Queued>();
 
-  /** Replaces a set that has not started, so a key has at most two. */
+  /** Replaces a set that has not started, so a key has at most two between its removals. */
   add(key: string, send: () => Promise<void>): Promise<void> {
     const last = this.#last.get(key);
-    if (last?.send !== undefined) {
+    if (last?.isReplaceable) {
       last.send = send;
       return last.done;
     }
-    const queued: Queued = { send, done: this.wait(key).then(() => this.#run(key, queued)) };
+    const queued: Queued = { send, isReplaceable: true, done: this.wait(key).then(() => this.#run(key, queued)) };
     this.#last.set(key, queued);
     return queued.done;
   }
@@ -28,15 +29,23 @@ export class SetQueue {
     await this.#last.get(key)?.done.catch(() => {});
   }
 
-  async waitForAll(): Promise<void> {
-    await Promise.all([...this.#last.keys()].map((key) => this.wait(key)));
+  /** The same for a removal, which later sets must follow. */
+  finish(key: string): Promise<void> {
+    const last = this.#last.get(key);
+    if (last !== undefined) {
+      last.isReplaceable = false;
+    }
+    return this.wait(key);
+  }
+
+  async finishAll(): Promise<void> {
+    await Promise.all([...this.#last.keys()].map((key) => this.finish(key)));
   }
 
   async #run(key: string, queued: Queued): Promise<void> {
-    const { send } = queued;
-    queued.send = undefined;
+    queued.isReplaceable = false;
     try {
-      await send?.();
+      await queued.send();
     } finally {
       if (this.#last.get(key) === queued) {
         this.#last.delete(key);

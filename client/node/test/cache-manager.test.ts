@@ -167,13 +167,13 @@ test("a TTL is read back when it is longer than the earlier ones, and once a min
 });
 
 test("settings that have no effect, and values that cannot be stored, cause warnings", async () => {
-  const { cache, warnings } = open(ring.address(0), { stores: [] } as never);
+  const { cache, warnings } = open(ring.address(0), { refreshThreshold: 1 } as never);
   await cache.wrap("refreshed", () => 1, { refreshThreshold: 1 } as never);
   await cache.set("key", 1n);
   assert.equal(await cache.get("key"), 1n);
   await cache.set("key", mustNotRun);
   assert.equal(await cache.get("key"), undefined);
-  assert.match(String(warnings), /stores is ignored.*refreshThreshold is ignored.*not cached/);
+  assert.match(String(warnings), /cacheManager.*refreshThreshold.*wrap.*refreshThreshold.*not cached/);
 });
 
 test("a key that is no string counts as its text, as in Keyv 5.5", async () => {
@@ -232,6 +232,26 @@ test("a removal that is not awaited comes before the later reads of its process"
         return value === undefined;
       });
     }
+  }
+});
+
+test("a removal that is not awaited does not take the value of a later set", async (t) => {
+  const proxy = await Proxy.start(t, ring.address(0));
+  const { cache } = open(proxy.address);
+  proxy.handle = async (request) => {
+    const isOfSet = "groupcache-source-version" in request.headers;
+    await sleep(request.method === "DELETE" && !isOfSet ? 100 : 0);
+    return proxy.forward(request);
+  };
+  for (const remove of [() => cache.del("key"), () => cache.clear()]) {
+    // On a busy host, a removal can take longer than sets wait for it.
+    await waitUntil(async () => {
+      const start = performance.now();
+      await Promise.all([cache.set("key", "old"), remove(), cache.set("key", "new")]);
+      const value = await cache.get("key");
+      assert.ok(value === "new" || performance.now() - start > 900, "the set has overtaken the removal");
+      return value === "new";
+    });
   }
 });
 

@@ -79,21 +79,17 @@ test("with mode off, nothing is sent, and keys are still checked", async (t) => 
   assert.throws(() => new Client("cache:1", { bypass: true as never }), /bypass/);
 });
 
-test("an option that is ignored warns once", async () => {
-  const { group, warnings } = connect(ring.addresses);
-  for (let count = 0; count < 3; count++) {
-    assert.equal(await group.getOrLoad("mistakes", () => 1, { ttl: 1, unset: undefined, ttlMs: 60_000 } as never), 1);
-    await group.set("mistakes", 1, 60 as never);
-    await group.remove("mistakes", { force: true } as never);
-    group.wrap("twice", mustNotRun, { signal: AbortSignal.abort() } as never);
-  }
-  const expected = [/^getOrLoad.*option ttl is/, /^set.*not an object.*ttlMs/, /force/, /signal/];
-  assert.equal(warnings.length, expected.length);
-  expected.forEach((pattern, index) => assert.match(warnings[index] ?? "", pattern));
-
-  const ofClient = connect("cache:1", { keyPrefix: "a", tls: { servername: "b" } } as ClientOptions).warnings;
-  await waitUntil(() => ofClient.length === 2);
-  assert.match(String(ofClient), /keyPrefix.*servername.*serverName/);
+test("an option that would be ignored is refused, unless it is undefined", async () => {
+  const { client, group, warnings } = connect(ring.addresses);
+  await assert.rejects(group.getOrLoad("mistakes", mustNotRun, { ttl: 1 } as never), /no option ttl;.*ttlMs/);
+  await assert.rejects(group.set("mistakes", 1, 60 as never), /options of set must be an object.*ttlMs/);
+  await assert.rejects(group.remove("mistakes", { force: true } as never), /no option force/);
+  assert.throws(() => group.wrap("mistakes", mustNotRun, { tag: "a" } as never), /no option tag;/);
+  assert.throws(() => client.cacheManager("files", { stores: [] } as never), /no option stores/);
+  assert.throws(() => connect("cache:1", { keyPrefix: "a" } as ClientOptions), /no option keyPrefix/);
+  assert.throws(() => connect("cache:1", { tls: { servername: "b" } } as ClientOptions), /servername.*serverName/);
+  assert.equal(await group.getOrLoad("mistakes", () => 2, { unset: undefined, ttlMs: 60_000 } as never), 2);
+  assert.deepEqual(warnings, []);
 });
 
 test("a second function cannot have a name, however many names there are", async () => {
