@@ -2,7 +2,7 @@
 //
 // Create one [Client] for the cluster, and a [Group] for each of its groups that you use:
 //
-//	client, err := groupcache.New(groupcache.Config{Address: "quickstart:8080"})
+//	client, err := groupcache.New(groupcache.Config{Address: os.Getenv("GROUPCACHE_ADDRESS")})
 //	...
 //	users := groupcache.NewGroup(client, "users", groupcache.JSON[User]())
 //	user, err := users.Get(ctx, "ada")
@@ -47,7 +47,7 @@ type Config struct {
 	// TLS enables TLS. The server name defaults to the host in Address.
 	TLS *tls.Config
 
-	// Token is the bearer token.
+	// Token is the bearer token. Without it and TokenFile, the client uses the environment variable GROUPCACHE_TOKEN.
 	Token string
 	// TokenFile is a file with the bearer token, instead of Token. A change takes effect within a few seconds.
 	TokenFile string

@@ -38,6 +38,16 @@ func TestAnInvalidConfigurationIsRejectedWithItsCause(t *testing.T) {
 	}
 }
 
+func TestAnInvalidTokenVariableIsNamedButNotShown(t *testing.T) {
+	t.Setenv("GROUPCACHE_TOKEN", "Bearer secret")
+	_, err := groupcache.New(groupcache.Config{Address: "::1", DialContext: refuse})
+	if err == nil || !strings.Contains(err.Error(), "GROUPCACHE_TOKEN") || strings.Contains(err.Error(), "secret") {
+		t.Errorf("got %v", err)
+	}
+	// The fake would panic if it read the variable.
+	groupcachetest.New().Close()
+}
+
 func TestEmptyItemsOfAnAddressListAreIgnored(t *testing.T) {
 	for _, address := range []string{"::1,", ",::1", "::1, ,127.0.0.1, "} {
 		client, err := groupcache.New(groupcache.Config{Address: address, DialContext: refuse})

@@ -2,10 +2,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
 	"log"
+	"os"
 	"time"
 
 	groupcache "groupcache.example/client/go"
@@ -17,7 +19,7 @@ func loadUser(ctx context.Context, id string) (groupcache.Loaded[string], error)
 }
 
 func main() {
-	cache := flag.String("cache", "127.0.0.1:8080", "the address of the cache")
+	cache := flag.String("cache", cmp.Or(os.Getenv("GROUPCACHE_ADDRESS"), "127.0.0.1:8080"), "the address of the cache")
 	flag.Parse()
 	ctx := context.Background()
 

@@ -75,8 +75,10 @@ func New(groups ...Group) *Fake {
 	server.RegisterService(service.sessionDescription(), nil)
 	go server.Serve(listener)
 	client, err := groupcache.New(groupcache.Config{
-		Address:     "127.0.0.1",
-		Zone:        "fake", // The environment must not affect a test.
+		Address: "127.0.0.1",
+		// The environment must not affect a test.
+		Zone:        "fake",
+		Token:       "fake",
 		DialContext: func(ctx context.Context, _, _ string) (net.Conn, error) { return listener.DialContext(ctx) },
 	})
 	if err != nil {

@@ -1,5 +1,6 @@
-"""The recommended options for a channel to the cache."""
+"""The recommended options for a channel to the cache, and the metadata of its calls."""
 
+import os
 from pathlib import Path
 
 
@@ -14,3 +15,9 @@ def options() -> list[tuple[str, str | int]]:
         ("grpc.keepalive_permit_without_calls", 1),
         ("grpc.http2.max_pings_without_data", 0),
     ]
+
+
+def token_metadata() -> tuple[tuple[str, str], ...]:
+    """Pass this to each call. It is empty if GROUPCACHE_TOKEN is not set."""
+    token = os.environ.get("GROUPCACHE_TOKEN", "").strip()
+    return (("authorization", f"Bearer {token}"),) if token else ()

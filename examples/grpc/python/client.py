@@ -6,19 +6,19 @@ import grpc
 from groupcache.v1.cache_pb2 import GetRequest, GetResponse, RemoveRequest
 from groupcache.v1.cache_pb2_grpc import CacheServiceStub
 
-from channel import options
+from channel import options, token_metadata
 
 
 def main(address: str, key: bytes) -> None:
     with grpc.insecure_channel(address, options=options()) as channel:
         cache = CacheServiceStub(channel)
 
-        response: GetResponse = cache.Get(GetRequest(group="users", key=key))
+        response: GetResponse = cache.Get(GetRequest(group="users", key=key), metadata=token_metadata())
         # A missing key is a result, not an error.
         print("not found" if response.HasField("not_found") else response.value.decode())
 
         # Call Remove after you change the user in your database.
-        cache.Remove(RemoveRequest(group="users", key=key))
+        cache.Remove(RemoveRequest(group="users", key=key), metadata=token_metadata())
 
 
 if __name__ == "__main__":

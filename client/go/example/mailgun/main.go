@@ -2,10 +2,12 @@
 package main
 
 import (
+	"cmp"
 	"context"
 	"flag"
 	"fmt"
 	"log"
+	"os"
 	"time"
 
 	groupcache "groupcache.example/client/go/mailgun" // was "github.com/mailgun/groupcache/v2"
@@ -18,7 +20,7 @@ var users = groupcache.NewGroup("users", 64<<20, groupcache.GetterFunc(
 ))
 
 func main() {
-	cache := flag.String("cache", "127.0.0.1:8080", "the address of the cache")
+	cache := flag.String("cache", cmp.Or(os.Getenv("GROUPCACHE_ADDRESS"), "127.0.0.1:8080"), "the address of the cache")
 	flag.Parse()
 
 	// This replaces NewHTTPPool, its HTTP server and the discovery of peers.

@@ -17,6 +17,7 @@ import (
 	"time"
 
 	groupcache "groupcache.example/client/go"
+	"groupcache.example/client/go/mailgun"
 )
 
 const (
@@ -52,15 +53,55 @@ func writeCertificate(t *testing.T, directory string) *x509.CertPool {
 	return roots
 }
 
-func TestTLSAndTokens(t *testing.T) {
-	t.Parallel()
-	certificates := t.TempDir()
-	trusting := &tls.Config{RootCAs: writeCertificate(t, certificates)}
+// writeTokens returns the flag for the tokens of access.
+func writeTokens(t *testing.T) string {
 	tokens := t.TempDir()
 	writeFile(t, tokens, "reader", readerToken)
 	writeFile(t, tokens, "remover", removerToken)
 	writeFile(t, tokens, "setter", setterToken)
-	c := startCluster(t, 1, access, "--data-tls-dir="+certificates, "--token-dir="+tokens)
+	return "--token-dir=" + tokens
+}
+
+func TestTheTokenOfTheEnvironmentIsUsedUnlessThereIsAnOption(t *testing.T) {
+	c := startCluster(t, 2, access, writeTokens(t))
+	t.Setenv("GROUPCACHE_TOKEN", " "+setterToken+"\n")
+	accepted := c.connect(groupcache.Config{})
+	file := writeFile(t, t.TempDir(), "token", removerToken)
+	for _, config := range []groupcache.Config{{Token: removerToken}, {TokenFile: file}} {
+		ok(t, usersOf(c.newClient(config)).Remove(t.Context(), "k"))
+	}
+
+	group := mailgun.NewGroup("rows", 1<<20, mailgun.GetterFunc(func(_ context.Context, _ string, to mailgun.Sink) error {
+		return to.SetString("loaded", time.Time{})
+	}))
+	defer mailgun.DeregisterGroup("rows")
+	mailgun.SetClient(accepted)
+	ok(t, group.Get(t.Context(), "k", mailgun.StringSink(new(string))))
+	call(rowsOf(accepted).Get(t.Context(), "k")).returns(t, "loaded")
+
+	// The fallback to the getter must not hide a refusal.
+	t.Setenv("GROUPCACHE_TOKEN", " \n")
+	mailgun.SetClient(c.newClient(groupcache.Config{}))
+	waitFor(t, "the node's refusal", func() bool {
+		err := group.Get(t.Context(), "k", mailgun.StringSink(new(string)))
+		return errors.Is(err, groupcache.ErrUnauthenticated) && strings.Contains(err.Error(), "token")
+	})
+}
+
+func TestAnAddressWithHTTPSFindsAllNodes(t *testing.T) {
+	t.Parallel()
+	certificates := t.TempDir()
+	trusting := &tls.Config{RootCAs: writeCertificate(t, certificates)}
+	c := startCluster(t, 2, "", "--data-tls-dir="+certificates)
+	client := c.connect(groupcache.Config{Address: "https://" + serviceName + ":" + c.port, TLS: trusting})
+	equal(t, client.Stats().Connections, 2)
+}
+
+func TestTLSAndTokens(t *testing.T) {
+	t.Parallel()
+	certificates := t.TempDir()
+	trusting := &tls.Config{RootCAs: writeCertificate(t, certificates)}
+	c := startCluster(t, 1, access, "--data-tls-dir="+certificates, writeTokens(t))
 	byIP := c.nodes[0].ip + ":" + c.port
 
 	t.Run("a refused client is told why", func(t *testing.T) {

@@ -1,4 +1,4 @@
-// Bearer tokens, either fixed or reloaded from a file.
+// Bearer tokens: fixed, reloaded from a file, or from the environment.
 
 package transport
 
@@ -11,7 +11,10 @@ import (
 	"time"
 )
 
-const tokenReloadInterval = time.Second
+const (
+	tokenReloadInterval = time.Second
+	tokenVariable       = "GROUPCACHE_TOKEN"
+)
 
 type tokenSource struct {
 	file string
@@ -30,6 +33,8 @@ func newTokenSource(token, file string) (*tokenSource, error) {
 		token, err = parseToken(token)
 	case file != "":
 		token, err = readToken(file)
+	default:
+		token, err = tokenFromEnvironment()
 	}
 	if err != nil {
 		return nil, err
@@ -48,6 +53,19 @@ func (s *tokenSource) current() string {
 		}
 	}
 	return s.token
+}
+
+// tokenFromEnvironment returns "" if there is none.
+func tokenFromEnvironment() (string, error) {
+	text := os.Getenv(tokenVariable)
+	if strings.TrimSpace(text) == "" {
+		return "", nil
+	}
+	token, err := parseToken(text)
+	if err != nil {
+		return "", fmt.Errorf("%s: %w", tokenVariable, err)
+	}
+	return token, nil
 }
 
 func readToken(file string) (string, error) {

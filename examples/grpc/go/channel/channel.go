@@ -2,7 +2,9 @@
 package channel
 
 import (
+	"context"
 	"os"
+	"strings"
 	"time"
 
 	"google.golang.org/grpc"
@@ -22,5 +24,18 @@ func Open(address string) (*grpc.ClientConn, error) {
 	return grpc.NewClient(address,
 		grpc.WithDefaultServiceConfig(string(config)),
 		grpc.WithKeepaliveParams(pings),
+		grpc.WithPerRPCCredentials(bearerToken(strings.TrimSpace(os.Getenv("GROUPCACHE_TOKEN")))),
 		grpc.WithTransportCredentials(insecure.NewCredentials()))
 }
+
+// bearerToken is sent with each call, unless it is empty.
+type bearerToken string
+
+func (t bearerToken) GetRequestMetadata(context.Context, ...string) (map[string]string, error) {
+	if t == "" {
+		return nil, nil
+	}
+	return map[string]string{"authorization": "Bearer " + string(t)}, nil
+}
+
+func (bearerToken) RequireTransportSecurity() bool { return false }

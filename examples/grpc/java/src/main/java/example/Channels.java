@@ -6,6 +6,8 @@ import io.grpc.ConnectivityState;
 import io.grpc.Grpc;
 import io.grpc.InsecureChannelCredentials;
 import io.grpc.ManagedChannel;
+import io.grpc.Metadata;
+import io.grpc.stub.MetadataUtils;
 import java.io.IOException;
 import java.io.InputStream;
 import java.nio.charset.StandardCharsets;
@@ -27,6 +29,7 @@ final class Channels {
             .keepAliveTime(10, TimeUnit.SECONDS)
             .keepAliveTimeout(2, TimeUnit.SECONDS)
             .keepAliveWithoutCalls(true)
+            .intercept(MetadataUtils.newAttachHeadersInterceptor(tokenHeader()))
             .build();
     // With little CPU, a new JVM takes longer for its first connection than a Get may take.
     channel.getState(true);
@@ -40,6 +43,17 @@ final class Channels {
       String json = new String(file.readAllBytes(), StandardCharsets.UTF_8);
       return new Gson().fromJson(json, new TypeToken<Map<String, Object>>() {});
     }
+  }
+
+  /** Returns no header if GROUPCACHE_TOKEN is not set. */
+  private static Metadata tokenHeader() {
+    Metadata headers = new Metadata();
+    String token = System.getenv().getOrDefault("GROUPCACHE_TOKEN", "").strip();
+    if (!token.isEmpty()) {
+      var name = Metadata.Key.of("authorization", Metadata.ASCII_STRING_MARSHALLER);
+      headers.put(name, "Bearer " + token);
+    }
+    return headers;
   }
 
   /** Waits for a limited time, because a node that hangs never completes a connection. */
