@@ -97,6 +97,7 @@ func (g *Group[V]) updateValue(
 	if err != nil {
 		return nil, g.counters.countWrite(err)
 	}
+	g.reportLoss(value, data)
 	request.Action = &cachepb.UpdateRequest_Set{Set: data}
 	return g.update(ctx, key, request, options...)
 }

@@ -6,10 +6,8 @@ import (
 	"cmp"
 	"context"
 	"fmt"
-	"maps"
 	"math"
 	"reflect"
-	"slices"
 	"sync"
 	"time"
 
@@ -188,8 +186,8 @@ func (g *Group[V]) getMany(ctx context.Context, keys []string, l *loader[V]) (ma
 		}
 		seen[key] = true
 		if err := g.checkKey(key); err != nil {
-			value, err := g.finishRead(&wire.Result{}, err)
-			record(key, value, err)
+			g.counters.getErrors.Add(1)
+			failed[key] = err
 			continue
 		}
 		if found := g.near.Get(key, now); found != nil {
@@ -201,18 +199,19 @@ func (g *Group[V]) getMany(ctx context.Context, keys []string, l *loader[V]) (ma
 		}
 		wanted = append(wanted, key)
 	}
-	undecodable := make(map[string]time.Duration)
+	var unusable []transport.KeyResult
 	for _, outcome := range g.fetchMany(ctx, wanted, l) {
-		value, err := g.valueOrFailure(&outcome.Result, outcome.Failure, l != nil)
+		value, err := g.valueOrFailure(&outcome, l)
 		if l != nil && needsReload(&outcome, err) {
-			undecodable[outcome.Key] = fromMillis(outcome.Result.AgeMillis)
+			unusable = append(unusable, outcome)
 			continue
 		}
 		g.counters.countRead(outcome.Result.Source, err)
 		record(outcome.Key, value, err)
 	}
-	for _, outcome := range g.loadDirectly(ctx, l, slices.Collect(maps.Keys(undecodable))) {
-		value, err := g.finishReload(&outcome, undecodable[outcome.Key])
+	for _, outcome := range g.reload(ctx, l, unusable) {
+		value, err := g.valueOrFailure(&outcome, l)
+		g.counters.countRead(outcome.Result.Source, err)
 		record(outcome.Key, value, err)
 	}
 	if len(failed) > 0 {
@@ -224,7 +223,9 @@ func (g *Group[V]) getMany(ctx context.Context, keys []string, l *loader[V]) (ma
 // fetch reads a key that is not in the near cache, and fills in outcome. getter may be nil.
 func (g *Group[V]) fetch(ctx context.Context, key string, getter Getter[V], outcome *transport.KeyResult) (V, error) {
 	if err := g.checkKey(key); err != nil {
-		return g.finishRead(&outcome.Result, err)
+		g.counters.getErrors.Add(1)
+		var zero V
+		return zero, err
 	}
 	var l *loader[V]
 	if getter != nil {
@@ -237,14 +238,12 @@ func (g *Group[V]) fetch(ctx context.Context, key string, getter Getter[V], outc
 	if options.HasFallback && outcome.Failure.NoNodeCanServe() {
 		*outcome = g.loadDirectly(ctx, l, []string{key})[0]
 	}
-	value, err := g.valueOrFailure(&outcome.Result, outcome.Failure, l != nil)
+	value, err := g.valueOrFailure(outcome, l)
 	if l != nil && needsReload(outcome, err) {
-		age := fromMillis(outcome.Result.AgeMillis)
-		*outcome = g.loadDirectly(ctx, l, []string{key})[0]
-		value, err = g.finishReload(outcome, age)
-	} else {
-		g.counters.countRead(outcome.Result.Source, err)
+		*outcome = g.reload(ctx, l, []transport.KeyResult{*outcome})[0]
+		value, err = g.valueOrFailure(outcome, l)
 	}
+	g.counters.countRead(outcome.Result.Source, err)
 	return value, l.withCause(key, err)
 }
 
@@ -285,6 +284,47 @@ func (g *Group[V]) loadDirectly(ctx context.Context, l *loader[V], keys []string
 	return loads.(*transport.DirectLoads).Load(ctx, l, keys)
 }
 
+// reload runs the getter in place of values that this call cannot use.
+func (g *Group[V]) reload(ctx context.Context, l *loader[V], unusable []transport.KeyResult) []transport.KeyResult {
+	if len(unusable) == 0 {
+		return nil
+	}
+	ages := make(map[string]time.Duration)
+	var undecodable []string
+	var incomplete []string
+	for _, outcome := range unusable {
+		ages[outcome.Key] = fromMillis(outcome.Result.AgeMillis)
+		if outcome.Result.ContentType == jsoncheck.Incomplete {
+			incomplete = append(incomplete, outcome.Key)
+		} else {
+			undecodable = append(undecodable, outcome.Key)
+		}
+	}
+	var outcomes []transport.KeyResult
+	for _, outcome := range g.loadDirectly(ctx, l, undecodable) {
+		if _, err := g.valueOrFailure(&outcome, l); err == errIncomplete {
+			incomplete = append(incomplete, outcome.Key)
+		} else {
+			outcomes = append(outcomes, outcome)
+		}
+	}
+	if len(incomplete) > 0 {
+		// Calls can share only encoded values.
+		g.counters.fallbacks.Add(uint64(len(incomplete)))
+		outcomes = append(outcomes, g.client.transport.NewDirectLoads().Load(ctx, l, incomplete)...)
+	}
+	for _, outcome := range outcomes {
+		if ages[outcome.Key] < minRepairAge {
+			continue
+		}
+		// A process that cannot do better leaves the value to those that can read it.
+		if _, err := g.valueOrFailure(&outcome, l); !isUndecodable(err) {
+			g.client.repairs.start(g.client.transport, repairKey{g.name, outcome.Key})
+		}
+	}
+	return outcomes
+}
+
 // Most reads never start their loader. One of another value type is dropped: a pool in each handle would make
 // short-lived handles expensive.
 var unusedLoaders sync.Pool
@@ -315,39 +355,31 @@ func (g *Group[V]) readOptions(l *loader[V]) transport.ReadOptions {
 	return options
 }
 
-// finishRead decodes and counts the outcome for one key.
-func (g *Group[V]) finishRead(result *wire.Result, err error) (V, error) {
-	var value V
-	if err == nil {
-		value, err = g.valueOf(result, false)
-	}
-	g.counters.countRead(result.Source, err)
-	return value, err
-}
-
-// finishReload is finishRead for a direct load in place of an undecodable value of this age.
-func (g *Group[V]) finishReload(outcome *transport.KeyResult, age time.Duration) (V, error) {
-	value, err := g.finishRead(&outcome.Result, errorOf(outcome.Failure))
-	// A process that cannot do better leaves the value to those that can read it.
-	if (err == nil || err == ErrNotFound) && age >= minRepairAge {
-		g.client.repairs.start(g.client.transport, repairKey{g.name, outcome.Key})
-	}
-	return value, err
-}
-
-func (g *Group[V]) valueOrFailure(result *wire.Result, failure *transport.Failure, hasGetter bool) (V, error) {
-	if failure != nil {
+// valueOrFailure prefers the getter's own value to an incomplete copy. l may be nil.
+func (g *Group[V]) valueOrFailure(outcome *transport.KeyResult, l *loader[V]) (V, error) {
+	if outcome.Failure != nil {
 		var zero V
-		return zero, newError(failure)
+		return zero, newError(outcome.Failure)
 	}
-	return g.valueOf(result, hasGetter)
+	value, err := g.valueOf(&outcome.Result, l != nil)
+	if err == errIncomplete {
+		if original, ok := l.original(outcome.Key); ok {
+			return original, nil
+		}
+	}
+	return value, err
 }
+
+var errIncomplete = fmt.Errorf("%w: JSON has not preserved the value", ErrCodec)
 
 // valueOf rejects a value that lacks a field, if the call can load a better one.
 func (g *Group[V]) valueOf(result *wire.Result, hasGetter bool) (V, error) {
+	var zero V
 	if !result.Found {
-		var zero V
 		return zero, ErrNotFound
+	}
+	if hasGetter && result.ContentType == jsoncheck.Incomplete {
+		return zero, errIncomplete
 	}
 	value, err := g.decode(result.Value)
 	if err != nil || !hasGetter || g.fingerprint.Trusts(result.ContentType) {
@@ -376,6 +408,19 @@ func (g *Group[V]) encode(value V) ([]byte, error) {
 		return nil, fmt.Errorf("%w: encoding a value of the group %s: %w", ErrCodec, g.name, err)
 	}
 	return data, nil
+}
+
+// reportLoss logs and counts a value that its encoding has not preserved, and returns whether this is one.
+func (g *Group[V]) reportLoss(value V, data []byte) bool {
+	err := findLoss(g.codec, value, data)
+	if err == nil {
+		return false
+	}
+	const message = "JSON loses part of a value, so calls with a getter load it each time, and other reads lack that part; " +
+		"change the type or the codec, or tag the field `groupcache:\"transient\"`"
+	g.client.warnOnce(g.name, message, err)
+	g.counters.lossyValues.Add(1)
+	return true
 }
 
 func (g *Group[V]) checkKey(key string) error {

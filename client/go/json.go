@@ -11,9 +11,10 @@ import (
 
 // JSON returns the codec of [encoding/json]. JSON[int64] reads the counters of [Group.Add].
 //
-// If JSON does not preserve the value of a getter, as with an unexported field, the client logs that once and counts it
-// in [GroupStats].LossyValues. A field with the tag `groupcache:"transient"` may be lost. A call with a getter does not
-// use a cached value that lacks one of V's fields.
+// A getter's value that JSON does not preserve, as with an unexported field, is returned but not cached, and each
+// caller runs its own getter. The client logs that once, also for writes, and counts it in [GroupStats].LossyValues. A
+// field with the tag `groupcache:"transient"` may be lost. A call with a getter does not use a cached value that lacks
+// one of V's fields.
 func JSON[V any]() Codec[V] { return jsonCodec[V]{} }
 
 // StrictJSON is like [JSON], but in all calls it rejects a value that it would not preserve, and JSON that lacks a
@@ -57,6 +58,14 @@ func (c strictJSONCodec[V]) Unmarshal(data []byte) (V, error) {
 		return value, err
 	}
 	return value, jsoncheck.RequireFields(data, value)
+}
+
+// findLoss returns what [JSON] has lost in data, or nil. Other codecs fail instead, or are trusted.
+func findLoss[V any](codec Codec[V], value V, data []byte) error {
+	if lenient, ok := codec.(jsonCodec[V]); ok {
+		return lenient.verify(value, data)
+	}
+	return nil
 }
 
 // fingerprintOf is empty for other codecs.

@@ -14,6 +14,7 @@ import (
 	"sync/atomic"
 
 	"groupcache.example/client/go/internal/cachepb"
+	"groupcache.example/client/go/internal/jsoncheck"
 )
 
 // The limits of nodes. Far above them, a result would not fit into a message, which would fail the whole stream.
@@ -35,6 +36,8 @@ type loader[V any] struct {
 	mu sync.Mutex
 	// Only the text of an error crosses the network, but this caller can have the original.
 	failed KeyErrors
+	// The values that JSON has not preserved.
+	originals map[string]V
 }
 
 // Start implements transport.Getter.
@@ -83,6 +86,22 @@ func (l *loader[V]) withCause(key string, err error) error {
 	return err
 }
 
+func (l *loader[V]) keepOriginal(key string, value V) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	if l.originals == nil {
+		l.originals = make(map[string]V)
+	}
+	l.originals[key] = value
+}
+
+func (l *loader[V]) original(key string) (V, bool) {
+	l.mu.Lock()
+	defer l.mu.Unlock()
+	value, ok := l.originals[key]
+	return value, ok
+}
+
 // explainExit is for a getter that did not return. No handler of the application could recover on this goroutine.
 func (l *loader[V]) explainExit(recovered any) error {
 	if recovered == nil {
@@ -103,6 +122,9 @@ func (l *loader[V]) convert(key string, loaded Loaded[V], getterErr error) *cach
 		l.failed[key] = own
 	}
 	if err == nil {
+		if getterErr == nil && result.ContentType == jsoncheck.Incomplete {
+			l.keepOriginal(key, loaded.Value)
+		}
 		return result
 	}
 	message := err.Error()
@@ -129,24 +151,14 @@ func (l *loader[V]) encode(loaded Loaded[V], getterErr error) (*cachepb.GetterRe
 	if len(data) > maxLoadedBytes {
 		return nil, invalidArgument("the getter's value has %d bytes; the limit is %d", len(data), maxLoadedBytes)
 	}
-	l.reportLoss(loaded.Value, data)
-	result.ContentType = cmp.Or(result.ContentType, string(l.group.fingerprint))
 	result.Outcome = &cachepb.GetterResult_Value{Value: data}
+	result.ContentType = cmp.Or(result.ContentType, string(l.group.fingerprint))
+	if l.group.reportLoss(loaded.Value, data) {
+		// It still releases all waiters at once, who then run their own getters.
+		result.ContentType = jsoncheck.Incomplete
+		result.TtlMs = new(uint64(0))
+	}
 	return result, nil
-}
-
-// reportLoss leaves the value to be cached: a field that nobody reads must not send every call to the source.
-func (l *loader[V]) reportLoss(value V, data []byte) {
-	codec, isJSON := l.group.codec.(jsonCodec[V])
-	if !isJSON {
-		return
-	}
-	if err := codec.verify(value, data); err != nil {
-		const message = "callers do not get what the getter returned; " +
-			"change the type or the codec, or tag the field `groupcache:\"transient\"`"
-		l.group.client.warnOnce(l.group.name, message, err)
-		l.group.counters.lossyValues.Add(1)
-	}
 }
 
 func metadataOf[V any](loaded Loaded[V]) (*cachepb.GetterResult, error) {

@@ -55,7 +55,7 @@ func isUndecodable(err error) bool {
 	return err != nil && err != ErrNotFound
 }
 
-// needsReload reports whether the cluster has returned a value that the codec rejects.
+// needsReload reports whether the cluster has returned a value that the codec rejects, or another call an incomplete one.
 func needsReload(outcome *transport.KeyResult, err error) bool {
-	return outcome.Failure == nil && !outcome.Result.Direct && isUndecodable(err)
+	return err == errIncomplete || (outcome.Failure == nil && !outcome.Result.Direct && isUndecodable(err))
 }

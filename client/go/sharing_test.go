@@ -166,6 +166,29 @@ func TestTwoBuildsReadTheirOwnTypesAndRarelyEvictEachOther(t *testing.T) {
 	})
 }
 
+func TestWaitersRunTheirOwnGettersIfJSONWouldChangeTheValue(t *testing.T) {
+	for _, outage := range []bool{false, true} {
+		synctest.Test(t, func(t *testing.T) {
+			fake, _ := nearGroup(t, 0)
+			fake.SetUnavailable(outage)
+			group := groupcache.NewGroup(fake.Client(), "g", groupcache.JSON[any]()).WithFallback()
+			getter := func(context.Context, string) (groupcache.Loaded[any], error) {
+				time.Sleep(time.Second)
+				return groupcache.Loaded[any]{Value: 7}, nil
+			}
+			var callers sync.WaitGroup
+			for range 20 {
+				callers.Go(func() {
+					if value, err := group.GetOrLoad(t.Context(), "k", getter); value != 7 {
+						t.Errorf("got %#v, %v", value, err)
+					}
+				})
+			}
+			callers.Wait()
+		})
+	}
+}
+
 func TestAGetterThatOutlivesItsCallIsNotAffectedByLaterCalls(t *testing.T) {
 	synctest.Test(t, func(t *testing.T) {
 		fake, group := nearGroup(t, 0)

@@ -32,7 +32,7 @@ type GroupStats struct {
 	NearHits    uint64 // Hits in the near cache.
 	GetterCalls uint64 // Calls of a getter in this process.
 	Fallbacks   uint64 // Keys read from a getter directly, because no node could serve them or the codec failed.
-	LossyValues uint64 // Values of getters that [JSON] did not preserve.
+	LossyValues uint64 // Values of getters and writes that [JSON] did not preserve.
 
 	Writes      uint64 // Sets, removals and atomic operations.
 	WriteErrors uint64 // Those of them that failed.

@@ -7,6 +7,7 @@ import (
 	"context"
 
 	"groupcache.example/client/go/internal/cachepb"
+	"groupcache.example/client/go/internal/jsoncheck"
 	"groupcache.example/client/go/internal/transport"
 )
 
@@ -19,6 +20,9 @@ func (g *Group[V]) Set(ctx context.Context, key string, value V, options ...Writ
 	data, codecErr := g.encode(value)
 	if err := cmp.Or(g.checkKey(key), optionsErr, codecErr); err != nil {
 		return g.counters.countWrite(err)
+	}
+	if g.reportLoss(value, data) {
+		o.contentType = cmp.Or(o.contentType, jsoncheck.Incomplete)
 	}
 	request := &cachepb.SetRequest{
 		Group:         g.name,

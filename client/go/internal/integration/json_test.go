@@ -73,22 +73,30 @@ func TestANewFieldIsLoadedAndNotReadAsZero(t *testing.T) {
 	expectJSON(t, client, "python", newUser{"Ada", true}, newUser{"Ada", true})
 }
 
-func TestADroppedFieldIsLoggedOnceAndCountedOrRejected(t *testing.T) {
+type account struct {
+	Name    string
+	isAdmin bool
+	memo    string `groupcache:"transient"`
+}
+
+func TestAValueThatJSONWouldChangeIsReturnedButNotCached(t *testing.T) {
 	t.Parallel()
-	type account struct {
-		Name    string
-		isAdmin bool
-	}
 	var log strings.Builder
 	client := startCluster(t, 1, "").connect(groupcache.Config{Logger: slog.New(slog.NewTextHandler(&log, nil))})
-	getter := getterOf(account{"Ada", true})
 	rows := groupcache.NewGroup(client, "rows", groupcache.JSON[account]())
-	for _, key := range []string{"a", "b", "a"} {
-		call(rows.GetOrLoad(t.Context(), key, getter)).returns(t, account{Name: "Ada"})
-	}
+	admin := account{Name: "Ada", isAdmin: true}
+	expectJSON(t, client, "loaded", admin, admin)
+	call(rows.Get(t.Context(), "loaded")).fails(t, groupcache.ErrNotFound)
+
+	ok(t, rows.Set(t.Context(), "set", admin))
+	equal(t, rows.Stats().LossyValues, 1)
+	expectJSON(t, client, "set", admin, admin)
+
+	expectJSON(t, client, "preserved", account{Name: "Bob", memo: "m"}, account{Name: "Bob"})
+	call(rows.Get(t.Context(), "preserved")).returns(t, account{Name: "Bob"})
+
 	strict := groupcache.NewGroup(client, "rows", groupcache.StrictJSON[account]())
-	call(strict.GetOrLoad(t.Context(), "c", getter)).fails(t, groupcache.ErrCodec)
+	call(strict.GetOrLoad(t.Context(), "strict", getterOf(admin))).fails(t, groupcache.ErrCodec)
 	client.Close()
-	equal(t, rows.Stats().LossyValues, 2)
 	equal(t, strings.Count(log.String(), "value.isAdmin"), 1)
 }

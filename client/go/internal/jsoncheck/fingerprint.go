@@ -20,6 +20,9 @@ const (
 	prefix       = clientPrefix + " go-fields="
 )
 
+// Incomplete is the content type of a value that JSON has not preserved. Calls with a getter do not use it.
+const Incomplete = prefix + "incomplete"
+
 var errOptionalFields = errors.New("the cached value is of a type with other omitempty or omitzero fields")
 
 // Fingerprint is a content type with two hashes: of all fields of a type, and of those that JSON may omit. It is empty
