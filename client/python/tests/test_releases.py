@@ -33,7 +33,6 @@ CALLS = [
     "price(Decimal('7.50'))",
     "notes()",
     "token()",
-    "name()",
 ]
 
 
@@ -85,7 +84,7 @@ def new(cluster: Cluster) -> Iterator[Application]:
     yield from start(cluster)
 
 
-@pytest.mark.parametrize("call", CALLS)
+@pytest.mark.parametrize("call", [*CALLS, "name()"])
 def test_the_removals_of_each_reach_the_other(previous: Application, new: Application, call: str) -> None:
     for reader, remover in itertools.permutations([previous, new]):
         reader.remove(call)
@@ -127,3 +126,10 @@ def test_no_hit_computes_state_whichever_release_has_stored_it(previous: Applica
         reader.remove("token()")
         writer.call("token()", "first")
         assert reader.call("vars(token())", "second") == "{'text': 'first', 'made_for': 'first'}\n"
+
+
+def test_each_reads_a_class_with_getstate_without_the_fields_it_omits(previous: Application, new: Application) -> None:
+    for reader, writer in itertools.permutations([previous, new]):
+        reader.remove("name()")
+        writer.call("name()", "first")
+        assert reader.call("name()", "second") == "Name(text='first', known_hash=0)\n"
