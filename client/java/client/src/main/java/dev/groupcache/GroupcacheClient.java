@@ -149,7 +149,7 @@ public final class GroupcacheClient implements AutoCloseable {
             return this;
         }
 
-        /** Sets the bearer token. */
+        /** Sets the bearer token. Without it or a token file, the environment variable GROUPCACHE_TOKEN is used. */
         public Builder token(String token) {
             this.token = Objects.requireNonNull(token, "token");
             return this;
@@ -245,7 +245,7 @@ public final class GroupcacheClient implements AutoCloseable {
             if (tokenFile != null) {
                 return Tokens.from(tokenFile);
             }
-            return token == null ? Tokens.none() : Tokens.fixed(token);
+            return token == null ? Tokens.fromEnvironment(System.getenv()) : Tokens.fixed(token);
         }
 
         private static Path readable(Path file) {

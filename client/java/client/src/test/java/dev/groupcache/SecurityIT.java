@@ -63,6 +63,17 @@ class SecurityIT {
     }
 
     @Test
+    void theFallbackDoesNotHideARefusal() {
+        try (GroupcacheClient client = trusting().token("wrong").build()) {
+            Group<String> rows = client.group("rows", Codec.string()).withFallback();
+            eventually()
+                    .untilAsserted(() -> assertThat(failsWith(
+                                    Kind.UNAUTHENTICATED, () -> rows.getOrLoad("key", key -> Loaded.of("direct"))))
+                            .hasMessageContaining("token"));
+        }
+    }
+
+    @Test
     void aChangedTokenFileTakesEffect() throws IOException, GeneralSecurityException {
         Path file = Files.writeString(directory.resolve("token"), READER + "\r\n");
         TrustManagerFactory trust = TrustManagerFactory.getInstance(TrustManagerFactory.getDefaultAlgorithm());

@@ -1,12 +1,14 @@
-// The bearer token, either fixed or reloaded from a file.
+// The bearer token, which is fixed, reloaded from a file, or taken from the environment.
 package dev.groupcache.internal;
 
 import java.io.IOException;
 import java.nio.file.Files;
 import java.nio.file.Path;
+import java.util.Map;
 
 /** The source of the token. */
 public final class Tokens {
+    private static final String VARIABLE = "GROUPCACHE_TOKEN";
     private static final long RELOAD_INTERVAL = Loop.millis(1000);
     private static final String BYTE_ORDER_MARK = Character.toString(0xFEFF);
 
@@ -19,8 +21,14 @@ public final class Tokens {
         this.token = token;
     }
 
-    public static Tokens none() {
-        return new Tokens(null, "");
+    /** An empty variable means no token. */
+    public static Tokens fromEnvironment(Map<String, String> environment) {
+        String text = environment.getOrDefault(VARIABLE, "");
+        try {
+            return text.isBlank() ? new Tokens(null, "") : fixed(text);
+        } catch (IllegalArgumentException e) {
+            throw new IllegalArgumentException("the environment variable " + VARIABLE + " has an " + e.getMessage());
+        }
     }
 
     public static Tokens fixed(String token) {

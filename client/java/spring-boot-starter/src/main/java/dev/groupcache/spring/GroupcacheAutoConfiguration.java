@@ -29,6 +29,7 @@ import org.springframework.context.annotation.Conditional;
 import org.springframework.context.annotation.Configuration;
 import org.springframework.context.annotation.Fallback;
 import org.springframework.core.Ordered;
+import org.springframework.core.env.ConfigurableEnvironment;
 import org.springframework.core.env.Environment;
 import org.springframework.core.task.VirtualThreadTaskExecutor;
 import org.springframework.scheduling.concurrent.CustomizableThreadFactory;
@@ -84,7 +85,7 @@ public final class GroupcacheAutoConfiguration {
     @Bean
     @ConditionalOnMissingBean
     GroupcacheClient groupcacheClient(
-            GroupcacheProperties properties, ObjectProvider<SslBundles> bundles, Environment environment) {
+            GroupcacheProperties properties, ObjectProvider<SslBundles> bundles, ConfigurableEnvironment environment) {
         GroupcacheClient.Builder builder = GroupcacheClient.builder(String.join(",", properties.address()));
         // Another component would break the callers of the record's public constructor.
         Binder.get(environment)
@@ -93,9 +94,7 @@ public final class GroupcacheAutoConfiguration {
         if (properties.zone() != null) {
             builder.zone(properties.zone());
         }
-        if (properties.token() != null) {
-            builder.token(properties.token());
-        }
+        TokenProperty.of(environment).ifPresent(builder::token);
         if (properties.tokenFile() != null) {
             builder.tokenFile(properties.tokenFile());
         }

@@ -22,7 +22,7 @@ import org.springframework.util.unit.DataSize;
  * @param allowedPackages packages outside the application whose classes may be in a value
  * @param format how values are stored
  * @param zone this process's zone, for zone copies
- * @param token a bearer token
+ * @param token a bearer token; without it or a file, the environment variable GROUPCACHE_TOKEN is used
  * @param tokenFile a file with a bearer token
  * @param tls whether to use TLS with the JVM's trusted certificates
  * @param sslBundle the name of an SSL bundle for TLS
