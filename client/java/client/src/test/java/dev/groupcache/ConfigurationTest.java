@@ -25,12 +25,17 @@ class ConfigurationTest {
     }
 
     @ParameterizedTest
-    @ValueSource(
-            strings = {"", ",", "8080", ":8080", "a:0", "a:65536", "a:b", "redis://a", "a/b", "u@a", "[a]", "1.2.3"})
+    @ValueSource(strings = {"", ",", "8080", ":8080", "a:0", "a:65536", "a:b", "redis://a", "a/b", "[a]", "1.2.3"})
     void anInvalidAddressIsNamed(String address) {
         assertThatIllegalArgumentException()
                 .isThrownBy(() -> GroupcacheClient.builder(address))
                 .withMessageContaining("\"" + address + "\"");
+    }
+
+    @Test
+    void anAddressWithAPasswordIsRefusedWithoutShowingIt() {
+        checkRefusal(() -> GroupcacheClient.builder("u@a"), "\"...@a\"");
+        checkRefusal(() -> GroupcacheClient.builder("redis://:secret@a:6379"), "\"...@a:6379\"");
     }
 
     @Test

@@ -59,7 +59,9 @@ public record Target(String host, int port, boolean https) {
     }
 
     private static IllegalArgumentException invalid(String address) {
+        // A Redis URL has the token as its password.
+        String shown = address.replaceFirst("(?s).*@", "...@");
         return new IllegalArgumentException(
-                "invalid address \"" + address + "\": expected host:port or https://host:port");
+                "invalid address \"" + shown + "\": expected host:port or https://host:port");
     }
 }
