@@ -58,19 +58,10 @@ public final class TestCluster implements AutoCloseable {
      * @param groups the YAML list of groups, which further top-level fields may follow
      */
     public static TestCluster start(int size, String groups, String... flags) {
-        return startBinary("GROUPCACHE_NODE", size, groups, flags);
-    }
-
-    /** Like {@link #start}, with the binary of release 0.5 that the variable OLDEST_RELEASE_NODE names. */
-    public static TestCluster startOldestRelease(int size, String groups) {
-        return startBinary("OLDEST_RELEASE_NODE", size, groups);
-    }
-
-    private static TestCluster startBinary(String variable, int size, String groups, String... flags) {
-        String binary = System.getenv(variable);
+        String binary = System.getenv("GROUPCACHE_NODE");
         if (binary == null || binary.isEmpty()) {
             throw new IllegalStateException(
-                    "set " + variable + " to the path of a groupcache-node, or run `cargo xtask test clients`");
+                    "set GROUPCACHE_NODE to the path of a groupcache-node, or run `cargo xtask test clients`");
         }
         TestCluster cluster;
         try {
