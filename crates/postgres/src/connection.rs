@@ -22,8 +22,8 @@ use tokio_postgres::types::{ToSql, Type};
 use tokio_postgres::{CancelToken, Client, Config, NoTls, Row};
 
 use crate::error::{Error, Failure};
-use crate::server::{Server, Tls, encrypt, permit};
-use crate::socket::{Permit, Socket};
+use crate::server::{Dialed, Server, Tls, dial, encrypt, permit};
+use crate::socket::Permit;
 
 /// A cancel request has no effect if it overtakes its statement, so it is repeated.
 const CANCEL_ATTEMPTS: usize = 3;
@@ -87,10 +87,7 @@ impl Connection {
 
     pub(crate) async fn open_with(server: &dyn Server, permit: Permit) -> Result<Self, Error> {
         let login = server.login().map_err(Error::Unavailable)?;
-        let tls = server.tls().map_err(Error::Unavailable)?;
-        let stream = server.dial().await.map_err(Error::Unavailable)?;
-        let address = stream.peer_addr().map_err(|error| Error::Unavailable(error.to_string()))?;
-        let stream = encrypt(Socket::new(stream, permit), tls.clone()).await?;
+        let Dialed { stream, address, tls } = dial(server, permit).await?;
         let mut config = Config::new();
         config
             .user(login.user)

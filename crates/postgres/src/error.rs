@@ -1,8 +1,12 @@
 //! Errors that affect all keys of a query.
 
-use groupcache_process::causes::causes;
+use std::io;
+
+use groupcache_process::causes::{causes, find_cause};
 use thiserror::Error;
 use tokio_postgres::error::Severity;
+
+use crate::password_guard::CleartextRefused;
 
 /// The maximum length of a quoted server message.
 const MAX_QUOTE_CHARS: usize = 256;
@@ -16,6 +20,9 @@ const SERVER: [&str; 8] = ["08", "28", "3D", "40", "53", "55", "57", "58"];
 
 /// The SQLSTATE for an unknown database.
 const NO_SUCH_DATABASE: &str = "3D000";
+
+/// The SQLSTATE for a login that `pg_hba.conf` or the role does not allow.
+const NOT_AUTHORIZED: &str = "28000";
 
 /// The SQLSTATE for a lock timeout.
 const LOCK_NOT_AVAILABLE: &str = "55P03";
@@ -71,6 +78,10 @@ impl From<Failure> for Error {
 
 impl From<tokio_postgres::Error> for Failure {
     fn from(error: tokio_postgres::Error) -> Self {
+        let cause = find_cause(&error).and_then(io::Error::get_ref);
+        if let Some(refusal) = cause.filter(|cause| cause.is::<CleartextRefused>()) {
+            return Failure::Other(Error::Disconnected(refusal.to_string()));
+        }
         let Some(answer) = error.as_db_error() else {
             return Failure::Other(Error::Disconnected(causes(&error)));
         };
@@ -87,9 +98,7 @@ impl Failure {
     pub(crate) fn of(code: &str, message: &str, is_fatal: bool) -> Self {
         // Only the message: the server's details can contain rows.
         let message: String = message.chars().take(MAX_QUOTE_CHARS).collect();
-        let advice =
-            if code == NO_SUCH_DATABASE { "; set `database` in the entry of `databases`" } else { "" };
-        let text = format!("{message} (SQLSTATE {code}){advice}");
+        let text = format!("{message} (SQLSTATE {code}){}", advice(code, &message));
         let class = code.get(..2).unwrap_or_default();
         if is_fatal {
             Failure::Other(Error::Disconnected(text))
@@ -102,6 +111,18 @@ impl Failure {
         } else {
             Failure::Other(Error::Query(text))
         }
+    }
+}
+
+/// The remedy for a server error, if the settings of the cache have one.
+fn advice(code: &str, message: &str) -> &'static str {
+    match code {
+        NO_SUCH_DATABASE => "; set `database` in the entry of `databases`",
+        // A server can offer TLS, and still admit a role only without it.
+        NOT_AUTHORIZED if message.contains("SSL") || message.contains("certificate") => {
+            "; allow the login in pg_hba.conf, or turn TLS off with sslmode=disable in `url`"
+        }
+        _ => "",
     }
 }
 

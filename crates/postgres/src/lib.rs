@@ -10,6 +10,7 @@
 //! * [`inspection`]: asks the server what a query reads, and compares that with the change feed.
 //! * [`row_result`]: the result for each key.
 //! * [`server`]: the trait through which the caller provides connections and credentials. [`socket`] counts them.
+//!   `password_guard` keeps the cleartext password from an unverified server.
 //! * [`connection`]: runs statements within time limits. [`identity`]: the server that it has reached.
 //! * [`replay`]: how far standbys had got when loads read from them.
 //! * [`error`]: errors that affect all keys.
@@ -21,6 +22,7 @@ pub mod error;
 pub mod feed;
 pub mod identity;
 pub mod inspection;
+mod password_guard;
 mod pool;
 mod pooling;
 mod prepared;

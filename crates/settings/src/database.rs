@@ -81,8 +81,9 @@ pub struct Database {
     #[schemars(length(min = 1, max = secret::MAX_NAME_BYTES), regex(pattern = r"^[a-z0-9]([-.a-z0-9]*[a-z0-9])?$"))]
     pub secret_name: Option<String>,
 
-    /// How nodes verify the server's certificate. Setting this field, even to `{}`, enables TLS. If unset, the URL's
-    /// `sslmode` applies, and connections without a URL are not encrypted.
+    /// How nodes verify the server's certificate. Setting this field, even to `{}`, requires TLS and a valid
+    /// certificate. If unset, the URL's `sslmode` applies. By default, nodes use TLS if the server offers it, accept
+    /// any certificate, and send a cleartext password only over loopback.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub tls: Option<DatabaseTls>,
 

@@ -5,6 +5,7 @@
 
 mod connecting;
 mod connection_limits;
+mod encryption;
 mod fed_cluster;
 mod feed_keys;
 mod feed_outages;

@@ -8,6 +8,9 @@ use tokio::net::{TcpListener, TcpStream};
 use tokio::sync::watch;
 use tokio::task::JoinSet;
 
+/// The SSLRequest message.
+const TLS_REQUEST: [u8; 8] = [0, 0, 0, 8, 0x04, 0xd2, 0x16, 0x2f];
+
 /// It forwards connections until it is dropped.
 pub(crate) struct MovableAddress {
     pub(crate) address: SocketAddr,
@@ -47,6 +50,12 @@ async fn forward(mut near: TcpStream, target: SocketAddr, mut holds: watch::Rece
     let mut startup = Vec::with_capacity(1024);
     near.set_nodelay(true).and(far.set_nodelay(true))?;
     near.read_buf(&mut startup).await?;
+    if startup == TLS_REQUEST {
+        // TLS would hide which connections are for replication.
+        near.write_all(b"N").await?;
+        startup.clear();
+        near.read_buf(&mut startup).await?;
+    }
     far.write_all(&startup).await?;
     let is_replication = String::from_utf8_lossy(&startup).contains("replication\0");
     let (mut near_input, mut near_output) = near.split();

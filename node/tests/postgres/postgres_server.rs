@@ -34,7 +34,8 @@ pub(crate) const PASSWORD: &str = "the first password";
 pub(crate) const NAME: &str = "database.example";
 
 /// With so little memory, the server sends transactions of some hundred rows while they run.
-const SETTINGS: &str = "logical_decoding_work_mem = 64kB\nssl = on\nlog_statement = all";
+const SETTINGS: &str =
+    "logical_decoding_work_mem = 64kB\nssl = on\nlog_statement = all\nhba_file = 'data/logins'";
 
 /// Repeats a check until it succeeds. Its errors describe the current state.
 pub(crate) async fn until<T>(mut check: impl AsyncFnMut() -> Result<T, String>) -> T {
@@ -58,10 +59,18 @@ pub(crate) struct Postgres {
 impl Postgres {
     /// Creates and starts a server, and runs these statements.
     pub(crate) fn start(statements: &str) -> Self {
+        Self::start_with_logins(
+            "host all all all scram-sha-256\nhost replication all all scram-sha-256",
+            statements,
+        )
+    }
+
+    /// The same with these lines as `pg_hba.conf`.
+    pub(crate) fn start_with_logins(logins: &str, statements: &str) -> Self {
         let certified = rcgen::generate_simple_self_signed([NAME.to_owned()]).unwrap();
         let certificate = certified.cert.pem();
         let key = certified.signing_key.serialize_pem();
-        let files = [("server.crt", certificate.as_str()), ("server.key", key.as_str())];
+        let files = [("server.crt", certificate.as_str()), ("server.key", key.as_str()), ("logins", logins)];
         let options = Options { settings: SETTINGS, files: &files, ..Options::default() };
         let process = Server::start(Client::new(free_port(), PASSWORD), &options).unwrap();
         let server = Postgres { process, certificate };
@@ -112,8 +121,9 @@ impl Postgres {
 /// A local server, with a login.
 #[derive(Debug)]
 pub(crate) struct Local {
-    address: String,
+    address: SocketAddr,
     user: String,
+    tls: Option<Tls>,
     limit: ConnectionLimit,
 }
 
@@ -123,13 +133,20 @@ impl Local {
     }
 
     pub(crate) fn at(address: SocketAddr, user: &str) -> Self {
-        Local { address: address.to_string(), user: user.to_owned(), limit: ConnectionLimit::new(8) }
+        Local { address, user: user.to_owned(), tls: None, limit: ConnectionLimit::new(8) }
+    }
+
+    pub(crate) fn with_tls(self, tls: Tls) -> Self {
+        Local { tls: Some(tls), ..self }
     }
 }
 
 impl server::Server for Local {
-    fn dial(&self) -> BoxFuture<'_, Result<TcpStream, String>> {
-        Box::pin(async { TcpStream::connect(&self.address).await.map_err(|error| error.to_string()) })
+    fn dial(&self) -> BoxFuture<'_, Result<(TcpStream, SocketAddr), String>> {
+        Box::pin(async {
+            let stream = TcpStream::connect(self.address).await.map_err(|error| error.to_string())?;
+            Ok((stream, self.address))
+        })
     }
 
     fn login(&self) -> Result<Login, String> {
@@ -137,7 +154,7 @@ impl server::Server for Local {
     }
 
     fn tls(&self) -> Result<Option<Tls>, String> {
-        Ok(None)
+        Ok(self.tls.clone())
     }
 
     fn limit(&self) -> &ConnectionLimit {

@@ -53,16 +53,31 @@ impl Pooler {
     /// # Errors
     /// When PgBouncer is not installed, or does not start.
     pub fn start_in(mode: Mode, server: &Client, address: SocketAddr, backends: usize) -> Result<Self> {
-        let mode = match mode {
-            Mode::Session => "session",
-            Mode::Transaction => "transaction",
+        let settings = match mode {
+            Mode::Session => "pool_mode = session",
+            Mode::Transaction => "pool_mode = transaction",
         };
+        Self::start_with(server, address, backends, settings, &[])
+    }
+
+    /// Like [`Pooler::start`], with more lines of `pgbouncer.ini`, and with files that they name. Unless they say
+    /// otherwise, the mode is session, and clients need no password.
+    ///
+    /// # Errors
+    /// When PgBouncer is not installed, or does not start.
+    pub fn start_with(
+        server: &Client,
+        address: SocketAddr,
+        backends: usize,
+        settings: &str,
+        files: &[(&str, &str)],
+    ) -> Result<Self> {
         let folder = tempfile::Builder::new().prefix("groupcache-pgbouncer-").tempdir()?;
         chown_to_server_user(folder.path())?;
         let settings = format!(
             "[databases]\n* = host={} port={}\n[pgbouncer]\nlisten_addr = {}\nlisten_port = {}\n\
-             unix_socket_dir =\nauth_type = trust\nauth_file = users\npool_mode = {mode}\n\
-             default_pool_size = {backends}\nserver_round_robin = 1\n",
+             unix_socket_dir =\nauth_type = trust\nauth_file = users\n\
+             default_pool_size = {backends}\nserver_round_robin = 1\n{settings}\n",
             server.address.ip(),
             server.address.port(),
             address.ip(),
@@ -70,6 +85,9 @@ impl Pooler {
         );
         write_private(&folder.path().join("pgbouncer.ini"), &settings)?;
         write_private(&folder.path().join("users"), &format!("\"{USER}\" \"{}\"\n", server.password))?;
+        for (name, content) in files {
+            write_private(&folder.path().join(name), content)?;
+        }
         let default = if Path::new(DEBIAN).exists() { DEBIAN } else { "pgbouncer" };
         let mut command = Command::new(env::var_os(PROGRAM_VARIABLE).map_or(default.into(), PathBuf::from));
         // It refuses to run as root.

@@ -8,7 +8,7 @@ use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::time::{Duration, Instant, timeout_at};
 
 use crate::error::{Error, Failure};
-use crate::server::{Login, Server, Stream, dial};
+use crate::server::{Login, Server, Stream, dial, permit};
 
 /// Longer messages, which contain a large row, are truncated to a prefix that identifies the table.
 const MAX_MESSAGE_BYTES: usize = 4 << 20;
@@ -62,7 +62,7 @@ impl Session {
     pub(crate) async fn open(server: &dyn Server) -> Result<Self, Error> {
         let login = server.login().map_err(Error::Unavailable)?;
         let mut session = Session {
-            stream: dial(server).await?,
+            stream: dial(server, permit(server).await?).await?.stream,
             input: BytesMut::new(),
             excess: 0,
             output: BytesMut::new(),

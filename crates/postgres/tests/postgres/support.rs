@@ -84,11 +84,11 @@ struct Local {
 }
 
 impl Server for Local {
-    fn dial(&self) -> BoxFuture<'_, Result<TcpStream, String>> {
+    fn dial(&self) -> BoxFuture<'_, Result<(TcpStream, SocketAddr), String>> {
         Box::pin(async {
             let stream = TcpStream::connect(self.address).await.map_err(|error| error.to_string())?;
             stream.set_nodelay(true).unwrap();
-            Ok(stream)
+            Ok((stream, self.address))
         })
     }
 

@@ -1,5 +1,6 @@
 //! Derives a database's address, login and TLS configuration from its settings and the current Secrets.
 
+use std::net::{Ipv4Addr, SocketAddr};
 use std::sync::Arc;
 use std::time::Duration;
 
@@ -71,14 +72,14 @@ impl DatabaseServer {
 }
 
 impl Server for DatabaseServer {
-    fn dial(&self) -> BoxFuture<'_, Result<TcpStream, String>> {
+    fn dial(&self) -> BoxFuture<'_, Result<(TcpStream, SocketAddr), String>> {
         Box::pin(async {
             let resolver = self.resolver()?;
             let addresses = resolver.addresses().await.map_err(|error| error.to_string())?;
             let mut failure = String::new();
             for address in addresses.iter() {
                 match self.dialer.dial_tcp(*address).await {
-                    Ok(stream) => return Ok(stream),
+                    Ok(stream) => return Ok((stream, *address)),
                     Err(reason) => failure = format!("{address}: {reason}"),
                 }
             }
@@ -113,7 +114,7 @@ impl Server for DatabaseServer {
     }
 
     fn tls(&self) -> Result<Option<Tls>, String> {
-        let asked = self.url()?.map_or(SslMode::Disable, |url| url.ssl_mode);
+        let asked = self.url()?.map_or(SslMode::Prefer, |url| url.ssl_mode);
         let tls = self.settings.tls.as_ref();
         let mode = if tls.is_some() && asked != SslMode::VerifyCa { SslMode::VerifyFull } else { asked };
         if mode == SslMode::Disable {
@@ -121,19 +122,19 @@ impl Server for DatabaseServer {
         }
         let expected =
             ServerRequirements::parse(None, tls.and_then(|tls| tls.server_name.as_deref()), &self.address()?);
+        if mode < SslMode::VerifyCa {
+            // The name only serves SNI, which is not sent for an IP address. So any host that resolves will do.
+            let name = expected.map_or(Ipv4Addr::UNSPECIFIED.into(), |expected| expected.name().clone());
+            return Ok(Some(Tls { config: Arc::new(unverified_config()), name, mode }));
+        }
         let expected =
             expected.map_err(|errors| errors.iter().map(ToString::to_string).collect::<String>())?;
         let config = match self.trusted()? {
             Some(trusted) => trusted.client_config(mode == SslMode::VerifyFull),
             // Anyone can get a certificate from a public CA, so it counts only with the name.
-            None if mode >= SslMode::VerifyCa => client_config(&expected, None),
-            None => unverified_config(),
+            None => client_config(&expected, None),
         };
-        Ok(Some(Tls {
-            config: Arc::new(config),
-            name: expected.name().clone(),
-            is_optional: mode == SslMode::Prefer,
-        }))
+        Ok(Some(Tls { config: Arc::new(config), name: expected.name().clone(), mode }))
     }
 
     fn limit(&self) -> &ConnectionLimit {
