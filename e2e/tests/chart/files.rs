@@ -22,7 +22,7 @@ fn every_value_of_the_chart_is_rendered_by_some_test() {
 /// Under memory pressure, pods that exceed their request are killed first.
 #[test]
 fn the_memory_request_exceeds_the_peak_for_100_clusters_by_a_quarter() {
-    let page = fs::read_to_string(host::workspace().join("docs/scale.md")).unwrap();
+    let page = fs::read_to_string(host::workspace().join("docs/performance.md")).unwrap();
     let row = page.lines().find(|line| line.starts_with("| 100 × 3 |")).unwrap();
     let peak: u32 =
         row.split('|').find_map(|cell| cell.trim().strip_suffix(" MiB")).unwrap().parse().unwrap();
