@@ -15,6 +15,7 @@ use schemars::JsonSchema;
 use serde::{Deserialize, Serialize};
 use serde_json::{Map, Value};
 
+use crate::clients::AnonymousClients;
 use crate::management::{ManagementState, Monitoring, NetworkPolicy, PodDisruptionBudget};
 use crate::metadata::OwnMetadata;
 use crate::rollout::Rollout;
@@ -219,9 +220,15 @@ pub struct CacheClusterSpec {
     #[serde(default)]
     pub tls: Tls,
 
-    /// Bearer token authentication for the data port. If unset, any client that can reach the port has full access.
+    /// Your own tokens for the data and Redis ports, each with its permissions. If unset, the operator generates a token
+    /// with full access in the Secret `<name>-client`.
     #[serde(default, skip_serializing_if = "Option::is_none")]
     pub access: Option<Access>,
+
+    /// Whether clients without the generated token have full access. If unset, the operator's default applies, and
+    /// without one they have none. It has no effect if `access` is set. Changes are applied without a restart.
+    #[serde(default, skip_serializing_if = "Option::is_none")]
+    pub anonymous_clients: Option<AnonymousClients>,
 
     /// Set `redis: {}` to serve the Redis protocol on port 6379, with the same TLS settings and tokens as the data
     /// port. Disabled by default. Enabling or disabling it triggers a rolling update.

@@ -31,7 +31,7 @@ pub const REPLICATED: &str = "Replicated";
 pub const FEATURES_ACTIVE: &str = "FeaturesActive";
 /// No zone or host has a majority of the voters. Absent while the ring has no voters.
 pub const VOTERS_SPREAD: &str = "VotersSpread";
-/// The spec restricts who may use the data port.
+/// Every node requires a token from its clients.
 pub const CLIENTS_RESTRICTED: &str = "ClientsRestricted";
 /// Present only while clients may not use the tunnels of service meshes, although the spec does not forbid them.
 pub const MESH_ADMITTED: &str = "MeshAdmitted";

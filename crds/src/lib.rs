@@ -4,7 +4,7 @@
 //!
 //! * [`cluster`]: the custom resource. Start here. The types for groups, loaders, access and invalidation are in
 //!   `groupcache-settings`.
-//! * [`tls`]: certificates of the cluster port and the data port.
+//! * [`tls`]: certificates of the cluster port and the data port; [`clients`]: the generated token.
 //! * [`scheduling`]: pod scheduling; [`metadata`]: user-defined labels and annotations.
 //! * [`service`]: the load-balanced Service; [`rollout`]: rolling updates.
 //! * [`management`]: the management state, and optional resources such as the PodDisruptionBudget.
@@ -20,6 +20,7 @@
     reason = "the derive macro repeats each struct as `pub` in a place that other modules cannot reach"
 )]
 
+pub mod clients;
 pub mod cluster;
 pub mod conditions;
 pub mod fields;
@@ -36,13 +37,6 @@ pub mod service;
 mod sizes;
 pub mod status;
 pub mod tls;
-
-/// The former name of [`management`].
-#[deprecated(note = "renamed to `management`")]
-#[doc(hidden)]
-pub mod upkeep {
-    pub use crate::management::*;
-}
 
 pub use cluster::{CacheCluster, CacheClusterSpec};
 pub use status::CacheClusterStatus;

@@ -52,9 +52,9 @@ impl Default for PodDisruptionBudget {
 }
 
 /// Restricts ingress to the nodes. The cluster port accepts only the cluster's own pods and the operator's namespace.
-/// The other ports accept all connections, unless their clients are listed here or in the operator's defaults. Egress
-/// is not restricted. Requires a network plugin that enforces policies. Another NetworkPolicy cannot restrict what this
-/// one allows.
+/// The data and Redis ports accept the pods of the cluster's namespace, and the admin port accepts all connections,
+/// unless other clients are listed here or in the operator's defaults. Egress is not restricted. Requires a network
+/// plugin that enforces policies. Another NetworkPolicy cannot restrict what this one allows.
 #[derive(Clone, Debug, PartialEq, Serialize, Deserialize, KubeSchema)]
 #[serde(rename_all = "camelCase")]
 pub struct NetworkPolicy {
@@ -63,7 +63,7 @@ pub struct NetworkPolicy {
     pub mode: Keep,
 
     /// Clients that may connect to the data port, like `from` in a NetworkPolicy. If unset or empty, the operator's
-    /// default applies, and without one all clients may connect.
+    /// default applies, and without one the pods of the cluster's namespace may connect.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     #[schemars(schema_with = "kubernetes::list_schema::<NetworkPolicyPeer>")]
     pub data_from: Vec<NetworkPolicyPeer>,

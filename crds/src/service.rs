@@ -8,8 +8,8 @@ use serde::{Deserialize, Serialize};
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase", default)]
 pub struct BalancedService {
-    /// Type of the Service. Before exposing it outside the Kubernetes cluster, secure the data port with `tls.data` and
-    /// `access`.
+    /// Type of the Service. To expose it outside the Kubernetes cluster, also set `tls.data`, and list the clients in
+    /// `networkPolicy.dataFrom`.
     #[serde(rename = "type")]
     pub type_: ServiceType,
 

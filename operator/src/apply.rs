@@ -2,6 +2,7 @@
 
 pub mod applied;
 pub mod children;
+pub mod client_secret;
 pub mod defaults;
 pub mod evict;
 pub mod first_error;

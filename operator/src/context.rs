@@ -23,6 +23,7 @@ use crate::apply::applied::{AppliedPlan, Children};
 use crate::apply::monitors;
 use crate::certificates::{self, OperatorCredentials};
 use crate::decide::capacity::Capacity;
+use crate::decide::clients::ClientSecret;
 use crate::decide::fit_check::FitCheck;
 use crate::decide::pinned::PinnedDefaults;
 use crate::decide::plan::Defaults;
@@ -99,6 +100,8 @@ pub struct ReconcileState {
     pub pending: Vec<String>,
     /// Errors in the Secrets of databases and loaders, as of the last check.
     pub secret_errors: Vec<String>,
+    /// The Secret with the generated token, as of the last check.
+    pub client_secret: ClientSecret,
     /// The defaults that the cluster is pinned to while a canary tests new ones.
     pub pinned: Option<PinnedDefaults>,
     /// The scale-down in progress, while excess pods hand off their keys.

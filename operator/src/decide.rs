@@ -5,6 +5,7 @@
 
 pub mod canary;
 pub mod capacity;
+pub mod clients;
 pub mod deferred;
 pub mod fit_check;
 pub mod peers;

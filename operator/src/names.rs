@@ -3,8 +3,8 @@
 use std::collections::BTreeMap;
 use std::fmt::Debug;
 
-use groupcache_crds::CacheCluster;
 use groupcache_crds::metadata::OwnMetadata;
+use groupcache_crds::{CacheCluster, clients};
 use k8s_openapi::NamespaceResourceScope;
 use k8s_openapi::apimachinery::pkg::apis::meta::v1::{ObjectMeta, OwnerReference};
 use kube::runtime::reflector::ObjectRef;
@@ -124,6 +124,18 @@ pub fn certificates(cluster: &CacheCluster) -> String {
 #[must_use]
 pub fn node_secrets(cluster: &CacheCluster) -> String {
     format!("{}-node-secrets", cluster.name_any())
+}
+
+/// The Secret for applications, with the generated token and the addresses.
+#[must_use]
+pub fn client_secret(cluster: &CacheCluster) -> String {
+    clients::secret_name(&cluster.name_any())
+}
+
+/// The host and port of one of the cluster's Services, valid in every namespace.
+#[must_use]
+pub fn address(cluster: &CacheCluster, service: &str, port: i32) -> String {
+    format!("{service}.{}.svc:{port}", cluster.namespace().unwrap_or_default())
 }
 
 /// The selector of a cluster's pods. It never changes, because a StatefulSet's selector cannot.

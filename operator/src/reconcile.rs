@@ -28,9 +28,8 @@ use crate::certificates::OperatorCredentials;
 use crate::context::{Context, Error, ReconcileState};
 use crate::decide::deferred::SpecConfiguration;
 use crate::decide::pinned::PinnedDefaults;
-use crate::decide::plan::mounts::Mounts;
 use crate::decide::roll::Rollout;
-use crate::decide::{peers, plan, room, surge};
+use crate::decide::{clients, peers, plan, room, surge};
 use crate::ledger::{recovery, signature, store};
 use crate::names::Key;
 use crate::observe::pods::{NAME_TAKEN, Problem};
@@ -91,10 +90,9 @@ pub async fn reconcile(cluster: &CacheCluster, context: &Context) -> Result<Acti
     let certificates = state.update_certificates(errors.keep_error(updated));
     problems.extend(errors.error().and_then(|error| context.lasting_problem(&key, error)));
 
-    let spec = SpecConfiguration::of(cluster, &observed.pods, &reports);
     let seen = Observations { objects: &observed, statefulset: &statefulset, reports: &reports };
-    let ring = update_ring(cluster, context, seen, &certificates, &spec, &mut state).await?;
-    let RingState { ledger, roster, settlement, peers } = &ring;
+    let ring = update_ring(cluster, context, seen, &certificates, &mut state).await?;
+    let RingState { ledger, spec, roster, settlement, peers } = &ring;
 
     errors.keep_error(store::update_metadata(&context.client, cluster, &observed.ledger, ledger).await);
 
@@ -243,7 +241,8 @@ fn next_reconcile(
     written: Option<StatusWrite>,
 ) -> Action {
     let reads_secrets = cluster.spec.tls.peer.secret_name.is_some()
-        || Mounts::in_spec(cluster) != Mounts::default()
+        || cluster.spec.tls.data.is_some()
+        || cluster.spec.access.is_some()
         || !cluster.spec.settings().secrets().is_empty();
     let longest = if reads_secrets { SECRETS_INTERVAL } else { RECONCILE_INTERVAL };
     // There is no event when a name becomes free, a Secret is created, a disruption budget allows an eviction, or the
@@ -297,6 +296,7 @@ pub async fn write_status(
 /// The ring after an update.
 struct RingState {
     ledger: Ledger,
+    spec: SpecConfiguration,
     roster: Roster,
     settlement: Settlement,
     peers: PeerCheckOutcome,
@@ -309,7 +309,6 @@ async fn update_ring(
     context: &Context,
     seen: Observations<'_>,
     certificates: &certificates::CertificateState,
-    spec: &SpecConfiguration,
     state: &mut ReconcileState,
 ) -> Result<RingState, Error> {
     let Observations { objects: observed, statefulset, reports } = seen;
@@ -330,6 +329,9 @@ async fn update_ring(
             .await;
     let known = ObservedVersions { recovered: recovered.is_some(), ..known };
     let ledger = recovered.as_ref().or(ledger);
+    let with_defaults = context.defaults.cluster.fill(cluster);
+    let access = clients::access(&with_defaults, &state.client_secret, &observed.pods, ledger);
+    let spec = SpecConfiguration::of(cluster, access, &observed.pods, reports);
     // Read only now, because waiting for the nodes takes time.
     let now = Instant::now();
     let peers = state.peer_check.update(&PeerCheckInput {
@@ -387,7 +389,7 @@ async fn update_ring(
         VersionedSnapshot { version: ledger.version(), signed: ledger.to_wire(), held: peers.held.clone() };
     context.push.publish(&key, snapshot, targets);
     context.save_state(&key, state.clone());
-    Ok(RingState { ledger, roster, settlement, peers })
+    Ok(RingState { ledger, spec, roster, settlement, peers })
 }
 
 /// Adds the CA's signature, if there is a CA.

@@ -83,7 +83,9 @@ spec:
             description: Specification of the desired state of the cluster.
             properties:
               access:
-                description: Bearer token authentication for the data port. If unset, any client that can reach the port has full access.
+                description: |-
+                  Your own tokens for the data and Redis ports, each with its permissions. If unset, the operator generates a token
+                  with full access in the Secret `<name>-client`.
                 properties:
                   secretName:
                     description: |-
@@ -148,6 +150,15 @@ spec:
                 - fieldPath: .tokens
                   message: tokens[].name must not start with '.'
                   rule: self.tokens.all(t, !t.name.startsWith('.'))
+              anonymousClients:
+                description: |-
+                  Whether clients without the generated token have full access. If unset, the operator's default applies, and without
+                  one they have none. It has no effect if `access` is set. Changes are applied without a restart.
+                enum:
+                - Allowed
+                - Forbidden
+                nullable: true
+                type: string
               balancedService:
                 default:
                   type: ClusterIP
@@ -164,8 +175,8 @@ spec:
                   type:
                     default: ClusterIP
                     description: |-
-                      Type of the Service. Before exposing it outside the Kubernetes cluster, secure the data port with `tls.data` and
-                      `access`.
+                      Type of the Service. To expose it outside the Kubernetes cluster, also set `tls.data`, and list the clients in
+                      `networkPolicy.dataFrom`.
                     enum:
                     - ClusterIP
                     - NodePort
@@ -345,8 +356,9 @@ spec:
                       type: string
                     tls:
                       description: |-
-                        How nodes verify the server's certificate. Setting this field, even to `{}`, enables TLS. If unset, the URL's
-                        `sslmode` applies, and connections without a URL are not encrypted.
+                        How nodes verify the server's certificate. Setting this field, even to `{}`, requires TLS and a valid
+                        certificate. If unset, the URL's `sslmode` applies. By default, nodes use TLS if the server offers it, accept
+                        any certificate, and send a cleartext password only over loopback.
                       nullable: true
                       properties:
                         caBundle:
@@ -1423,7 +1435,7 @@ spec:
                   dataFrom:
                     description: |-
                       Clients that may connect to the data port, like `from` in a NetworkPolicy. If unset or empty, the operator's
-                      default applies, and without one all clients may connect.
+                      default applies, and without one the pods of the cluster's namespace may connect.
                     items:
                       description: NetworkPolicyPeer describes a peer to allow traffic to/from.
                       properties:

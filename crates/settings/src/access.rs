@@ -14,8 +14,8 @@ pub const MAX_TOKENS: usize = 32;
 /// Maximum length of a token name in bytes, the same as for a Secret key.
 const MAX_NAME_BYTES: usize = 253;
 
-/// Bearer token authentication. Clients send `Authorization: Bearer TOKEN`; health checks and gRPC reflection are
-/// exempt. Tokens are sent in plaintext unless `tls.data` is set.
+/// Your own tokens, each with its permissions. Clients send `Authorization: Bearer TOKEN`; health checks and gRPC
+/// reflection are exempt. Tokens are sent in plaintext unless `tls.data` is set.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize, JsonSchema)]
 #[serde(rename_all = "camelCase")]
 #[schemars(extend("x-kubernetes-validations" = [
@@ -94,6 +94,14 @@ pub struct Token {
     pub verbs: Vec<Verb>,
 }
 
+impl Token {
+    /// The rule that allows every verb in every group.
+    #[must_use]
+    pub fn with_full_access(name: String) -> Self {
+        Token { name, groups: None, verbs: Verb::ALL.to_vec() }
+    }
+}
+
 /// A class of operations that a token can be allowed to perform.
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord, Serialize, Deserialize, JsonSchema)]
 pub enum Verb {
@@ -103,6 +111,11 @@ pub enum Verb {
     Set,
     /// Remove, RemoveMany and Flush.
     Remove,
+}
+
+impl Verb {
+    /// Every verb.
+    pub const ALL: [Verb; 3] = [Verb::Get, Verb::Set, Verb::Remove];
 }
 
 impl fmt::Display for Verb {

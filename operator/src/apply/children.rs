@@ -1,5 +1,5 @@
-//! Reconciles the children of a cluster: validates and copies the user's Secrets, chooses the defaults, removes
-//! orphans, and applies changed objects.
+//! Reconciles the children of a cluster: validates and writes Secrets, chooses the defaults, removes orphans, and
+//! applies changed objects.
 
 use groupcache_control::scale_down::ScaleDown;
 use groupcache_crds::CacheCluster;
@@ -11,11 +11,12 @@ use tokio::time::Instant;
 use crate::apply::applied::AppliedPlan;
 use crate::apply::first_error::FirstError;
 use crate::apply::mounted::{self, SecretCheck};
-use crate::apply::{self, defaults, linkerd_tunnel, monitors, node_secrets, orphans};
+use crate::apply::{self, client_secret, defaults, linkerd_tunnel, monitors, node_secrets, orphans};
 use crate::context::{Context, Error, ReconcileState};
+use crate::decide::clients::ClientSecret;
 use crate::decide::plan;
 use crate::decide::surge::Surge;
-use crate::observe::pods::{self, OBJECT_REFUSED, Problem};
+use crate::observe::pods::{self, NAME_TAKEN, OBJECT_REFUSED, Problem};
 use crate::report::{events, security};
 use crate::{names, user_metadata};
 
@@ -54,7 +55,7 @@ pub async fn update(
     Ok(children)
 }
 
-/// Copies and validates the user's Secrets. `None` means that the children must be left unchanged.
+/// Writes the operator's Secrets, and validates the user's. `None` means that the children must be left unchanged.
 async fn check_secrets(
     cluster: &CacheCluster,
     context: &Context,
@@ -67,7 +68,8 @@ async fn check_secrets(
     if cluster.spec.is_paused() {
         return None;
     }
-    errors.keep_error(mounted::check(&context.client, cluster).await)
+    state.client_secret = errors.keep_error(client_secret::update(&context.client, cluster).await)?;
+    errors.keep_error(mounted::check(&context.client, cluster, &state.client_secret).await)
 }
 
 async fn apply_changes(
@@ -94,6 +96,11 @@ async fn apply_changes(
     };
     state.pending.clone_from(&pending);
     let present = present_statefulset(cluster, context).await?;
+    if let (None, ClientSecret::Foreign(text)) = (&present, &state.client_secret) {
+        // The pods would have to mount that Secret, or start without a token.
+        let problems = vec![Problem { reason: NAME_TAKEN, text: text.clone() }];
+        return Ok(ChildrenState { statefulset: StatefulSet::default(), problems, pending });
+    }
     let choice = defaults::choose(cluster, context, present.as_ref());
     let surge = state.capacity.surge(present.as_ref());
     let mut effective = cluster.clone();

@@ -12,6 +12,7 @@ use k8s_openapi::api::apps::v1::StatefulSet;
 use k8s_openapi::api::core::v1::Secret;
 use kube::Client;
 
+use crate::decide::clients::ClientSecret;
 use crate::decide::plan::mounts::Mounts;
 use crate::{apply, names};
 
@@ -24,25 +25,30 @@ pub struct SecretCheck {
     pub pending: Vec<String>,
 }
 
-/// Checks the Secrets that the spec names.
+/// Checks the Secrets that the spec names. `generated` is the state of the Secret with the generated token.
 ///
 /// # Errors
 /// If the API server does not respond.
-pub async fn check(client: &Client, cluster: &CacheCluster) -> kube::Result<SecretCheck> {
-    let wanted = Mounts::in_spec(cluster);
-    if wanted == Mounts::default() {
-        return Ok(SecretCheck { mounts: wanted, pending: Vec::new() });
-    }
+pub async fn check(
+    client: &Client,
+    cluster: &CacheCluster,
+    generated: &ClientSecret,
+) -> kube::Result<SecretCheck> {
     let api = names::api::<Secret>(client, cluster);
-    let read = async |name: &Option<String>| match name {
+    let read = async |name: Option<&String>| match name {
         Some(name) => api.get_opt(name).await,
         None => Ok(None),
     };
-    let certificate = read(&wanted.certificate).await?;
-    let tokens = read(&wanted.tokens).await?;
-    let errors = SecretErrors::find(cluster, certificate.as_ref(), tokens.as_ref());
+    let certificate = read(cluster.spec.tls.data.as_ref().map(|data| &data.secret_name)).await?;
+    let tokens = read(cluster.spec.access.as_ref().map(|access| &access.secret_name)).await?;
+    let mut errors = SecretErrors::find(cluster, certificate.as_ref(), tokens.as_ref());
+    match generated {
+        ClientSecret::Usable => {}
+        ClientSecret::Invalid(text) => errors.invalid_tokens = Some(text.clone()),
+        ClientSecret::Foreign(text) => errors.tokens = Some(text.clone()),
+    }
     let present = if errors.is_empty() { None } else { apply::present_statefulset(client, cluster).await? };
-    Ok(choose_mounts(wanted, errors, present.as_ref()))
+    Ok(choose_mounts(Mounts::in_spec(cluster), errors, present.as_ref()))
 }
 
 /// Error messages for the user's Secrets.
@@ -125,6 +131,7 @@ mod tests {
     use k8s_openapi::ByteString;
 
     use super::*;
+    use crate::decide::plan::mounts::TokenSecret;
     use crate::decide::plan::{self, Defaults};
 
     fn cluster(spec: &str) -> CacheCluster {
@@ -162,7 +169,8 @@ access: { secretName: tokens, tokens: [{ name: a, verbs: [Get] }, { name: b, ver
     }
 
     fn mounts(certificate: Option<&str>, tokens: Option<&str>) -> Mounts {
-        Mounts { certificate: certificate.map(ToOwned::to_owned), tokens: tokens.map(ToOwned::to_owned) }
+        let tokens = tokens.map(|name| TokenSecret::Provided(name.to_owned()));
+        Mounts { certificate: certificate.map(ToOwned::to_owned), tokens }
     }
 
     #[test]
@@ -200,7 +208,7 @@ access: { secretName: tokens, tokens: [{ name: a, verbs: [Get] }, { name: b, ver
     fn a_missing_or_empty_token_is_reported_and_the_others_work() {
         let result =
             check(Some(&certificate()), Some(&secret(&[("a", "0123456789abcdef"), ("b", "\n")])), None);
-        assert_eq!(result.mounts.tokens.as_deref(), Some("tokens"));
+        assert_eq!(result.mounts, mounts(Some("shown"), Some("tokens")));
         assert_eq!(
             result.pending,
             [

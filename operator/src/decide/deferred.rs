@@ -16,6 +16,7 @@ use groupcache_control::report::Report;
 use groupcache_crds::CacheCluster;
 use groupcache_proto::cluster::Configuration;
 use groupcache_settings::Settings;
+use groupcache_settings::access::Access;
 use groupcache_settings::secret::SecretUse;
 
 use crate::observe::pods::PodFacts;
@@ -44,10 +45,16 @@ pub enum Deferral {
 }
 
 impl SpecConfiguration {
-    /// The configuration in this cluster's spec, checked against these pods and the reports of their nodes, by pod uid.
+    /// The configuration in this cluster's spec with these access rules, checked against these pods and the reports of
+    /// their nodes, by pod uid.
     #[must_use]
-    pub fn of(cluster: &CacheCluster, pods: &[PodFacts], reports: &HashMap<String, Report>) -> Self {
-        let settings = cluster.spec.settings();
+    pub fn of(
+        cluster: &CacheCluster,
+        access: Option<Access>,
+        pods: &[PodFacts],
+        reports: &HashMap<String, Report>,
+    ) -> Self {
+        let settings = Settings { access, ..cluster.spec.settings() };
         let cache_memory = pods.iter().filter_map(|pod| pod.cache_memory).min();
         let configuration = configuration(&settings);
         let (nodes, missing_files) = without_secrets(&settings, pods, reports);

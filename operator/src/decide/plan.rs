@@ -48,7 +48,8 @@ impl Defaults {
     pub fn id(&self) -> String {
         let without_image = Defaults { node_image: String::new(), ..self.clone() };
         let template = serde_json::from_str("{}").ok().and_then(|spec| {
-            let children = children(&CacheCluster::new("", spec), &without_image, &Mounts::default());
+            let cluster = CacheCluster::new("", spec);
+            let children = children(&cluster, &without_image, &Mounts::in_spec(&cluster));
             children.statefulset.ok()?.spec.map(|spec| spec.template)
         });
         let text = serde_json::to_string(&template).unwrap_or_default();
@@ -83,7 +84,7 @@ pub fn user(cluster: &CacheCluster, defaults: &Defaults) -> PodUser {
     cluster.spec.pod_user.unwrap_or(defaults.pod_user)
 }
 
-/// The children of this cluster. Its pods mount these Secrets from the user.
+/// The children of this cluster. Its pods mount these Secrets.
 #[must_use]
 pub fn children(cluster: &CacheCluster, defaults: &Defaults, mounts: &Mounts) -> Children {
     let cluster = &defaults.cluster.fill(cluster);

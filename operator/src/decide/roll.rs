@@ -183,6 +183,7 @@ mod tests {
             stray: false,
             has_surge_label: false,
             cache_memory: None,
+            tokens: None,
             resources: [].into(),
             problem: None,
         }

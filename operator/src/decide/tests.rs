@@ -303,6 +303,7 @@ impl World {
             stray: false,
             has_surge_label: false,
             cache_memory: None,
+            tokens: None,
             resources: [("limits.memory".to_owned(), pod.memory * 1000)].into(),
             problem: match pod.image {
                 _ if pod.is_pending => Some(no_host()),

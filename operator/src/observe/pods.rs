@@ -7,6 +7,7 @@ use jiff::Timestamp;
 use k8s_openapi::api::core::v1::{Container, ContainerStatus, Pod, PodSpec, TopologySpreadConstraint};
 use kube::ResourceExt;
 
+use crate::decide::plan::mounts::{Mounts, TokenSecret};
 use crate::decide::plan::placement::{HARD, HOSTNAME_LABEL, ZONE_LABEL};
 use crate::names;
 
@@ -46,6 +47,8 @@ pub struct PodFacts {
     /// The memory available for the groups' budgets in this pod, in bytes. `None` if its flags do not give the limit,
     /// or if the pod is overdue to terminate, because its host may be lost.
     pub cache_memory: Option<u64>,
+    /// The Secret with the tokens that it mounts.
+    pub tokens: Option<TokenSecret>,
     /// See [`resources`].
     pub resources: BTreeMap<String, u64>,
     /// Why it does not run.
@@ -106,6 +109,7 @@ pub fn facts(pod: &Pod, cluster_uid: &str, now: Timestamp) -> PodFacts {
         has_surge_label: pod.labels().contains_key(names::SURGE_LABEL),
         cache_memory: cache_memory(pod)
             .filter(|_| pod.metadata.deletion_timestamp.as_ref().is_none_or(|end| end.0 > now)),
+        tokens: pod.spec.as_ref().and_then(|spec| Mounts::in_pod(spec).tokens),
         resources: pod.spec.as_ref().map(resources).unwrap_or_default(),
         problem: problem(pod, now),
     }
@@ -301,7 +305,6 @@ mod tests {
     use serde_json::json;
 
     use super::*;
-    use crate::decide::plan::mounts::Mounts;
     use crate::decide::plan::{Defaults, children};
 
     fn read(status: &serde_json::Value) -> PodFacts {

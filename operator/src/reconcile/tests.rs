@@ -1,5 +1,6 @@
 //! Tests sequences of reconciles against a fake API server, for order-dependent behavior.
 
+mod clients;
 mod key_value;
 mod mesh;
 mod scheduling;

@@ -115,12 +115,10 @@ pub mod reason {
     pub const MAJORITY_ON_ONE_HOST: &str = "MajorityOnOneHost";
     /// ClientsRestricted: clients need a token.
     pub const TOKENS_REQUIRED: &str = "TokensRequired";
-    /// ClientsRestricted: the NetworkPolicy lists the clients.
-    pub const CLIENTS_LISTED: &str = "ClientsListed";
-    /// ClientsRestricted: there are no tokens, and the operator manages no NetworkPolicy.
-    pub const POLICY_NOT_MANAGED: &str = "PolicyNotManaged";
-    /// ClientsRestricted: there are no tokens, and the NetworkPolicy admits everyone.
-    pub const OPEN_TO_ALL: &str = "OpenToAll";
+    /// ClientsRestricted: the spec or the platform allows clients without a token.
+    pub const ANONYMOUS_ALLOWED: &str = "AnonymousAllowed";
+    /// ClientsRestricted: the spec requires tokens, but not all nodes do yet.
+    pub const TOKENS_PENDING: &str = "TokensPending";
     /// MeshAdmitted: a tunnel would bypass a restriction.
     pub const WOULD_WIDEN_ACCESS: &str = "WouldWidenAccess";
     /// Degraded: nothing is wrong.

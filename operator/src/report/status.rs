@@ -88,7 +88,7 @@ pub fn status(facts: &Facts<'_>) -> CacheClusterStatus {
         deferred::paused(facts),
     ];
     let with_defaults = facts.defaults.fill(facts.cluster);
-    findings.push(access::clients_restricted(&with_defaults));
+    findings.push(access::clients_restricted(&with_defaults, facts));
     findings.extend(access::mesh_admitted(&with_defaults));
     findings.extend(voters::spread(&facts.ledger.snapshot, facts.endpoints));
     findings.extend(feeds::changes_followed(facts));

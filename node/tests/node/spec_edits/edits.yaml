@@ -25,10 +25,10 @@ edits:
   balancedService: { to: { type: LoadBalancer } }
   serviceMetadata: { to: { labels: { team: shop } } }
   podDisruptionBudget: { to: { maxUnavailable: 2 } }
-  networkPolicy: { to: { dataFrom: [{ podSelector: {} }] } }
+  networkPolicy: { to: { dataFrom: [{ namespaceSelector: {} }] } }
   networkPolicy.mode: { to: Disabled }
   networkPolicy.meshTunnels: { to: Forbidden }
-  networkPolicy.adminFrom: { to: [{ podSelector: {} }] }
+  networkPolicy.adminFrom: { to: [{ podSelector: { matchLabels: { app: prometheus } } }] }
   monitoring: { to: { podMonitor: { mode: Managed } } }
   tls.data: { to: { secretName: certificate } }
   tls.peer: { to: { mode: CaSecret, secretName: authority, certificateDays: 30 } }
@@ -36,6 +36,7 @@ edits:
     given: &access { access: { secretName: tokens, tokens: [{ name: shop, verbs: [Get, Set] }] } }
     to: other
   access.tokens: { given: *access, to: [{ name: other, verbs: [Get] }] }
+  anonymousClients: { to: Allowed }
   redis: { to: {} }
   redis.group: { given: { redis: {} }, to: users }
   redis.databases: { given: { redis: { group: users } }, to: [{ number: 1, group: users }] }

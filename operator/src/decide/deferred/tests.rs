@@ -44,7 +44,9 @@ fn in_effect(spec: &Value) -> Settings {
         secrets: before.secrets().iter().flat_map(SecretUse::files).collect(),
         ..Report::default()
     };
-    let spec = SpecConfiguration::of(&cluster(spec), &pods, &[(String::new(), report)].into());
+    let cluster = cluster(spec);
+    let reports = [(String::new(), report)].into();
+    let spec = SpecConfiguration::of(&cluster, cluster.spec.access.clone(), &pods, &reports);
     assert_eq!(spec.errors(), [""; 0]);
     if let Some(next) = spec.for_ledger(Some(&ledger)) {
         ledger.configuration = next;
@@ -136,7 +138,7 @@ fn a_pooled_group_does_not_wait_for_larger_pods() {
         let mut pod =
             pods::facts(&k8s_openapi::api::core::v1::Pod::default(), "uid", jiff::Timestamp::UNIX_EPOCH);
         pod.cache_memory = Some(pod_mib << 20);
-        let next = SpecConfiguration::of(&cluster, &[pod], &HashMap::new()).for_ledger(Some(&ledger));
+        let next = SpecConfiguration::of(&cluster, None, &[pod], &HashMap::new()).for_ledger(Some(&ledger));
         let next = next.expect("it is not deferred");
         assert!(settings(&next).expect("settings").groups[0].is_pooled());
     }

@@ -3,10 +3,12 @@
 use std::collections::BTreeMap;
 
 use groupcache_crds::CacheCluster;
+use groupcache_crds::clients::AnonymousClients;
 use groupcache_crds::cluster::SecretName;
 use groupcache_crds::management::{LabelValue, MeshTunnels};
 use groupcache_crds::scheduling::Toleration;
 use k8s_openapi::api::networking::v1::NetworkPolicyPeer;
+use k8s_openapi::apimachinery::pkg::apis::meta::v1::LabelSelector;
 use serde::{Deserialize, Serialize};
 use serde_json::Value;
 
@@ -20,6 +22,7 @@ pub struct ClusterDefaults {
     node_selector: BTreeMap<String, LabelValue>,
     tolerations: Vec<Toleration>,
     priority_class_name: String,
+    anonymous_clients: Option<AnonymousClients>,
     network_policy: Sources,
 }
 
@@ -44,7 +47,7 @@ impl ClusterDefaults {
         if unknown.is_empty() { Ok(defaults) } else { Err(format!("unknown fields: {}", unknown.join(", "))) }
     }
 
-    /// The cluster with these defaults in the fields that it does not set.
+    /// The cluster with these defaults in the fields that it does not set. Its `dataFrom` is never empty.
     #[must_use]
     pub fn fill(&self, cluster: &CacheCluster) -> CacheCluster {
         let mut cluster = cluster.clone();
@@ -54,11 +57,17 @@ impl ClusterDefaults {
         fill(&mut spec.scheduling.tolerations, &self.tolerations);
         let class = Some(self.priority_class_name.clone()).filter(|name| !name.is_empty());
         fill(&mut spec.scheduling.priority_class_name, &class);
+        fill(&mut spec.anonymous_clients, &self.anonymous_clients);
         fill(&mut spec.network_policy.data_from, &self.network_policy.data_from);
+        fill(&mut spec.network_policy.data_from, &vec![own_namespace()]);
         fill(&mut spec.network_policy.admin_from, &self.network_policy.admin_from);
         fill(&mut spec.network_policy.mesh_tunnels, &self.network_policy.mesh_tunnels);
         cluster
     }
+}
+
+fn own_namespace() -> NetworkPolicyPeer {
+    NetworkPolicyPeer { pod_selector: Some(LabelSelector::default()), ..NetworkPolicyPeer::default() }
 }
 
 fn fill<T: Clone + Default + PartialEq>(field: &mut T, default: &T) {

@@ -65,9 +65,9 @@ fn restriction(cluster: &CacheCluster) -> Option<Restriction> {
     (has_own_clients && !are_equal).then_some(Restriction::RedisPort)
 }
 
-/// Whether the first list certainly admits all clients of the second. An empty list means all clients.
+/// Whether the first list certainly admits all clients of the second. If the first is empty, it admits everyone.
 fn includes(outer: &[NetworkPolicyPeer], inner: &[NetworkPolicyPeer]) -> bool {
-    outer.is_empty() || (!inner.is_empty() && inner.iter().all(|peer| outer.contains(peer)))
+    outer.is_empty() || inner.iter().all(|peer| outer.contains(peer))
 }
 
 /// Tells Linkerd to forward the ports of a pod or a Service as plain TCP, unless the user has set the annotation.

@@ -21,8 +21,8 @@ const OPERATOR_LABELS: [(&str, &str); 2] =
 const AMBIENT_PROBES_IPV4: &str = "169.254.7.127/32";
 const AMBIENT_PROBES_IPV6: &str = "fd16:9254:7127:1337:ffff:ffff:ffff:ffff/128";
 
-/// Only nodes and the operator's namespace may connect to the cluster port. The other ports are open, unless the spec
-/// lists their clients.
+/// Only nodes and the operator's namespace may connect to the cluster port, and only the listed clients to the data and
+/// Redis ports. The admin port is open unless its clients are listed. The cluster must have the defaults filled in.
 #[must_use]
 pub fn policy(cluster: &CacheCluster, defaults: &Defaults) -> Option<NetworkPolicy> {
     let settings = &cluster.spec.network_policy;

@@ -170,14 +170,7 @@ fn container(cluster: &CacheCluster, image: &str, mounts: &Mounts) -> Container 
         image: Some(image.to_owned()),
         image_pull_policy: cluster.spec.image_pull_policy.map(|policy| format!("{policy:?}")),
         args: Some(args(cluster).into_iter().chain(mounts.args()).collect()),
-        env: Some(vec![
-            field("POD_NAME", "metadata.name"),
-            field("POD_UID", "metadata.uid"),
-            field("POD_IP", "status.podIP"),
-            // Not a flag, which an older image would reject.
-            field("GROUPCACHE_MACHINE", "spec.nodeName"),
-            cpu_request(),
-        ]),
+        env: Some(variables().into_iter().chain(mounts.variable()).collect()),
         ports: Some(
             [
                 port("data", names::DATA_PORT),
@@ -205,6 +198,17 @@ fn container(cluster: &CacheCluster, image: &str, mounts: &Mounts) -> Container 
         volume_mounts: Some(own_mounts(cluster).into_iter().chain(mounts.mounts()).collect()),
         ..Container::default()
     }
+}
+
+fn variables() -> [EnvVar; 5] {
+    [
+        field("POD_NAME", "metadata.name"),
+        field("POD_UID", "metadata.uid"),
+        field("POD_IP", "status.podIP"),
+        // Not a flag, which an older image would reject.
+        field("GROUPCACHE_MACHINE", "spec.nodeName"),
+        cpu_request(),
+    ]
 }
 
 fn own_mounts(cluster: &CacheCluster) -> Vec<VolumeMount> {

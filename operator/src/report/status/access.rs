@@ -3,26 +3,35 @@
 use groupcache_crds::CacheCluster;
 use groupcache_crds::management::Keep;
 
+use super::Facts;
+use crate::decide::clients;
 use crate::decide::plan::mesh::{self, Restriction, Tunnels};
-use crate::report::conditions::ConditionStatus::{False, True, Unknown};
+use crate::names;
+use crate::report::conditions::ConditionStatus::{False, True};
 use crate::report::conditions::{CLIENTS_RESTRICTED, Finding, MESH_ADMITTED, reason};
 
-pub(super) fn clients_restricted(cluster: &CacheCluster) -> Finding {
-    let policy = &cluster.spec.network_policy;
-    let (status, reason, text) = if cluster.spec.access.is_some() {
-        (True, reason::TOKENS_REQUIRED, "clients need a token")
-    } else if policy.mode == Keep::Disabled {
-        let text = "clients need no token, so only a NetworkPolicy of your own can restrict them";
-        (Unknown, reason::POLICY_NOT_MANAGED, text)
-    } else if policy.data_from.is_empty() {
-        let text = "every pod can read and write every key, and another NetworkPolicy cannot prevent that: set \
-            spec.networkPolicy.dataFrom or spec.access";
-        (False, reason::OPEN_TO_ALL, text)
-    } else {
-        let text = "only the clients in dataFrom may connect, if the network plugin enforces NetworkPolicies";
-        (True, reason::CLIENTS_LISTED, text)
+/// Reports what the nodes do now, which may lag behind the spec.
+pub(super) fn clients_restricted(cluster: &CacheCluster, facts: &Facts<'_>) -> Finding {
+    let finding = |status, reason, text: String| Finding::new(CLIENTS_RESTRICTED, status, reason, text);
+    let secret = match &cluster.spec.access {
+        Some(access) => access.secret_name.clone(),
+        None => names::client_secret(cluster),
     };
-    Finding::new(CLIENTS_RESTRICTED, status, reason, text)
+    if clients::allows_anonymous(cluster) {
+        let text = format!(
+            "whoever can connect may read and write every key; give the applications the Secret {secret}, see with \
+             `kubectl groupcache check` that no call lacks its token, and set spec.anonymousClients to Forbidden"
+        );
+        return finding(False, reason::ANONYMOUS_ALLOWED, text);
+    }
+    if clients::is_open(facts.ledger) || facts.pods.iter().any(|pod| pod.tokens.is_none()) {
+        let text = format!(
+            "clients need no token until all pods have the Secret {secret} and the configuration; see Progressing \
+             and ConfigurationApplied"
+        );
+        return finding(False, reason::TOKENS_PENDING, text);
+    }
+    finding(True, reason::TOKENS_REQUIRED, format!("clients need a token from the Secret {secret}"))
 }
 
 /// `None` unless the user has to choose between a restriction and a mesh.

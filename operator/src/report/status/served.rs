@@ -6,15 +6,13 @@ use groupcache_crds::CacheCluster;
 use groupcache_crds::status::{Endpoints, GroupStatus};
 use groupcache_ring::State;
 use groupcache_settings::group::Group;
-use kube::ResourceExt;
 
 use super::{Facts, count, peers, shared};
 use crate::names;
 
 /// The addresses for applications.
 pub(super) fn endpoints(cluster: &CacheCluster) -> Endpoints {
-    let namespace = cluster.namespace().unwrap_or_default();
-    let address = |service: String| format!("{service}.{namespace}.svc:{}", names::DATA_PORT);
+    let address = |service: String| names::address(cluster, &service, names::DATA_PORT);
     Endpoints { client: address(names::base(cluster)), balanced: address(names::balanced(cluster)) }
 }
 

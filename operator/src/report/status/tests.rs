@@ -21,6 +21,7 @@ use groupcache_ring::{PreviousMembership, Ring, Snapshot, Version};
 use serde_json::json;
 
 use super::*;
+use crate::decide::plan::mounts::TokenSecret;
 use crate::observe::pods::{IMAGE_PULL_FAILED, Problem};
 
 const V: Version = Version::new(2, 4);
@@ -178,6 +179,7 @@ fn pod(name: &str) -> PodFacts {
         stray: false,
         has_surge_label: false,
         cache_memory: None,
+        tokens: Some(TokenSecret::Generated("c-client".into())),
         resources: [].into(),
         problem: None,
     }
@@ -209,7 +211,7 @@ fn a_healthy_cluster_has_good_conditions() {
             "CertificatesReady=True/Disabled",
             "LoadersReachable=True/NoLoaders",
             "Paused=False/Managed",
-            "ClientsRestricted=False/OpenToAll",
+            "ClientsRestricted=True/TokensRequired",
             "Ready=True/Complete",
         ]
     );

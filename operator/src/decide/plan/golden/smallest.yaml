@@ -165,6 +165,7 @@ spec:
         - --drain-delay=35s
         - --memory-share=70
         - --tls-dir=/var/run/groupcache/certificates
+        - --token-dir=/var/run/groupcache/tokens
         env:
         - name: POD_NAME
           valueFrom:
@@ -191,6 +192,8 @@ spec:
             resourceFieldRef:
               divisor: '1'
               resource: requests.cpu
+        - name: GROUPCACHE_CLIENT_SECRET
+          value: quick-client
         image: registry.example/groupcache-node:1
         livenessProbe:
           failureThreshold: 9
@@ -246,6 +249,9 @@ spec:
         - mountPath: /var/run/groupcache/secrets
           name: node-secrets
           readOnly: true
+        - mountPath: /var/run/groupcache/tokens
+          name: generated-token
+          readOnly: true
       enableServiceLinks: false
       nodeSelector:
         kubernetes.io/os: linux
@@ -295,6 +301,16 @@ spec:
         secret:
           defaultMode: 288
           secretName: quick-node-secrets
+      - name: generated-token
+        secret:
+          defaultMode: 288
+          items:
+          - key: GROUPCACHE_TOKEN
+            path: GROUPCACHE_TOKEN
+          - key: GROUPCACHE_SECOND_TOKEN
+            path: GROUPCACHE_SECOND_TOKEN
+          optional: true
+          secretName: quick-client
   updateStrategy:
     type: OnDelete
 ---
@@ -344,14 +360,17 @@ metadata:
     uid: 0f
 spec:
   ingress:
-  - ports:
+  - from:
+    - podSelector: {}
+    ports:
     - port: 8080
-      protocol: TCP
-    - port: 9090
       protocol: TCP
     - port: 4143
       protocol: TCP
     - port: 15008
+      protocol: TCP
+  - ports:
+    - port: 9090
       protocol: TCP
   - from:
     - podSelector:

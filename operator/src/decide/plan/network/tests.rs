@@ -9,6 +9,7 @@ use std::path::Path;
 use serde_json::json;
 
 use super::*;
+use crate::decide::clients::allows_anonymous;
 
 /// What opens a connection.
 enum Source {
@@ -22,6 +23,11 @@ enum Source {
 
 fn defaults() -> Defaults {
     Defaults { node_image: "node:1".into(), namespace: "groupcache-system".into(), ..Defaults::default() }
+}
+
+/// The policy of a cluster whose defaults are not filled in yet.
+fn policy(cluster: &CacheCluster, defaults: &Defaults) -> Option<NetworkPolicy> {
+    super::policy(&defaults.cluster.fill(cluster), defaults)
 }
 
 fn cluster(name: &str) -> CacheCluster {
@@ -106,7 +112,9 @@ fn only_nodes_of_the_cluster_and_the_operators_namespace_reach_the_cluster_port(
     for (name, source, reaches) in &sources {
         let reached = |port| allows(&policy, &ours, source, port);
         assert_eq!(reached(names::CLUSTER_PORT), *reaches, "{name}");
-        assert!(reached(names::DATA_PORT) && reached(names::ADMIN_PORT), "{name}");
+        let is_in_namespace = matches!(source, Source::Pod { namespace: "shop", .. });
+        assert_eq!(reached(names::DATA_PORT), is_in_namespace, "{name}");
+        assert!(reached(names::ADMIN_PORT), "{name}");
         assert!(!reached(22), "{name}: an unused port");
     }
 }
@@ -137,6 +145,8 @@ fn each_port_accepts_only_the_clients_in_the_spec() {
         let ports = [8080, 6379, 9090, 8081].into_iter();
         ports.filter(|port| allows(&policy, &ours, &pod(source, BTreeMap::new()), *port)).collect::<Vec<_>>()
     };
+    assert_eq!(reached(json!({}), "shop"), [8080, 6379, 9090]);
+    assert_eq!(reached(json!({}), "web"), [9090]);
     let both = || json!({"dataFrom": from("web"), "adminFrom": from("monitoring")});
     assert_eq!(reached(both(), "web"), [8080, 6379]);
     assert_eq!(reached(both(), "monitoring"), [9090]);
@@ -146,9 +156,9 @@ fn each_port_accepts_only_the_clients_in_the_spec() {
     assert_eq!((reached(redis(), "web"), reached(redis(), "rails")), (vec![8080, 9090], vec![6379, 9090]));
 }
 
-/// Catches: an example that users copy, and that lets every pod read and write every key.
+/// Catches: an example that users copy, and that lets pods in without a token, or from every namespace.
 #[test]
-fn every_example_lists_its_clients_or_requires_tokens() {
+fn every_example_is_closed() {
     let examples = Path::new(env!("CARGO_MANIFEST_DIR")).join("../examples");
     let folders = fs::read_dir(examples).expect("the examples").flatten();
     let files = folders.flat_map(|folder| fs::read_dir(folder.path()).into_iter().flatten().flatten());
@@ -164,7 +174,7 @@ fn every_example_lists_its_clients_or_requires_tokens() {
             example.metadata.namespace = Some("shop".into());
             let policy = policy(&example, &defaults()).expect("a policy");
             let is_open = allows(&policy, &example, &pod("other", BTreeMap::new()), names::DATA_PORT);
-            assert!(!is_open || example.spec.access.is_some(), "{}", file.display());
+            assert!(!is_open && !allows_anonymous(&example), "{}", file.display());
             checked += 1;
         }
     }

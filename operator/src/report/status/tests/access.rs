@@ -19,27 +19,36 @@ fn state(world: &World, type_: &str) -> Option<String> {
 }
 
 #[test]
-fn a_data_port_without_tokens_or_listed_clients_is_reported() {
-    let pods = json!([{"podSelector": {}}]);
+fn a_data_port_that_needs_no_token_is_reported() {
+    let access = json!({"secretName": "s", "tokens": []});
+    let allowed = json!({"anonymousClients": "Allowed"});
     for (spec, platform, expected) in [
-        (json!({}), json!({}), "False/OpenToAll"),
-        (json!({"redis": {}, "networkPolicy": {"redisFrom": pods}}), json!({}), "False/OpenToAll"),
-        (json!({"networkPolicy": {"dataFrom": pods}}), json!({}), "True/ClientsListed"),
-        (json!({}), json!({"dataFrom": pods}), "True/ClientsListed"),
-        (json!({"access": {"secretName": "s", "tokens": []}}), json!({}), "True/TokensRequired"),
-        (
-            json!({"networkPolicy": {"mode": "Disabled"}}),
-            json!({"dataFrom": pods}),
-            "Unknown/PolicyNotManaged",
-        ),
+        (json!({}), json!({}), "True/TokensRequired"),
+        (allowed.clone(), json!({}), "False/AnonymousAllowed"),
+        (json!({}), allowed.clone(), "False/AnonymousAllowed"),
+        (json!({"anonymousClients": "Forbidden"}), allowed.clone(), "True/TokensRequired"),
+        (json!({"access": access}), allowed, "True/TokensRequired"),
+        (json!({"access": access, "anonymousClients": "Allowed"}), json!({}), "True/TokensRequired"),
     ] {
-        assert_eq!(state(&world(spec, &platform), "ClientsRestricted").as_deref(), Some(expected));
+        let mut world = world(spec, &json!({}));
+        world.defaults = ClusterDefaults::parse(&platform.to_string()).expect("valid");
+        assert_eq!(state(&world, "ClientsRestricted").as_deref(), Some(expected));
     }
+}
+
+/// Catches: a condition that says "closed" while a pod of release 0.8 serves everyone.
+#[test]
+fn a_cluster_is_not_reported_as_closed_before_all_of_its_nodes_are() {
+    let old_pod = World::healthy().with(|world| world.pods[1].tokens = None);
+    assert_eq!(old_pod.differs(), ["ClientsRestricted=False/TokensPending"]);
+    let open = groupcache_proto::cluster::Access { open: true, tokens: Vec::new() };
+    let old_configuration = World::healthy().with(|world| world.configuration.access = Some(open));
+    assert_eq!(old_configuration.differs(), ["ClientsRestricted=False/TokensPending"]);
 }
 
 #[test]
 fn a_tunnel_that_is_closed_for_a_restriction_is_reported_until_the_user_decides() {
-    let pods = json!([{"podSelector": {}}]);
+    let pods = json!([{"podSelector": {"matchLabels": {"app": "web"}}}]);
     for (spec, platform, cause) in [
         (json!({}), json!({}), None),
         (json!({"networkPolicy": {"dataFrom": pods}}), json!({}), None),

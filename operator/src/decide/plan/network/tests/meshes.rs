@@ -98,8 +98,10 @@ fn specs(tunnels: Option<&str>) -> Vec<Value> {
 fn the_mesh_protects_the_client_ports() {
     let web = from(&["web"]);
     let rails = from(&["rails"]);
+    let default = Planned::new(&json!({"redis": {}}));
+    assert_eq!(default.with_linkerd(&pod_in("shop"), 8080), Connection::Meshed);
+    assert_eq!(default.with_ambient(&pod_in("shop")), Connection::Meshed);
     for policy in [
-        json!({}),
         json!({"dataFrom": web}),
         json!({"dataFrom": web, "redisFrom": web, "adminFrom": from(&["monitoring", "web"])}),
         json!({"dataFrom": rails, "redisFrom": web, "adminFrom": from(&["monitoring"]), "meshTunnels": "Allowed"}),
