@@ -29,9 +29,12 @@ clusterDefaults:
   nodeSelector: {}
   tolerations: []
   priorityClassName: ""
-  # Clients of the data and Redis ports, and of the admin port, like `from` in a NetworkPolicy. Default: all.
+  # Allowed lets clients in without the generated token, except to clusters with spec.access. Default: Forbidden.
+  # anonymousClients: Allowed
   networkPolicy:
+    # Clients of the data and Redis ports, like `from` in a NetworkPolicy. Default: the pods of the cluster's namespace.
     dataFrom: []
+    # Clients of the admin port. Default: all.
     adminFrom: []
     # Admits meshed clients although they could then bypass adminFrom. See docs/operations/platform.md.
     # meshTunnels: Allowed
@@ -107,7 +110,7 @@ dashboard:
     grafana_dashboard: "1"
   annotations: {}
 
-# The request covers 100 three-node clusters with room to spare (see docs/scale.md). For more clusters, raise
+# The request covers 100 three-node clusters with room to spare (see docs/performance.md). For more clusters, raise
 # both the request and the limit: under memory pressure, pods that exceed their request are killed first.
 resources:
   requests:

@@ -49,6 +49,9 @@ pub(crate) struct InstallCommand {
     /// Set a value of the chart, as with Helm. An upgrade keeps the values of earlier runs
     #[arg(long, value_name = "KEY=VALUE")]
     set: Vec<String>,
+    /// Set a value of the chart to JSON, as with Helm
+    #[arg(long, value_name = "KEY=JSON")]
+    set_json: Vec<String>,
     /// Read values of the chart from a file, as with Helm
     #[arg(long, short = 'f', value_name = "FILE")]
     values: Vec<PathBuf>,
@@ -145,6 +148,9 @@ impl Installation<'_> {
         for value in &self.command.set {
             helm.args(["--set", value]);
         }
+        for value in &self.command.set_json {
+            helm.args(["--set-json", value]);
+        }
         helm
     }
 
@@ -215,8 +221,9 @@ impl Installation<'_> {
         if self.command.quickstart {
             println!(
                 "Read a value from the quickstart:\n\n  \
+                 token=$(kubectl --context {context} get secret quickstart-client -o jsonpath='{{.data.GROUPCACHE_TOKEN}}' | base64 -d)\n  \
                  kubectl --context {context} port-forward service/quickstart-lb 8080 >/dev/null &\n  \
-                 curl -sS --retry 20 --retry-connrefused -w '\\n' http://127.0.0.1:8080/v1/groups/unicode/keys/U+1F980\n  \
+                 curl -sS -u \":$token\" --retry 20 --retry-connrefused -w '\\n' http://127.0.0.1:8080/v1/groups/unicode/keys/U+1F980\n  \
                  kill $!\n"
             );
         }
