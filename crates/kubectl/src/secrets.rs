@@ -1,13 +1,11 @@
 //! Reads a token and the nodes' certificate from the cluster's Secrets, unless they are given on the command line.
 
-use std::collections::BTreeMap;
-
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use groupcache_client::tls::Tls;
 use groupcache_client::token::Token;
-use groupcache_crds::CacheCluster;
+use groupcache_crds::conditions::CLIENTS_RESTRICTED;
+use groupcache_crds::{CacheCluster, clients};
 use groupcache_settings::access::{Access, Token as Rule, Verb};
-use k8s_openapi::ByteString;
 use k8s_openapi::api::core::v1::Secret;
 use kube::{Api, Client, ResourceExt};
 
@@ -16,14 +14,15 @@ use crate::args::Args;
 
 /// Adds to the arguments what the cluster's data port requires.
 pub(crate) async fn add(client: &Client, cluster: &CacheCluster, args: &mut Args) -> anyhow::Result<()> {
-    if let Some(access) = &cluster.spec.access
-        && args.shared.token_file.is_none()
-    {
-        let group = args.group.as_ref().map(|name| group_name(cluster, name));
-        let token = token(client, access, args.verbs(), group).await.with_context(|| {
-            format!("no token from the Secret {}; give one with --token-file", access.secret_name)
-        })?;
-        args.shared.found.token = Some(token);
+    if args.shared.token_file.is_none() {
+        match token(client, cluster, args).await {
+            Ok(token) => args.shared.found.token = Some(token),
+            Err(error) if requires_token(cluster) && Token::from_environment()?.is_none() => {
+                return Err(error);
+            }
+            // The command then sends the token of the environment, if there is one.
+            Err(_) => {}
+        }
     }
     let Some(tls) = &cluster.spec.tls.data else { return Ok(()) };
     if args.shared.ca_file.is_some() || args.shared.server_name.is_some() {
@@ -38,19 +37,47 @@ pub(crate) async fn add(client: &Client, cluster: &CacheCluster, args: &mut Args
     Ok(())
 }
 
+fn requires_token(cluster: &CacheCluster) -> bool {
+    let mut conditions = cluster.status.iter().flat_map(|status| &status.conditions);
+    cluster.spec.access.is_some()
+        || conditions.any(|one| one.type_ == CLIENTS_RESTRICTED && one.reason == "TokensRequired")
+}
+
+async fn token(client: &Client, cluster: &CacheCluster, args: &Args) -> anyhow::Result<Token> {
+    let advice = |secret: &str| {
+        format!("no token from the Secret {secret}; give one with GROUPCACHE_TOKEN or --token-file")
+    };
+    let Some(access) = &cluster.spec.access else {
+        let secret = clients::secret_name(&cluster.name_any());
+        return generated_token(client, cluster, &secret).await.with_context(|| advice(&secret));
+    };
+    let group = args.group.as_ref().map(|name| group_name(cluster, name));
+    listed_token(client, access, args.verbs(), group).await.with_context(|| advice(&access.secret_name))
+}
+
+async fn generated_token(client: &Client, cluster: &CacheCluster, name: &str) -> anyhow::Result<Token> {
+    let secret = read(client, name).await?;
+    let is_owned =
+        secret.owner_references().iter().any(|owner| Some(&owner.uid) == cluster.metadata.uid.as_ref());
+    ensure!(is_owned, "it does not belong to this CacheCluster");
+    let data = secret.data.unwrap_or_default();
+    let token = data.get(clients::TOKEN_KEY).with_context(|| format!("it has no {}", clients::TOKEN_KEY))?;
+    Ok(Token::new(&String::from_utf8_lossy(&token.0))?)
+}
+
 /// Access rules use group names, but the command may use an alias.
 fn group_name<'a>(cluster: &'a CacheCluster, name: &'a String) -> &'a String {
     let aliased = cluster.spec.groups.iter().find(|group| group.aliases.contains(name));
     aliased.map_or(name, |group| &group.name)
 }
 
-async fn token(
+async fn listed_token(
     client: &Client,
     access: &Access,
     verbs: &[Verb],
     group: Option<&String>,
 ) -> anyhow::Result<Token> {
-    let tokens = read(client, &access.secret_name).await?;
+    let tokens = read(client, &access.secret_name).await?.data.unwrap_or_default();
     let rules = access.tokens.iter().filter(|rule| tokens.contains_key(&rule.name));
     let rule = choose(rules, verbs, group).context("it has none of the tokens of spec.access")?;
     Ok(Token::new(&String::from_utf8_lossy(&tokens[&rule.name].0))?)
@@ -58,13 +85,12 @@ async fn token(
 
 /// Pins the certificate, because such Secrets often lack the CA, and the certificate's names are unknown.
 async fn pinned_certificate(client: &Client, secret: &str) -> anyhow::Result<Tls> {
-    let files = read(client, secret).await?;
+    let files = read(client, secret).await?.data.unwrap_or_default();
     Ok(Tls::pinned(&files.get("tls.crt").context("it has no tls.crt")?.0)?)
 }
 
-async fn read(client: &Client, name: &str) -> anyhow::Result<BTreeMap<String, ByteString>> {
-    let secret: Secret = Api::default_namespaced(client.clone()).get(name).await.map_err(plain)?;
-    Ok(secret.data.unwrap_or_default())
+async fn read(client: &Client, name: &str) -> anyhow::Result<Secret> {
+    Api::default_namespaced(client.clone()).get(name).await.map_err(plain)
 }
 
 /// Picks the least privileged token that covers the most of what the command needs. If none covers everything, the

@@ -166,6 +166,34 @@ async fn commands_reach_the_nodes_with_the_token_and_the_certificate_of_the_secr
 }
 
 #[tokio::test]
+async fn the_generated_token_is_read_from_the_clusters_own_secret() {
+    const GENERATED: &str = "/api/v1/namespaces/shop/secrets/orders-client";
+    let mut shop = Installation::start().await;
+    let cluster = &mut shop.answers.get_mut(CLUSTERS).unwrap()["items"][0];
+    cluster["metadata"]["uid"] = json!("ours");
+    cluster["spec"]["access"] = Value::Null;
+    cluster["status"]["conditions"] = json!([{
+        "type": "ClientsRestricted", "status": "True", "reason": "TokensRequired",
+        "message": "", "lastTransitionTime": "2026-01-01T00:00:00Z",
+    }]);
+    let owned_by = |uid: &str| {
+        let mut secret = secret(&[("GROUPCACHE_TOKEN", READER)]);
+        let owner = json!({"apiVersion": "v1", "kind": "CacheCluster", "name": "orders", "uid": uid});
+        secret["metadata"]["ownerReferences"] = json!([owner]);
+        [(GENERATED, secret)]
+    };
+    shop.expect(&owned_by("ours"), "hot", 0, "Most loaded").await;
+    shop.expect(&owned_by("another"), "hot", 1, "it does not belong to this CacheCluster").await;
+
+    // A user who may not read Secrets.
+    shop.answers.insert(GENERATED.to_owned(), failure(403, "forbidden"));
+    shop.expect(&[], "hot", 1, "no token from the Secret orders-client").await;
+    let server = format!("http://{}", api_server::start(shop.answers.clone(), shop.node.data).await);
+    shop.expect_with(&json!({"server": server}), &[("GROUPCACHE_TOKEN", READER)], "hot", 0, "Most loaded")
+        .await;
+}
+
+#[tokio::test]
 async fn requests_and_port_forwards_take_the_proxy_that_kubectl_would() {
     let shop = Installation::start().await;
     let mock = api_server::start(shop.answers.clone(), shop.node.data).await.to_string();
@@ -187,7 +215,8 @@ async fn requests_and_port_forwards_take_the_proxy_that_kubectl_would() {
 async fn each_obstacle_on_the_way_to_the_nodes_is_named() {
     let shop = Installation::start().await;
     let forbidden = [(TOKENS, failure(403, "forbidden")), (CERTIFICATE, failure(403, "forbidden"))];
-    shop.expect(&forbidden, "hot", 1, "the Secret tokens; give one with --token-file: forbidden").await;
+    let advice = "the Secret tokens; give one with GROUPCACHE_TOKEN or --token-file: forbidden";
+    shop.expect(&forbidden, "hot", 1, advice).await;
     shop.expect(&forbidden, "hot --token-file=tokens/reader", 1, "pass its CA with --ca-file").await;
     shop.expect(
         &forbidden,
