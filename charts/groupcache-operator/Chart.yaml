@@ -25,8 +25,6 @@ annotations:
       spec:
         resources:
           limits: { memory: 128Mi }
-        networkPolicy:
-          dataFrom: [{ podSelector: {} }] # only the pods of this namespace may connect
         groups:
           - name: users
         loaders:

@@ -1,5 +1,5 @@
-# Enables TLS and token authentication on the data port. Create both Secrets yourself. The pods wait for them and reload
-# them when they change:
+# Enables TLS on the data port, and replaces the generated token with tokens that have fewer rights. Create both Secrets
+# yourself. The pods wait for them and reload them when they change:
 #   kubectl create secret generic orders-tokens --from-literal=shop="$(openssl rand -hex 32)" --from-literal=invalidator="$(openssl rand -hex 32)"
 #   kubectl create secret tls orders-data --cert=orders.pem --key=orders.key
 # The TLS Secret can also come from a cert-manager Certificate with this secretName and the DNS names that clients use.

@@ -9,8 +9,6 @@ spec:
   resources:
     requests: { cpu: 100m, memory: 256Mi }
     limits: { memory: 512Mi }
-  networkPolicy:
-    dataFrom: [{ podSelector: {} }] # only the pods of this namespace may connect
   groups:
     # Small, frequently read values. They are refreshed during the last minute of their TTL, so callers do not wait for
     # the loader.

@@ -6,8 +6,6 @@ metadata:
 spec:
   resources:
     limits: { memory: 128Mi }
-  networkPolicy:
-    dataFrom: [{ podSelector: {} }] # only the pods of this namespace may connect
   groups:
     - name: users
       maxBytes: 64Mi

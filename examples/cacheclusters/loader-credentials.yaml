@@ -15,8 +15,6 @@ metadata:
 spec:
   resources:
     limits: { memory: 256Mi }
-  networkPolicy:
-    dataFrom: [{ podSelector: {} }] # only the pods of this namespace may connect
   groups:
     - name: invoices
       maxBytes: 128Mi
@@ -35,5 +33,5 @@ spec:
           - name: X-Team
             value: shop
         # A Secret with tls.crt and tls.key, such as one created by a cert-manager Certificate:
-        #   kubectl create secret tls billing-client --cert=client.pem --key=client.key
-        clientCertificate: { secretName: billing-client }
+        #   kubectl create secret tls billing-certificate --cert=client.pem --key=client.key
+        clientCertificate: { secretName: billing-certificate }

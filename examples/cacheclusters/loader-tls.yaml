@@ -7,8 +7,6 @@ metadata:
 spec:
   resources:
     limits: { memory: 256Mi }
-  networkPolicy:
-    dataFrom: [{ podSelector: {} }] # only the pods of this namespace may connect
   groups:
     - name: accounts
       maxBytes: 128Mi

@@ -1,5 +1,6 @@
 # A minimal CacheCluster: three nodes, one group and one loader. All other fields use their defaults, which are listed
-# in docs/reference/cachecluster.md.
+# in docs/reference/cachecluster.md. An application gets the address and the token with
+# `envFrom: [{ secretRef: { name: minimal-client } }]`.
 apiVersion: groupcache.dev/v1alpha1
 kind: CacheCluster
 metadata:
@@ -7,8 +8,6 @@ metadata:
 spec:
   resources:
     limits: { memory: 128Mi }
-  networkPolicy:
-    dataFrom: [{ podSelector: {} }] # only the pods of this namespace may connect
   groups:
     - name: users
   loaders:

@@ -13,8 +13,6 @@ spec:
       secretName: payments-authority
   resources:
     limits: { memory: 256Mi }
-  networkPolicy:
-    dataFrom: [{ podSelector: {} }] # only the pods of this namespace may connect
   groups:
     - name: payments
       maxBytes: 128Mi

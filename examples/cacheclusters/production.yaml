@@ -47,8 +47,6 @@ spec:
     # A Remove waits this long for an unreachable node. Set the deadline of Removes to more than twice this value.
     stalenessBoundSeconds: 5
     purgeTimeoutMilliseconds: 500
-  networkPolicy:
-    dataFrom: [{ podSelector: {} }] # only the pods of this namespace may connect
   groups:
     - name: sessions
       maxBytes: 1200Mi

@@ -40,7 +40,7 @@ spec:
     - from: [{ podSelector: { matchLabels: { groupcache.dev/cluster: quickstart } } }]
       ports: [{ port: 9000 }]
 ---
-# The other side of the CacheCluster's `dataFrom`: every pod of this namespace may call the cache.
+# The other side of the operator's policy: every pod of this namespace may connect to the cache.
 apiVersion: networking.k8s.io/v1
 kind: NetworkPolicy
 metadata:

@@ -7,8 +7,6 @@ spec:
   replicas: 3
   resources:
     limits: { memory: 256Mi }
-  networkPolicy:
-    dataFrom: [{ podSelector: {} }] # only the pods of this namespace may connect
   groups:
     - name: users
       maxBytes: 16Mi

@@ -16,8 +16,6 @@ spec:
   replicas: 1 # enough to try it
   resources:
     limits: { memory: 128Mi }
-  networkPolicy:
-    dataFrom: [{ podSelector: {} }] # only the pods of this namespace may connect
   groups:
     - { name: users, loader: Caller, nearCache: Leased, ttlSeconds: 3600 }
   databases:

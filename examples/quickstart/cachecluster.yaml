@@ -1,4 +1,5 @@
-# A three-node cache in front of the loader in loader.yaml. Clients connect to dns:///quickstart:8080.
+# A three-node cache in front of the loader in loader.yaml. An application gets its address and its token with
+# `envFrom: [{ secretRef: { name: quickstart-client } }]`, as in load.yaml.
 apiVersion: groupcache.dev/v1alpha1
 kind: CacheCluster
 metadata:
@@ -8,8 +9,6 @@ spec:
   resources:
     requests: { cpu: 50m, memory: 64Mi }
     limits: { memory: 128Mi }
-  networkPolicy:
-    dataFrom: [{ podSelector: {} }] # only the pods of this namespace may connect
   groups:
     - name: unicode
       ttlSeconds: 300

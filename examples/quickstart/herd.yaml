@@ -21,7 +21,8 @@ spec:
         - name: herd
           image: localhost/groupcachectl:latest
           imagePullPolicy: IfNotPresent
-          args: ["--address=dns:///quickstart:8080", "--output=json", "load", "--quiet", "--group=unicode", "--cold-key=U+1F980", "--concurrent=1000"]
+          envFrom: [{ secretRef: { name: quickstart-client } }] # the address and the token
+          args: ["--output=json", "load", "--quiet", "--group=unicode", "--cold-key=U+1F980", "--concurrent=1000"]
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

@@ -21,7 +21,8 @@ spec:
         - name: load
           image: localhost/groupcachectl:latest
           imagePullPolicy: IfNotPresent
-          args: ["--address=dns:///quickstart:8080", "--output=json", "load", "--quiet", "--group=unicode", "--keys-from=unicode", "--keys=10000", "--callers=32", "--duration=10s"]
+          envFrom: [{ secretRef: { name: quickstart-client } }] # the address and the token
+          args: ["--output=json", "load", "--quiet", "--group=unicode", "--keys-from=unicode", "--keys=10000", "--callers=32", "--duration=10s"]
           securityContext:
             allowPrivilegeEscalation: false
             readOnlyRootFilesystem: true

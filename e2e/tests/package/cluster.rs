@@ -1,13 +1,15 @@
 //! A new Kubernetes cluster without images or an operator.
 
+use std::time::Duration;
+
 use anyhow::{Result, ensure};
-use groupcache_e2e::settings;
+use groupcache_e2e::server::curl;
+use groupcache_e2e::{settings, wait};
 use groupcache_local_kubernetes::cluster::Cluster;
+use groupcache_local_kubernetes::forward::PortForward;
+use groupcache_local_kubernetes::quickstart;
 use groupcache_tools::progress::Progress;
 use groupcache_tools::{cargo, run};
-
-const KEY: &str =
-    "/api/v1/namespaces/default/services/quickstart-lb:8080/proxy/v1/groups/unicode/keys/U+1F980";
 
 /// Runs `check` with a cluster of one host, and removes it.
 pub(crate) fn with(progress: &Progress, check: impl FnOnce(&Cluster) -> Result<()>) -> Result<()> {
@@ -21,13 +23,12 @@ pub(crate) fn with(progress: &Progress, check: impl FnOnce(&Cluster) -> Result<(
 
 /// Reads a key from the quickstart.
 pub(crate) fn check_value(cluster: &Cluster) -> Result<()> {
-    let kubectl = |arguments: &[&str]| run::output(cluster.kubectl().args(arguments));
+    let login = format!(":{}", quickstart::token(cluster.kubectl())?);
     // The Service's endpoints and the loader's DNS name follow the pods with a delay.
-    let value = (0..60).find_map(|attempt| {
-        std::thread::sleep(std::time::Duration::from_secs(attempt.min(1)));
-        kubectl(&["get", "--raw", KEY]).ok()
-    });
-    let value = value.map_or_else(|| kubectl(&["get", "--raw", KEY]), Ok)?;
+    let value = wait::until("a value", Duration::from_secs(60), || {
+        let forward = PortForward::open(cluster.kubectl(), "service/quickstart-lb", 8080)?;
+        curl(&["--user", &login, &format!("http://{}/v1/groups/unicode/keys/U+1F980", forward.address)])
+    })?;
     ensure!(value == "CRAB", "the cluster returned {value:?}");
     Ok(())
 }

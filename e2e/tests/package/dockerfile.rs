@@ -17,6 +17,8 @@ use crate::{cluster, compose, fresh_repository};
 
 const PAGE: &str = "docs/install.md";
 const HEADING: &str = "\n## On a laptop\n";
+/// The beginning of the command that sets a variable.
+const ASSIGNMENT: &str = "token=$(";
 
 /// The commands of the section, in order.
 fn commands() -> Result<Vec<String>> {
@@ -57,14 +59,18 @@ fn run_commands(docker: &Docker, cluster: &Cluster, source: &Path, progress: &Pr
 
     let mut forwards = Vec::new();
     let mut outputs = Vec::new();
+    // Each command has a shell of its own.
+    let mut variables = String::new();
     for line in commands {
         progress.step(line, || {
             if let Some(images) = line.strip_prefix("kind load docker-image ") {
                 load(docker, images, cluster)?;
             } else if line.starts_with("kubectl port-forward ") {
                 forwards.push(Server::start(&mut shell(line))?);
+            } else if line.starts_with(ASSIGNMENT) {
+                variables = format!("{line}\n");
             } else {
-                outputs.push(docker.run(&mut shell(line))?);
+                outputs.push(docker.run(&mut shell(&format!("{variables}{line}")))?);
             }
             Ok(())
         })?;
@@ -91,11 +97,12 @@ mod tests {
     const VERSION: &str = env!("CARGO_PKG_VERSION");
 
     #[test]
-    fn there_are_at_most_ten_commands_and_none_is_chained() {
+    fn there_are_at_most_eleven_commands_and_none_is_chained() {
         let commands = commands().unwrap();
-        assert!((1..=10).contains(&commands.len()), "{commands:?}");
+        assert!((1..=11).contains(&commands.len()), "{commands:?}");
         for command in commands {
-            assert!(!command.contains(['&', ';', '|', '$']) && !command.ends_with('\\'), "{command}");
+            let rest = command.replace(ASSIGNMENT, "").replace(" | base64 -d)", "").replace("$token", "");
+            assert!(!rest.contains(['&', ';', '|', '$']) && !rest.ends_with('\\'), "{command}");
         }
     }
 

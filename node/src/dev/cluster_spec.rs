@@ -438,8 +438,8 @@ spec:
     fn the_credentials_of_a_loader_come_from_secrets_in_the_same_file() {
         let example = include_str!("../../../examples/cacheclusters/loader-credentials.yaml");
         let error = parse(example).unwrap_err();
-        assert!(error.contains("the Secret billing-client is missing"), "{error}");
-        let example = example.replace("clientCertificate: { secretName: billing-client }", "");
+        assert!(error.contains("the Secret billing-certificate is missing"), "{error}");
+        let example = example.replace("clientCertificate: { secretName: billing-certificate }", "");
         let secrets = parse(&example).unwrap().secrets;
         assert_eq!(secrets.keys().collect::<Vec<_>>(), ["billing-access_api-key", "billing-access_token"]);
         assert_eq!(secrets["billing-access_token"], b"change-me");

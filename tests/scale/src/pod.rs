@@ -13,7 +13,7 @@ use groupcache_node::start::config::Config;
 use groupcache_node::start::flags::Args;
 use groupcache_process::readiness::Readiness;
 use groupcache_process::shutdown::Shutdown;
-use k8s_openapi::api::core::v1::{Pod, Secret};
+use k8s_openapi::api::core::v1::{Container, Pod, Secret};
 use kube::api::{DeleteParams, Patch, PatchParams, Preconditions};
 use kube::{Api, Client, ResourceExt};
 use tokio::sync::watch;
@@ -47,8 +47,8 @@ impl PodTask {
     /// # Errors
     /// When the node does not start, or the API server rejects the status.
     pub(crate) async fn run(self) -> Result<()> {
-        let tls = self.mount_certificates().await?;
-        let config = self.config(tls)?;
+        self.mount_secrets().await?;
+        let config = self.config()?;
         let (readiness, mut task) = self.start(config).await?;
         self.report(false).await?;
         let mut changes = readiness.follow();
@@ -93,37 +93,50 @@ impl PodTask {
         }
     }
 
-    /// Writes the certificates into files, as a kubelet would; `None` if the pod has none.
-    async fn mount_certificates(&self) -> Result<Option<PathBuf>> {
-        let volumes = self.pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
-        let Some(secret) = volumes.filter_map(|volume| volume.secret.as_ref()?.secret_name.clone()).next()
-        else {
-            return Ok(None);
-        };
+    /// Writes the pod's Secrets into files, as a kubelet would.
+    async fn mount_secrets(&self) -> Result<()> {
         let secrets: Api<Secret> =
             Api::namespaced(self.client.clone(), &self.pod.namespace().unwrap_or_default());
-        let object = loop {
-            match secrets.get_opt(&secret).await? {
-                Some(object) => break object,
-                None => tokio::time::sleep(SECRET_PAUSE).await,
+        let volumes = self.pod.spec.iter().flat_map(|spec| spec.volumes.iter().flatten());
+        for volume in volumes {
+            let Some(source) = &volume.secret else { continue };
+            let name = source.secret_name.as_deref().context("a volume names no Secret")?;
+            let mounts = self.container()?.volume_mounts.as_deref().unwrap_or_default();
+            let mount = mounts.iter().find(|mount| mount.name == volume.name);
+            let folder = self.inside(mount.context("a Secret is not mounted")?.mount_path.as_ref());
+            let secret = loop {
+                match secrets.get_opt(name).await? {
+                    Some(secret) => break secret,
+                    None => tokio::time::sleep(SECRET_PAUSE).await,
+                }
+            };
+            fs::create_dir_all(&folder)?;
+            for (key, content) in secret.data.into_iter().flatten() {
+                if source.items.as_ref().is_none_or(|items| items.iter().any(|item| item.key == key)) {
+                    fs::write(folder.join(key), content.0)?;
+                }
             }
-        };
-        let folder = self.folder.join("tls");
-        fs::create_dir_all(&folder)?;
-        for (file, content) in object.data.into_iter().flatten() {
-            fs::write(folder.join(file), content.0)?;
         }
-        Ok(Some(folder))
+        Ok(())
+    }
+
+    fn container(&self) -> Result<&Container> {
+        self.pod.spec.as_ref().and_then(|spec| spec.containers.first()).context("a pod without a container")
+    }
+
+    /// Where a path of the container is on this machine.
+    fn inside(&self, path: &Path) -> PathBuf {
+        self.folder.join(path.strip_prefix("/").unwrap_or(path))
     }
 
     /// The configuration from the pod's flags, with the pod's own address.
-    fn config(&self, tls_dir: Option<PathBuf>) -> Result<Config> {
-        let container = self.pod.spec.as_ref().and_then(|spec| spec.containers.first());
-        let container = container.context("a pod without a container")?;
-        let flags = container.args.iter().flatten().map(|flag| self.expanded(flag));
+    fn config(&self) -> Result<Config> {
+        let flags = self.container()?.args.iter().flatten().map(|flag| self.expanded(flag));
         let args = Args::try_parse_from(std::iter::once("groupcache-node".to_owned()).chain(flags))?;
         let config = args.into_config()?;
         let [data, cluster, admin] = PORTS.map(|port| SocketAddr::from((self.address, port)));
+        let tls_dir = config.member.tls_dir.as_deref().map(|path| self.inside(path));
+        let token_dir = config.token_dir.as_deref().map(|path| self.inside(path));
         let member = member::Config {
             cluster_address: cluster,
             snapshot_dir: Some(self.folder.join("snapshot")),
@@ -132,7 +145,7 @@ impl PodTask {
             tls_dir,
             ..config.member
         };
-        Ok(Config { member, data_address: data, admin_address: admin, ..config })
+        Ok(Config { member, data_address: data, admin_address: admin, token_dir, ..config })
     }
 
     /// Replaces the variables in a flag, as a kubelet does.

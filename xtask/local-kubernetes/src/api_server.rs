@@ -112,6 +112,13 @@ impl ApiServer {
         command
     }
 
+    /// A Helm command for this server, which writes nothing into the user's home.
+    pub fn helm(&self) -> Command {
+        let mut command = Command::new(&self.clients.helm);
+        command.env("KUBECONFIG", self.path("kubeconfig")).env("KUBECACHEDIR", self.path("cache"));
+        command
+    }
+
     fn path(&self, name: impl AsRef<Path>) -> PathBuf {
         self.folder.path().join(name)
     }

@@ -8,6 +8,7 @@
 
 pub mod api_server;
 pub mod cluster;
+pub mod forward;
 pub mod images;
 pub mod install;
 pub mod kind;

@@ -9,13 +9,13 @@ use groupcache_tools::{host, run};
 /// The directory of the quickstart, relative to the repository root.
 const FOLDER: &str = "examples/quickstart";
 /// The files, in the order in which the demo deletes them.
-pub const FILES: [&str; 5] = ["load.yaml", "herd.yaml", ACCESS_FILE, CLUSTER_FILE, "loader.yaml"];
+pub const FILES: [&str; 4] = ["load.yaml", "herd.yaml", CLUSTER_FILE, "loader.yaml"];
 /// The CacheCluster manifest. It can be applied only once the CRD is installed.
 pub const CLUSTER_FILE: &str = "cachecluster.yaml";
-/// The NetworkPolicy that admits the demo's own requests.
-pub const ACCESS_FILE: &str = "demo-access.yaml";
 /// The name of the CacheCluster.
 pub const NAME: &str = "quickstart";
+/// The Secret that the operator writes for its applications.
+pub const CLIENT_SECRET: &str = "quickstart-client";
 /// Pods start within seconds, but a rolling update takes about a minute for each.
 const TIMEOUT: &str = "--timeout=600s";
 
@@ -53,4 +53,13 @@ pub fn wait(kubectl: impl Fn() -> Command, states: &[&str]) -> Result<()> {
         run(&["wait", cluster, &format!("--for={state}"), TIMEOUT]).with_context(describe)?;
     }
     Ok(())
+}
+
+/// The token that the operator has generated for the quickstart.
+///
+/// # Errors
+/// When its Secret does not exist.
+pub fn token(mut kubectl: Command) -> Result<String> {
+    let format = "go-template={{.data.GROUPCACHE_TOKEN | base64decode}}";
+    run::output(kubectl.args(["get", "secret", CLIENT_SECRET, "--output", format]))
 }

@@ -3,19 +3,20 @@
 use std::fs;
 
 use anyhow::Result;
+use groupcache_local_kubernetes::forward::PortForward;
 use groupcache_local_kubernetes::images::build::Images;
 use groupcache_local_kubernetes::install;
 use groupcache_local_kubernetes::output::Output;
-use groupcache_local_kubernetes::quickstart::{self, ACCESS_FILE, CLUSTER_FILE, NAME};
+use groupcache_local_kubernetes::quickstart::{self, CLUSTER_FILE, NAME};
 use groupcache_tools::interrupt::Interrupt;
 use groupcache_tools::progress::Progress;
+use minreq::Method;
 
 use crate::demo::cache::{COLD_KEY, DemoCache, Traffic};
 use crate::demo::jobs::Job;
 use crate::demo::results::Report;
-use crate::demo::steps;
 use crate::demo::target::{Choice, Target};
-use crate::demo::{debug_build_warning, print_results};
+use crate::demo::{debug_build_warning, http, print_results, steps};
 
 /// Installs everything, runs the demo, and leaves the cluster running.
 ///
@@ -31,16 +32,14 @@ pub(crate) fn run(choice: Choice, optimised: bool, output: Output, progress: &Pr
     interrupt.check()?;
     progress.step("applying examples/quickstart", || {
         target.apply("loader.yaml", &images)?;
-        target.apply(CLUSTER_FILE, &images)?;
-        target.apply(ACCESS_FILE, &images)
+        target.apply(CLUSTER_FILE, &images)
     })?;
     progress.step("waiting for the cluster", || {
         quickstart::wait(|| target.kubectl_command(), &["condition=Available", "condition=RingConverged"])
     })?;
     interrupt.check()?;
-    let results = steps::run(&Quickstart { target: &target, images: &images }, progress);
-    target.kubectl(&["delete", "--filename", &quickstart::path(ACCESS_FILE).to_string_lossy()])?;
-    let results = results?;
+    let token = quickstart::token(target.kubectl_command())?;
+    let results = steps::run(&Quickstart { target: &target, images: &images, token }, progress)?;
     let columns = target.kubectl(&["get", "cachecluster", NAME])?;
     print_results(&results, output, &format!("{columns}\n{}", debug_build_warning(optimised)), || {
         target.next_commands(COLD_KEY, &images)
@@ -51,12 +50,14 @@ pub(crate) fn run(choice: Choice, optimised: bool, output: Output, progress: &Pr
 struct Quickstart<'a> {
     target: &'a Target,
     images: &'a Images,
+    token: String,
 }
 
 impl Quickstart<'_> {
-    fn call_node(&self, verb: &str, node: usize, key: &str) -> Result<String> {
+    fn call_node(&self, method: Method, node: usize, key: &str) -> Result<String> {
+        let forward = PortForward::open(self.target.kubectl_command(), &format!("pod/{NAME}-{node}"), 8080)?;
         let path = format!("/v1/groups/unicode/keys/{key}");
-        self.target.proxy(&[verb], &format!("pods/{NAME}-{node}:8080"), &path)
+        http::send_with_token(method, &forward.address.to_string(), &path, &self.token)
     }
 
     fn call_loader(&self, verb: &[&str], path: &str) -> Result<String> {
@@ -87,11 +88,11 @@ impl DemoCache for Quickstart<'_> {
     }
 
     fn get(&self, node: usize, key: &str) -> Result<String> {
-        self.call_node("get", node, key)
+        self.call_node(Method::Get, node, key)
     }
 
     fn remove(&self, node: usize, key: &str) -> Result<()> {
-        self.call_node("delete", node, key).map(drop)
+        self.call_node(Method::Delete, node, key).map(drop)
     }
 
     fn kill(&self, node: usize) -> Result<()> {

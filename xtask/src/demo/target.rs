@@ -10,11 +10,12 @@ use groupcache_local_kubernetes::images::build::{self, Images};
 use groupcache_local_kubernetes::images::{docker, push};
 use groupcache_local_kubernetes::install;
 use groupcache_local_kubernetes::kind::{self, Availability};
-use groupcache_local_kubernetes::quickstart::{self, CLUSTER_FILE, FILES};
+use groupcache_local_kubernetes::quickstart::{self, CLIENT_SECRET, CLUSTER_FILE, FILES};
 use groupcache_tools::distribution::Distribution;
 use groupcache_tools::programs::KubernetesClients;
 use groupcache_tools::progress::Progress;
 use groupcache_tools::{host, programs, run};
+use serde_json::json;
 
 /// The cluster selected on the command line.
 pub(crate) enum Choice {
@@ -208,15 +209,19 @@ impl Target {
             }
             _ => "cargo xtask demo --down".to_owned(),
         };
+        let environment = json!([{"secretRef": {"name": CLIENT_SECRET}}]);
+        let pod = json!({"spec": {"containers": [{"name": "ctl", "envFrom": environment}]}});
         format!(
             "The cluster keeps running. To read a value, remove it from every node, and scale out:\n\n  \
              {setup}\n  \
+             token=$(kubectl get secret {CLIENT_SECRET} -o jsonpath='{{.data.GROUPCACHE_TOKEN}}' | base64 -d)\n  \
              kubectl port-forward service/quickstart-lb 8080 >/dev/null &\n  \
              url=http://127.0.0.1:8080/v1/groups/unicode/keys/{key}\n  \
-             curl -sS --retry 20 --retry-connrefused -w '\\n' $url\n  \
-             curl -X DELETE $url\n  \
+             curl -sS -u \":$token\" --retry 20 --retry-connrefused -w '\\n' $url\n  \
+             curl -u \":$token\" -X DELETE $url\n  \
              kill $!\n  \
-             kubectl run ctl --quiet --rm --attach --restart=Never --image={ctl} -- --address=quickstart:8080 describe\n  \
+             kubectl run ctl --quiet --rm --attach --restart=Never --image={ctl} --override-type=strategic \\\n    \
+             --overrides='{pod}' -- describe\n  \
              kubectl scale cachecluster/quickstart --replicas=5\n  \
              kubectl wait cachecluster/quickstart --for=jsonpath='{{.status.readyReplicas}}'=5 --timeout=2m\n  \
              kubectl wait cachecluster/quickstart --for=condition=RingConverged\n\n\
