@@ -1,10 +1,11 @@
 //! The `CacheCluster` of a scenario: its YAML, its status and its pods.
 
 use std::collections::BTreeMap;
+use std::net::SocketAddr;
 use std::time::Duration;
 
 use anyhow::{Context, Result, ensure};
-use serde_json::Value;
+use serde_json::{Value, json};
 
 use crate::kubectl::Kubectl;
 use crate::wait;
@@ -142,6 +143,25 @@ impl<'a> CacheCluster<'a> {
     #[must_use]
     pub fn address(&self) -> String {
         format!("dns:///{NAME}.{}:8080", self.kubectl.namespace())
+    }
+
+    /// Merges these fields into the spec, and does not wait.
+    ///
+    /// # Errors
+    /// When they are rejected.
+    pub fn patch(&self, spec: &Value) -> Result<()> {
+        let patch = json!({"spec": spec}).to_string();
+        self.kubectl.run(&["patch", "cc", NAME, "--type=merge", "--patch", &patch]).map(drop)
+    }
+
+    /// The data port of the Service that leads only to ready pods.
+    ///
+    /// # Errors
+    /// When the Service does not exist.
+    pub fn load_balancer(&self) -> Result<SocketAddr> {
+        let service = self.kubectl.get("service", &format!("{NAME}-lb"))?;
+        let address = service["spec"]["clusterIP"].as_str().context("the Service has no address")?;
+        Ok(SocketAddr::new(address.parse()?, 8080))
     }
 
     /// Waits until the status of the latest generation reports this many ready nodes and a converged ring.
@@ -285,8 +305,6 @@ pub fn condition_holds(object: &Value, kind: &str) -> bool {
 
 #[cfg(test)]
 mod tests {
-    use serde_json::json;
-
     use super::*;
 
     #[test]

@@ -12,6 +12,7 @@ use anyhow::{Context, Result, ensure};
 
 use crate::cachecluster::{LABEL, NAME};
 use crate::caller::Address;
+use crate::client_secret;
 use crate::endpoints::Endpoints;
 use crate::kubectl::Kubectl;
 use crate::wait;
@@ -65,7 +66,7 @@ pub struct PodAddress {
 pub struct PodAddresses(Arc<FleetState>);
 
 impl Fleet {
-    /// Starts the watch, and waits until this many nodes have an address.
+    /// Starts the watch, and waits until this many nodes have an address. The scenario's calls then carry their token.
     ///
     /// # Errors
     /// When they get none.
@@ -82,6 +83,7 @@ impl Fleet {
             ensure!(newest.len() >= nodes, "{newest:?}");
             Ok(())
         })?;
+        client_secret::use_token(kubectl)?;
         Ok(fleet)
     }
 

@@ -10,6 +10,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
 
+use crate::client_secret;
+
 /// The timeout for connecting, and for each read.
 const LIMIT: Duration = Duration::from_secs(30);
 
@@ -180,13 +182,20 @@ impl Connection {
         Some(value)
     }
 
-    /// `headers` are complete lines.
+    /// `headers` are complete lines. Unless they have a token, that of the scenario is added.
     pub(crate) fn send(&mut self, method: &str, target: &str, headers: &str, body: &str) -> Result<()> {
         self.is_head = method == "HEAD";
         let host = self.address;
         let has_body = !body.is_empty() || matches!(method, "PUT" | "POST");
         let length = if has_body { format!("Content-Length: {}\r\n", body.len()) } else { String::new() };
-        let request = format!("{method} {target} HTTP/1.1\r\nHost: {host}\r\n{headers}{length}\r\n{body}");
+        let token = match client_secret::token() {
+            Some(token) if !headers.contains("Authorization:") => {
+                format!("Authorization: Bearer {token}\r\n")
+            }
+            _ => String::new(),
+        };
+        let request =
+            format!("{method} {target} HTTP/1.1\r\nHost: {host}\r\n{token}{headers}{length}\r\n{body}");
         Ok(self.stream.get_mut().write_all(request.as_bytes())?)
     }
 

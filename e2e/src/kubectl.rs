@@ -4,6 +4,7 @@ use std::process::Command;
 use std::time::Duration;
 
 use anyhow::{Context, Result, bail, ensure};
+use groupcache_local_kubernetes::forward::PortForward;
 use serde_json::Value;
 
 use crate::program::{self, ProgramOutput};
@@ -102,6 +103,14 @@ impl Kubectl {
     /// When the response is an error.
     pub fn raw(&self, path: &str) -> Result<String> {
         self.run(&["get", "--raw", path])
+    }
+
+    /// Makes the data port of a pod available on this machine.
+    ///
+    /// # Errors
+    /// When the pod is not running.
+    pub fn forward(&self, pod: &str) -> Result<PortForward> {
+        PortForward::open(self.command(&[]), &format!("pod/{pod}"), 8080)
     }
 
     /// Waits until an object satisfies `reached`. The error contains `describe` of the last state.

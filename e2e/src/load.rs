@@ -7,6 +7,7 @@ use anyhow::{Context, Result, bail, ensure};
 use serde_json::Value;
 
 use crate::child_process::ChildProcess;
+use crate::client_secret;
 use crate::cluster_network::ClusterNetwork;
 use crate::kubectl::Kubectl;
 use crate::scenario::format_count;
@@ -116,7 +117,7 @@ impl Report {
     }
 }
 
-/// A load generator in a pod. Like applications, it uses the name of the headless Service.
+/// A load generator in a pod. Like applications, it uses the name of the headless Service, and the client Secret.
 #[derive(Debug)]
 pub struct PodLoad<'a> {
     kubectl: &'a Kubectl,
@@ -145,25 +146,7 @@ impl<'a> PodLoad<'a> {
         address: &str,
         arguments: &[&str],
     ) -> Result<Self> {
-        Self::create(kubectl, pod, &manifest(pod, host, None, address, arguments)?)
-    }
-
-    /// Like [`PodLoad::start`], with a token from the key `token` of this Secret.
-    ///
-    /// # Errors
-    /// When the pod does not start.
-    pub fn start_with_token(
-        kubectl: &'a Kubectl,
-        pod: &str,
-        secret: &str,
-        address: &str,
-        arguments: &[&str],
-    ) -> Result<Self> {
-        Self::create(kubectl, pod, &manifest(pod, "", Some(secret), address, arguments)?)
-    }
-
-    fn create(kubectl: &'a Kubectl, pod: &str, manifest: &str) -> Result<Self> {
-        kubectl.apply(manifest)?;
+        kubectl.apply(&manifest(pod, host, address, arguments)?)?;
         kubectl.wait(
             ("pod", pod),
             "started",
@@ -241,6 +224,7 @@ pub fn start_inside(
     arguments: &[&str],
 ) -> Result<ChildProcess> {
     let mut command = network.inside(settings::path("GROUPCACHECTL")?);
+    command.env(client_secret::TOKEN_KEY, client_secret::token().unwrap_or_default());
     command.args(["--address", address, "--output", "json", "load", "--quiet"]).args(arguments);
     ChildProcess::start(name, &mut command)
 }
@@ -302,18 +286,9 @@ fn seconds(output: &str) -> u64 {
     last.unwrap_or_default()
 }
 
-fn manifest(
-    pod: &str,
-    host: &str,
-    secret: Option<&str>,
-    address: &str,
-    arguments: &[&str],
-) -> Result<String> {
-    let token_flags: &[&str] = if secret.is_some() { &["--token-file", "/caller/token"] } else { &[] };
-    let all = [&["--address", address, "--output", "json", "load"], token_flags, arguments].concat();
+fn manifest(pod: &str, host: &str, address: &str, arguments: &[&str]) -> Result<String> {
+    let all = [&["--address", address, "--output", "json", "load"], arguments].concat();
     let list: Vec<String> = all.iter().map(|argument| format!("{argument:?}")).collect();
-    let volume = |secret| format!("{{name: caller, secret: {{secretName: {secret}}}}}");
-    let mount = secret.map_or("", |_| "{name: caller, mountPath: /caller}");
     Ok(format!(
         r"apiVersion: v1
 kind: Pod
@@ -329,12 +304,11 @@ spec:
       imagePullPolicy: IfNotPresent
       args: [{}]
       securityContext: {{allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {{drop: [ALL]}}}}
-      volumeMounts: [{mount}]
-  volumes: [{}]
+      envFrom: {}
 ",
         settings::text("CTL_IMAGE")?,
         list.join(", "),
-        secret.map(volume).unwrap_or_default()
+        client_secret::env_from()
     ))
 }
 

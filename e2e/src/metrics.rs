@@ -24,8 +24,9 @@ impl Metrics {
     /// # Errors
     /// When there is no such series.
     pub fn sum(&self, name: &str, label: &str) -> Result<f64> {
-        let prefix = format!("groupcache_{name}{{");
-        let series = self.0.lines().filter_map(|line| line.strip_prefix(&prefix)?.split_once("} "));
+        let prefix = format!("groupcache_{name}");
+        let series = self.0.lines().filter_map(|line| line.strip_prefix(&prefix)?.rsplit_once(' '));
+        let series = series.filter(|(labels, _)| labels.is_empty() || labels.starts_with('{'));
         let values: Vec<&str> =
             series.filter(|(labels, _)| labels.contains(label)).map(|(_, value)| value).collect();
         ensure!(!values.is_empty(), "there is no {name} with {label:?}");

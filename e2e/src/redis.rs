@@ -6,6 +6,8 @@ use std::time::Duration;
 
 use anyhow::{Context, Result};
 
+use crate::client_secret;
+
 /// Sends a command that must be answered within `limit`, on a new connection. Returns what [`Connection::reply`] does.
 ///
 /// # Errors
@@ -19,15 +21,22 @@ pub fn send_within(address: SocketAddr, words: &[&str], limit: Duration) -> Resu
 pub struct Connection(BufReader<TcpStream>);
 
 impl Connection {
-    /// Connects within `limit`, which also applies to each reply.
+    /// Connects within `limit`, which also applies to each reply. Logs in if the scenario has a token.
     ///
     /// # Errors
-    /// When there is no connection by then.
+    /// When there is no connection by then, or the token is refused.
     pub fn open(address: SocketAddr, limit: Duration) -> io::Result<Self> {
         let stream = TcpStream::connect_timeout(&address, limit)?;
         stream.set_nodelay(true)?;
         stream.set_read_timeout(Some(limit))?;
-        Ok(Self(BufReader::new(stream)))
+        let mut connection = Self(BufReader::new(stream));
+        if let Some(token) = client_secret::token() {
+            let reply = connection.call(&["AUTH", &token])?;
+            if reply != "+OK" {
+                return Err(io::Error::other(format!("AUTH at {address}: {reply}")));
+            }
+        }
+        Ok(connection)
     }
 
     /// Sends a command and waits for its reply.

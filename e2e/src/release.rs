@@ -55,14 +55,41 @@ impl Release {
     /// # Errors
     /// When Helm fails.
     pub fn install(&self) -> Result<()> {
-        let mut command = helm("upgrade", &settings::text("OPERATOR_NAMESPACE")?)?;
+        self.install_with(&[])
+    }
+
+    /// Like [`Release::install`], with further flags of Helm.
+    ///
+    /// # Errors
+    /// When Helm fails.
+    pub fn install_with(&self, flags: &[&str]) -> Result<()> {
+        let mut command = self.helm("upgrade")?;
+        command.args(["--install", "--create-namespace", "--wait", "--timeout=180s"]).args(flags);
+        program::output(&mut command, None).map(drop)
+    }
+
+    /// Applies the chart's objects with kubectl, like the `install.yaml` of a package, and waits for the operator.
+    ///
+    /// # Errors
+    /// When Helm or kubectl fails.
+    pub fn apply(&self) -> Result<()> {
+        let objects =
+            program::output(self.helm("template")?.args(["--no-hooks", "--kube-version=1.30.0"]), None)?;
+        let kubectl = Kubectl::in_namespace(&settings::text("OPERATOR_NAMESPACE")?)?;
+        kubectl.apply(&objects)?;
+        let deployment = settings::text("OPERATOR_DEPLOYMENT")?;
+        kubectl.run(&["rollout", "status", "deployment", &deployment, "--timeout=180s"]).map(drop)
+    }
+
+    /// A command of Helm for this chart and its images.
+    fn helm(&self, verb: &str) -> Result<Command> {
+        let mut command = helm(verb, &settings::text("OPERATOR_NAMESPACE")?)?;
         command.arg(settings::text("OPERATOR_DEPLOYMENT")?).arg(&self.chart);
-        command.args(["--install", "--create-namespace", "--wait", "--timeout=180s"]);
         for (value, image) in [("image", &self.operator), ("nodeImage", &self.node)] {
             let (repository, tag) = image.rsplit_once(':').context("an image has a tag")?;
             command.arg("--set-string").arg(format!("{value}.repository={repository},{value}.tag={tag}"));
         }
-        program::output(&mut command, None).map(drop)
+        Ok(command)
     }
 
     /// Runs `helm test` on the installed release.

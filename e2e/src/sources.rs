@@ -72,15 +72,6 @@ impl Sources {
         self.network.run_inside(|| Ok(Check::begin(&self.counters, &fleet.data(), group, CHECK_LOAD)))
     }
 
-    /// Like [`Sources::check`], with a token, for nodes that require one now or later.
-    ///
-    /// # Errors
-    /// As [`Sources::check`].
-    pub fn check_with_token(&self, fleet: &Fleet, token: &'static str) -> Result<Check> {
-        let load = Workload { token: Some(token), ..CHECK_LOAD };
-        self.network.run_inside(|| Ok(Check::begin(&self.counters, &fleet.data(), "counters", load)))
-    }
-
     /// Like [`Sources::check`], with fewer calls, to leave CPU time for the rest of the scenario.
     ///
     /// # Errors

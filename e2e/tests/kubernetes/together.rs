@@ -3,6 +3,7 @@
 mod bad_input;
 mod broken_spec;
 mod certificates;
+mod closed;
 mod data_port;
 mod deletion;
 mod full_single_node;
@@ -17,4 +18,5 @@ mod refused_objects;
 mod reverted;
 mod secrets;
 mod stuck_surge;
+mod token_rotation;
 mod upkeep;

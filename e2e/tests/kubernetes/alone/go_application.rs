@@ -87,7 +87,8 @@ spec:
     - name: application
       image: {image}
       imagePullPolicy: IfNotPresent
-      args: ['-cache={NAME}:8080']
+      args: ['-cache=$(GROUPCACHE_ADDRESS)']
+      envFrom: [{{secretRef: {{name: {NAME}-client}}}}]
       securityContext: {{allowPrivilegeEscalation: false, readOnlyRootFilesystem: true, capabilities: {{drop: [ALL]}}}}
 "
     )

@@ -3,10 +3,9 @@
 //! Guarantees: P1, P18.
 
 use std::collections::HashMap;
-use std::net::SocketAddr;
 use std::time::{Duration, Instant};
 
-use anyhow::{Context, Result, ensure};
+use anyhow::{Result, ensure};
 use groupcache_e2e::cachecluster::{CacheCluster, ClusterSpec, NAME, condition_holds};
 use groupcache_e2e::cluster_network::ClusterNetwork;
 use groupcache_e2e::fleet::Fleet;
@@ -82,7 +81,7 @@ fn a_rolling_restart_fails_no_call_and_keeps_the_entries_if_pods_are_admitted_la
         let mut lines = Vec::new();
         for seconds in [0, 15, 30] {
             let load = PodLoad::start(kubectl, &format!("callers-{seconds}"), &cluster.address(), &LOAD)?;
-            let check = sources.check_at(load_balancer(kubectl)?)?;
+            let check = sources.check_at(cluster.load_balancer()?)?;
             let loads = sources.keys.loads();
 
             let took = restart(kubectl, &fleet, Duration::from_secs(seconds))?;
@@ -133,13 +132,6 @@ fn restart(kubectl: &Kubectl, fleet: &Fleet, delay: Duration) -> Result<Duration
         ensure!(pods.iter().all(|pod| old.iter().all(|old| old.uid != pod.uid)), "{pods:?}");
         Ok(began.elapsed())
     })
-}
-
-/// The address of the Service that leads only to ready pods.
-fn load_balancer(kubectl: &Kubectl) -> Result<SocketAddr> {
-    let service = kubectl.get("service", &format!("{NAME}-lb"))?;
-    let address = service["spec"]["clusterIP"].as_str().context("the Service has no address")?;
-    Ok(SocketAddr::new(address.parse()?, 8080))
 }
 
 /// Logs each status of a condition.

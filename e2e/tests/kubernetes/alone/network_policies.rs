@@ -12,10 +12,10 @@ use groupcache_e2e::load::PodLoad;
 use groupcache_e2e::loader::PodLoader;
 use groupcache_e2e::namespace::{Namespace, scenario};
 use groupcache_e2e::operator::Operator;
-use groupcache_e2e::program::{self, ProgramOutput};
 use groupcache_e2e::release::Release;
 use groupcache_e2e::undo::Undo;
-use groupcache_e2e::{page, settings, wait};
+use groupcache_e2e::{client_secret, ctl_pod, page, settings, wait};
+use serde_json::json;
 
 const CACHE_POLICIES: &str = "examples/network-policies/cache.yaml";
 const OPERATOR_POLICIES: &str = "examples/network-policies/operator.yaml";
@@ -29,20 +29,37 @@ const NODE_EGRESS: &str = "quickstart-nodes";
 /// Catches: a policy of the operator that blocks what it should admit, or the reverse; commands that give up before the
 /// network has admitted their pod.
 #[test]
-fn the_quickstart_admits_the_commands_of_the_manual_only_from_its_namespace() {
+fn the_quickstart_admits_only_its_namespace_until_another_is_listed() {
     scenario("quickstart_policy", |kubectl| {
-        install_quickstart(kubectl)?;
+        let cluster = install_quickstart(kubectl)?;
         run_commands(kubectl)?;
 
         let other = Namespace::create("stranger")?;
         let address = format!("dns:///{NAME}-members.{}", kubectl.namespace());
-        for port in [8080, 8081] {
-            let output = ctl(&other.kubectl, &format!("{address}:{port}"), "describe")?;
+        let ensure_blocked = |port: u16| {
+            let output = ctl_pod::run(&other.kubectl, &format!("--address {address}:{port} describe"))?;
             // The kernel limits the rate of rejections, so some connections time out instead.
             let is_blocked = |line: &&str| line.contains("refused") || line.contains("deadline has elapsed");
             ensure!(output.stdout.lines().filter(is_blocked).count() == 3, "port {port}: {output:?}");
-        }
-        Ok("the commands work in a new pod, and another namespace is refused".to_owned())
+            Ok(())
+        };
+        ensure_blocked(8080)?;
+
+        let selector = json!({"matchLabels": {"kubernetes.io/metadata.name": other.name()}});
+        cluster.patch(&json!({"networkPolicy": {"dataFrom": [{"namespaceSelector": selector}]}}))?;
+        wait::until("the listed namespace to be asked for the token", LIMIT, || {
+            let output =
+                ctl_pod::run(&other.kubectl, &format!("--address {address}:8080 get unicode U+1F980"))?;
+            ensure!(!output.success && format!("{output:?}").contains(client_secret::NAME), "{output:?}");
+            Ok(())
+        })?;
+        let mut copy = kubectl.get("secret", client_secret::NAME)?;
+        copy["metadata"] = json!({"name": client_secret::NAME});
+        other.kubectl.apply(&copy.to_string())?;
+        let output = ctl_pod::run(&other.kubectl, "get unicode U+1F980")?;
+        ensure!(output.success && output.stdout.contains("CRAB"), "with a copy of the Secret: {output:?}");
+        ensure_blocked(8081)?;
+        Ok("the commands work in a new pod, and in another namespace once it is listed".to_owned())
     });
 }
 
@@ -78,7 +95,7 @@ fn the_examples_admit_all_that_is_needed_where_traffic_is_denied_by_default() {
         let pods = cluster.pods()?;
         ensure!(pods.len() == 4 && pods[..3] == old && !pods[3].ready, "{pods:?}");
         for command in ["get unicode U+1F980", "remove unicode U+1F980"] {
-            let output = ctl(kubectl, &cluster.address(), command)?;
+            let output = ctl_pod::run(kubectl, command)?;
             ensure!(output.success, "{command} beside the held pod: {output:?}");
         }
 
@@ -106,18 +123,8 @@ fn run_commands(kubectl: &Kubectl) -> Result<()> {
         ("get unicode U+1F980", "CRAB"),
         ("check", "0 failed"),
     ] {
-        let output = ctl(kubectl, &format!("dns:///{NAME}-members:8080"), command)?;
+        let output = ctl_pod::run(kubectl, &format!("--address dns:///{NAME}-members:8080 {command}"))?;
         ensure!(output.success && output.stdout.contains(expected), "{command}: {output:?}");
     }
     Ok(())
-}
-
-/// Runs `groupcachectl` as in `docs/operations/inspect.md`.
-fn ctl(kubectl: &Kubectl, address: &str, command: &str) -> Result<ProgramOutput> {
-    // That pod has no security context.
-    kubectl.run(&["label", "namespace", kubectl.namespace(), "pod-security.kubernetes.io/enforce-"])?;
-    wait::until("the namespace's service account", LIMIT, || kubectl.get("serviceaccount", "default"))?;
-    let image = format!("--image={}", settings::text("CTL_IMAGE")?);
-    let mut run = kubectl.command(&["run", "ctl", "--quiet", "--rm", "--attach", "--restart=Never", &image]);
-    program::run(run.args(["--", "--address", address]).args(command.split(' ')), None)
 }

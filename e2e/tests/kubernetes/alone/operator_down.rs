@@ -7,6 +7,7 @@ use std::time::{Duration, Instant};
 
 use anyhow::{Result, ensure};
 use groupcache_e2e::fixture::Fixture;
+use groupcache_e2e::http;
 use groupcache_e2e::kubectl::Kubectl;
 use groupcache_e2e::namespace::scenario;
 use groupcache_e2e::operator::Operator;
@@ -76,13 +77,10 @@ fn apply_during_broken_rollout(fixture: &mut Fixture<'_>) -> Result<Duration> {
 
 /// Sends a Get to the new pod itself, not to its Service.
 fn check_get(kubectl: &Kubectl, pod: &str) -> Result<()> {
-    let path = format!(
-        "/api/v1/namespaces/{}/pods/{pod}:8080/proxy/v1/groups/unicode/keys/key-1",
-        kubectl.namespace()
-    );
     wait::until(&format!("an answer of {pod}"), LIMIT, || {
-        let response = kubectl.raw(&path)?;
-        ensure!(response == "0", "it answered {response:?}");
+        let forward = kubectl.forward(pod)?;
+        let response = http::send("GET", forward.address, "/v1/groups/unicode/keys/key-1")?;
+        ensure!(response.body == "0", "it answered {response:?}");
         Ok(())
     })
 }

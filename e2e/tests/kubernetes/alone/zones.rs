@@ -11,7 +11,7 @@ use groupcache_e2e::kubectl::Kubectl;
 use groupcache_e2e::namespace::scenario;
 use groupcache_e2e::scraper::MetricsScraper;
 use groupcache_e2e::undo::Undo;
-use groupcache_e2e::{http, load, settings, wait};
+use groupcache_e2e::{client_secret, http, load, settings, wait};
 use serde_json::{Value, json};
 
 const PAGE: &str = include_str!("../../../../docs/zones.md");
@@ -39,9 +39,7 @@ fn the_documented_application_and_service_read_in_their_zone() {
         let fleet = Fleet::follow(kubectl, pods.len())?;
         network.run_inside(|| call_all_keys("PUT", fleet.data()[0].now()))?;
         let scraper = MetricsScraper::watch(kubectl, &network, &fleet)?;
-        let service = kubectl.get("service", &format!("{NAME}-lb"))?;
-        let service = service["spec"]["clusterIP"].as_str().context("an address")?;
-        let service = SocketAddr::new(service.parse()?, 8080);
+        let service = cluster.load_balancer()?;
 
         let mut shares = Vec::new();
         for host in settings::text("MACHINES")?.split(' ') {
@@ -92,6 +90,7 @@ fn deploy(kubectl: &Kubectl, manifest: &str, host: &str) -> Result<()> {
             "name": "shop",
             "image": settings::text("CTL_IMAGE")?,
             "imagePullPolicy": "IfNotPresent",
+            "envFrom": client_secret::env_from(),
             "args": [
                 format!("--address={NAME}:8080"), "load", "--group=users", format!("--keys={KEYS}"),
                 load::RATE, "--until-signal",

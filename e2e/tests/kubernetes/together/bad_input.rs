@@ -4,7 +4,7 @@ use std::process::Command;
 
 use anyhow::{Result, ensure};
 use groupcache_e2e::cachecluster::{CacheCluster, ClusterSpec};
-use groupcache_e2e::forward::PortForward;
+use groupcache_e2e::client_secret;
 use groupcache_e2e::http;
 use groupcache_e2e::loader::PodLoader;
 use groupcache_e2e::namespace::scenario;
@@ -20,9 +20,10 @@ fn invalid_requests_get_the_documented_errors_and_crash_no_node() {
         let spec =
             ClusterSpec { drain_seconds: 1, bound_seconds: 2, ..ClusterSpec::three_nodes(loader.target()) };
         let cluster = CacheCluster::create(kubectl, &spec)?;
+        client_secret::use_token(kubectl)?;
         let before = cluster.pods()?;
         let pod = before[0].name.clone();
-        let data = PortForward::open(kubectl, &pod, 8080)?;
+        let data = kubectl.forward(&pod)?;
 
         let long_key = "k".repeat(2048);
         for (target, status, expected) in [
@@ -62,7 +63,7 @@ fn invalid_requests_get_the_documented_errors_and_crash_no_node() {
         }
 
         // kubectl ends a port-forward when the node resets one of its connections.
-        let data = PortForward::open(kubectl, &pod, 8080)?;
+        let data = kubectl.forward(&pod)?;
         let response = http::send("GET", data.address, "/v1/groups/unicode/keys/U+1F980")?;
         ensure!(response.body == "CRAB", "after the invalid requests: {response:?}");
         let after = cluster.pods()?;
@@ -73,5 +74,6 @@ fn invalid_requests_get_the_documented_errors_and_crash_no_node() {
 
 fn grpc_get(address: &str, group: &str, key: &str) -> Result<program::ProgramOutput> {
     let mut command = Command::new(settings::path("GROUPCACHECTL")?);
+    command.env(client_secret::TOKEN_KEY, client_secret::token().unwrap_or_default());
     program::run(command.args(["--address", address, "get", group, key]), None)
 }

@@ -1,4 +1,4 @@
-//! TLS and tokens of the data port are turned on under load, before their Secrets exist; a token is replaced.
+//! TLS and the user's own tokens are turned on under load, before their Secrets exist; a token is replaced.
 //!
 //! Guarantee: P1.
 
@@ -6,10 +6,10 @@ use std::process::Command;
 use std::time::{Duration, Instant};
 
 use anyhow::{Context, Result, ensure};
-use groupcache_e2e::cachecluster::{CacheCluster, ClusterSpec, NAME};
+use groupcache_e2e::cachecluster::{CacheCluster, ClusterSpec};
+use groupcache_e2e::client_secret::{self, TOKEN_KEY};
 use groupcache_e2e::cluster_network::ClusterNetwork;
 use groupcache_e2e::fleet::Fleet;
-use groupcache_e2e::forward::PortForward;
 use groupcache_e2e::kubectl::Kubectl;
 use groupcache_e2e::load::{self, PodLoad};
 use groupcache_e2e::loader::PodLoader;
@@ -19,6 +19,7 @@ use groupcache_e2e::scenario::format_time;
 use groupcache_e2e::settings;
 use groupcache_e2e::sources::Sources;
 use groupcache_e2e::wait;
+use groupcache_local_kubernetes::forward::PortForward;
 use rcgen::{BasicConstraints, CertificateParams, IsCa, Issuer, KeyPair};
 use serde_json::{Value, json};
 use tempfile::TempDir;
@@ -31,7 +32,6 @@ const SERVER: &str = "cache.shop.example";
 
 const FIRST: &str = "reader-0123456789abcdef";
 const SECOND: &str = "reader-of-tomorrow-0123456789";
-const WRITER: &str = "writer-0123456789abcdef";
 
 /// Catches: a template that is rolled out before its Secrets exist; an operator that does not check them again; a node
 /// that does not read its tokens again; a call whose token is not checked; a node that is ready before it has the
@@ -61,22 +61,17 @@ fn tls_and_tokens_are_turned_on_once_their_secrets_exist() {
     });
 }
 
-/// Requires tokens. Callers send them before, so no call may fail when the Secret is created.
+/// Requires the user's own tokens. The generated one becomes the writer's, so no call may fail.
 fn require_tokens(
     kubectl: &Kubectl,
     cluster: &CacheCluster<'_>,
     loader: &PodLoader<'_>,
     sources: &Sources,
 ) -> Result<String> {
-    let secret = json!({
-        "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "callers"}, "stringData": {"token": FIRST},
-    });
-    kubectl.apply(&secret.to_string())?;
-    let load =
-        PodLoad::start_with_token(kubectl, "callers", "callers", &cluster.address(), &load::LIMITED_CALLERS)?;
+    let load = PodLoad::start(kubectl, "callers", &cluster.address(), &load::LIMITED_CALLERS)?;
     load::wait_running(|| loader.loads())?;
     let fleet = Fleet::follow(kubectl, 3)?;
-    let check = sources.check_with_token(&fleet, WRITER)?;
+    let check = sources.check(&fleet)?;
 
     let access = json!({"access": {"secretName": "tokens", "tokens": [
         {"name": "reader", "groups": ["unicode"], "verbs": ["Get"]},
@@ -85,7 +80,7 @@ fn require_tokens(
     let took = enable_before_secret(kubectl, cluster, &access, "tokens", || apply_tokens(kubectl, FIRST))?;
     let report = load.stop()?;
     let verdict = check.end();
-    report.ensure_no_errors("while nodes began to require tokens")?;
+    report.ensure_no_errors("while nodes began to require the user's tokens")?;
     verdict.ensure_none_stale()?;
     Ok(format!(
         "tokens required {} after their Secret was created: {}; {}",
@@ -119,11 +114,11 @@ fn enable_before_secret(
     make: impl FnOnce() -> Result<()>,
 ) -> Result<Duration> {
     let before = cluster.pods()?;
-    kubectl.run(&["patch", "cc", NAME, "--type", "merge", "--patch", &json!({"spec": spec}).to_string()])?;
+    cluster.patch(spec)?;
     let message = cluster.wait_condition("ConfigurationApplied", "False", "SecretPending")?;
     ensure!(message.contains(secret), "the status does not name the Secret {secret}: {message}");
-    let open = PortForward::open(kubectl, &before[0].name, 8080)?;
-    let output = get(&open, None, Some(FIRST))?;
+    let open = kubectl.forward(&before[0].name)?;
+    let output = get(&open, None, Some(&writer(kubectl)?))?;
     ensure!(output.stdout == "CRAB", "the running pods do not answer: {output:?}");
     drop(open);
     let waiting = cluster.pods()?;
@@ -143,7 +138,7 @@ fn enable_before_secret(
 
 /// Checks the permissions of each token, and calls without a valid token.
 fn check_permissions(kubectl: &Kubectl, pod: &str, files: &TempDir) -> Result<()> {
-    let forward = PortForward::open(kubectl, pod, 8080)?;
+    let forward = kubectl.forward(pod)?;
     ensure!(get(&forward, Some(files), Some(FIRST))?.stdout == "CRAB", "the reader is not answered");
     for (token, call, reason) in [
         (None, &["get", "unicode", "U+1F980"][..], "requires a token"),
@@ -154,7 +149,7 @@ fn check_permissions(kubectl: &Kubectl, pod: &str, files: &TempDir) -> Result<()
         let output = ctl(&forward, Some(files), token, call)?;
         ensure!(!output.success && output.stderr.contains(reason), "{call:?} with {token:?}: {output:?}");
     }
-    let removed = ctl(&forward, Some(files), Some(WRITER), &["remove", "unicode", "U+1F980"])?;
+    let removed = ctl(&forward, Some(files), Some(&writer(kubectl)?), &["remove", "unicode", "U+1F980"])?;
     ensure!(removed.success, "the writer may not remove: {removed:?}");
     let plain = get(&forward, None, Some(FIRST))?;
     ensure!(!plain.success, "the port answered without TLS: {plain:?}");
@@ -165,7 +160,7 @@ fn check_permissions(kubectl: &Kubectl, pod: &str, files: &TempDir) -> Result<()
 fn replace_token(kubectl: &Kubectl, pod: &str, files: &TempDir) -> Result<Duration> {
     let started = Instant::now();
     apply_tokens(kubectl, SECOND)?;
-    let forward = PortForward::open(kubectl, pod, 8080)?;
+    let forward = kubectl.forward(pod)?;
     wait::until("the new token to be accepted", LIMIT, || {
         let output = get(&forward, Some(files), Some(SECOND))?;
         ensure!(output.success, "{}", output.stderr);
@@ -177,10 +172,14 @@ fn replace_token(kubectl: &Kubectl, pod: &str, files: &TempDir) -> Result<Durati
     Ok(took)
 }
 
+fn writer(kubectl: &Kubectl) -> Result<String> {
+    client_secret::read(kubectl, TOKEN_KEY)
+}
+
 fn apply_tokens(kubectl: &Kubectl, reader: &str) -> Result<()> {
     let secret = json!({
         "apiVersion": "v1", "kind": "Secret", "metadata": {"name": "tokens"},
-        "stringData": {"reader": reader, "writer": WRITER},
+        "stringData": {"reader": reader, "writer": writer(kubectl)?},
     });
     kubectl.apply(&secret.to_string())
 }

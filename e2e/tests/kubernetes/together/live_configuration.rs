@@ -8,7 +8,7 @@ use groupcache_e2e::kubectl::Kubectl;
 use groupcache_e2e::loader::PodLoader;
 use groupcache_e2e::namespace::scenario;
 use groupcache_e2e::scenario::format_time;
-use groupcache_e2e::wait;
+use groupcache_e2e::{client_secret, http, wait};
 
 const LIMIT: Duration = Duration::from_secs(60);
 
@@ -21,6 +21,7 @@ fn a_new_group_and_a_new_ttl_apply_without_a_restart() {
         let mut spec =
             ClusterSpec { drain_seconds: 3, bound_seconds: 2, ..ClusterSpec::three_nodes(loader.target()) };
         let cluster = CacheCluster::create(kubectl, &spec)?;
+        client_secret::use_token(kubectl)?;
         let before = cluster.pods()?;
         ensure!(
             get(kubectl, &before[0], "second", "U+0041").is_err(),
@@ -74,9 +75,8 @@ fn more_memory(cluster: &CacheCluster<'_>, spec: &mut ClusterSpec) -> Result<Dur
 }
 
 fn get(kubectl: &Kubectl, pod: &Pod, group: &str, key: &str) -> Result<String> {
-    kubectl.raw(&format!(
-        "/api/v1/namespaces/{}/pods/{}:8080/proxy/v1/groups/{group}/keys/{key}",
-        kubectl.namespace(),
-        pod.name
-    ))
+    let forward = kubectl.forward(&pod.name)?;
+    let response = http::send("GET", forward.address, &format!("/v1/groups/{group}/keys/{key}"))?;
+    ensure!(response.status == 200, "{response:?}");
+    Ok(response.body)
 }
