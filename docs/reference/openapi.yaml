@@ -10,8 +10,8 @@ servers:
     variables:
       scheme: { default: http, enum: [http, https] }
       address: { default: "localhost:8080" }
-# A token is required only if the cluster has `access`.
-security: [{}, { token: [] }]
+# A node in protected mode, and a cluster that allows anonymous clients, need no token.
+security: [{ token: [] }, { password: [] }, {}]
 
 paths:
   /v1/groups/{group}/keys/{key}:
@@ -292,6 +292,7 @@ paths:
 components:
   securitySchemes:
     token: { type: http, scheme: bearer }
+    password: { type: http, scheme: basic, description: The token is the password. The user name is ignored }
 
   parameters:
     Group:
