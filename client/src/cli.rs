@@ -23,10 +23,11 @@ mod writes;
 use std::io::{self, ErrorKind, Write, stderr};
 use std::process::ExitCode;
 
-use crate::cli::args::{Command, SharedArgs};
+use crate::cli::args::{Command, SharedArgs, TOKEN_HINT};
 use crate::cli::output::Outcome;
 use crate::cli::screen::without_controls;
-use crate::client::SetOptions;
+use crate::client::{FillError, SetOptions, UpdateError};
+use crate::error::{GetError, LookupError, RemoveError};
 
 /// Runs one command.
 ///
@@ -74,13 +75,36 @@ pub fn exit_code(program: &str, shared: &SharedArgs, result: anyhow::Result<Outc
         Err(error) if is_broken_pipe(&error) => ExitCode::from(output::BROKEN_PIPE),
         Err(error) => {
             // A message may quote a loader.
-            let error = format!("{error:#}").lines().map(without_controls).collect::<Vec<_>>().join("\n");
-            let hint = shared.hint(&error).unwrap_or_default();
+            let message = format!("{error:#}").lines().map(without_controls).collect::<Vec<_>>().join("\n");
+            let hint =
+                if is_about_token(&error) { TOKEN_HINT } else { shared.hint(&message).unwrap_or_default() };
             // If stderr is closed, only the exit code remains.
-            let _ = writeln!(stderr(), "{program}: {error}{hint}");
+            let _ = writeln!(stderr(), "{program}: {message}{hint}");
             ExitCode::FAILURE
         }
     }
+}
+
+/// A node also refuses a Flush that the group forbids, and no token changes that.
+fn is_about_token(error: &anyhow::Error) -> bool {
+    matches!(call_error(error), Some(GetError::NotAllowed(message)) if message.contains("token"))
+}
+
+/// Finds the failure of a call in the error type of any command.
+fn call_error(error: &anyhow::Error) -> Option<&GetError> {
+    if let Some(LookupError { error, .. }) = error.downcast_ref() {
+        return Some(error);
+    }
+    if let Some(RemoveError::Call(error)) = error.downcast_ref() {
+        return Some(error);
+    }
+    if let Some(UpdateError::Refused(error)) = error.downcast_ref() {
+        return Some(error);
+    }
+    if let Some(FillError::<anyhow::Error>::Get(error)) = error.downcast_ref() {
+        return Some(error);
+    }
+    error.downcast_ref()
 }
 
 /// True if the output pipe was closed. Network errors have a different type and do not match.

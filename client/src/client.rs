@@ -113,10 +113,6 @@ pub struct SetOptions {
     pub source_version: Option<u64>,
 }
 
-/// The former name of [`SetOptions`].
-#[deprecated(note = "renamed to `SetOptions`")]
-pub type Storing = SetOptions;
-
 /// Request counters, returned by [`Client::attempts`]. A call that is retried counts as two attempts.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub struct Attempts {
@@ -136,7 +132,7 @@ impl Builder {
     /// connects to every IP address that they resolve to.
     ///
     /// # Errors
-    /// Fails if an address or the TLS settings are invalid, or if no node can be reached within the
+    /// Fails if an address, the TLS settings or `GROUPCACHE_TOKEN` are invalid, or if no node can be reached within the
     /// [deadline](Builder::deadline).
     pub async fn connect(self, addresses: &str) -> Result<Client, ConnectError> {
         self.connect_lazy(addresses)?.when_connected().await
@@ -146,7 +142,7 @@ impl Builder {
     /// [`Client::wait_for_any`].
     ///
     /// # Errors
-    /// Fails if an address or the TLS settings are invalid.
+    /// Fails if an address, the TLS settings or `GROUPCACHE_TOKEN` are invalid.
     ///
     /// # Panics
     /// Panics outside a Tokio runtime.
@@ -158,13 +154,17 @@ impl Builder {
     /// Like [`connect`](Builder::connect), but discovers the nodes with a custom `resolver`.
     ///
     /// # Errors
-    /// Fails if no node can be reached within the [deadline](Builder::deadline), or if TLS is enabled without a [server
-    /// name](crate::tls::Tls::server_name).
+    /// Fails if no node can be reached within the [deadline](Builder::deadline), if `GROUPCACHE_TOKEN` is invalid, or
+    /// if TLS is enabled without a [server name](crate::tls::Tls::server_name).
     pub async fn connect_resolved(self, resolver: impl Resolve) -> Result<Client, ConnectError> {
         self.start(resolver)?.when_connected().await
     }
 
     fn start(mut self, resolver: impl Resolve) -> Result<Client, ConnectError> {
+        if let Some(error) = &self.token_error {
+            // A new variant would break exhaustive matches.
+            return Err(ConnectError::NoNode(error.to_string()));
+        }
         self.tls = self.tls.map(|tls| tls.with_default_name([])).transpose()?;
         let leased = self.leased_bytes.map(|bytes| Arc::new(LeasedCache::new(bytes, self.clock())));
         let nodes = Nodes::start(&self, Arc::new(resolver), leased.clone());

@@ -10,7 +10,7 @@ use crate::clock::{self, Clock};
 use crate::near::Bounds;
 use crate::simulation::Host;
 use crate::tls::Tls;
-use crate::token::Token;
+use crate::token::{Token, TokenVariableError};
 use crate::zone::Zone;
 
 /// The maximum number of attempts that end with `UNAVAILABLE`: the first, plus one retry on another node.
@@ -35,6 +35,8 @@ pub struct Builder {
     /// The host name by which the user addressed the node.
     pub(crate) host: Option<String>,
     pub(crate) token: Option<Token>,
+    /// It is reported when the client starts, because an explicit token may still replace the variable.
+    pub(crate) token_error: Option<TokenVariableError>,
     pub(crate) zone: Zone,
     pub(crate) near: Option<Bounds>,
     pub(crate) leased_bytes: Option<u64>,
@@ -53,6 +55,7 @@ impl fmt::Debug for Builder {
 
 impl Default for Builder {
     fn default() -> Self {
+        let token = Token::from_environment();
         Builder {
             deadline: Duration::from_secs(5),
             change_deadline: Duration::from_secs(10),
@@ -64,7 +67,8 @@ impl Default for Builder {
             connections_per_node: 1,
             tls: None,
             host: None,
-            token: None,
+            token: token.clone().unwrap_or_default(),
+            token_error: token.err(),
             zone: Zone::from_environment(),
             near: None,
             leased_bytes: None,
@@ -150,10 +154,11 @@ impl Builder {
         self
     }
 
-    /// Sets the bearer token to send with every call. Default: none.
+    /// Sets the bearer token to send with every call. Default: the environment variable `GROUPCACHE_TOKEN`.
     #[must_use]
     pub fn token(mut self, token: Token) -> Self {
         self.token = Some(token);
+        self.token_error = None;
         self
     }
 

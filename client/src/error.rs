@@ -21,7 +21,7 @@ pub enum ConnectError {
     /// The TLS settings are invalid.
     #[error(transparent)]
     Tls(#[from] TlsError),
-    /// No node could be reached before the deadline. Contains the last connection error.
+    /// No node could be reached before the deadline, or `GROUPCACHE_TOKEN` is invalid. Contains the cause.
     #[error("no cache node could be reached: {0}")]
     NoNode(String),
 }

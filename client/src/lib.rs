@@ -19,7 +19,8 @@
 //! # Example
 //!
 //! Connect to the cluster's headless Service. The client resolves the name periodically, so it follows nodes as they
-//! join and leave. It must run inside a Tokio runtime.
+//! join and leave. It takes its token from the environment variable `GROUPCACHE_TOKEN`, and must run inside a Tokio
+//! runtime.
 //!
 //! ```no_run
 //! # async fn example() -> Result<(), Box<dyn std::error::Error>> {

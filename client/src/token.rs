@@ -1,4 +1,4 @@
-//! Bearer tokens, either fixed or reloaded from a file.
+//! Bearer tokens, which are fixed, reloaded from a file, or taken from the environment.
 
 use std::fmt;
 use std::path::{Path, PathBuf};
@@ -13,6 +13,8 @@ use tonic::metadata::{Ascii, MetadataValue};
 
 /// How often the file is reloaded. It is short enough to pick up a rotated token as soon as the nodes accept it.
 const REREAD_EVERY: Duration = Duration::from_secs(1);
+
+const VARIABLE: &str = "GROUPCACHE_TOKEN";
 
 /// A bearer token. Cheap to clone.
 #[derive(Clone)]
@@ -38,6 +40,12 @@ pub enum TokenError {
     Malformed,
 }
 
+/// The environment variable `GROUPCACHE_TOKEN` does not contain a valid token. The error does not include its value.
+#[derive(Clone, Debug, PartialEq, Eq, Error)]
+#[error("invalid token in the environment variable {VARIABLE}: must be printable ASCII without spaces")]
+#[non_exhaustive]
+pub struct TokenVariableError;
+
 impl Token {
     /// Creates a fixed token. Trailing whitespace is ignored.
     ///
@@ -56,6 +64,20 @@ impl Token {
         let path = path.into();
         let first = (Instant::now(), read(&path)?);
         Ok(Token { file: Some(path), last: Arc::new(Mutex::new(first)) })
+    }
+
+    /// Reads the environment variable `GROUPCACHE_TOKEN`, as a client does if it is given no token. Returns `None` if
+    /// the variable is unset or empty. Surrounding whitespace is ignored.
+    ///
+    /// # Errors
+    /// Fails if the value is not a valid token.
+    pub fn from_environment() -> Result<Option<Self>, TokenVariableError> {
+        let value = std::env::var_os(VARIABLE).unwrap_or_default();
+        let text = value.to_str().ok_or(TokenVariableError)?.trim();
+        if text.is_empty() {
+            return Ok(None);
+        }
+        Token::new(text).map(Some).map_err(|_| TokenVariableError)
     }
 
     /// Sets the `authorization` header of `request` to this token.

@@ -18,6 +18,9 @@ use crate::config::Builder;
 use crate::tls::Tls;
 use crate::token::Token;
 
+/// Follows the message of a node that has refused the token, or a call without one.
+pub(crate) const TOKEN_HINT: &str = "; set the token with GROUPCACHE_TOKEN or --token-file";
+
 /// The groupcache command-line client: read and write keys, inspect a cluster, and generate load.
 #[derive(Debug, Parser)]
 #[command(
@@ -25,6 +28,7 @@ use crate::token::Token;
     version,
     after_help = "Exit codes: 0 success, 1 failure, 2 usage error, 3 no such key, 4 condition not met, \
         5 not cached, 141 broken pipe.\n\n\
+        Without --token-file, the token is read from the environment variable GROUPCACHE_TOKEN.\n\n\
         Examples:\n  \
         groupcachectl --address dns:///quickstart:8080 get unicode U+1F980\n  \
         groupcachectl remove unicode U+1F980 U+0041\n  \
@@ -94,6 +98,8 @@ impl SharedArgs {
             builder = builder.token(Token::file(file).context("--token-file")?);
         } else if let Some(token) = &self.found.token {
             builder = builder.token(token.clone());
+        } else if let Some(error) = builder.token_error {
+            return Err(error.into());
         }
         Ok(builder)
     }

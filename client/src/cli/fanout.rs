@@ -12,7 +12,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tonic::transport::Channel;
 use tonic::{Code, Request, Response, Status};
 
-use crate::cli::args::SharedArgs;
+use crate::cli::args::{SharedArgs, TOKEN_HINT};
 use crate::config::Builder;
 use crate::dial::dial_later;
 use crate::error::root_cause;
@@ -149,7 +149,7 @@ impl<'a> Fanout<'a> {
         let message = match status.source() {
             Some(source) => root_cause(source),
             None if is_old => "its release does not support this command; upgrade it".to_owned(),
-            None if status.code() == Code::Unauthenticated => format!("{} (--token-file)", status.message()),
+            None if status.code() == Code::Unauthenticated => format!("{}{TOKEN_HINT}", status.message()),
             None => status.message().to_owned(),
         };
         NodeError { message: format!("{message}{}", self.shared.hint(&message).unwrap_or_default()), is_old }

@@ -39,7 +39,7 @@ impl Client {
     ///
     /// # Errors
     /// See [`GetError`]. A getter's error or panic is [`GetError::Failed`] for all callers, and is not cached. The
-    /// token must allow Set. Nodes of release 0.2 and earlier count as [unavailable](GetError::Unavailable).
+    /// token must allow Set.
     pub async fn get_or_load<F, R, E>(
         &self,
         group: &str,

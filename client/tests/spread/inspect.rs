@@ -107,7 +107,7 @@ async fn cluster_reporting(groups: &[GroupStatus], reported: fn([u16; 3]) -> [u1
 fn run(addresses: &[String], columns: &str, arguments: &str) -> (i32, String) {
     let mut command = Command::new(env!("CARGO_BIN_EXE_groupcachectl"));
     command.env("GROUPCACHE_ADDRESS", addresses.join(",")).env("COLUMNS", columns).args(arguments.split(' '));
-    let output = command.output().unwrap();
+    let output = command.env_remove("GROUPCACHE_TOKEN").output().unwrap();
     (output.status.code().unwrap(), String::from_utf8([output.stdout, output.stderr].concat()).unwrap())
 }
 

@@ -5,12 +5,14 @@ mod busy;
 mod connecting;
 mod fallback;
 mod groupcachectl;
+mod guides;
 mod inspect;
 mod lost_removals;
 mod proxied;
 mod secured;
 mod streamed_writes;
 mod stub;
+mod token_variable;
 
 use std::net::TcpListener;
 use std::sync::Arc;

@@ -18,6 +18,8 @@ use tonic::transport::Server;
 use tonic::{Code, Request, Response, Status};
 use tonic_types::{ErrorDetails, StatusExt};
 
+pub(crate) const REFUSAL: &str = "this port requires the token in the Secret shop-client";
+
 /// The answer of a stub to every call.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Reply {
@@ -27,12 +29,19 @@ pub(crate) enum Reply {
     Error(Code),
     /// A failure with this reason. A call for several keys gets it for each key.
     Failed(Code, &'static str),
+    /// A refusal with the message [`REFUSAL`], also for a Session.
+    Refused,
     /// No answer.
     Nothing,
     /// The source has answered 403, with control characters in its text.
     Forbidden,
     /// "Not found", but only on a Batch stream. A Session is rejected with this code.
     Batched(Code),
+}
+
+fn refusal() -> Status {
+    let details = ErrorDetails::with_error_info("UNAUTHENTICATED", "groupcache.dev", []);
+    Status::with_error_details(Code::Unauthenticated, REFUSAL, details)
 }
 
 #[derive(Clone)]
@@ -143,6 +152,7 @@ impl Node {
             Reply::Value => get_response::Outcome::Value(Bytes::from(self.address.to_string())),
             Reply::NotFound => get_response::Outcome::NotFound(NotFound {}),
             Reply::Batched(_) => return Err(Status::internal("expected a Batch")),
+            Reply::Refused => return Err(refusal()),
             Reply::Error(code) => return Err(Status::new(code, "simulated failure")),
             Reply::Failed(code, reason) => {
                 let details = ErrorDetails::with_error_info(reason, "groupcache.dev", []);
@@ -343,6 +353,7 @@ impl SessionService for Node {
     ) -> Result<Response<Self::SessionStream>, Status> {
         match *self.reply.lock() {
             Reply::Batched(code) => Err(Status::new(code, "")),
+            Reply::Refused => Err(refusal()),
             _ => Err(Status::unimplemented("")),
         }
     }
