@@ -25,7 +25,15 @@ public final class Cache {
       HttpClient.newBuilder().version(HttpClient.Version.HTTP_1_1).build();
   private final String groupUrl;
 
+  /** On Kubernetes, it comes from the Secret NAME-client. A local node needs none. */
+  private final String bearerToken = System.getenv().getOrDefault("GROUPCACHE_TOKEN", "").strip();
+
+  /** Takes a URL such as http://localhost:8080/v1/groups/files. */
   public Cache(String groupUrl) {
+    // The HTTP client's own error would show the value.
+    if (!bearerToken.matches("[!-~]*")) {
+      throw new IllegalStateException("GROUPCACHE_TOKEN must be printable ASCII without spaces");
+    }
     this.groupUrl = groupUrl;
   }
 
@@ -85,7 +93,11 @@ public final class Cache {
   private HttpRequest.Builder request(String key) throws CharacterCodingException {
     checkText(key);
     String encoded = URLEncoder.encode(key, StandardCharsets.UTF_8).replace("+", "%20");
-    return HttpRequest.newBuilder(URI.create(groupUrl + "/keys/" + encoded)).timeout(TIMEOUT);
+    var request = HttpRequest.newBuilder(URI.create(groupUrl + "/keys/" + encoded));
+    if (!bearerToken.isEmpty()) {
+      request.header("authorization", "Bearer " + bearerToken);
+    }
+    return request.timeout(TIMEOUT);
   }
 
   private HttpResponse<byte[]> send(HttpRequest.Builder request)

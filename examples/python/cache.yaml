@@ -1,4 +1,5 @@
 # The cache of the Python examples: groupcache-node dev cache.yaml
+# On Kubernetes, an application gets the address and the token with `envFrom: [{ secretRef: { name: users-client } }]`.
 apiVersion: groupcache.dev/v1alpha1
 kind: CacheCluster
 metadata:
@@ -7,7 +8,5 @@ spec:
   replicas: 3
   resources:
     limits: { memory: 256Mi }
-  networkPolicy:
-    dataFrom: [{ podSelector: {} }] # only the pods of this namespace may connect
   groups:
     - { name: users, loader: Caller, nearCache: Leased, ttlSeconds: 3600 }

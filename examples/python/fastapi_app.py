@@ -12,7 +12,7 @@ from pydantic import BaseModel
 
 import groupcache
 
-cache = groupcache.Client(os.environ.get("CACHE_ADDRESS", "127.0.0.1:8080"))
+cache = groupcache.Client(os.environ.get("GROUPCACHE_ADDRESS", "127.0.0.1:8080"))
 
 
 class User(BaseModel):

@@ -1,4 +1,5 @@
 # A cache in front of shop.py. Tags need no settings: they come with the responses.
+# On Kubernetes, a caller gets the address and the token with `envFrom: [{ secretRef: { name: shop-pages-client } }]`.
 apiVersion: groupcache.dev/v1alpha1
 kind: CacheCluster
 metadata:
@@ -7,8 +8,6 @@ spec:
   replicas: 3
   resources:
     limits: { memory: 256Mi }
-  networkPolicy:
-    dataFrom: [{ podSelector: {} }] # only the pods of this namespace may connect
   groups:
     - name: pages
       maxBytes: 128Mi

@@ -46,9 +46,10 @@ impl Settings {
         }
         if let Some(token) = token {
             builder = builder.token(Token::new(token).map_err(value_error)?);
-        }
-        if let Some(file) = token_file {
+        } else if let Some(file) = token_file {
             builder = builder.token(Token::file(file).map_err(value_error)?);
+        } else if let Some(token) = Token::from_environment().map_err(value_error)? {
+            builder = builder.token(token);
         }
         let targets = Target::parse_list(&address).map_err(value_error)?;
         let builder = builder.for_targets(&targets).map_err(value_error)?;

@@ -84,7 +84,8 @@ def either(request: pytest.FixtureRequest) -> groupcache.Client:
 def python(cluster: Cluster, cache: groupcache.Client, tmp_path: Path) -> Iterator[Python]:
     """Starts interpreters in the test's directory, and ends them with their children afterwards."""
     path = os.pathsep.join([str(TESTS), str(EXAMPLES), os.environ.get("PYTHONPATH", "")])
-    environment = os.environ | {"CACHE_ADDRESS": cluster.address, "PYTHONPATH": path, "PYTHONUNBUFFERED": "1"}
+    addresses = dict.fromkeys(["CACHE_ADDRESS", "GROUPCACHE_ADDRESS"], cluster.address)
+    environment = os.environ | addresses | {"PYTHONPATH": path, "PYTHONUNBUFFERED": "1"}
     started = []
 
     def start(*arguments: str | Path) -> subprocess.Popen[str]:

@@ -5,6 +5,7 @@ import threading
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from pathlib import Path
+from typing import Any
 
 import pytest
 import trustme
@@ -59,6 +60,36 @@ def test_tls_and_tokens(tmp_path: Path) -> None:
             return "certificate" in str(raised.value)
 
         wait_until(names_the_certificate)
+
+
+def test_an_invalid_variable_is_named_but_not_shown(monkeypatch: pytest.MonkeyPatch) -> None:
+    monkeypatch.setenv("GROUPCACHE_TOKEN", "secret with spaces")
+    with pytest.raises(ValueError, match="GROUPCACHE_TOKEN") as raised:
+        Client("127.0.0.1:1")
+    assert "secret" not in str(raised.value)
+    Client("127.0.0.1:1", token=TOKEN)
+
+
+def test_the_variable_is_the_default_token(tmp_path: Path, monkeypatch: pytest.MonkeyPatch) -> None:
+    (tmp_path / "app").write_text(TOKEN)
+    access = QUICK_START + "access: { secretName: tokens, tokens: [{ name: app, verbs: [Get, Set] }] }"
+    with Cluster(tmp_path, 1, access, f"--token-dir={tmp_path}") as cluster:
+        wait_until(cluster.nodes[0].is_ready)
+
+        def load(variable: str, **settings: Any) -> str:
+            monkeypatch.setenv("GROUPCACHE_TOKEN", variable)
+            with Client(cluster.address, read_timeout=TIMEOUT, fallback=True, **settings) as cache:
+                cache.ready(TIMEOUT)
+                value = cache.cached("users", key="k")(lambda: "value")()
+                assert cache.stats().fallbacks == 0
+                return value
+
+        assert load(f" {TOKEN}\n") == "value"
+        assert load("wrong", token=TOKEN) == "value"
+        assert load("wrong", token_file=tmp_path / "app") == "value"
+        for variable in "", "wrong":
+            with pytest.raises(NotAllowedError, match="token"):
+                load(variable)
 
 
 def test_the_fallback_serves_an_outage_and_ends_with_it(tmp_path: Path) -> None:

@@ -3,7 +3,7 @@
 import os
 import secrets
 
-CACHE_ADDRESS = os.environ.get("CACHE_ADDRESS", "127.0.0.1:8080")
+CACHE_ADDRESS = os.environ.get("GROUPCACHE_ADDRESS", "127.0.0.1:8080")
 
 ALLOWED_HOSTS = ["127.0.0.1", "localhost"]
 DATABASES = {"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": "django.sqlite3"}}
