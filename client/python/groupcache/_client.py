@@ -19,9 +19,9 @@ from groupcache._handle import Handle
 from groupcache._keys import Template
 from groupcache._native import Options, Request, Settings
 from groupcache._off import OffBackend
-from groupcache._routing import sqlalchemy_sessions
+from groupcache._routing import refuse_old_sqlalchemy, sqlalchemy_sessions
 from groupcache._stats import ClientStats, GroupStats
-from groupcache._transactions import Transactions
+from groupcache._transactions import Transactions, django_transactions
 from groupcache._values import Seconds, T, to_list, to_seconds, ttl_seconds
 
 
@@ -49,11 +49,12 @@ class Client:
         repeat_failed_removals: Whether the client repeats, in the background, the invalidation of a removal, a `flush`
             or a `set` that has failed or was canceled. The call still raises. A key-value group is never changed.
         tls: Enables TLS, also with a private CA.
-        token: The bearer token.
+        token: The bearer token. Without it or `token_file`, the environment variable GROUPCACHE_TOKEN is used.
         token_file: A file with the bearer token, which is reloaded every second.
         zone: The zone of this process. Groups with a copy in each zone are read in this one. The default is the
             environment variable GROUPCACHE_ZONE.
-        transactions: Tells the client when its caller is in a database transaction.
+        transactions: Tells the client when its caller is in a database transaction. Cached functions and getters
+            follow those of Django and SQLAlchemy without it.
         strict: Whether a result that cannot be cached raises a CodecError, instead of being returned uncached.
         mode: With "bypass", cached functions and getters run directly, but writes are sent. With "off", the client
             connects to nothing. The default is the environment variable GROUPCACHE_MODE, or "on".
@@ -140,6 +141,7 @@ class Client:
             session: Returns the caller's SQLAlchemy session, if it is no argument.
         """
         handle = self._handle(group, Bytes())
+        refuse_old_sqlalchemy(handle)
         if timeout is not None:
             handle = handle.with_timeout(timeout)
         if fallback is not None:
@@ -224,5 +226,6 @@ class Client:
         stats = self._group_stats.setdefault(group, GroupStats())
         # As early as possible, because a transaction that is already open counts as having written.
         sqlalchemy_sessions()
+        django_transactions()
         options = Options(group, None, self._fallback)
         return Handle(self._slot, group, options, codec, stats, self._transactions, self._strict)

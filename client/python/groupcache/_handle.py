@@ -11,7 +11,7 @@ from groupcache._fields import fingerprint_of
 from groupcache._native import Options
 from groupcache._signals import raised_by_signal_handler
 from groupcache._stats import GroupStats
-from groupcache._transactions import Transactions
+from groupcache._transactions import Transactions, django_transactions
 from groupcache._values import Loaded, Seconds, T, to_list, to_seconds, ttl_seconds
 
 
@@ -22,10 +22,15 @@ class Handle(Generic[T]):
     options: Options
     codec: Codec[T]
     stats: GroupStats
-    transactions: Transactions | None
+    declared_transactions: Transactions | None
     strict: bool = False
     entries: EntryCodec | None = None
     """Replaces the codec for a cached function."""
+
+    @property
+    def transactions(self) -> Transactions | None:
+        # An application may create its client before it configures Django.
+        return self.declared_transactions or django_transactions()
 
     def with_timeout(self, timeout: Seconds) -> "Handle[T]":
         return replace(self, options=Options(self.group, to_seconds("timeout", timeout), self.options.fallback))

@@ -9,7 +9,6 @@ from typing import Protocol
 from weakref import WeakKeyDictionary
 
 from groupcache._backend import BackendSlot
-from groupcache._calls import logger
 from groupcache._deferred_writes import Invalidation
 from groupcache._fake import FakeBackend, FakeCluster
 from groupcache._handle import Handle
@@ -38,14 +37,24 @@ def sqlalchemy_sessions() -> Sessions | None:
 @functools.cache
 def _follow_sqlalchemy() -> Sessions | None:
     if importlib.import_module("sqlalchemy").__version__.startswith(("1.0", "1.1", "1.2", "1.3")):
-        logger.warning("the transactions of SQLAlchemy before 1.4 are not followed: uncommitted rows can be cached")
         return None
     return importlib.import_module("groupcache._sqlalchemy_sessions")
+
+
+def refuse_old_sqlalchemy(handle: Handle[T]) -> None:
+    is_old = "sqlalchemy" in sys.modules and _follow_sqlalchemy() is None
+    if is_old and handle.declared_transactions is None and handle.slot.mode == "on":
+        raise RuntimeError(
+            "the client cannot follow the transactions of SQLAlchemy before 1.4, and would cache uncommitted rows: "
+            "upgrade it, or pass a subclass of groupcache.Transactions as Client(transactions=...)"
+        )
 
 
 def _may_use_cache(handle: Handle[T], arguments: Iterable[object]) -> bool:
     """The part of the decision that is the same for threads and coroutines."""
     sessions = sqlalchemy_sessions()
+    if sessions is None:
+        refuse_old_sqlalchemy(handle)
     return handle.slot.mode == "on" and (sessions is None or sessions.can_read(arguments))
 
 
@@ -57,17 +66,19 @@ def route(handle: Handle[T], arguments: Iterable[object] = ()) -> Handle[T] | No
 async def route_async(handle: Handle[T], arguments: Iterable[object] = ()) -> Handle[T] | None:
     if not _may_use_cache(handle, arguments):
         return None
-    if handle.transactions is None or not handle.transactions.may_be_active():
+    transactions = handle.transactions
+    if transactions is None or not transactions.may_be_active():
         return handle
-    return await handle.transactions.call_from_coroutine(functools.partial(_by_transactions, handle))
+    return await transactions.call_from_coroutine(functools.partial(_by_transactions, handle))
 
 
 def _by_transactions(handle: Handle[T]) -> Handle[T] | None:
-    if handle.transactions is None:
+    transactions = handle.transactions
+    if transactions is None:
         return handle
-    if not handle.transactions.can_read():
+    if not transactions.can_read():
         return None
-    test = handle.transactions.current_test()
+    test = transactions.current_test()
     return handle if test is None else for_test(handle, test)
 
 

@@ -1,5 +1,8 @@
 """How the client learns about database transactions."""
 
+import functools
+import importlib
+import sys
 from abc import ABC, abstractmethod
 from collections.abc import Callable
 
@@ -44,3 +47,16 @@ class Transactions(ABC):
     def current_test(self) -> object | None:
         """Identifies the transaction around a test, which is rolled back and does not count as active."""
         return None
+
+
+def django_transactions() -> Transactions | None:
+    """Starts to follow Django, if the application has imported and configured it."""
+    if "django.db" in sys.modules and sys.modules["django.conf"].settings.configured:
+        return _follow_django()
+    return None
+
+
+@functools.cache
+def _follow_django() -> Transactions:
+    transactions: Transactions = importlib.import_module("groupcache.django").DjangoTransactions()
+    return transactions

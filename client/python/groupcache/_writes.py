@@ -1,5 +1,6 @@
 """Sends writes, at once or after the caller's transaction has committed."""
 
+import asyncio
 import enum
 import time
 from collections.abc import Iterable, Iterator
@@ -99,21 +100,37 @@ def _repeat_after_commit(handle: Handle[T], requests: list[Request]) -> Handle[T
             sessions.repeat_after_commit(Invalidation(handle, request))
     if handle.transactions is None or handle.transactions.defers_invalidations:
         return handle
-    return replace(handle, transactions=None)
+    return replace(handle, declared_transactions=None)
 
 
 async def _defer_async(handle: Handle[T], requests: list[Request], kind: type[DeferredWrite]) -> _Timing:
-    if handle.transactions is None:
+    transactions = handle.transactions
+    if transactions is None or not (_may_wait(handle, kind) or transactions.may_be_active()):
         return _Timing.NOW
-    return await handle.transactions.call_from_coroutine(partial(_defer, handle, requests, kind))
+    try:
+        return await transactions.call_from_coroutine(partial(_defer, handle, requests, kind))
+    except asyncio.CancelledError:
+        postpone(handle, requests)
+        raise
+
+
+def _may_wait(handle: Handle[T], kind: type[DeferredWrite]) -> bool:
+    """A group's own writes may be those of locks or sessions, which a rollback must not drop unless that is wanted."""
+    return kind is Invalidation or handle.declared_transactions is not None
 
 
 def _defer(handle: Handle[T], requests: list[Request], kind: type[DeferredWrite]) -> _Timing:
     transactions = handle.transactions
     if transactions is None:
         return _Timing.NOW
+    test = transactions.current_test()
+    if not _may_wait(handle, kind):
+        # Its getters use the cache of the test.
+        if test is not None and (fake := for_test(handle, test)) is not handle:
+            send_all(fake, requests)
+        return _Timing.NOW
     is_active = transactions.is_active()
-    if (test := transactions.current_test()) is not None:
+    if test is not None:
         # No commit will come, and no other caller can load the old row meanwhile.
         fake = for_test(handle, test)
         for request in requests:

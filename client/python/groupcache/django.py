@@ -4,7 +4,7 @@ import bisect
 import sys
 from collections.abc import Callable
 
-from asgiref.sync import sync_to_async
+from asgiref.sync import SyncToAsync, sync_to_async
 from django.conf import settings
 from django.db import connections
 from django.db.backends.base.base import BaseDatabaseWrapper
@@ -21,7 +21,11 @@ __all__ = ["DjangoTransactions"]
 
 
 class DjangoTransactions(Transactions):
-    """Follows the transactions of all databases: `Client(address, transactions=DjangoTransactions())`."""
+    """Follows the transactions of all databases.
+
+    Cached functions, getters and the removals of functions, tags and prefixes use it by default. With
+    `Client(address, transactions=DjangoTransactions())`, the other writes of groups wait for the commit too.
+    """
 
     def __init__(self) -> None:
         connection_created.connect(watch)
@@ -34,7 +38,11 @@ class DjangoTransactions(Transactions):
 
     def on_commit(self, callback: Callable[[], None]) -> None:
         # Any of them may hold the changed row.
-        for connection in filter(is_in_transaction, connections.all()):
+        atomic = [each for each in connections.all() if each.in_atomic_block and each.commit_on_exit]
+        if not atomic:
+            # Without autocommit, Django does not report the commit, which may already be over.
+            callback()
+        for connection in atomic:
             watch(connection).record_write()
             if test_block(connection):
                 # captureOnCommitCallbacks goes by positions in the list.
@@ -43,6 +51,9 @@ class DjangoTransactions(Transactions):
                 _on_commit_first(connection, callback)
 
     async def call_from_coroutine(self, function: Callable[[], T]) -> T:
+        if getattr(SyncToAsync.threadlocal, "main_event_loop", None):
+            # Blocking code has called asyncio.run in the thread of the queries, so waiting for it would never end.
+            return function()
         # Only the thread that runs the coroutine's queries can see their connection.
         return await sync_to_async(function)()
 

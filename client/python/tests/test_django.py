@@ -14,10 +14,30 @@ import pytest
 from asgiref.sync import async_to_sync, sync_to_async
 from django.db import connections, transaction
 
-from cluster import TIMEOUT, Cluster
+from cluster import TIMEOUT, Cluster, wait_until
+from conftest import Python
 from groupcache import Client, UnknownGroupError
 from groupcache.django import DjangoTransactions
 from groupcache.testing import fake_cluster
+
+CLIENT_BEFORE_DJANGO = """
+import os
+import groupcache
+
+cache = groupcache.Client(os.environ["GROUPCACHE_ADDRESS"], read_timeout=30)
+name = "uncommitted"
+find = cache.cached("users", key="early")(lambda: name)
+
+from django.conf import settings
+from django.db import transaction
+
+cache.group("users").get_or_load("unconfigured", str)
+settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}})
+with transaction.atomic():
+    find()
+name = "committed"
+print(find())
+"""
 
 only_postgres = pytest.mark.parametrize("alias", ["postgres"])
 
@@ -65,6 +85,12 @@ def alias(request: pytest.FixtureRequest) -> str:
 
 @pytest.fixture
 def client(cluster: Cluster, tables: None) -> Iterator[Client]:
+    with Client(cluster.address, read_timeout=TIMEOUT) as cache:
+        yield cache
+
+
+@pytest.fixture
+def deferring(cluster: Cluster, tables: None) -> Iterator[Client]:
     with Client(cluster.address, read_timeout=TIMEOUT, transactions=DjangoTransactions()) as cache:
         yield cache
 
@@ -163,14 +189,14 @@ def test_a_removal_precedes_earlier_callbacks_that_read_or_raise(name: Name) -> 
     assert seen == ["old", "new"]
 
 
-def test_writes_keep_their_order_and_a_failed_one_skips_no_other(client: Client) -> None:
-    users = client.group("users")
+def test_writes_keep_their_order_and_a_failed_one_skips_no_other(deferring: Client) -> None:
+    users = deferring.group("users")
     seen = []
 
     @transaction.atomic
     def view() -> None:
         transaction.on_commit(lambda: seen.append(users.get("ordered")))
-        client.group("misspelled").remove("k")
+        deferring.group("misspelled").remove("k")
         users.set("ordered", "first")
         users.set("ordered", "second")
         with transaction.atomic():
@@ -243,3 +269,80 @@ def test_a_hit_in_a_coroutine_does_not_wait_for_the_thread_of_its_queries(client
         assert await busy
 
     asyncio.run(view())
+
+
+def test_a_client_follows_django_even_if_it_was_created_first(python: Python) -> None:
+    assert python("-c", CLIENT_BEFORE_DJANGO).communicate()[0] == "committed\n"
+
+
+def test_by_default_a_rollback_drops_no_write_of_a_group(client: Client) -> None:
+    notes = client.group("notes")
+    notes.set("lock", "held")
+    with transaction.atomic():
+        notes.remove("lock")
+        notes.set("session", "new")
+        assert notes.get("session") == "new"
+        transaction.set_rollback(True)
+    assert notes.get_many(["lock", "session"]) == {"session": "new"}
+
+
+def test_in_a_test_case_the_removals_of_a_group_reach_its_getters(client: Client) -> None:
+    users = client.group("users")
+
+    class Case(django.test.TestCase):
+        def check(self) -> None:
+            assert users.get_or_load("k", lambda _: "old") == "old"
+            assert users.get_or_load("k", lambda _: "new") == "old"
+            users.remove("k")
+            assert users.get_or_load("k", lambda _: "new") == "new"
+
+    result = unittest.TestSuite([Case("check")]).run(unittest.TestResult())
+    assert (result.testsRun, result.errors, result.failures) == (1, [], [])
+
+
+@only_postgres
+def test_without_autocommit_nothing_is_cached_and_a_removal_is_sent_at_once(name: Name) -> None:
+    assert name.read() == "old"
+    transaction.set_autocommit(False, name.alias)
+    try:
+        name.write("new")
+        assert name.read() == "new"
+        transaction.commit(name.alias)
+        name.remove()
+        assert in_another_request(name.read) == "new"
+    finally:
+        transaction.rollback(name.alias)
+        transaction.set_autocommit(True, name.alias)
+
+
+def test_a_blocking_view_can_run_its_own_event_loop(client: Client) -> None:
+    @client.cached("users")
+    async def find() -> str:
+        return "value"
+
+    def view() -> str:
+        asyncio.run(find.remove())
+        return asyncio.run(find())
+
+    assert asyncio.run(sync_to_async(view)()) == "value"
+
+
+def test_a_removal_that_is_canceled_while_it_waits_for_the_thread_of_its_queries_is_repeated(client: Client) -> None:
+    is_canceled = threading.Event()
+    names = iter(["old", "new"])
+
+    @client.cached("users", key="canceled")
+    async def find() -> str:
+        return next(names)
+
+    async def view() -> None:
+        assert await find() == "old"
+        busy = asyncio.create_task(sync_to_async(is_canceled.wait)(TIMEOUT))
+        removal = asyncio.create_task(find.remove())
+        await asyncio.sleep(0)
+        removal.cancel()
+        is_canceled.set()
+        await asyncio.wait([busy, removal])
+
+    asyncio.run(view())
+    wait_until(lambda: asyncio.run(find()) == "new")

@@ -168,13 +168,18 @@ def test_only_a_shared_session_repeats_the_removals_of_others_and_joins_them(
     assert faked.stats().groups["users"].writes == 10 + repeated
 
 
-@pytest.mark.parametrize(("version", "is_followed"), [("1.3.24", False), ("1.4.54", True)])
-def test_old_versions_are_followed_or_reported(
-    monkeypatch: pytest.MonkeyPatch, caplog: pytest.LogCaptureFixture, version: str, is_followed: bool
-) -> None:
-    monkeypatch.setattr("sqlalchemy.__version__", version)
-    assert (_follow_sqlalchemy.__wrapped__() is not None) == is_followed
-    assert ("not followed" in caplog.text) != is_followed
+def test_versions_that_cannot_be_followed_are_refused(monkeypatch: pytest.MonkeyPatch, faked: Client) -> None:
+    monkeypatch.setattr("groupcache._routing._follow_sqlalchemy", _follow_sqlalchemy.__wrapped__)
+    monkeypatch.setattr("sqlalchemy.__version__", "1.4.54")
+    assert faked.group("users").get_or_load("k", str.upper) == "K"
+    monkeypatch.setattr("sqlalchemy.__version__", "1.3.24")
+    with pytest.raises(RuntimeError, match="upgrade it"):
+        faked.cached("users")
+    with pytest.raises(RuntimeError, match="upgrade it"):
+        faked.group("users").get_or_load("k", str.upper)
+    declared = Client("127.0.0.1:1", transactions=SQLAlchemyTransactions())
+    with fake_cluster(declared):
+        assert declared.group("users").get_or_load("k", str.upper) == "K"
 
 
 def test_a_removal_after_the_commit_outlasts_the_rollback_of_the_next_transaction(roles: Roles) -> None:

@@ -8,9 +8,8 @@ from django.db.models.signals import post_delete, post_save
 from django.dispatch import receiver
 
 import groupcache
-from groupcache.django import DjangoTransactions
 
-cache = groupcache.Client(settings.CACHE_ADDRESS, transactions=DjangoTransactions())
+cache = groupcache.Client(settings.CACHE_ADDRESS)
 
 
 class User(models.Model):
