@@ -5,8 +5,10 @@ import java.io.ByteArrayInputStream;
 import java.io.IOException;
 import java.nio.ByteBuffer;
 import java.nio.charset.StandardCharsets;
+import java.time.Duration;
 import java.util.Arrays;
 import java.util.Optional;
+import java.util.function.Function;
 import org.springframework.cache.support.NullValue;
 import org.springframework.core.ResolvableType;
 
@@ -19,24 +21,31 @@ final class EntryCodec implements ValueCodec {
     private final ValueFormat format;
     // What each entry starts with. It is empty without a key prefix.
     private final byte[] header;
+    private final Function<Object, Duration> ttl;
 
     EntryCodec(ValueFormat format) {
-        this(format, new byte[0]);
+        this(format, new byte[0], value -> null);
     }
 
-    private EntryCodec(ValueFormat format, byte[] header) {
+    private EntryCodec(ValueFormat format, byte[] header, Function<Object, Duration> ttl) {
         this.format = format;
         this.header = header;
+        this.ttl = ttl;
     }
 
     /**
      * Returns a codec that reads only the entries of one key prefix. The prefix is not in the key, where the evictions
-     * of release 0.6 would miss it.
+     * of other builds would miss it.
      */
     EntryCodec withKeyPrefix(byte[] prefix) {
         ByteBuffer start = ByteBuffer.allocate(1 + Integer.BYTES + prefix.length);
         return new EntryCodec(
-                format, start.put(KEY_PREFIX).putInt(prefix.length).put(prefix).array());
+                format, start.put(KEY_PREFIX).putInt(prefix.length).put(prefix).array(), ttl);
+    }
+
+    /** The function gets each value, and may return null. */
+    EntryCodec withTtl(Function<Object, Duration> function) {
+        return new EntryCodec(format, header, function);
     }
 
     @Override
@@ -47,7 +56,7 @@ final class EntryCodec implements ValueCodec {
     @Override
     public Entry.Encoded encodeValue(Object value, ResolvableType declared) throws NotCacheableException {
         try {
-            return new Entry.Encoded(withHeader(write(value, declared)), null);
+            return new Entry.Encoded(withHeader(write(value, declared)), ttlOf(value));
         } catch (NotCacheableException e) {
             throw e;
         } catch (IOException | ClassNotFoundException | RuntimeException | StackOverflowError e) {
@@ -69,6 +78,15 @@ final class EntryCodec implements ValueCodec {
             throw e;
         } catch (IOException | ClassNotFoundException | RuntimeException | StackOverflowError | LinkageError e) {
             throw new NotCacheableException("reading it threw " + e.getClass().getName(), e);
+        }
+    }
+
+    private Duration ttlOf(Object value) throws NotCacheableException {
+        try {
+            return ttl.apply(value);
+        } catch (RuntimeException e) {
+            throw new NotCacheableException(
+                    "its TTL function threw " + e.getClass().getName(), e);
         }
     }
 

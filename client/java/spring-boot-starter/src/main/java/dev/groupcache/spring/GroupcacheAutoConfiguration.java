@@ -63,7 +63,7 @@ public final class GroupcacheAutoConfiguration {
 
     @Bean
     static BootManagerReplacer groupcacheBootManagerReplacer(Environment environment) {
-        return new BootManagerReplacer(Adoption.of(environment).isPresent());
+        return new BootManagerReplacer(environment);
     }
 
     @Bean

@@ -12,7 +12,6 @@ import java.util.TreeSet;
 import java.util.concurrent.CompletableFuture;
 import java.util.concurrent.ConcurrentHashMap;
 import java.util.function.Consumer;
-import java.util.function.Supplier;
 import org.springframework.cache.CacheManager;
 
 /** Creates each cache at its first use. A cache is a key prefix in a group, which has to be declared. */
@@ -88,7 +87,10 @@ public final class GroupcacheCacheManager implements CacheManager {
         CompletableFuture<Void> steps = Execution.done();
         for (String group : used) {
             CacheStore store = store(
-                    "*", group, new StandardLayout(new CacheKeys("*"), codec, () -> new byte[0]), new CacheCounts("*"));
+                    "*",
+                    group,
+                    new StandardLayout(new CacheKeys("*"), codec, ReplacedManager.Settings.NONE),
+                    new CacheCounts("*"));
             Eviction all = Eviction.ofPrefix(store, AdoptedLayout.MARK, GroupcacheCache.THROW);
             steps = Execution.andThen(steps, () -> scopes.current().evictNowAndAtEnd(all, Execution.BLOCKING));
         }
@@ -107,8 +109,8 @@ public final class GroupcacheCacheManager implements CacheManager {
             return existing;
         }
         CacheCounts counts = new CacheCounts(name);
-        Supplier<byte[]> keyPrefix = replaced.keyPrefixOf(name, properties.ttlOf(name) != null, counts);
-        CacheLayout layout = new StandardLayout(new CacheKeys(name), codec, keyPrefix);
+        ReplacedManager.Settings settings = replaced.settingsOf(name, properties.ttlOf(name) != null, counts);
+        CacheLayout layout = new StandardLayout(new CacheKeys(name), codec, settings);
         GroupcacheCache cache =
                 new GroupcacheCache(name, store(name, properties.groupOf(name), layout, counts), scopes, async);
         caches.put(name, cache);

@@ -2,7 +2,9 @@
 package dev.groupcache.spring;
 
 import java.nio.charset.StandardCharsets;
+import java.time.Duration;
 import java.util.Arrays;
+import java.util.function.BiFunction;
 import java.util.function.Supplier;
 import org.springframework.cache.Cache;
 import org.springframework.cache.CacheManager;
@@ -16,22 +18,34 @@ record ReplacedRedisManager(CacheManager manager) implements ReplacedManager {
     private static final String SOURCES = "spring.cache.redis or RedisCacheConfiguration";
 
     @Override
-    public Supplier<byte[]> keyPrefixOf(String name, boolean hasTtl, CacheCounts counts) {
+    public Settings settingsOf(String name, boolean hasTtl, CacheCounts counts) {
         Cache cache = manager.getCache(name);
         if (cache instanceof TransactionAwareCacheDecorator decorator) {
             cache = decorator.getTargetCache();
         }
         if (!(cache instanceof RedisCache redis)) {
-            return NONE.keyPrefixOf(name, hasTtl, counts);
+            return Settings.NONE;
         }
         RedisCacheConfiguration settings = redis.getCacheConfiguration();
-        if (!hasTtl && !settings.getTtlFunction().equals(RedisCacheWriter.TtlFunction.persistent())) {
-            counts.warnOnce("its TTL from " + SOURCES + " does not apply. Set groupcache.ttl, or the cache's own ttl");
-        }
         Class<?> writer = redis.getNativeCache().getClass();
         if (writer.getPackage() != RedisCacheWriter.class.getPackage()) {
             counts.warnOnce(writer.getName() + " does not apply. If it separates tenants, add the tenant to the key");
         }
+        return new Settings(keyPrefix(name, settings, counts), ttl(settings.getTtlFunction()));
+    }
+
+    private static BiFunction<Object, Object, Duration> ttl(RedisCacheWriter.TtlFunction function) {
+        if (function.equals(RedisCacheWriter.TtlFunction.persistent())) {
+            return null;
+        }
+        return (key, value) -> {
+            Duration ttl = function.getTimeToLive(key, value);
+            // Redis keeps an entry whose TTL is not positive.
+            return ttl != null && ttl.compareTo(Duration.ZERO) > 0 ? ttl : null;
+        };
+    }
+
+    private static Supplier<byte[]> keyPrefix(String name, RedisCacheConfiguration settings, CacheCounts counts) {
         byte[] usual = (name + "::").getBytes(StandardCharsets.UTF_8);
         return () -> {
             // The key serializer can add a tenant, too.

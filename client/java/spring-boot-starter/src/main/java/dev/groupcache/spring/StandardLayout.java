@@ -1,10 +1,7 @@
 // The layout of the starter's own caches.
 package dev.groupcache.spring;
 
-import java.util.function.Supplier;
-
-/** The key prefix is that of a {@link ReplacedManager}. */
-record StandardLayout(CacheKeys keys, EntryCodec codec, Supplier<byte[]> keyPrefix) implements CacheLayout {
+record StandardLayout(CacheKeys keys, EntryCodec codec, ReplacedManager.Settings replaced) implements CacheLayout {
     @Override
     public String keyOf(Object key) throws NotCacheableException {
         return keys.of(key);
@@ -18,8 +15,11 @@ record StandardLayout(CacheKeys keys, EntryCodec codec, Supplier<byte[]> keyPref
     @Override
     public ValueCodec codecOf(Object key) throws NotCacheableException {
         try {
-            byte[] prefix = keyPrefix.get();
-            return prefix.length == 0 ? codec : codec.withKeyPrefix(prefix);
+            byte[] prefix = replaced.keyPrefix().get();
+            EntryCodec prefixed = prefix.length == 0 ? codec : codec.withKeyPrefix(prefix);
+            return replaced.ttl() == null
+                    ? prefixed
+                    : prefixed.withTtl(value -> replaced.ttl().apply(key, value));
         } catch (RuntimeException e) {
             throw new NotCacheableException(
                     "its key prefix threw " + e.getClass().getName(), e);

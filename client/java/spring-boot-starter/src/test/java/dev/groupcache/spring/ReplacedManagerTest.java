@@ -3,7 +3,10 @@ package dev.groupcache.spring;
 
 import static dev.groupcache.spring.Tenants.as;
 import static org.assertj.core.api.Assertions.assertThat;
+import static org.assertj.core.api.Assertions.assertThatThrownBy;
 
+import com.github.benmanes.caffeine.cache.Caffeine;
+import com.github.benmanes.caffeine.cache.Expiry;
 import dev.groupcache.Codec;
 import dev.groupcache.FakeCluster;
 import dev.groupcache.Group;
@@ -18,8 +21,10 @@ import org.junit.jupiter.api.AfterEach;
 import org.junit.jupiter.api.Test;
 import org.junit.jupiter.api.extension.RegisterExtension;
 import org.junit.jupiter.params.ParameterizedTest;
+import org.junit.jupiter.params.provider.CsvSource;
 import org.junit.jupiter.params.provider.EnumSource;
 import org.springframework.cache.CacheManager;
+import org.springframework.cache.concurrent.ConcurrentMapCache;
 import org.springframework.context.annotation.AnnotationConfigApplicationContext;
 import org.springframework.core.env.MapPropertySource;
 import org.springframework.data.redis.cache.RedisCacheConfiguration;
@@ -90,22 +95,81 @@ class ReplacedManagerTest {
         assertThat(warnings.all()).isEmpty();
     }
 
-    @Test
-    void aTtlThatDoesNotApplyIsReportedUnlessTheCacheHasOne() {
-        RedisCacheConfiguration hour =
-                RedisCacheConfiguration.defaultCacheConfig().entryTtl(Duration.ofHours(1));
-        start(Map.of("groupcache.caches.ab.ttl", "1h"), hour).both(1, () -> "value");
-        assertThat(warnings.all()).singleElement().asString().contains("Cache 'a'", "TTL", "groupcache.ttl");
+    @ParameterizedTest
+    @CsvSource({
+        "redis, spring.cache.redis.time-to-live, 10m",
+        "simple, spring.cache.redis.time-to-live, 10m",
+        "caffeine, spring.cache.redis.time-to-live, 10m",
+        "caffeine, spring.cache.caffeine.spec, expireAfterWrite=10m",
+        "caffeine, spring.cache.caffeine.spec, 'expireAfterWrite=1h,expireAfterAccess=10m'"
+    })
+    void theTtlInBootsPropertiesAppliesToLoadsAndPuts(String provider, String property, String value) {
+        Methods methods = start(Map.of("spring.cache.type", provider, property, value), null);
+        methods.get(1, () -> "loaded");
+        methods.put(2, "put");
+        assertThat(raw.get("a:1")).hasValue("Sloaded");
+        assertThat(keysAfter(9)).containsExactlyInAnyOrder("a:1", "a:2");
+        assertThat(keysAfter(2)).isEmpty();
+        assertThat(warnings.all()).isEmpty();
     }
 
     @Test
-    void propertiesOfRedisWithoutItsManagerAreReported() {
+    void aTtlFunctionGetsTheKeyAndTheValueAndTheShorterTtlApplies() {
+        RedisCacheConfiguration settings = RedisCacheConfiguration.defaultCacheConfig()
+                .entryTtl((key, value) -> Duration.ofMinutes((int) key * (long) value));
+        Methods methods = start(Map.of("groupcache.ttl", "1h"), settings);
+        methods.get(0, () -> 5L);
+        methods.get(2, () -> 5L);
+        methods.get(100, () -> 5L);
+        assertThat(methods.get(3, () -> "no number")).isEqualTo("no number");
+        assertThat(warnings.all()).singleElement().asString().contains("TTL function");
+        assertThat(keysAfter(9)).containsExactlyInAnyOrder("a:0", "a:2", "a:100");
+        assertThat(keysAfter(2)).containsExactlyInAnyOrder("a:0", "a:100");
+        assertThat(keysAfter(50)).isEmpty();
+    }
+
+    @Test
+    void withAnExpiryOfCaffeineOnlyCachesWithTheirOwnTtlAreUsed() {
+        Caffeine<Object, Object> builder =
+                Caffeine.newBuilder().expireAfter(Expiry.creating((key, value) -> Duration.ofMinutes(1)));
+        Map<String, Object> properties = Map.of("spring.cache.type", "caffeine", "groupcache.caches.ab.ttl", "1m");
+        Methods methods = start(properties, builder);
+        methods.get(1, () -> "value");
+        methods.other(1, () -> "value");
+        assertThat(fake.keys("spring")).containsExactly("ab:1");
+        assertThat(warnings.all()).singleElement().asString().contains("Cache 'a'", "groupcache.ttl");
+    }
+
+    @Test
+    void aProviderWhoseTtlsAreUnknownNeedsATtl() {
+        ConcurrentMapCache cache = new ConcurrentMapCache("a");
+        assertThatThrownBy(() -> start(Map.of(), cache)).rootCause().hasMessageContaining("groupcache.ttl");
+        start(Map.of("groupcache.ttl", "1h"), cache).get(1, () -> "value");
+        assertThat(fake.keys("spring")).containsExactly("a:1");
+    }
+
+    @Test
+    void anAotBuildThatWouldLoseTheSettingsOfAManagerFails() {
+        assertThatThrownBy(() -> start(Map.of("spring.aot.processing", "true"), null))
+                .hasMessageContainingAll("AOT", "redis", "spring.cache.type=simple");
+        start(Map.of("spring.aot.processing", "true", "spring.cache.type", "simple"), null)
+                .get(1, () -> "value");
+        assertThat(fake.keys("spring")).containsExactly("a:1");
+    }
+
+    @Test
+    void aKeyPrefixOfRedisWithoutItsManagerIsReported() {
         start(Map.of("spring.cache.type", "simple", "spring.cache.redis.key-prefix", "orders:"), null);
-        assertThat(warnings.all()).singleElement().asString().contains("spring.cache.redis has no effect");
+        assertThat(warnings.all()).singleElement().asString().contains("spring.cache.redis.key-prefix has no effect");
     }
 
-    /** The settings may be null. Any use of Redis fails. */
-    private Methods start(Map<String, Object> properties, RedisCacheConfiguration settings) {
+    private List<String> keysAfter(int moreMinutes) {
+        fake.advance(Duration.ofMinutes(moreMinutes));
+        return List.copyOf(fake.keys("spring"));
+    }
+
+    /** The bean with the provider's settings may be null. Any use of Redis fails. */
+    private Methods start(Map<String, Object> properties, Object settings) {
         AnnotationConfigApplicationContext context = new AnnotationConfigApplicationContext();
         contexts.add(context);
         context.getEnvironment().getPropertySources().addFirst(new MapPropertySource("test", properties));
@@ -114,7 +178,7 @@ class ReplacedManagerTest {
         redis.isDown = true;
         context.getBeanFactory().registerSingleton("redis", redis.connections());
         if (settings != null) {
-            context.registerBean(RedisCacheConfiguration.class, () -> settings);
+            context.getBeanFactory().registerSingleton("settings", settings);
         }
         context.register(AutoConfigurationTest.Application.class, bootsCacheConfiguration());
         context.refresh();
