@@ -24,6 +24,7 @@ class Loader(BaseHTTPRequestHandler):
         self.send_response(204)
         self.end_headers()
 
-server = ThreadingHTTPServer(("", int(sys.argv[1]) if len(sys.argv) > 1 else 8000), Loader)
+host = sys.argv[2] if len(sys.argv) > 2 else "127.0.0.1"  # in a container, pass 0.0.0.0
+server = ThreadingHTTPServer((host, int(sys.argv[1]) if len(sys.argv) > 1 else 8000), Loader)
 print("listening on port", server.server_port, flush=True)
 server.serve_forever()

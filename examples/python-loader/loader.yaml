@@ -27,7 +27,7 @@ spec:
         - name: loader
           image: docker.io/library/python:3.13-slim
           imagePullPolicy: IfNotPresent
-          command: ["python3", "-B", "/loader/loader.py", "8000"]
+          command: ["python3", "-B", "/loader/loader.py", "8000", "0.0.0.0"]
           ports:
             - { name: http, containerPort: 8000 }
           readinessProbe:
