@@ -87,6 +87,8 @@ type Client struct {
 	directLoads *sync.Map
 	// Each warning that has been logged.
 	warnings *sync.Map
+	// By group: the size of a large value that it has kept.
+	fittingBytes *sync.Map
 }
 
 // New returns a client, which connects in the background. It fails only if the configuration is invalid, so an
@@ -118,12 +120,13 @@ func New(config Config) (*Client, error) {
 		return nil, fmt.Errorf("groupcache: %w", err)
 	}
 	return &Client{
-		transport:   t,
-		logger:      cmp.Or(config.Logger, slog.Default()),
-		nearCaches:  &nearCaches{byGroup: make(map[string]*near.Cache)},
-		repairs:     &repairs{running: make(map[repairKey]bool)},
-		directLoads: new(sync.Map),
-		warnings:    new(sync.Map),
+		transport:    t,
+		logger:       cmp.Or(config.Logger, slog.Default()),
+		nearCaches:   &nearCaches{byGroup: make(map[string]*near.Cache)},
+		repairs:      &repairs{running: make(map[repairKey]bool)},
+		directLoads:  new(sync.Map),
+		warnings:     new(sync.Map),
+		fittingBytes: new(sync.Map),
 	}, nil
 }
 

@@ -43,6 +43,7 @@ type groupConfig[V any] struct {
 	fingerprint jsoncheck.Fingerprint
 	near        *near.Cache
 	fallback    bool
+	localRuns   *localRuns
 }
 
 // NewGroup returns a handle for a group that the cluster's configuration defines. It does not contact the cluster.
@@ -50,6 +51,7 @@ func NewGroup[V any](client *Client, name string, codec Codec[V]) *Group[V] {
 	nameErr := cmp.Or(checkLength("group name", name), checkText("group name", name))
 	return &Group[V]{groupConfig: groupConfig[V]{
 		client: client, name: name, nameErr: nameErr, codec: codec, fingerprint: fingerprintOf(codec),
+		localRuns: localRunsFor(codec),
 	}}
 }
 
@@ -222,21 +224,21 @@ func (g *Group[V]) getMany(ctx context.Context, keys []string, l *loader[V]) (ma
 
 // fetch reads a key that is not in the near cache, and fills in outcome. getter may be nil.
 func (g *Group[V]) fetch(ctx context.Context, key string, getter Getter[V], outcome *transport.KeyResult) (V, error) {
-	if err := g.checkKey(key); err != nil {
+	if err := g.checkKey(key); err != nil && (g.localRuns == nil || g.nameErr != nil) {
 		g.counters.getErrors.Add(1)
 		var zero V
 		return zero, err
 	}
 	var l *loader[V]
 	if getter != nil {
-		l = g.newLoader(getter, nil)
-		defer g.recycle(l)
+		l = g.newLoader(ctx, getter, nil)
+		defer g.endCall(l)
 	}
-	options := g.readOptions(l)
 	outcome.Key = key
-	outcome.Failure = g.client.transport.Get(ctx, &options, key, &outcome.Result)
-	if options.HasFallback && outcome.Failure.NoNodeCanServe() {
-		*outcome = g.loadDirectly(ctx, l, []string{key})[0]
+	if l != nil && g.localRuns != nil {
+		g.readAsLibrary(ctx, l, key, outcome)
+	} else {
+		g.read(ctx, l, key, outcome)
 	}
 	value, err := g.valueOrFailure(outcome, l)
 	if l != nil && needsReload(outcome, err) {
@@ -245,6 +247,17 @@ func (g *Group[V]) fetch(ctx context.Context, key string, getter Getter[V], outc
 	}
 	g.counters.countRead(outcome.Result.Source, err)
 	return value, l.withCause(key, err)
+}
+
+// read asks the cluster for one key. l may be nil.
+func (g *Group[V]) read(ctx context.Context, l *loader[V], key string, outcome *transport.KeyResult) {
+	options := g.readOptions(l)
+	outcome.Failure = g.client.transport.Get(ctx, &options, key, &outcome.Result)
+	if options.HasFallback && outcome.Failure.NoNodeCanServe() {
+		*outcome = g.loadDirectly(ctx, l, []string{key})[0]
+	} else if l != nil {
+		l.conclude(ctx, outcome)
+	}
 }
 
 func (g *Group[V]) fetchMany(ctx context.Context, keys []string, l *loader[V]) []transport.KeyResult {
@@ -258,9 +271,12 @@ func (g *Group[V]) fetchMany(ctx context.Context, keys []string, l *loader[V]) [
 	for _, outcome := range all {
 		if options.HasFallback && outcome.Failure.NoNodeCanServe() {
 			unserved = append(unserved, outcome.Key)
-		} else {
-			outcomes = append(outcomes, outcome)
+			continue
 		}
+		if l != nil {
+			l.conclude(ctx, &outcome)
+		}
+		outcomes = append(outcomes, outcome)
 	}
 	return append(outcomes, g.loadDirectly(ctx, l, unserved)...)
 }
@@ -329,21 +345,23 @@ func (g *Group[V]) reload(ctx context.Context, l *loader[V], unusable []transpor
 // short-lived handles expensive.
 var unusedLoaders sync.Pool
 
-func (g *Group[V]) newLoader(one Getter[V], many BatchGetter[V]) *loader[V] {
+func (g *Group[V]) newLoader(ctx context.Context, one Getter[V], many BatchGetter[V]) *loader[V] {
 	l, ok := unusedLoaders.Get().(*loader[V])
 	if !ok {
 		l = new(loader[V])
 	}
-	*l = loader[V]{group: g, one: one, many: many}
+	*l = loader[V]{group: g, caller: ctx, one: one, many: many}
 	return l
 }
 
-// recycle is for the loader of a read that has ended. One that was started may still be running.
-func (g *Group[V]) recycle(l *loader[V]) {
-	if !l.started.Load() {
-		*l = loader[V]{}
-		unusedLoaders.Put(l)
+// endCall is for the loader of a read that has ended. One that was started may still be running.
+func (g *Group[V]) endCall(l *loader[V]) {
+	if l.started.Load() {
+		l.endCall()
+		return
 	}
+	*l = loader[V]{}
+	unusedLoaders.Put(l)
 }
 
 func (g *Group[V]) readOptions(l *loader[V]) transport.ReadOptions {

@@ -30,9 +30,11 @@ type Loaded[V any] struct {
 // earlier, can undo a Remove. Its result is shared, so whatever distinguishes two results belongs in the key.
 //
 // It runs on a goroutine of its own. ctx has the values of the caller's context, and ends with the group's load timeout
-// or when the result is no longer needed. Pass it to the getter's own calls of the cache, so that they do not queue behind
-// the calls that wait for them. The getter can run on after its call has returned, so it must not use resources that end
-// with the call.
+// or when the result is no longer needed. If the caller's context has a later deadline, the caller waits for its getter,
+// and ctx lasts, until then. A late value is cached if nothing has invalidated its key since the getter began.
+//
+// Pass ctx to the getter's own calls of the cache, so that they do not queue behind the calls that wait for them. The
+// getter can run on after its call has returned, so it must not use resources that end with the call.
 type Getter[V any] func(ctx context.Context, key string) (Loaded[V], error)
 
 // BatchGetter is a [Getter] for several keys. If it returns no error, the keys that are absent from the map do not exist.
@@ -72,7 +74,9 @@ func (g *Group[V]) GetOrLoadMany(ctx context.Context, keys []string, getter Batc
 	if getter == nil {
 		return nil, errNilGetter
 	}
-	return g.getMany(ctx, keys, g.newLoader(nil, getter))
+	l := g.newLoader(ctx, nil, getter)
+	defer g.endCall(l)
+	return g.getMany(ctx, keys, l)
 }
 
 // WithFallback returns a new handle whose GetOrLoad calls run their getter directly if no node can serve them, or all

@@ -59,15 +59,16 @@ type Fake struct {
 	stopLoads context.CancelFunc
 }
 
-// New starts a fake with these groups. Close it at the end of the test.
+// New starts a fake with these groups. Without any, it has a group with CallerLoads for every name. Close it at the end
+// of the test.
 func New(groups ...Group) *Fake {
 	ctx, stopLoads := context.WithCancel(context.Background())
-	service := &service{groups: make(map[string]*store)}
+	service := &service{loadCtx: ctx, hasAllGroups: len(groups) == 0}
 	for _, group := range groups {
 		if group.CallerLoads && group.Loader != nil {
 			panic("groupcachetest: the group " + group.Name + " has both Loader and CallerLoads")
 		}
-		service.groups[group.Name] = newStore(ctx, group)
+		service.groups.Store(group.Name, newStore(ctx, group))
 	}
 	listener := bufconn.Listen(connectionBufferBytes)
 	server := grpc.NewServer(grpc.MaxRecvMsgSize(maxRequestBytes))
@@ -98,8 +99,8 @@ func (f *Fake) SetUnavailable(unavailable bool) {
 	f.service.unavailable.Store(unavailable)
 	if unavailable {
 		// In a real outage, the leases of near caches expire.
-		for name := range f.service.groups {
-			f.service.invalidate(&cachepb.FlushRequest{Group: name})
+		for name := range f.service.groups.Range {
+			f.service.invalidate(&cachepb.FlushRequest{Group: name.(string)})
 		}
 	}
 }

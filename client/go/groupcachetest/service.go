@@ -17,8 +17,11 @@ import (
 )
 
 type service struct {
-	groups      map[string]*store
-	unavailable atomic.Bool
+	// The *store of each name.
+	groups       sync.Map
+	hasAllGroups bool
+	loadCtx      context.Context
+	unavailable  atomic.Bool
 	// The keys are the open sessions.
 	sessions sync.Map
 }
@@ -43,8 +46,12 @@ func (s *service) group(name string) (*store, *cachepb.Failure) {
 	if s.unavailable.Load() {
 		return nil, fail(codes.Unavailable, cachepb.ReasonNotReady, "the fake is set to be unavailable")
 	}
-	if group := s.groups[name]; group != nil {
-		return group, nil
+	if group, ok := s.groups.Load(name); ok {
+		return group.(*store), nil
+	}
+	if s.hasAllGroups {
+		group, _ := s.groups.LoadOrStore(name, newStore(s.loadCtx, Group{Name: name, CallerLoads: true}))
+		return group.(*store), nil
 	}
 	return nil, fail(codes.FailedPrecondition, cachepb.ReasonUnknownGroup, "there is no group %q in this fake", name)
 }

@@ -108,7 +108,9 @@ func (s *session) answer(ctx context.Context, options *cachepb.SessionCalls, cal
 	}
 	var ask getter
 	if options.HasGetter {
-		ask = func(keys []string) []*cachepb.GetterResult { return s.askGetter(ctx, call.Id, keys) }
+		ask = func(keys []string) []*cachepb.GetterResult {
+			return s.askGetter(ctx, call.Id, keys, group.maxViewAge())
+		}
 	}
 	keys := [][]byte{call.GetKey()}
 	if call.GetKeys() != nil {
@@ -144,7 +146,9 @@ func sendResult(call *cachepb.BatchCall, result *cachepb.KeyResult, send func(*c
 	}
 }
 
-func (s *session) askGetter(ctx context.Context, callID uint64, keys []string) []*cachepb.GetterResult {
+func (s *session) askGetter(
+	ctx context.Context, callID uint64, keys []string, maxViewAge time.Duration,
+) []*cachepb.GetterResult {
 	request := &cachepb.GetterRequest{CallId: callID, TimeoutMs: loadTimeoutMillis}
 	attempts := make([]*attempt, len(keys))
 	for i, key := range keys {
@@ -152,7 +156,9 @@ func (s *session) askGetter(ctx context.Context, callID uint64, keys []string) [
 		attempts[i] = &attempt{result: make(chan *cachepb.GetterResult, 1)}
 		s.attempts.Store(id, attempts[i])
 		defer s.attempts.Delete(id)
-		request.Attempts = append(request.Attempts, &cachepb.LoadAttempt{Id: id, Key: []byte(key)})
+		request.Attempts = append(request.Attempts, &cachepb.LoadAttempt{
+			Id: id, Key: []byte(key), MaxViewAgeMs: new(uint64(maxViewAge.Milliseconds())),
+		})
 	}
 	s.send(&cachepb.SessionResponse{Loads: []*cachepb.GetterRequest{request}})
 	results := make([]*cachepb.GetterResult, len(keys))

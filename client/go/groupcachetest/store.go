@@ -29,6 +29,8 @@ type store struct {
 	loads map[string]*load
 	// The highest source version of a Set or Remove.
 	versions map[string]uint64
+	// The time of the last write that invalidated anything.
+	invalidated time.Time
 }
 
 // An entry is immutable. Its TTL counts from stored.
@@ -93,11 +95,19 @@ func (s *store) set(r *cachepb.SetRequest) *cachepb.Failure {
 func (s *store) invalidate(key string, version *uint64) {
 	delete(s.entries, key)
 	delete(s.loads, key)
+	s.invalidated = time.Now()
 	if version == nil {
 		delete(s.versions, key)
 	} else {
 		s.versions[key] = max(s.versions[key], *version)
 	}
+}
+
+// maxViewAge returns how long ago a late result may have been read.
+func (s *store) maxViewAge() time.Duration {
+	s.mu.Lock()
+	defer s.mu.Unlock()
+	return min(time.Since(s.invalidated), cmp.Or(s.group.TTL, time.Minute), time.Minute)
 }
 
 func (s *store) remove(r *cachepb.RemoveRequest) *cachepb.Failure {
@@ -138,6 +148,7 @@ func (s *store) removeMatching(r *cachepb.RemoveMatchingRequest) *cachepb.Failur
 	}
 	s.mu.Lock()
 	defer s.mu.Unlock()
+	s.invalidated = time.Now()
 	maps.DeleteFunc(s.entries, func(key string, e *entry) bool {
 		return hasPrefix(key) || slices.ContainsFunc(e.Tags, func(tag string) bool { return slices.Contains(r.Tags, tag) })
 	})
@@ -151,6 +162,7 @@ func (s *store) flush(r *cachepb.FlushRequest) *cachepb.Failure {
 	defer s.mu.Unlock()
 	clear(s.entries)
 	clear(s.loads)
+	s.invalidated = time.Now()
 	if !isResent(r) {
 		clear(s.versions)
 	}

@@ -10,6 +10,7 @@ import (
 	"time"
 
 	groupcache "groupcache.example/client/go"
+	"groupcache.example/client/go/internal/library"
 	"groupcache.example/client/go/internal/transport"
 )
 
@@ -36,22 +37,23 @@ type Group struct {
 
 	name       string
 	cacheBytes int64
-	getter     groupcache.Getter[[]byte]
-	remote     atomic.Pointer[groupcache.Group[[]byte]]
-	errors     *recentErrors
+	getter     Getter
+	// The method load, which would otherwise be allocated for each Get.
+	loadForClient groupcache.Getter[[]byte]
+	remote        atomic.Pointer[groupcache.Group[[]byte]]
+	// Used while remote is nil.
+	solo *soloLoads
 }
 
 func newGroup(name string, cacheBytes int64, getter Getter) *Group {
-	g := &Group{name: name, cacheBytes: cacheBytes, errors: new(recentErrors)}
-	g.getter = func(ctx context.Context, key string) (groupcache.Loaded[[]byte], error) {
-		return g.load(ctx, key, getter)
-	}
+	g := &Group{name: name, cacheBytes: cacheBytes, getter: getter, solo: &soloLoads{byKey: make(map[string]*soloLoad)}}
+	g.loadForClient = g.load
 	return g
 }
 
 func (g *Group) bind(client *groupcache.Client) {
 	// The original also calls the getter if a key's owner is unreachable.
-	g.remote.Store(groupcache.NewGroup(client, g.name, groupcache.Bytes()).WithNearCache(g.cacheBytes).WithFallback())
+	g.remote.Store(groupcache.NewGroup(client, g.name, library.Codec{}).WithNearCache(g.cacheBytes).WithFallback())
 }
 
 // Name returns the name of the group.
@@ -59,33 +61,43 @@ func (g *Group) Name() string {
 	return g.name
 }
 
-// Get stores the value of a key in dest. On a miss, one of the processes that wait for the key calls its getter.
+// Get stores the value of a key in dest. On a miss, one of the processes that wait for the key calls its getter. If that
+// fails or exceeds the load timeout, each of the others calls its own. Only ctx limits the time of a getter.
 func (g *Group) Get(ctx context.Context, key string, dest Sink) error {
 	g.Stats.Gets.Add(1)
-	remote := g.remote.Load()
-	if remote == nil {
-		return errNoClient
-	}
 	if dest == nil {
 		return errNilSink
 	}
-	entry, err := remote.GetOrLoadEntry(orBackground(ctx), key, g.getter)
+	view, err := g.get(orBackground(ctx), key)
+	if err != nil {
+		return err
+	}
+	return dest.setView(view)
+}
+
+func (g *Group) get(ctx context.Context, key string) (ByteView, error) {
+	remote := g.remote.Load()
+	if remote == nil {
+		g.Stats.Loads.Add(1)
+		return g.solo.get(ctx, key, func() (ByteView, error) {
+			g.Stats.LoadsDeduped.Add(1)
+			return g.callGetter(ctx, key)
+		})
+	}
+	entry, err := remote.GetOrLoadEntry(ctx, key, g.loadForClient)
 	g.Stats.countGet(&entry, err)
 	if err != nil {
-		return convertError(err, g.errors.get(key))
+		return ByteView{}, convertError(err)
 	}
-	return dest.setView(ByteView{data: entry.Value, expire: entry.Expires})
+	return ByteView{data: entry.Value, expire: entry.Expires}, nil
 }
 
 // Set stores a value until expire, or for the group's TTL if that is zero. Once it succeeds, no process reads the old
 // value. hotCache is ignored: reads fill the near cache. A value that is too large to be cached removes the key.
 func (g *Group) Set(ctx context.Context, key string, value []byte, expire time.Time, hotCache bool) error {
 	remote := g.remote.Load()
-	if remote == nil {
-		return errNoClient
-	}
 	ttl := g.ttlUntil(expire)
-	if ttl < 0 {
+	if remote == nil || ttl < 0 {
 		return g.Remove(ctx, key)
 	}
 	err := remote.Set(orBackground(ctx), key, value, groupcache.WithTTL(ttl))
@@ -100,7 +112,8 @@ func (g *Group) Set(ctx context.Context, key string, value []byte, expire time.T
 func (g *Group) Remove(ctx context.Context, key string) error {
 	remote := g.remote.Load()
 	if remote == nil {
-		return errNoClient
+		g.solo.remove(key)
+		return nil
 	}
 	return remote.Remove(orBackground(ctx), key)
 }
@@ -121,21 +134,28 @@ func (g *Group) CacheStats(which CacheType) CacheStats {
 	}
 }
 
-func (g *Group) load(ctx context.Context, key string, getter Getter) (groupcache.Loaded[[]byte], error) {
+func (g *Group) load(ctx context.Context, key string) (groupcache.Loaded[[]byte], error) {
 	if transport.IsDirect(ctx) {
 		g.Stats.PeerErrors.Add(1)
 	}
-	var view ByteView
-	if err := getter.Get(ctx, key, ByteViewSink(&view)); err != nil {
-		g.Stats.LocalLoadErrs.Add(1)
-		g.errors.add(key, err)
-		if errors.Is(err, &ErrNotFound{}) {
-			return groupcache.Loaded[[]byte]{TTL: g.ttlUntil(time.Time{})}, errors.Join(groupcache.ErrNotFound, getterError{err})
-		}
+	view, err := g.callGetter(ctx.(*library.Context).ForProgram(), key)
+	switch {
+	case errors.Is(err, &ErrNotFound{}):
+		return groupcache.Loaded[[]byte]{TTL: g.ttlUntil(time.Time{})}, errors.Join(groupcache.ErrNotFound, getterError{err})
+	case err != nil:
 		return groupcache.Loaded[[]byte]{}, getterError{err}
 	}
-	g.Stats.LocalLoads.Add(1)
 	return groupcache.Loaded[[]byte]{Value: view.data, TTL: g.ttlUntil(view.expire)}, nil
+}
+
+func (g *Group) callGetter(ctx context.Context, key string) (ByteView, error) {
+	var view ByteView
+	if err := g.getter.Get(ctx, key, ByteViewSink(&view)); err != nil {
+		g.Stats.LocalLoadErrs.Add(1)
+		return ByteView{}, err
+	}
+	g.Stats.LocalLoads.Add(1)
+	return view, nil
 }
 
 // ttlUntil returns 0 only for the zero time, and a negative TTL for a value that must not be cached.

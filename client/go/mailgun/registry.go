@@ -4,7 +4,8 @@
 //
 // and calls [Connect] instead of setting up an HTTPPool. Its getters and its calls stay as they are.
 //
-// Each group must exist in the cluster's configuration, with `loader: Caller`.
+// Each group must exist in the cluster's configuration, with `loader: Caller`. Without Connect, Gets call their getters, and
+// nothing is cached.
 package mailgun
 
 import (

@@ -61,6 +61,7 @@ func (s *source) load(ctx context.Context, key string) (groupcachetest.Value, er
 		select {
 		case <-gate:
 		case <-ctx.Done():
+			return value, ctx.Err()
 		}
 	}
 	switch kind, argument, _ := strings.Cut(key, "-"); kind {

@@ -33,6 +33,11 @@ func Now() Instant {
 	return At(time.Now())
 }
 
+// IsWithin reports whether less than this time has passed since i.
+func (i Instant) IsWithin(millis uint64) bool {
+	return Now().before(i.plusMillis(millis))
+}
+
 func (i Instant) plusMillis(millis uint64) Instant {
 	duration := time.Duration(min(millis, maxMillis)) * time.Millisecond
 	return Instant{i.monotonic + duration, i.wall + duration}

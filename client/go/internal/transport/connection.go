@@ -31,9 +31,9 @@ import (
 // Proxies and older nodes allow 128 requests per connection. Each kind of call has its own share, so that Gets which
 // wait for a loader hold up neither writes nor probes.
 const (
-	maxStreams     = 24
-	maxTracedReads = 32
-	maxWrites      = 90
+	maxStreams    = 24
+	maxUnaryReads = 32
+	maxWrites     = 90
 	// The lower limit of large writes, and of all writes beside Batch streams.
 	maxCostlyWrites    = 64
 	maxSmallWriteBytes = 4 << 10
@@ -88,7 +88,7 @@ type connection struct {
 	throttle readThrottle
 	// Semaphores. Reads have one for each depth, because those of a lower depth may be waiting for them.
 	reads        [maxDepth + 1]chan struct{}
-	tracedReads  chan struct{}
+	unaryReads   chan struct{}
 	costlyWrites chan struct{}
 	// Held by the write that gets the next slot, so that writes are admitted in order.
 	nextWrite    chan struct{}
@@ -120,7 +120,7 @@ func connect(p *pool, t target, address string) (*connection, *Failure) {
 		ready:        make(chan struct{}),
 		drained:      make(chan struct{}, 1),
 		retired:      make(chan struct{}),
-		tracedReads:  make(chan struct{}, maxTracedReads),
+		unaryReads:   make(chan struct{}, maxUnaryReads),
 		costlyWrites: make(chan struct{}, maxCostlyWrites),
 		nextWrite:    make(chan struct{}, 1),
 		writeSlots:   newWriteSlots(channel, dial),

@@ -105,14 +105,14 @@ func (d *DirectLoads) start(runner *directCall, keys []string) {
 			load.wanted++
 		}
 	}
-	runner.getter.Start(ctx, keys, func(results []*cachepb.GetterResult) { d.finish(load, keys, results) })
+	runner.getter.Start(ctx, keys, 0, func(results []*cachepb.GetterResult) { d.finish(load, keys, results) })
 }
 
 func (d *DirectLoads) finish(load *directLoad, keys []string, results []*cachepb.GetterResult) {
 	load.cancel()
 	d.mu.Lock()
 	defer d.mu.Unlock()
-	runnerHasLeft := hasEnded(load.runner.ctx) || !time.Now().Before(load.runner.deadline)
+	runnerHasLeft := HasEnded(load.runner.ctx) || !time.Now().Before(load.runner.deadline)
 	for i, key := range keys {
 		result := wire.FromGetter(results[i])
 		result.Direct = true

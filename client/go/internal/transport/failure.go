@@ -3,6 +3,7 @@
 package transport
 
 import (
+	"cmp"
 	"context"
 	"errors"
 	"path"
@@ -115,6 +116,11 @@ func interrupted(cause error) *Failure {
 		return &Failure{Code: codes.Canceled, Message: "client is closed", Cause: cause}
 	}
 	return &Failure{Code: status.FromContextError(cause).Code(), Message: cause.Error(), Cause: cause}
+}
+
+// EndOf returns the failure of a call whose context [HasEnded].
+func EndOf(ctx context.Context) *Failure {
+	return interrupted(cmp.Or(ctx.Err(), context.DeadlineExceeded))
 }
 
 func timedOut() *Failure {

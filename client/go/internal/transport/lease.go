@@ -90,7 +90,7 @@ func (l *streamLease) take(now time.Time, borrows bool) *cachepb.LeaseRequest {
 func (l *streamLease) handle(response *wire.Lease) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.hasEnded() {
+	if l.HasEnded() {
 		return
 	}
 	if !l.answered && !bytes.Equal(response.ID, l.id) {
@@ -118,7 +118,7 @@ func (l *streamLease) handle(response *wire.Lease) {
 func (l *streamLease) store(c *call) {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if !l.hasEnded() {
+	if !l.HasEnded() {
 		c.storeLoans(l.copies)
 	}
 }
@@ -163,7 +163,7 @@ func (l *streamLease) resume(previous *streamLease) {
 	l.clientLease = previous.clientLease
 	previous.id = nil
 	// If this stream has already broken, it only keeps the lease for the next one.
-	if !l.hasEnded() {
+	if !l.HasEnded() {
 		l.sendHeartbeat()
 	}
 }
@@ -179,7 +179,7 @@ func (l *streamLease) suspend() {
 func (l *streamLease) release() bool {
 	l.mu.Lock()
 	defer l.mu.Unlock()
-	if l.hasEnded() {
+	if l.HasEnded() {
 		return false
 	}
 	l.detach()
@@ -194,7 +194,7 @@ func (l *streamLease) release() bool {
 // The remaining methods require l.mu.
 
 func (l *streamLease) detach() {
-	if l.hasEnded() {
+	if l.HasEnded() {
 		return
 	}
 	l.stopTimer()
@@ -222,6 +222,6 @@ func (l *streamLease) isResumable() bool {
 	return len(l.id) > 0
 }
 
-func (l *streamLease) hasEnded() bool {
+func (l *streamLease) HasEnded() bool {
 	return l.state == releaseDue || l.state == leaseDetached
 }

@@ -29,13 +29,20 @@ func depthOf(ctx context.Context) uint8 {
 	return depth
 }
 
+// Nested returns the context for the calls of a getter whose own call has ctx. It has no lifetime.
+func Nested(ctx context.Context) context.Context {
+	return context.WithValue(context.WithoutCancel(ctx), depthKey{}, min(depthOf(ctx)+1, maxDepth))
+}
+
 // Getter is the application's function.
 type Getter interface {
 	// Start runs the function on a new goroutine. That calls report once, with a result for each key, even if the function
 	// panics or ends the goroutine. The strings in the results must be UTF-8.
 	//
+	// A result that was read earlier may be at most maxViewAgeMillis old when Start is called.
+	//
 	// Start is never called after the read has returned, so a Getter that was not started can then be reused.
-	Start(ctx context.Context, keys []string, report func([]*cachepb.GetterResult))
+	Start(ctx context.Context, keys []string, maxViewAgeMillis uint64, report func([]*cachepb.GetterResult))
 }
 
 // A load is one call of a getter. Its context has the caller's values, but not its lifetime: its result is cached even
@@ -73,16 +80,17 @@ func (l *loads) start(request *cachepb.GetterRequest, c *call) {
 	l.used = true
 	if c == nil || c.options.Getter == nil {
 		for _, attempt := range request.Attempts {
-			l.enqueue(attempt.Id, declined())
+			l.enqueue(attempt.Id, Declined())
 		}
 		return
 	}
-	ctx := context.WithValue(context.WithoutCancel(c.ctx), depthKey{}, min(c.query.Depth+1, maxDepth))
-	ctx, cancel := context.WithTimeout(ctx, time.Duration(request.TimeoutMs)*time.Millisecond)
+	ctx, cancel := context.WithTimeout(Nested(c.ctx), time.Duration(request.TimeoutMs)*time.Millisecond)
 	running := &load{caller: c.ctx, ctx: ctx, cancel: cancel, request: request, wanted: len(request.Attempts)}
 	keys := make([]string, len(request.Attempts))
+	maxViewAge := uint64(maxViewAgeMillis)
 	for i, attempt := range request.Attempts {
 		keys[i] = string(attempt.Key)
+		maxViewAge = min(maxViewAge, attempt.GetMaxViewAgeMs())
 		l.byAttempt[attempt.Id] = running
 	}
 	c.loads = append(c.loads, running)
@@ -92,24 +100,29 @@ func (l *loads) start(request *cachepb.GetterRequest, c *call) {
 		l.forget(running)
 		l.connection.leave()
 	})
-	c.options.Getter.Start(ctx, keys, func(results []*cachepb.GetterResult) { l.finish(running, results) })
+	c.options.Getter.Start(ctx, keys, maxViewAge, func(results []*cachepb.GetterResult) { l.finish(running, results) })
 }
 
-func (l *loads) finish(running *load, results []*cachepb.GetterResult) {
+func (l *loads) finish(running *load, reported []*cachepb.GetterResult) {
 	// The node already knows of a timeout or a cancellation.
-	if hasEnded(running.ctx) {
+	if HasEnded(running.ctx) {
 		return
 	}
-	own := make([]wire.Result, len(results))
+	own := make([]wire.Result, len(reported))
+	results := make([]*cachepb.GetterResult, len(reported))
 	withheld := false
-	for i, result := range results {
+	for i, result := range reported {
 		own[i] = wire.FromGetter(result)
-		if result.GetFailure() != nil && hasEnded(running.caller) {
+		switch {
+		case result.GetFailure() != nil && HasEnded(running.caller):
 			// A closure may have used the caller's own context. Its end must not fail the other callers.
-			results[i] = declined()
-		} else if !l.connection.pool.bodyLimit.allows(len(result.GetValue())) {
-			results[i] = declined()
+			results[i] = Declined()
+		case !l.connection.pool.bodyLimit.allows(len(result.GetValue())):
+			results[i] = Declined()
 			withheld = true
+		default:
+			// Sending modifies it.
+			results[i] = shallowCopy(result)
 		}
 	}
 	running.results.Store(&own)
@@ -171,7 +184,7 @@ func (l *loads) sendAnnounced(id uint64) {
 	defer l.mu.Unlock()
 	result := l.announced[id]
 	if result == nil {
-		result = declined() // This frees the node's memory.
+		result = Declined() // This frees the node's memory.
 	}
 	l.enqueue(id, result)
 	l.endAttempt(id)
@@ -216,12 +229,19 @@ func (l *loads) fill(request *wire.Request) (more bool) {
 	return len(l.results) > 0 || len(l.large) > 0
 }
 
-func declined() *cachepb.GetterResult {
+func shallowCopy(r *cachepb.GetterResult) *cachepb.GetterResult {
+	return &cachepb.GetterResult{
+		Outcome: r.Outcome, TtlMs: r.TtlMs, SourceVersion: r.SourceVersion, ContentType: r.ContentType, Tags: r.Tags,
+	}
+}
+
+// Declined returns the result that makes the node ask another caller.
+func Declined() *cachepb.GetterResult {
 	return &cachepb.GetterResult{Outcome: &cachepb.GetterResult_Declined{Declined: &cachepb.NoArguments{}}}
 }
 
-// hasEnded also looks at the deadline, which a socket can notice before the context does.
-func hasEnded(ctx context.Context) bool {
+// HasEnded also looks at the deadline, which a socket can notice before the context does.
+func HasEnded(ctx context.Context) bool {
 	deadline, ok := ctx.Deadline()
 	return ctx.Err() != nil || (ok && time.Until(deadline) <= 0)
 }

@@ -37,7 +37,7 @@ func TestOnlyOneLargeResultIsIncompleteAtATime(t *testing.T) {
 // keyGetter returns each key as its value.
 type keyGetter struct{}
 
-func (keyGetter) Start(_ context.Context, keys []string, report func([]*cachepb.GetterResult)) {
+func (keyGetter) Start(_ context.Context, keys []string, _ uint64, report func([]*cachepb.GetterResult)) {
 	var results []*cachepb.GetterResult
 	for _, key := range keys {
 		results = append(results, &cachepb.GetterResult{Outcome: &cachepb.GetterResult_Value{Value: []byte(key)}})

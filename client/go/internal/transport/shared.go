@@ -76,7 +76,7 @@ func (s *sharedGets) get(
 			}
 			s.markSent(key)
 			c.result, c.failure = send()
-			c.abandoned = c.failure != nil && (hasEnded(ctx) || key.ranOutOfTime(c.failure))
+			c.abandoned = c.failure != nil && (HasEnded(ctx) || key.ranOutOfTime(c.failure))
 			s.finish(key, c)
 			return c.result, c.failure
 		}

@@ -3,6 +3,7 @@
 //	Transport    deadlines and retries
 //	sharedGets   concurrent Gets of one key
 //	DirectLoads  getters that run without the cluster
+//	offer        a result that has outlasted its load
 //	write        the attempts of one write
 //	pending      failed removals, which are repeated
 //	pool         name resolution, reconnects and the routing table
@@ -146,6 +147,18 @@ func (t *Transport) Ready(ctx context.Context) *Failure {
 	}
 }
 
+// Await waits until a channel is closed, unless the context ends or the transport is closed first.
+func (t *Transport) Await(ctx context.Context, done <-chan struct{}) *Failure {
+	select {
+	case <-done:
+		return nil
+	case <-ctx.Done():
+		return interrupted(ctx.Err())
+	case <-t.pool.ctx.Done():
+		return interrupted(ErrClosed)
+	}
+}
+
 // ReadOptions says where and how keys are read.
 type ReadOptions struct {
 	Group string
@@ -265,8 +278,8 @@ func (t *Transport) sendRead(
 	}
 	if span := trace.SpanContextFromContext(ctx); span.IsSampled() && !t.pool.config.DisableTracing {
 		// On a Session stream only misses get a span, and on a Batch stream nothing does.
-		if (options.isPlain() || legacy) && c.tryAcquire(c.tracedReads) {
-			defer c.release(c.tracedReads)
+		if (options.isPlain() || legacy) && c.tryAcquire(c.unaryReads) {
+			defer c.release(c.unaryReads)
 			timeout := time.Until(deadline)
 			*outcome = readUnary(ctx, deadline, c, query)
 			outcome.timeout = timeout
@@ -300,6 +313,21 @@ func readUnary(ctx context.Context, deadline time.Time, c *connection, query *wi
 	}
 	result := wire.FromGet(&response)
 	return reply{result: result, failure: FromMessage(result.Failure)}
+}
+
+// IsCached reports whether a key has a fresh value. It neither starts a load nor waits for one.
+func (t *Transport) IsCached(ctx context.Context, group, key string) (bool, *Failure) {
+	deadline := deadlineOf(ctx, t.pool.config.ReadTimeout)
+	request := &cachepb.GetRequest{Group: group, Key: []byte(key), OnlyIfCached: true}
+	var response cachepb.GetResponse
+	failure := t.try(ctx, deadline, routeOf(key), retryPolicy{failsOver: (*Failure).unavailable}, func(c *connection) *Failure {
+		if failure := c.acquire(ctx, deadline, c.unaryReads); failure != nil {
+			return failure
+		}
+		defer c.release(c.unaryReads)
+		return c.invoke(ctx, deadline, c.channel, "Get", request, &response)
+	})
+	return wire.FromGet(&response).Found, failure
 }
 
 // KeyResult is the outcome for one key of a GetMany.

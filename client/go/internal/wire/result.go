@@ -30,6 +30,10 @@ type Result struct {
 // An outcome of a later release must not be mistaken for "not found".
 var unknownOutcome = &cachepb.Failure{Code: int32(codes.Internal), Message: "the response has no known outcome"}
 
+var declined = &cachepb.Failure{
+	Code: int32(codes.Unavailable), Reason: cachepb.ReasonNotCached, Message: "the getter has declined",
+}
+
 var errPacked = errors.New("the columns of a packed answer do not match")
 
 // FromGet converts the response to a Get.
@@ -69,6 +73,9 @@ func FromGetter(result *cachepb.GetterResult) Result {
 		return Result{Failure: &cachepb.Failure{
 			Code: int32(codes.Unknown), Reason: cachepb.ReasonLoaderFailed, Message: failure.Message,
 		}}
+	}
+	if result.GetDeclined() != nil {
+		return Result{Failure: declined}
 	}
 	return Result{
 		Value:         result.GetValue(),
