@@ -6,7 +6,7 @@ import psycopg
 
 import groupcache
 
-cache = groupcache.Client(os.environ["CACHE_ADDRESS"])
+cache = groupcache.Client(os.environ["GROUPCACHE_ADDRESS"])
 
 
 @cache.cached("users")

@@ -14,13 +14,11 @@ from typing import Any
 
 import redis
 import redis.asyncio
-from django.conf import settings
 from redis.cache import CacheConfig
 from redis.utils import HIREDIS_AVAILABLE
 
 import groupcache
 from cluster import Cluster, free_port, wait_until
-from groupcache.django import DjangoTransactions
 
 REDIS_SERVER = sys.argv[1]
 ROUNDS = int(sys.argv[2])
@@ -113,17 +111,6 @@ def compare_all(address: str, redis_port: int) -> None:
         loop.close()
 
 
-def compare_django(address: str) -> None:
-    settings.configure(DATABASES={"default": {"ENGINE": "django.db.backends.sqlite3", "NAME": ":memory:"}})
-    print("\n| Hit | With DjangoTransactions | Without | Ratio |\n|---|---|---|---|")
-    loop = asyncio.new_event_loop()
-    with groupcache.Client(address, transactions=DjangoTransactions()) as aware, groupcache.Client(address) as plain:
-        compare("Local, decorator", *(blocking(cache.cached("users")(find_user)) for cache in (aware, plain)))
-        workloads = [concurrent(loop, 1, cache.cached("users")(find_user_async)) for cache in (aware, plain)]
-        compare("Local, decorator, asyncio", *workloads)
-    loop.close()
-
-
 def main() -> None:
     assert HIREDIS_AVAILABLE, "install hiredis"
     port = free_port()
@@ -136,7 +123,6 @@ def main() -> None:
         try:
             cluster.wait_until_caching()
             compare_all(cluster.address, port)
-            compare_django(cluster.address)
         finally:
             server.kill()
 
