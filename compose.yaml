@@ -17,7 +17,8 @@ services:
     command: [dev, /cache.yaml, --listen=0.0.0.0, --loader=users=loader:8000]
     volumes:
       - ./examples/cacheclusters/minimal.yaml:/cache.yaml:ro
-    # Only on loopback, because anyone who reaches the data port can read and change the cache.
+    # Keep the 127.0.0.1: the file has no `access`, so every program that reaches these ports can read and change the
+    # cache. Other services of this file use cache:8080.
     ports:
       - 127.0.0.1:8080:8080 # gRPC and HTTP
       - 127.0.0.1:9090:9090 # readiness, metrics and the status page
@@ -25,7 +26,7 @@ services:
 
   loader:
     image: docker.io/library/python:3.13-slim
-    command: [python3, /loader.py, "8000"]
+    command: [python3, /loader.py, "8000", 0.0.0.0]
     init: true
     volumes:
       - ./examples/python-loader/loader.py:/loader.py:ro

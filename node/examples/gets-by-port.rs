@@ -1,8 +1,10 @@
 //! Runs Gets over an in-memory connection, for tools that count instructions: `gets-by-port PROTOCOL OUTCOME GETS`.
+//!
+//! `hit-with-token` is a hit at a port that requires a token, as the operator generates it.
 
-use std::io;
 use std::sync::Arc;
 use std::time::Duration;
+use std::{fs, io};
 
 use anyhow::{Context, Result, anyhow, bail, ensure};
 use bytes::Bytes;
@@ -15,8 +17,10 @@ use groupcache_group::peer::NoPeers;
 use groupcache_group::value::Key;
 use groupcache_group::view::View;
 use groupcache_member::cluster::control::Control;
+use groupcache_member::configuration::{AccessPolicy, Token};
 use groupcache_memory::working_memory::WorkingMemory;
 use groupcache_node::access::Access;
+use groupcache_node::access::metrics::AccessMetrics;
 use groupcache_node::calls::Calls;
 use groupcache_node::calls::incoming::Incoming;
 use groupcache_node::data::endpoints;
@@ -40,7 +44,9 @@ const MEMORY_BYTES: u64 = 64 << 20;
 /// Every run encodes this many requests, so that the difference between two runs is the work of the node.
 const MAX_GETS: u32 = 2_000;
 
-const USAGE: &str = "usage: gets-by-port http|grpc|session|redis hit|miss GETS";
+const USAGE: &str = "usage: gets-by-port http|grpc|session|redis hit|hit-with-token|miss GETS";
+
+const TOKEN: &str = "0123456789abcdefghijABCDEFGHIJkl";
 
 /// The first bytes of an HTTP/2 client, with flow-control windows for all responses.
 const HTTP2: &[u8] =
@@ -63,25 +69,33 @@ enum Protocol {
 
 impl Protocol {
     /// What a client sends before its first Get.
-    fn preface(self) -> Vec<u8> {
+    fn preface(self, token: Option<&str>) -> Vec<u8> {
         match self {
-            Protocol::Http | Protocol::Redis => Vec::new(),
+            Protocol::Http => Vec::new(),
+            Protocol::Redis => {
+                token.map(|token| format!("AUTH {token}\r\n")).unwrap_or_default().into_bytes()
+            }
             Protocol::Grpc => HTTP2.to_vec(),
-            Protocol::Session => [HTTP2, &grpc_head(1, b"/groupcache.v1.SessionService/Session")].concat(),
+            Protocol::Session => {
+                [HTTP2, &grpc_head(1, b"/groupcache.v1.SessionService/Session", token)].concat()
+            }
         }
     }
 
     /// The request of the `number`th Get.
-    fn request(self, number: u32, key: String) -> Vec<u8> {
+    fn request(self, number: u32, key: String, token: Option<&str>) -> Vec<u8> {
         match self {
             Protocol::Http => {
-                format!("GET /v1/groups/users/keys/{key} HTTP/1.1\r\nhost: localhost\r\n\r\n").into_bytes()
+                let header =
+                    token.map(|token| format!("Authorization: Bearer {token}\r\n")).unwrap_or_default();
+                format!("GET /v1/groups/users/keys/{key} HTTP/1.1\r\nhost: localhost\r\n{header}\r\n")
+                    .into_bytes()
             }
             Protocol::Redis => format!("*2\r\n$3\r\nGET\r\n${}\r\n{key}\r\n", key.len()).into_bytes(),
             Protocol::Grpc => {
                 let stream = 2 * number + 1;
                 let request = GetRequest { group: "users".into(), key: key.into(), ..Default::default() };
-                let head = grpc_head(stream, b"/groupcache.v1.CacheService/Get");
+                let head = grpc_head(stream, b"/groupcache.v1.CacheService/Get", token);
                 [head, grpc_message(stream, END_STREAM, &request)].concat()
             }
             Protocol::Session => {
@@ -108,10 +122,16 @@ fn frame(stream: u32, kind: u8, flags: u8, payload: &[u8]) -> Vec<u8> {
     [&[0, 0, payload.len() as u8, kind, flags], &stream.to_be_bytes()[..], payload].concat()
 }
 
-/// POST, http, and literals for the path, the authority and the content type.
-fn grpc_head(stream: u32, path: &[u8]) -> Vec<u8> {
-    let head = [&[0x83, 0x86, 0x04, path.len() as u8], path, b"\x01\x01x\x0f\x10\x10application/grpc"];
-    frame(stream, HEADERS, END_HEADERS, &head.concat())
+/// POST, http, and literals for the path, the authority, the content type and the token.
+fn grpc_head(stream: u32, path: &[u8], token: Option<&str>) -> Vec<u8> {
+    let mut head =
+        [&[0x83, 0x86, 0x04, path.len() as u8], path, b"\x01\x01x\x0f\x10\x10application/grpc"].concat();
+    if let Some(token) = token {
+        let value = format!("Bearer {token}");
+        head.extend([0x0f, 0x08, value.len() as u8]);
+        head.extend(value.bytes());
+    }
+    frame(stream, HEADERS, END_HEADERS, &head)
 }
 
 fn grpc_message(stream: u32, flags: u8, message: &impl Message) -> Vec<u8> {
@@ -180,9 +200,19 @@ impl Acceptor for One {
     }
 }
 
+/// Requires the token, if there is one, and allows it everything.
+fn access(token: Option<&str>) -> Result<Access> {
+    let Some(token) = token else { return Ok(Access::open()) };
+    let folder = tempfile::tempdir()?;
+    fs::write(folder.path().join("token"), token)?;
+    let access = Access::with_tokens(folder.path(), None, AccessMetrics::default())?;
+    access.set_rules(AccessPolicy::Rules(vec![Token::with_full_access("token".into())]));
+    Ok(access)
+}
+
 /// Serves one connection on the port for this protocol.
-fn serve(protocol: Protocol, groups: Arc<Groups>, stream: DuplexStream) -> Result<()> {
-    let calls = Calls::new(groups, Incoming::new(MEMORY_BYTES), Access::open());
+fn serve(protocol: Protocol, groups: Arc<Groups>, access: Access, stream: DuplexStream) -> Result<()> {
+    let calls = Calls::new(groups, Incoming::new(MEMORY_BYTES), access);
     let outgoing = Outgoing::new(MEMORY_BYTES);
     let metrics = ConnectionMetrics::default();
     let port = "data";
@@ -193,7 +223,7 @@ fn serve(protocol: Protocol, groups: Arc<Groups>, stream: DuplexStream) -> Resul
     let end = PortShutdown::default();
     if let Protocol::Redis = protocol {
         let server = RedisServer::new(calls, DatabaseGroups::default(), outgoing, MEMORY_BYTES);
-        tokio::spawn(server.serve(acceptor, limits, end, metrics));
+        tokio::spawn(server.serve(acceptor, None, limits, end, metrics));
         return Ok(());
     }
     let (endpoints, _) = endpoints::data(&calls, Arc::new(Alone), &Arc::default())?;
@@ -212,9 +242,10 @@ async fn main() -> Result<()> {
         Some("redis") => Protocol::Redis,
         _ => bail!(USAGE),
     };
-    let is_hit = match arguments.next().as_deref() {
-        Some("hit") => true,
-        Some("miss") => false,
+    let (is_hit, token) = match arguments.next().as_deref() {
+        Some("hit") => (true, None),
+        Some("hit-with-token") => (true, Some(TOKEN)),
+        Some("miss") => (false, None),
         _ => bail!(USAGE),
     };
     let gets: usize = arguments.next().context(USAGE)?.parse()?;
@@ -228,12 +259,12 @@ async fn main() -> Result<()> {
     let group = groups.get("users").context("there is no group")?;
     group.get(&Key::new(key(0), 1_024)?, Origin::Client, Instant::now() + Duration::from_secs(60)).await?;
     let (mut client, server) = duplex(64 << 10);
-    serve(protocol, groups, server)?;
-    client.write_all(&protocol.preface()).await?;
+    serve(protocol, groups, access(token)?, server)?;
+    client.write_all(&protocol.preface(token)).await?;
     let mut response = Vec::with_capacity(64 << 10);
     let mut requests = Vec::new();
     for number in 0..MAX_GETS {
-        requests.push(protocol.request(number, key(if is_hit { 0 } else { number + 1 })));
+        requests.push(protocol.request(number, key(if is_hit { 0 } else { number + 1 }), token));
     }
     for request in requests.get(..gets).with_context(|| format!("the limit is {MAX_GETS} Gets"))? {
         client.write_all(request).await?;

@@ -28,6 +28,7 @@ use crate::dev::output::{Output, OutputFormat};
 use crate::dev::ring::Ring;
 use crate::dev::slot::Ports;
 use crate::dev::watched_file::WatchedFile;
+use crate::start::config::AnonymousClients;
 use crate::traces::export::Export;
 use crate::traces::flags::TraceArgs;
 
@@ -60,10 +61,15 @@ pub struct DevArgs {
     #[arg(long, conflicts_with_all = ["file", "check"])]
     example: bool,
 
-    /// The IP address of the data, Redis and admin ports. Use 0.0.0.0 in a container. Everyone who can reach it can
-    /// read and change the cache, unless the file has `access`.
+    /// The IP address of the data, Redis and admin ports. Use 0.0.0.0 in a container. Every program that can reach it
+    /// can read and change the cache, unless the file has `access`.
     #[arg(long, value_name = "IP", default_value_t = Ipv4Addr::LOCALHOST.into())]
     listen: IpAddr,
+
+    /// Also serve HTTP requests that name a public host, or that come from a web page of another site. No effect if the
+    /// file has `access`.
+    #[arg(long, env = "GROUPCACHE_ALLOW_ANONYMOUS")]
+    allow_anonymous: bool,
 
     /// The first node's data port; the other nodes use the following ports.
     #[arg(long, value_name = "PORT", default_value_t = 8080)]
@@ -90,7 +96,7 @@ pub struct DevArgs {
     #[arg(long, value_enum, default_value_t = OutputFormat::Text)]
     output: OutputFormat,
 
-    /// The log level of the nodes, or a filter such as `warn,groupcache_node=debug`.
+    /// The log level of the nodes, or a filter such as `warn,groupcache=debug`.
     #[arg(long, value_name = "FILTER", default_value = "error", env = "GROUPCACHE_LOG")]
     log: String,
 
@@ -147,7 +153,16 @@ pub async fn run(args: DevArgs) -> anyhow::Result<()> {
     {
         output.message(&format!("no loader of {} calls http://{names}/names/{{key}}", file.name()))?;
     }
-    let ports = Ports { host: args.listen, data: args.port, admin: args.admin_port, redis: args.redis_port };
+    // In a container no client connects over loopback, so --listen alone decides which machines are served.
+    let anonymous_clients =
+        if args.allow_anonymous { AnonymousClients::All } else { AnonymousClients::AnyMachine };
+    let ports = Ports {
+        host: args.listen,
+        anonymous_clients,
+        data: args.port,
+        admin: args.admin_port,
+        redis: args.redis_port,
+    };
     let mut ring = Ring::new(spec, ports, log)?;
     let result = tokio::select! {
         result = serve(&mut ring, &mut file, &loaders, &mut output) => result,

@@ -10,6 +10,7 @@
 //! * [`overload`]: sheds reads when the node is short of CPU.
 //! * `owner_headers`: tells clients of the data port which node owns a key.
 //! * [`access`]: token authentication and authorization. `names`: truncates caller-supplied names.
+//! * [`protected_mode`]: whom a node without tokens serves.
 //! * [`go_peers`]: Go processes that use this node as a peer, or own keys alongside the nodes.
 //! * [`start`]: builds a node's configuration from flags and files.
 //! * [`dev`]: runs a whole cluster in one process.
@@ -39,6 +40,7 @@ pub mod node;
 pub mod overload;
 mod owner_headers;
 mod program;
+pub mod protected_mode;
 pub mod redis;
 pub mod start;
 pub mod traces;

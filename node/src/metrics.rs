@@ -15,6 +15,7 @@ use crate::calls::getter_metrics::GetterMetrics;
 use crate::calls::zone_metrics::ZoneMetrics;
 use crate::go_peers::metrics::GoMetrics;
 use crate::overload::shedder::ShedMetrics;
+use crate::protected_mode::ProtectedModeMetrics;
 
 /// All metrics that the node counts itself. Cheap to clone; clones share the counts.
 #[derive(Clone, Debug, Default)]
@@ -29,6 +30,8 @@ pub struct Metrics {
     pub go: GoMetrics,
     /// Calls that were rejected because of their token.
     pub access: AccessMetrics,
+    /// What a node without tokens has refused.
+    pub protected_mode: ProtectedModeMetrics,
     /// Change feeds, by database.
     pub feeds: FeedMetrics,
     /// The checks of SQL queries, by group.
@@ -41,12 +44,14 @@ pub struct Metrics {
 
 impl Metrics {
     fn all(self) -> impl Iterator<Item = Box<dyn MetricSet>> {
-        let Metrics { member, loads, getters, go, access, feeds, queries, shed, zones } = self;
-        let own: [Box<dyn MetricSet>; 8] = [
+        let Metrics { member, loads, getters, go, access, protected_mode, feeds, queries, shed, zones } =
+            self;
+        let own: [Box<dyn MetricSet>; 9] = [
             Box::new(loads),
             Box::new(getters),
             Box::new(go),
             Box::new(access),
+            Box::new(protected_mode),
             Box::new(feeds),
             Box::new(queries),
             Box::new(shed),

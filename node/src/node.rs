@@ -15,9 +15,11 @@ use groupcache_member::membership::Membership;
 use groupcache_member::parts::Parts;
 use groupcache_member::program::Program;
 use groupcache_ports::client_queue::ClientQueue;
+use groupcache_ports::guard::Guard;
 use groupcache_ports::listener::Limits;
 use groupcache_ports::listener::port::{Port, bind};
 use groupcache_process::admin::Admin;
+use groupcache_process::host_names::HostNames;
 use groupcache_process::process_metrics::ProcessMetrics;
 use groupcache_process::readiness::{Condition, Readiness};
 use groupcache_process::shutdown::{Shutdown, ShutdownResult};
@@ -37,6 +39,7 @@ use crate::memory_pressure;
 use crate::overload::monitor;
 use crate::overload::shedder::Shedder;
 use crate::program::NodeProgram;
+use crate::protected_mode::ProtectedMode;
 use crate::redis::RedisServer;
 use crate::start::config::Config;
 
@@ -121,6 +124,9 @@ impl Node {
         let inspector =
             Inspector::new(&calls, control, &program, &readiness, &compression, &config, addresses.0.port());
         endpoints.router = endpoints.router.merge(inspect::service::routes(inspector.clone()));
+        let names = HostNames::of_this_machine(config.member.advertise.as_deref());
+        let protected_mode = ProtectedMode::of(&config, &names, &program.metrics.protected_mode);
+        endpoints.guard = protected_mode.clone().map(|mode| mode as Arc<dyn Guard>);
         let certificate = program.data_certificate.as_ref();
         let acceptor = encrypted::acceptor(data, &program.clients, certificate);
         let data_port = parts.serve(acceptor, endpoints, data_limits(&config));
@@ -134,7 +140,7 @@ impl Node {
             let limits = Limits { port: "redis", ..data_limits(&config) };
             let acceptor = encrypted::acceptor(redis, &program.clients, certificate);
             let metrics = parts.metrics.connections.clone();
-            Port::open(|end| server.serve(acceptor, limits, end, metrics))
+            Port::open(|end| server.serve(acceptor, protected_mode, limits, end, metrics))
         };
         let redis_port = redis.map(open_redis);
         program.watch_files(&config, &mut member.background);
@@ -144,7 +150,7 @@ impl Node {
         let follower = Arc::clone(&program);
         let groups = Arc::clone(&member.parts.groups);
         member.background.spawn(async move { follower.feeds.follow(groups).await });
-        let page = Page::start(inspector, config.page_shows_keys, &mut member.background);
+        let page = Page::start(inspector, config.page_shows_keys.then_some(names), &mut member.background);
         let admin_port =
             serve_admin(admin, registry(parts, program, &readiness, compression), &readiness, log, page);
         accepting.met();

@@ -62,6 +62,7 @@ use groupcache_ports::refusal;
 use tokio::time::timeout;
 
 use crate::calls::Calls;
+use crate::protected_mode::ProtectedMode;
 use crate::redis::atomic::SlowRuns;
 use crate::redis::commands::interpreter::CommandInterpreter;
 use crate::redis::database::{Database, DatabaseGroups};
@@ -121,6 +122,7 @@ impl RedisServer {
     pub async fn serve(
         self,
         acceptor: Box<dyn Acceptor>,
+        protected_mode: Option<Arc<ProtectedMode>>,
         limits: Limits,
         end: PortShutdown,
         metrics: ConnectionMetrics,
@@ -141,16 +143,24 @@ impl RedisServer {
         let server = Arc::new(self);
         let connection = move |opening: Opening, charge: Charge| {
             let server = Arc::clone(&server);
+            let protected_mode = protected_mode.clone();
             let closing = closing.clone();
             let metrics = metrics.clone();
             async move {
                 let _charge = charge;
-                let accepted = match timeout(FIRST_BYTES_TIMEOUT, opening).await {
+                let mut accepted = match timeout(FIRST_BYTES_TIMEOUT, opening).await {
                     Ok(Ok(accepted)) => accepted,
                     // It was counted as abandoned.
                     Ok(Err(error)) if error.kind() == io::ErrorKind::ConnectionAborted => return,
                     _ => return metrics.count_refused(limits.port),
                 };
+                if let Some(mode) = protected_mode
+                    && let Err(refused) = mode.check_connection(accepted.address)
+                {
+                    // As in Redis, the client gets this in place of its first reply.
+                    refusal::send(&mut accepted.io, format!("-DENIED {refused}\r\n").as_bytes()).await.ok();
+                    return;
+                }
                 let unsent = UnsentResponses::new(&server.outgoing);
                 let _connected = server.statistics.connect();
                 let mut session = Session::new(RedisServer::clone(&server), unsent.clone(), accepted.io);

@@ -15,7 +15,7 @@ use groupcache_tls::reloader::Reloader;
 pub fn certificates(folder: Option<&Path>) -> anyhow::Result<Option<Reloader>> {
     let Some(folder) = folder else {
         tracing::warn!(
-            "the cluster port accepts every caller: any process that reaches it can replace cached values; --tls-dir protects it"
+            "the cluster port accepts every caller: any process that reaches it can replace cached values; --key-file or --tls-dir protects it"
         );
         return Ok(None);
     };

@@ -8,6 +8,7 @@ use groupcache_proto::cluster::SignedSnapshot;
 use crate::join::Join;
 use crate::memory::{self, Memory};
 use crate::peers::IdleTimeout;
+use crate::shared_key::SharedKey;
 
 /// The startup configuration of a member.
 #[derive(Clone, Debug)]
@@ -34,8 +35,10 @@ pub struct Config {
     pub join: Option<Join>,
     /// Memory limit and budgets.
     pub memory: Memory,
-    /// Directory with the certificates of the cluster port; `None`: it accepts every caller, without TLS.
+    /// Directory with the certificates of the cluster port. Without them or a key it accepts every caller, without TLS.
     pub tls_dir: Option<PathBuf>,
+    /// The key that secures the cluster port of a static membership. `join` has its own.
+    pub fixed_key: Option<SharedKey>,
     /// How long to wait for an unresponsive peer.
     pub idle_timeout: IdleTimeout,
 }
@@ -57,6 +60,7 @@ impl Config {
             join: None,
             memory: Memory::detect(Some(1 << 30), memory::DEFAULT_GROUPS_PERCENT),
             tls_dir: None,
+            fixed_key: None,
             idle_timeout: IdleTimeout::default(),
         }
     }

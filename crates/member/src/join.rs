@@ -1,22 +1,19 @@
 //! Prepares a node for gossip-based discovery (`--join`): its address, identity, certificate and socket.
 
-use std::fmt;
 use std::io;
 use std::net::{IpAddr, SocketAddr, UdpSocket};
 use std::path::PathBuf;
 use std::sync::Arc;
-use std::time::{Duration, SystemTime};
+use std::time::Duration;
 
 use crate::join::gossip::Gossip;
-use crate::join::gossip::cipher::{Cipher, MIN_KEY_BYTES};
+use crate::join::gossip::cipher::Cipher;
 use crate::join::gossip::process::Process;
 use crate::join::gossip::seeds::{self, Seeds};
 use anyhow::{Context, ensure};
 use futures::future::{BoxFuture, join_all};
 use groupcache_proto::cluster::Configuration;
 use groupcache_tls::authority::Authority;
-use groupcache_tls::credentials::Credentials;
-use groupcache_tls::identity::{Identity, Role};
 use groupcache_tls::reloader::Reloader;
 use rand::SeedableRng;
 use rand::rngs::StdRng;
@@ -30,17 +27,11 @@ use crate::join::leader::client::LeaderClient;
 use crate::join::leader::{Leader, LocalStatus};
 use crate::membership::Membership;
 use crate::membership::file::SnapshotFile;
+use crate::shared_key::SharedKey;
 
 pub mod forget;
 pub mod gossip;
 pub mod leader;
-
-/// The cluster name in certificates. It is the same everywhere, because the shared key distinguishes clusters.
-pub(crate) const CLUSTER: &str = "shared-key";
-
-/// Each process issues its own certificate when it starts. It is backdated for hosts whose clocks are behind.
-const BACKDATED: Duration = Duration::from_secs(30 * 24 * 3600);
-const VALIDITY: Duration = Duration::from_secs(10 * 365 * 24 * 3600);
 
 /// Timeout and retry interval for determining this process's address.
 const ADDRESS_TIMEOUT: Duration = Duration::from_secs(30);
@@ -50,23 +41,16 @@ const RETRY_INTERVAL: Duration = Duration::from_millis(500);
 const ONLY_IPV4: &str = "members find each other over IPv4 only";
 
 /// How a node finds the other members by gossip.
-#[derive(Clone)]
+#[derive(Clone, Debug)]
 pub struct Join {
     /// The seeds: cluster addresses (`host:port`) of some members, possibly including this one.
     pub addresses: Vec<String>,
     /// The key that all members share.
-    pub key: Arc<[u8]>,
+    pub key: SharedKey,
     /// The groups and loaders from this node's configuration file; `None` to use those of the other members.
     pub configuration: Option<Configuration>,
     /// File in which this node records its ring, so that it does not bootstrap a second one after a restart.
     pub ring_file: Option<PathBuf>,
-}
-
-impl fmt::Debug for Join {
-    fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        // Without the key, which is secret.
-        f.debug_struct("Join").field("addresses", &self.addresses).finish_non_exhaustive()
-    }
 }
 
 impl Join {
@@ -79,12 +63,7 @@ impl Join {
         key: &str,
         configuration: Option<Configuration>,
     ) -> anyhow::Result<Self> {
-        let key = key.trim();
-        ensure!(
-            key.len() >= MIN_KEY_BYTES,
-            "the shared key has {} bytes, but needs at least {MIN_KEY_BYTES}: `openssl rand -hex 32` creates a good one",
-            key.len()
-        );
+        let key = SharedKey::new(key)?;
         for address in &mut addresses {
             *address = address.trim().to_owned();
         }
@@ -98,7 +77,7 @@ impl Join {
             ensure!(port.is_some_and(|port| port > 0), "the seed address {address:?} is not HOST:PORT");
         }
         ensure!(!addresses.is_empty(), "no seed address was given");
-        Ok(Join { addresses, key: key.as_bytes().into(), configuration, ring_file: None })
+        Ok(Join { addresses, key, configuration, ring_file: None })
     }
 }
 
@@ -125,8 +104,8 @@ impl PendingJoin {
         let socket =
             UdpSocket::bind(bound).with_context(|| format!("binding the UDP port {bound} for gossip"))?;
         socket.set_nonblocking(true)?;
-        let authority = Authority::of_shared_key(&join.key)?;
-        let credentials = node_credentials(&authority)?;
+        let authority = join.key.authority()?;
+        let credentials = join.key.node_credentials()?;
         let own = own_address(bound, advertise, &join.addresses, resolve).await?;
         let is_name =
             |other: &String| other.parse::<SocketAddr>().is_err() && !other.starts_with("localhost:");
@@ -156,7 +135,7 @@ impl PendingJoin {
         let random = StdRng::from_rng(&mut rand::rng());
         let gossip = Gossip::start(
             self.process.clone(),
-            Cipher::new(&self.join.key),
+            Cipher::new(self.join.key.bytes()),
             self.socket,
             seeds.clone(),
             random,
@@ -181,15 +160,6 @@ impl PendingJoin {
         tasks.spawn(async move { running_leader.run().await });
         (gossip, leader)
     }
-}
-
-/// Issues the certificate with which a process calls the members.
-fn node_credentials(authority: &Authority) -> anyhow::Result<Credentials> {
-    let identity = Identity::new(CLUSTER, Role::Node);
-    let issued = authority.issue(&identity, SystemTime::now() - BACKDATED, VALIDITY)?;
-    let chain = issued.chain_pem.as_bytes();
-    let key = issued.key_pem.as_bytes();
-    Ok(Credentials::from_pem(chain, key, authority.certificate_pem().as_bytes())?)
 }
 
 /// Resolves a host and port.
@@ -344,6 +314,6 @@ mod tests {
         assert!(refused("a", "0123456789abcdef").contains("\"a\" is not HOST:PORT"));
         assert!(refused("[fd00::2]:8081", "0123456789abcdef").contains("over IPv4 only"));
         let join = Join::new(vec!["a:8081".into()], "0123456789abcdef\r\n", None).unwrap();
-        assert_eq!(&*join.key, b"0123456789abcdef");
+        assert_eq!(join.key.bytes(), b"0123456789abcdef");
     }
 }

@@ -12,6 +12,7 @@
 //! * [`control`]: handles pushes and fetches newer snapshots from peers. `long_poll` delays responses until something
 //!   changes. [`agreement`]: compares static memberships. `member_lists`: finds out whether others are in use.
 //! * [`join`]: gossip-based discovery and leader election (`--join`). [`gone_members`]: after a lost quorum.
+//! * [`certificates`] and [`shared_key`]: what secures the cluster port.
 //! * [`cluster`]: the server for calls between members. [`peers`]: the client. [`mod@wire`]: message conversion.
 //! * [`mod@clock`]: a clock that keeps running during suspend. [`memory`]: limits and budgets.
 //! * `pool_loan`: moves memory between the pooled groups and the connections.
@@ -48,4 +49,5 @@ mod pool_loan;
 pub mod program;
 pub mod replicas;
 pub mod response_memory;
+pub mod shared_key;
 pub mod wire;

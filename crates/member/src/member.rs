@@ -22,7 +22,6 @@ use crate::cluster::control::Control;
 use crate::config::Config;
 use crate::control::NodeControl;
 use crate::first_lease;
-use crate::join;
 use crate::join::gossip::Gossip;
 use crate::key_value_readiness;
 use crate::membership::file::SnapshotFile;
@@ -31,6 +30,7 @@ use crate::metrics::MemberMetrics;
 use crate::parts::{self, Parts, ProcessIdentity};
 use crate::peer_probes;
 use crate::program::Program;
+use crate::shared_key;
 use groupcache_ports::accepting::Acceptor;
 use groupcache_ports::listener::Limits;
 use groupcache_ports::listener::port::{Port, bind};
@@ -112,7 +112,7 @@ impl Member {
         readiness: &Readiness,
     ) -> anyhow::Result<(Member, ApplicationPort)> {
         let address = port.local_addr()?;
-        let (members, application) = shared_port::share(port, address, join::CLUSTER);
+        let (members, application) = shared_port::share(port, address, shared_key::CLUSTER);
         let metrics = MemberMetrics::default();
         let member = Self::start_on((members, address), config, program, metrics, readiness).await?;
         Ok((member, application))

@@ -84,10 +84,14 @@ impl ProcessIdentity {
     /// If the certificates are invalid, or the process has no address that others can call.
     pub(crate) async fn new(config: &Config, cluster: SocketAddr) -> anyhow::Result<Self> {
         let Some(join) = &config.join else {
+            let certificates = match &config.fixed_key {
+                Some(key) => Some(Reloader::new(key.node_credentials()?)),
+                None => certificates(config.tls_dir.as_deref())?,
+            };
             return Ok(ProcessIdentity {
                 me: ThisProcess::new(&config.name, &config.pod_uid),
                 address: announced_address(config, cluster),
-                certificates: certificates(config.tls_dir.as_deref())?,
+                certificates,
                 pending_join: None,
             });
         };

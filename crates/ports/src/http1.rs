@@ -358,7 +358,7 @@ fn answer_arrived(
         else {
             return Next::SwitchToHyper;
         };
-        if !request.is_get {
+        if !request.is_get || !served.admits(|| request.host()) {
             return Next::Slow(SlowRequest::of(&request, head.method, bytes), Handler::default());
         }
         if let PlainOutcome::Deferred(handler) = hits.answer_plain(&request, responses) {

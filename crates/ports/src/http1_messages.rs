@@ -1,5 +1,6 @@
 //! Plain HTTP/1.1 requests, which can be served without hyper, and their serialized responses.
 
+use std::ptr;
 use std::time::{SystemTime, UNIX_EPOCH};
 
 use bytes::{BufMut, Bytes, BytesMut};
@@ -15,6 +16,8 @@ const FRAMING: [&str; 3] = ["transfer-encoding", "expect", "upgrade"];
 pub struct PlainRequest<'a> {
     /// Its target.
     pub uri: Uri,
+    /// The value of its `Authorization` header.
+    pub authorization: Option<&'a [u8]>,
     pub(super) is_get: bool,
     /// The length of its body. A read has none.
     pub(super) body_bytes: u32,
@@ -30,8 +33,14 @@ impl<'a> PlainRequest<'a> {
             return None;
         }
         let mut body_bytes = None;
+        let mut authorization = None;
         for Header { name, value } in &*head.headers {
-            if name.eq_ignore_ascii_case("content-length") {
+            // The usual spelling is compared first, which is faster.
+            if *name == "Authorization" || name.eq_ignore_ascii_case("authorization") {
+                if authorization.replace(*value).is_some() {
+                    return None;
+                }
+            } else if name.eq_ignore_ascii_case("content-length") {
                 if !is_write || body_bytes.is_some() || !value.iter().all(u8::is_ascii_digit) {
                     return None;
                 }
@@ -46,6 +55,7 @@ impl<'a> PlainRequest<'a> {
         }
         Some(PlainRequest {
             uri: head.path?.parse().ok()?,
+            authorization,
             is_get: method == "GET",
             body_bytes: body_bytes.unwrap_or_default(),
             headers: head.headers,
@@ -61,16 +71,32 @@ impl<'a> PlainRequest<'a> {
             .map(|header| header.value)
     }
 
+    /// The value of its `Host` header. Every hit may need it, so the name is a constant here.
+    pub(super) fn host(&self) -> Option<&[u8]> {
+        for header in self.headers {
+            if let [b'H' | b'h', b'o' | b'O', b's' | b'S', b't' | b'T'] = header.name.as_bytes() {
+                return Some(header.value);
+            }
+        }
+        None
+    }
+
     /// The names of its headers, in the client's spelling.
     pub fn header_names(&self) -> impl Iterator<Item = &str> {
         self.headers.iter().map(|header| header.name)
     }
 
-    /// The headers with one of these names. Does not allocate in the common case that there are none.
+    /// The headers with one of these names, except for `Authorization`. Does not allocate in the common case that there
+    /// are none.
     #[must_use]
     pub fn headers(&self, names: &[HeaderName]) -> Option<HeaderMap> {
         let mut found = HeaderMap::new();
         for header in self.headers {
+            if let Some(authorization) = self.authorization
+                && ptr::eq(authorization, header.value)
+            {
+                continue;
+            }
             if let Some(name) = names.iter().find(|name| header.name.eq_ignore_ascii_case(name.as_str())) {
                 found.append(name, HeaderValue::from_bytes(header.value).ok()?);
             }

@@ -8,6 +8,7 @@
 //! * [`accepting`], [`dialing`] and [`io`]: the transport abstraction over TCP, TLS and simulated networks.
 //! * [`secured`]: mutual TLS on the cluster port. [`shared_port`]: one that is shared with an application.
 //! * [`serving`]: the service of each connection. [`deadlines`]: enforces request deadlines.
+//! * [`guard`]: refuses requests because of their client or their host.
 //! * `http1`: serves HTTP/1.1 cache hits without hyper, using [`http1_messages`].
 //! * `http2`: serves HTTP/2, and charges for its buffers. [`frame_size`]: the size of its frames.
 //! * [`frames`]: length-prefixed messages without HTTP.
@@ -23,6 +24,7 @@ pub mod deadlines;
 pub mod dialing;
 pub mod frame_size;
 pub mod frames;
+pub mod guard;
 mod http1;
 pub mod http1_messages;
 mod http2;

@@ -176,8 +176,10 @@ fn http_service(
 ) -> ConnectionService {
     let tasks = CallTasks::new(connection.unsent.clone());
     let memory = port.outgoing.working_memory();
+    let guard = port.endpoints.guard.as_ref();
     ConnectionService::new(Served {
         endpoints: port.endpoints.clone(),
+        is_client_admitted: guard.is_none_or(|guard| guard.admits_client(connection.address)),
         input: UnreadInput::new(memory, memory.request_window()),
         refused: Mutex::new(RefusedStreams::new(memory)),
         connection,

@@ -3,6 +3,7 @@
 use std::fmt;
 use std::future::{Ready, poll_fn, ready};
 use std::io;
+use std::net::SocketAddr;
 use std::pin::Pin;
 use std::sync::Arc;
 use std::task::{Context, Poll};
@@ -28,6 +29,7 @@ use tonic::Status;
 use crate::client_queue::QueuedWaker;
 use crate::connection::Connection;
 use crate::deadlines::{self, Refusal, Refuse, Timing};
+use crate::guard::{Guard, checked_host};
 use crate::http1_messages::{PlainRequest, Responses};
 use crate::http2::call_tasks::{CallTasks, Placement};
 use crate::http2::connection::MESSAGE_TIMEOUT;
@@ -144,10 +146,21 @@ pub struct Endpoints {
     pub hits: Option<Arc<dyn Hits>>,
     /// Handles other nodes that connect without HTTP. Only at the cluster port.
     pub framed: Option<Arc<dyn FramedCalls>>,
+    /// Refuses requests before any endpoint sees them. Only at the data port.
+    pub guard: Option<Arc<dyn Guard>>,
 }
 
 impl Endpoints {
-    fn respond(&self, mut request: Request<Body>) -> impl Future<Output = Response<Body>> + use<> {
+    fn respond(
+        &self,
+        client: Option<SocketAddr>,
+        mut request: Request<Body>,
+    ) -> impl Future<Output = Response<Body>> + use<> {
+        if let Some(guard) = &self.guard
+            && let Some(refusal) = guard.refuse(client, &mut request)
+        {
+            return Either::Left(refusal);
+        }
         if let Some(hits) = &self.hits
             && let Some(resumed) = hits.resume(request.extensions_mut())
         {
@@ -233,11 +246,24 @@ pub(super) struct ConnectionService(Arc<Served>);
 pub(super) struct Served {
     pub(super) endpoints: Endpoints,
     pub(super) connection: Connection,
+    /// What the guard of the endpoints says about the client.
+    pub(super) is_client_admitted: bool,
     pub(super) last_use: LastUse,
     pub(super) tasks: CallTasks,
     pub(super) input: Arc<UnreadInput>,
     pub(super) refused: Mutex<RefusedStreams>,
     pub(super) queued: Option<Arc<QueuedWaker>>,
+}
+
+impl Served {
+    /// Whether the fast path may answer a request for this host.
+    #[inline]
+    pub(super) fn admits<'a>(&self, host: impl FnOnce() -> Option<&'a [u8]>) -> bool {
+        match &self.endpoints.guard {
+            Some(guard) => self.is_client_admitted && guard.admits_host(host()),
+            None => true,
+        }
+    }
 }
 
 /// An error rejects the request.
@@ -255,7 +281,9 @@ impl Service<Request<Incoming>> for ConnectionService {
             return Either::Right(Box::pin(self.clone().route(request.map(Body::new), arrived, None)));
         };
         let mut request = request.map(PeekedBody::new);
-        match hits.answer(&mut request) {
+        let is_admitted = self.0.admits(|| checked_host(&request));
+        let answer = if is_admitted { hits.answer(&mut request) } else { Poll::Ready(None) };
+        match answer {
             Poll::Ready(Some(hit)) => {
                 self.0.tasks.place_next(Placement::Inline);
                 let last = is_http1 && self.0.connection.ending.is_cancelled();
@@ -452,7 +480,7 @@ impl ConnectionService {
         let queued = if is_http1 { None } else { queued.as_deref() };
         // A stream brings its own.
         let unsent = request.extensions_mut().get_or_insert_with(|| connection.clone()).unsent.clone();
-        let respond = |request| endpoints.respond(request);
+        let respond = |request| endpoints.respond(connection.address, request);
         let response =
             deadlines::call_with_deadline(respond, endpoints.refuse, request, arrived, queued).await;
         let response = unsent.track(response, call).map(EitherBody::Right);

@@ -23,6 +23,7 @@ use tokio_util::sync::CancellationToken;
 
 use crate::control_thread;
 use crate::exposition;
+use crate::host_names::{HostNames, host_of};
 use crate::readiness::Readiness;
 use crate::telemetry::LogFilter;
 
@@ -224,8 +225,9 @@ async fn set_log(
 ) -> Response {
     let Some(log) = &admin.log else { return no_log_filter() };
     // Probes and scrapers come from other hosts. They must not change the filter, because a more detailed log contains
-    // keys.
-    if !caller.is_some_and(|Extension(caller)| caller.is_local()) {
+    // keys. Nor must a web page.
+    let is_local = caller.is_some_and(|Extension(caller)| caller.is_local());
+    if !is_local || !HostNames::default().accepts(host_of(&request)) {
         let text =
             "the log filter can only be changed from localhost; in Kubernetes use kubectl port-forward\n";
         return (StatusCode::FORBIDDEN, text).into_response();

@@ -7,7 +7,7 @@
 //! * [`admin`]: `/healthz`, `/readyz`, `/metrics` and `/debug/*` on a plain HTTP port.
 //! * [`causes`]: formats an error chain on one line. [`log_limiter`]: rate-limits repeated warnings.
 //! * [`control_thread`]: runs heartbeats and probes. [`scheduling`]: measures how long tasks wait for the CPU.
-//! * [`listen`]: opens a dual-stack port.
+//! * [`listen`]: opens a dual-stack port. [`host_names`]: the check against DNS rebinding.
 //! * [`mod@metrics`]: declares, updates and lists metrics.
 //! * [`flag_reference`]: generates the reference page of flags.
 //! * [`exposition`]: the Prometheus text formats.
@@ -23,6 +23,7 @@ pub mod control_thread;
 pub mod exposition;
 pub mod flag_reference;
 mod generated_page;
+pub mod host_names;
 pub mod listen;
 pub mod log_limiter;
 pub mod metrics;

@@ -19,6 +19,7 @@ use thiserror::Error;
 use crate::access::Denied;
 use crate::calls::MAX_MANY_BYTES;
 use crate::calls::incoming::{BudgetExhausted, ReceiveError};
+use crate::protected_mode::refused::Refused;
 
 /// Why a call failed. Each variant calls for a different reaction from the caller.
 #[derive(Clone, Debug, PartialEq, Eq, Error)]
@@ -32,6 +33,9 @@ pub enum CallError {
     /// The caller has no valid token, or its token does not allow the call.
     #[error(transparent)]
     Denied(Denied),
+    /// The node has no tokens, and does not serve this caller.
+    #[error(transparent)]
+    Protected(Refused),
     /// The group's settings forbid a Flush.
     #[error("the group {0} has flush: Forbidden; remove keys by name, or change that setting")]
     FlushForbidden(Arc<str>),

@@ -59,6 +59,9 @@ pub fn error_codes(error: &CallError) -> ErrorCodes {
         CallError::Denied(_) => {
             (Code::Unauthenticated, 401, Reason::Unauthenticated, "Missing or unknown token")
         }
+        CallError::Protected(_) => {
+            (Code::PermissionDenied, 403, Reason::NotAllowed, "The node is in protected mode")
+        }
         CallError::FlushForbidden(_) => {
             (Code::PermissionDenied, 403, Reason::FlushForbidden, "Flush is forbidden")
         }

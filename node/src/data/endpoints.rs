@@ -147,7 +147,7 @@ pub fn data(
         .layer(from_fn_with_state(access.clone(), gate::authenticate))
         .merge(public);
     let hits = Some(Arc::new(CachedKeys::new(calls.clone())) as Arc<dyn Hits>);
-    Ok((Endpoints { router, refuse, hits, framed: None }, reporter))
+    Ok((Endpoints { router, refuse, hits, framed: None, guard: None }, reporter))
 }
 
 /// Mirrors the node's readiness in the gRPC health service. Runs until dropped.

@@ -11,10 +11,12 @@ use std::net::SocketAddr;
 use std::sync::Arc;
 
 use anyhow::Context;
-use axum::extract::{DefaultBodyLimit, Path, RawQuery, State};
+use axum::extract::{DefaultBodyLimit, Path, RawQuery, Request, State};
 use axum::http::StatusCode;
+use axum::middleware::map_request;
 use axum::routing::get;
 use axum::{Json, Router};
+use groupcache_process::host_names::{HostNames, host_of};
 use parking_lot::Mutex;
 use percent_encoding::percent_decode_str;
 use serde_json::{Value, json};
@@ -53,9 +55,19 @@ pub(super) async fn serve(port: u16, or_another: bool) -> anyhow::Result<SocketA
         .route("/names/{key}", get(name).put(rename))
         .route("/loads", get(loads))
         .layer(DefaultBodyLimit::max(MAX_NAME_BYTES))
+        .layer(map_request(check_host))
         .with_state(Shared::default());
     tokio::spawn(async move { axum::serve(listener, router).await });
     Ok(address)
+}
+
+/// Keeps out a web page that has pointed its own name at this machine.
+async fn check_host(request: Request) -> Result<Request, (StatusCode, &'static str)> {
+    if HostNames::default().accepts(host_of(&request)) {
+        Ok(request)
+    } else {
+        Err((StatusCode::FORBIDDEN, "this source does not serve that host; use localhost or 127.0.0.1\n"))
+    }
 }
 
 async fn name(State(names): State<Shared>, Path(key): Path<String>) -> Result<String, StatusCode> {

@@ -19,7 +19,7 @@ use groupcache_ring::Version;
 use tokio::time::Instant;
 
 use crate::node::Node;
-use crate::start::config::Config;
+use crate::start::config::{AnonymousClients, Config};
 use crate::start::data_ports::DataPorts;
 
 /// In-process nodes have no network between them: an unresponsive node is only waiting for CPU, and a stopped one
@@ -31,6 +31,8 @@ const IDLE_TIMEOUT: IdleTimeout = IdleTimeout { first: Duration::from_secs(1), n
 pub(super) struct Ports {
     /// The address that they listen on. The cluster ports have no TLS, so they stay on loopback.
     pub(super) host: IpAddr,
+    /// Whom they serve if the cluster has no tokens.
+    pub(super) anonymous_clients: AnonymousClients,
     pub(super) data: u16,
     pub(super) admin: u16,
     pub(super) redis: u16,
@@ -55,6 +57,7 @@ pub(super) struct Slot {
     pub(super) admin: SocketAddr,
     pub(super) redis: Option<SocketAddr>,
     data_ports: DataPorts,
+    anonymous_clients: AnonymousClients,
     /// The address of the cluster port, once it is known. A restarted node keeps it, as in a pod.
     cluster: Option<SocketAddr>,
     settings: StartSettings,
@@ -94,6 +97,7 @@ impl Slot {
             admin: address(ports.admin)?,
             redis: settings.redis.then(|| address(ports.redis)).transpose()?,
             data_ports: DataPorts::Consecutive { first: ports.data },
+            anonymous_clients: ports.anonymous_clients,
             cluster: None,
             memory: Memory::detect(Some(settings.memory_limit), settings.cache_percent),
             settings,
@@ -130,6 +134,7 @@ impl Slot {
             admin_address: self.admin,
             data_tls_dir: self.settings.certificate.clone(),
             token_dir: self.settings.tokens.clone(),
+            anonymous_clients: self.anonymous_clients,
             secret_dir: self.settings.secrets.clone(),
             feed_slots_stay: false,
             // With tokens, other hosts must not see keys without one.

@@ -14,16 +14,16 @@ use axum::{Json, Router};
 use base64::Engine;
 use base64::prelude::BASE64_STANDARD;
 use groupcache_group::group::Group;
+use groupcache_process::host_names::HostNames;
 use groupcache_proto::inspect::{GroupPrediction, GroupStatus, HotKey};
 use groupcache_proto::inspection::{hit_ratios, percentile, printable};
-use http::HeaderMap;
-use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_SECURITY_POLICY};
+use http::header::{AUTHORIZATION, CACHE_CONTROL, CONTENT_SECURITY_POLICY, HOST};
+use http::{HeaderMap, HeaderValue};
 use parking_lot::Mutex;
 use serde_json::{Value, json};
 use sha2::{Digest, Sha256};
 use tokio::task::JoinSet;
 
-use crate::access::rules::Verb;
 use crate::inspect::{Inspector, hot_keys, millis};
 
 const STYLE: &str = include_str!("page/page.css");
@@ -51,16 +51,20 @@ const READING_INTERVAL: Duration = Duration::from_secs(5);
 #[derive(Clone)]
 pub(crate) struct Page {
     inspector: Inspector,
-    /// Every caller may see keys.
-    shows_keys: bool,
+    /// Requests for one of these hosts see keys without a token.
+    shows_keys_at: Option<HostNames>,
     /// The node's uptime in milliseconds, and the Gets, loads and failed loads of all groups until then.
     readings: Arc<Mutex<VecDeque<[u64; 4]>>>,
 }
 
 impl Page {
     /// Starts the readings for the charts, and returns the routes.
-    pub(crate) fn start(inspector: Inspector, shows_keys: bool, background: &mut JoinSet<()>) -> Router {
-        let page = Page { inspector, shows_keys, readings: Arc::default() };
+    pub(crate) fn start(
+        inspector: Inspector,
+        shows_keys_at: Option<HostNames>,
+        background: &mut JoinSet<()>,
+    ) -> Router {
+        let page = Page { inspector, shows_keys_at, readings: Arc::default() };
         background.spawn(page.clone().keep_readings());
         let html = async || ([(CONTENT_SECURITY_POLICY, &**POLICY)], Html(&**HTML));
         Router::new().route("/", get(html)).route("/debug/state", get(state)).with_state(page)
@@ -96,12 +100,13 @@ impl Page {
     /// caller.
     fn groups_with_keys(&self, headers: &HeaderMap) -> Result<Vec<Arc<Group>>, (bool, String)> {
         let access = self.inspector.calls.access();
-        if self.shows_keys {
+        let host = headers.get(HOST).map(HeaderValue::as_bytes);
+        if self.shows_keys_at.as_ref().is_some_and(|names| names.accepts(host)) {
             return Ok(self.inspector.calls.groups().all());
         }
-        if access.authorize_uncounted(&HeaderMap::new(), Verb::Get, "", || None).is_ok() {
+        if access.is_open() {
             let advice =
-                "This cluster has no tokens, so this page shows no keys. `groupcachectl hot` shows them.";
+                "This cluster requires no token, so this page shows no keys. `groupcachectl hot` shows them.";
             return Err((false, advice.to_owned()));
         }
         if !headers.contains_key(AUTHORIZATION) {

@@ -275,6 +275,10 @@ impl ReceiveBuffer {
             return if too_long { Err(protocol_error("too big inline request")) } else { Ok(None) };
         };
         let line = self.take(end + 1);
+        if is_http(&line) {
+            let reason = "ERR this port speaks the Redis protocol; HTTP is served on the data port";
+            return Err(ProtocolError(reason.to_owned()));
+        }
         if !line.iter().any(|byte| matches!(byte, b'"' | b'\'')) {
             let words = line.split(u8::is_ascii_whitespace).filter(|word| !word.is_empty());
             return Ok(Some(words.map(|word| line.slice_ref(word)).collect()));
@@ -282,6 +286,17 @@ impl ReceiveBuffer {
         quoted::words(&line)
             .map(|words| Some(words.into()))
             .ok_or_else(|| protocol_error("unbalanced quotes in request"))
+    }
+}
+
+/// True for a line of an HTTP request, which a web page can make a browser send. The page chooses its body, and even
+/// its method, such as `DEL`. So neither that line nor a later one may run.
+fn is_http(line: &[u8]) -> bool {
+    let mut words = line.trim_ascii_end().split(|byte| *byte == b' ');
+    match [words.next(), words.next(), words.next(), words.next()] {
+        [_, Some([b'/', ..]), Some(b"HTTP/1.1"), None] => true,
+        [Some(first), ..] => first.eq_ignore_ascii_case(b"post") || first.eq_ignore_ascii_case(b"host:"),
+        _ => false,
     }
 }
 

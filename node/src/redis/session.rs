@@ -173,11 +173,6 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
 
     /// Starts a command, unless it must wait.
     async fn start(&mut self, words: Words) {
-        if is_http(&words) {
-            let reason = "ERR this port speaks the Redis protocol; HTTP is served on the data port";
-            self.end = Some(reason.to_owned());
-            return;
-        }
         let found = self.find_command(&words);
         let max_bytes = self.connection.server.max_transaction_bytes;
         if let Some(reply) = self.client.transactions.queue(&words, found.as_ref().err(), max_bytes) {
@@ -451,12 +446,6 @@ impl<I: AsyncRead + AsyncWrite> Session<I> {
         }
         self.replies.clear();
     }
-}
-
-/// True for a line of an HTTP request. What follows it could come from a web page that a browser was tricked into
-/// sending, so the connection must end.
-fn is_http(words: &[Bytes]) -> bool {
-    words[0].eq_ignore_ascii_case(b"post") || words[0].eq_ignore_ascii_case(b"host:")
 }
 
 /// Waits for the next message to a client that tracks keys. For other clients it waits forever.

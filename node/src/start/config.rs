@@ -23,6 +23,17 @@ pub const DEFAULT_MAX_CONNECTIONS: usize = 4096;
 /// image would not know.
 pub const DEFAULT_SECRET_DIR: &str = "/var/run/groupcache/secrets";
 
+/// Whom a node serves if it has no tokens.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum AnonymousClients {
+    /// Programs that connect over loopback.
+    ThisMachine,
+    /// Programs on any machine, but no web pages.
+    AnyMachine,
+    /// Everyone who reaches its ports.
+    All,
+}
+
 /// The startup configuration of a node.
 #[derive(Clone, Debug)]
 pub struct Config {
@@ -52,6 +63,10 @@ pub struct Config {
     pub data_tls_interval: Duration,
     /// Directory with the tokens of the data port's callers; `None`: no token is required.
     pub token_dir: Option<PathBuf>,
+    /// The Secret with the generated token, which the node names when it refuses a client.
+    pub client_secret: Option<String>,
+    /// Whom the node serves if it has no `token_dir`.
+    pub anonymous_clients: AnonymousClients,
     /// Directory with the values of Secrets for databases and loaders.
     pub secret_dir: PathBuf,
     /// Whether the database keeps a change feed's position while no node reads it. Otherwise the next reader starts
@@ -80,6 +95,8 @@ impl Config {
             data_tls_dir: None,
             data_tls_interval: mounted::LOOK,
             token_dir: None,
+            client_secret: None,
+            anonymous_clients: AnonymousClients::ThisMachine,
             secret_dir: PathBuf::from(DEFAULT_SECRET_DIR),
             feed_slots_stay: true,
             page_shows_keys: false,

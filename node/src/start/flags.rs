@@ -5,18 +5,19 @@ use std::net::SocketAddr;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use anyhow::Context;
+use anyhow::{Context, ensure};
 use clap::{Parser, Subcommand};
 use groupcache_member::config as member;
 use groupcache_member::join::Join;
 use groupcache_member::membership::check_name;
 use groupcache_member::memory::{self, Memory};
 use groupcache_member::peers::IdleTimeout;
+use groupcache_member::shared_key::SharedKey;
 use groupcache_process::telemetry::TelemetryArgs;
 
 use crate::dev::DevArgs;
 use crate::forget::ForgetArgs;
-use crate::start::config::{self, Config};
+use crate::start::config::{self, AnonymousClients, Config};
 use crate::start::config_file::{self, PortFlags};
 use crate::start::data_ports::DataPorts;
 use crate::start::file_text;
@@ -39,8 +40,8 @@ use crate::traces::flags::TraceArgs;
 ///   groups: [{name: users, loaderName: users, ttlSeconds: 300}]
 ///   loaders: [{name: users, http: {url: "http://localhost:9000/users/{key}"}}]
 ///
-/// With --token-dir the file also lists the permissions of the tokens. Each name is that of a file in the
-/// directory; a rule without groups applies to all groups:
+/// Clients on other machines need a token from --token-dir, and the file lists what each may do. A name is that
+/// of a file in the directory; a rule without groups applies to all groups:
 ///
 ///   access: {secretName: tokens, tokens: [{name: shop, groups: ["users"], verbs: ["Get", "Remove"]}]}
 ///
@@ -91,8 +92,7 @@ pub struct Args {
     #[arg(long, value_name = "IP:PORT", help_heading = "Ports")]
     pub redis_address: Option<SocketAddr>,
 
-    /// Address for other nodes and the operator. Without --tls-dir it accepts calls from any process that can reach it,
-    /// so do not expose it to applications.
+    /// Address for other nodes and the operator. Unless it is a loopback address, it needs --key-file or --tls-dir.
     #[arg(long, value_name = "IP:PORT", default_value = "0.0.0.0:8081", help_heading = "Ports")]
     pub cluster_address: SocketAddr,
 
@@ -120,6 +120,20 @@ pub struct Args {
     /// reflection need none. Until the rules are known, all other calls are rejected. Changed files are reloaded.
     #[arg(long, value_name = "DIR", help_heading = "Ports")]
     pub token_dir: Option<PathBuf>,
+
+    /// The Secret in which the operator keeps the generated token. The node names it when it refuses a client.
+    #[arg(long, value_name = "NAME", env = "GROUPCACHE_CLIENT_SECRET", help_heading = "Ports")]
+    pub client_secret: Option<String>,
+
+    /// Without --token-dir, let everyone who can reach the data port or the Redis port read and change the cache. By
+    /// default, such a node serves only programs that connect over loopback.
+    #[arg(long, env = "GROUPCACHE_ALLOW_ANONYMOUS", help_heading = "Ports")]
+    pub allow_anonymous: bool,
+
+    /// Start without --key-file and --tls-dir although other machines can reach the cluster port. Each of them can then
+    /// read and replace every value, regardless of tokens.
+    #[arg(long, env = "GROUPCACHE_ALLOW_ANONYMOUS_PEERS", help_heading = "Ports")]
+    pub allow_anonymous_peers: bool,
 
     /// Directory with the values of the Secrets that databases and loaders reference, one per file named SECRET_KEY:
     /// shop_password holds the key password of the Secret shop. Changed files are reloaded.
@@ -159,9 +173,15 @@ pub struct Args {
     )]
     pub join: Vec<String>,
 
-    /// File with the key that all members of --join share, 16 characters or more. It keeps other processes out and
-    /// secures the cluster port with TLS.
-    #[arg(long, value_name = "FILE", requires = "join", help_heading = "Membership")]
+    /// File with the key that all members of --join or --members share, 16 characters or more. It keeps other processes
+    /// out and secures the cluster port with TLS.
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "standalone",
+        conflicts_with = "tls_dir",
+        help_heading = "Membership"
+    )]
     pub key_file: Option<PathBuf>,
 
     /// File with the groups and loaders, for --members and --join: a CacheCluster or its spec, as YAML or JSON, or the
@@ -228,6 +248,12 @@ impl Args {
     /// If a flag or a file is invalid, or flags and `--config` contradict each other.
     pub fn into_config(mut self) -> anyhow::Result<Config> {
         self.listen_on_advertised_family();
+        self.check_cluster_port()?;
+        let anonymous_clients = if self.allow_anonymous || self.is_run_by_operator() {
+            AnonymousClients::All
+        } else {
+            AnonymousClients::ThisMachine
+        };
         let name = self.name.unwrap_or_default();
         check_name(&name).context("--name")?;
         let file_config = self.config.as_deref().map(config_file::read).transpose()?.unwrap_or_default();
@@ -247,15 +273,18 @@ impl Args {
             })?;
         }
         let share = self.memory_share.or(file_config.cache_percent).unwrap_or(memory::DEFAULT_GROUPS_PERCENT);
-        let join = match &self.key_file {
-            Some(file) => {
-                let key = file_text::read(file).with_context(|| format!("reading {}", file.display()))?;
+        let mut join = None;
+        let mut fixed_key = None;
+        if let Some(file) = &self.key_file {
+            let key = file_text::read(file).with_context(|| format!("reading {}", file.display()))?;
+            if fixed.is_some() {
+                fixed_key = Some(SharedKey::new(&key).context("--key-file")?);
+            } else {
                 let configuration = self.config.is_some().then_some(file_config.configuration);
-                let join = Join::new(self.join, &key, configuration).context("joining by gossip")?;
-                Some(Join { ring_file: Some(ring_file(file, &name)), ..join })
+                let gossip = Join::new(self.join, &key, configuration).context("joining by gossip")?;
+                join = Some(Join { ring_file: Some(ring_file(file, &name)), ..gossip });
             }
-            None => None,
-        };
+        }
         // Clients trim their zone too.
         let zone = self.zone.unwrap_or_default().trim().to_owned();
         if file_config.has_zone_copies && (join.is_none() || zone.is_empty()) {
@@ -275,6 +304,7 @@ impl Args {
             join,
             memory: Memory::detect(self.memory_limit.or(file_config.memory_limit), share),
             tls_dir: self.tls_dir,
+            fixed_key,
             idle_timeout: IdleTimeout::default(),
         };
         Ok(Config {
@@ -291,10 +321,32 @@ impl Args {
             data_tls_dir: self.data_tls_dir,
             data_tls_interval: groupcache_tls::mounted::LOOK,
             token_dir: self.token_dir,
+            client_secret: self.client_secret,
+            anonymous_clients,
             secret_dir: self.secret_dir,
             feed_slots_stay: true,
             page_shows_keys: false,
         })
+    }
+
+    /// The operator decides from the CacheCluster who gets in. It cannot say so with a flag, which a pinned image of an
+    /// earlier release would reject.
+    fn is_run_by_operator(&self) -> bool {
+        self.ledger.is_some() && !self.pod_uid.is_empty()
+    }
+
+    /// Fails if other machines could use the cluster port without a credential, and nobody has asked for that.
+    fn check_cluster_port(&self) -> anyhow::Result<()> {
+        let address = self.cluster_address;
+        let is_closed =
+            self.key_file.is_some() || self.tls_dir.is_some() || address.ip().to_canonical().is_loopback();
+        ensure!(
+            is_closed || self.allow_anonymous_peers || self.is_run_by_operator(),
+            "everyone who can reach the cluster port {address} could read and replace all values: give all nodes the \
+             same --key-file (with --members or --join) or certificates with --tls-dir, set --cluster-address to a \
+             loopback address, or accept the risk with --allow-anonymous-peers"
+        );
+        Ok(())
     }
 
     /// Replaces 0.0.0.0 with `[::]` if the node advertises an IPv6 address. The operator passes the same flags to every
@@ -337,6 +389,10 @@ mod tests {
 
     use super::*;
 
+    fn config_of(flags: &[&str]) -> anyhow::Result<Config> {
+        Args::try_parse_from([&["groupcache-node", "--name=a"], flags].concat())?.into_config()
+    }
+
     #[test]
     fn the_file_in_the_help_is_valid() {
         let help = Args::command().get_long_about().unwrap().to_string();
@@ -361,8 +417,34 @@ mod tests {
 
     #[test]
     fn the_zone_is_trimmed() {
-        let args = Args::try_parse_from(["groupcache-node", "--name=a", "--zone= east\n"]).unwrap();
-        assert_eq!(args.into_config().unwrap().member.zone, "east");
+        assert_eq!(config_of(&["--allow-anonymous-peers", "--zone= east\n"]).unwrap().member.zone, "east");
+    }
+
+    #[test]
+    fn a_cluster_port_that_other_machines_reach_needs_a_credential_or_the_flag() {
+        const MEMBERS: &str = "--members=a=10.0.0.1:8081";
+        for open in
+            [&[][..], &[MEMBERS], &[MEMBERS, "--allow-anonymous"], &["--pod-uid=1"], &["--ledger=file"]]
+        {
+            let error = config_of(open).unwrap_err().to_string();
+            for remedy in ["--key-file", "--tls-dir", "--cluster-address", "--allow-anonymous-peers"] {
+                assert!(error.contains(remedy), "{open:?}: {error}");
+            }
+        }
+        for remedy in ["--tls-dir=tls", "--cluster-address=127.0.0.1:8081", "--allow-anonymous-peers"] {
+            config_of(&[remedy]).unwrap();
+            config_of(&[MEMBERS, remedy]).unwrap();
+        }
+    }
+
+    #[test]
+    fn only_the_flag_and_the_operator_end_the_protected_mode() {
+        let clients = |flags: &[&str]| config_of(flags).unwrap().anonymous_clients;
+        assert_eq!(clients(&["--tls-dir=tls", "--pod-uid=1"]), AnonymousClients::ThisMachine);
+        assert_eq!(clients(&["--allow-anonymous-peers"]), AnonymousClients::ThisMachine);
+        assert_eq!(clients(&["--tls-dir=tls", "--allow-anonymous"]), AnonymousClients::All);
+        // The flags of release 0.8 for a cluster without certificates and tokens.
+        assert_eq!(clients(&["--pod-uid=1", "--ledger=file"]), AnonymousClients::All);
     }
 
     #[test]
@@ -378,6 +460,7 @@ mod tests {
         let ports = |pod_ip: &str| {
             let flags = [
                 "--name=a",
+                "--tls-dir=tls",
                 "--advertise",
                 pod_ip,
                 "--redis-address=0.0.0.0:6379",

@@ -18,7 +18,7 @@ use tokio::net::TcpListener;
 use tokio::task::spawn_blocking;
 use tokio::time::{Duration, sleep};
 
-use crate::support::{Source, http};
+use crate::support::{Source, http, send_raw};
 
 const PARENT: &str = "00-4bf92f3577b34da6a3ce929d0e0e4736-00f067aa0ba902b7-03";
 
@@ -108,6 +108,20 @@ async fn it_listens_on_the_given_address_and_needs_no_tmp_directory() {
     let dev = Dev::start(&["--listen=127.0.0.2"], &[("TMPDIR", "/no/such/directory")]).await;
     assert_eq!(dev.data.ip().to_string(), "127.0.0.2");
     assert_eq!(dev.get("context").await, format!("{PARENT} shop=1"), "passed on without a collector");
+    dev.stop().await;
+}
+
+#[tokio::test]
+async fn neither_the_node_nor_the_example_source_serves_a_foreign_host() {
+    let names = free_port();
+    let dev = Dev::start(&[&format!("--names={}", names.port())], &[]).await;
+    for (address, path) in [(dev.data, "/v1/groups/g/keys/context"), (names, "/names/U+1F980")] {
+        for (host, status) in [("page.example", "HTTP/1.1 403"), ("localhost", "HTTP/1.1 200")] {
+            let request = format!("GET {path} HTTP/1.1\r\nhost: {host}\r\nconnection: close\r\n\r\n");
+            let response = String::from_utf8(send_raw(address, request.as_bytes()).await).unwrap();
+            assert!(response.starts_with(status), "{host}{path}: {response}");
+        }
+    }
     dev.stop().await;
 }
 

@@ -268,12 +268,15 @@ async fn a_read_through_group_rejects_commands_that_depend_on_the_current_value(
 #[tokio::test]
 async fn nothing_that_follows_a_line_of_http_is_run() {
     let cluster = start_key_value(1).await;
-    for line in ["POST / HTTP/1.1", "Host: node"] {
+    for line in ["POST / HTTP/1.1", "SET /a HTTP/1.1", "Host: node"] {
         let mut client = Client::connect(&cluster, 0).await;
         client.send_lines(&format!("{line}\r\nSET a 1")).await;
         assert!(client.read_to_end().await.starts_with("-ERR this port speaks the Redis protocol"));
     }
-    Client::connect(&cluster, 0).await.call("EXISTS a", ":0\r\n").await;
+    let mut client = Client::connect(&cluster, 0).await;
+    client.call("EXISTS a /a", ":0\r\n").await;
+    client.send(&["SET", "/a", "HTTP/1.1"]).await;
+    assert!(client.read_line().await.starts_with("+OK"));
 }
 
 /// Catches: another group that changes the meaning of keys without a prefix, or that FLUSHDB clears, too.

@@ -37,7 +37,7 @@ func (c httpCodec) encode(r request) []byte {
 		method = http.MethodDelete
 	}
 	out := make([]byte, 0, 128)
-	out = fmt.Appendf(out, "%s /v1/groups/%s/keys/%s HTTP/1.1\r\nHost: %s\r\n", method, c.group, r.key, serverName)
+	out = fmt.Appendf(out, "%s /v1/groups/%s/keys/%s HTTP/1.1\r\nHost: localhost\r\n", method, c.group, r.key)
 	if c.sendDeadline {
 		out = fmt.Appendf(out, "Groupcache-Timeout-Ms: %d\r\n", max(1, time.Until(r.deadline).Milliseconds()))
 	}

@@ -67,6 +67,9 @@ func (s *system) startNodes(ctx context.Context) error {
 		if s.tls != nil {
 			flags = append(flags, "--data-tls-dir="+s.directory)
 		}
+		if s.clientHost() != launch.Loopback {
+			flags = append(flags, "--allow-anonymous")
+		}
 		if err := s.servers.start(s.options.node, append(flags, s.options.nodeFlags...)...); err != nil {
 			return err
 		}

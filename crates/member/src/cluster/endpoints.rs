@@ -34,7 +34,7 @@ pub fn of(groups: Arc<Groups>, control: Arc<dyn Control>) -> Endpoints {
         .add_service(MembersServiceServer::new(nodes.clone()))
         .add_service(HandoffServiceServer::new(nodes.clone()));
     let router = routes.into_axum_router().layer(from_fn(roles::authorize)).fallback(unknown_path);
-    Endpoints { router, refuse, hits: None, framed: Some(Arc::new(nodes)) }
+    Endpoints { router, refuse, hits: None, framed: Some(Arc::new(nodes)), guard: None }
 }
 
 /// Every caller of this port is a node or the operator, and speaks gRPC.

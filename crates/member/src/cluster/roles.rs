@@ -3,13 +3,17 @@
 use axum::body::Body;
 use axum::middleware::Next;
 use groupcache_tls::identity::Role;
-use http::{Request, Response};
+use http::{Request, Response, Version};
 use tonic::Status;
 
 use groupcache_ports::connection::Connection;
 
-/// Rejects a call that the role in the caller's certificate does not allow. Without TLS, every call is allowed.
+/// Rejects a call that the role in the caller's certificate does not allow. Without TLS, every call over HTTP/2 is
+/// allowed. Browsers then speak only HTTP/1.1, so no web page reaches a port on loopback through DNS rebinding.
 pub(crate) async fn authorize(request: Request<Body>, next: Next) -> Response<Body> {
+    if request.version() != Version::HTTP_2 {
+        return Status::permission_denied("the cluster port accepts calls only over HTTP/2").into_http();
+    }
     let caller = request.extensions().get().and_then(|connection: &Connection| connection.caller.as_ref());
     match caller {
         Some(caller) if !is_allowed(caller.role, request.uri().path()) => {

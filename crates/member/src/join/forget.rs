@@ -12,12 +12,11 @@ use groupcache_proto::cluster::members_service_client::MembersServiceClient;
 use groupcache_proto::cluster::{DeclareGoneRequest, DescribeRequest, FetchSnapshotRequest};
 use groupcache_proto::convert;
 use groupcache_ring::{Member, Snapshot};
-use groupcache_tls::authority::Authority;
 use groupcache_tls::reloader::Reloader;
 use tokio::time::{Instant, sleep, timeout};
 use tonic::{Code, Response, Status};
 
-use crate::join::{Join, node_credentials};
+use crate::join::Join;
 use crate::peers::links::connect;
 use crate::wire::peer_error;
 
@@ -32,7 +31,7 @@ const RECOVERY_TIMEOUT: Duration = Duration::from_secs(180);
 /// # Errors
 /// If one of them responds, another member does not, or the ring does not recover.
 pub async fn forget(join: &Join, names: &[String]) -> anyhow::Result<Snapshot> {
-    let credentials = node_credentials(&Authority::of_shared_key(&join.key)?)?;
+    let credentials = join.key.node_credentials()?;
     let dialer = secured::dialer(Some(&Reloader::new(credentials)));
     let ring = find_ring(&join.addresses, &dialer).await?;
     let (names, former_members): (Vec<String>, Vec<String>) =

@@ -114,7 +114,7 @@ async fn a_client_that_does_not_read_loses_its_connection() {
 
 /// Catches: a body that is read before the client's permission is checked.
 #[tokio::test(start_paused = true)]
-async fn a_client_without_permission_is_rejected_before_its_body_is_read() {
+async fn only_localhost_may_change_the_log_filter_and_the_body_of_others_is_not_read() {
     let args = TelemetryArgs { filter: "off".into(), format: LogFormat::Text };
     let log = telemetry::init(&args).expect("no other test starts logs");
     let admin = Admin::new(Arc::default(), Readiness::new()).with_log_filter(log);
@@ -123,7 +123,7 @@ async fn a_client_without_permission_is_rejected_before_its_body_is_read() {
         TcpStream::connect(listener.local_addr().expect("an address")).await.expect("it listens");
     let remote = Caller("10.0.0.1:1".parse().expect("an address"));
     let (accepted, _) = listener.accept().await.expect("a connection");
-    let router = admin.into_router().layer(Extension(remote));
+    let router = admin.clone().into_router().layer(Extension(remote));
     let graceful = GracefulShutdown::new();
     tokio::spawn(serve_connection(accepted, router, &graceful));
     stream.write_all(INCOMPLETE_REQUEST.as_bytes()).await.expect("it reads");
@@ -131,6 +131,15 @@ async fn a_client_without_permission_is_rejected_before_its_body_is_read() {
     let read = timeout(Duration::from_secs(60), stream.read_exact(&mut answer)).await;
     read.expect("it waits for the body").expect("an answer");
     assert_eq!(&answer, b"HTTP/1.1 403");
+
+    tokio::time::resume();
+    let address = listener.local_addr().expect("an address");
+    tokio::spawn(admin.serve(listener, CancellationToken::new()));
+    for (host, status) in [("page.example:9090", "HTTP/1.1 403"), ("localhost:9090", "HTTP/1.1 200")] {
+        let request = format!("PUT /debug/log HTTP/1.1\r\nhost: {host}\r\ncontent-length: 3\r\n\r\noff");
+        let answer = send(address, &request).await;
+        assert!(answer.starts_with(status), "{host}: {answer}");
+    }
 }
 
 #[test]
